@@ -54,7 +54,7 @@ pub enum CheckpointError {
         source: OpenError,
     },
     #[error("{0} is the work directory of a master; choose a different --work-dir for the agent")]
-    OfAMaster(PathBuf),
+    MasterWorkDir(PathBuf),
     /// The store is missing, but sandboxes exist. Starting with an empty store would kill tasks that may still be
     /// running.
     #[error(
@@ -118,7 +118,7 @@ impl CheckpointStore {
     ) -> Result<Self, CheckpointError> {
         let path = store_path(work_dir);
         if work_dir.join("store/CURRENT").exists() {
-            return Err(CheckpointError::OfAMaster(work_dir.to_owned()));
+            return Err(CheckpointError::MasterWorkDir(work_dir.to_owned()));
         }
         if !path.exists() && holds_sandboxes(work_dir) {
             return Err(CheckpointError::Missing { path, work_dir: work_dir.to_owned() });
@@ -133,13 +133,13 @@ impl CheckpointStore {
         if let Some(value) = self.store.get(AGENT, IDENTITY)? {
             match AgentIdentity::decode(value.as_slice()) {
                 Ok(identity) => checkpoint.identity = Some(identity),
-                Err(error) => unreadable(&mut checkpoint, "agent/identity", &error),
+                Err(error) => skip_unreadable(&mut checkpoint, "agent/identity", &error),
             }
         }
         if let Some(value) = self.store.get(AGENT, LAST_LAUNCH)? {
             match LastLaunch::decode(value.as_slice()) {
                 Ok(last) => checkpoint.last_launch = last.position.unwrap_or_default(),
-                Err(error) => unreadable(&mut checkpoint, "agent/last_launch", &error),
+                Err(error) => skip_unreadable(&mut checkpoint, "agent/last_launch", &error),
             }
         }
         if let Some(value) = self.store.get(AGENT, RESOURCES)? {
@@ -150,61 +150,69 @@ impl CheckpointStore {
             let (key, value) = entry?;
             match OperationRecord::decode(&*value) {
                 Ok(record) => checkpoint.operations.push(record),
-                Err(error) => unreadable(&mut checkpoint, &name(OPERATIONS, &key), &error),
+                Err(error) => {
+                    skip_unreadable(&mut checkpoint, &record_name(OPERATIONS, &key), &error)
+                }
             }
         }
         if let Some(value) = self.store.get(AGENT, DRAIN)? {
             match DrainRecord::decode(value.as_slice()) {
                 Ok(drain) => checkpoint.drain = Some(drain),
-                Err(error) => unreadable(&mut checkpoint, "agent/drain", &error),
+                Err(error) => skip_unreadable(&mut checkpoint, "agent/drain", &error),
             }
         }
         for entry in self.store.scan(TASKS, []) {
             let (key, value) = entry?;
             match TaskRecord::decode(&*value) {
                 Ok(record) => checkpoint.tasks.push(record),
-                Err(error) => unreadable(&mut checkpoint, &name(TASKS, &key), &error),
+                Err(error) => skip_unreadable(&mut checkpoint, &record_name(TASKS, &key), &error),
             }
         }
         for entry in self.store.scan(UPDATES, []) {
             let (key, value) = entry?;
             match UpdateRecord::decode(&*value) {
                 Ok(record) => checkpoint.updates.push(record),
-                Err(error) => unreadable(&mut checkpoint, &name(UPDATES, &key), &error),
+                Err(error) => skip_unreadable(&mut checkpoint, &record_name(UPDATES, &key), &error),
             }
         }
         for entry in self.store.scan(CONTAINERS, []) {
             let (key, value) = entry?;
             match ContainerRecord::decode(&*value) {
                 Ok(record) => checkpoint.containers.push(record),
-                Err(error) => unreadable(&mut checkpoint, &name(CONTAINERS, &key), &error),
+                Err(error) => {
+                    skip_unreadable(&mut checkpoint, &record_name(CONTAINERS, &key), &error)
+                }
             }
         }
         for entry in self.store.scan(EXECUTORS, []) {
             let (key, value) = entry?;
             match ExecutorRecord::decode(&*value) {
                 Ok(record) => checkpoint.executors.push(record),
-                Err(error) => unreadable(&mut checkpoint, &name(EXECUTORS, &key), &error),
+                Err(error) => {
+                    skip_unreadable(&mut checkpoint, &record_name(EXECUTORS, &key), &error)
+                }
             }
         }
         for entry in self.store.scan(DESCRIPTIONS, []) {
             let (key, value) = entry?;
             match DescriptionRecord::decode(&*value) {
                 Ok(record) => checkpoint.descriptions.push(record),
-                Err(error) => unreadable(&mut checkpoint, &name(DESCRIPTIONS, &key), &error),
+                Err(error) => {
+                    skip_unreadable(&mut checkpoint, &record_name(DESCRIPTIONS, &key), &error)
+                }
             }
         }
         Ok(checkpoint)
     }
 
-    /// Writes `batch` so that it survives a crash of this process. If the disk is full or slow, the store queues the
-    /// batch in memory instead, and calls `held` once the batch is written.
+    /// Writes `batch` so that it survives a crash of this process. If the disk is full or slow, the store queues
+    /// the batch in memory instead, and calls `on_written` once the batch is written.
     pub(crate) fn write(
         &self,
         batch: Batch,
-        held: impl FnOnce(Result<(), WriteError>) + Send + 'static,
+        on_written: impl FnOnce(Result<(), WriteError>) + Send + 'static,
     ) -> Result<Progress, WriteError> {
-        self.store.write_or_hold(batch, held)
+        self.store.write_or_hold(batch, on_written)
     }
 
     /// Writes `batch` so that it survives a power loss, then calls `done` on another thread.
@@ -227,11 +235,11 @@ impl CheckpointStore {
     }
 }
 
-pub(crate) fn name(family: &str, key: &[u8]) -> String {
+pub(crate) fn record_name(family: &str, key: &[u8]) -> String {
     format!("{family}/{}", String::from_utf8_lossy(key).replace('\0', "/"))
 }
 
-fn unreadable(checkpoint: &mut Checkpoint, record: &str, error: &prost::DecodeError) {
+fn skip_unreadable(checkpoint: &mut Checkpoint, record: &str, error: &prost::DecodeError) {
     tracing::error!(record, %error, "skipping an unreadable checkpoint record; its contents are lost");
     checkpoint.unreadable += 1;
 }

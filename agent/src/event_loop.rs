@@ -124,12 +124,12 @@ struct EventLoop {
     volume_creator: VolumeCreator,
     synced: watch::Sender<SyncProgress>,
     /// True if the last `Input::DiskSpace` told the core that the disk has too little space for new work.
-    short: bool,
+    is_disk_short: bool,
     full_disk: FullDisk,
     left: Option<Option<String>>,
     /// True if an effect completed synchronously and its result was passed to the core. The core must then be polled
     /// for effects again.
-    again: bool,
+    needs_poll: bool,
     /// Bytes of messages received from the master in this iteration of the event loop.
     received_bytes: usize,
     /// Bytes of messages received from the master since the latest checkpoint write began.
@@ -158,15 +158,15 @@ impl Agent {
             received_bytes: 0,
             bytes_since_write: 0,
             synced,
-            short: false,
+            is_disk_short: false,
             full_disk: FullDisk::default(),
             left: None,
-            again: false,
+            needs_poll: false,
             message_at: Instant::now(),
         };
         running.watch_full_store()?;
         tokio::pin!(shutdown);
-        let mut asked = false;
+        let mut shutdown_requested = false;
         loop {
             running.settle()?;
             if let Some(reason) = running.left.take() {
@@ -184,11 +184,11 @@ impl Agent {
                     None => return Err(LoopError::Containers),
                 },
                 // Cancel-safe, as above. The event loop continues if the API has shut down and the channel is closed.
-                Some(message) = inbox.executors.recv(), if running.executors.has_room() => {
+                Some(message) = inbox.executors.recv(), if running.executors.has_capacity() => {
                     running.executor_message(message);
                 }
                 // Cancel-safe. The channel cannot close, because `running` holds the sender.
-                _ = syncs.changed() => running.take_sync(&mut syncs)?,
+                _ = syncs.changed() => running.handle_sync_progress(&mut syncs)?,
                 // Cancel-safe.
                 actions = running.agent.volumes.released() => {
                     actions.into_iter().for_each(|action| running.carry_out(action));
@@ -197,12 +197,12 @@ impl Agent {
                 (operation, outcome) = running.volume_creator.finished() => {
                     running.volumes_made(operation, outcome);
                 }
-                () = sleep_until(running.agent.clock, timeout) => running.timeout(),
+                () = sleep_until(running.agent.clock, timeout) => running.handle_timeout(),
                 () = tokio::time::sleep(FULL_DISK_CHECK_DELAY), if running.outbox.needs_review() => {}
                 () = heartbeat.due() => {}
-                // `asked` keeps this future from being polled again after it has resolved.
-                order = &mut shutdown, if !asked => {
-                    asked = true;
+                // `shutdown_requested` keeps this future from being polled again after it has resolved.
+                order = &mut shutdown, if !shutdown_requested => {
+                    shutdown_requested = true;
                     match order {
                         Shutdown::Stop => return running.write().map(|()| Outcome::Stopped),
                         Shutdown::Leave => running.input(Input::Leave),
@@ -220,7 +220,7 @@ impl Agent {
                     running.container_event(event);
                 } else if let Ok(event) = inbox.links.try_recv() {
                     running.link_event(event);
-                } else if running.executors.has_room()
+                } else if running.executors.has_capacity()
                     && let Ok(message) = inbox.executors.try_recv()
                 {
                     running.executor_message(message);
@@ -251,12 +251,12 @@ impl EventLoop {
         self.agent.core.handle(now, input);
     }
 
-    fn timeout(&mut self) {
+    fn handle_timeout(&mut self) {
         let now = self.agent.clock.now();
         let load = &mut self.agent.port_load;
         // Probing the ephemeral ports takes hundreds of system calls, so skip it unless an executor's fate depends on it.
         if load.check_overload()
-            || !self.executors.has_room()
+            || !self.executors.has_capacity()
             || self.agent.core.has_overdue_executor(now) && load.lacks_ephemeral_ports()
         {
             self.agent.core.handle(now, Input::PortOverloaded);
@@ -288,7 +288,7 @@ impl EventLoop {
     }
 
     fn executor_message(&mut self, message: ExecutorMessage) {
-        let input = self.executors.take(message);
+        let input = self.executors.accept_message(message);
         self.input(input);
     }
 
@@ -324,7 +324,7 @@ impl EventLoop {
     fn settle(&mut self) -> Result<(), LoopError> {
         self.received_bytes = 0;
         self.settle_once()?;
-        while std::mem::take(&mut self.again) {
+        while std::mem::take(&mut self.needs_poll) {
             self.settle_once()?;
         }
         Ok(())
@@ -370,10 +370,10 @@ impl EventLoop {
             self.write()?;
         }
         let core = &self.agent.core;
-        self.agent.statistics.send_if_modified(|known| {
-            let changed = known != core.statistics();
+        self.agent.statistics.send_if_modified(|published| {
+            let changed = published != core.statistics();
             if changed {
-                known.clone_from(core.statistics());
+                published.clone_from(core.statistics());
             }
             changed
         });
@@ -394,10 +394,10 @@ impl EventLoop {
 
     /// Waits for the master to close the link, which confirms that the agent has left.
     async fn await_leave_confirmation(&mut self, links: &mut mpsc::Receiver<LinkEvent>) {
-        let Some((own, _handle)) = self.link.take() else { return };
+        let Some((current_link, _handle)) = self.link.take() else { return };
         let closed = async {
             while let Some(event) = links.recv().await {
-                if matches!(event, LinkEvent::Down { link } if link == own) {
+                if matches!(event, LinkEvent::Down { link } if link == current_link) {
                     return;
                 }
             }

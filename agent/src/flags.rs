@@ -7,14 +7,14 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use mezzo_access::{AclsFlag, ExecutorTokens, IdentityFlags, place_flag, plugin_socket};
+use mezzo_access::{AclsFlag, ExecutorTokens, IdentityFlags, path_flag, plugin_socket};
 use mezzo_agent_accounting::{CAPACITY, PortPolicy};
 use mezzo_agent_containerizer::ExecutorSettings;
 use mezzo_agent_containerizer::accounts::AccountsOptions;
 use mezzo_agent_containerizer::gpus::{GpuOptions, Gpus};
 use mezzo_agent_containerizer::isolators::{
     AllowedDevicesError, DEFAULT_CAPABILITIES, DEFAULT_ISOLATION, DEFAULT_PIDS_LIMIT,
-    IsolationOptions, Profiles, allowed_devices, capabilities,
+    IsolationOptions, Profiles, allowed_devices, parse_capabilities,
 };
 use mezzo_agent_containerizer::sandbox::{LogLimits, PIECES_MAX, Retention, SandboxOptions};
 use mezzo_agent_core::ReconfigurationPolicy;
@@ -182,7 +182,7 @@ pub struct Flags {
     ///
     /// Limits tasks that run as root, and setuid programs. A comma-separated list of names such as NET_ADMIN, or ALL,
     /// or JSON as in Mesos. Requires `confinement` in --isolation.
-    #[arg(long, alias = "bounding_capabilities", env = "MEZZO_BOUNDING_CAPABILITIES", default_value = DEFAULT_CAPABILITIES, hide_default_value = true, value_name = "NAME,…", value_parser = capabilities)]
+    #[arg(long, alias = "bounding_capabilities", env = "MEZZO_BOUNDING_CAPABILITIES", default_value = DEFAULT_CAPABILITIES, hide_default_value = true, value_name = "NAME,…", value_parser = parse_capabilities)]
     #[arg(help_heading = "Isolation")]
     pub bounding_capabilities: u64,
 
@@ -326,7 +326,7 @@ pub struct Flags {
     ///
     /// In the directory, `all/` holds the secrets for every task and `roles/ROLE/` the secrets of one role. A secret is
     /// a file, or a directory with one file per key.
-    #[arg(long, env = "MEZZO_SECRETS", value_name = "DIRECTORY", value_parser = place_flag)]
+    #[arg(long, env = "MEZZO_SECRETS", value_name = "DIRECTORY", value_parser = path_flag)]
     #[arg(help_heading = "Security")]
     pub secrets: Option<PathBuf>,
 }
@@ -456,7 +456,7 @@ impl Flags {
             allow_privilege_escalation: self.allow_privilege_escalation,
             profiles: Profiles {
                 directory: self.seccomp_config_dir.clone(),
-                usual: self.seccomp_profile_name.clone(),
+                default: self.seccomp_profile_name.clone(),
             },
             additional: Vec::new(),
         })
@@ -469,7 +469,7 @@ impl Flags {
 
     /// Reads the `--master` file, and returns its path if the file contains a ZooKeeper password.
     pub(crate) fn master_password_file(&self) -> Option<PathBuf> {
-        ZooKeeperUrl::of_flag(&self.master).ok()?.password_file(&self.master)
+        ZooKeeperUrl::from_flag(&self.master).ok()?.password_file(&self.master)
     }
 
     /// Returns the paths of keys, credentials and secrets, which must be hidden from tasks.
@@ -485,16 +485,17 @@ impl Flags {
         };
         // For a plugin's socket, hide the whole parent directory from tasks. If only the socket were hidden, tasks
         // would see the new socket when the plugin recreates it.
-        let of_plugin = |socket: PathBuf| socket.parent().map(Path::to_owned).unwrap_or_default();
+        let socket_directory =
+            |socket: PathBuf| socket.parent().map(Path::to_owned).unwrap_or_default();
         let paths = paths
-            .map(|path| plugin_socket(&path).map_or(path, of_plugin))
-            .chain(authorizer.map(of_plugin))
+            .map(|path| plugin_socket(&path).map_or(path, socket_directory))
+            .chain(authorizer.map(socket_directory))
             // A `--master` file without a password stays visible, because tasks may use it to find the masters.
             .chain(master_password_file);
         paths.filter_map(|path| std::path::absolute(path).ok()).collect()
     }
 
-    pub(crate) fn executors(&self, tokens: Option<ExecutorTokens>) -> ExecutorSettings {
+    pub(crate) fn executor_settings(&self, tokens: Option<ExecutorTokens>) -> ExecutorSettings {
         let variables = self.executor_environment_variables.clone().unwrap_or_default().0;
         ExecutorSettings {
             variables,
@@ -508,7 +509,7 @@ impl Flags {
     }
 
     /// Returns the eBPF options. `port` is the port on which the agent listens.
-    pub(crate) fn accounts(&self, port: u16, offered_ports: Vec<u16>) -> AccountsOptions {
+    pub(crate) fn accounts_options(&self, port: u16, offered_ports: Vec<u16>) -> AccountsOptions {
         AccountsOptions {
             enabled: self.ebpf,
             bpffs: self.bpffs.clone(),
@@ -519,7 +520,7 @@ impl Flags {
         }
     }
 
-    pub(crate) fn sandboxes(&self) -> SandboxOptions {
+    pub(crate) fn sandbox_options(&self) -> SandboxOptions {
         SandboxOptions {
             retention: Retention { delay: self.gc_delay, headroom: self.gc_disk_headroom },
             disk_watch_interval: self.disk_watch_interval,
@@ -527,7 +528,7 @@ impl Flags {
         }
     }
 
-    pub(crate) fn gpus(&self) -> GpuOptions {
+    pub(crate) fn gpu_options(&self) -> GpuOptions {
         GpuOptions { devices: self.gpu_devices.clone(), nvml_library: self.nvml_library.clone() }
     }
 
@@ -548,7 +549,7 @@ impl Flags {
             PortPolicy::Off => "off",
         };
         let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
-        let set = [
+        let values = [
             ("master", Some(master.to_owned())),
             ("master_user", self.master_user.as_ref().map(|user| user.name.clone())),
             ("ip", Some(self.ip.to_string())),
@@ -608,11 +609,12 @@ impl Flags {
         let flag = |(name, value): (&str, Option<String>)| {
             value.map(|value| v1::Flag { name: name.to_owned(), value: Some(value) })
         };
-        let named = self.identity.flag_values().chain(self.pages.flag_values());
-        let named = named.map(|(name, value)| (name, Some(value)));
-        set.into_iter()
+        let more_values = self.identity.flag_values().chain(self.pages.flag_values());
+        let more_values = more_values.map(|(name, value)| (name, Some(value)));
+        values
+            .into_iter()
             .chain(self.images.flag_values())
-            .chain(named)
+            .chain(more_values)
             .chain(self.access.flag_values())
             .filter_map(flag)
             .collect()
@@ -621,7 +623,7 @@ impl Flags {
 
 fn parse_fraction(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
-        Ok(part) if (0.0..=1.0).contains(&part) => Ok(part),
+        Ok(fraction) if (0.0..=1.0).contains(&fraction) => Ok(fraction),
         _ => Err("must be a number from 0 to 1, such as 0.1".to_owned()),
     }
 }
@@ -648,8 +650,8 @@ fn parse_interval(text: &str) -> Result<Duration, String> {
 
 /// Parses a size in Mesos' notation: `512KB`, `1.5GB`.
 fn parse_log_bytes(text: &str) -> Result<u64, String> {
-    let unit_at = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(unit_at);
+    let unit_start = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
+    let (number, unit) = text.split_at(unit_start);
     let factor = match unit {
         "B" => 1u64,
         "KB" => 1 << 10,
@@ -672,7 +674,7 @@ mod tests {
     use super::*;
 
     #[derive(clap::Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         flags: Flags,
     }
@@ -689,7 +691,7 @@ mod tests {
     fn hides_master_file_only_if_it_has_password() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         let master = format!("--master=file://{}", file.path().display());
-        let Line { flags } = clap::Parser::parse_from(["agent", master.as_str()]);
+        let CommandLine { flags } = clap::Parser::parse_from(["agent", master.as_str()]);
         let is_hidden = |content: &str| {
             std::fs::write(file.path(), content).expect("the file should be written");
             flags.secret_paths(flags.master_password_file()).iter().any(|path| path == file.path())
@@ -709,7 +711,7 @@ mod tests {
                 format!("--resources={value}"),
                 format!("--attributes={value}"),
             ];
-            <Line as clap::Parser>::try_parse_from(line).map(|line| line.flags)
+            <CommandLine as clap::Parser>::try_parse_from(line).map(|line| line.flags)
         };
         let flags = parse(&format!("file://{}", file.path().display())).expect("reads the file");
         assert_eq!(flags.resources.as_deref(), Some("cpus:2;mem:64"));
@@ -723,12 +725,13 @@ mod tests {
         assert_eq!(parse_log_bytes("100MB"), Ok(100 << 20));
         assert_eq!(parse_log_bytes("0.5GB"), Ok(512 << 20));
         assert_eq!(parse_log_bytes("65536B"), Ok(65536));
-        let variables = |text| environment_variables(text).map(|read| read.0);
-        let set = variables(r#"{"A": "1", "B": ""}"#).unwrap();
-        assert_eq!(set, [("A".to_owned(), "1".to_owned()), ("B".to_owned(), String::new())]);
-        for (bad, why) in [(r#"{"A": 1}"#, "must be a string"), ("{", "JSON"), ("/nowhere", "read")]
+        let variables = |text| environment_variables(text).map(|parsed| parsed.0);
+        let pairs = variables(r#"{"A": "1", "B": ""}"#).unwrap();
+        assert_eq!(pairs, [("A".to_owned(), "1".to_owned()), ("B".to_owned(), String::new())]);
+        for (bad, reason) in
+            [(r#"{"A": 1}"#, "must be a string"), ("{", "JSON"), ("/nowhere", "read")]
         {
-            assert!(variables(bad).unwrap_err().contains(why), "{bad}");
+            assert!(variables(bad).unwrap_err().contains(reason), "{bad}");
         }
         assert!(reregistration_timeout("16secs").unwrap_err().contains("15secs"));
         for bad in ["", "5", "MB", "-1MB", "1TB", "1KB", "nanGB"] {

@@ -37,11 +37,11 @@ const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// elections and master restarts finish quickly.
 const PAUSES: Pauses = Pauses { first: Duration::from_millis(5), longest: Duration::from_secs(2) };
 /// If a connection to the master lasted at least this long, the agent reconnects without backoff.
-const GOOD_LINK: Duration = Duration::from_millis(500);
+const STABLE_LINK_DURATION: Duration = Duration::from_millis(500);
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Connect timeout if there are other masters to try. Long enough for TCP to retransmit once.
-const CONNECT_TIMEOUT_OF_MANY: Duration = Duration::from_millis(1500);
+const MULTI_MASTER_CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Delay between attempts to connect to a master that ZooKeeper announces as the new leader, while that master does not
 /// accept the agent's stream.
 const SUCCESSOR_PAUSE: Duration = Duration::from_secs(5);
@@ -107,7 +107,7 @@ impl Masters {
     }
 
     /// Returns `--master` with any password redacted.
-    pub(crate) fn shown(&self) -> String {
+    pub(crate) fn redacted(&self) -> String {
         self.detector.locator().to_string()
     }
 
@@ -123,7 +123,7 @@ impl Masters {
     }
 
     fn connect_timeout(&self) -> Duration {
-        if self.is_single_address() { CONNECT_TIMEOUT } else { CONNECT_TIMEOUT_OF_MANY }
+        if self.is_single_address() { CONNECT_TIMEOUT } else { MULTI_MASTER_CONNECT_TIMEOUT }
     }
 
     fn is_single_address(&self) -> bool {
@@ -144,16 +144,16 @@ impl Masters {
 
 /// Keeps a stream to the leading master open, and reconnects whenever it ends, until the event loop stops. Publishes
 /// the leader's host name in `host`.
-pub(crate) async fn keep(
+pub(crate) async fn keep_connected(
     masters: Masters,
     local: LocalMasters,
     events: mpsc::Sender<LinkEvent>,
     host: watch::Sender<String>,
 ) {
     let mut leader_search = masters.detector.leader_search(PAUSES);
-    let mut reports = FailureLog::new(masters.shown());
-    let (all, detector) = (local.clone(), masters.detector.clone());
-    tokio::spawn(async move { all.protect_all(&detector).await });
+    let mut failure_log = FailureLog::new(masters.redacted());
+    let (protector, detector) = (local.clone(), masters.detector.clone());
+    tokio::spawn(async move { protector.protect_all(&detector).await });
     for number in 1.. {
         let link = LinkId(number);
         let next = tokio::select! {
@@ -164,7 +164,7 @@ pub(crate) async fn keep(
         let address = match next {
             Ok(address) => address,
             Err(error) => {
-                reports.failed(&error);
+                failure_log.failed(&error);
                 continue;
             }
         };
@@ -175,24 +175,26 @@ pub(crate) async fn keep(
             Ok((handle, stream)) => {
                 let began = tokio::time::Instant::now();
                 leader_search.established();
-                reports = FailureLog::new(masters.shown());
+                failure_log = FailureLog::new(masters.redacted());
                 host.send_if_modified(|host| {
                     std::mem::replace(host, address.host().to_owned()) != address.host()
                 });
-                let successor = successor(&masters, &local, &leader_search);
+                let successor = wait_for_new_leader(&masters, &local, &leader_search);
                 let Ok(leader) = forward(link, handle, stream, &events, successor).await else {
                     return;
                 };
-                leader_search.lost(began.elapsed() >= GOOD_LINK);
+                leader_search.lost(began.elapsed() >= STABLE_LINK_DURATION);
                 leader_search.refused(leader.as_deref());
             }
             Err(error) => {
                 leader_search.refused(error.leader());
                 match &error {
                     DialError::Connect { source, .. } if source.is_untrusted_peer() => {
-                        reports.log_untrusted_peer(&error);
+                        failure_log.log_untrusted_peer(&error);
                     }
-                    DialError::Open { status, .. } if is_refusal(status) => reports.refused(&error),
+                    DialError::Open { status, .. } if is_refusal(status) => {
+                        failure_log.refused(&error)
+                    }
                     _ if error.leader().is_some() => {
                         tracing::debug!(
                             leader = error.leader(),
@@ -200,7 +202,7 @@ pub(crate) async fn keep(
                              the leader"
                         );
                     }
-                    _ => reports.failed(&error),
+                    _ => failure_log.failed(&error),
                 }
             }
         }
@@ -291,7 +293,7 @@ enum DialError {
     #[error("could not open a gRPC stream to the master at {address}: {}", .status.message())]
     Open { address: Address, status: Box<tonic::Status> },
     #[error("the master at {address} accepted the connection but does not respond")]
-    Silent { address: Address },
+    NoResponse { address: Address },
 }
 
 impl DialError {
@@ -299,7 +301,7 @@ impl DialError {
     fn leader(&self) -> Option<&str> {
         match self {
             DialError::Open { status, .. } => leader_of(status),
-            DialError::Connect { .. } | DialError::Silent { .. } => None,
+            DialError::Connect { .. } | DialError::NoResponse { .. } => None,
         }
     }
 }
@@ -316,7 +318,7 @@ async fn open(
 ) -> Result<(LinkHandle, Stream), DialError> {
     let connect_error = |source| DialError::Connect { address: address.clone(), source };
     let transport_error =
-        |error: tonic::transport::Error| connect_error(local_masters::DialError::of(error));
+        |error: tonic::transport::Error| connect_error(local_masters::DialError::from_error(error));
     let endpoint = masters.endpoint(address).map_err(transport_error)?;
     let channel: Channel = if masters.identity.is_encrypted() {
         let timeout = masters.connect_timeout();
@@ -328,12 +330,12 @@ async fn open(
     };
     let (close, closed) = oneshot::channel();
     let (handle, messages, back_pressure) = outgoing::queue(close);
-    let mut client = AgentLinkClient::new(masters.identity.on(channel))
+    let mut client = AgentLinkClient::new(masters.identity.wrap(channel))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(usize::MAX);
     let connecting = client.connect(messages);
     let answer = tokio::time::timeout(ANSWER_TIMEOUT, connecting).await;
-    let answer = answer.map_err(|_| DialError::Silent { address: address.clone() })?;
+    let answer = answer.map_err(|_| DialError::NoResponse { address: address.clone() })?;
     let incoming = answer
         .map_err(|status| DialError::Open { address: address.clone(), status: Box::new(status) })?
         .into_inner();
@@ -345,7 +347,7 @@ struct LoopGone;
 
 /// Waits until ZooKeeper announces a new leading master and that master accepts a stream, then returns its address. The
 /// announcement may be wrong, so the agent stays with its current master until the new master has accepted.
-async fn successor(
+async fn wait_for_new_leader(
     masters: &Masters,
     local: &LocalMasters,
     leader_search: &LeaderSearch,
@@ -385,7 +387,7 @@ async fn forward(
     let mut successor = std::pin::pin!(successor);
     loop {
         let next_message = async {
-            stream.back_pressure.wait_for_room().await;
+            stream.back_pressure.wait_for_capacity().await;
             stream.incoming.message().await
         };
         tokio::select! {
@@ -433,18 +435,18 @@ mod tests {
 
     use super::*;
 
-    fn read(master: &str) -> Result<Masters, MasterAddressError> {
+    fn parse_masters(master: &str) -> Result<Masters, MasterAddressError> {
         Masters::parse(master, Identity::default(), Duration::from_secs(120), false)
     }
 
     #[test]
     fn parses_master_flag_and_redacts_password() {
-        let masters = read("10.0.0.1,[::1]:5050").unwrap();
-        assert_eq!(masters.shown(), "10.0.0.1:5050,[::1]:5050");
+        let masters = parse_masters("10.0.0.1,[::1]:5050").unwrap();
+        assert_eq!(masters.redacted(), "10.0.0.1:5050,[::1]:5050");
         assert_eq!(masters.first_host(), "10.0.0.1");
-        assert_eq!(read("zk://me:pw@a/m").unwrap().shown(), "zk://me:***@a:2181/m");
+        assert_eq!(parse_masters("zk://me:pw@a/m").unwrap().redacted(), "zk://me:***@a:2181/m");
         for bad in ["", "host:", ":5050", "host:0", "host:99999", "host/path:5050", "zk://a"] {
-            assert!(read(bad).is_err(), "{bad}");
+            assert!(parse_masters(bad).is_err(), "{bad}");
         }
     }
 
@@ -503,14 +505,14 @@ mod tests {
         address
     }
 
-    fn keep_linked(masters: &str) -> (mpsc::Receiver<LinkEvent>, tokio::task::JoinHandle<()>) {
+    fn spawn_link(masters: &str) -> (mpsc::Receiver<LinkEvent>, tokio::task::JoinHandle<()>) {
         let (events, inbox) = mpsc::channel(1);
         let (host, _) = watch::channel(String::new());
         let local = LocalMasters::new(None, None);
-        (inbox, tokio::spawn(keep(read(masters).unwrap(), local, events, host)))
+        (inbox, tokio::spawn(keep_connected(parse_masters(masters).unwrap(), local, events, host)))
     }
 
-    async fn comes_up(inbox: &mut mpsc::Receiver<LinkEvent>) -> (LinkId, LinkHandle) {
+    async fn expect_link_up(inbox: &mut mpsc::Receiver<LinkEvent>) -> (LinkId, LinkHandle) {
         match inbox.recv().await {
             Some(LinkEvent::Up { link, handle }) => (link, handle),
             other => panic!("the link must come up first: {other:?}"),
@@ -520,10 +522,10 @@ mod tests {
     #[tokio::test]
     async fn reconnects_after_link_closes() {
         let address = serve(DisconnectingMaster).await;
-        let (mut inbox, keeping) = keep_linked(&address);
+        let (mut inbox, link_task) = spawn_link(&address);
         let mut last = 0;
         for _ in 0..3 {
-            let (link, handle) = comes_up(&mut inbox).await;
+            let (link, handle) = expect_link_up(&mut inbox).await;
             assert!(link.0 > last, "link ids must increase");
             last = link.0;
             handle.send(AgentToMaster::default(), |_| None).unwrap();
@@ -534,15 +536,15 @@ mod tests {
             assert!(matches!(inbox.recv().await, Some(LinkEvent::Down { link }) if link.0 == last));
         }
         drop(inbox);
-        keeping.await.unwrap();
+        link_task.await.unwrap();
     }
 
     #[tokio::test]
     async fn follows_redirect_to_leader_without_backoff() {
         let leader = serve(DisconnectingMaster).await;
-        let knows = serve(Follower(Some(leader))).await;
-        let (mut inbox, _keeping) = keep_linked(&knows);
-        comes_up(&mut inbox).await;
+        let follower = serve(Follower(Some(leader))).await;
+        let (mut inbox, _link_task) = spawn_link(&follower);
+        expect_link_up(&mut inbox).await;
     }
 
     #[tokio::test]
@@ -551,16 +553,18 @@ mod tests {
         let unreachable = tokio::net::TcpSocket::new_v4().unwrap();
         unreachable.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let unreachable = unreachable.local_addr().unwrap();
-        let (knows_not, leader) = (serve(Follower(None)).await, serve(DisconnectingMaster).await);
-        let (mut inbox, _keeping) = keep_linked(&format!("{unreachable},{knows_not},{leader}"));
-        comes_up(&mut inbox).await;
+        let (leaderless_follower, leader) =
+            (serve(Follower(None)).await, serve(DisconnectingMaster).await);
+        let (mut inbox, _link_task) =
+            spawn_link(&format!("{unreachable},{leaderless_follower},{leader}"));
+        expect_link_up(&mut inbox).await;
     }
 
     #[tokio::test]
     async fn a_dropped_handle_closes_the_link() {
         let address = serve(DisconnectingMaster).await;
-        let (mut inbox, _keeping) = keep_linked(&address);
-        let (first, handle) = comes_up(&mut inbox).await;
+        let (mut inbox, _link_task) = spawn_link(&address);
+        let (first, handle) = expect_link_up(&mut inbox).await;
         drop(handle);
         assert!(matches!(inbox.recv().await, Some(LinkEvent::Down { link }) if link == first));
     }

@@ -39,7 +39,7 @@ pub(crate) struct MeterTarget {
 /// Resource usage of one task.
 #[derive(Clone, Debug)]
 pub(crate) struct Reading {
-    pub(crate) of: MeterTarget,
+    pub(crate) target: MeterTarget,
     pub(crate) usage: Usage,
     /// The task's eBPF counters; `None` if eBPF does not track it.
     pub(crate) kernel: Option<accounting::Usage>,
@@ -50,8 +50,8 @@ pub(crate) struct Reading {
 /// The enabled eBPF features, and the reason why each remaining feature is disabled.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Features {
-    pub(crate) on: BTreeSet<Feature>,
-    pub(crate) off: BTreeMap<Feature, String>,
+    pub(crate) enabled: BTreeSet<Feature>,
+    pub(crate) disabled: BTreeMap<Feature, String>,
 }
 
 /// Usage of several tasks, sorted by framework and task.
@@ -64,17 +64,17 @@ pub(crate) struct Readings {
 impl Reading {
     /// Returns the task's eBPF statistics for the features that are on.
     pub(crate) fn kernel(&self, features: &Features) -> Option<KernelStatistics> {
-        self.kernel.as_ref().map(|usage| kernel::statistics(usage, &features.on))
+        self.kernel.as_ref().map(|usage| kernel::statistics(usage, &features.enabled))
     }
 }
 
 impl Features {
-    fn new(all: BTreeMap<Feature, Status>) -> Self {
+    fn new(statuses: BTreeMap<Feature, Status>) -> Self {
         let mut features = Features::default();
-        for (feature, status) in all {
+        for (feature, status) in statuses {
             match status {
-                Status::On => drop(features.on.insert(feature)),
-                Status::Off(reason) => drop(features.off.insert(feature, reason)),
+                Status::On => drop(features.enabled.insert(feature)),
+                Status::Off(reason) => drop(features.disabled.insert(feature, reason)),
             }
         }
         features
@@ -83,12 +83,12 @@ impl Features {
     /// Lists the eBPF features that are disabled, each with the reason and with the fallback that the agent uses
     /// instead.
     pub(crate) fn disabled(&self) -> Vec<FeatureOff> {
-        let off = |(feature, reason): (&Feature, &String)| FeatureOff {
+        let to_proto = |(feature, reason): (&Feature, &String)| FeatureOff {
             name: feature.name().to_owned(),
             reason: reason.clone(),
             instead: feature.fallback().to_owned(),
         };
-        self.off.iter().map(off).collect()
+        self.disabled.iter().map(to_proto).collect()
     }
 }
 
@@ -99,12 +99,12 @@ pub(crate) struct Meter {
     containers: Option<Containerizer>,
     clock: Clock,
     /// Serializes measurements, so that concurrent callers do not multiply the load.
-    turn: Arc<Mutex<()>>,
+    measuring: Arc<Mutex<()>>,
 }
 
 impl Meter {
     pub(crate) fn new(view: View, containers: Containerizer, clock: Clock) -> Self {
-        Meter { view, containers: Some(containers), clock, turn: Arc::default() }
+        Meter { view, containers: Some(containers), clock, measuring: Arc::default() }
     }
 
     /// Creates a meter for an agent without containers.
@@ -114,21 +114,21 @@ impl Meter {
             view: View::default(),
             containers: None,
             clock: Clock::start(),
-            turn: Arc::default(),
+            measuring: Arc::default(),
         }
     }
 
     /// Measures all running tasks, and returns totals that include ended tasks. Skips a task that ends meanwhile.
     /// Blocks to read a few cgroup files per task and the eBPF maps.
-    pub(crate) fn all(&self) -> (Readings, Totals) {
+    pub(crate) fn measure_all(&self) -> (Readings, Totals) {
         let Some(containers) = &self.containers else { return Default::default() };
-        let _turn = self.turn();
+        let _guard = self.lock_measuring();
         let features = Features::new(containers.features());
         let (mut kernel, totals) = containers.accounts().usage_snapshot();
         let tasks = self.view.metered(None).into_iter();
-        let read = |of: MeterTarget| {
-            let kernel = kernel.remove(&of.container);
-            self.reading(containers, of, kernel, &features)
+        let read = |target: MeterTarget| {
+            let kernel = kernel.remove(&target.container);
+            self.reading(containers, target, kernel, &features)
         };
         let tasks = tasks.filter_map(read).collect();
         (Readings { tasks, features }, totals)
@@ -137,7 +137,7 @@ impl Meter {
     /// Measures only the running tasks that match `wanted`.
     pub(crate) fn measure_matching(&self, wanted: impl Fn(&MeterTarget) -> bool) -> Readings {
         let Some(containers) = &self.containers else { return Readings::default() };
-        let _turn = self.turn();
+        let _guard = self.lock_measuring();
         let features = Features::new(containers.features());
         let tasks = self.view.metered(None).into_iter().filter(wanted);
         let tasks = self.measure_each(containers, tasks, &features);
@@ -148,12 +148,12 @@ impl Meter {
     /// task, oldest first.
     pub(crate) fn measure_task(&self, key: &(FrameworkId, TaskId)) -> (Readings, Vec<Denial>) {
         let Some(containers) = &self.containers else { return Default::default() };
-        let _turn = self.turn();
+        let _guard = self.lock_measuring();
         let features = Features::new(containers.features());
         let accounts = containers.accounts();
         let tasks =
             self.measure_each(containers, self.view.metered(Some(key)).into_iter(), &features);
-        let refusals = tasks.iter().flat_map(|task| accounts.denials(&task.of.container));
+        let refusals = tasks.iter().flat_map(|task| accounts.denials(&task.target.container));
         let denials = refusals.filter_map(|refusal| kernel::denial(&refusal)).collect();
         (Readings { tasks, features }, denials)
     }
@@ -166,40 +166,40 @@ impl Meter {
         tasks: impl Iterator<Item = MeterTarget>,
         features: &Features,
     ) -> Vec<Reading> {
-        let read = |of: MeterTarget| {
-            let kernel = containers.accounts().usage(&of.container);
-            self.reading(containers, of, kernel, features)
+        let read = |target: MeterTarget| {
+            let kernel = containers.accounts().usage(&target.container);
+            self.reading(containers, target, kernel, features)
         };
         tasks.filter_map(read).collect()
     }
 
-    fn turn(&self) -> MutexGuard<'_, ()> {
-        self.turn.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_measuring(&self) -> MutexGuard<'_, ()> {
+        self.measuring.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn reading(
         &self,
         containers: &Containerizer,
-        of: MeterTarget,
+        target: MeterTarget,
         kernel: Option<accounting::Usage>,
         features: &Features,
     ) -> Option<Reading> {
-        let usage = containers.usage(&of.container)?;
-        let mut statistics = statistics(&of, &usage, self.clock.now().unix_secs_f64());
+        let usage = containers.usage(&target.container)?;
+        let mut statistics = statistics(&target, &usage, self.clock.now().unix_secs_f64());
         if let Some(kernel) = &kernel {
-            kernel::fill(&mut statistics, &kernel.counters, &features.on);
+            kernel::fill(&mut statistics, &kernel.counters, &features.enabled);
         }
-        Some(Reading { of, usage, kernel, statistics })
+        Some(Reading { target, usage, kernel, statistics })
     }
 }
 
 /// Converts usage to Mesos' format. `timestamp` is in Unix seconds. Values that are not measured stay unset.
-fn statistics(of: &MeterTarget, usage: &Usage, timestamp: f64) -> v1::ResourceStatistics {
+fn statistics(target: &MeterTarget, usage: &Usage, timestamp: f64) -> v1::ResourceStatistics {
     let count = |count: u64| Some(u32::try_from(count).unwrap_or(u32::MAX));
     let mut statistics = v1::ResourceStatistics {
         timestamp,
-        cpus_limit: of.cpus_limit,
-        cpus_soft_limit: Some(of.cpus),
+        cpus_limit: target.cpus_limit,
+        cpus_soft_limit: Some(target.cpus),
         threads: usage.pids.and_then(count),
         ..v1::ResourceStatistics::default()
     };
@@ -217,7 +217,7 @@ fn statistics(of: &MeterTarget, usage: &Usage, timestamp: f64) -> v1::ResourceSt
         statistics.mem_total_memsw_bytes = Some(memory.bytes.saturating_add(memory.swap_bytes));
         statistics.mem_limit_bytes = limit(memory.limit_bytes);
         statistics.mem_soft_limit_bytes =
-            Some(limit(memory.soft_limit_bytes).unwrap_or(of.memory_bytes));
+            Some(limit(memory.soft_limit_bytes).unwrap_or(target.memory_bytes));
         // As in Mesos, RSS is anonymous memory, and "file" equals "cache".
         statistics.mem_rss_bytes = Some(memory.anon_bytes);
         statistics.mem_anon_bytes = Some(memory.anon_bytes);
@@ -239,7 +239,7 @@ mod tests {
 
     #[test]
     fn statistics_are_in_mesos_units() {
-        let of = MeterTarget {
+        let target = MeterTarget {
             framework: "f".into(),
             task: "t".into(),
             name: "t".to_owned(),
@@ -267,7 +267,7 @@ mod tests {
             ..MemoryUsage::default()
         };
         let usage = Usage { cpu: Some(cpu), memory: Some(memory), pids: Some(3) };
-        let reported = statistics(&of, &usage, 1.5);
+        let reported = statistics(&target, &usage, 1.5);
         assert_eq!((reported.timestamp, reported.cpus_user_time_secs), (1.5, Some(1.5)));
         assert_eq!(
             (reported.cpus_throttled_time_secs, reported.cpus_nr_periods),
@@ -282,9 +282,9 @@ mod tests {
         assert_eq!(reported.threads, Some(3));
         let memory = MemoryUsage { soft_limit_bytes: u64::MAX, ..MemoryUsage::default() };
         let usage = Usage { memory: Some(memory), ..Usage::default() };
-        let requested = statistics(&of, &usage, 1.5).mem_soft_limit_bytes;
+        let requested = statistics(&target, &usage, 1.5).mem_soft_limit_bytes;
         assert_eq!(requested, Some(48 << 20), "the kernel has no soft limit");
-        let nothing = statistics(&of, &Usage::default(), 1.5);
+        let nothing = statistics(&target, &Usage::default(), 1.5);
         assert_eq!((nothing.cpus_soft_limit, nothing.cpus_user_time_secs), (Some(0.5), None));
         assert_eq!((nothing.mem_total_bytes, nothing.threads), (None, None));
     }

@@ -23,7 +23,7 @@ use crate::view::View;
 pub(crate) use tasks::register as register_tasks;
 
 /// Gauges for non-terminal task states.
-const NOW: [(TaskState, &str); 4] = [
+const ACTIVE_STATES: [(TaskState, &str); 4] = [
     (TaskState::TaskStaging, "slave/tasks_staging"),
     (TaskState::TaskStarting, "slave/tasks_starting"),
     (TaskState::TaskRunning, "slave/tasks_running"),
@@ -31,7 +31,7 @@ const NOW: [(TaskState, &str); 4] = [
 ];
 
 /// Counters for terminal task states.
-const ENDED: [(TaskState, &str); 7] = [
+const TERMINAL_STATES: [(TaskState, &str); 7] = [
     (TaskState::TaskFinished, "slave/tasks_finished"),
     (TaskState::TaskFailed, "slave/tasks_failed"),
     (TaskState::TaskKilled, "slave/tasks_killed"),
@@ -85,9 +85,9 @@ pub(crate) fn register_store(metrics: &Metrics, store: &Store) {
 pub(crate) fn register_device_guard(metrics: &Metrics, containers: Containerizer) {
     metrics.source(move |readings| {
         let Some(guard) = containers.device_guard() else { return };
-        let shown = |is: bool| f64::from(u8::from(is));
-        readings.gauge("slave/devices_guarded", shown(guard != DeviceGuard::Unguarded));
-        readings.gauge("slave/devices_guarded_by_ebpf", shown(guard == DeviceGuard::Ebpf));
+        let as_gauge = |flag: bool| f64::from(u8::from(flag));
+        readings.gauge("slave/devices_guarded", as_gauge(guard != DeviceGuard::Unguarded));
+        readings.gauge("slave/devices_guarded_by_ebpf", as_gauge(guard == DeviceGuard::Ebpf));
     });
 }
 
@@ -129,7 +129,7 @@ fn read_view(view: &View, readings: &mut Readings) {
         let tasks = state.iter().filter_map(|state| counts.tasks.get(state)).sum::<usize>();
         readings.gauge(name, tasks as f64);
     };
-    for (state, name) in NOW {
+    for (state, name) in ACTIVE_STATES {
         count(name, &[state]);
     }
     let executors = &counts.executors;
@@ -137,8 +137,8 @@ fn read_view(view: &View, readings: &mut Readings) {
     readings.gauge("slave/executors_running", executors.running as f64);
     readings.gauge("slave/executors_terminating", executors.terminating as f64);
     for name in &RESOURCES {
-        let of = |quantities: &Quantities| quantities.get(name).to_f64();
-        let (total, used) = (of(&counts.total), of(&counts.used));
+        let amount = |quantities: &Quantities| quantities.get(name).to_f64();
+        let (total, used) = (amount(&counts.total), amount(&counts.used));
         readings.gauge(format!("slave/{name}_total"), total);
         readings.gauge(format!("slave/{name}_used"), used);
         let percent = if total > 0.0 { used / total } else { 0.0 };
@@ -163,7 +163,7 @@ fn read_sandboxes(sandboxes: &Sandboxes, readings: &mut Readings) {
 
 fn read_statistics(statistics: &Statistics, readings: &mut Readings) {
     let ended = |state| statistics.tasks_ended.get(&state).copied().unwrap_or_default();
-    for (state, name) in ENDED {
+    for (state, name) in TERMINAL_STATES {
         readings.counter(name, ended(state));
     }
     for (name, value) in [
@@ -202,7 +202,7 @@ mod tests {
         errors.inc();
         fetches.succeeded.add(3);
         fetches.failed.add(2);
-        let shown = metrics.snapshot();
+        let snapshot = metrics.snapshot();
         for (name, value) in [
             ("slave/cpus_revocable_total", 0.0),
             ("slave/mem_revocable_used", 0.0),
@@ -215,7 +215,7 @@ mod tests {
             ("containerizer/fetcher/cache_size_total_bytes", 0.0),
             ("containerizer/fetcher/cache_size_used_bytes", 7.0),
         ] {
-            assert_eq!(shown.get(name), Some(&value), "{name}");
+            assert_eq!(snapshot.get(name), Some(&value), "{name}");
         }
     }
 }

@@ -20,7 +20,7 @@ use mezzo_access::{
 use mezzo_agent_container::{ContainerEvent, ObservedState};
 use mezzo_agent_containerizer::gpus::{self, DiscoverError, GpuOptions, Gpus, Inventory};
 use mezzo_agent_containerizer::host::clock::Clock;
-use mezzo_agent_containerizer::host::open_directory::{closed_above, create_open};
+use mezzo_agent_containerizer::host::open_directory::{create_traversable, untraversable_ancestor};
 use mezzo_agent_containerizer::isolators::{AllowedDevicesError, Isolators};
 use mezzo_agent_containerizer::secrets::Secrets;
 use mezzo_agent_containerizer::volumes::{DiskError, VolumeRoot, Volumes, check_disks};
@@ -80,9 +80,9 @@ pub enum AgentError {
     Access(#[source] AccessError),
     #[error(transparent)]
     Master(MasterAddressError),
-    #[error("could not use {path} as {what}; choose another with {flag}")]
+    #[error("could not use {path} as {purpose}; choose another with {flag}")]
     Directory {
-        what: &'static str,
+        purpose: &'static str,
         flag: &'static str,
         path: PathBuf,
         #[source]
@@ -107,7 +107,7 @@ pub enum AgentError {
     #[error(
         "--ports-policy=enforce is not available on this machine: {0}; fix the cause or use --ports-policy=observe"
     )]
-    Unguarded(String),
+    PortsNotEnforceable(String),
     #[error("could not apply --ports-policy=enforce")]
     OfferedPorts(#[source] OfferedPortsError),
     #[error("could not determine the ephemeral ports")]
@@ -146,7 +146,7 @@ pub enum AgentError {
         "could not create an inotify instance for following sandbox files; check the sysctl \
          fs.inotify.max_user_instances"
     )]
-    Follow(#[source] io::Error),
+    Inotify(#[source] io::Error),
     #[error("could not set up the API")]
     Api(#[source] api::RoutesError),
     #[error(
@@ -155,9 +155,9 @@ pub enum AgentError {
     )]
     Loop(#[source] Box<dyn std::error::Error + Send + Sync>),
     #[error("restarting the agent to reopen its checkpoint store; tasks keep running")]
-    StartAgain(#[source] WriteError),
+    ReopenStore(#[source] WriteError),
     #[error("the master banned this agent from the cluster: {0}")]
-    Barred(String),
+    Banned(String),
 }
 
 impl From<LoopError> for AgentError {
@@ -211,16 +211,16 @@ impl PreparedAgent {
         if !nix::unistd::geteuid().is_root() {
             return Err(AgentError::NotRoot);
         }
-        let is_closed = flags.access.is_closed(&flags.identity);
-        if !flags.ip.is_loopback() && !flags.insecure && !is_closed {
+        let is_authenticated = flags.access.authenticates_all_apis(&flags.identity);
+        if !flags.ip.is_loopback() && !flags.insecure && !is_authenticated {
             return Err(AgentError::NotLoopback(flags.ip));
         }
         let clock = Clock::start();
         let identity = Identity::read(&flags.identity).map_err(AgentError::Identity)?;
-        let work_dir = directory(&flags.work_dir, "work directory", "--work-dir")?;
-        if let Some(closed) = closed_above(&work_dir) {
+        let work_dir = prepare_directory(&flags.work_dir, "work directory", "--work-dir")?;
+        if let Some(inaccessible) = untraversable_ancestor(&work_dir) {
             tracing::warn!(
-                closed = %closed.display(),
+                closed = %inaccessible.display(),
                 "a parent of the work directory is not accessible to other users, so non-root \
                  tasks cannot open their sandbox files by absolute path; run `chmod o+x` on that \
                  parent, or choose another --work-dir"
@@ -234,14 +234,15 @@ impl PreparedAgent {
         if let Some(path) = &master_password_file {
             warn_unless_private(path);
         }
-        let runtime_dir = directory(&flags.runtime_dir, "runtime directory", "--runtime-dir")?;
-        let launcher = launcher(flags.launcher.as_deref())?;
+        let runtime_dir =
+            prepare_directory(&flags.runtime_dir, "runtime directory", "--runtime-dir")?;
+        let launcher = launcher_path(flags.launcher.as_deref())?;
         // GPU discovery is slow if the driver has to initialize first.
-        let gpus = Isolators::with_gpus(&flags.isolation).then(|| {
-            let options = flags.gpus();
+        let gpus = Isolators::includes_gpus(&flags.isolation).then(|| {
+            let options = flags.gpu_options();
             task::spawn_blocking(move || gpus::discover(&options))
         });
-        if gpus.is_none() && flags.gpus() != GpuOptions::default() {
+        if gpus.is_none() && flags.gpu_options() != GpuOptions::default() {
             return Err(AgentError::GpusNotIsolated(flags.isolation.clone()));
         }
         let attributes = Attributes::parse(flags.attributes.as_deref().unwrap_or_default())
@@ -257,19 +258,23 @@ impl PreparedAgent {
         marker::check(&runtime_dir, &work_dir, id).map_err(AgentError::Marker)?;
         let inventory = match gpus {
             None => None,
-            Some(found) => match timeout(GPU_DISCOVERY_TIMEOUT, found).await {
-                Ok(found) => Some(found.unwrap_or_else(|_| Ok(Inventory::default()))),
-                Err(_) => Some(Err(DiscoverError::Stuck(GPU_DISCOVERY_TIMEOUT.as_secs()))),
+            Some(discovery) => match timeout(GPU_DISCOVERY_TIMEOUT, discovery).await {
+                Ok(joined) => Some(joined.unwrap_or_else(|_| Ok(Inventory::default()))),
+                Err(_) => Some(Err(DiscoverError::Timeout(GPU_DISCOVERY_TIMEOUT.as_secs()))),
             },
         };
         let inventory = inventory.transpose().map_err(AgentError::Gpus)?;
-        let found = inventory.as_ref().map(Inventory::len);
-        let resources =
-            machine::resources(flags.resources.as_deref(), &flags.default_role, &work_dir, found)
-                .map_err(AgentError::Resources)?;
+        let gpu_count = inventory.as_ref().map(Inventory::len);
+        let resources = machine::resources(
+            flags.resources.as_deref(),
+            &flags.default_role,
+            &work_dir,
+            gpu_count,
+        )
+        .map_err(AgentError::Resources)?;
         check_disks(&work_dir, &resources).map_err(AgentError::Disk)?;
-        let offered = usize::try_from(resources.gpus().thousandths() / 1000).unwrap_or(0);
-        let gpus = Gpus::new(inventory.unwrap_or_default(), offered);
+        let offered_gpus = usize::try_from(resources.gpus().thousandths() / 1000).unwrap_or(0);
+        let gpus = Gpus::new(inventory.unwrap_or_default(), offered_gpus);
         let address = SocketAddr::new(flags.ip, flags.port);
         let listen_error = |source| AgentError::Listen { address, source };
         let (listener, port_reservation) = port::listen(address).await.map_err(listen_error)?;
@@ -313,13 +318,13 @@ impl PreparedAgent {
             isolation_options: flags
                 .isolation_options(self.gpus.clone())
                 .map_err(AgentError::Devices)?,
-            accounts: flags.accounts(self.address.port(), offered_ports),
+            accounts: flags.accounts_options(self.address.port(), offered_ports),
             master_user: flags.master_user.as_ref().map(|user| user.uid),
-            sandboxes: flags.sandboxes(),
+            sandboxes: flags.sandbox_options(),
             agent_endpoint: SocketAddr::new(reachable_ip(self.address.ip()), self.address.port())
                 .to_string(),
             port_reservation: Some(Arc::clone(&self.port_reservation)),
-            executors: flags.executors(self.access.tokens.clone()),
+            executors: flags.executor_settings(self.access.tokens.clone()),
             secrets: Secrets::new(flags.secrets.as_deref()),
             hidden: own_files.into_iter().chain(secret_paths).collect(),
             // The agent has raised its own open file limit for its connections; tasks get the original limit.
@@ -363,7 +368,7 @@ impl AgentWithContainers {
         let now = prepared.clock.now();
         let core =
             Core::recover(now, config, checkpoint, &observed, ids).map_err(AgentError::Recover)?;
-        containers.account();
+        containers.start_accounting();
         mezzo_fault_points::hit!("agent.start.recovered");
         tracing::info!(tasks, containers = observed.len(), "recovered tasks and containers");
         Ok(RecoveredAgent { prepared, containers, events, core })
@@ -410,21 +415,24 @@ impl RecoveredAgent {
             view.apply(change);
         }
         let metrics = Metrics::new();
-        let (statistics, counted) = watch::channel(core.statistics().clone());
+        let (statistics, statistics_receiver) = watch::channel(core.statistics().clone());
         let recovery = clock.now().since(0);
         let sandboxes = containers.sandboxes().clone();
         let locks = sandboxes.locks();
-        metrics::register(&metrics, view.clone(), counted, sandboxes, clock, recovery);
+        metrics::register(&metrics, view.clone(), statistics_receiver, sandboxes, clock, recovery);
         metrics::register_store(&metrics, records.store());
         let volumes = VolumeQueue::new(Volumes::start(&work_dir, core.total()));
         let launch_times = LaunchTimes::new(metrics.timer("containerizer/launch_ms"));
         let open_files = OpenFiles::new(raise_open_files());
         let files = Files::new(view.clone(), &work_dir, locks, open_files);
-        let files = files.map_err(AgentError::Follow)?;
+        let files = files.map_err(AgentError::Inotify)?;
         let store = records.store().clone();
         let connections = connection_limit_for(raise_open_files(), Share::Half);
         let limits = Limits { peer: flags.peer_timeout, ..Limits::new(connections) };
-        let limiter = ConnectionLimiter::new(connections, flags.access.is_closed(&flags.identity));
+        let limiter = ConnectionLimiter::new(
+            connections,
+            flags.access.authenticates_all_apis(&flags.identity),
+        );
         let ephemeral_ports = offered_ports::ephemeral().map_err(AgentError::EphemeralPorts)?;
         let port_load = PortLoad::new(&listener, limiter.clone(), ephemeral_ports)
             .map_err(|source| AgentError::Listen { address, source })?;
@@ -442,7 +450,7 @@ impl RecoveredAgent {
         metrics::register_tasks(&metrics, meter.clone());
         let (executors, executor_messages) = ExecutorHandle::new();
         let (host, master_hostname) = watch::channel(masters.first_host());
-        let shown = masters.shown();
+        let redacted_master = masters.redacted();
         let context = Context {
             view: view.clone(),
             meter,
@@ -453,23 +461,23 @@ impl RecoveredAgent {
             tokens,
             store: store.clone(),
             master_hostname,
-            flags: flags.flag_values(&shown),
+            flags: flags.flag_values(&redacted_master),
             start_time: clock.now().unix_secs_f64(),
             limits,
             budget: budget.clone(),
         };
         let router = api::router(context).await.map_err(AgentError::Api)?;
-        let lists = mezzo_plugins::lists(flags.access.acls.as_ref());
-        let router = Caller::before(router, lists, api::endpoint, api::GUARDED);
+        let acls = mezzo_plugins::current_acls(flags.access.acls.as_ref());
+        let router = Caller::add_middleware(router, acls, api::endpoint, api::GUARDED);
         let router = match authenticator {
-            Some(authenticator) => authenticator.before(router),
+            Some(authenticator) => authenticator.wrap(router),
             None => router,
         };
 
         let (link_events, links) = mpsc::channel(LINK_EVENTS_MAX);
         let master_user = flags.master_user.as_ref().map(|user| user.uid);
         let local = LocalMasters::new(Some(containers.accounts().clone()), master_user);
-        let linking = tokio::spawn(link::keep(masters, local, link_events, host));
+        let link_task = tokio::spawn(link::keep_connected(masters, local, link_events, host));
         let agent = Agent {
             core,
             clock,
@@ -485,23 +493,23 @@ impl RecoveredAgent {
         // Run the event loop on a runtime worker, so that messages to and from connections and containers need not wake
         // another thread.
         let inbox = Inbox { links, containers: events, executors: executor_messages };
-        let mut running = tokio::spawn(agent.run(inbox, heartbeat, shutdown));
+        let mut event_loop = tokio::spawn(agent.run(inbox, heartbeat, shutdown));
         mezzo_fault_points::hit!("agent.start.serving");
-        tracing::info!(%address, master = shown, "serving");
+        tracing::info!(%address, master = redacted_master, "serving");
         ready(address);
         let pages = flags.page_rules();
         let serving =
             mezzo_http_server::serve(listener, router, limits, limiter, budget, acceptor, pages);
         // Cancel safety does not matter here: this `select!` runs once, so the cancelled branches are never resumed.
         let outcome = tokio::select! {
-            outcome = &mut running => match outcome {
+            outcome = &mut event_loop => match outcome {
                 Ok(outcome) => outcome.map_err(AgentError::from),
                 Err(error) => Err(AgentError::Loop(Box::new(error))),
             },
-            reason = unguarded(&containers) => Err(AgentError::Unguarded(reason)),
+            reason = ports_enforcement_failure(&containers) => Err(AgentError::PortsNotEnforceable(reason)),
             never = serving => match never {},
         };
-        linking.abort();
+        link_task.abort();
         match outcome {
             Ok(Outcome::Stopped) => {
                 containers.stop().await;
@@ -511,13 +519,13 @@ impl RecoveredAgent {
                 marker::clear(&flags.runtime_dir);
                 containers.stop_and_clean_up().await;
                 tracing::info!("the agent has left the cluster");
-                reason.map_or(Ok(()), |reason| Err(AgentError::Barred(reason)))
+                reason.map_or(Ok(()), |reason| Err(AgentError::Banned(reason)))
             }
             Err(error) => {
                 containers.stop().await;
                 match store.failure() {
                     Some(failure @ WriteError::Reopen { .. }) => {
-                        Err(AgentError::StartAgain(failure))
+                        Err(AgentError::ReopenStore(failure))
                     }
                     _ => Err(error),
                 }
@@ -528,17 +536,21 @@ impl RecoveredAgent {
 
 /// Waits for the containerizer to report that `--ports-policy=enforce` is set but cannot be enforced, and returns the
 /// reason. Never resolves otherwise.
-async fn unguarded(containers: &Containerizer) -> String {
-    match containers.unguarded().await {
+async fn ports_enforcement_failure(containers: &Containerizer) -> String {
+    match containers.port_enforcement_failure().await {
         Some(reason) => reason,
         None => std::future::pending().await,
     }
 }
 
 /// Creates a directory and returns its absolute path.
-fn directory(path: &Path, what: &'static str, flag: &'static str) -> Result<PathBuf, AgentError> {
-    protected_directory(path, create_open).map_err(|source| AgentError::Directory {
-        what,
+fn prepare_directory(
+    path: &Path,
+    purpose: &'static str,
+    flag: &'static str,
+) -> Result<PathBuf, AgentError> {
+    protected_directory(path, create_traversable).map_err(|source| AgentError::Directory {
+        purpose,
         flag,
         path: path.to_owned(),
         source,
@@ -546,12 +558,12 @@ fn directory(path: &Path, what: &'static str, flag: &'static str) -> Result<Path
 }
 
 /// Returns the configured launcher path, or the default next to this program.
-fn launcher(named: Option<&Path>) -> Result<PathBuf, AgentError> {
-    let path = match named {
+fn launcher_path(configured: Option<&Path>) -> Result<PathBuf, AgentError> {
+    let path = match configured {
         Some(path) => path.to_owned(),
         None => {
-            let own = std::env::current_exe().map_err(AgentError::OwnPath)?;
-            own.with_file_name("mezzo-launcher")
+            let executable = std::env::current_exe().map_err(AgentError::OwnPath)?;
+            executable.with_file_name("mezzo-launcher")
         }
     };
     match path.canonicalize() {
@@ -585,11 +597,11 @@ mod tests {
     #[test]
     fn registers_with_reported_mesos_version() {
         #[derive(clap::Parser)]
-        struct Line {
+        struct CommandLine {
             #[command(flatten)]
             flags: Flags,
         }
-        let Line { flags } = clap::Parser::parse_from(["agent"]);
+        let CommandLine { flags } = clap::Parser::parse_from(["agent"]);
         let config = core_config(&flags, v1::AgentInfo::default(), "boot", "127.0.0.1");
         assert_eq!(config.version, "1.11.0");
     }

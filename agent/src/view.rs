@@ -51,7 +51,7 @@ pub(crate) struct View {
 #[derive(Debug)]
 struct State {
     agent: Option<Box<v1::AgentInfo>>,
-    registered: Option<u64>,
+    registered_term: Option<u64>,
     /// The active drain and its start time. Cleared once the agent has no frameworks or operations left.
     drain: Option<(v1::DrainConfig, i64)>,
     frameworks: BTreeMap<FrameworkId, Arc<v1::FrameworkInfo>>,
@@ -70,7 +70,7 @@ impl Default for State {
     fn default() -> Self {
         State {
             agent: None,
-            registered: None,
+            registered_term: None,
             drain: None,
             frameworks: BTreeMap::new(),
             completed_frameworks: VecDeque::new(),
@@ -165,7 +165,7 @@ impl View {
         let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
         match change {
             ViewChange::Agent(info) => state.agent = Some(info),
-            ViewChange::Registered(term) => state.registered = term,
+            ViewChange::Registered(term) => state.registered_term = term,
             // This key verifies the tokens that the master issues to API callers. It is a secret, so it is not stored
             // in the view, from which the API answers requests.
             ViewChange::TokenKey(_) => {}
@@ -179,13 +179,13 @@ impl View {
             ViewChange::FrameworkGone(id) => {
                 if let Some(info) = state.frameworks.remove(&id) {
                     state.completed_frameworks.retain(|old| old.id != info.id);
-                    push(&mut state.completed_frameworks, info, COMPLETED_FRAMEWORKS_MAX);
+                    push_bounded(&mut state.completed_frameworks, info, COMPLETED_FRAMEWORKS_MAX);
                 }
             }
             ViewChange::Task(task) => state.put_task(task),
             ViewChange::TaskGone(framework, task) => {
                 if let Some(entry) = state.tasks.remove(&(framework, task)) {
-                    state.remember(entry);
+                    state.add_to_history(entry);
                 }
             }
             ViewChange::Executor(executor) => {
@@ -251,11 +251,11 @@ impl View {
                 && framework.is_none_or(|wanted| entry.task.framework_id == *wanted)
                 && viewer.may_locate(&state, entry)
         };
-        let living: Vec<&Entry> = state.tasks.values().filter(matches).collect();
-        let found: Vec<&Entry> = if living.is_empty() {
+        let active: Vec<&Entry> = state.tasks.values().filter(matches).collect();
+        let found: Vec<&Entry> = if active.is_empty() {
             state.completed.iter().rev().filter(matches).collect()
         } else {
-            living
+            active
         };
         let Some(first) = found.first() else { return Ok(None) };
         let owner = &first.task.framework_id;
@@ -272,9 +272,9 @@ impl View {
     }
 
     /// Returns all known containers, including ended containers.
-    pub(crate) fn with_containers(&self) -> Vec<KnownContainer> {
+    pub(crate) fn known_containers(&self) -> Vec<KnownContainer> {
         let state = self.read();
-        let of_task = |entry: &Entry| {
+        let task_container = |entry: &Entry| {
             let TaskView { framework_id, container, executor_id, info, .. } = &*entry.task;
             Some(KnownContainer {
                 executor: executor_id.is_none().then(|| entry.executor_id())?,
@@ -283,15 +283,15 @@ impl View {
                 user: info.command.as_ref().and_then(|command| command.user.clone()),
             })
         };
-        let of_executor = |executor: &ExecutorView| KnownContainer {
+        let executor_container = |executor: &ExecutorView| KnownContainer {
             framework: executor.framework_id.clone(),
             executor: executor.executor_id.clone(),
             container: executor.container.clone(),
             user: executor.info.command.as_ref().and_then(|command| command.user.clone()),
         };
-        let tasks = state.tasks.values().chain(state.completed.iter()).filter_map(of_task);
+        let tasks = state.tasks.values().chain(state.completed.iter()).filter_map(task_container);
         let executors = state.executors.values().chain(state.completed_executors.iter());
-        tasks.chain(executors.map(|executor| of_executor(executor))).collect()
+        tasks.chain(executors.map(|executor| executor_container(executor))).collect()
     }
 
     pub(crate) fn tasks(&self) -> GetTasks {
@@ -300,10 +300,11 @@ impl View {
 
     pub(crate) fn executors(&self) -> GetExecutors {
         let state = self.read();
-        let told = |executor: Executor| get_executors::Executor { executor_info: executor.info };
+        let to_proto =
+            |executor: Executor| get_executors::Executor { executor_info: executor.info };
         GetExecutors {
-            executors: state.executors().map(told).collect(),
-            completed_executors: state.completed_executors().map(told).collect(),
+            executors: state.executors().map(to_proto).collect(),
+            completed_executors: state.completed_executors().map(to_proto).collect(),
         }
     }
 
@@ -325,9 +326,9 @@ impl View {
             Some(executor) => {
                 let executor = state.executors.get(&(key.0.clone(), executor.clone()));
                 // The task shares its executor's container, so report the usage of that container under the task's id.
-                let named = executor
+                let target = executor
                     .map(|executor| MeterTarget { task: key.1.clone(), ..metered(executor) });
-                named.into_iter().collect()
+                target.into_iter().collect()
             }
         }
     }
@@ -335,7 +336,7 @@ impl View {
     pub(crate) fn counts(&self) -> Counts {
         let state = self.read();
         let mut counts = Counts {
-            registered: state.registered.is_some(),
+            registered: state.registered_term.is_some(),
             frameworks: state.frameworks.len(),
             ..Counts::default()
         };
@@ -363,17 +364,17 @@ impl View {
 
 impl State {
     fn tasks(&self) -> GetTasks {
-        let mut answer = GetTasks::default();
+        let mut response = GetTasks::default();
         for entry in self.tasks.values() {
             let list = match entry.task.stage {
-                TaskStage::Ended => &mut answer.terminated_tasks,
-                _ if entry.task.waiting => &mut answer.queued_tasks,
-                TaskStage::Launching | TaskStage::Running => &mut answer.launched_tasks,
+                TaskStage::Ended => &mut response.terminated_tasks,
+                _ if entry.task.waiting => &mut response.queued_tasks,
+                TaskStage::Launching | TaskStage::Running => &mut response.launched_tasks,
             };
             list.push(entry.to_proto());
         }
-        answer.completed_tasks = self.completed.iter().map(Entry::to_proto).collect();
-        answer
+        response.completed_tasks = self.completed.iter().map(Entry::to_proto).collect();
+        response
     }
 
     /// Returns the running executors, including synthetic executors for command tasks.
@@ -399,14 +400,14 @@ impl State {
 
     /// Sums the resources of non-terminal tasks and of executors.
     fn used(&self) -> Resources {
-        let living = self.tasks.values().filter(|entry| entry.task.stage != TaskStage::Ended);
-        let tasks = living.map(|entry| &entry.task.info.resources);
+        let active = self.tasks.values().filter(|entry| entry.task.stage != TaskStage::Ended);
+        let tasks = active.map(|entry| &entry.task.info.resources);
         let executors = self.executors.values().map(|executor| &executor.info.resources);
         tasks.chain(executors).map(|list| Resources::from_proto(list).unwrap_or_default()).sum()
     }
 
     /// Adds a task to the history of completed tasks.
-    fn remember(&mut self, mut entry: Entry) {
+    fn add_to_history(&mut self, mut entry: Entry) {
         entry.stage.send_replace(TaskStage::Ended);
         entry.task.stage = TaskStage::Ended;
         let bytes = entry.bytes();
@@ -454,7 +455,7 @@ impl Entry {
     fn note_status(&mut self) {
         let Some(status) = &self.task.status else { return };
         if self.statuses.back().is_none_or(|last| last.uuid != status.uuid) {
-            push(&mut self.statuses, (**status).clone(), STATUSES_MAX);
+            push_bounded(&mut self.statuses, (**status).clone(), STATUSES_MAX);
         }
         while self.earlier_status_bytes() > EARLIER_STATUSES_BYTES_MAX {
             self.statuses.pop_front();
@@ -495,8 +496,8 @@ impl Entry {
 
     /// Returns the executor id. For a command task, this is the task id.
     fn executor_id(&self) -> ExecutorId {
-        let own = || ExecutorId::new(self.task.task_id.as_str());
-        self.task.executor_id.clone().unwrap_or_else(own)
+        let from_task_id = || ExecutorId::new(self.task.task_id.as_str());
+        self.task.executor_id.clone().unwrap_or_else(from_task_id)
     }
 
     /// Returns an executor entry for a command task, which has no real executor. The entry is built from the task's own
@@ -519,7 +520,7 @@ impl Entry {
             container: info.container.clone(),
             ..v1::ExecutorInfo::default()
         };
-        Some(Executor { info, own: Resources::default() })
+        Some(Executor { info, own_resources: Resources::default() })
     }
 
     fn metered(&self) -> Option<MeterTarget> {
@@ -575,7 +576,7 @@ fn metered(executor: &ExecutorView) -> MeterTarget {
     }
 }
 
-fn push<T>(queue: &mut VecDeque<T>, item: T, max: usize) {
+fn push_bounded<T>(queue: &mut VecDeque<T>, item: T, max: usize) {
     if queue.len() == max {
         queue.pop_front();
     }

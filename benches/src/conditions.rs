@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 
 /// Index of the scheduling policy (field 41) in `/proc/<pid>/stat`, counted from the process state (field 3).
-const POLICY: usize = 41 - 3;
+const POLICY_FIELD: usize = 41 - 3;
 
 #[derive(Clone, Debug)]
 pub struct Conditions {
@@ -29,7 +29,7 @@ impl Conditions {
 
 fn class(stat: &str) -> String {
     let rest = stat.rsplit_once(") ").map_or("", |(_, rest)| rest);
-    match rest.split(' ').nth(POLICY) {
+    match rest.split(' ').nth(POLICY_FIELD) {
         Some("0") => "normal".to_owned(),
         Some("1") => "FIFO".to_owned(),
         Some("2") => "round robin".to_owned(),

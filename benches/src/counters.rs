@@ -115,13 +115,13 @@ pub fn processes() -> Result<impl Iterator<Item = i32>> {
 ///
 /// # Errors
 /// There is not exactly one such process.
-pub fn process(name: &str, mark: &str) -> Result<i32> {
-    let is_it = |pid: &i32| {
-        let own = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
+pub fn find_process(name: &str, mark: &str) -> Result<i32> {
+    let is_match = |pid: &i32| {
+        let comm = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
         let command = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        own.trim_end() == name && String::from_utf8_lossy(&command).contains(mark)
+        comm.trim_end() == name && String::from_utf8_lossy(&command).contains(mark)
     };
-    let found = Vec::from_iter(processes()?.filter(is_it));
+    let found = Vec::from_iter(processes()?.filter(is_match));
     match found.as_slice() {
         [pid] => Ok(*pid),
         _ => anyhow::bail!(
@@ -145,18 +145,18 @@ mod tests {
 
     #[test]
     fn measures_resource_usage_of_process() {
-        let own = i32::try_from(std::process::id()).expect("the pid should fit in i32");
-        let begin = cpu_nanoseconds(own).expect("CPU time should be readable");
+        let pid = i32::try_from(std::process::id()).expect("the pid should fit in i32");
+        let begin = cpu_nanoseconds(pid).expect("CPU time should be readable");
         let mut work = 0u64;
-        while cpu_nanoseconds(own).expect("CPU time should be readable") == begin {
+        while cpu_nanoseconds(pid).expect("CPU time should be readable") == begin {
             work = std::hint::black_box(work + 1);
         }
-        assert!(memory_kib(own).expect("memory usage should be readable") > 100.0);
-        assert!(resident_kib(own).expect("memory usage should be readable") > 100.0);
-        assert!(context_switches(own).expect("context switches should be readable") > 0);
-        assert!(threads(own).expect("the threads should be listed").contains(&own));
+        assert!(memory_kib(pid).expect("memory usage should be readable") > 100.0);
+        assert!(resident_kib(pid).expect("memory usage should be readable") > 100.0);
+        assert!(context_switches(pid).expect("context switches should be readable") > 0);
+        assert!(threads(pid).expect("the threads should be listed").contains(&pid));
         loopback_bytes().expect("loopback traffic should be readable");
-        cpu_seconds(own, true).expect("CPU time should be readable");
-        process("no-such-program", "x").expect_err("no process should match");
+        cpu_seconds(pid, true).expect("CPU time should be readable");
+        find_process("no-such-program", "x").expect_err("no process should match");
     }
 }

@@ -79,7 +79,7 @@ fn main() -> ExitCode {
         [command, ..] if command == mesos::executor::NAME => mesos::executor::run(),
         [command, other] if command == "against" => {
             launch::comparison::run(Path::new(other), &Sizes::FULL, &mut |row| {
-                println!("{}", row.line())
+                println!("{}", row.to_json_line())
             })
         }
         arguments => run(arguments),
@@ -100,17 +100,17 @@ fn run(arguments: &[String]) -> Result<()> {
     }
     let sizes = if flags.is_empty() { Sizes::FULL } else { Sizes::QUICK };
     let known = BENCHES.map(|(name, _)| name);
-    let is_meant = |asked: &str, name: &str| {
-        name.strip_prefix(asked).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    let selects = |argument: &str, name: &str| {
+        name.strip_prefix(argument).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
-    let is_known = |asked: &&&String| !known.iter().any(|name| is_meant(asked, name));
-    if let Some(unknown) = names.iter().find(is_known) {
+    let is_unknown = |argument: &&&String| !known.iter().any(|name| selects(argument, name));
+    if let Some(unknown) = names.iter().find(is_unknown) {
         bail!("unknown benchmark `{unknown}`; valid names are: {}", known.join(", "));
     }
     for (name, bench) in BENCHES {
-        if names.is_empty() || names.iter().any(|asked| is_meant(asked, name)) {
+        if names.is_empty() || names.iter().any(|argument| selects(argument, name)) {
             eprintln!("bench {name}");
-            bench(&sizes, &mut |measurement| println!("{}", measurement.line()))?;
+            bench(&sizes, &mut |measurement| println!("{}", measurement.to_json_line()))?;
         }
     }
     Ok(())

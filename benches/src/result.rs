@@ -48,7 +48,7 @@ impl Baseline {
 
 impl Measurement {
     /// Formats the measurement as one line of JSON.
-    pub fn line(&self) -> String {
+    pub fn to_json_line(&self) -> String {
         let (goal, met) = match self.goal {
             Some(Goal::AtMost(goal)) => (Some(format!("<= {goal}")), Some(self.value <= goal)),
             Some(Goal::AtLeast(goal)) => (Some(format!(">= {goal}")), Some(self.value >= goal)),
@@ -84,22 +84,22 @@ impl FromIterator<Duration> for Times {
 
 impl Times {
     pub fn add(&mut self, time: Duration) {
-        let at = self.0.partition_point(|known| *known < time);
-        self.0.insert(at, time);
+        let index = self.0.partition_point(|other| *other < time);
+        self.0.insert(index, time);
     }
 
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Returns the quantile `part`, from 0 to 1, in milliseconds.
+    /// Returns the given `quantile`, from 0 to 1, in milliseconds.
     ///
     /// # Panics
     /// If the sample is empty.
-    pub fn quantile_ms(&self, part: f64) -> f64 {
+    pub fn quantile_ms(&self, quantile: f64) -> f64 {
         let last = self.0.len() - 1;
-        let at = (part * last as f64).round() as usize;
-        self.0[at.min(last)].as_secs_f64() * 1e3
+        let index = (quantile * last as f64).round() as usize;
+        self.0[index.min(last)].as_secs_f64() * 1e3
     }
 }
 
@@ -127,9 +127,9 @@ mod tests {
         for ms in [5, 1, 4, 2, 3] {
             times.add(Duration::from_millis(ms));
         }
-        assert_eq!([0.0, 0.5, 1.0].map(|part| times.quantile_ms(part)), [1.0, 3.0, 5.0]);
+        assert_eq!([0.0, 0.5, 1.0].map(|quantile| times.quantile_ms(quantile)), [1.0, 3.0, 5.0]);
         let times = Times::from_iter([5, 1, 3].map(Duration::from_millis));
-        assert_eq!([0.0, 0.5, 1.0].map(|part| times.quantile_ms(part)), [1.0, 3.0, 5.0]);
+        assert_eq!([0.0, 0.5, 1.0].map(|quantile| times.quantile_ms(quantile)), [1.0, 3.0, 5.0]);
     }
 
     #[test]
@@ -150,12 +150,12 @@ mod tests {
             conditions: Conditions { class: "normal".to_owned(), load: 0.25 },
             note: String::new(),
         };
-        let line = measurement.line();
+        let line = measurement.to_json_line();
         assert!(line.contains(r#""met":true"#) && line.contains(r#""ratio":4.0"#), "{line}");
         assert!(line.contains(r#""class":"normal","load":0.25"#), "{line}");
         measurement.goal = Some(Goal::AtLeast(3.0));
-        assert!(measurement.line().contains(r#""goal":">= 3","met":false"#));
+        assert!(measurement.to_json_line().contains(r#""goal":">= 3","met":false"#));
         measurement.goal = None;
-        assert!(measurement.line().contains(r#""goal":null,"met":null"#));
+        assert!(measurement.to_json_line().contains(r#""goal":null,"met":null"#));
     }
 }

@@ -31,7 +31,7 @@ pub struct SimulatorOptions<'a> {
 pub struct Simulators {
     process: Child,
     /// Time from the start of the simulator until all agents were registered.
-    pub joined: Duration,
+    pub registration_time: Duration,
 }
 
 impl Simulators {
@@ -40,8 +40,8 @@ impl Simulators {
     ///
     /// # Errors
     /// The agents cannot be started, or do not register in time.
-    pub fn start(master: &str, crowd: &SimulatorOptions<'_>, directory: &Path) -> Result<Self> {
-        let SimulatorOptions { agents, resources, niceness, flags } = crowd;
+    pub fn start(master: &str, options: &SimulatorOptions<'_>, directory: &Path) -> Result<Self> {
+        let SimulatorOptions { agents, resources, niceness, flags } = options;
         let begin = Instant::now();
         let mut process = Command::new("nice")
             .args(["-n", &niceness.to_string()])
@@ -56,18 +56,18 @@ impl Simulators {
             .spawn()
             .context("cannot start the simulated agents")?;
         let output = process.stdout.take();
-        let mut simulators = Simulators { process, joined: Duration::ZERO };
+        let mut simulators = Simulators { process, registration_time: Duration::ZERO };
         let output = output.context("the stdout of the simulated agents is not piped")?;
-        let (line, lines) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         std::thread::spawn(move || {
             let mut text = String::new();
-            let read = BufReader::new(output).read_line(&mut text).map(|_| text);
+            let result = BufReader::new(output).read_line(&mut text).map(|_| text);
             // Sending fails if the caller has timed out and dropped the receiver.
-            line.send(read).ok();
+            sender.send(result).ok();
         });
-        let said = lines.recv_timeout(TIMEOUT);
-        simulators.joined = begin.elapsed();
-        match said {
+        let first_line = receiver.recv_timeout(TIMEOUT);
+        simulators.registration_time = begin.elapsed();
+        match first_line {
             Ok(Ok(text)) if text.starts_with("ready ") => Ok(simulators),
             Ok(_) => bail!("the simulated agents exited before all had registered"),
             Err(_) => bail!("not all agents registered within {} s", TIMEOUT.as_secs()),

@@ -50,8 +50,8 @@ impl Tracefs {
     pub fn count(&self, events: &[&str], pids: &[i32], children: bool) -> Result<Counter<'_>> {
         let name = format!("mezzo-bench-{}-{}", std::process::id(), events.len() + pids.len());
         let instances = self.directory.path().join("instances");
-        let free = (0..).map(|number| instances.join(format!("{name}-{number}")));
-        let instance = free.into_iter().find(|path| !path.exists()).unwrap_or_default();
+        let candidates = (0..).map(|number| instances.join(format!("{name}-{number}")));
+        let instance = candidates.into_iter().find(|path| !path.exists()).unwrap_or_default();
         fs::create_dir(&instance).context("cannot create a tracing instance")?;
         let counter = Counter { instance, _tracefs: self };
         if children {
@@ -93,7 +93,7 @@ impl Counter<'_> {
         let mut sum = 0;
         for processor in processors {
             let text = fs::read_to_string(processor.path().join("stats"));
-            sum += recorded(&text.context("cannot read the statistics of the trace buffer")?);
+            sum += event_count(&text.context("cannot read the statistics of the trace buffer")?);
         }
         Ok(sum)
     }
@@ -108,7 +108,7 @@ impl Drop for Counter<'_> {
 
 /// Returns the number of events that one CPU's ring buffer received, including lost and consumed
 /// events.
-fn recorded(statistics: &str) -> u64 {
+fn event_count(statistics: &str) -> u64 {
     let lines = statistics.lines().filter_map(|line| line.split_once(": "));
     lines
         .filter(|(name, _)| ["entries", "overrun", "dropped events", "read events"].contains(name))
@@ -130,15 +130,15 @@ mod tests {
     fn counts_overwritten_events() {
         let text = "entries: 5\noverrun: 20\ncommit overrun: 0\nbytes: 260\ndropped events: 0\n\
                     read events: 300\n";
-        assert_eq!(recorded(text), 325);
+        assert_eq!(event_count(text), 325);
     }
 
     #[test]
     fn syncs_of_this_process_are_counted() {
-        let own = i32::try_from(std::process::id()).expect("the pid should fit in i32");
+        let pid = i32::try_from(std::process::id()).expect("the pid should fit in i32");
         let tracefs = Tracefs::mount().expect("tracefs should mount; run as root");
         let counter =
-            tracefs.count(SYNCS, &[own], false).expect("the tracepoint counter should start");
+            tracefs.count(SYNCS, &[pid], false).expect("the tracepoint counter should start");
         let file = tempfile::NamedTempFile::new().expect("a temporary file should be created");
         for _ in 0..3 {
             File::open(file.path())

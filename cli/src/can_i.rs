@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::output::print_text;
 
 /// Exit code if the action is denied.
-const NO: u8 = 1;
+const EXIT_DENIED: u8 = 1;
 
 #[derive(Debug, Args)]
 pub(crate) struct CanIArguments {
@@ -26,7 +26,7 @@ pub(crate) struct CanIArguments {
 }
 
 /// Prints yes or no and the deciding rule. Returns the exit code: 0 for yes, 1 for no.
-pub(crate) async fn answer(global: &Global, arguments: CanIArguments) -> Result<u8, Failure> {
+pub(crate) async fn can_i(global: &Global, arguments: CanIArguments) -> Result<u8, Failure> {
     let CanIArguments { principal, action, object, acls } = arguments;
     let text = match &acls {
         Some(path) => Some(std::fs::read_to_string(path).map_err(|error| {
@@ -46,5 +46,5 @@ pub(crate) async fn answer(global: &Global, arguments: CanIArguments) -> Result<
     };
     let verdict = acls.authorize(Some(&principal), action, object.as_deref());
     print_text(&format!("{verdict}\n"))?;
-    Ok(if verdict.is_allowed { 0 } else { NO })
+    Ok(if verdict.is_allowed { 0 } else { EXIT_DENIED })
 }

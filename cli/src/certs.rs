@@ -20,7 +20,7 @@ use crate::output::print_text;
 const AUTHORITY_DAYS: i64 = 3650;
 
 /// The principal that identifies a certificate's owner as a master.
-const MASTERS: &str = "master";
+const MASTER_PRINCIPAL: &str = "master";
 
 /// Certificates are backdated by this much, to allow for clock skew.
 const BACKDATE: Duration = Duration::hours(1);
@@ -61,13 +61,13 @@ pub(crate) struct CertsArguments {
 
 /// Checks that a principal can be used as a file name.
 fn principal(text: &str) -> Result<String, String> {
-    let is_sound = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '@');
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '@');
     match text {
         "ca" => Err("this name is reserved for the files of the certificate authority".to_owned()),
         _ if text.ends_with("-key") => {
             Err("must not end with '-key', because NAME-key.pem is the key file of NAME".to_owned())
         }
-        _ if text.is_empty() || text.starts_with('.') || !text.chars().all(is_sound) => {
+        _ if text.is_empty() || text.starts_with('.') || !text.chars().all(is_allowed) => {
             Err("must consist of letters, digits, '-', '_', '.' and '@', and must not start with \
                  '.'"
             .to_owned())
@@ -79,11 +79,11 @@ fn principal(text: &str) -> Result<String, String> {
 pub(crate) fn certs(arguments: &CertsArguments) -> Result<(), Failure> {
     let CertsArguments { principal, host, days, dir } = arguments;
     if let Some(shared) = check_directory(dir)? {
-        warn(&replaceable(&shared));
+        warn(&replaceable_message(&shared));
     }
-    let made = issue(dir, principal, host, *days)?;
+    let files = issue(dir, principal, host, *days)?;
     let flags =
-        made.flag_values().map(|(name, path)| format!("--{} {path}", name.replace('_', "-")));
+        files.flag_values().map(|(name, path)| format!("--{} {path}", name.replace('_', "-")));
     print_text(&format!("{}\n", flags.collect::<Vec<_>>().join(" ")))
 }
 
@@ -94,13 +94,13 @@ pub(crate) fn check_directory(dir: &Path) -> Result<Option<PathBuf>, Failure> {
     create_and_check(dir, create_owner_writable).map_err(|error| match error {
         DirectoryError::Io(error) => write_failure(dir, &error),
         DirectoryError::Owner { path, .. } | DirectoryError::WorldWritable(path) => {
-            Failure::new(replaceable(&path)).hint("choose another directory with --dir DIR")
+            Failure::new(replaceable_message(&path)).hint("choose another directory with --dir DIR")
         }
     })
 }
 
 /// Returns the message for a path that other users can change.
-pub(crate) fn replaceable(path: &Path) -> String {
+pub(crate) fn replaceable_message(path: &Path) -> String {
     format!("other users can change '{}', so they could replace the certificates", path.display())
 }
 
@@ -117,12 +117,12 @@ pub(crate) fn issue(
         true => load_authority(dir)?,
         false => create_authority(dir)?,
     };
-    let unsigned = |error| Failure::from_error("could not create the certificate", &error);
+    let certificate_error = |error| Failure::from_error("could not create the certificate", &error);
     let mut names = host.to_vec();
-    if principal == MASTERS {
+    if principal == MASTER_PRINCIPAL {
         names.push(MASTER_NAME.to_owned());
     }
-    let mut params = CertificateParams::new(names).map_err(unsigned)?;
+    let mut params = CertificateParams::new(names).map_err(certificate_error)?;
     params.distinguished_name.push(DnType::CommonName, principal);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
@@ -130,15 +130,15 @@ pub(crate) fn issue(
         params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
     }
     set_validity(&mut params, days);
-    let key = KeyPair::generate().map_err(unsigned)?;
-    let certificate = params.signed_by(&key, &authority).map_err(unsigned)?;
-    let at = |name: &str| dir.join(name);
+    let key = KeyPair::generate().map_err(certificate_error)?;
+    let certificate = params.signed_by(&key, &authority).map_err(certificate_error)?;
+    let path = |name: &str| dir.join(name);
     let (tls_cert, tls_key) =
-        (at(&format!("{principal}.pem")), at(&format!("{principal}-key.pem")));
+        (path(&format!("{principal}.pem")), path(&format!("{principal}-key.pem")));
     write(&tls_key, &key.serialize_pem())?;
     write(&tls_cert, &certificate.pem())?;
     Ok(IdentityFlags {
-        tls_ca: Some(at("ca.pem")),
+        tls_ca: Some(path("ca.pem")),
         tls_cert: Some(tls_cert),
         tls_key: Some(tls_key),
         ..IdentityFlags::default()
@@ -167,17 +167,20 @@ fn load_authority(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
 }
 
 fn create_authority(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
-    let unmade = |error| Failure::from_error("could not create the certificate authority", &error);
-    let key = KeyPair::generate().map_err(unmade)?;
-    let mut params = CertificateParams::new(Vec::new()).map_err(unmade)?;
+    let authority_error =
+        |error| Failure::from_error("could not create the certificate authority", &error);
+    let key = KeyPair::generate().map_err(authority_error)?;
+    let mut params = CertificateParams::new(Vec::new()).map_err(authority_error)?;
     // Give each CA a unique name. A peer that trusts another CA then reports "unknown issuer", which is clearer than
     // "bad signature".
-    let made = OffsetDateTime::now_utc().unix_timestamp();
-    params.distinguished_name.push(DnType::CommonName, format!("Mezzo cluster authority {made}"));
+    let created_at = OffsetDateTime::now_utc().unix_timestamp();
+    params
+        .distinguished_name
+        .push(DnType::CommonName, format!("Mezzo cluster authority {created_at}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     set_validity(&mut params, AUTHORITY_DAYS);
-    let certificate = params.self_signed(&key).map_err(unmade)?;
+    let certificate = params.self_signed(&key).map_err(authority_error)?;
     write(&dir.join("ca-key.pem"), &key.serialize_pem())?;
     write(&dir.join("ca.pem"), &certificate.pem())?;
     Ok(Issuer::new(params, key))
@@ -186,16 +189,16 @@ fn create_authority(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
 /// Writes a file atomically. Key files are readable only by their owner.
 fn write(path: &Path, text: &str) -> Result<(), Failure> {
     let is_key = path.to_string_lossy().ends_with("-key.pem");
-    let new = path.with_extension("new");
-    let written = || {
-        let _ = fs::remove_file(&new);
+    let temporary = path.with_extension("new");
+    let write_atomically = || {
+        let _ = fs::remove_file(&temporary);
         let mode = if is_key { 0o600 } else { 0o644 };
-        let mut file = File::options().write(true).create_new(true).mode(mode).open(&new)?;
+        let mut file = File::options().write(true).create_new(true).mode(mode).open(&temporary)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
-        fs::rename(&new, path)
+        fs::rename(&temporary, path)
     };
-    written().map_err(|error| write_failure(path, &error))
+    write_atomically().map_err(|error| write_failure(path, &error))
 }
 
 fn write_failure(path: &Path, error: &std::io::Error) -> Failure {

@@ -29,7 +29,7 @@ const NO_LEADER: &str = "no leader is elected";
 enum Probe {
     Responds,
     RequiresTls,
-    Silent,
+    NoResponse,
 }
 
 /// Returns a more helpful failure if the masters' state explains `failure`, and otherwise `failure` itself.
@@ -71,7 +71,7 @@ async fn probe(address: String) -> (String, Probe) {
     let probe = match timeout(PROBE_TIMEOUT, exchange).await {
         Ok(Ok(response)) if response.contains(TLS_REQUIRED) => Probe::RequiresTls,
         Ok(Ok(response)) if !response.is_empty() => Probe::Responds,
-        _ => Probe::Silent,
+        _ => Probe::NoResponse,
     };
     (address, probe)
 }
@@ -79,19 +79,19 @@ async fn probe(address: String) -> (String, Probe) {
 /// Builds the error for a cluster without a leader, naming the masters that do not respond. `masters` holds the probe
 /// result for each address in `--master`. The real member list is unavailable, because only a leader can return it.
 fn no_leader(masters: &[(String, Probe)]) -> Failure {
-    let silent = masters.iter().filter(|(_, probe)| *probe == Probe::Silent);
-    let silent = Vec::from_iter(silent.map(|(address, _)| address.as_str()));
-    if silent.is_empty() {
+    let unresponsive = masters.iter().filter(|(_, probe)| *probe == Probe::NoResponse);
+    let unresponsive = Vec::from_iter(unresponsive.map(|(address, _)| address.as_str()));
+    if unresponsive.is_empty() {
         return Failure::new("no leader, although every master in --master responds").hint(
             "try again; if the error remains, list all masters in --master, and check that they can reach each other",
         );
     }
-    let verb = if silent.len() == 1 { "does" } else { "do" };
+    let verb = if unresponsive.len() == 1 { "does" } else { "do" };
     Failure::new(format!(
         "no leader: {} of {} masters {verb} not respond ({})",
-        silent.len(),
+        unresponsive.len(),
         masters.len(),
-        silent.join(", ")
+        unresponsive.join(", ")
     ))
     .hint("start the missing masters; electing a leader needs a majority")
 }

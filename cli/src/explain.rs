@@ -55,8 +55,8 @@ pub(crate) async fn explain(global: &Global, command: ExplainCommand) -> Result<
             Subject::AgentId(find::agent_id(&master, &agent).await?.value)
         }
         ExplainCommand::Task { task, framework } => {
-            let (task, _) = find::remembered(&master, &task, framework.as_deref()).await?;
-            return output::print(global.output, &history::of(&task));
+            let (task, _) = find::task_in_cluster(&master, &task, framework.as_deref()).await?;
+            return output::print(global.output, &history::status_rows(&task));
         }
     };
     let about_agent = matches!(subject, Subject::AgentId(_));
@@ -116,8 +116,9 @@ impl Row for ExplanationRow {
 fn rows(explanation: &ExplainResponse, about_agent: bool) -> Vec<ExplanationRow> {
     let mut rows = Vec::new();
     for claim in &explanation.claims {
-        let of_role = |quota: &&ConsumedQuota| claim.role.split('/').next() == Some(&quota.role);
-        let quota = explanation.quotas.iter().find(of_role).map(quota);
+        let is_role_quota =
+            |quota: &&ConsumedQuota| claim.role.split('/').next() == Some(&quota.role);
+        let quota = explanation.quotas.iter().find(is_role_quota).map(quota);
         let row = |agents, reason, example_agent_id| ExplanationRow {
             framework: claim.framework_id.clone(),
             role: claim.role.clone(),
@@ -218,7 +219,7 @@ mod tests {
             agents: vec![verdict(Obstacle::Refused, 4), verdict(Obstacle::Gpus, 1)],
             ..Claim::default()
         };
-        let silent = Claim {
+        let suppressed = Claim {
             standing: Standing::Suppressed.into(),
             agents: Vec::new(),
             dominant_resource: String::new(),
@@ -230,7 +231,7 @@ mod tests {
             ConsumedQuota { role: "eng".to_owned(), consumed, limits, ..Default::default() };
         let quotas = vec![quota];
         let explanation =
-            ExplainResponse { claims: vec![claim, silent], quotas, ..Default::default() };
+            ExplainResponse { claims: vec![claim, suppressed], quotas, ..Default::default() };
         let cells =
             Vec::from_iter(rows(&explanation, false).iter().map(|row| row.cells().join(" | ")));
         assert_eq!(

@@ -18,7 +18,7 @@ pub(crate) const BROKEN_PIPE: u8 = 141;
 /// Error of a command: a message, its causes, and a hint.
 #[derive(Debug)]
 pub(crate) struct Failure {
-    sentence: String,
+    message: String,
     causes: Vec<String>,
     hint: Option<String>,
     code: u8,
@@ -27,9 +27,9 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    pub(crate) fn new(sentence: impl Into<String>) -> Self {
+    pub(crate) fn new(message: impl Into<String>) -> Self {
         Failure {
-            sentence: sentence.into(),
+            message: message.into(),
             causes: Vec::new(),
             hint: None,
             code: FAILED,
@@ -38,9 +38,9 @@ impl Failure {
         }
     }
 
-    /// Creates a failure. `sentence` says what failed; `error` and its sources say why.
-    pub(crate) fn from_error(sentence: impl Into<String>, error: &dyn Error) -> Self {
-        let mut failure = Failure::new(sentence);
+    /// Creates a failure. `message` says what failed; `error` and its sources say why.
+    pub(crate) fn from_error(message: impl Into<String>, error: &dyn Error) -> Self {
+        let mut failure = Failure::new(message);
         failure.push_cause(error);
         failure
     }
@@ -60,9 +60,9 @@ impl Failure {
             let text = cause.to_string();
             // Skip a cause that the previous cause already includes: network errors often repeat the text of their
             // source.
-            let known = self.causes.last().is_some_and(|last| last.contains(&text))
-                || self.sentence.contains(&text);
-            if !known && text != "transport error" {
+            let is_duplicate = self.causes.last().is_some_and(|last| last.contains(&text))
+                || self.message.contains(&text);
+            if !is_duplicate && text != "transport error" {
                 self.causes.push(text);
             }
             next = cause.source();
@@ -97,7 +97,7 @@ impl Failure {
 
     /// Prints the failure and returns the exit code.
     pub(crate) fn report(&self) -> ExitCode {
-        if !self.sentence.is_empty() {
+        if !self.message.is_empty() {
             // If stderr is closed, the error cannot be reported anywhere.
             let _ = std::io::stderr().write_all(self.render(colored()).as_bytes());
         }
@@ -112,7 +112,7 @@ impl Failure {
     fn render(&self, colored: bool) -> String {
         let (error, hint, reset) =
             if colored { ("\x1b[1;31m", "\x1b[1;36m", "\x1b[0m") } else { ("", "", "") };
-        let mut text = format!("{error}error:{reset} {}\n", terminal::lines(&self.sentence));
+        let mut text = format!("{error}error:{reset} {}\n", terminal::lines(&self.message));
         for cause in &self.causes {
             let _ = writeln!(text, "  because: {}", terminal::lines(cause));
         }
@@ -125,7 +125,7 @@ impl Failure {
 
 impl std::fmt::Display for Failure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.sentence)
+        f.write_str(&self.message)
     }
 }
 
@@ -142,8 +142,8 @@ pub(crate) fn warn(text: &str) {
 
 /// Returns whether to use colour: stderr is a terminal and `NO_COLOR` is not set (no-color.org).
 fn colored() -> bool {
-    let refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-    !refused && std::io::stderr().is_terminal()
+    let no_color = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
+    !no_color && std::io::stderr().is_terminal()
 }
 
 impl From<ConnectError> for Failure {
@@ -222,7 +222,7 @@ mod tests {
     #[test]
     fn broken_pipe_is_silent() {
         let failure = Failure::from(std::io::Error::from(std::io::ErrorKind::BrokenPipe));
-        assert_eq!((failure.code, failure.sentence.as_str()), (BROKEN_PIPE, ""));
+        assert_eq!((failure.code, failure.message.as_str()), (BROKEN_PIPE, ""));
     }
 
     #[test]

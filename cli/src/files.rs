@@ -50,7 +50,7 @@ pub(crate) struct CpArguments {
 pub(crate) async fn fs(global: &Global, arguments: &FsArguments) -> Result<(), Failure> {
     let (agent, task) = open(global, &arguments.task, arguments.framework.as_deref()).await?;
     let listed = agent.list_files(virtual_path(&task, &arguments.path)).await;
-    let problem = match listed {
+    let list_error = match listed {
         Ok(infos) => {
             let rows: Vec<FileRow> = infos.iter().map(FileRow::new).collect();
             return output::print(global.output, &rows);
@@ -63,11 +63,11 @@ pub(crate) async fn fs(global: &Global, arguments: &FsArguments) -> Result<(), F
         }
         Err(error) => error,
     };
-    let message = problem.to_string();
+    let message = list_error.to_string();
     // If the listing failed because the path is a file, print that file. The agent's error then says "not a directory",
     // or "no directory" in older versions.
     if !message.contains("not a directory") && !message.contains("no directory") {
-        return Err(Failure::of(&problem));
+        return Err(Failure::of(&list_error));
     }
     copy(&agent, request(&task, &arguments.path), follow::stdout()?).await.map(drop)
 }
@@ -83,10 +83,10 @@ pub(crate) async fn cp(global: &Global, arguments: &CpArguments) -> Result<(), F
     let failed = |error: std::io::Error| {
         Failure::from_error(format!("could not write {}", to.display()), &error)
     };
-    let draft = temporary_beside(&to).map_err(failed)?;
-    let file = File::from_std(draft.as_file().try_clone().map_err(failed)?);
+    let temporary = temporary_next_to(&to).map_err(failed)?;
+    let file = File::from_std(temporary.as_file().try_clone().map_err(failed)?);
     let bytes = copy(&agent, request(&task, path), file).await?;
-    draft.persist(&to).map_err(|error| failed(error.error))?;
+    temporary.persist(&to).map_err(|error| failed(error.error))?;
     note(&format!("{bytes} bytes copied to {}", to.display()));
     Ok(())
 }
@@ -108,8 +108,8 @@ async fn open_file<'a>(
     from: &'a str,
     framework: Option<&str>,
 ) -> Result<(Agent, Task, &'a str), Failure> {
-    let mut problem = None;
-    let mut parts = Vec::from_iter(parts(from));
+    let mut first_failure = None;
+    let mut parts = Vec::from_iter(splits(from));
     if parts.len() > 1 {
         let tasks = global.connect().await?.tasks().await?;
         parts.sort_by_key(|(id, _)| !find::has_exact_match(&tasks, id));
@@ -117,18 +117,18 @@ async fn open_file<'a>(
     for (id, path) in parts {
         match open(global, id, framework).await {
             Ok((agent, task)) => return Ok((agent, task, path)),
-            Err(failure) => problem = problem.or(Some(failure)),
+            Err(failure) => first_failure = first_failure.or(Some(failure)),
         }
     }
-    Err(problem.unwrap_or_else(|| {
+    Err(first_failure.unwrap_or_else(|| {
         Failure::new(format!("{from:?} is not of the form TASK:PATH"))
             .hint("name a task and a file in its sandbox, for example web:stdout")
     }))
 }
 
 /// Returns every possible split of `TASK:PATH`.
-fn parts(from: &str) -> impl Iterator<Item = (&str, &str)> {
-    let parts = from.match_indices(':').map(|(at, _)| (&from[..at], &from[at + 1..]));
+fn splits(from: &str) -> impl Iterator<Item = (&str, &str)> {
+    let parts = from.match_indices(':').map(|(index, _)| (&from[..index], &from[index + 1..]));
     parts.filter(|(task, path)| !task.is_empty() && !path.is_empty())
 }
 
@@ -141,7 +141,7 @@ fn destination(to: &Path, path: &str) -> PathBuf {
 
 /// Creates a temporary file next to `to`, to be renamed once complete. Other users may have write access to the
 /// directory (as with `/tmp`), so the name is random and an existing file is never reused.
-fn temporary_beside(to: &Path) -> std::io::Result<NamedTempFile> {
+fn temporary_next_to(to: &Path) -> std::io::Result<NamedTempFile> {
     let directory = to.parent().filter(|parent| !parent.as_os_str().is_empty());
     tempfile::Builder::new()
         .prefix(".mezzo-cp-")
@@ -232,11 +232,11 @@ mod tests {
 
     #[test]
     fn splits_task_and_path() {
-        let all = |from| Vec::from_iter(parts(from));
-        assert_eq!(all("web:stdout"), [("web", "stdout")]);
-        assert_eq!(all("w:gc-12:00.log"), [("w", "gc-12:00.log"), ("w:gc-12", "00.log")]);
+        let all_splits = |from| Vec::from_iter(splits(from));
+        assert_eq!(all_splits("web:stdout"), [("web", "stdout")]);
+        assert_eq!(all_splits("w:gc-12:00.log"), [("w", "gc-12:00.log"), ("w:gc-12", "00.log")]);
         for bad in ["web", ":stdout", "web:", ""] {
-            assert_eq!(all(bad), [], "{bad}");
+            assert_eq!(all_splits(bad), [], "{bad}");
         }
     }
 
@@ -246,12 +246,12 @@ mod tests {
         let (to, secret) = (directory.path().join("core.1"), directory.path().join("secret"));
         std::fs::write(&secret, "secret").expect("written");
         std::os::unix::fs::symlink(&secret, &to).expect("linked");
-        let drafts =
-            [temporary_beside(&to).expect("created"), temporary_beside(&to).expect("created")];
-        assert_ne!(drafts[0].path(), drafts[1].path());
-        let [draft, _] = drafts;
-        std::fs::write(draft.path(), "copy").expect("written");
-        draft.persist(&to).expect("renamed");
+        let temporaries =
+            [temporary_next_to(&to).expect("created"), temporary_next_to(&to).expect("created")];
+        assert_ne!(temporaries[0].path(), temporaries[1].path());
+        let [temporary, _] = temporaries;
+        std::fs::write(temporary.path(), "copy").expect("written");
+        temporary.persist(&to).expect("renamed");
         let text = |path| std::fs::read_to_string(path).expect("read");
         assert_eq!((text(&to), text(&secret)), ("copy".to_owned(), "secret".to_owned()));
     }

@@ -8,9 +8,9 @@ use tokio::task::JoinSet;
 use crate::failure::{Failure, note};
 
 /// Number of agents queried concurrently for a task that the master has forgotten.
-const ASKED_AT_A_TIME: usize = 32;
+const CONCURRENT_QUERIES: usize = 32;
 /// Maximum cluster size, in agents, for asking the agents about a task that the master has forgotten.
-const ASKED: usize = 2000;
+const QUERIED_AGENTS_MAX: usize = 2000;
 
 /// Finds a task by id, name or id prefix. Prefers an active task, then the most recently ended task. Ids are
 /// unique only within a framework, so two active tasks may have the same id.
@@ -28,35 +28,35 @@ fn task_and_matches<'t>(
     wanted: &str,
     framework: Option<&str>,
 ) -> Result<(&'t Task, usize), Failure> {
-    let of_framework =
+    let in_framework =
         |task: &&Task| framework.is_none_or(|framework| task.framework_id.value == framework);
     let (ended, active): (Vec<&Task>, Vec<&Task>) = tasks
         .tasks
         .iter()
         .chain(&tasks.unreachable_tasks)
         .chain(&tasks.completed_tasks)
-        .filter(of_framework)
+        .filter(in_framework)
         .partition(|task| is_terminal(task.state()));
     let is_id = |task: &&&Task| task.task_id.value == wanted;
     let is_name = |task: &&&Task| task.name == wanted;
-    let is_beginning = |task: &&&Task| has_id_prefix(&task.task_id.value, wanted);
-    let ways: [&dyn Fn(&&&Task) -> bool; 3] = [&is_id, &is_name, &is_beginning];
-    for way in ways {
-        let active: Vec<&Task> = active.iter().filter(way).copied().collect();
-        let matches = active.len() + ended.iter().filter(way).count();
+    let is_prefix = |task: &&&Task| has_id_prefix(&task.task_id.value, wanted);
+    let matchers: [&dyn Fn(&&&Task) -> bool; 3] = [&is_id, &is_name, &is_prefix];
+    for matcher in matchers {
+        let active: Vec<&Task> = active.iter().filter(matcher).copied().collect();
+        let matches = active.len() + ended.iter().filter(matcher).count();
         match active.as_slice() {
             [task] => return Ok((*task, matches)),
             [] => {}
             several => return Err(ambiguous(wanted, several)),
         }
-        let ended = ended.iter().filter(way).copied();
+        let ended = ended.iter().filter(matcher).copied();
         if let Some(task) = ended.max_by(|a, b| last_status_time(a).total_cmp(&last_status_time(b)))
         {
             return Ok((task, matches));
         }
     }
-    let of_framework = framework.map_or(String::new(), |id| format!(" of the framework {id}"));
-    Err(Failure::new(format!("the master knows no task {wanted:?}{of_framework}"))
+    let framework_suffix = framework.map_or(String::new(), |id| format!(" of the framework {id}"));
+    Err(Failure::new(format!("the master knows no task {wanted:?}{framework_suffix}"))
         .hint("`mezzo ps --all` lists all tasks, including ended tasks"))
 }
 
@@ -122,7 +122,7 @@ pub(crate) async fn sandbox(
     wanted: &str,
     framework: Option<&str>,
 ) -> Result<(Task, get_agents::Agent), Failure> {
-    match remembered(master, wanted, framework).await? {
+    match task_in_cluster(master, wanted, framework).await? {
         (task, Some(agent)) => Ok((task, agent)),
         (task, None) => {
             let agent = agent(master, &task.agent_id).await?;
@@ -134,7 +134,7 @@ pub(crate) async fn sandbox(
 /// Finds a task as [`task`] does, and asks the agents if the master does not know the task. Agents remember ended tasks
 /// that the master forgot in a failover. If an agent knew the task, that agent is returned too. If several tasks match,
 /// prints a note that names the chosen task.
-pub(crate) async fn remembered(
+pub(crate) async fn task_in_cluster(
     master: &Master,
     wanted: &str,
     framework: Option<&str>,
@@ -144,7 +144,7 @@ pub(crate) async fn remembered(
     let (task, agent, matches) = match task_and_matches(&tasks, wanted, framework.as_deref()) {
         Ok((task, matches)) => (task.clone(), None, matches),
         Err(failure) => {
-            let found = forgotten(master, wanted, framework.as_deref()).await;
+            let found = search_agents(master, wanted, framework.as_deref()).await;
             let (task, agent, matches) = found.ok_or(failure)?;
             (task, Some(agent), matches)
         }
@@ -155,39 +155,39 @@ pub(crate) async fn remembered(
     Ok((task, agent))
 }
 
-/// Asks all agents for a task that the master does not know. Returns the task, its agent, and the total number of
-/// matching tasks. Returns `None` without asking if the cluster has more than `ASKED` agents, because asking would take
-/// too long.
-async fn forgotten(
+/// Asks all agents for a task that the master does not know. Returns the task, its agent, and the total
+/// number of matching tasks. Returns `None` without asking if the cluster has more than `QUERIED_AGENTS_MAX`
+/// agents, because asking would take too long.
+async fn search_agents(
     master: &Master,
     wanted: &str,
     framework: Option<&str>,
 ) -> Option<(Task, get_agents::Agent, usize)> {
     let agents = master.agents().await.ok()?.agents;
-    let mut waiting = Some(agents).filter(|agents| agents.len() <= ASKED)?.into_iter();
-    let mut asked = JoinSet::new();
+    let mut waiting = Some(agents).filter(|agents| agents.len() <= QUERIED_AGENTS_MAX)?.into_iter();
+    let mut queries = JoinSet::new();
     let mut found: Option<(Task, get_agents::Agent)> = None;
     let mut all_matches = 0;
     loop {
-        for agent in waiting.by_ref().take(ASKED_AT_A_TIME - asked.len()) {
+        for agent in waiting.by_ref().take(CONCURRENT_QUERIES - queries.len()) {
             let (master, wanted) = (master.clone(), wanted.to_owned());
             let framework = framework.map(str::to_owned);
-            asked.spawn(async move {
-                let answer = master.agent(&agent).await.ok()?.tasks().await.ok()?;
-                let known = GetTasks {
-                    tasks: answer.launched_tasks,
-                    completed_tasks: [answer.completed_tasks, answer.terminated_tasks].concat(),
+            queries.spawn(async move {
+                let response = master.agent(&agent).await.ok()?.tasks().await.ok()?;
+                let tasks = GetTasks {
+                    tasks: response.launched_tasks,
+                    completed_tasks: [response.completed_tasks, response.terminated_tasks].concat(),
                     ..GetTasks::default()
                 };
                 let (task, matches) =
-                    task_and_matches(&known, &wanted, framework.as_deref()).ok()?;
+                    task_and_matches(&tasks, &wanted, framework.as_deref()).ok()?;
                 Some((task.clone(), agent, matches))
             });
         }
-        let Some(answer) = asked.join_next().await else {
+        let Some(joined) = queries.join_next().await else {
             return found.map(|(task, agent)| (task, agent, all_matches));
         };
-        let Ok(Some((task, agent, matches))) = answer else { continue };
+        let Ok(Some((task, agent, matches))) = joined else { continue };
         all_matches += matches;
         if found
             .as_ref()
@@ -214,29 +214,32 @@ pub(crate) async fn agent(
 /// Finds an agent by id, host, id prefix or id suffix. A host name can also match agents that ran on that host earlier,
 /// so registered agents take precedence over recovered and unreachable agents.
 pub(crate) async fn agent_id(master: &Master, wanted: &str) -> Result<v1::AgentId, Failure> {
-    let (registered, away) = agents(master).await?;
-    Ok(v1::AgentId { value: choose_from("agent", wanted, &[registered, away])? })
+    let (registered, unregistered) = agents(master).await?;
+    Ok(v1::AgentId { value: choose_from("agent", wanted, &[registered, unregistered])? })
 }
 
 /// Like [`agent_id`], but fails if several agents match, even if only one of them is registered. Irreversible commands
 /// use this function, so that they never pick the wrong agent of a host.
 pub(crate) async fn only_agent_id(master: &Master, wanted: &str) -> Result<v1::AgentId, Failure> {
-    let (mut all, away) = agents(master).await?;
-    all.extend(away);
+    let (mut all, unregistered) = agents(master).await?;
+    all.extend(unregistered);
     Ok(v1::AgentId { value: choose_from("agent", wanted, &[all])? })
 }
 
 /// Returns the registered agents, and the recovered or unreachable agents.
 async fn agents(master: &Master) -> Result<(Vec<MatchCandidate>, Vec<MatchCandidate>), Failure> {
     let all = master.agents().await?;
-    let named = |info: &v1::AgentInfo| {
+    let to_candidate = |info: &v1::AgentInfo| {
         let names = [info.hostname.clone(), format!("{}:{}", info.hostname, info.port())];
         Some(MatchCandidate { id: info.id.as_ref()?.value.clone(), names: names.to_vec() })
     };
     let registered = all.agents.iter().map(|agent| &agent.agent_info);
-    let unreachable = all.unreachable_agents.iter().map(|away| &away.agent_info);
-    let away = all.recovered_agents.iter().chain(unreachable);
-    Ok((registered.filter_map(named).collect(), away.filter_map(named).collect()))
+    let unreachable = all.unreachable_agents.iter().map(|agent| &agent.agent_info);
+    let unregistered = all.recovered_agents.iter().chain(unreachable);
+    Ok((
+        registered.filter_map(to_candidate).collect(),
+        unregistered.filter_map(to_candidate).collect(),
+    ))
 }
 
 /// Finds a framework by id, name, id prefix or id suffix.
@@ -257,7 +260,7 @@ pub(crate) async fn given_framework(
 
 /// Like [`framework_id`], for a list that was already fetched.
 pub(crate) fn framework_id_in(all: &GetFrameworks, wanted: &str) -> Result<String, Failure> {
-    let named = |frameworks: &[get_frameworks::Framework]| {
+    let candidates = |frameworks: &[get_frameworks::Framework]| {
         let infos = frameworks.iter().map(|framework| &framework.framework_info);
         Vec::from_iter(infos.filter_map(|info| {
             Some(MatchCandidate {
@@ -266,7 +269,7 @@ pub(crate) fn framework_id_in(all: &GetFrameworks, wanted: &str) -> Result<Strin
             })
         }))
     };
-    let groups = [named(&all.frameworks), named(&all.completed_frameworks)];
+    let groups = [candidates(&all.frameworks), candidates(&all.completed_frameworks)];
     choose_from("framework", wanted, &groups)
 }
 
@@ -300,16 +303,16 @@ fn choose(kind: &str, wanted: &str, items: &[MatchCandidate]) -> Result<Option<S
         !wanted.is_empty()
             && (has_id_prefix(&item.id, wanted) || item.id.rsplit('-').next() == Some(wanted))
     };
-    let ways: [&dyn Fn(&&MatchCandidate) -> bool; 3] = [&is_id, &is_name, &is_part];
-    for way in ways {
-        let ids: Vec<&str> = items.iter().filter(way).map(|item| item.id.as_str()).collect();
+    let matchers: [&dyn Fn(&&MatchCandidate) -> bool; 3] = [&is_id, &is_name, &is_part];
+    for matcher in matchers {
+        let ids: Vec<&str> = items.iter().filter(matcher).map(|item| item.id.as_str()).collect();
         match ids.as_slice() {
             [id] => return Ok(Some((*id).to_owned())),
             [] => {}
             several => {
-                let shown = several.iter().take(8).copied().collect::<Vec<_>>().join(", ");
+                let listed_ids = several.iter().take(8).copied().collect::<Vec<_>>().join(", ");
                 return Err(Failure::new(format!(
-                    "{} {kind}s match {wanted:?}: {shown}",
+                    "{} {kind}s match {wanted:?}: {listed_ids}",
                     several.len()
                 ))
                 .hint(format!("use the full id of one of these {kind}s")));
@@ -359,7 +362,7 @@ mod tests {
                 let text = format!("{failure:?}");
                 assert!(text.contains(part), "{text}");
             }
-            (got, _) => panic!("{id}: {got:?}"),
+            (actual, _) => panic!("{id}: {actual:?}"),
         }
     }
 
@@ -373,23 +376,23 @@ mod tests {
     #[test]
     fn names_chosen_task_only_if_several_match() {
         let tasks = cluster();
-        let noted = |wanted: &str, framework: Option<&str>| {
+        let note_for = |wanted: &str, framework: Option<&str>| {
             let (task, matches) = task_and_matches(&tasks, wanted, framework).expect("a task");
             choice_note(wanted, task, matches).unwrap_or_default()
         };
         assert_eq!(
-            noted("web", None).lines().next(),
+            note_for("web", None).lines().next(),
             Some("2 tasks match \"web\"; using the active task, web (framework f1)")
         );
-        assert!(noted("old", None).contains("the most recently ended task, old (framework f2)"));
-        assert_eq!(noted("web", Some("f0")), "");
+        assert!(note_for("old", None).contains("the most recently ended task, old (framework f2)"));
+        assert_eq!(note_for("web", Some("f0")), "");
     }
 
     /// `S1` must not match `S10`. Otherwise a command for a removed agent or task could affect another agent or task.
     #[test]
     fn prefix_does_not_split_number() {
-        let named = |id: &str| MatchCandidate { id: id.to_owned(), names: Vec::new() };
-        let agents = ["c1-S10", "c1-S11", "c1-S2"].map(named);
+        let candidate = |id: &str| MatchCandidate { id: id.to_owned(), names: Vec::new() };
+        let agents = ["c1-S10", "c1-S11", "c1-S2"].map(candidate);
         let chosen = |wanted| choose("agent", wanted, &agents).ok().flatten();
         assert_eq!(chosen("S10").as_deref(), Some("c1-S10"));
         assert_eq!(chosen("c1-S2").as_deref(), Some("c1-S2"));

@@ -21,10 +21,10 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(600);
 /// Maximum number of consecutive connection attempts that the agent may reject as unauthenticated. Each attempt uses a
 /// new access token from the master. Retrying helps, because an agent that has just registered may briefly reject
 /// tokens.
-const TOKENS_MAX: u32 = 10;
+const TOKEN_ATTEMPTS_MAX: u32 = 10;
 /// Time that an agent must be unavailable before a warning is printed. A normal agent restart is shorter, so it causes
 /// no warning.
-const SILENCE: Duration = Duration::from_secs(10);
+const WARN_AFTER: Duration = Duration::from_secs(10);
 
 /// Returns this process's stdout as an async file, so that writes do not block a runtime thread.
 pub(crate) fn stdout() -> std::io::Result<File> {
@@ -56,23 +56,23 @@ pub(crate) struct Source {
     pub(crate) request: FileRequest,
 }
 
-/// Copies a file until the task has ended and all data is read. `over` becomes true when the task ends. A
-/// missing file counts as empty.
+/// Copies a file until the task has ended and all data is read. `task_ended` becomes true when the task ends.
+/// A missing file counts as empty.
 pub(crate) async fn copy(
     source: Source,
     mut sink: impl AsyncWrite + Unpin,
-    over: watch::Receiver<bool>,
+    task_ended: watch::Receiver<bool>,
 ) -> Result<(), CopyError> {
     let mut request = source.request;
     // File offset at which the next chunk should start, used to warn about gaps in the output. `None` while the offset
     // is not known.
     let mut expected = u64::try_from(request.offset).ok().filter(|offset| *offset > 0);
-    let mut away = RetryState::default();
+    let mut retry = RetryState::default();
     loop {
-        let problem = match source.master.agent(&source.agent).await {
+        let failure = match source.master.agent(&source.agent).await {
             Err(error) => error,
             Ok(agent) => {
-                match read(&agent, &mut request, &mut expected, &mut away, &mut sink).await {
+                match read(&agent, &mut request, &mut expected, &mut retry, &mut sink).await {
                     Ok(()) => return Ok(()),
                     Err(Stop::Interrupted(interrupted)) => return Err(interrupted),
                     Err(Stop::Operator(error)) if error.is_not_found() => return Ok(()),
@@ -80,19 +80,21 @@ pub(crate) async fn copy(
                 }
             }
         };
-        away.refused = if problem.is_unauthenticated() { away.refused + 1 } else { 0 };
+        retry.rejected_tokens =
+            if failure.is_unauthenticated() { retry.rejected_tokens + 1 } else { 0 };
         // Retry only errors that may be temporary. "Not found" is such an error: the master returns it for a restarting
         // agent until the agent has registered again.
-        let may_pass =
-            problem.is_lost() || problem.is_not_found() || (1..TOKENS_MAX).contains(&away.refused);
-        let timeout = if *over.borrow() { RETRY_TIMEOUT_AFTER_END } else { RETRY_TIMEOUT };
-        let away_for = away.since.get_or_insert_with(Instant::now).elapsed();
-        if !may_pass || away_for >= timeout {
-            return Err(CopyError::Read(problem.to_string()));
+        let is_transient = failure.is_lost()
+            || failure.is_not_found()
+            || (1..TOKEN_ATTEMPTS_MAX).contains(&retry.rejected_tokens);
+        let timeout = if *task_ended.borrow() { RETRY_TIMEOUT_AFTER_END } else { RETRY_TIMEOUT };
+        let unavailable_for = retry.since.get_or_insert_with(Instant::now).elapsed();
+        if !is_transient || unavailable_for >= timeout {
+            return Err(CopyError::Read(failure.to_string()));
         }
-        if away_for >= SILENCE && !std::mem::replace(&mut away.is_told, true) {
+        if unavailable_for >= WARN_AFTER && !std::mem::replace(&mut retry.has_warned, true) {
             let minutes = RETRY_TIMEOUT.as_secs() / 60;
-            warn(&format!("{problem}; retrying for {minutes} minutes"));
+            warn(&format!("{failure}; retrying for {minutes} minutes"));
         }
         sleep(RETRY_PAUSE).await;
     }
@@ -102,9 +104,9 @@ pub(crate) async fn copy(
 #[derive(Default)]
 struct RetryState {
     since: Option<Instant>,
-    is_told: bool,
+    has_warned: bool,
     /// Number of consecutive connection attempts in which the agent rejected the access token.
-    refused: u32,
+    rejected_tokens: u32,
 }
 
 enum Stop {
@@ -118,14 +120,14 @@ async fn read(
     agent: &Agent,
     request: &mut FileRequest,
     expected: &mut Option<u64>,
-    away: &mut RetryState,
+    retry: &mut RetryState,
     sink: &mut (impl AsyncWrite + Unpin),
 ) -> Result<(), Stop> {
     let mut reader = agent.read_file(request.clone()).await.map_err(Stop::Operator)?;
-    *away = RetryState::default();
+    *retry = RetryState::default();
     while let Some(chunk) = reader.next().await.map_err(Stop::Operator)? {
-        if let Some(jump) = expected.and_then(|expected| jump(expected, chunk.offset)) {
-            warn(&jump);
+        if let Some(warning) = expected.and_then(|expected| gap_warning(expected, chunk.offset)) {
+            warn(&warning);
         }
         write(sink, &chunk.data).await.map_err(Stop::Interrupted)?;
         let end = chunk.offset.saturating_add(chunk.data.len() as u64);
@@ -136,7 +138,7 @@ async fn read(
 }
 
 /// Returns a warning if a chunk does not start where the previous chunk ended.
-fn jump(expected: u64, offset: u64) -> Option<String> {
+fn gap_warning(expected: u64, offset: u64) -> Option<String> {
     match offset.checked_sub(expected) {
         Some(0) => None,
         Some(lost) => Some(format!(
@@ -163,8 +165,8 @@ mod tests {
 
     #[test]
     fn reports_gaps_and_truncation() {
-        assert_eq!(jump(5, 5), None);
-        assert!(jump(5, 12).expect("a jump").contains("7 bytes"));
-        assert!(jump(5, 0).expect("a jump").contains("truncated"));
+        assert_eq!(gap_warning(5, 5), None);
+        assert!(gap_warning(5, 12).expect("a jump").contains("7 bytes"));
+        assert!(gap_warning(5, 0).expect("a jump").contains("truncated"));
     }
 }

@@ -82,11 +82,11 @@ async fn list(agents: &Agents<'_>) -> Result<(), Failure> {
             agent.images().await?.into_iter().map(|image| ImageRow::new(image, host)),
         ))
     };
-    let mut answers = agents.for_each_agent(rows).await?;
-    let mut rows = Vec::from_iter(answers.results.drain(..).flatten());
+    let mut outcomes = agents.for_each_agent(rows).await?;
+    let mut rows = Vec::from_iter(outcomes.results.drain(..).flatten());
     rows.sort_by(|a, b| (&a.name, &a.agent).cmp(&(&b.name, &b.agent)));
     output::print(agents.global.output, &rows)?;
-    answers.check()
+    outcomes.check()
 }
 
 async fn remove(agents: &Agents<'_>, image: &str) -> Result<(), Failure> {
@@ -94,9 +94,9 @@ async fn remove(agents: &Agents<'_>, image: &str) -> Result<(), Failure> {
         Err(error) if error.is_not_found() => Ok(false),
         removed => removed.inspect(|()| note(&format!("{host}: removed {image}"))).map(|()| true),
     };
-    let answers = agents.for_each_agent(remove).await?;
-    answers.check()?;
-    match answers.results.contains(&true) {
+    let outcomes = agents.for_each_agent(remove).await?;
+    outcomes.check()?;
+    match outcomes.results.contains(&true) {
         true => Ok(()),
         false => Err(Failure::new(format!("no agent has the image {image:?}"))
             .hint("`mezzo images` lists the stored images")),
@@ -116,10 +116,10 @@ struct AgentResults<T> {
 }
 
 impl Agents<'_> {
-    /// Calls `ask` with each agent and its host name. One agent's failure does not stop the other agents.
+    /// Runs `call` with each agent and its host name. One agent's failure does not stop the other agents.
     async fn for_each_agent<T>(
         &self,
-        ask: impl AsyncFn(Agent, &str) -> Result<T, OperatorError>,
+        call: impl AsyncFn(Agent, &str) -> Result<T, OperatorError>,
     ) -> Result<AgentResults<T>, Failure> {
         let master = self.global.connect().await?;
         let mut agents = master.agents().await?.agents;
@@ -133,14 +133,14 @@ impl Agents<'_> {
             )
             .hint("`mezzo agents` lists the agents and their states"));
         }
-        let one = async |agent: &get_agents::Agent| {
+        let call_agent = async |agent: &get_agents::Agent| {
             let host = &agent.agent_info.hostname;
-            let answer = async { ask(master.agent(agent).await?, host).await }.await;
-            answer.inspect_err(|error| warn(&format!("{host}: {}", Failure::of(error)))).ok()
+            let result = async { call(master.agent(agent).await?, host).await }.await;
+            result.inspect_err(|error| warn(&format!("{host}: {}", Failure::of(error)))).ok()
         };
-        let answers: Vec<Option<T>> =
-            stream::iter(&agents).map(one).buffer_unordered(AGENTS_AT_ONCE).collect().await;
-        let results = Vec::from_iter(answers.into_iter().flatten());
+        let outcomes: Vec<Option<T>> =
+            stream::iter(&agents).map(call_agent).buffer_unordered(AGENTS_AT_ONCE).collect().await;
+        let results = Vec::from_iter(outcomes.into_iter().flatten());
         Ok(AgentResults { failed: agents.len() - results.len(), results })
     }
 }

@@ -33,7 +33,7 @@ pub(crate) async fn kill(global: &Global, arguments: KillArguments) -> Result<()
     // Try the argument as a full id first: that is the usual case, and needs no permission to list tasks.
     match master.kill_task(task_id, framework_id, arguments.grace).await {
         Err(OperatorError::Refused { code: 404, .. }) => {}
-        answer => return report_outcome(&arguments.task, answer?),
+        response => return report_outcome(&arguments.task, response?),
     }
     let tasks = master.tasks().await?;
     let task = find::task(&tasks, &arguments.task, framework.as_deref())?;
@@ -42,12 +42,12 @@ pub(crate) async fn kill(global: &Global, arguments: KillArguments) -> Result<()
             .hint("`mezzo ps` lists the running tasks"));
     }
     let (task_id, framework_id) = (task.task_id.clone(), task.framework_id.clone());
-    let answer = master.kill_task(task_id, Some(framework_id), arguments.grace).await?;
-    report_outcome(&task.task_id.value, answer)
+    let response = master.kill_task(task_id, Some(framework_id), arguments.grace).await?;
+    report_outcome(&task.task_id.value, response)
 }
 
-fn report_outcome(task: &str, answer: KillTaskResponse) -> Result<(), Failure> {
-    let agent = answer.agent_id.map(|id| format!(" on agent {}", id.value)).unwrap_or_default();
+fn report_outcome(task: &str, response: KillTaskResponse) -> Result<(), Failure> {
+    let agent = response.agent_id.map(|id| format!(" on agent {}", id.value)).unwrap_or_default();
     note(&format!("killing task {task}{agent}"));
     Ok(())
 }

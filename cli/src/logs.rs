@@ -63,8 +63,9 @@ pub(crate) async fn logs(global: &Global, arguments: &LogsArguments) -> Result<(
     let master = global.connect().await?;
     let framework = arguments.framework.as_deref();
     let (task, agent) = find::sandbox(&master, &arguments.task, framework).await?;
-    let ending = task.statuses.last().filter(|status| is_terminal(status.state()));
-    let failure_message = ending.and_then(|status| failure_message(&task.task_id.value, status));
+    let terminal_status = task.statuses.last().filter(|status| is_terminal(status.state()));
+    let failure_message =
+        terminal_status.and_then(|status| failure_message(&task.task_id.value, status));
     let printed = print(arguments, &master, &agent, &task).await;
     let has_run = task.statuses.iter().any(|status| status.state() == TaskState::TaskRunning);
     match (printed, failure_message) {
@@ -123,9 +124,9 @@ async fn request(
 /// Copies a file to stdout or stderr. With `--follow`, continues until the task ends.
 async fn copy(source: Source, to_stderr: bool, has_ended: bool) -> Result<(), Failure> {
     let FileRequest { task_id, path, follow, .. } = source.request.clone();
-    let (_over, is_over) = watch::channel(!follow || has_ended);
+    let (_ended_sender, ended) = watch::channel(!follow || has_ended);
     let sink = if to_stderr { follow::stderr()? } else { follow::stdout()? };
-    match follow::copy(source, sink, is_over).await {
+    match follow::copy(source, sink, ended).await {
         Ok(()) => Ok(()),
         Err(CopyError::ReaderGone) => Err(Failure::broken_pipe()),
         Err(CopyError::Write(error)) => Err(Failure::from(error)),
@@ -146,17 +147,17 @@ async fn offset_of_last(
     loop {
         let mut reader =
             agent.read_file(FileRequest { offset: -length, ..request.clone() }).await?;
-        let (mut offset, mut end) = (None, Vec::new());
+        let (mut offset, mut tail) = (None, Vec::new());
         while let Some(chunk) = reader.next().await? {
             offset.get_or_insert(chunk.offset);
-            end.extend_from_slice(&chunk.data);
+            tail.extend_from_slice(&chunk.data);
         }
         let offset = i64::try_from(offset.unwrap_or_default()).unwrap_or(i64::MAX);
-        match beginning_of_last(&end, lines) {
-            Some(at) => return Ok(offset.saturating_add(at as i64)),
+        match beginning_of_last(&tail, lines) {
+            Some(start) => return Ok(offset.saturating_add(start as i64)),
             // Too few lines were found, but the whole file or `TAIL_BYTES_MAX` bytes have been read. Print all that was
             // read.
-            None if (end.len() as i64) < length || length == TAIL_BYTES_MAX => return Ok(offset),
+            None if (tail.len() as i64) < length || length == TAIL_BYTES_MAX => return Ok(offset),
             None => length = length.saturating_mul(8).min(TAIL_BYTES_MAX),
         }
     }
@@ -164,9 +165,9 @@ async fn offset_of_last(
 
 /// Returns the offset at which the last `lines` lines of `text` begin, or `None` if `text` has at most that many lines.
 fn beginning_of_last(text: &[u8], lines: u32) -> Option<usize> {
-    let without_end = text.strip_suffix(b"\n").unwrap_or(text);
-    let ends = without_end.iter().enumerate().rev().filter(|(_, byte)| **byte == b'\n');
-    ends.map(|(at, _)| at + 1).nth(lines as usize - 1)
+    let trimmed = text.strip_suffix(b"\n").unwrap_or(text);
+    let newlines = trimmed.iter().enumerate().rev().filter(|(_, byte)| **byte == b'\n');
+    newlines.map(|(index, _)| index + 1).nth(lines as usize - 1)
 }
 
 #[cfg(test)]
@@ -176,14 +177,14 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         logs: LogsArguments,
     }
 
     fn check(line: &[&str], files: &[(&str, bool)]) {
         let line = std::iter::once("logs").chain(line.iter().copied());
-        let arguments = Line::try_parse_from(line).expect("valid").logs;
+        let arguments = CommandLine::try_parse_from(line).expect("valid").logs;
         assert_eq!(arguments.files(), files);
     }
 
@@ -193,8 +194,8 @@ mod tests {
         check(&["-f", "--stderr", "t"], &[("stderr", false)]);
         check(&["--stdout", "t"], &[("stdout", false)]);
         check(&["--file", "a/b", "--tail", "10", "t"], &[("a/b", false)]);
-        assert!(Line::try_parse_from(["logs", "--tail", "0", "t"]).is_err());
-        assert!(Line::try_parse_from(["logs"]).is_err());
+        assert!(CommandLine::try_parse_from(["logs", "--tail", "0", "t"]).is_err());
+        assert!(CommandLine::try_parse_from(["logs"]).is_err());
     }
 
     #[test]

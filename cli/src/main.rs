@@ -69,10 +69,10 @@ use crate::failure::Failure;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
-    let line = Vec::from_iter(std::env::args_os());
+    let argv = Vec::from_iter(std::env::args_os());
     // clap's `exit` prints the help or the version and exits with 0, or prints a usage error and exits with 2.
-    let arguments = Arguments::try_parse_from(&line)
-        .unwrap_or_else(|error| arguments::add_tip(error, &line).exit());
+    let arguments = Arguments::try_parse_from(&argv)
+        .unwrap_or_else(|error| arguments::add_tip(error, &argv).exit());
     if let Err(problem) = mezzo_fault_points::arm() {
         return Failure::new(problem).report();
     }
@@ -100,7 +100,7 @@ fn main() -> ExitCode {
         Err(failure) => {
             failure.report();
             if failure.needs_restart() {
-                start_again().report();
+                reexec().report();
             }
             failure.code()
         }
@@ -113,7 +113,7 @@ fn main() -> ExitCode {
 }
 
 /// Re-executes this program with the same arguments. Returns only on failure.
-fn start_again() -> Failure {
+fn reexec() -> Failure {
     let error = match std::env::current_exe() {
         Ok(program) => std::process::Command::new(program).args(std::env::args_os().skip(1)).exec(),
         Err(error) => error,
@@ -123,7 +123,7 @@ fn start_again() -> Failure {
 
 async fn dispatch(arguments: Arguments) -> Result<u8, Failure> {
     let Arguments { global, command } = arguments;
-    let done = match command {
+    let result = match command {
         Command::Master(flags) => daemon::master::run(&global, *flags).await,
         Command::Agent(flags) => daemon::agent::run(&global, *flags).await,
         Command::Dev(flags) => daemon::dev::run(flags).await,
@@ -148,10 +148,10 @@ async fn dispatch(arguments: Arguments) -> Result<u8, Failure> {
         Command::Stats(arguments) => usage::stats(&global, &arguments).await,
         Command::Top(arguments) => usage::top(&global, &arguments).await,
         Command::Kill(arguments) => kill::kill(&global, arguments).await,
-        Command::CanI(arguments) => return can_i::answer(&global, arguments).await,
+        Command::CanI(arguments) => return can_i::can_i(&global, arguments).await,
         Command::Certs(arguments) => certs::certs(&arguments),
         Command::HashSecret => secret::hash(),
         Command::Completion(arguments) => completion::print(&arguments),
     };
-    done.map(|()| 0)
+    result.map(|()| 0)
 }

@@ -70,15 +70,15 @@ impl Row for MasterRow {
 }
 
 pub(crate) async fn list(global: &Global) -> Result<(), Failure> {
-    let known = global.connect().await?.masters().await?;
-    let row = |master| MasterRow::new(master, known.format);
-    let rows: Vec<MasterRow> = known.masters.into_iter().map(row).collect();
+    let response = global.connect().await?.masters().await?;
+    let row = |master| MasterRow::new(master, response.format);
+    let rows: Vec<MasterRow> = response.masters.into_iter().map(row).collect();
     output::print(global.output, &rows)
 }
 
 pub(crate) async fn leave(global: &Global, master: &str) -> Result<(), Failure> {
     let leader = global.connect().await?;
-    let node_id = number(&leader, master).await?;
+    let node_id = resolve_node_id(&leader, master).await?;
     leader.remove_master(node_id).await?;
     note(&format!("master {node_id} is being removed from the cluster"));
     Ok(())
@@ -87,7 +87,7 @@ pub(crate) async fn leave(global: &Global, master: &str) -> Result<(), Failure> 
 pub(crate) async fn hand_over(global: &Global, to: Option<&str>) -> Result<(), Failure> {
     let leader = global.connect().await?;
     let successor = match to {
-        Some(master) => Some(number(&leader, master).await?),
+        Some(master) => Some(resolve_node_id(&leader, master).await?),
         None => None,
     };
     leader.hand_over(successor).await?;
@@ -102,7 +102,7 @@ pub(crate) async fn hand_over(global: &Global, to: Option<&str>) -> Result<(), F
 async fn leader_address(master: &Master) -> Option<String> {
     loop {
         match master.masters().await {
-            Ok(list) => return Some(list.masters.into_iter().find(|known| known.leads)?.address),
+            Ok(list) => return Some(list.masters.into_iter().find(|status| status.leads)?.address),
             Err(error) if error.is_lost() => tokio::time::sleep(POLL_INTERVAL).await,
             Err(_) => return None,
         }
@@ -110,13 +110,13 @@ async fn leader_address(master: &Master) -> Option<String> {
 }
 
 /// Resolves a master's number or address to its node id.
-async fn number(leader: &Master, master: &str) -> Result<u64, Failure> {
+async fn resolve_node_id(leader: &Master, master: &str) -> Result<u64, Failure> {
     if let Ok(number) = master.parse() {
         return Ok(number);
     }
     let masters = leader.masters().await?.masters;
-    let found = masters.iter().find(|known| known.address == master);
-    found.map(|known| known.node_id).ok_or_else(|| {
+    let found = masters.iter().find(|status| status.address == master);
+    found.map(|status| status.node_id).ok_or_else(|| {
         Failure::new(format!("no master has the address {master}"))
             .hint("`mezzo masters` lists the masters with their numbers and addresses")
     })

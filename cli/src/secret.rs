@@ -6,15 +6,15 @@ use crate::failure::Failure;
 use crate::output::print_text;
 
 /// Maximum length of a secret in bytes. Longer input is probably the wrong file.
-const LONGEST: u64 = 4096;
+const SECRET_BYTES_MAX: u64 = 4096;
 
 pub(crate) fn hash() -> Result<(), Failure> {
     let mut secret = String::new();
-    let read = std::io::stdin().take(LONGEST + 1).read_to_string(&mut secret);
-    read.map_err(|error| Failure::from_error("could not read the secret from stdin", &error))?;
+    let result = std::io::stdin().take(SECRET_BYTES_MAX + 1).read_to_string(&mut secret);
+    result.map_err(|error| Failure::from_error("could not read the secret from stdin", &error))?;
     // Strip the newline of a typed secret.
     let secret = secret.strip_suffix('\n').unwrap_or(&secret);
-    if secret.is_empty() || secret.len() as u64 > LONGEST {
+    if secret.is_empty() || secret.len() as u64 > SECRET_BYTES_MAX {
         return Err(Failure::new("the secret on stdin must be between 1 and 4096 bytes long")
             .hint("printf %s \"$SECRET\" | mezzo hash-secret"));
     }

@@ -104,23 +104,23 @@ mod tests {
         let info = waiting.add_labels(Framework::new("f", "u")).into();
         assert_eq!(WaitingTasks::of(&info), Some(waiting));
         assert_eq!(WaitingTasks::of(&Framework::new("f", "u").into()), None);
-        let odd = Framework::new("f", "u").label(COUNT, "1").label(super::DEMAND, "1 NaN");
-        assert_eq!(WaitingTasks::of(&odd.into()), None);
+        let malformed = Framework::new("f", "u").label(COUNT, "1").label(super::DEMAND, "1 NaN");
+        assert_eq!(WaitingTasks::of(&malformed.into()), None);
     }
 
     #[test]
     fn reports_whether_any_agent_is_large_enough() {
-        for (agents, sentence) in [
+        for (agents, expected) in [
             (vec![], "no agent is active"),
             (vec![agent(1.0, 999.0)], "no agent has 1.5 CPUs: the largest has 1"),
             (vec![agent(2.0, 32.0)], "no agent has 64 MB of memory: the largest has 32"),
             (vec![agent(2.0, 32.0), agent(1.0, 64.0)], "no agent is large enough"),
             (vec![agent(2.0, 64.0)], "all agents that are large enough are busy"),
         ] {
-            assert_eq!(unschedulable_reason(&agents, &DEMAND), sentence);
+            assert_eq!(unschedulable_reason(&agents, &DEMAND), expected);
         }
         let ports = Demand { ports: 2, ..DEMAND };
-        let sentence = "no agent has 2 ports: the largest has 0";
-        assert_eq!(unschedulable_reason(&[agent(2.0, 64.0)], &ports), sentence);
+        let expected = "no agent has 2 ports: the largest has 0";
+        assert_eq!(unschedulable_reason(&[agent(2.0, 64.0)], &ports), expected);
     }
 }

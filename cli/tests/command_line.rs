@@ -20,14 +20,14 @@ fn text(bytes: &[u8]) -> &str {
 }
 
 /// An address where nothing listens.
-fn nowhere() -> String {
+fn unused_address() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
     listener.local_addr().expect("address").to_string()
 }
 
 #[test]
 fn unreachable_master_error_shows_address_and_hint() {
-    let address = nowhere();
+    let address = unused_address();
     for arguments in [
         &["ps"][..],
         &["agents", "--output", "json"],
@@ -49,7 +49,7 @@ fn unreachable_master_error_shows_address_and_hint() {
 
 #[test]
 fn unreachable_masters_error_names_every_address() {
-    let addresses = [nowhere(), nowhere(), nowhere()];
+    let addresses = [unused_address(), unused_address(), unused_address()];
     let output = mezzo(&["ps"], Some(addresses.join(",").as_str()));
     let stderr = text(&output.stderr);
     assert!(addresses.iter().all(|address| stderr.contains(address.as_str())), "{stderr}");
@@ -58,7 +58,7 @@ fn unreachable_masters_error_names_every_address() {
 
 #[test]
 fn flag_overrides_environment() {
-    let (wanted, other) = (nowhere(), nowhere());
+    let (wanted, other) = (unused_address(), unused_address());
     for arguments in [&["--master", &wanted, "ps"], &["ps", "--master", &wanted]] {
         let output = mezzo(arguments, Some(&other));
         let stderr = text(&output.stderr);
@@ -71,9 +71,9 @@ fn a_malformed_address_is_quoted_with_the_rule() {
     let output = mezzo(&["ps", "--master", "host:99999"], None);
     assert_eq!(output.status.code(), Some(1));
     let stderr = text(&output.stderr);
-    let expect = "error: invalid master address \"host:99999\": \
+    let expected = "error: invalid master address \"host:99999\": \
                   the port is not a number from 1 to 65535\n";
-    assert!(stderr.starts_with(expect), "{stderr}");
+    assert!(stderr.starts_with(expected), "{stderr}");
 }
 
 #[test]
@@ -110,15 +110,15 @@ fn can_i_checks_local_acl_file() {
                                  {"principals": {"type": "ANY"}, "users": {"type": "NONE"}}]}"#;
     std::fs::write(&file, acls).expect("written");
     let path = file.display().to_string();
-    let ask = |wish: &[&str]| {
-        let output = mezzo(&[&["can-i", "--acls", &path], wish].concat(), None);
+    let can_i = |query: &[&str]| {
+        let output = mezzo(&[&["can-i", "--acls", &path], query].concat(), None);
         (output.status.code(), text(&output.stdout).to_owned())
     };
     let yes = "yes: rule 1 of run_tasks matches\n".to_owned();
-    assert_eq!(ask(&["ann", "run_tasks", "www"]), (Some(0), yes));
+    assert_eq!(can_i(&["ann", "run_tasks", "www"]), (Some(0), yes));
     let no = "no: rule 2 of run_tasks matches\n".to_owned();
-    assert_eq!(ask(&["ann", "run_tasks", "root"]), (Some(1), no));
-    assert_eq!(ask(&["ann", "fly"]), (Some(2), String::new()), "no such action");
+    assert_eq!(can_i(&["ann", "run_tasks", "root"]), (Some(1), no));
+    assert_eq!(can_i(&["ann", "fly"]), (Some(2), String::new()), "no such action");
     std::fs::remove_file(file).expect("the file should exist");
 }
 
@@ -141,17 +141,17 @@ fn master_takes_flags_from_variables_and_the_command_line_wins() {
         .expect("the binary starts");
     let mut ready = String::new();
     BufReader::new(master.stdout.take().expect("piped")).read_line(&mut ready).expect("reads");
-    let answer = ready.strip_prefix("ready ").map(|address| {
+    let response = ready.strip_prefix("ready ").map(|address| {
         let mut connection = TcpStream::connect(address.trim()).expect("connects");
         let request = "GET /flags HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
         connection.write_all(request.as_bytes()).expect("writes");
-        let mut answer = String::new();
-        connection.read_to_string(&mut answer).expect("reads");
-        answer
+        let mut response = String::new();
+        connection.read_to_string(&mut response).expect("reads");
+        response
     });
     master.kill().expect("runs");
     master.wait().expect("ends");
-    let answer = answer.unwrap_or_else(|| panic!("the master does not serve: {ready:?}"));
+    let response = response.unwrap_or_else(|| panic!("the master does not serve: {ready:?}"));
     for flag in [
         r#""cluster":"of-the-line""#,
         r#""root_submissions":"true""#,
@@ -159,7 +159,7 @@ fn master_takes_flags_from_variables_and_the_command_line_wins() {
         r#""jsonp":"true""#,
         r#""allowed_hosts":"a.example.org,b.example.org""#,
     ] {
-        assert!(answer.contains(flag), "{flag} is not in {answer}");
+        assert!(response.contains(flag), "{flag} is not in {response}");
     }
 }
 

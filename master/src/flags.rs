@@ -28,8 +28,8 @@ pub enum Election {
 impl Election {
     pub(crate) fn campaigns(self) -> Campaigns {
         match self {
-            Self::Raft => Campaigns::OnItsOwn,
-            Self::Zookeeper => Campaigns::WhenAsked,
+            Self::Raft => Campaigns::Automatic,
+            Self::Zookeeper => Campaigns::OnRequest,
         }
     }
 }
@@ -282,10 +282,10 @@ impl Flags {
         let flag = |(name, value): (&str, Option<String>)| {
             value.map(|value| v1::Flag { name: name.to_owned(), value: Some(value) })
         };
-        let named = self.identity.flag_values().chain(self.pages.flag_values());
-        let named = named.map(|(name, value)| (name, Some(value)));
+        let identity_and_pages = self.identity.flag_values().chain(self.pages.flag_values());
+        let identity_and_pages = identity_and_pages.map(|(name, value)| (name, Some(value)));
         let groups = self.access.flag_values().chain(self.allocation.flag_values());
-        set.into_iter().chain(named).filter_map(flag).chain(groups).collect()
+        set.into_iter().chain(identity_and_pages).filter_map(flag).chain(groups).collect()
     }
 }
 
@@ -346,7 +346,7 @@ fn percentage(text: &str) -> Result<f64, String> {
 #[cfg(test)]
 impl Flags {
     /// Parses flags from command-line arguments.
-    pub(crate) fn of(arguments: &[&str]) -> Self {
+    pub(crate) fn from_args(arguments: &[&str]) -> Self {
         use clap::{Args, FromArgMatches};
         let command = Flags::augment_args(clap::Command::new("master")).no_binary_name(true);
         Flags::from_arg_matches(&command.get_matches_from(arguments)).expect("flags")

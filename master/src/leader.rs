@@ -164,10 +164,10 @@ pub(crate) struct Leader<L> {
     /// Time at which the commands in `gathered` must be appended to the log; `None` if no command is waiting.
     gathered_due: Option<Instant>,
     /// True if the core was told that the disk is full.
-    short: bool,
+    disk_full: bool,
     confirmations: Confirmations,
     audit: Audit,
-    lists: CurrentAcls,
+    acls: CurrentAcls,
     meters: Meters,
 }
 
@@ -206,20 +206,20 @@ impl<L: Log> Leader<L> {
             persisted: Position(0),
             unlogged: BTreeSet::new(),
             gathered_due: None,
-            short: false,
+            disk_full: false,
             confirmations: Confirmations::default(),
             audit: Audit::default(),
-            lists: CurrentAcls::default(),
+            acls: CurrentAcls::default(),
             meters,
         };
-        leader.settle()?;
+        leader.apply_effects()?;
         Ok(leader)
     }
 
     /// Sets the ACLs for frameworks and operators. Without ACLs everything is allowed.
-    pub(crate) fn with_acls(mut self, lists: CurrentAcls) -> Self {
-        self.core.handle(self.clock.now(), Input::Acls(lists.now()));
-        self.lists = lists;
+    pub(crate) fn with_acls(mut self, acls: CurrentAcls) -> Self {
+        self.core.handle(self.clock.now(), Input::Acls(acls.now()));
+        self.acls = acls;
         self
     }
 
@@ -233,7 +233,7 @@ impl<L: Log> Leader<L> {
         heartbeat: Heartbeat,
         stop: watch::Receiver<bool>,
     ) -> anyhow::Result<()> {
-        let outcome = self.take_turns(notifications, heartbeat, stop).await;
+        let outcome = self.event_loop(notifications, heartbeat, stop).await;
         // Drop the core in the background: that is slow for a large cluster, and connections should close at
         // once.
         let Self { core, .. } = self;
@@ -241,7 +241,7 @@ impl<L: Log> Leader<L> {
         outcome
     }
 
-    async fn take_turns(
+    async fn event_loop(
         &mut self,
         mut notifications: mpsc::Receiver<LogNotification>,
         mut heartbeat: Heartbeat,
@@ -268,9 +268,9 @@ impl<L: Log> Leader<L> {
                 () = heartbeat.due() => {}
                 notification = notifications.recv() => {
                     let Some(notification) = notification else { return Ok(()) };
-                    self.notification(notification);
+                    self.handle_notification(notification);
                     while let Ok(notification) = notifications.try_recv() {
-                        self.notification(notification);
+                        self.handle_notification(notification);
                     }
                 }
                 // Backpressure: take no input while the log is behind.
@@ -278,7 +278,7 @@ impl<L: Log> Leader<L> {
                     let Some(message) = message else { return Ok(()) };
                     let mut begun = Instant::now();
                     let end = begun + ROUND_TIME;
-                    self.take(message);
+                    self.handle_message(message);
                     for _ in 1..ROUND_INPUTS {
                         let now = Instant::now();
                         self.inbox.charge(now - begun);
@@ -287,7 +287,7 @@ impl<L: Log> Leader<L> {
                             break;
                         }
                         let Some(message) = self.inbox.try_recv() else { break };
-                        self.take(message);
+                        self.handle_message(message);
                     }
                 }
                 () = sleep, if timeout.is_some() => {
@@ -301,13 +301,13 @@ impl<L: Log> Leader<L> {
                     }
                 }
             }
-            self.settle()?;
+            self.apply_effects()?;
             self.meters.dispatches.set(notifications.len() as f64);
             self.meters.queued.set(self.gathered.len() as f64);
         }
     }
 
-    fn take(&mut self, message: Message) {
+    fn handle_message(&mut self, message: Message) {
         let input = match message {
             Message::Input(input) => {
                 match &input {
@@ -339,12 +339,12 @@ impl<L: Log> Leader<L> {
                 self.requests.insert(request, answer);
                 input
             }
-            Message::Confirm(answer) => return self.confirmations.ask(answer),
+            Message::Confirm(answer) => return self.confirmations.add_reader(answer),
         };
         mezzo_fault_points::hit!("master.input.taken");
-        if let Some(acls) = self.lists.take_changed() {
+        if let Some(acls) = self.acls.take_changed() {
             self.core.handle(self.clock.now(), Input::Acls(acls));
-            self.view.cut_off_listeners();
+            self.view.disconnect_listeners();
         }
         self.check_disk_space(&input);
         self.audit.input(&input);
@@ -373,7 +373,7 @@ impl<L: Log> Leader<L> {
 
     /// Tells the core whether the disk is full, before an input that may add persistent state.
     fn check_disk_space(&mut self, input: &Input) {
-        let asks = match input {
+        let may_persist = match input {
             Input::Call { call, .. } => {
                 call.accept.as_ref().is_some_and(|accept| !accept.operations.is_empty())
                     || call.update_framework.is_some()
@@ -383,17 +383,17 @@ impl<L: Log> Leader<L> {
             }
             _ => false,
         };
-        if !asks {
+        if !may_persist {
             return;
         }
         let shortage = self.log.shortage();
-        if shortage.is_some() || self.short {
-            self.short = shortage.is_some();
+        if shortage.is_some() || self.disk_full {
+            self.disk_full = shortage.is_some();
             self.core.handle(self.clock.now(), Input::DiskSpace { shortage });
         }
     }
 
-    fn notification(&mut self, notification: LogNotification) {
+    fn handle_notification(&mut self, notification: LogNotification) {
         match notification {
             LogNotification::Committed => self.entry_committed(),
             LogNotification::Confirmed { token } => self.confirmations.confirmed(token),
@@ -412,7 +412,7 @@ impl<L: Log> Leader<L> {
     }
 
     /// Carries out all pending effects of the core, including any further effects that they trigger.
-    fn settle(&mut self) -> anyhow::Result<()> {
+    fn apply_effects(&mut self) -> anyhow::Result<()> {
         let mut urgent = false;
         while let Some((effect, unsent)) = self.next_effect() {
             self.audit.effect(&effect);
@@ -434,7 +434,7 @@ impl<L: Log> Leader<L> {
                     self.send(Destination::Stream(stream), after, Outgoing::CloseStream);
                 }
                 Effect::Agent { link, message, after } => {
-                    let to = Destination::of(link, &message, after);
+                    let to = Destination::for_agent_message(link, &message, after);
                     self.send(to, after, Outgoing::Agent(message, unsent));
                 }
                 Effect::CloseLink { link, after } => {
@@ -444,7 +444,7 @@ impl<L: Log> Leader<L> {
                     self.send(Destination::Request(request), after, Outgoing::Answer(result));
                 }
                 Effect::View(change) => self.view.apply(*change),
-                Effect::Audit(decision) => audit::note(*decision),
+                Effect::Audit(decision) => audit::log_decision(*decision),
                 Effect::LogUnreachable { agent, hostname } => {
                     tracing::warn!(%agent, ?hostname, "marking an agent unreachable");
                 }

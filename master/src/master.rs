@@ -45,7 +45,7 @@ pub enum MasterError {
          act as a master; give the masters certificates (`mezzo certs master`), or give \
          --insecure if the network and all users of these machines are trusted"
     )]
-    SecretOnTheNetwork,
+    UnencryptedSecret,
     #[error("invalid authentication settings")]
     Access(#[source] anyhow::Error),
     #[error("could not use {path} as work directory; choose another with --work-dir")]
@@ -103,7 +103,7 @@ pub enum MasterError {
         "this master must stop leading, but raft did not change the leadership in time; \
          restarting the master to give up the leadership"
     )]
-    Stranded,
+    StepDownTimeout,
     /// Internal signal for a requested shutdown; [`run`] returns `Ok` instead.
     #[error("the master was stopped")]
     Stopped,
@@ -111,7 +111,7 @@ pub enum MasterError {
         "restarting the master to reopen its store after a write error; all acknowledged changes \
          are safe in the replicated log"
     )]
-    StartAgain(#[source] WriteError),
+    Restart(#[source] WriteError),
 }
 
 /// Runs a master until `shutdown` resolves. `heartbeat` creates the sender of systemd watchdog pings; it is called each
@@ -132,13 +132,13 @@ pub async fn run(
     let has_peers = flags.initial_cluster.len() > 1 || !flags.join.is_empty();
     let is_encrypted = flags.identity.tls_ca.is_some() && !flags.access.allow_plaintext;
     if has_peers && !is_encrypted && !flags.ip.is_loopback() && !flags.insecure {
-        return Err(MasterError::SecretOnTheNetwork);
+        return Err(MasterError::UnencryptedSecret);
     }
     let zookeeper_url = zookeeper_url(&flags, is_encrypted)?;
     let access = flags.access.access(&flags.identity, has_peers);
     let access = access.map_err(|error| MasterError::Access(error.into()))?;
     let Access { authenticator, acceptor, identity } = access;
-    let lists = mezzo_plugins::lists(flags.access.acls.as_ref());
+    let acls = mezzo_plugins::current_acls(flags.access.acls.as_ref());
     tokio::pin!(shutdown);
     if let Some(AclsFlag::Authorizer(socket)) = &flags.access.acls {
         // Wait for the authorizer's first ACLs before listening. Frameworks retry a failed connection, but would give
@@ -148,11 +148,11 @@ pub async fn run(
             "waiting for the authorizer plugin to send its ACLs before the master starts \
              listening"
         );
-        let mut first = lists.clone();
+        let mut first_acls = acls.clone();
         // `shutdown` is awaited again later, and a completed future must not be polled again. That is safe, because
         // this function returns if `shutdown` completes here.
         tokio::select! {
-            () = first.changed() => {}
+            () = first_acls.changed() => {}
             () = &mut shutdown => return Ok(()),
         }
     }
@@ -172,7 +172,7 @@ pub async fn run(
     let address = listener.local_addr().map_err(listen_error)?;
     mezzo_fault_points::hit!("master.start.bound");
 
-    let node = NodeIdentity::take(&flags, &identity, &disk, address).await;
+    let node = NodeIdentity::determine(&flags, &identity, &disk, address).await;
     let node = node.map_err(|error| MasterError::Log(error.into()))?;
     let (syncs, fetch) = (Timer::new(), Timer::new());
     let observer = syncs.clone();
@@ -185,9 +185,9 @@ pub async fn run(
     let standby = Standby::new(&flags, clock, &registry);
     drop(registry);
 
-    let (role, seen) = watch::channel(Role::Following { leader: None });
+    let (role, role_receiver) = watch::channel(Role::Following { leader: None });
     let metrics = Arc::new(Metrics::new());
-    metrics::register_idle(&metrics, clock);
+    metrics::register_follower(&metrics, clock);
     metrics::register_store(&metrics, &disk, &syncs);
     metrics::register_log(&metrics, replica.membership());
     let open_files = mezzo_http_server::raise_open_files();
@@ -196,13 +196,13 @@ pub async fn run(
     metrics::register_port(&metrics, limiter.clone());
     let limits = Limits { peer: flags.peer_timeout, ..Limits::new(connections) };
     let budget = Budget::new(MEMORY_BYTES);
-    let (copy, copies) = watch::channel(standby.readers());
-    let dispatcher = Dispatcher::new(seen, metrics, disk.clone(), copies);
+    let (stale_readers, stale_readers_receiver) = watch::channel(standby.readers());
+    let dispatcher = Dispatcher::new(role_receiver, metrics, disk.clone(), stale_readers_receiver);
     let router = dispatcher.router(replica.inbox());
-    let router = Caller::before(router, lists.clone(), api::endpoint, api::GUARDED);
+    let router = Caller::add_middleware(router, acls.clone(), api::endpoint, api::GUARDED);
     let router = local_callers::guard(router);
     let router = match authenticator {
-        Some(authenticator) => authenticator.before(router),
+        Some(authenticator) => authenticator.wrap(router),
         None => router,
     };
     let (port, memory, pages) = (limiter.clone(), budget.clone(), flags.page_rules());
@@ -219,13 +219,13 @@ pub async fn run(
         clock,
         node,
         start_time,
-        copy,
+        stale_readers,
         limits,
         budget,
         limiter,
         syncs,
         fetch,
-        lists,
+        acls,
         static_routes: api::static_routes().map_err(MasterError::Api)?,
     };
     let mut ready = Some(ready);
@@ -239,7 +239,7 @@ pub async fn run(
     }
     let (stop, stopped) = watch::channel(false);
     let outcome = {
-        let terms = terms(&shared, replica, standby, &role, heartbeat, stopped, || {
+        let terms = run_terms(&shared, replica, standby, &role, heartbeat, stopped, || {
             ready.take().into_iter().for_each(|ready| ready(address));
         });
         tokio::pin!(terms);
@@ -259,9 +259,7 @@ pub async fn run(
     }
     match (outcome, disk.failure()) {
         (Err(MasterError::Stopped), _) | (Ok(()), _) => Ok(()),
-        (Err(_), Some(failure @ WriteError::Reopen { .. })) => {
-            Err(MasterError::StartAgain(failure))
-        }
+        (Err(_), Some(failure @ WriteError::Reopen { .. })) => Err(MasterError::Restart(failure)),
         (outcome, _) => outcome,
     }
 }
@@ -274,7 +272,8 @@ fn zookeeper_url(flags: &Flags, is_encrypted: bool) -> Result<Option<ZooKeeperUr
             Election::Zookeeper => Err(MasterError::NoZooKeeper),
         };
     };
-    let url = ZooKeeperUrl::of_flag(text).map_err(|error| MasterError::ZooKeeper(error.into()))?;
+    let url =
+        ZooKeeperUrl::from_flag(text).map_err(|error| MasterError::ZooKeeper(error.into()))?;
     if let Some(path) = url.password_file(text) {
         warn_unless_private(&path);
     }
@@ -301,8 +300,8 @@ fn zookeeper(
     membership: &MembershipRequests,
 ) -> Result<Option<ZooKeeperRegistration>, MasterError> {
     let Some(url) = url else { return Ok(None) };
-    if node.reached.ip().is_unspecified() {
-        return Err(MasterError::Unreachable(node.reached.ip()));
+    if node.advertised.ip().is_unspecified() {
+        return Err(MasterError::Unreachable(node.advertised.ip()));
     }
     let info = master_info(flags, node, cluster_id);
     Ok(Some(ZooKeeperRegistration::start(
@@ -315,14 +314,14 @@ fn zookeeper(
 }
 
 /// Alternates between follower and leader until `stopped` is set or an error occurs.
-async fn terms(
+async fn run_terms(
     shared: &SharedState,
     mut replica: Replica,
     mut standby: Standby,
     role: &watch::Sender<Role>,
     heartbeat: impl Fn() -> Heartbeat,
     mut stopped: watch::Receiver<bool>,
-    mut leads: impl FnMut(),
+    mut on_leading: impl FnMut(),
 ) -> Result<(), MasterError> {
     loop {
         let following = follow(shared, &mut replica, &mut standby, role, heartbeat(), &mut stopped);
@@ -339,19 +338,19 @@ async fn terms(
             address = shared.node.address,
             "this master is now leading and serving requests"
         );
-        leads();
-        shared.zookeeper.iter().for_each(|zookeeper| zookeeper.leads(true));
+        on_leading();
+        shared.zookeeper.iter().for_each(|zookeeper| zookeeper.set_leading(true));
         replica = leadership.run(role, heartbeat(), stopped.clone()).await?;
-        shared.zookeeper.iter().for_each(|zookeeper| zookeeper.leads(false));
+        shared.zookeeper.iter().for_each(|zookeeper| zookeeper.set_leading(false));
         tracing::warn!(term, "this master lost the leadership and is now a follower");
-        standby = reread(shared, &replica).await?;
-        shared.copy.send_replace(standby.readers());
+        standby = reload_standby(shared, &replica).await?;
+        shared.stale_readers.send_replace(standby.readers());
     }
 }
 
 /// Rebuilds the hot standby (a follower's in-memory copy of the state) from the store, after this master has lost the
 /// leadership. While the master led, it had no standby and applied committed entries only to the store.
-async fn reread(shared: &SharedState, replica: &Replica) -> Result<Standby, MasterError> {
+async fn reload_standby(shared: &SharedState, replica: &Replica) -> Result<Standby, MasterError> {
     let (store, flags, clock) = (replica.store().clone(), shared.flags.clone(), shared.clock);
     let read = move || {
         let (registry, _) = store.load()?;
@@ -377,7 +376,7 @@ async fn follow(
 ) -> Result<Option<u64>, MasterError> {
     let reload = |registry: &Registry| {
         let standby = Standby::new(&shared.flags, shared.clock, registry);
-        shared.copy.send_replace(standby.readers());
+        shared.stale_readers.send_replace(standby.readers());
         standby
     };
     let following = replica.follow(standby, reload, role);
@@ -390,7 +389,7 @@ async fn follow(
             () = heartbeat.due() => {}
             term = &mut following => {
                 let term = term.map_err(|error| match error {
-                    ReplicaError::Stranded => MasterError::Stranded,
+                    ReplicaError::Stranded => MasterError::StepDownTimeout,
                     other => MasterError::Follower(other.into()),
                 });
                 return term.map(Some);

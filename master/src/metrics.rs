@@ -37,7 +37,7 @@ use crate::leader::handle::Queues;
 const PRINCIPALS_MAX: usize = 4096;
 
 /// Non-terminal task states, reported as gauges.
-const NOW: [(TaskState, &str); 5] = [
+const GAUGE_STATES: [(TaskState, &str); 5] = [
     (TaskState::TaskStaging, "master/tasks_staging"),
     (TaskState::TaskStarting, "master/tasks_starting"),
     (TaskState::TaskRunning, "master/tasks_running"),
@@ -46,7 +46,7 @@ const NOW: [(TaskState, &str); 5] = [
 ];
 
 /// Terminal task states, reported as counters.
-const REACHED: [(TaskState, &str); 8] = [
+const COUNTER_STATES: [(TaskState, &str); 8] = [
     (TaskState::TaskFinished, "master/tasks_finished"),
     (TaskState::TaskFailed, "master/tasks_failed"),
     (TaskState::TaskKilled, "master/tasks_killed"),
@@ -60,18 +60,18 @@ const REACHED: [(TaskState, &str); 8] = [
 /// Registers the core's statistics, which are read at each scrape.
 pub(crate) fn register(metrics: &Metrics, statistics: watch::Receiver<Statistics>, clock: Clock) {
     metrics.register_system();
-    let (seen, messages) = (statistics.clone(), statistics.clone());
-    metrics.family_source(move |families| read_message_families(&seen.borrow(), families));
+    let (for_families, for_snapshot) = (statistics.clone(), statistics.clone());
+    metrics.family_source(move |families| read_message_families(&for_families.borrow(), families));
     metrics.source(move |readings| {
         let statistics = statistics.borrow();
         read(&statistics, clock, readings);
         messages::read(&statistics, readings);
     });
-    metrics.snapshot_source(move |readings| read_messages(&messages.borrow(), readings));
+    metrics.snapshot_source(move |readings| read_messages(&for_snapshot.borrow(), readings));
 }
 
 /// Registers the metrics of a follower.
-pub(crate) fn register_idle(metrics: &Metrics, clock: Clock) {
+pub(crate) fn register_follower(metrics: &Metrics, clock: Clock) {
     metrics.register_system();
     metrics.source(move |readings| {
         readings.gauge("master/elected", 0.0);
@@ -81,7 +81,7 @@ pub(crate) fn register_idle(metrics: &Metrics, clock: Clock) {
 
 /// Registers the store's metrics: sync latency, buffered writes, and whether the disk is full or slow.
 pub(crate) fn register_store(metrics: &Metrics, store: &Store, syncs: &Timer) {
-    metrics.show_timer("master/store_sync_ms", syncs);
+    metrics.register_timer("master/store_sync_ms", syncs);
     let store = store.clone();
     metrics.source(move |readings| {
         let counts = store.counts();
@@ -120,11 +120,11 @@ pub(crate) fn register_port(metrics: &Metrics, limiter: ConnectionLimiter) {
 fn read(statistics: &Statistics, clock: Clock, readings: &mut Readings) {
     readings.gauge("master/elected", 1.0);
     readings.gauge("master/uptime_secs", clock.now().mono_ns as f64 / 1e9);
-    for (state, name) in NOW {
-        readings.gauge(name, at(&statistics.tasks_now, state).max(0) as f64);
+    for (state, name) in GAUGE_STATES {
+        readings.gauge(name, count_for(&statistics.tasks_now, state).max(0) as f64);
     }
-    for (state, name) in REACHED {
-        readings.counter(name, at(&statistics.tasks_reached, state));
+    for (state, name) in COUNTER_STATES {
+        readings.counter(name, count_for(&statistics.tasks_reached, state));
     }
     let registered_agents = statistics.agents_connected + statistics.agents_disconnected;
     for (name, value) in [
@@ -174,7 +174,7 @@ fn read(statistics: &Statistics, clock: Clock, readings: &mut Readings) {
 /// queued or dropped (`docs/framework-rate-limiting.md` of Mesos).
 fn read_messages(statistics: &Statistics, readings: &mut Readings) {
     for (principal, counts) in message_counts(statistics) {
-        let name = |what: &str| format!("frameworks/{principal}/{what}");
+        let name = |metric: &str| format!("frameworks/{principal}/{metric}");
         readings.counter(name("messages_received"), counts.received());
         readings.counter(name("messages_processed"), counts.processed());
     }
@@ -196,6 +196,6 @@ fn message_counts(statistics: &Statistics) -> impl Iterator<Item = (&String, &Me
     all.iter().take(reported).map(|(principal, counts)| (principal, &**counts))
 }
 
-fn at<T: Copy + Default>(by_state: &[T; 14], state: TaskState) -> T {
+fn count_for<T: Copy + Default>(by_state: &[T; 14], state: TaskState) -> T {
     usize::try_from(state as i32).ok().and_then(|i| by_state.get(i).copied()).unwrap_or_default()
 }

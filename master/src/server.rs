@@ -28,7 +28,7 @@ pub(crate) const LEADER: &str = "mezzo-leader";
 
 /// Maximum time for which a request is held while no leader is known. It is much longer than an election takes, and
 /// shorter than client timeouts.
-const ELECTION: Duration = Duration::from_secs(1);
+const ELECTION_WAIT: Duration = Duration::from_secs(1);
 
 /// Current raft role of this master.
 #[derive(Debug, Clone)]
@@ -48,7 +48,7 @@ pub(crate) struct Dispatcher {
     metrics: Arc<Metrics>,
     store: Store,
     /// The follower's copy of the cluster state, which serves stale reads (`?stale`) while this master does not lead.
-    copy: watch::Receiver<Readers>,
+    standby_readers: watch::Receiver<Readers>,
 }
 
 impl Dispatcher {
@@ -56,9 +56,9 @@ impl Dispatcher {
         role: watch::Receiver<Role>,
         metrics: Arc<Metrics>,
         store: Store,
-        copy: watch::Receiver<Readers>,
+        standby_readers: watch::Receiver<Readers>,
     ) -> Self {
-        Self { role, metrics, store, copy }
+        Self { role, metrics, store, standby_readers }
     }
 
     /// Builds the router. Raft requests go to the raft gRPC service, and all other requests go to this dispatcher.
@@ -77,29 +77,29 @@ impl Dispatcher {
     async fn answer(mut self, request: Request) -> Response {
         let role = self.role.borrow().clone();
         if let Role::Leading(api) = role {
-            return lead(api, request).await;
+            return serve_as_leader(api, request).await;
         }
         if let Some(answer) = api::idle::answer(&self.metrics, &self.store, &request) {
             return answer;
         }
-        if api::stale::is_asked(&request) {
-            let readers = self.copy.borrow().clone();
+        if api::stale::is_requested(&request) {
+            let readers = self.standby_readers.borrow().clone();
             return api::stale::answer(&readers, request).await;
         }
-        let settled = |role: &Role| !matches!(role, Role::Following { leader: None });
-        let waiting = tokio::time::timeout(ELECTION, self.role.wait_for(settled));
+        let has_leader = |role: &Role| !matches!(role, Role::Following { leader: None });
+        let waiting = tokio::time::timeout(ELECTION_WAIT, self.role.wait_for(has_leader));
         let role = match waiting.await {
             Ok(Ok(role)) => role.clone(),
             _ => Role::Following { leader: None },
         };
         match role {
-            Role::Leading(api) => lead(api, request).await,
+            Role::Leading(api) => serve_as_leader(api, request).await,
             Role::Following { leader } => redirect_to_leader(&request, leader.as_deref()),
         }
     }
 }
 
-async fn lead(api: Router, request: Request<Body>) -> Response {
+async fn serve_as_leader(api: Router, request: Request<Body>) -> Response {
     match api.oneshot(request).await {
         Ok(response) => response,
         Err(never) => match never {},
@@ -109,7 +109,7 @@ async fn lead(api: Router, request: Request<Body>) -> Response {
 /// Redirects an HTTP or gRPC caller to the leader.
 fn redirect_to_leader(request: &Request, leader: Option<&str>) -> Response {
     if is_grpc(request.headers()) {
-        return refusal(leader).into_http::<Body>();
+        return not_leader_status(leader).into_http::<Body>();
     }
     let Some(leader) = leader else {
         return (StatusCode::SERVICE_UNAVAILABLE, "No leader elected\n").into_response();
@@ -123,7 +123,7 @@ fn redirect_to_leader(request: &Request, leader: Option<&str>) -> Response {
     (StatusCode::TEMPORARY_REDIRECT, [(header::LOCATION, location)]).into_response()
 }
 
-fn refusal(leader: Option<&str>) -> Status {
+fn not_leader_status(leader: Option<&str>) -> Status {
     let Some(leader) = leader else {
         return Status::unavailable(
             "no leader is elected; try again, or check that a majority of the masters is running",
@@ -141,26 +141,27 @@ fn refusal(leader: Option<&str>) -> Status {
 mod tests {
     use super::*;
 
-    fn asked(path: &str, kind: &'static str) -> Request {
-        let request = Request::builder().uri(path).header(header::CONTENT_TYPE, kind);
+    fn new_request(path: &str, content_type: &'static str) -> Request {
+        let request = Request::builder().uri(path).header(header::CONTENT_TYPE, content_type);
         request.body(Body::empty()).expect("a request")
     }
 
     #[test]
     fn redirects_http_callers_like_mesos() {
         let json = "application/json";
-        let response = redirect_to_leader(&asked("/api/v1/scheduler?x=1", json), Some("m2:5050"));
+        let response =
+            redirect_to_leader(&new_request("/api/v1/scheduler?x=1", json), Some("m2:5050"));
         assert_eq!(response.status(), StatusCode::TEMPORARY_REDIRECT);
         assert_eq!(response.headers()[header::LOCATION], "//m2:5050/api/v1/scheduler?x=1");
-        let response = redirect_to_leader(&asked("/master/redirect", json), Some("m2:5050"));
+        let response = redirect_to_leader(&new_request("/master/redirect", json), Some("m2:5050"));
         assert_eq!(response.headers()[header::LOCATION], "//m2:5050");
-        let response = redirect_to_leader(&asked("/state", json), None);
+        let response = redirect_to_leader(&new_request("/state", json), None);
         assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
     }
 
     #[test]
     fn returns_leader_in_grpc_metadata() {
-        let request = asked("/mezzo.internal.v1.AgentLink/Connect", "application/grpc");
+        let request = new_request("/mezzo.internal.v1.AgentLink/Connect", "application/grpc");
         let response = redirect_to_leader(&request, Some("m2:5050"));
         assert_eq!(response.status(), StatusCode::OK);
         assert_eq!(response.headers()["grpc-status"], "14");

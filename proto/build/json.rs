@@ -18,8 +18,8 @@ const WITH_EMPTY_LISTS: [&str; 3] = [
 
 pub fn generate(schema: &Schema) -> String {
     let mut out = String::new();
-    let ours = |name: &str| name.starts_with("mezzo.v1.");
-    for value in schema.enums.values().filter(|e| ours(&e.name)) {
+    let is_v1 = |name: &str| name.starts_with("mezzo.v1.");
+    for value in schema.enums.values().filter(|e| is_v1(&e.name)) {
         let rust = &value.rust;
         let _ = write!(
             out,
@@ -31,7 +31,7 @@ pub fn generate(schema: &Schema) -> String {
             value.values
         );
     }
-    for message in schema.messages.values().filter(|m| ours(&m.name)) {
+    for message in schema.messages.values().filter(|m| is_v1(&m.name)) {
         implement(&mut out, schema, message);
     }
     out
@@ -80,10 +80,10 @@ fn enum_type(schema: &Schema, kind: &Kind) -> Option<String> {
 
 fn write_field(out: &mut String, schema: &Schema, field: &Field) {
     let Field { name, ident, .. } = field;
-    let of = enum_type(schema, &field.kind);
+    let enum_path = enum_type(schema, &field.kind);
     if let Some(oneof) = &field.oneof {
-        let call = match &of {
-            Some(of) => format!("out.number_of::<{of}>({name:?}, *value)"),
+        let call = match &enum_path {
+            Some(enum_path) => format!("out.number_of::<{enum_path}>({name:?}, *value)"),
             None => format!("out.value({name:?}, value)"),
         };
         let _ = writeln!(
@@ -95,25 +95,25 @@ fn write_field(out: &mut String, schema: &Schema, field: &Field) {
     }
     // A field with an explicit default in the `.proto` file is written even when unset, as Mesos does.
     let always = field.has_default && !field.deprecated && field.label == Cardinality::Optional;
-    let _ = match (field.label, &of) {
-        (Cardinality::Required | Cardinality::Implicit, Some(of)) => {
-            writeln!(out, "out.number_of::<{of}>({name:?}, self.{ident});")
+    let _ = match (field.label, &enum_path) {
+        (Cardinality::Required | Cardinality::Implicit, Some(enum_path)) => {
+            writeln!(out, "out.number_of::<{enum_path}>({name:?}, self.{ident});")
         }
         (Cardinality::Required, None) => writeln!(out, "out.value({name:?}, &self.{ident});"),
         (Cardinality::Implicit, None) => writeln!(out, "out.implicit({name:?}, &self.{ident});"),
-        (Cardinality::Optional, Some(of)) if always => {
-            writeln!(out, "out.number_of::<{of}>({name:?}, self.{ident}() as i32);")
+        (Cardinality::Optional, Some(enum_path)) if always => {
+            writeln!(out, "out.number_of::<{enum_path}>({name:?}, self.{ident}() as i32);")
         }
         (Cardinality::Optional, None) if always => {
             writeln!(out, "out.text_or_number({name:?}, self.{ident}());")
         }
-        (Cardinality::Optional, Some(of)) => writeln!(
+        (Cardinality::Optional, Some(enum_path)) => writeln!(
             out,
-            "if let Some(number) = self.{ident} {{ out.number_of::<{of}>({name:?}, number); }}"
+            "if let Some(number) = self.{ident} {{ out.number_of::<{enum_path}>({name:?}, number); }}"
         ),
         (Cardinality::Optional, None) => writeln!(out, "out.optional({name:?}, &self.{ident});"),
-        (Cardinality::Repeated, Some(of)) => {
-            writeln!(out, "out.numbers_of::<{of}>({name:?}, &self.{ident});")
+        (Cardinality::Repeated, Some(enum_path)) => {
+            writeln!(out, "out.numbers_of::<{enum_path}>({name:?}, &self.{ident});")
         }
         (Cardinality::Repeated, None) => writeln!(out, "out.repeated({name:?}, &self.{ident});"),
         (Cardinality::Map, Some(_)) => panic!("map of enums: {name}"),
@@ -123,13 +123,13 @@ fn write_field(out: &mut String, schema: &Schema, field: &Field) {
 
 fn read_field(out: &mut String, schema: &Schema, field: &Field) {
     let Field { name, ident, .. } = field;
-    let of = enum_type(schema, &field.kind);
+    let enum_path = enum_type(schema, &field.kind);
     if let Some(oneof) = &field.oneof {
         let variant = format!("{}::{ident}", oneof.rust);
-        let _ = match &of {
-            Some(of) => writeln!(
+        let _ = match &enum_path {
+            Some(enum_path) => writeln!(
                 out,
-                "{name:?} => read::oneof_enum::<_, {of}>(&mut self.{}, {variant}, value),",
+                "{name:?} => read::oneof_enum::<_, {enum_path}>(&mut self.{}, {variant}, value),",
                 oneof.ident
             ),
             None => writeln!(
@@ -140,15 +140,24 @@ fn read_field(out: &mut String, schema: &Schema, field: &Field) {
         };
         return;
     }
-    let _ = match (field.label, &of) {
-        (Cardinality::Required | Cardinality::Implicit, Some(of)) => {
-            writeln!(out, "{name:?} => read::required_enum::<{of}>(&mut self.{ident}, value),")
+    let _ = match (field.label, &enum_path) {
+        (Cardinality::Required | Cardinality::Implicit, Some(enum_path)) => {
+            writeln!(
+                out,
+                "{name:?} => read::required_enum::<{enum_path}>(&mut self.{ident}, value),"
+            )
         }
-        (Cardinality::Optional, Some(of)) => {
-            writeln!(out, "{name:?} => read::optional_enum::<{of}>(&mut self.{ident}, value),")
+        (Cardinality::Optional, Some(enum_path)) => {
+            writeln!(
+                out,
+                "{name:?} => read::optional_enum::<{enum_path}>(&mut self.{ident}, value),"
+            )
         }
-        (Cardinality::Repeated, Some(of)) => {
-            writeln!(out, "{name:?} => read::repeated_enum::<{of}>(&mut self.{ident}, value),")
+        (Cardinality::Repeated, Some(enum_path)) => {
+            writeln!(
+                out,
+                "{name:?} => read::repeated_enum::<{enum_path}>(&mut self.{ident}, value),"
+            )
         }
         (Cardinality::Required | Cardinality::Implicit, None) => {
             writeln!(out, "{name:?} => read::required(&mut self.{ident}, value, at),")

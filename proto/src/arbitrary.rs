@@ -22,7 +22,7 @@ pub struct Options {
     /// with all of them set survives a JSON round trip unchanged.
     pub set_defaulted: bool,
     /// If true, the generator also sets the fields that Mezzo added to Mesos' messages. JSON output omits those fields.
-    pub own_fields: bool,
+    pub extension_fields: bool,
     /// If `Some(n)`, the generator omits the nth required field that it reaches (counted from 0), which makes the
     /// message invalid.
     pub drop_required: Option<usize>,
@@ -58,15 +58,15 @@ impl Descriptors {
     pub fn new() -> Self {
         let set = FileDescriptorSet::decode(crate::FILE_DESCRIPTOR_SET)
             .expect("the generated descriptors should decode");
-        let mut all = Self { messages: BTreeMap::new(), enums: BTreeMap::new() };
+        let mut descriptors = Self { messages: BTreeMap::new(), enums: BTreeMap::new() };
         for file in set.file {
             let scope = format!(".{}", file.package());
-            file.message_type.iter().for_each(|message| all.add(message, &scope));
+            file.message_type.iter().for_each(|message| descriptors.add(message, &scope));
             for value in file.enum_type {
-                all.enums.insert(format!("{scope}.{}", value.name()), value);
+                descriptors.enums.insert(format!("{scope}.{}", value.name()), value);
             }
         }
-        all
+        descriptors
     }
 
     fn add(&mut self, message: &DescriptorProto, scope: &str) {
@@ -80,44 +80,45 @@ impl Descriptors {
 
     /// Searches `json`, a message of type `name`, at all depths for a field that Mezzo added to Mesos' messages.
     /// Returns the first such field.
-    pub fn own_field_in(&self, name: &str, json: &serde_json::Value) -> Option<String> {
+    pub fn extension_field_in(&self, name: &str, json: &serde_json::Value) -> Option<String> {
         if let Some(items) = json.as_array() {
-            return items.iter().find_map(|item| self.own_field_in(name, item));
+            return items.iter().find_map(|item| self.extension_field_in(name, item));
         }
         self.messages.get(name)?.field.iter().find_map(|field| {
             let value = json.get(field.name())?;
             if field.number() > MESOS_FIELDS_MAX {
                 return Some(format!("{name}.{}", field.name()));
             }
-            self.own_field_in(field.type_name(), value)
+            self.extension_field_in(field.type_name(), value)
         })
     }
 
     /// Generates an encoded message of type `name`, such as `.mezzo.v1.TaskInfo`. If `options.drop_required` caused a
     /// required field to be omitted, also returns the path of that field.
     pub fn bytes(&self, name: &str, options: Options, tape: &[u8]) -> (Vec<u8>, Option<String>) {
-        let mut maker = Maker { all: self, options, tape: Tape::new(tape), dropped: None };
+        let mut generator =
+            Generator { descriptors: self, options, tape: Tape::new(tape), dropped: None };
         let mut out = Vec::new();
-        maker.message(name, "", 0, &mut out);
-        (out, maker.dropped)
+        generator.message(name, "", 0, &mut out);
+        (out, generator.dropped)
     }
 }
 
-struct Maker<'a> {
-    all: &'a Descriptors,
+struct Generator<'a> {
+    descriptors: &'a Descriptors,
     options: Options,
     tape: Tape<'a>,
     dropped: Option<String>,
 }
 
-impl Maker<'_> {
+impl Generator<'_> {
     fn message(&mut self, name: &str, path: &str, depth: usize, out: &mut Vec<u8>) {
-        let all = self.all;
-        let message = &all.messages[name];
+        let descriptors = self.descriptors;
+        let message = &descriptors.messages[name];
         let mut oneofs_set = Vec::new();
-        let own_fields = self.options.own_fields;
-        let is_made = |number| own_fields || number <= MESOS_FIELDS_MAX;
-        for field in message.field.iter().filter(|field| is_made(field.number())) {
+        let extension_fields = self.options.extension_fields;
+        let is_included = |number| extension_fields || number <= MESOS_FIELDS_MAX;
+        for field in message.field.iter().filter(|field| is_included(field.number())) {
             let path = match path {
                 "" => field.name().to_owned(),
                 _ => format!("{path}.{}", field.name()),
@@ -144,17 +145,17 @@ impl Maker<'_> {
                     self.value(field, &path, depth, out);
                 }
                 Label::Optional => {
-                    let must = self.options.set_defaulted && field.default_value.is_some();
-                    if must || (self.wanted(field, depth) && self.tape.next() % 4 == 1) {
+                    let is_forced = self.options.set_defaulted && field.default_value.is_some();
+                    if is_forced || (self.may_set(field, depth) && self.tape.next() % 4 == 1) {
                         self.value(field, &path, depth, out);
                     }
                 }
                 Label::Repeated => {
-                    if !self.wanted(field, depth) || self.tape.next() % 4 != 1 {
+                    if !self.may_set(field, depth) || self.tape.next() % 4 != 1 {
                         continue;
                     }
                     let count = usize::from(self.tape.next() % 3);
-                    let map = all.messages.get(field.type_name()).is_some_and(is_map_entry);
+                    let map = descriptors.messages.get(field.type_name()).is_some_and(is_map_entry);
                     for i in 0..count {
                         if map {
                             self.entry(field, &path, i, depth, out);
@@ -169,7 +170,7 @@ impl Maker<'_> {
 
     /// Returns whether the generator may set this optional field. Fields of a message type are left unset from nesting
     /// depth 8 on, so that recursive messages stay finite.
-    fn wanted(&self, field: &FieldDescriptorProto, depth: usize) -> bool {
+    fn may_set(&self, field: &FieldDescriptorProto, depth: usize) -> bool {
         depth < 8 || field.r#type() != Type::Message
     }
 
@@ -182,7 +183,7 @@ impl Maker<'_> {
         out: &mut Vec<u8>,
     ) {
         let key = format!("{}{index}", self.text());
-        let value = &self.all.messages[field.type_name()].field[1];
+        let value = &self.descriptors.messages[field.type_name()].field[1];
         let mut entry = Vec::new();
         prost::encoding::string::encode(1, &key, &mut entry);
         self.value(value, &format!("{path}[{key:?}]"), depth, &mut entry);
@@ -202,7 +203,7 @@ impl Maker<'_> {
                 length_delimited(number, &inner, out);
             }
             Type::Enum => {
-                let values = &self.all.enums[field.type_name()].value;
+                let values = &self.descriptors.enums[field.type_name()].value;
                 let value = values[usize::from(self.tape.next()) % values.len()].number();
                 varint(value as u64);
             }

@@ -33,14 +33,14 @@ const CONNECT_REQUEST_CALL: u32 = 2;
 /// The bytes are not valid protobuf.
 pub fn task_infos(call: &Bytes) -> Result<Vec<Bytes>, DecodeError> {
     let mut found = Vec::new();
-    for accept in each(call, CALL_ACCEPT)? {
-        for operation in each(accept, ACCEPT_OPERATIONS)? {
-            for launch in each(operation, OPERATION_LAUNCH)? {
-                found.extend(each(launch, LAUNCH_TASK_INFOS)?);
+    for accept in occurrences(call, CALL_ACCEPT)? {
+        for operation in occurrences(accept, ACCEPT_OPERATIONS)? {
+            for launch in occurrences(operation, OPERATION_LAUNCH)? {
+                found.extend(occurrences(launch, LAUNCH_TASK_INFOS)?);
             }
-            for launch_group in each(operation, OPERATION_LAUNCH_GROUP)? {
-                for group in each(launch_group, LAUNCH_GROUP_TASK_GROUP)? {
-                    found.extend(each(group, TASK_GROUP_TASKS)?);
+            for launch_group in occurrences(operation, OPERATION_LAUNCH_GROUP)? {
+                for group in occurrences(launch_group, LAUNCH_GROUP_TASK_GROUP)? {
+                    found.extend(occurrences(group, TASK_GROUP_TASKS)?);
                 }
             }
         }
@@ -74,7 +74,7 @@ pub fn connect_request(request: &Bytes) -> Result<(u64, Bytes), DecodeError> {
 }
 
 /// Returns the encoded bytes of every occurrence of the message field with this number.
-fn each(bytes: &[u8], number: u32) -> Result<Vec<&[u8]>, DecodeError> {
+fn occurrences(bytes: &[u8], number: u32) -> Result<Vec<&[u8]>, DecodeError> {
     let mut found = Vec::new();
     for field in Fields(bytes) {
         if let (n, Wire::Bytes(part)) = field?

@@ -148,7 +148,7 @@ impl Traversal {
     /// Scans a nested message. If its field occurred several times, `whole` is a copy that concatenates the
     /// occurrences. That copy counts towards the memory limit, because every level of nesting can hold such a copy at
     /// the same time.
-    fn joined(
+    fn nested_message(
         &mut self,
         whole: Cow<'_, [u8]>,
         shape: &Shape,
@@ -171,15 +171,15 @@ impl Traversal {
         if depth == MAX_DEPTH {
             return Err(DecodeError::TooDeep { limit: MAX_DEPTH });
         }
-        let (mut few, mut many) = ([0usize; FEW_FIELDS], Vec::new());
-        let counts = match few.get_mut(..shape.fields.len()) {
-            Some(few) => few,
+        let (mut on_stack, mut on_heap) = ([0usize; FEW_FIELDS], Vec::new());
+        let counts = match on_stack.get_mut(..shape.fields.len()) {
+            Some(on_stack) => on_stack,
             None => {
-                many.resize(shape.fields.len(), 0usize);
-                &mut many[..]
+                on_heap.resize(shape.fields.len(), 0usize);
+                &mut on_heap[..]
             }
         };
-        let mut single: Vec<(usize, Cow<'_, [u8]>)> = Vec::new();
+        let mut singular: Vec<(usize, Cow<'_, [u8]>)> = Vec::new();
         for field in Fields(bytes) {
             let (number, wire) = field?;
             let Ok(i) = shape.fields.binary_search_by_key(&number, |f| f.number) else { continue };
@@ -192,15 +192,15 @@ impl Traversal {
             match (inner, wire) {
                 // If an enum field occurs several times, protobuf uses the last value. The field counts as present only
                 // if that value is a known variant.
-                (Inner::Enum(known), Wire::Varint(value)) => {
-                    counts[i] = usize::from(known(value as i32));
+                (Inner::Enum(is_valid), Wire::Varint(value)) => {
+                    counts[i] = usize::from(is_valid(value as i32));
                     continue;
                 }
                 // Protobuf merges repeated occurrences of a singular message.
                 (Inner::One(_), Wire::Bytes(part)) => {
-                    match single.iter_mut().find(|(j, _)| *j == i) {
+                    match singular.iter_mut().find(|(j, _)| *j == i) {
                         Some((_, whole)) => whole.to_mut().extend_from_slice(part),
-                        None => single.push((i, Cow::Borrowed(part))),
+                        None => singular.push((i, Cow::Borrowed(part))),
                     }
                 }
                 (Inner::Each(shape), Wire::Bytes(part)) => {
@@ -210,17 +210,22 @@ impl Traversal {
                     let (key, value) = map_entry(entry)?;
                     // A map entry without a value is valid, because prost omits a value that equals its default.
                     if let Some(value) = value {
-                        self.joined(value, shape, depth + 1, &Path::Entry(path, name, &key))?;
+                        self.nested_message(
+                            value,
+                            shape,
+                            depth + 1,
+                            &Path::Entry(path, name, &key),
+                        )?;
                     }
                 }
                 _ => {}
             }
             counts[i] += 1;
         }
-        for (i, whole) in single {
+        for (i, whole) in singular {
             let FieldShape { name, inner, .. } = &shape.fields[i];
             if let Inner::One(shape) = inner {
-                self.joined(whole, shape, depth + 1, &Path::Field(path, name))?;
+                self.nested_message(whole, shape, depth + 1, &Path::Field(path, name))?;
             }
         }
         for (field, count) in shape.fields.iter().zip(counts) {

@@ -9,49 +9,50 @@ use crate::raw::task_infos;
 use crate::v1::{agent, executor, maintenance, master, resource_provider, scheduler};
 use crate::{DecodeError, Required, decode_checked};
 
-const FULL: Options = Options { set_defaulted: true, own_fields: false, drop_required: None };
-const SPARSE: Options = Options { set_defaulted: false, own_fields: true, drop_required: None };
+const FULL: Options = Options { set_defaulted: true, extension_fields: false, drop_required: None };
+const SPARSE: Options =
+    Options { set_defaulted: false, extension_fields: true, drop_required: None };
 
 fn check<T: Required + JsonMessage + PartialEq + std::fmt::Debug>(
-    all: &Descriptors,
+    descriptors: &Descriptors,
     name: &str,
     tape: &[u8],
 ) {
     // `FULL` sets every field that has a default value. Encoding then has no defaults to fill in, so a round trip must
     // return an equal message.
-    let (bytes, _) = all.bytes(name, FULL, tape);
+    let (bytes, _) = descriptors.bytes(name, FULL, tape);
     let message: T = decode_checked(&bytes).expect("valid bytes");
-    let again: T =
+    let round_tripped: T =
         decode_checked(&message.encode_to_vec()).expect("the encoded message should decode");
-    assert_eq!(message, again, "{name}");
+    assert_eq!(message, round_tripped, "{name}");
     let text = json::to_vec(&message);
     assert!(!text.contains(&b'\n'), "a newline in {name}");
-    let again: T = json::from_slice(&text).expect("the encoded JSON should parse");
-    assert_eq!(message, again, "{name}: {}", String::from_utf8_lossy(&text));
-    assert_eq!(message.encode_to_vec(), again.encode_to_vec());
+    let round_tripped: T = json::from_slice(&text).expect("the encoded JSON should parse");
+    assert_eq!(message, round_tripped, "{name}: {}", String::from_utf8_lossy(&text));
+    assert_eq!(message.encode_to_vec(), round_tripped.encode_to_vec());
 
     // JSON output fills in the defaults of unset fields, so the first round trip may change the message. A second round
     // trip must produce the same JSON.
-    let (bytes, _) = all.bytes(name, SPARSE, tape);
+    let (bytes, _) = descriptors.bytes(name, SPARSE, tape);
     let message: T = decode_checked(&bytes).expect("valid bytes");
     let text = json::to_vec(&message);
-    let again: T = json::from_slice(&text).expect("the encoded JSON should parse");
-    assert_eq!(text, json::to_vec(&again), "{name}");
+    let round_tripped: T = json::from_slice(&text).expect("the encoded JSON should parse");
+    assert_eq!(text, json::to_vec(&round_tripped), "{name}");
     // The JSON must contain none of the fields that Mezzo adds to Mesos' messages, because strict Mesos clients reject
     // unknown fields.
     let tree = serde_json::from_slice(&text).expect("the encoded JSON should parse");
-    assert_eq!(all.own_field_in(name, &tree), None, "{tree}");
+    assert_eq!(descriptors.extension_field_in(name, &tree), None, "{tree}");
 }
 
 /// Omits one required field and checks that the error names it.
 fn check_missing<T: Required + JsonMessage>(
-    all: &Descriptors,
+    descriptors: &Descriptors,
     name: &str,
-    which: usize,
+    field_index: usize,
     tape: &[u8],
 ) {
-    let options = Options { drop_required: Some(which), ..SPARSE };
-    let (bytes, dropped) = all.bytes(name, options, tape);
+    let options = Options { drop_required: Some(field_index), ..SPARSE };
+    let (bytes, dropped) = descriptors.bytes(name, options, tape);
     match (decode_checked::<T>(&bytes), dropped) {
         (Ok(_), None) => {}
         (Err(DecodeError::Missing { fields }), Some(path)) => assert_eq!(fields, [path]),
@@ -85,7 +86,7 @@ static DESCRIPTORS: std::sync::LazyLock<Descriptors> = std::sync::LazyLock::new(
 
 #[test]
 fn own_fields_are_recognized_by_their_message() {
-    let find = |json| DESCRIPTORS.own_field_in(".mezzo.v1.Task", &json);
+    let find = |json| DESCRIPTORS.extension_field_in(".mezzo.v1.Task", &json);
     let added = serde_json::json!({ "statuses": [{ "container_status": { "image": {} } }] });
     assert_eq!(find(added).as_deref(), Some(".mezzo.v1.ContainerStatus.image"));
     assert_eq!(find(serde_json::json!({ "container": { "mesos": { "image": {} } } })), None);
@@ -147,15 +148,15 @@ proptest! {
         let (valid, _) = DESCRIPTORS.bytes(".mezzo.v1.scheduler.Call", SPARSE, &tape);
         let text = json::to_vec(&scheduler::Call::decode(valid.as_slice()).unwrap());
         for mut bytes in [valid, text] {
-            for (at, value, what) in &damage {
+            for (index, value, mutation) in &damage {
                 if bytes.is_empty() {
                     break;
                 }
-                let at = at.index(bytes.len());
-                match what {
-                    0 => bytes[at] = *value,
-                    1 => bytes.truncate(at),
-                    _ => bytes.insert(at, bytes[at]),
+                let index = index.index(bytes.len());
+                match mutation {
+                    0 => bytes[index] = *value,
+                    1 => bytes.truncate(index),
+                    _ => bytes.insert(index, bytes[index]),
                 }
             }
             let _ = decode_checked::<scheduler::Call>(&bytes);

@@ -27,7 +27,7 @@ async fn main() -> Result<(), Failure> {
     };
     match arguments.split_first() {
         None => execute(transport).await,
-        Some((master, times)) => schedule(master, times, transport).await,
+        Some((master, durations)) => schedule(master, durations, transport).await,
     }
 }
 
@@ -36,9 +36,9 @@ async fn execute(transport: Transport) -> Result<(), Failure> {
     let (calls, mut events) = Executor::from_env()?.transport(transport).start().await?;
     let mut sleepers: JoinSet<v1::TaskId> = JoinSet::new();
     let mut running: HashMap<String, AbortHandle> = HashMap::new();
-    let mut ending = false;
+    let mut shutting_down = false;
     // Keep running until the agent has acknowledged every update, or updates could be lost.
-    while !ending || calls.unconfirmed() > 0 {
+    while !shutting_down || calls.unconfirmed() > 0 {
         tokio::select! {
             event = events.next() => match event? {
                 ExecutorEvent::Launch(task) => {
@@ -56,7 +56,7 @@ async fn execute(transport: Transport) -> Result<(), Failure> {
                     kill(&calls, &mut running, task_id).await?;
                 }
                 ExecutorEvent::Shutdown => {
-                    ending = true;
+                    shutting_down = true;
                     for id in Vec::from_iter(running.keys().cloned()) {
                         let task_id = v1::TaskId { value: id };
                         kill(&calls, &mut running, task_id).await?;
@@ -88,12 +88,12 @@ async fn kill(
 }
 
 /// Runs the scheduler until all its tasks have ended.
-async fn schedule(master: &str, times: &[String], transport: Transport) -> Result<(), Failure> {
+async fn schedule(master: &str, durations: &[String], transport: Transport) -> Result<(), Failure> {
     let user = std::env::var("USER").unwrap_or_else(|_| "root".to_owned());
     let framework = Framework::new("sleepers", user);
     let scheduler = Scheduler::new(master, framework).transport(transport);
     let (calls, mut events) = scheduler.start().await?;
-    let mut waiting = Vec::from_iter(times.iter().enumerate());
+    let mut waiting = Vec::from_iter(durations.iter().enumerate());
     let mut unfinished = waiting.len();
     while unfinished > 0 {
         match events.next().await? {
@@ -132,7 +132,7 @@ fn task(
     transport: Transport,
 ) -> Result<v1::TaskInfo, Failure> {
     let id = format!("sleeper.{number}");
-    let me = std::env::current_exe()?;
+    let executable = std::env::current_exe()?;
     let variable = v1::environment::Variable {
         name: "SLEEPERS_TRANSPORT".to_owned(),
         value: Some(if transport == Transport::Grpc { "grpc" } else { "http" }.to_owned()),
@@ -142,7 +142,7 @@ fn task(
         r#type: Some(v1::executor_info::Type::Custom as i32),
         executor_id: v1::ExecutorId { value: "sleepers".to_owned() },
         command: Some(v1::CommandInfo {
-            value: Some(format!("exec {}", me.display())),
+            value: Some(format!("exec {}", executable.display())),
             environment: Some(v1::Environment { variables: vec![variable] }),
             ..Default::default()
         }),

@@ -41,30 +41,30 @@ pub async fn summary(master: &Master) -> Result<String, Box<dyn std::error::Erro
 /// Reports cluster events until the master closes the stream.
 pub async fn watch(
     master: &Master,
-    mut tell: impl FnMut(String),
+    mut report: impl FnMut(String),
 ) -> Result<(), Box<dyn std::error::Error>> {
     let mut events = master.subscribe().await?;
     while let Some(event) = events.next().await? {
         match event {
             ClusterEvent::Subscribed(state) => {
                 let tasks = state.get_tasks.map_or(0, |tasks| tasks.tasks.len());
-                tell(format!("watching, with {tasks} tasks"));
+                report(format!("watching, with {tasks} tasks"));
             }
             ClusterEvent::TaskAdded(task) => {
-                tell(format!("task {} on {}", task.task_id.value, task.agent_id.value));
+                report(format!("task {} on {}", task.task_id.value, task.agent_id.value));
             }
             ClusterEvent::TaskUpdated { status, .. } => {
-                tell(format!("task {}: {}", status.task_id.value, state_name(status.state)));
+                report(format!("task {}: {}", status.task_id.value, state_name(status.state)));
             }
             ClusterEvent::AgentAdded(agent) => {
-                tell(format!("agent at {}", agent.agent_info.hostname))
+                report(format!("agent at {}", agent.agent_info.hostname))
             }
-            ClusterEvent::AgentRemoved(agent) => tell(format!("agent {} is gone", agent.value)),
+            ClusterEvent::AgentRemoved(agent) => report(format!("agent {} is gone", agent.value)),
             ClusterEvent::FrameworkAdded(framework) => {
-                tell(format!("framework {}", framework.framework_info.name));
+                report(format!("framework {}", framework.framework_info.name));
             }
             ClusterEvent::FrameworkRemoved(framework) => {
-                tell(format!("framework {} was removed", framework.name));
+                report(format!("framework {} was removed", framework.name));
             }
             _ => {}
         }

@@ -61,9 +61,9 @@ async fn keep_running(
             }
             Event::Update(status) => {
                 println!("{}: {}", status.task_id.value, state_name(status.state));
-                let is_over =
+                let has_ended =
                     is_terminal(status.state()) || status.state() == TaskState::TaskUnknown;
-                if is_over && record.task.as_ref() == Some(&status.task_id.value) {
+                if has_ended && record.task.as_ref() == Some(&status.task_id.value) {
                     record.task = None;
                     record.write(file)?;
                 }
@@ -98,8 +98,8 @@ impl Record {
 
     fn write(&self, file: &Path) -> io::Result<()> {
         let line = |id: &Option<String>| id.clone().unwrap_or_default();
-        let new = file.with_extension("new");
-        std::fs::write(&new, format!("{}\n{}\n", line(&self.framework), line(&self.task)))?;
-        std::fs::rename(new, file)
+        let temp_path = file.with_extension("new");
+        std::fs::write(&temp_path, format!("{}\n{}\n", line(&self.framework), line(&self.task)))?;
+        std::fs::rename(temp_path, file)
     }
 }

@@ -50,7 +50,7 @@ struct CheckTiming {
 #[derive(Debug, Clone, PartialEq)]
 pub struct HealthCheck {
     probe: Probe,
-    times: CheckTiming,
+    timing: CheckTiming,
     ipv6: bool,
     grace: Option<Duration>,
     consecutive_failures: Option<u32>,
@@ -63,7 +63,7 @@ pub struct HealthCheck {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Check {
     probe: Probe,
-    times: CheckTiming,
+    timing: CheckTiming,
 }
 
 fn shell(line: impl Into<String>) -> Probe {
@@ -86,8 +86,8 @@ fn program<A: Into<String>>(argv: impl IntoIterator<Item = A>) -> Probe {
 
 impl HealthCheck {
     fn of(probe: Probe) -> Self {
-        let times = CheckTiming::default();
-        HealthCheck { probe, times, ipv6: false, grace: None, consecutive_failures: None }
+        let timing = CheckTiming::default();
+        HealthCheck { probe, timing, ipv6: false, grace: None, consecutive_failures: None }
     }
 
     /// Runs `sh -c line` as the task's user, in its sandbox. Exit code 0 means success.
@@ -124,19 +124,19 @@ impl HealthCheck {
 
     /// Sets the time from the start of the task's command to the first probe.
     pub fn delay(mut self, delay: Duration) -> Self {
-        self.times.delay = Some(delay);
+        self.timing.delay = Some(delay);
         self
     }
 
     /// Sets the time from the result of a probe to the next probe.
     pub fn interval(mut self, interval: Duration) -> Self {
-        self.times.interval = Some(interval);
+        self.timing.interval = Some(interval);
         self
     }
 
     /// Sets the timeout of each probe. Zero means no timeout.
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.times.timeout = Some(timeout);
+        self.timing.timeout = Some(timeout);
         self
     }
 
@@ -158,9 +158,9 @@ impl HealthCheck {
         use v1::health_check::{HttpCheckInfo, TcpCheckInfo, Type};
         let protocol = self.ipv6.then_some(Protocol::IPv6 as i32);
         let mut message = v1::HealthCheck {
-            delay_seconds: self.times.delay.map(|delay| delay.as_secs_f64()),
-            interval_seconds: self.times.interval.map(|interval| interval.as_secs_f64()),
-            timeout_seconds: self.times.timeout.map(|timeout| timeout.as_secs_f64()),
+            delay_seconds: self.timing.delay.map(|delay| delay.as_secs_f64()),
+            interval_seconds: self.timing.interval.map(|interval| interval.as_secs_f64()),
+            timeout_seconds: self.timing.timeout.map(|timeout| timeout.as_secs_f64()),
             grace_period_seconds: self.grace.map(|grace| grace.as_secs_f64()),
             consecutive_failures: self.consecutive_failures,
             ..Default::default()
@@ -174,14 +174,14 @@ impl HealthCheck {
                 message.http = Some(HttpCheckInfo {
                     protocol,
                     scheme: scheme.map(str::to_owned),
-                    port: number(*port, ports),
+                    port: resolve_port(*port, ports),
                     path: Some(path.clone()),
                     ..Default::default()
                 });
                 Type::Http
             }
             Probe::Tcp { port } => {
-                message.tcp = Some(TcpCheckInfo { protocol, port: number(*port, ports) });
+                message.tcp = Some(TcpCheckInfo { protocol, port: resolve_port(*port, ports) });
                 Type::Tcp
             }
         };
@@ -192,7 +192,7 @@ impl HealthCheck {
 
 impl Check {
     fn of(probe: Probe) -> Self {
-        Check { probe, times: CheckTiming::default() }
+        Check { probe, timing: CheckTiming::default() }
     }
 
     /// Like [`HealthCheck::shell`]; the result is the exit code.
@@ -217,28 +217,28 @@ impl Check {
 
     /// See [`HealthCheck::delay`].
     pub fn delay(mut self, delay: Duration) -> Self {
-        self.times.delay = Some(delay);
+        self.timing.delay = Some(delay);
         self
     }
 
     /// See [`HealthCheck::interval`].
     pub fn interval(mut self, interval: Duration) -> Self {
-        self.times.interval = Some(interval);
+        self.timing.interval = Some(interval);
         self
     }
 
     /// See [`HealthCheck::timeout`].
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.times.timeout = Some(timeout);
+        self.timing.timeout = Some(timeout);
         self
     }
 
     pub(crate) fn message(&self, ports: &[u64]) -> v1::CheckInfo {
         use v1::check_info::{Command, Http, Tcp, Type};
         let mut message = v1::CheckInfo {
-            delay_seconds: self.times.delay.map(|delay| delay.as_secs_f64()),
-            interval_seconds: self.times.interval.map(|interval| interval.as_secs_f64()),
-            timeout_seconds: self.times.timeout.map(|timeout| timeout.as_secs_f64()),
+            delay_seconds: self.timing.delay.map(|delay| delay.as_secs_f64()),
+            interval_seconds: self.timing.interval.map(|interval| interval.as_secs_f64()),
+            timeout_seconds: self.timing.timeout.map(|timeout| timeout.as_secs_f64()),
             ..Default::default()
         };
         let kind = match &self.probe {
@@ -248,11 +248,11 @@ impl Check {
             }
             Probe::Http { port, path, .. } => {
                 let path = Some(path.clone());
-                message.http = Some(Http { port: number(*port, ports), path });
+                message.http = Some(Http { port: resolve_port(*port, ports), path });
                 Type::Http
             }
             Probe::Tcp { port } => {
-                message.tcp = Some(Tcp { port: number(*port, ports) });
+                message.tcp = Some(Tcp { port: resolve_port(*port, ports) });
                 Type::Tcp
             }
         };
@@ -262,11 +262,11 @@ impl Check {
 }
 
 /// Resolves `port` to a number. Returns 0, which the master rejects, if the task has no such port.
-fn number(port: CheckPort, ports: &[u64]) -> u32 {
+fn resolve_port(port: CheckPort, ports: &[u64]) -> u32 {
     match port {
         CheckPort::Number(number) => number.into(),
-        CheckPort::Own(place) => {
-            ports.get(place).and_then(|port| u32::try_from(*port).ok()).unwrap_or(0)
+        CheckPort::Own(index) => {
+            ports.get(index).and_then(|port| u32::try_from(*port).ok()).unwrap_or(0)
         }
     }
 }
@@ -299,7 +299,7 @@ mod tests {
         }
     }
 
-    fn bound(task: Task) -> v1::TaskInfo {
+    fn task_info(task: Task) -> v1::TaskInfo {
         let ports = vec![ports(&[(31_005, 31_006), (31_000, 31_000)])];
         task.on(v1::AgentId { value: "a".to_owned() }, ports)
     }
@@ -308,7 +308,7 @@ mod tests {
     fn resolves_port_index_to_allocated_port() {
         let check = HealthCheck::https(CheckPort::Own(1), "/h").ipv6().consecutive_failures(2);
         let task = Task::command("t", "t").health_check(check).check(Check::tcp(CheckPort::Own(0)));
-        let info = bound(task);
+        let info = task_info(task);
         let health = info.health_check.expect("a health check");
         assert_eq!(health.r#type(), v1::health_check::Type::Http);
         let http = health.http.expect("http");
@@ -317,7 +317,7 @@ mod tests {
         assert_eq!(health.consecutive_failures, Some(2));
         assert_eq!(info.check.and_then(|check| check.tcp).map(|tcp| tcp.port), Some(31_000));
         let missing = Task::command("t", "t").check(Check::tcp(CheckPort::Own(3)));
-        let missing = bound(missing).check.and_then(|check| check.tcp);
+        let missing = task_info(missing).check.and_then(|check| check.tcp);
         assert_eq!(missing.map(|tcp| tcp.port), Some(0));
     }
 
@@ -325,13 +325,13 @@ mod tests {
     fn converts_durations_to_seconds_and_omits_unset_fields() {
         let half = Duration::from_millis(500);
         let check = HealthCheck::shell("true").delay(half).grace(Duration::ZERO);
-        let info = bound(Task::command("t", "t").health_check(check));
+        let info = task_info(Task::command("t", "t").health_check(check));
         let health = info.health_check.expect("a health check");
         assert_eq!((health.delay_seconds, health.grace_period_seconds), (Some(0.5), Some(0.0)));
         assert_eq!((health.interval_seconds, health.timeout_seconds), (None, None));
         assert_eq!(health.command.and_then(|command| command.value).as_deref(), Some("true"));
         let check = Check::argv(["ready", "-q"]).interval(half).timeout(half);
-        let check = bound(Task::command("t", "t").check(check)).check.expect("a check");
+        let check = task_info(Task::command("t", "t").check(check)).check.expect("a check");
         assert_eq!((check.interval_seconds, check.timeout_seconds), (Some(0.5), Some(0.5)));
         let command = check.command.expect("a command").command;
         assert_eq!((command.shell, command.arguments.len()), (Some(false), 2));

@@ -27,7 +27,7 @@ impl Detector {
         };
         let settings = DetectorSettings { default_port, ..DetectorSettings::default() };
         let inner = election::Detector::with_settings(text, settings)
-            .map_err(|error| unreadable(server, error))?;
+            .map_err(|error| address_error(server, error))?;
         if let (ServerKind::Agent, Locator::ZooKeeper(url)) = (server, inner.locator()) {
             let problem = "zk:// works only for masters, not for agents";
             return Err(ConnectError::Address { server, address: url.to_string(), problem });
@@ -42,7 +42,7 @@ impl Detector {
 
     /// Returns the servers to try, with the most likely leader first. The list is never empty.
     pub(crate) async fn candidates(&self) -> Result<Vec<Address>, ConnectError> {
-        self.inner.candidates().await.map_err(|error| self.undetected(error))
+        self.inner.candidates().await.map_err(|error| self.detection_error(error))
     }
 
     /// Waits until ZooKeeper announces a leader other than `known`. Never completes without
@@ -51,14 +51,14 @@ impl Detector {
         self.inner.leader_other_than(known).await;
     }
 
-    /// Waits until ZooKeeper has named a leader other than `known` for one second, and returns that leader. Ignores
-    /// `doubted`, a master that has already answered "not the leader" to this client. Cancel-safe.
+    /// Waits until ZooKeeper has named a leader other than `known` for one second, and returns that leader.
+    /// Ignores `rejected`, a master that has already answered "not the leader" to this client. Cancel-safe.
     pub(crate) async fn moved(
         &self,
         known: Option<&Address>,
-        doubted: Option<&Address>,
+        rejected: Option<&Address>,
     ) -> Address {
-        self.inner.moved(known, doubted).await
+        self.inner.moved(known, rejected).await
     }
 
     pub(crate) fn target(&self, address: &Address) -> Target {
@@ -70,7 +70,7 @@ impl Detector {
     ///
     /// # Errors
     /// Returns the error of the last candidate. An `Unreachable` error names every unreachable candidate.
-    pub(crate) async fn first<T, C: Future<Output = Result<T, ConnectError>>>(
+    pub(crate) async fn connect_first<T, C: Future<Output = Result<T, ConnectError>>>(
         &self,
         connect: impl Fn(Target) -> C,
     ) -> Result<T, ConnectError> {
@@ -85,11 +85,11 @@ impl Detector {
         Err(last.unwrap_or(no_address(self.server)))
     }
 
-    fn undetected(&self, error: DetectError) -> ConnectError {
+    fn detection_error(&self, error: DetectError) -> ConnectError {
         let server = self.server;
         match error {
             DetectError::File { path, source } => ConnectError::File { server, path, source },
-            DetectError::FileContent { source, .. } => unreadable(server, source),
+            DetectError::FileContent { source, .. } => address_error(server, source),
             error => ConnectError::Undetected {
                 server,
                 is_temporary: error.is_temporary(),
@@ -105,7 +105,7 @@ pub(crate) fn no_address(server: ServerKind) -> ConnectError {
     ConnectError::Address { server, address: String::new(), problem: "it is empty" }
 }
 
-fn unreadable(server: ServerKind, error: LocatorError) -> ConnectError {
+fn address_error(server: ServerKind, error: LocatorError) -> ConnectError {
     let (address, problem) = match error {
         LocatorError::Address { text, source } => (text, source.0),
         LocatorError::TooMany => ("…,…".to_owned(), "there are more than 64 addresses"),
@@ -126,7 +126,7 @@ fn unreadable(server: ServerKind, error: LocatorError) -> ConnectError {
 mod tests {
     use super::*;
 
-    fn refused(server: ServerKind, text: &str, part: &str) {
+    fn assert_refused(server: ServerKind, text: &str, part: &str) {
         let message = Detector::parse(server, text).expect_err(text).to_string();
         assert!(message.contains(part), "{text}: {message}");
     }
@@ -142,11 +142,11 @@ mod tests {
 
     #[test]
     fn parse_errors_give_reason_and_omit_password() {
-        refused(ServerKind::Master, "a:1,,b", "it is empty");
-        refused(ServerKind::Master, &vec!["a"; 65].join(","), "more than 64");
-        refused(ServerKind::Master, "file://relative", "must be absolute");
-        refused(ServerKind::Master, "zk://me:pw@a", "the path is missing");
-        refused(ServerKind::Agent, "zk://me:hunter2@a/m", "only for masters");
+        assert_refused(ServerKind::Master, "a:1,,b", "it is empty");
+        assert_refused(ServerKind::Master, &vec!["a"; 65].join(","), "more than 64");
+        assert_refused(ServerKind::Master, "file://relative", "must be absolute");
+        assert_refused(ServerKind::Master, "zk://me:pw@a", "the path is missing");
+        assert_refused(ServerKind::Agent, "zk://me:hunter2@a/m", "only for masters");
         let error =
             Detector::parse(ServerKind::Agent, "zk://me:hunter2@a/m").expect_err("no agents");
         assert!(!format!("{error} {error:?}").contains("hunter2"));

@@ -47,7 +47,7 @@ impl Target {
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true);
         let channel = self.identity.connect(endpoint).await;
-        Ok(self.identity.on(channel.map_err(|source| self.not_connected(source.into()))?))
+        Ok(self.identity.wrap(channel.map_err(|source| self.not_connected(source.into()))?))
     }
 
     /// Converts a connection failure into `Untrusted` or `Unreachable`.

@@ -356,12 +356,12 @@ impl OperatorError {
         let call = call.to_owned();
         let message = status.message().to_owned();
         // tonic attaches a source to transport failures, but not to a status that the server sent.
-        let of_transport = std::error::Error::source(&status).is_some();
+        let is_transport_error = std::error::Error::source(&status).is_some();
         match status.code() {
             tonic::Code::Unavailable | tonic::Code::Cancelled => {
                 OperatorError::Lost { server, address, call, message }
             }
-            tonic::Code::Unknown if of_transport => {
+            tonic::Code::Unknown if is_transport_error => {
                 OperatorError::Lost { server, address, call, message }
             }
             code => {

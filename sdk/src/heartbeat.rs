@@ -17,14 +17,14 @@ const LONGEST_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 #[derive(Debug)]
 pub(crate) struct Watchdog {
     /// Heartbeat interval to assume if the server does not announce it.
-    usual: Duration,
+    default_interval: Duration,
     interval: Option<Duration>,
     deadline: Option<Instant>,
 }
 
 impl Watchdog {
-    pub(crate) fn new(usual: Duration) -> Self {
-        Watchdog { usual, interval: None, deadline: None }
+    pub(crate) fn new(default_interval: Duration) -> Self {
+        Watchdog { default_interval, interval: None, deadline: None }
     }
 
     /// Records the heartbeat interval that the server announced. `None` or zero disables the timeout until a heartbeat
@@ -36,7 +36,7 @@ impl Watchdog {
 
     /// Records a heartbeat.
     pub(crate) fn beat(&mut self, now: Instant) {
-        self.interval.get_or_insert(self.usual);
+        self.interval.get_or_insert(self.default_interval);
         self.received(now);
     }
 

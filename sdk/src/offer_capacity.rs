@@ -93,7 +93,7 @@ fn amount_of(resource: &v1::Resource) -> i64 {
 }
 
 /// Returns the indexes of the resources called `name`, reserved resources first.
-fn order(left: &[v1::Resource], name: &str) -> Vec<usize> {
+fn positions_reserved_first(left: &[v1::Resource], name: &str) -> Vec<usize> {
     let mut positions: Vec<usize> =
         (0..left.len()).filter(|position| left[*position].name == name).collect();
     positions.sort_by_key(|position| !is_reserved(&left[*position]));
@@ -126,7 +126,7 @@ fn take_scalar(
     mut wanted: i64,
     taken: &mut Vec<v1::Resource>,
 ) -> Option<()> {
-    for position in order(left, name) {
+    for position in positions_reserved_first(left, name) {
         let available = amount_of(&left[position]);
         let part = wanted.min(available);
         if part <= 0 {
@@ -147,7 +147,7 @@ fn take_ports(
     mut wanted: usize,
     taken: &mut Vec<v1::Resource>,
 ) -> Option<()> {
-    for position in order(left, "ports") {
+    for position in positions_reserved_first(left, "ports") {
         let mut piece = Vec::new();
         let mut rest = Vec::new();
         let ranges = left[position].ranges.take().unwrap_or_default();

@@ -15,7 +15,7 @@ use crate::v1::offer::operation::{
 pub fn launch(tasks: impl IntoIterator<Item = v1::TaskInfo>) -> Operation {
     Operation {
         launch: Some(Launch { task_infos: tasks.into_iter().collect() }),
-        ..of(Type::Launch)
+        ..operation_of_type(Type::Launch)
     }
 }
 
@@ -27,7 +27,7 @@ pub fn launch_group(
     let task_group = v1::TaskGroupInfo { tasks: tasks.into_iter().collect() };
     Operation {
         launch_group: Some(Box::new(LaunchGroup { executor, task_group })),
-        ..of(Type::LaunchGroup)
+        ..operation_of_type(Type::LaunchGroup)
     }
 }
 
@@ -35,7 +35,7 @@ pub fn launch_group(
 pub fn reserve(resources: impl IntoIterator<Item = v1::Resource>) -> Operation {
     Operation {
         reserve: Some(Reserve { source: Vec::new(), resources: resources.into_iter().collect() }),
-        ..of(Type::Reserve)
+        ..operation_of_type(Type::Reserve)
     }
 }
 
@@ -50,7 +50,7 @@ pub fn reserve_from(
             source: source.into_iter().collect(),
             resources: resources.into_iter().collect(),
         }),
-        ..of(Type::Reserve)
+        ..operation_of_type(Type::Reserve)
     }
 }
 
@@ -59,7 +59,7 @@ pub fn reserve_from(
 pub fn unreserve(resources: impl IntoIterator<Item = v1::Resource>) -> Operation {
     Operation {
         unreserve: Some(Unreserve { resources: resources.into_iter().collect() }),
-        ..of(Type::Unreserve)
+        ..operation_of_type(Type::Unreserve)
     }
 }
 
@@ -67,7 +67,7 @@ pub fn unreserve(resources: impl IntoIterator<Item = v1::Resource>) -> Operation
 pub fn create(volumes: impl IntoIterator<Item = v1::Resource>) -> Operation {
     Operation {
         create: Some(Create { volumes: volumes.into_iter().collect() }),
-        ..of(Type::Create)
+        ..operation_of_type(Type::Create)
     }
 }
 
@@ -75,7 +75,7 @@ pub fn create(volumes: impl IntoIterator<Item = v1::Resource>) -> Operation {
 pub fn destroy(volumes: impl IntoIterator<Item = v1::Resource>) -> Operation {
     Operation {
         destroy: Some(Destroy { volumes: volumes.into_iter().collect() }),
-        ..of(Type::Destroy)
+        ..operation_of_type(Type::Destroy)
     }
 }
 
@@ -83,7 +83,7 @@ pub fn destroy(volumes: impl IntoIterator<Item = v1::Resource>) -> Operation {
 pub fn grow_volume(volume: v1::Resource, addition: v1::Resource) -> Operation {
     Operation {
         grow_volume: Some(Box::new(GrowVolume { volume, addition })),
-        ..of(Type::GrowVolume)
+        ..operation_of_type(Type::GrowVolume)
     }
 }
 
@@ -92,7 +92,7 @@ pub fn shrink_volume(volume: v1::Resource, subtract_mb: f64) -> Operation {
     let subtract = v1::value::Scalar { value: subtract_mb };
     Operation {
         shrink_volume: Some(Box::new(ShrinkVolume { volume, subtract })),
-        ..of(Type::ShrinkVolume)
+        ..operation_of_type(Type::ShrinkVolume)
     }
 }
 
@@ -108,13 +108,16 @@ pub fn create_disk(
             target_type: target as i32,
             target_profile: profile,
         })),
-        ..of(Type::CreateDisk)
+        ..operation_of_type(Type::CreateDisk)
     }
 }
 
 /// Turns a resource provider's disk into raw storage again.
 pub fn destroy_disk(source: v1::Resource) -> Operation {
-    Operation { destroy_disk: Some(Box::new(DestroyDisk { source })), ..of(Type::DestroyDisk) }
+    Operation {
+        destroy_disk: Some(Box::new(DestroyDisk { source })),
+        ..operation_of_type(Type::DestroyDisk)
+    }
 }
 
 /// Sets the operation's id, so that its status is reported as [`crate::Event::OperationUpdate`].
@@ -123,7 +126,7 @@ pub fn with_id(operation: Operation, id: impl Into<String>) -> Operation {
     Operation { id: Some(v1::OperationId { value: id.into() }), ..operation }
 }
 
-fn of(kind: Type) -> Operation {
+fn operation_of_type(kind: Type) -> Operation {
     Operation { r#type: Some(kind as i32), ..Default::default() }
 }
 
@@ -150,7 +153,7 @@ mod tests {
                 operation.create_disk.is_some(),
                 operation.destroy_disk.is_some(),
             ];
-            assert_eq!(bodies.iter().filter(|is| **is).count(), 1, "{operation:?}");
+            assert_eq!(bodies.iter().filter(|is_set| **is_set).count(), 1, "{operation:?}");
         };
         check(launch([]), Type::Launch);
         check(launch_group(v1::ExecutorInfo::default(), []), Type::LaunchGroup);

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
     use crate::v1::task_status::Termination;
 
-    fn ending(exit_code: Option<i32>, signal: Option<i32>) -> Option<ProcessExit> {
+    fn process_exit(exit_code: Option<i32>, signal: Option<i32>) -> Option<ProcessExit> {
         let termination = Some(Termination { exit_code, signal, ..Default::default() });
         ProcessExit::of(&TaskStatus { termination, ..Default::default() })
     }
@@ -49,10 +49,10 @@ mod tests {
     #[test]
     fn endings_are_read_from_the_termination_only() {
         assert_eq!(ProcessExit::of(&TaskStatus::default()), None);
-        assert_eq!(ending(Some(3), None), Some(ProcessExit::Exited(3)));
-        assert_eq!(ending(Some(0), Some(9)), Some(ProcessExit::Signaled(9)));
-        assert_eq!(ending(Some(1), Some(0)), Some(ProcessExit::Exited(1)));
-        assert_eq!(ending(Some(256), None), None, "no exit code is that large");
+        assert_eq!(process_exit(Some(3), None), Some(ProcessExit::Exited(3)));
+        assert_eq!(process_exit(Some(0), Some(9)), Some(ProcessExit::Signaled(9)));
+        assert_eq!(process_exit(Some(1), Some(0)), Some(ProcessExit::Exited(1)));
+        assert_eq!(process_exit(Some(256), None), None, "no exit code is that large");
     }
 
     #[test]

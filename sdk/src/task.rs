@@ -305,14 +305,14 @@ pub(crate) fn kill_policy(grace: Duration) -> v1::KillPolicy {
 mod tests {
     use super::*;
 
-    fn bound(task: &Task) -> v1::TaskInfo {
+    fn task_info(task: &Task) -> v1::TaskInfo {
         task.on(v1::AgentId { value: "a".to_owned() }, Vec::new())
     }
 
     #[test]
     fn shell_command() {
         let task = Task::command("id", "name").shell("echo $A").env("A", "1").user("nobody");
-        let info = bound(&task);
+        let info = task_info(&task);
         assert_eq!((info.task_id.value.as_str(), info.name.as_str()), ("id", "name"));
         assert_eq!(info.agent_id.value, "a");
         let command = info.command.expect("command");
@@ -327,7 +327,7 @@ mod tests {
     #[test]
     fn program_with_arguments_replaces_a_shell_line() {
         let task = Task::command("id", "name").shell("x").argv(["sleep", "1"]);
-        let command = bound(&task).command.expect("command");
+        let command = task_info(&task).command.expect("command");
         assert_eq!(command.shell, Some(false));
         assert_eq!(command.value.as_deref(), Some("sleep"));
         assert_eq!(command.arguments, ["sleep", "1"]);
@@ -336,7 +336,7 @@ mod tests {
     #[test]
     fn kill_grace_is_in_nanoseconds_and_does_not_wrap() {
         let task = Task::command("id", "name").kill_grace(Duration::from_secs(2));
-        let grace = bound(&task).kill_policy.and_then(|policy| policy.grace_period);
+        let grace = task_info(&task).kill_policy.and_then(|policy| policy.grace_period);
         assert_eq!(grace.map(|g| g.nanoseconds), Some(2_000_000_000));
         let grace = kill_policy(Duration::MAX).grace_period;
         assert_eq!(grace.map(|g| g.nanoseconds), Some(i64::MAX));

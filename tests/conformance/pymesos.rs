@@ -31,9 +31,9 @@ fn scheduler_runs_command_tasks() {
     let resources = "cpus:4;mem:1024;disk:1024;ports:[31000-31009]".to_owned();
     let cluster = Cluster::start(Options { resources, ..Options::default() })
         .expect("the cluster should start");
-    let tap = Wiretap::before(cluster.address());
+    let tap = Wiretap::in_front_of(cluster.address());
     run("scheduler.py", &[tap.address()]);
-    transcript::check("scheduler", &tap.said());
+    transcript::check("scheduler", &tap.traffic());
 }
 
 #[test]
@@ -42,10 +42,10 @@ fn executor_runs_tasks_and_exchanges_messages() {
     let cluster = Cluster::start(Options { resources, ..Options::default() })
         .expect("the cluster should start");
     let (master, agent) =
-        (Wiretap::before(cluster.address()), Wiretap::before(cluster.agent_address()));
+        (Wiretap::in_front_of(cluster.address()), Wiretap::in_front_of(cluster.agent_address()));
     run("executors.py", &[master.address(), agent.address()]);
-    transcript::check("executors-scheduler", &master.said());
-    transcript::check("executors-executor", &agent.said());
+    transcript::check("executors-scheduler", &master.traffic());
+    transcript::check("executors-executor", &agent.traffic());
 }
 
 #[test]
@@ -54,8 +54,8 @@ fn operator_calls_succeed() {
     let cluster = Cluster::start(Options { resources, ..Options::default() })
         .expect("the cluster should start");
     let (master, agent) =
-        (Wiretap::before(cluster.address()), Wiretap::before(cluster.agent_address()));
+        (Wiretap::in_front_of(cluster.address()), Wiretap::in_front_of(cluster.agent_address()));
     run("operators.py", &[master.address(), agent.address()]);
-    transcript::check("operators-master", &master.said());
-    transcript::check("operators-agent", &agent.said());
+    transcript::check("operators-master", &master.traffic());
+    transcript::check("operators-agent", &agent.traffic());
 }

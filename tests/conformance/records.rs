@@ -96,17 +96,17 @@ fn parts(message: &MessageDescriptor) -> BTreeSet<(String, i32)> {
     message.fields().flat_map(parts_of).collect()
 }
 
-fn parts_shown(message: &DynamicMessage) -> BTreeSet<(String, i32)> {
+fn covered_parts(message: &DynamicMessage) -> BTreeSet<(String, i32)> {
     let all = parts(&message.descriptor());
-    let shown = message.fields().map(|(field, value)| {
+    let covered = message.fields().map(|(field, value)| {
         let number = value.as_enum_number().unwrap_or_default();
         (field.name().to_owned(), number)
     });
-    let shown = shown.map(|(name, number)| match all.contains(&(name.clone(), number)) {
+    let covered = covered.map(|(name, number)| match all.contains(&(name.clone(), number)) {
         true => (name, number),
         false => (name, 0),
     });
-    shown.collect()
+    covered.collect()
 }
 
 /// Builds a message for a new test case. It sets only fields and enum values from `missing`, which lists those that no
@@ -143,7 +143,7 @@ fn value(field: &FieldDescriptor) -> Value {
         return Value::Map(HashMap::from([(MapKey::String("key".to_owned()), value)]));
     }
     let value = match field.kind() {
-        Kind::Message(message) => Value::Message(whole(&message)),
+        Kind::Message(message) => Value::Message(filled_message(&message)),
         Kind::Enum(values) => {
             Value::EnumNumber(values.values().last().map_or(0, |value| value.number()))
         }
@@ -163,7 +163,7 @@ fn value(field: &FieldDescriptor) -> Value {
 /// Builds a message filled with sample values. For a message of Mezzo's storage package, sets all fields. For a message
 /// of Mesos' API, skips each optional field whose own type contains further messages; the module `vectors` already
 /// tests those messages.
-fn whole(message: &MessageDescriptor) -> DynamicMessage {
+fn filled_message(message: &MessageDescriptor) -> DynamicMessage {
     let mut filled = DynamicMessage::new(message.clone());
     for field in message.fields() {
         let is_short = match field.kind() {
@@ -181,37 +181,37 @@ fn whole(message: &MessageDescriptor) -> DynamicMessage {
 fn stored_records_keep_meaning_and_encoding() {
     let pool = DescriptorPool::decode(mezzo_proto::FILE_DESCRIPTOR_SET)
         .expect("the descriptors should decode");
-    let mut shown: BTreeMap<String, BTreeSet<(String, i32)>> = BTreeMap::new();
+    let mut covered: BTreeMap<String, BTreeSet<(String, i32)>> = BTreeMap::new();
     for Case { message, text, bytes } in cases(&pool) {
         let name = message.name();
-        let meant = DynamicMessage::parse_text_format(message.clone(), &text);
-        let meant = meant.unwrap_or_else(|error| panic!("{name}: {error}: {text}"));
+        let expected = DynamicMessage::parse_text_format(message.clone(), &text);
+        let expected = expected.unwrap_or_else(|error| panic!("{name}: {error}: {text}"));
         let found = DynamicMessage::decode(message.clone(), bytes.as_slice())
             .expect("the record should decode");
-        assert_eq!(found, meant, "the stored bytes of {name} now decode to a different message");
+        assert_eq!(found, expected, "the stored bytes of {name} now decode to a different message");
         let written = rewrite(name, &bytes);
         let written = written.unwrap_or_else(|| panic!("add {name} to the list of records"));
         assert_eq!(to_hex(&written), to_hex(&bytes), "{name} is now encoded differently: {text}");
-        shown.entry(name.to_owned()).or_default().extend(parts_shown(&meant));
+        covered.entry(name.to_owned()).or_default().extend(covered_parts(&expected));
     }
     let mut missing = Vec::new();
     for message in messages(&pool) {
-        let shown = shown.remove(message.name()).unwrap_or_default();
-        let mut left: BTreeSet<_> = parts(&message).difference(&shown).cloned().collect();
+        let covered = covered.remove(message.name()).unwrap_or_default();
+        let mut left: BTreeSet<_> = parts(&message).difference(&covered).cloned().collect();
         while !left.is_empty() {
             let sample = sample(&message, &left);
-            let news = parts_shown(&sample);
+            let newly_covered = covered_parts(&sample);
             assert!(
-                !left.is_disjoint(&news),
+                !left.is_disjoint(&newly_covered),
                 "{}: cannot generate a test case that covers {left:?}",
                 message.name()
             );
-            left.retain(|part| !news.contains(part));
+            left.retain(|part| !newly_covered.contains(part));
             missing.push(sample);
         }
     }
     if std::env::var_os("MEZZO_RECORD").is_some() {
-        return missing.iter().for_each(add);
+        return missing.iter().for_each(append_case);
     }
     let missing: Vec<String> =
         missing.iter().map(|m| format!("{} {{ {m} }}", m.descriptor().name())).collect();
@@ -223,7 +223,7 @@ fn stored_records_keep_meaning_and_encoding() {
     );
 }
 
-fn add(sample: &DynamicMessage) {
+fn append_case(sample: &DynamicMessage) {
     let message = sample.descriptor();
     let file = file_of(&message);
     let mut text = std::fs::read_to_string(&file).unwrap_or_default();

@@ -26,7 +26,7 @@ impl Tables {
             .expect("the descriptors should decode");
         let mut tables = Self::default();
         for file in set.file.iter().filter(|file| file.package().starts_with("mezzo.v1")) {
-            let scope = theirs(file.package());
+            let scope = mesos_name(file.package());
             file.message_type.iter().for_each(|message| tables.message(message, &scope));
             file.enum_type.iter().for_each(|value| tables.enumeration(value, &scope));
         }
@@ -48,11 +48,11 @@ impl Tables {
         message.nested_type.iter().for_each(|nested| self.message(nested, &name));
     }
 
-    fn enumeration(&mut self, of: &EnumDescriptorProto, scope: &str) {
-        for value in &of.value {
+    fn enumeration(&mut self, descriptor: &EnumDescriptorProto, scope: &str) {
+        for value in &descriptor.value {
             self.values.push(format!(
                 "{scope}.{}\t{}\t{}",
-                of.name(),
+                descriptor.name(),
                 value.number(),
                 value.name()
             ));
@@ -61,23 +61,23 @@ impl Tables {
 }
 
 /// Converts a Mezzo type or package name to its Mesos name.
-fn theirs(name: &str) -> String {
+fn mesos_name(name: &str) -> String {
     let name = name.trim_start_matches('.');
     name.strip_prefix("mezzo.v1").map_or(name.to_owned(), |rest| format!("mesos.v1{rest}"))
 }
 
-fn line(field: &FieldDescriptorProto, of: &DescriptorProto, name: &str) -> String {
+fn line(field: &FieldDescriptorProto, message: &DescriptorProto, name: &str) -> String {
     let label = match field.label() {
         Label::Optional => "optional",
         Label::Required => "required",
         Label::Repeated => "repeated",
     };
     let kind = match field.r#type() {
-        Type::Message => format!("message {}", theirs(field.type_name())),
-        Type::Enum => format!("enum {}", theirs(field.type_name())),
+        Type::Message => format!("message {}", mesos_name(field.type_name())),
+        Type::Enum => format!("enum {}", mesos_name(field.type_name())),
         other => other.as_str_name().trim_start_matches("TYPE_").to_lowercase(),
     };
-    let oneof = field.oneof_index.and_then(|index| of.oneof_decl.get(index as usize));
+    let oneof = field.oneof_index.and_then(|index| message.oneof_decl.get(index as usize));
     let options = field.options.as_ref();
     let options: Vec<&str> = [
         options.is_some_and(|o| o.deprecated()).then_some("deprecated"),
@@ -99,10 +99,10 @@ fn line(field: &FieldDescriptorProto, of: &DescriptorProto, name: &str) -> Strin
     .join("\t")
 }
 
-/// Returns the lines of `these` that are not in `those`.
-fn without<'a>(these: &'a [String], those: &[String]) -> Vec<&'a str> {
-    let those: BTreeSet<&String> = those.iter().collect();
-    these.iter().filter(|line| !those.contains(line)).map(String::as_str).collect()
+/// Returns the `lines` that are not in `excluded`.
+fn without<'a>(lines: &'a [String], excluded: &[String]) -> Vec<&'a str> {
+    let excluded: BTreeSet<&String> = excluded.iter().collect();
+    lines.iter().filter(|line| !excluded.contains(line)).map(String::as_str).collect()
 }
 
 #[test]
@@ -166,11 +166,13 @@ fn fields_are_declared_in_the_order_of_mesos() {
         orders
     };
     let (mesos, mezzo) = (Tables::of_mesos(), Tables::of_mezzo());
-    let ours = by_message(&mezzo.fields);
+    let mezzo_orders = by_message(&mezzo.fields);
     let different: Vec<_> = by_message(&mesos.fields)
         .into_iter()
-        .filter(|(message, order)| ours.get(message) != Some(order))
-        .map(|(message, order)| format!("{message}: {order:?}, ours: {:?}", ours.get(&message)))
+        .filter(|(message, order)| mezzo_orders.get(message) != Some(order))
+        .map(|(message, order)| {
+            format!("{message}: {order:?}, ours: {:?}", mezzo_orders.get(&message))
+        })
         .collect();
     assert!(different.is_empty(), "{}", different.join("\n"));
 }

@@ -14,49 +14,50 @@ use serde_json::Value;
 use crate::wiretap::RecordedMessage;
 
 /// Compares the recorded traffic with the transcript file `name`.
-pub fn check(name: &str, said: &[RecordedMessage]) {
+pub fn check(name: &str, traffic: &[RecordedMessage]) {
     let path: PathBuf =
         [env!("CARGO_MANIFEST_DIR"), "conformance", "transcripts", &format!("{name}.txt")]
             .iter()
             .collect();
-    let found = transcript(said);
+    let found = transcript(traffic);
     if std::env::var_os("MEZZO_RECORD").is_some() {
         std::fs::write(&path, &found).expect("the transcript should be written");
         return;
     }
     let expected = std::fs::read_to_string(&path).unwrap_or_default();
     if found != expected {
-        let at = found.lines().zip(expected.lines()).position(|(a, b)| a != b);
-        let at = at.unwrap_or_else(|| found.lines().count().min(expected.lines().count()));
+        let line_index = found.lines().zip(expected.lines()).position(|(a, b)| a != b);
+        let line_index =
+            line_index.unwrap_or_else(|| found.lines().count().min(expected.lines().count()));
         panic!(
             "the transcript {} differs at line {}\nexpected: {}\n got: {}\nfull \
              transcript:\n{found}",
             path.display(),
-            at + 1,
-            expected.lines().nth(at).unwrap_or("the end"),
-            found.lines().nth(at).unwrap_or("the end"),
+            line_index + 1,
+            expected.lines().nth(line_index).unwrap_or("the end"),
+            found.lines().nth(line_index).unwrap_or("the end"),
         );
     }
 }
 
-fn transcript(said: &[RecordedMessage]) -> String {
+fn transcript(traffic: &[RecordedMessage]) -> String {
     let mut names = Names::default();
     let mut out = String::new();
-    for one in said {
-        match one {
-            RecordedMessage::Call { what, body, code, answer } => {
-                let body = body.clone().map(|body| names.of("", body));
+    for message in traffic {
+        match message {
+            RecordedMessage::Call { request_line, body, code, answer } => {
+                let body = body.clone().map(|body| names.mask("", body));
                 let body = body.map_or(String::new(), |body| format!(" {body}"));
                 let code = code.map_or("no answer".to_owned(), |code| code.to_string());
                 // Include the response body only for errors. Another test covers the bodies of successful responses.
                 let refused = code.starts_with(['4', '5']);
                 let answer =
                     if refused { format!(": {}", names.in_text(answer)) } else { String::new() };
-                let _ = writeln!(out, "> {what}{body}\n  = {code}{answer}");
+                let _ = writeln!(out, "> {request_line}{body}\n  = {code}{answer}");
             }
             RecordedMessage::Event(event) if event["type"] == "HEARTBEAT" => {}
             RecordedMessage::Event(event) => {
-                let _ = writeln!(out, "< {}", names.of("", event.clone()));
+                let _ = writeln!(out, "< {}", names.mask("", event.clone()));
             }
         }
     }
@@ -66,34 +67,34 @@ fn transcript(said: &[RecordedMessage]) -> String {
 /// Placeholders for values that vary between runs, named after the field in which each first appeared.
 #[derive(Default)]
 struct Names {
-    of_text: BTreeMap<String, String>,
+    by_text: BTreeMap<String, String>,
     counts: BTreeMap<&'static str, usize>,
 }
 
 impl Names {
-    fn of(&mut self, field: &str, value: Value) -> Value {
+    fn mask(&mut self, field: &str, value: Value) -> Value {
         match value {
             Value::Object(fields) => {
-                let inside =
+                let nested_field =
                     |key: &str| if key == "value" { field.to_owned() } else { key.to_owned() };
-                let named = fields.into_iter().map(|(key, value)| {
-                    let value = self.of(&inside(&key), value);
+                let masked = fields.into_iter().map(|(key, value)| {
+                    let value = self.mask(&nested_field(&key), value);
                     (key, value)
                 });
-                Value::Object(named.collect())
+                Value::Object(masked.collect())
             }
             Value::Array(values) => {
                 let singular = field.trim_end_matches('s').to_owned();
-                Value::Array(values.into_iter().map(|value| self.of(&singular, value)).collect())
+                Value::Array(values.into_iter().map(|value| self.mask(&singular, value)).collect())
             }
-            Value::Number(_) if is_moment(field) => Value::from("…"),
+            Value::Number(_) if is_volatile_number(field) => Value::from("…"),
             Value::String(text) => Value::String(self.text(field, text)),
             other => other,
         }
     }
 
     fn text(&mut self, field: &str, text: String) -> String {
-        if let Some(name) = self.of_text.get(&text) {
+        if let Some(name) = self.by_text.get(&text) {
             return name.clone();
         }
         let kind = match field {
@@ -114,14 +115,14 @@ impl Names {
         let count = self.counts.entry(kind).or_default();
         *count += 1;
         let name = format!("{kind} {count}");
-        self.of_text.insert(text, name.clone());
+        self.by_text.insert(text, name.clone());
         name
     }
 
     /// Replaces known ids in free text.
     fn in_text(&self, text: &str) -> String {
         // Replace longer ids first, because one id may be a prefix of another.
-        let mut known: Vec<(&String, &String)> = self.of_text.iter().collect();
+        let mut known: Vec<(&String, &String)> = self.by_text.iter().collect();
         known.sort_by_key(|(id, _)| std::cmp::Reverse(id.len()));
         known.iter().fold(text.to_owned(), |text, (id, name)| match id.len() {
             0..8 => text,
@@ -132,13 +133,13 @@ impl Names {
 
 /// Masks the paths and addresses in a command, which depend on the machine and the run.
 fn portable(command: &str) -> String {
-    let of_here = |word: &str| word.contains('/') || word.parse::<SocketAddr>().is_ok();
-    let words = command.split(' ').map(|word| if of_here(word) { "…" } else { word });
+    let is_local = |word: &str| word.contains('/') || word.parse::<SocketAddr>().is_ok();
+    let words = command.split(' ').map(|word| if is_local(word) { "…" } else { word });
     words.collect::<Vec<_>>().join(" ")
 }
 
 /// Returns true for numeric fields that vary between runs.
-fn is_moment(field: &str) -> bool {
+fn is_volatile_number(field: &str) -> bool {
     matches!(
         field,
         "timestamp"

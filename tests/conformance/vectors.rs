@@ -109,10 +109,10 @@ fn check<M: Api>() {
     for Case { name, second: text, third: hex } in &cases {
         let bytes = unhex(hex);
         let decoded: M = decode_checked(&bytes).unwrap_or_else(|error| panic!("{name}: {error}"));
-        let read: M =
+        let parsed: M =
             json::from_slice(text.as_bytes()).unwrap_or_else(|error| panic!("{name}: {error}"));
         assert_eq!(
-            read, decoded,
+            parsed, decoded,
             "{name}: the JSON and the protobuf bytes decode to different messages"
         );
         assert_eq!(
@@ -121,7 +121,7 @@ fn check<M: Api>() {
             "{name}: the JSON encoding differs from Mesos"
         );
         assert_eq!(
-            to_hex(&read.encode_to_vec()),
+            to_hex(&parsed.encode_to_vec()),
             *hex,
             "{name}: the protobuf encoding differs from Mesos"
         );

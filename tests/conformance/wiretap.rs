@@ -10,7 +10,7 @@ use serde_json::Value;
 #[derive(Debug, Clone)]
 pub enum RecordedMessage {
     /// A client's call: method and path, the body if it is JSON, and the response once it has arrived.
-    Call { what: String, body: Option<Value>, code: Option<u16>, answer: String },
+    Call { request_line: String, body: Option<Value>, code: Option<u16>, answer: String },
     /// An event that the daemon sent on a stream.
     Event(Value),
 }
@@ -25,16 +25,16 @@ pub struct Wiretap {
 
 impl Wiretap {
     /// Starts a proxy that listens on a free port and relays to `daemon`.
-    pub fn before(daemon: &str) -> Self {
+    pub fn in_front_of(daemon: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
         let address = listener.local_addr().expect("the socket should have an address").to_string();
         let record = Record::default();
-        let (of_all, daemon) = (Arc::clone(&record), daemon.to_owned());
+        let (shared_record, daemon) = (Arc::clone(&record), daemon.to_owned());
         // This thread accepts connections until the process exits.
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let Ok(upstream) = TcpStream::connect(&daemon) else { continue };
-                relay(&client, &upstream, &of_all);
+                relay(&client, &upstream, &shared_record);
             }
         });
         Self { address, record }
@@ -46,7 +46,7 @@ impl Wiretap {
     }
 
     /// Returns the traffic recorded so far.
-    pub fn said(&self) -> Vec<RecordedMessage> {
+    pub fn traffic(&self) -> Vec<RecordedMessage> {
         lock(&self.record).clone()
     }
 }
@@ -60,21 +60,21 @@ fn lock(record: &Record) -> std::sync::MutexGuard<'_, Vec<RecordedMessage>> {
 fn relay(client: &TcpStream, upstream: &TcpStream, record: &Record) {
     let calls: Arc<Mutex<Vec<usize>>> = Arc::default();
     let clone = |stream: &TcpStream| stream.try_clone().expect("the socket should be duplicated");
-    for (mut from, mut to, of_client) in
+    for (mut from, mut to, from_client) in
         [(clone(client), clone(upstream), true), (clone(upstream), clone(client), false)]
     {
         let (record, calls) = (Arc::clone(record), Arc::clone(&calls));
         std::thread::spawn(move || {
-            let mut heard = Vec::new();
+            let mut received = Vec::new();
             let mut buffer = [0; 64 * 1024];
             let mut chunked = false;
             while let Ok(count @ 1..) = from.read(&mut buffer) {
-                heard.extend_from_slice(&buffer[..count]);
+                received.extend_from_slice(&buffer[..count]);
                 let mut calls = calls.lock().unwrap_or_else(PoisonError::into_inner);
-                if of_client {
-                    hear_calls(&mut heard, &record, &mut calls);
+                if from_client {
+                    record_calls(&mut received, &record, &mut calls);
                 } else {
-                    hear_answers(&mut heard, &mut chunked, &record, &mut calls);
+                    record_responses(&mut received, &mut chunked, &record, &mut calls);
                 }
                 drop(calls);
                 if to.write_all(&buffer[..count]).is_err() {
@@ -88,9 +88,9 @@ fn relay(client: &TcpStream, upstream: &TcpStream, record: &Record) {
 }
 
 /// Returns the header lines and the body offset of a message, if its head is complete.
-fn head(heard: &[u8]) -> Option<(Vec<String>, usize)> {
-    let end = heard.windows(4).position(|four| four == b"\r\n\r\n")?;
-    let text = String::from_utf8_lossy(&heard[..end]);
+fn head(received: &[u8]) -> Option<(Vec<String>, usize)> {
+    let end = received.windows(4).position(|four| four == b"\r\n\r\n")?;
+    let text = String::from_utf8_lossy(&received[..end]);
     Some((text.split("\r\n").map(str::to_owned).collect(), end + 4))
 }
 
@@ -105,51 +105,61 @@ fn length(lines: &[String]) -> usize {
     header(lines, "content-length").and_then(|length| length.parse().ok()).unwrap_or(0)
 }
 
-fn hear_calls(heard: &mut Vec<u8>, record: &Record, calls: &mut Vec<usize>) {
-    while let Some((lines, begin)) = head(heard) {
+fn record_calls(received: &mut Vec<u8>, record: &Record, calls: &mut Vec<usize>) {
+    while let Some((lines, begin)) = head(received) {
         let end = begin + length(&lines);
-        if heard.len() < end {
+        if received.len() < end {
             return;
         }
-        let body = serde_json::from_slice(&heard[begin..end]).ok();
-        let what = lines[0].trim_end_matches(" HTTP/1.1").to_owned();
+        let body = serde_json::from_slice(&received[begin..end]).ok();
+        let request_line = lines[0].trim_end_matches(" HTTP/1.1").to_owned();
         let mut record = lock(record);
         calls.push(record.len());
-        record.push(RecordedMessage::Call { what, body, code: None, answer: String::new() });
+        record.push(RecordedMessage::Call {
+            request_line,
+            body,
+            code: None,
+            answer: String::new(),
+        });
         drop(record);
-        heard.drain(..end);
+        received.drain(..end);
     }
 }
 
-fn hear_answers(heard: &mut Vec<u8>, chunked: &mut bool, record: &Record, calls: &mut Vec<usize>) {
+fn record_responses(
+    received: &mut Vec<u8>,
+    chunked: &mut bool,
+    record: &Record,
+    calls: &mut Vec<usize>,
+) {
     loop {
         if *chunked {
             // Each chunk is one record of the stream, and an empty chunk ends the stream.
-            let Some(line) = heard.windows(2).position(|two| two == b"\r\n") else { return };
-            let size = usize::from_str_radix(&String::from_utf8_lossy(&heard[..line]), 16);
+            let Some(line) = received.windows(2).position(|two| two == b"\r\n") else { return };
+            let size = usize::from_str_radix(&String::from_utf8_lossy(&received[..line]), 16);
             let size = size.expect("the chunk size should be valid");
             let end = line + 2 + size + 2;
-            if heard.len() < end {
+            if received.len() < end {
                 return;
             }
-            let chunk = &heard[line + 2..end - 2];
+            let chunk = &received[line + 2..end - 2];
             if let Some(begin) = chunk.iter().position(|byte| *byte == b'\n') {
                 let event =
                     serde_json::from_slice(&chunk[begin + 1..]).expect("the JSON should parse");
                 lock(record).push(RecordedMessage::Event(event));
             }
             *chunked = size > 0;
-            heard.drain(..end);
+            received.drain(..end);
             continue;
         }
-        let Some((lines, begin)) = head(heard) else { return };
+        let Some((lines, begin)) = head(received) else { return };
         let end = begin + length(&lines);
-        if heard.len() < end {
+        if received.len() < end {
             return;
         }
         *chunked = header(&lines, "transfer-encoding") == Some("chunked");
         let status = lines[0].split(' ').nth(1).and_then(|code| code.parse().ok());
-        let text = String::from_utf8_lossy(&heard[begin..end]).into_owned();
+        let text = String::from_utf8_lossy(&received[begin..end]).into_owned();
         if !calls.is_empty()
             && let Some(RecordedMessage::Call { code, answer, .. }) =
                 lock(record).get_mut(calls.remove(0))
@@ -157,6 +167,6 @@ fn hear_answers(heard: &mut Vec<u8>, chunked: &mut bool, record: &Record, calls:
             *code = status;
             *answer = text;
         }
-        heard.drain(..end);
+        received.drain(..end);
     }
 }

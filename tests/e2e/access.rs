@@ -31,18 +31,18 @@ impl Keys {
             Self { directory: TempDir::new().expect("a temporary directory should be created") };
         // The operator's secret is hashed, as documented.
         let hash = keys.hash("open sesame");
-        let known = serde_json::json!({ "credentials": [
+        let credentials = serde_json::json!({ "credentials": [
             { "principal": "ops", "secret": hash },
             { "principal": "bob", "secret": "hunter2" },
             { "principal": "master", "secret": "m1" },
             { "principal": "agent", "secret": "a1" },
         ] });
-        keys.write("known", &known.to_string());
+        keys.write("known", &credentials.to_string());
         for (principal, secret) in
             [("ops", "open sesame"), ("master", "m1"), ("agent", "a1"), ("wrong", "a1")]
         {
-            let shown = serde_json::json!({ "principal": principal, "secret": secret });
-            keys.write(principal, &shown.to_string());
+            let credential = serde_json::json!({ "principal": principal, "secret": secret });
+            keys.write(principal, &credential.to_string());
         }
         keys
     }
@@ -87,7 +87,7 @@ impl Keys {
     }
 }
 
-pub(crate) fn said(output: &Output) -> String {
+pub(crate) fn combined_output(output: &Output) -> String {
     let text = [&output.stdout[..], &output.stderr[..]].concat();
     String::from_utf8_lossy(&text).into_owned()
 }
@@ -97,43 +97,43 @@ fn master_requires_authentication() {
     let keys = Keys::new();
     let cluster = keys.cluster();
     let weights = br#"{"type":"GET_WEIGHTS"}"#;
-    let ask = |method, path, headers: &[_], body| {
+    let request = |method, path, headers: &[_], body| {
         let headers = [&[JSON], headers].concat();
         let answer = request_to(cluster.address(), method, path, &headers, body);
         (answer.code, answer.header("www-authenticate").map(str::to_owned))
     };
     let realm = |name: &str| (401, Some(format!("Basic realm=\"{name}\"")));
-    let done = (200, None);
-    assert_eq!(ask("POST", "/api/v1", &[], weights), realm("mesos-master-readwrite"));
-    assert_eq!(ask("POST", "/api/v1", &[WRONG], weights), realm("mesos-master-readwrite"));
-    for shown in [OPS, BOB, OPS] {
-        assert_eq!(ask("POST", "/api/v1", &[shown], weights), done, "{shown:?}");
+    let ok = (200, None);
+    assert_eq!(request("POST", "/api/v1", &[], weights), realm("mesos-master-readwrite"));
+    assert_eq!(request("POST", "/api/v1", &[WRONG], weights), realm("mesos-master-readwrite"));
+    for credential in [OPS, BOB, OPS] {
+        assert_eq!(request("POST", "/api/v1", &[credential], weights), ok, "{credential:?}");
     }
-    assert_eq!(ask("POST", "/api/v1/scheduler", &[], b"{}"), realm("mesos-master-scheduler"));
-    assert_eq!(ask("GET", "/weights", &[], b""), realm("mesos-master-readwrite"));
+    assert_eq!(request("POST", "/api/v1/scheduler", &[], b"{}"), realm("mesos-master-scheduler"));
+    assert_eq!(request("GET", "/weights", &[], b""), realm("mesos-master-readwrite"));
     assert_eq!(
-        ask("GET", "/state", &[], b""),
-        done,
+        request("GET", "/state", &[], b""),
+        ok,
         "read-only endpoints should not require authentication here"
     );
-    assert_eq!(ask("GET", "/health", &[], b""), done);
+    assert_eq!(request("GET", "/health", &[], b""), ok);
 
     let refused = cluster.mezzo(&["run", "--", "true"]).expect("mezzo should run");
     assert!(
-        !refused.status.success() && said(&refused).contains("--credential FILE"),
+        !refused.status.success() && combined_output(&refused).contains("--credential FILE"),
         "{}",
-        said(&refused)
+        combined_output(&refused)
     );
     let ops = keys.flag("credential", "ops");
     let greeted = cluster.mezzo(&["run", &ops, "--", "echo", "hello"]).expect("mezzo should run");
     assert_eq!(
-        (greeted.status.code(), said(&greeted).contains("hello")),
+        (greeted.status.code(), combined_output(&greeted).contains("hello")),
         (Some(0), true),
         "{}",
-        said(&greeted)
+        combined_output(&greeted)
     );
     let listed = cluster.mezzo(&["ps", "--all", &ops]).expect("mezzo should run");
-    assert!(listed.status.success(), "{}", said(&listed));
+    assert!(listed.status.success(), "{}", combined_output(&listed));
     assert_eq!(cluster.mezzo(&["ps"]).expect("mezzo should run").status.code(), Some(1));
 }
 
@@ -177,7 +177,11 @@ fn pymesos_authenticates() {
     let mut scheduler = Command::new(python);
     scheduler.arg(script("scheduler.py")).args([cluster.address(), "bob", "hunter2"]);
     let output = output(&mut scheduler).expect("Python should run");
-    assert!(said(&output).contains("all went as it should"), "{}", said(&output));
+    assert!(
+        combined_output(&output).contains("all went as it should"),
+        "{}",
+        combined_output(&output)
+    );
 }
 
 #[test]
@@ -194,33 +198,37 @@ fn agent_authenticates_operators_and_executors() {
         vec![keys.flag("credential", "agent"), keys.flag("http-credentials", "known")];
     let options = Options { master_flags, agent_flags, ..Options::default() };
     let cluster = Cluster::start(options).expect("the cluster should start");
-    let ask = |method, path, headers: &[_], body: &str| {
+    let request = |method, path, headers: &[_], body: &str| {
         let headers = [&[JSON], headers].concat();
         let answer = request_to(cluster.agent_address(), method, path, &headers, body.as_bytes());
         (answer.code, answer.header("www-authenticate").map(str::to_owned))
     };
-    let closed = |realm: &str| (401, Some(format!("Basic realm=\"{realm}\"")));
+    let unauthorized = |realm: &str| (401, Some(format!("Basic realm=\"{realm}\"")));
     let health = r#"{"type":"GET_HEALTH"}"#;
     for path in ["/state", "/containers", "/flags", "/metrics/snapshot", "/files/debug"] {
-        assert_eq!(ask("GET", path, &[], ""), closed("mesos-agent-readonly"), "{path}");
-        assert_eq!(ask("GET", path, &[BOB], "").0, 200, "{path}");
+        assert_eq!(request("GET", path, &[], ""), unauthorized("mesos-agent-readonly"), "{path}");
+        assert_eq!(request("GET", path, &[BOB], "").0, 200, "{path}");
     }
-    assert_eq!(ask("POST", "/api/v1", &[], health), closed("mesos-agent-readwrite"));
-    assert_eq!(ask("POST", "/api/v1", &[WRONG], health), closed("mesos-agent-readwrite"));
-    assert_eq!(ask("POST", "/api/v1", &[OPS], health), (200, None));
-    assert_eq!(ask("GET", "/health", &[], ""), (200, None));
+    assert_eq!(request("POST", "/api/v1", &[], health), unauthorized("mesos-agent-readwrite"));
+    assert_eq!(request("POST", "/api/v1", &[WRONG], health), unauthorized("mesos-agent-readwrite"));
+    assert_eq!(request("POST", "/api/v1", &[OPS], health), (200, None));
+    assert_eq!(request("GET", "/health", &[], ""), (200, None));
 
     let token = (401, Some("Bearer realm=\"mesos-agent-executor\"".to_owned()));
-    for shown in [&[][..], &[OPS], &[("Authorization", "Bearer x.y.z")]] {
-        assert_eq!(ask("POST", "/api/v1/executor", shown, EXECUTOR), token, "{shown:?}");
+    for credential in [&[][..], &[OPS], &[("Authorization", "Bearer x.y.z")]] {
+        assert_eq!(
+            request("POST", "/api/v1/executor", credential, EXECUTOR),
+            token,
+            "{credential:?}"
+        );
     }
     // Executors that the agent started have valid tokens.
-    crate::sdk_examples::sleepers(&cluster, "grpc");
-    crate::sdk_examples::sleepers(&cluster, "http");
+    crate::sdk_examples::run_executor_example(&cluster, "grpc");
+    crate::sdk_examples::run_executor_example(&cluster, "http");
 
     let greet = ["run", &keys.flag("credential", "ops"), "--", "echo", "hello"];
     let greeted = cluster.mezzo(&greet).expect("mezzo should run");
-    assert!(said(&greeted).contains("hello"), "{}", said(&greeted));
+    assert!(combined_output(&greeted).contains("hello"), "{}", combined_output(&greeted));
 }
 
 /// Tests the example in the documentation, because users copy it.
@@ -228,45 +236,47 @@ fn agent_authenticates_operators_and_executors() {
 fn documented_acls_allow_and_deny_as_described() {
     let documentation = include_str!("../../docs/acls.md");
     let lines = documentation.lines().skip_while(|line| !line.contains(r#""permissive": false,"#));
-    let lists = format!("{{{}", Vec::from_iter(lines.take_while(|line| !line.is_empty())).concat());
+    let acls = format!("{{{}", Vec::from_iter(lines.take_while(|line| !line.is_empty())).concat());
     let keys = Keys::new();
     let principals = ["ops", "agent-1", "marathon", "guest"];
-    let known = principals.map(|name| serde_json::json!({ "principal": name, "secret": "s" }));
-    keys.write("known", &serde_json::json!({ "credentials": known }).to_string());
-    for shown in &known {
+    let credentials =
+        principals.map(|name| serde_json::json!({ "principal": name, "secret": "s" }));
+    keys.write("known", &serde_json::json!({ "credentials": credentials }).to_string());
+    for credential in &credentials {
         keys.write(
-            shown["principal"].as_str().expect("the principal should be a string"),
-            &shown.to_string(),
+            credential["principal"].as_str().expect("the principal should be a string"),
+            &credential.to_string(),
         );
     }
     let master_flags = vec![
         keys.flag("credentials", "known"),
         "--authenticate-http-readonly=false".to_owned(),
-        format!("--acls={lists}"),
+        format!("--acls={acls}"),
     ];
     let agent_flags = vec![keys.flag("credential", "agent-1")];
     let options = Options { master_flags, agent_flags, ..Options::default() };
     let mut cluster = Cluster::prepare(options).expect("the cluster should be set up");
     cluster.start_master().expect("the master should start");
     cluster.start_agent_alone().expect("the agent should start");
-    let run = |cluster: &Cluster, who: &str, flags: &[&str]| {
-        let who = keys.flag("credential", who);
-        let command = [&["run", &who, "--timeout=1m"], flags, &["--", "echo", "hello"]].concat();
+    let run = |cluster: &Cluster, principal: &str, flags: &[&str]| {
+        let credential_flag = keys.flag("credential", principal);
+        let command =
+            [&["run", &credential_flag, "--timeout=1m"], flags, &["--", "echo", "hello"]].concat();
         let output = cluster.mezzo(&command).expect("mezzo should run");
-        (output.status.success(), said(&output))
+        (output.status.success(), combined_output(&output))
     };
-    let (is_done, heard) = run(&cluster, "ops", &["--user=nobody", "--role=db"]);
-    assert!(is_done && heard.contains("hello"), "{heard}");
-    let (is_done, heard) =
+    let (succeeded, text) = run(&cluster, "ops", &["--user=nobody", "--role=db"]);
+    assert!(succeeded && text.contains("hello"), "{text}");
+    let (succeeded, text) =
         run(&cluster, "marathon", &["--detach", "--user=www-data", "--role=web/a"]);
-    assert!(is_done, "{heard}");
-    for (who, flags, reason) in [
+    assert!(succeeded, "{text}");
+    for (principal, flags, reason) in [
         ("marathon", ["--user=nobody", "--role=web"], "may not run_tasks"),
         ("marathon", ["--user=www-data", "--role=db"], "may not register_frameworks"),
         ("guest", ["--user=www-data", "--role=web"], "may not register_frameworks"),
     ] {
-        let (is_done, heard) = run(&cluster, who, &flags);
-        assert!(!is_done && heard.contains(reason), "{who} {flags:?}: {heard}");
+        let (succeeded, text) = run(&cluster, principal, &flags);
+        assert!(!succeeded && text.contains(reason), "{principal} {flags:?}: {text}");
     }
 
     cluster.kill_agent().expect("the agent should be killed");
@@ -297,13 +307,13 @@ fn rejects_agent_with_unknown_credential() {
 fn masters_authenticate_each_other() {
     let keys = Keys::new();
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
-    let complaint = masters.startup_error(
+    let error = masters.startup_error(
         0,
         &[],
         &["--initial-cluster=a:1,b:1", &keys.flag("credentials", "known")],
     );
-    let complaint = complaint.expect("the master should refuse to start");
-    assert!(complaint.contains("must authenticate to each other"), "{complaint}");
+    let error = error.expect("the master should refuse to start");
+    assert!(error.contains("must authenticate to each other"), "{error}");
 
     let credentials = keys.flag("credentials", "known");
     let credential = keys.flag("credential", "master");
@@ -312,20 +322,20 @@ fn masters_authenticate_each_other() {
     masters.start_founders().expect("the masters should elect a leader");
     let ops = keys.flag("credential", "ops");
     let set = masters.mezzo(&["weights", "set", "eng=2.5", &ops]).expect("mezzo should run");
-    assert!(set.status.success(), "{}", said(&set));
+    assert!(set.status.success(), "{}", combined_output(&set));
     let leader = masters.leader().expect("a master should be leader");
     masters.end(leader, Signal::SIGKILL).expect("the master should exit");
     masters.leader().expect("a new leader should be elected");
     let weights = masters.mezzo(&["weights", "list", &ops]).expect("mezzo should run");
-    assert!(said(&weights).contains("2.5"), "{}", said(&weights));
+    assert!(combined_output(&weights).contains("2.5"), "{}", combined_output(&weights));
 
     // Only masters may call the replication service. The operator's valid credential gets PERMISSION_DENIED (7), and a
     // wrong password gets UNAUTHENTICATED (16).
     let path = "/mezzo.replicated_log.v1.ReplicatedLog/Messages";
     let other = masters.address((leader + 1) % 3).to_owned();
     let grpc = ("Content-Type", "application/grpc");
-    for (shown, code) in [(OPS, "7"), (WRONG, "16")] {
-        let answer = request_to(&other, "POST", path, &[grpc, shown], b"");
+    for (credential, code) in [(OPS, "7"), (WRONG, "16")] {
+        let answer = request_to(&other, "POST", path, &[grpc, credential], b"");
         assert_eq!(answer.header("grpc-status"), Some(code));
     }
 }
@@ -344,10 +354,10 @@ fn accepts_jwt_instead_of_secret() {
     let options = Options { master_flags, agent_flags, ..Options::default() };
     let cluster = Cluster::start(options).expect("the agent's token should be accepted");
     let refused = cluster.mezzo(&["run", "--", "true"]).expect("mezzo should run");
-    assert!(!refused.status.success(), "{}", said(&refused));
+    assert!(!refused.status.success(), "{}", combined_output(&refused));
     let greeted = cluster.mezzo(&["run", &format!("--token={token}"), "--", "echo", "hello"]);
     let greeted = greeted.expect("mezzo should run");
-    assert!(said(&greeted).contains("hello"), "{}", said(&greeted));
+    assert!(combined_output(&greeted).contains("hello"), "{}", combined_output(&greeted));
 }
 
 /// Runs a third-party program. Returns whether it succeeded, and its output.
@@ -355,7 +365,7 @@ fn run(program: &str, arguments: &[&str]) -> (bool, String) {
     let mut command = Command::new(program);
     let output = command.args(arguments).stdin(Stdio::null()).output();
     let output = output.unwrap_or_else(|error| panic!("{program} cannot be started: {error}"));
-    (output.status.success(), said(&output))
+    (output.status.success(), combined_output(&output))
 }
 
 /// A directory of certificates that `mezzo certs` has made.
@@ -380,7 +390,7 @@ impl Certificates {
                 .args(arguments)
                 .output()
                 .expect("the command should run");
-            assert!(output.status.success(), "{}", said(&output));
+            assert!(output.status.success(), "{}", combined_output(&output));
         }
         certificates
     }
@@ -390,7 +400,7 @@ impl Certificates {
     }
 
     /// Returns the TLS flags for a principal.
-    pub(crate) fn of(&self, principal: &str) -> [String; 3] {
+    pub(crate) fn flags_for(&self, principal: &str) -> [String; 3] {
         [
             format!("--tls-ca={}", self.path("ca.pem")),
             format!("--tls-cert={}", self.path(&format!("{principal}.pem"))),
@@ -402,10 +412,10 @@ impl Certificates {
 #[test]
 fn tls_encrypts_traffic_of_masters_agents_and_clients() {
     let certificates = Certificates::new();
-    let as_ops = certificates.of("ops");
+    let as_ops = certificates.flags_for("ops");
     let as_ops = as_ops.each_ref().map(String::as_str);
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
-    let flags = certificates.of("master");
+    let flags = certificates.flags_for("master");
     let [ca, certificate, key] = flags.each_ref().map(String::as_str);
     masters.set_flags(&[ca, certificate, key, "--root-submissions"]);
     for index in 0..3 {
@@ -414,29 +424,34 @@ fn tls_encrypts_traffic_of_masters_agents_and_clients() {
     let set = masters
         .mezzo(&[&["weights", "set", "eng=2.5"], &as_ops[..]].concat())
         .expect("mezzo should run");
-    assert!(set.status.success(), "{}{}", said(&set), masters.logs());
+    assert!(set.status.success(), "{}{}", combined_output(&set), masters.logs());
     for command in [&["weights", "list"][..], &["run", "--", "true"]] {
         let plain = masters.mezzo(command).expect("mezzo should run");
-        assert!(!plain.status.success(), "{}", said(&plain));
-        assert!(said(&plain).contains("requires TLS"), "{}", said(&plain));
+        assert!(!plain.status.success(), "{}", combined_output(&plain));
+        assert!(combined_output(&plain).contains("requires TLS"), "{}", combined_output(&plain));
     }
 
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     cluster.set_master(&masters.addresses());
-    cluster.set_agent_flags(&certificates.of("agent").each_ref().map(String::as_str));
+    cluster.set_agent_flags(&certificates.flags_for("agent").each_ref().map(String::as_str));
     cluster.start_agent_alone().expect("the agent should start");
     let greet = [&["run"], &as_ops[..], &["--", "echo", "hello"]].concat();
     let greeted = cluster.mezzo(&greet).expect("mezzo should run");
     // The task's output comes from the agent, whose port is also encrypted.
-    assert!(said(&greeted).contains("hello"), "{}{}", said(&greeted), cluster.logs());
+    assert!(
+        combined_output(&greeted).contains("hello"),
+        "{}{}",
+        combined_output(&greeted),
+        cluster.logs()
+    );
     // The agent accepts plaintext only from local executors. The source address 127.0.0.2 stands in for a remote
     // client.
     let plain = format!("http://{}/api/v1/executor", cluster.agent_address());
     let post = ["--silent", "--include", "--header", "Content-Type: application/json", "--data"];
     for (from, answer) in [("127.0.0.1", "mesos-agent-executor"), ("127.0.0.2", "is encrypted")] {
-        let (_, heard) =
+        let (_, text) =
             run("curl", &[&post[..], &[EXECUTOR, "--interface", from, &plain]].concat());
-        assert!(heard.contains(answer), "from {from}: {heard}");
+        assert!(text.contains(answer), "from {from}: {text}");
     }
     let state = format!("https://{}/state", cluster.agent_address());
     let ca = certificates.path("ca.pem");
@@ -449,10 +464,11 @@ fn tls_encrypts_traffic_of_masters_agents_and_clients() {
 #[test]
 fn enables_tls_without_downtime() {
     let certificates = Certificates::new();
-    let (of_master, of_agent) = (certificates.of("master"), certificates.of("agent"));
-    let (of_master, of_agent) =
-        (of_master.each_ref().map(String::as_str), of_agent.each_ref().map(String::as_str));
-    let as_ops = certificates.of("ops");
+    let (master_tls, agent_tls) =
+        (certificates.flags_for("master"), certificates.flags_for("agent"));
+    let (master_tls, agent_tls) =
+        (master_tls.each_ref().map(String::as_str), agent_tls.each_ref().map(String::as_str));
+    let as_ops = certificates.flags_for("ops");
     let as_ops = as_ops.each_ref().map(String::as_str);
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
     masters.set_flags(&["--root-submissions"]);
@@ -460,49 +476,54 @@ fn enables_tls_without_downtime() {
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     cluster.set_master(&masters.addresses());
     cluster.start_agent_alone().expect("the agent should start");
-    let greeting = |cluster: &Cluster, who: &[&str]| {
-        let greet = [&["run"], who, &["--", "echo", "hello"]].concat();
+    let greeting = |cluster: &Cluster, client_flags: &[&str]| {
+        let greet = [&["run"], client_flags, &["--", "echo", "hello"]].concat();
         let greeted = cluster.mezzo(&greet).expect("mezzo should run");
-        assert!(greeted.status.success() && said(&greeted).contains("hello"), "{}", said(&greeted));
+        assert!(
+            greeted.status.success() && combined_output(&greeted).contains("hello"),
+            "{}",
+            combined_output(&greeted)
+        );
     };
     let lasting = ["run", "--detach", "--name=lasting", "--", "sleep", "1000"];
     let lasting = cluster.mezzo(&lasting).expect("mezzo should run");
-    assert!(lasting.status.success(), "{}", said(&lasting));
+    assert!(lasting.status.success(), "{}", combined_output(&lasting));
 
-    let restart = |masters: &mut Masters, flags: &[&str], who: &[&str]| {
+    let restart = |masters: &mut Masters, flags: &[&str], client_flags: &[&str]| {
         masters.set_flags(&[flags, &["--root-submissions"]].concat());
         for index in 0..3 {
             masters.end(index, Signal::SIGTERM).expect("the master should exit");
             masters.start_founder(index).expect("the master should start");
             // Wait until this master has caught up before stopping the next.
             let is_back = |masters: &Masters| {
-                let listed = masters.mezzo(&[&["masters", "--output=json"], who].concat()).ok()?;
+                let listed =
+                    masters.mezzo(&[&["masters", "--output=json"], client_flags].concat()).ok()?;
                 let listed: serde_json::Value = serde_json::from_slice(&listed.stdout).ok()?;
-                let is_here = |master: &serde_json::Value| {
+                let is_caught_up = |master: &serde_json::Value| {
                     master["state"] != "silent" && master["behind"].as_u64() == Some(0)
                 };
-                listed.as_array()?.iter().all(is_here).then_some(())
+                listed.as_array()?.iter().all(is_caught_up).then_some(())
             };
             masters
                 .wait("the restarted master to catch up", is_back)
                 .expect("the wait should succeed");
         }
     };
-    restart(&mut masters, &[&of_master[..], &["--allow-plaintext"]].concat(), &[]);
+    restart(&mut masters, &[&master_tls[..], &["--allow-plaintext"]].concat(), &[]);
     greeting(&cluster, &[]);
     cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
-    cluster.set_agent_flags(&[&of_agent[..], &["--allow-plaintext"]].concat());
+    cluster.set_agent_flags(&[&agent_tls[..], &["--allow-plaintext"]].concat());
     cluster.start_agent_alone().expect("the agent should start");
     greeting(&cluster, &[]);
     greeting(&cluster, &as_ops);
-    restart(&mut masters, &of_master, &as_ops);
+    restart(&mut masters, &master_tls, &as_ops);
     cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
-    cluster.set_agent_flags(&of_agent);
+    cluster.set_agent_flags(&agent_tls);
     cluster.start_agent_alone().expect("the agent should start");
     greeting(&cluster, &as_ops);
     assert!(!cluster.mezzo(&["ps"]).expect("mezzo should run").status.success());
     let listed = cluster.mezzo(&[&["ps"], &as_ops[..]].concat()).expect("mezzo should run");
-    assert!(said(&listed).contains("lasting"), "{}", said(&listed));
+    assert!(combined_output(&listed).contains("lasting"), "{}", combined_output(&listed));
 }
 
 /// An attacker with an agent's certificate must not be able to pose as a master, even after redirecting clients through
@@ -511,16 +532,20 @@ fn enables_tls_without_downtime() {
 fn rejects_master_with_agent_certificate() {
     let certificates = Certificates::new();
     let mut impostor = Masters::prepare(1).expect("the master should be set up");
-    impostor.set_flags(&certificates.of("agent").each_ref().map(String::as_str));
+    impostor.set_flags(&certificates.flags_for("agent").each_ref().map(String::as_str));
     impostor.start(0, &[]).expect("the process should start");
-    let as_ops = certificates.of("ops");
+    let as_ops = certificates.flags_for("ops");
     let as_ops = as_ops.each_ref().map(String::as_str);
     let refused = impostor.mezzo(&[&["agents"], &as_ops[..]].concat()).expect("mezzo should run");
-    assert!(said(&refused).contains("not valid for name \"master.mezzo\""), "{}", said(&refused));
+    assert!(
+        combined_output(&refused).contains("not valid for name \"master.mezzo\""),
+        "{}",
+        combined_output(&refused)
+    );
 
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     cluster.set_master(&impostor.addresses());
-    cluster.set_agent_flags(&certificates.of("agent").each_ref().map(String::as_str));
+    cluster.set_agent_flags(&certificates.flags_for("agent").each_ref().map(String::as_str));
     cluster.start_agent_alone().expect("the agent should start");
     let has_refused = |cluster: &Cluster| cluster.logs().contains("master.mezzo").then_some(());
     cluster.wait("the agent to refuse the master", has_refused).expect("the wait should succeed");
@@ -535,10 +560,10 @@ fn tls_works_with_curl_and_openssl() {
     let acls = r#"--acls={"permissive": false,
         "view_flags": [{"principals": {"values": ["ops"]}, "flags": {"type": "ANY"}}],
         "update_weights": [{"principals": {"values": ["ops"]}, "roles": {"type": "ANY"}}]}"#;
-    let known = keys.flag("credentials", "known");
-    let flags = certificates.of("master");
+    let credentials_flag = keys.flag("credentials", "known");
+    let flags = certificates.flags_for("master");
     let [authority, certificate, key] = flags.each_ref().map(String::as_str);
-    masters.set_flags(&[authority, certificate, key, &known, acls]);
+    masters.set_flags(&[authority, certificate, key, &credentials_flag, acls]);
     masters.start(0, &[]).expect("the process should start");
     let (address, ca) = (masters.address(0), certificates.path("ca.pem"));
     let url = |path: &str| format!("https://{address}{path}");
@@ -549,21 +574,34 @@ fn tls_works_with_curl_and_openssl() {
     let (health, flags, weights) = (url("/health"), url("/flags"), url("/weights"));
     let write = ["--request", "PUT", "--data", r#"[{"role":"eng","weight":2}]"#, &weights];
     for version in [&["--tls-max", "1.2"][..], &["--tlsv1.3"]] {
-        let ask = |who: &[&str], what: &[&str]| {
-            let (is_content, code) = curl(&[version, &["--cacert", &ca], who, what].concat());
-            assert!(is_content, "{version:?} {who:?} {what:?}: {code}");
+        let request = |auth_args: &[&str], request_args: &[&str]| {
+            let (succeeded, code) =
+                curl(&[version, &["--cacert", &ca], auth_args, request_args].concat());
+            assert!(succeeded, "{version:?} {auth_args:?} {request_args:?}: {code}");
             code
         };
-        assert_eq!(ask(&[], &[&health]), "200");
-        for what in [&[flags.as_str()][..], &write] {
-            assert_eq!(ask(&[], what), "401", "{version:?} {what:?}");
-            assert_eq!(ask(&["--user", "ops:hunter2"], what), "401", "{version:?} {what:?}");
-            assert_eq!(ask(&["--user", "bob:hunter2"], what), "403", "{version:?} {what:?}");
-            assert_eq!(ask(&["--user", "ops:open sesame"], what), "200", "{version:?} {what:?}");
+        assert_eq!(request(&[], &[&health]), "200");
+        for request_args in [&[flags.as_str()][..], &write] {
+            assert_eq!(request(&[], request_args), "401", "{version:?} {request_args:?}");
+            assert_eq!(
+                request(&["--user", "ops:hunter2"], request_args),
+                "401",
+                "{version:?} {request_args:?}"
+            );
+            assert_eq!(
+                request(&["--user", "bob:hunter2"], request_args),
+                "403",
+                "{version:?} {request_args:?}"
+            );
+            assert_eq!(
+                request(&["--user", "ops:open sesame"], request_args),
+                "200",
+                "{version:?} {request_args:?}"
+            );
         }
     }
-    let (is_content, answer) = curl(&[&url("/health")]);
-    assert!(!is_content && answer.contains("certificate"), "{answer}");
+    let (succeeded, answer) = curl(&[&url("/health")]);
+    assert!(!succeeded && answer.contains("certificate"), "{answer}");
     // A client without credentials is rejected; a client certificate is sufficient.
     assert_eq!(curl(&["--cacert", &ca, &url("/state")]), (true, "401".to_owned()));
     let (certificate, key) = (certificates.path("ops.pem"), certificates.path("ops-key.pem"));
@@ -575,11 +613,11 @@ fn tls_works_with_curl_and_openssl() {
     for (version, name) in [("-tls1_2", "TLSv1.2"), ("-tls1_3", "TLSv1.3")] {
         let arguments =
             ["s_client", "-connect", address, "-CAfile", &ca, version, "-verify_return_error"];
-        let (is_content, answer) = run("openssl", &arguments);
+        let (succeeded, answer) = run("openssl", &arguments);
         let is_verified = answer.contains("Verify return code: 0 (ok)");
-        assert!(is_content && is_verified && answer.contains(name), "{answer}");
+        assert!(succeeded && is_verified && answer.contains(name), "{answer}");
     }
-    let (is_content, answer) =
+    let (succeeded, answer) =
         run("openssl", &["s_client", "-connect", address, "-CAfile", &ca, "-tls1_1"]);
-    assert!(!is_content, "older TLS versions should be refused: {answer}");
+    assert!(!succeeded, "older TLS versions should be refused: {answer}");
 }

@@ -45,8 +45,8 @@ fn task(number: usize, agent: &v1::AgentId) -> v1::TaskInfo {
 /// a few rejected tasks have just freed.
 fn fitting(offer: &v1::Offer) -> usize {
     let amount = |name: &str| -> f64 {
-        let own = offer.resources.iter().filter(|resource| resource.name == name);
-        own.filter_map(|resource| resource.scalar.as_ref()).map(|scalar| scalar.value).sum()
+        let matching = offer.resources.iter().filter(|resource| resource.name == name);
+        matching.filter_map(|resource| resource.scalar.as_ref()).map(|scalar| scalar.value).sum()
     };
     // Round to the nearest number, because the sums have floating-point errors.
     (amount("cpus") / CPUS + 0.5).min(amount("mem") / MEM + 0.5) as usize

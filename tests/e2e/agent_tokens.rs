@@ -5,12 +5,13 @@ use std::process::Stdio;
 use std::sync::{Arc, Mutex};
 
 use mezzo_proto::internal::v1::agent_link_client::AgentLinkClient;
-use mezzo_proto::internal::v1::agent_to_master::Message as Told;
-use mezzo_proto::internal::v1::master_to_agent::Message as Ordered;
+use mezzo_proto::internal::v1::agent_to_master::Message as ToMaster;
+use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
 use mezzo_proto::internal::v1::{AgentToMaster, Pong, Register, RunTask, StatusUpdate};
 use mezzo_proto::v1::agent::operator_server::{Operator, OperatorServer};
 use mezzo_proto::v1::agent::{
-    Call, FileChunk, ReadFileRequest, Response as Answer, StatisticsRequest, StatisticsResponse,
+    Call, FileChunk, ReadFileRequest, Response as AgentResponse, StatisticsRequest,
+    StatisticsResponse,
 };
 use mezzo_proto::v1::{self, TaskState};
 use mezzo_sdk::resource::scalar;
@@ -22,7 +23,7 @@ use tokio_stream::Empty;
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Request, Response, Status};
 
-use crate::access::{Keys, TOKEN, said};
+use crate::access::{Keys, TOKEN, combined_output};
 use crate::http::{JSON, request_to};
 
 /// Basic authentication (RFC 7617) for `agent:a1`.
@@ -56,7 +57,7 @@ impl Spy {
             ip: "127.0.0.1".to_owned(),
             ..Register::default()
         };
-        tell(&outgoing, Told::Register(Box::new(register))).await;
+        send(&outgoing, ToMaster::Register(Box::new(register))).await;
         let channel = tonic::transport::Channel::from_shared(format!("http://{master}"));
         let channel = channel
             .expect("the address should be valid")
@@ -71,13 +72,13 @@ impl Spy {
             .connect(request)
             .await
             .expect("the master should accept the agent's stream");
-        let mut orders = answer.into_inner();
+        let mut incoming = answer.into_inner();
         tokio::spawn(async move {
-            while let Ok(Some(order)) = orders.message().await {
-                match order.message {
-                    Some(Ordered::Ping(_)) => tell(&outgoing, Told::Pong(Pong {})).await,
-                    Some(Ordered::RunTask(run)) => {
-                        tell(&outgoing, Told::StatusUpdate(Box::new(running(&run)))).await;
+            while let Ok(Some(envelope)) = incoming.message().await {
+                match envelope.message {
+                    Some(ToAgent::Ping(_)) => send(&outgoing, ToMaster::Pong(Pong {})).await,
+                    Some(ToAgent::RunTask(run)) => {
+                        send(&outgoing, ToMaster::StatusUpdate(Box::new(running(&run)))).await;
                     }
                     _ => {}
                 }
@@ -86,15 +87,19 @@ impl Spy {
         spy
     }
 
-    fn see<T>(&self, request: &Request<T>) {
-        let shown = request.metadata().get("authorization");
-        let shown =
-            shown.map(|shown| shown.to_str().expect("the value should be valid text").to_owned());
-        self.seen.lock().expect("the mutex should not be poisoned").push(shown.unwrap_or_default());
+    fn record_authorization<T>(&self, request: &Request<T>) {
+        let authorization = request.metadata().get("authorization");
+        let authorization = authorization.map(|authorization| {
+            authorization.to_str().expect("the value should be valid text").to_owned()
+        });
+        self.seen
+            .lock()
+            .expect("the mutex should not be poisoned")
+            .push(authorization.unwrap_or_default());
     }
 }
 
-async fn tell(outgoing: &mpsc::Sender<AgentToMaster>, message: Told) {
+async fn send(outgoing: &mpsc::Sender<AgentToMaster>, message: ToMaster) {
     // The master may be gone at the end of the test.
     let _ = outgoing.send(AgentToMaster { message: Some(message) }).await;
 }
@@ -123,9 +128,9 @@ fn running(run: &RunTask) -> StatusUpdate {
 
 #[tonic::async_trait]
 impl Operator for Spy {
-    async fn invoke(&self, request: Request<Call>) -> Result<Response<Answer>, Status> {
-        self.see(&request);
-        Ok(Response::new(Answer::default()))
+    async fn invoke(&self, request: Request<Call>) -> Result<Response<AgentResponse>, Status> {
+        self.record_authorization(&request);
+        Ok(Response::new(AgentResponse::default()))
     }
 
     type ReadFileStream = Empty<Result<FileChunk, Status>>;
@@ -134,7 +139,7 @@ impl Operator for Spy {
         &self,
         request: Request<ReadFileRequest>,
     ) -> Result<Response<Self::ReadFileStream>, Status> {
-        self.see(&request);
+        self.record_authorization(&request);
         Ok(Response::new(tokio_stream::empty()))
     }
 
@@ -142,13 +147,13 @@ impl Operator for Spy {
         &self,
         request: Request<StatisticsRequest>,
     ) -> Result<Response<StatisticsResponse>, Status> {
-        self.see(&request);
+        self.record_authorization(&request);
         Ok(Response::new(StatisticsResponse::default()))
     }
 }
 
 /// Starts a cluster whose master accepts the credentials in `keys` and the JWT [`TOKEN`].
-fn cluster(keys: &Keys, more_of_agent: &[String]) -> Cluster {
+fn cluster(keys: &Keys, extra_agent_flags: &[String]) -> Cluster {
     // A JWK set with one symmetric key, whose value is `secret`.
     keys.write("issuers", r#"{"keys":[{"kty":"oct","k":"c2VjcmV0"}]}"#);
     let master_flags = vec![
@@ -160,7 +165,7 @@ fn cluster(keys: &Keys, more_of_agent: &[String]) -> Cluster {
     Cluster::start(Options {
         resources: "cpus:1;mem:1024".to_owned(),
         master_flags,
-        agent_flags: [&agent_flags[..], more_of_agent].concat(),
+        agent_flags: [&agent_flags[..], extra_agent_flags].concat(),
         ..Options::default()
     })
     .expect("the cluster should start")
@@ -171,18 +176,18 @@ async fn fake_agent_cannot_reuse_client_credentials() {
     let keys = Keys::new();
     let mut cluster = cluster(&keys, &[]);
     let spy = Spy::start(cluster.address()).await;
-    let is_there = |cluster: &Cluster| {
+    let is_registered = |cluster: &Cluster| {
         (cluster.master_metric("master/slaves_active").ok()? == 2.0).then_some(())
     };
-    cluster.wait("the fake agent to register", is_there).expect("the wait should succeed");
+    cluster.wait("the fake agent to register", is_registered).expect("the wait should succeed");
 
     keys.write("token", TOKEN);
     for (flag, task) in [("credential", "by-secret"), ("token", "by-token")] {
-        let own = keys.flag(flag, if flag == "token" { "token" } else { "ops" });
+        let auth_flag = keys.flag(flag, if flag == "token" { "token" } else { "ops" });
         // The task is too large for the real agent, so it goes to the fake agent.
-        let run = ["run", &own, "--detach", "--cpus=2", "--name", task, "--", "true"];
+        let run = ["run", &auth_flag, "--detach", "--cpus=2", "--name", task, "--", "true"];
         let run = cluster.mezzo(&run).expect("mezzo should run");
-        assert!(run.status.success(), "{}", said(&run));
+        assert!(run.status.success(), "{}", combined_output(&run));
         let file = format!("{task}:stdout");
         for command in [
             &["logs", task][..],
@@ -191,21 +196,24 @@ async fn fake_agent_cannot_reuse_client_credentials() {
             &["stats", "--interval=1ms", task],
             &["top", "--count=1", "--interval=1ms"],
         ] {
-            cluster.mezzo(&[command, &[own.as_str()]].concat()).expect("mezzo should run");
+            cluster.mezzo(&[command, &[auth_flag.as_str()]].concat()).expect("mezzo should run");
             let seen =
                 std::mem::take(&mut *spy.seen.lock().expect("the mutex should not be poisoned"));
             assert!(!seen.is_empty(), "{command:?} did not call the agent");
-            for shown in seen {
-                let shown = ("Authorization", shown.as_str());
-                assert!(shown.1.starts_with("Bearer "), "{command:?} showed {shown:?}");
-                let ask = |address, method, path, body: &str| {
-                    request_to(address, method, path, &[JSON, shown], body.as_bytes()).code
+            for authorization in seen {
+                let authorization = ("Authorization", authorization.as_str());
+                assert!(
+                    authorization.1.starts_with("Bearer "),
+                    "{command:?} showed {authorization:?}"
+                );
+                let request = |address, method, path, body: &str| {
+                    request_to(address, method, path, &[JSON, authorization], body.as_bytes()).code
                 };
                 let (master, agent) = (cluster.address(), cluster.agent_address());
                 let weights = r#"{"type":"GET_WEIGHTS"}"#;
-                assert_eq!(ask(master, "POST", "/api/v1", weights), 401, "{command:?}");
-                assert_eq!(ask(master, "POST", "/api/v1/scheduler", "{}"), 401, "{command:?}");
-                assert_eq!(ask(agent, "GET", "/state", ""), 401, "{command:?}");
+                assert_eq!(request(master, "POST", "/api/v1", weights), 401, "{command:?}");
+                assert_eq!(request(master, "POST", "/api/v1/scheduler", "{}"), 401, "{command:?}");
+                assert_eq!(request(agent, "GET", "/state", ""), 401, "{command:?}");
             }
         }
     }
@@ -219,17 +227,17 @@ fn agent_accepts_tokens_issued_by_master() {
         [{"principals": {"values": ["ops"]}, "users": {"type": "ANY"}}]}"#;
     let mut cluster = cluster(&keys, &[acls.to_owned()]);
     let (ops, bob) = (keys.flag("credential", "ops"), keys.flag("credential", "bob"));
-    let go = cluster.directory().join("go");
+    let trigger_file = cluster.directory().join("go");
     let script = format!(
         "echo one; until [ -e {} ]; do sleep 0.1; done; echo two; sleep 1000",
-        go.display()
+        trigger_file.display()
     );
     let run = ["run", &ops, "--detach", "--name=talks", "--", "sh", "-c", &script];
     let run = cluster.mezzo(&run).expect("mezzo should run");
-    assert!(run.status.success(), "{}", said(&run));
+    assert!(run.status.success(), "{}", combined_output(&run));
 
     let refused = cluster.mezzo(&["logs", &bob, "talks"]).expect("mezzo should run");
-    assert!(said(&refused).contains("Not authorized"), "{}", said(&refused));
+    assert!(combined_output(&refused).contains("Not authorized"), "{}", combined_output(&refused));
 
     let mut logs = std::process::Command::new(
         mezzo_tests::binary("mezzo").expect("the binary should be built"),
@@ -250,7 +258,7 @@ fn agent_accepts_tokens_issued_by_master() {
     // After a restart, the agent has a new key, so `mezzo` needs a new token.
     cluster.kill_agent().expect("the agent should be killed");
     cluster.start_agent().expect("the agent should register");
-    std::fs::write(go, "").expect("the write should succeed");
+    std::fs::write(trigger_file, "").expect("the write should succeed");
     assert_eq!(next(), "two");
     logs.kill().expect("the process should be killed");
     logs.wait().expect("the process should exit");

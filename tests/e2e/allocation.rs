@@ -36,8 +36,8 @@ async fn next_offers(events: &mut Events) -> Vec<v1::Offer> {
 }
 
 /// Returns the first row of `mezzo explain`.
-fn explain(cluster: &Cluster, whom: &[&str]) -> Value {
-    let arguments = [&["--output", "json", "explain"], whom].concat();
+fn explain(cluster: &Cluster, subject: &[&str]) -> Value {
+    let arguments = [&["--output", "json", "explain"], subject].concat();
     let output = cluster.mezzo(&arguments).expect("mezzo should run");
     assert!(output.status.success(), "{output:?}");
     let rows: Value = serde_json::from_slice(&output.stdout).expect("the JSON should parse");
@@ -81,11 +81,11 @@ async fn constraints_filter_offers_and_explain_gives_reason() {
         .expect("DECLINE should succeed");
     let row = explain(&cluster, &["framework", framework]);
     assert_eq!(row["reason"], "excluded by the framework's offer constraints");
-    let passed_over = format!(
+    let skip_message = format!(
         "did not offer the agent to a framework agent={agent} framework={framework} role=* why=the \
          offer constraints exclude the agent"
     );
-    assert!(cluster.logged(Daemon::Master, &passed_over) > 0, "{}", cluster.logs());
+    assert!(cluster.logged(Daemon::Master, &skip_message) > 0, "{}", cluster.logs());
     assert_eq!((&row["agents"], &row["example_agent_id"]), (&1.into(), &agent.as_str().into()));
 
     calls
@@ -94,6 +94,6 @@ async fn constraints_filter_offers_and_explain_gives_reason() {
         .expect("UPDATE_FRAMEWORK should succeed");
     assert_eq!(next_offers(&mut events).await[0].agent_id.value, *agent);
     let unknown = cluster.mezzo(&["explain", "role", "nobody"]).expect("mezzo should run");
-    let complaint = String::from_utf8_lossy(&unknown.stderr).into_owned();
-    assert!(complaint.contains("no framework is in the role 'nobody'"), "{complaint}");
+    let stderr = String::from_utf8_lossy(&unknown.stderr).into_owned();
+    assert!(stderr.contains("no framework is in the role 'nobody'"), "{stderr}");
 }

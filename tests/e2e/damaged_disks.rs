@@ -9,7 +9,9 @@ use mezzo_sdk::v1::task_status::Reason;
 use mezzo_store::{Batch, Layout, Store};
 use mezzo_tests::{Cluster, Disk, Options};
 
-use crate::disks::{SMALL, assert_expected_exit, create_go_file, damage_log, script_until_go_file};
+use crate::disks::{
+    SMALL_DISK_MIB, assert_expected_exit, create_go_file, damage_log, script_until_go_file,
+};
 use crate::framework::{Probe, task};
 use crate::sandbox::sandboxes;
 
@@ -18,32 +20,33 @@ use crate::sandbox::sandboxes;
 #[tokio::test]
 async fn task_survives_work_dir_faults() {
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
-    let _disk = Disk::mount(&cluster.agent_work_dir(), SMALL).expect("the test disk should mount");
+    let _disk =
+        Disk::mount(&cluster.agent_work_dir(), SMALL_DISK_MIB).expect("the test disk should mount");
     cluster.start_master().expect("the master should start");
     cluster.start_agent().expect("the agent should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
-    meets_another_cluster(&mut cluster);
-    has_a_torn_log(&mut cluster);
-    may_not_write(&mut cluster);
-    has_a_damaged_log(&mut cluster, &mut probe).await;
+    check_other_cluster_is_refused(&mut cluster);
+    check_torn_log(&mut cluster);
+    check_unwritable_store(&mut cluster);
+    check_damaged_log(&mut cluster, &mut probe).await;
     create_go_file(&cluster);
     assert_expected_exit(&mut probe, "runs").await;
 }
 
 /// Restarts the master with an empty work directory, which creates a new cluster. That master rejects the agent. The
 /// agent must keep its task until the master of the original cluster returns.
-fn meets_another_cluster(cluster: &mut Cluster) {
-    let (own, away) = (cluster.master_work_dir(), cluster.directory().join("away"));
+fn check_other_cluster_is_refused(cluster: &mut Cluster) {
+    let (work_dir, moved_dir) = (cluster.master_work_dir(), cluster.directory().join("away"));
     cluster.kill_master().expect("the master should be killed");
-    fs::rename(&own, &away).expect("the rename should succeed");
+    fs::rename(&work_dir, &moved_dir).expect("the rename should succeed");
     cluster.start_master().expect("the master of a new cluster should start");
     let refused = |cluster: &Cluster| {
         let text = cluster.logs();
-        let told = text.contains("belongs to the cluster '")
+        let is_logged = text.contains("belongs to the cluster '")
             && text.contains("set --master to a master of the agent's cluster");
-        told.then_some(())
+        is_logged.then_some(())
     };
     cluster.wait("the agent to be refused", refused).expect("the wait should succeed");
     assert_eq!(
@@ -51,13 +54,13 @@ fn meets_another_cluster(cluster: &mut Cluster) {
         0.0
     );
     cluster.kill_master().expect("the master should be killed");
-    fs::remove_dir_all(&own).expect("the directory should be removed");
-    fs::rename(&away, &own).expect("the rename should succeed");
+    fs::remove_dir_all(&work_dir).expect("the directory should be removed");
+    fs::rename(&moved_dir, &work_dir).expect("the rename should succeed");
     cluster.start_master().expect("the original master should start");
-    let back = |cluster: &Cluster| {
+    let is_registered = |cluster: &Cluster| {
         (cluster.master_metric("master/slaves_active").ok()? == 1.0).then_some(())
     };
-    cluster.wait("the agent to re-register", back).expect("the wait should succeed");
+    cluster.wait("the agent to re-register", is_registered).expect("the wait should succeed");
 }
 
 /// Applies `change` to the bytes of the newest write-ahead log in the agent's store.
@@ -66,7 +69,7 @@ fn damage(cluster: &Cluster, change: impl FnOnce(&mut Vec<u8>)) {
 }
 
 /// Simulates a machine crash in the middle of writing a record.
-fn has_a_torn_log(cluster: &mut Cluster) {
+fn check_torn_log(cluster: &mut Cluster) {
     cluster.kill_agent().expect("the agent should be killed");
     // Append a record header with a truncated payload.
     damage(cluster, |bytes| bytes.extend_from_within(..20));
@@ -76,7 +79,7 @@ fn has_a_torn_log(cluster: &mut Cluster) {
 
 /// Checks that the agent refuses to start if its store is not writable. Uses `chattr +i`, because file modes do not
 /// restrict root.
-fn may_not_write(cluster: &mut Cluster) {
+fn check_unwritable_store(cluster: &mut Cluster) {
     cluster.kill_agent().expect("the agent should be killed");
     let store = cluster.agent_work_dir().join("meta");
     let protect = |flag: &str| {
@@ -92,7 +95,7 @@ fn may_not_write(cluster: &mut Cluster) {
 
 /// Tests corruption in the middle of the agent's write-ahead log. Synced records follow the damaged bytes, so the agent
 /// cannot mistake the damage for an incomplete last write.
-async fn has_a_damaged_log(cluster: &mut Cluster, probe: &mut Probe) {
+async fn check_damaged_log(cluster: &mut Cluster, probe: &mut Probe) {
     let syncs = |cluster: &Cluster| {
         let snapshot = cluster.get(cluster.agent_address(), "/metrics/snapshot").ok()?;
         let (_, rest) = snapshot.split_once("\"slave/store_syncs\":")?;
@@ -115,11 +118,13 @@ async fn has_a_damaged_log(cluster: &mut Cluster, probe: &mut Probe) {
     assert!(logs.contains("the write-ahead log of store"), "{logs}");
     assert!(logs.contains("`mezzo agent repair`"), "{logs}");
     let work_dir = cluster.agent_work_dir().display().to_string();
-    for (yes, code, said) in [(None, 1, "nothing was changed"), (Some("--yes"), 0, "is kept as")] {
+    for (yes, code, expected_text) in
+        [(None, 1, "nothing was changed"), (Some("--yes"), 0, "is kept as")]
+    {
         let arguments = ["agent", "repair", "--work-dir", &work_dir].into_iter().chain(yes);
         let output = cluster.mezzo(&Vec::from_iter(arguments)).expect("mezzo should run");
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        assert!(output.status.code() == Some(code) && text.contains(said), "{text}");
+        assert!(output.status.code() == Some(code) && text.contains(expected_text), "{text}");
     }
     cluster.start_agent().expect("the agent should start");
 }
@@ -138,8 +143,8 @@ fn rejects_and_preserves_store_with_newer_format() {
         let (work, run) = (text(&work_dir), text(&cluster.directory().join("run")));
         let mut start = vec![daemon, "--port=0", "--work-dir", &work];
         if daemon == "agent" {
-            let more = ["--master=127.0.0.1:5050", "--resources=cpus:1;mem:64;disk:64"];
-            start.extend(["--runtime-dir", &run].into_iter().chain(more));
+            let agent_flags = ["--master=127.0.0.1:5050", "--resources=cpus:1;mem:64;disk:64"];
+            start.extend(["--runtime-dir", &run].into_iter().chain(agent_flags));
         }
         for line in [&start[..], &[daemon, "repair", "--yes", "--work-dir", &work]] {
             let output = cluster.mezzo(line).expect("mezzo should run");
@@ -221,25 +226,25 @@ async fn agent_recovers_from_exhausted_quota() {
     let doomed = probe.until_state("doomed", TaskState::TaskRunning).await;
     disk.fill().expect("the disk should fill up");
     // Launch large tasks, so that the agent needs more space than its store has preallocated for the write-ahead log.
-    let many = (0..80).map(|number| format!("large-{number}"));
-    for id in many.clone() {
+    let ids = (0..80).map(|number| format!("large-{number}"));
+    for id in ids.clone() {
         probe.launch(
             task(&id).cpus(0.1).mem(16.0).shell("true").label("ballast", "x".repeat(100_000)),
         );
     }
-    let looking = tokio::task::spawn_blocking(move || {
+    let polling = tokio::task::spawn_blocking(move || {
         let used_up = |cluster: &Cluster| {
             let health = cluster.get(cluster.agent_address(), "/health").ok()?;
             health.contains("is used up: new work is rejected").then_some(())
         };
         (cluster.wait("the quota to be used up", used_up), cluster)
     });
-    let looked = tokio::select! {
+    let polled = tokio::select! {
         // Keep the framework launching tasks until the agent's records of those tasks exhaust the disk quota.
         () = probe.until("nothing", |_| false) => unreachable!(),
-        looked = looking => looked,
+        polled = polling => polled,
     };
-    let (used_up, mut cluster) = looked.expect("the polling thread should not panic");
+    let (used_up, mut cluster) = polled.expect("the polling thread should not panic");
     used_up.expect("the quota should be exhausted");
 
     // Regression test: the agent delayed a kill until it could write to its store. On a full disk, it therefore could
@@ -251,18 +256,18 @@ async fn agent_recovers_from_exhausted_quota() {
 
     create_go_file(&cluster);
     disk.free().expect("the disk space should be freed");
-    let back = |cluster: &Cluster| {
+    let is_registered = |cluster: &Cluster| {
         let health = cluster.get(cluster.agent_address(), "/health").ok()?;
         let registered = cluster.get(cluster.agent_address(), "/metrics/snapshot").ok()?;
         (health.is_empty() && registered.contains("\"slave/registered\":1")).then_some(())
     };
-    cluster.wait("the agent to re-register", back).expect("the wait should succeed");
+    cluster.wait("the agent to re-register", is_registered).expect("the wait should succeed");
     assert_eq!(cluster.agent_pid(), pid);
     assert!(cluster.logs().contains("ran out of disk space or quota"), "{}", cluster.logs());
     assert_expected_exit(&mut probe, "runs").await;
     kill.wait().expect("`mezzo kill` should exit");
-    for id in many {
-        probe.ending(&id).await;
+    for id in ids {
+        probe.until_ended(&id).await;
     }
     let after = probe.run_on_new_offers("after", "true").await;
     assert_eq!(after.state(), TaskState::TaskFinished, "{after:?}");

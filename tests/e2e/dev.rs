@@ -42,10 +42,13 @@ fn dev_runs_task_and_cleans_up_on_interrupt() {
     assert_eq!(output.status.code(), Some(3), "{output:?}");
     assert_eq!(output.stdout, b"hello\n");
     // A unique duration, which identifies this `sleep` process on the machine.
-    let nap = format!("{}.25", 1_000_000 + std::process::id());
-    let output = run(&["run", "--detach", "--", "sleep", &nap]);
+    let duration = format!("{}.25", 1_000_000 + std::process::id());
+    let output = run(&["run", "--detach", "--", "sleep", &duration]);
     assert!(output.status.success(), "{output:?}");
-    assert!(!processes(&format!("sleep {nap}")).is_empty(), "the task should still be running");
+    assert!(
+        !processes(&format!("sleep {duration}")).is_empty(),
+        "the task should still be running"
+    );
     kill(
         Pid::from_raw(i32::try_from(dev.id()).expect("the pid should fit in i32")),
         Signal::SIGINT,
@@ -53,7 +56,11 @@ fn dev_runs_task_and_cleans_up_on_interrupt() {
     .expect("SIGINT should be sent");
     let status = end_of(&mut dev).expect("the process should exit");
     assert!(status.success(), "{status}");
-    assert_eq!(processes(&format!("sleep {nap}")), [""; 0], "the task should have been killed");
+    assert_eq!(
+        processes(&format!("sleep {duration}")),
+        [""; 0],
+        "the task should have been killed"
+    );
     assert_eq!(processes(&mark), [""; 0], "no launcher should remain");
     let mounts = std::fs::read_to_string("/proc/self/mounts").expect("the file should be readable");
     assert!(!mounts.contains(&mark));
@@ -95,11 +102,12 @@ fn dev_recovers_tasks_after_forced_exit() {
     let task = ["run", "--detach", "--name=stubborn", "--grace=1h", "--", "sh", "-c", stubborn];
     run(&address, &task);
     interrupt(&dev);
-    let told = BufReader::new(dev.stderr.take().expect("the output should be piped"))
+    let stderr_lines = BufReader::new(dev.stderr.take().expect("the output should be piped"))
         .lines()
         .map_while(Result::ok);
-    let mut told = told.skip_while(|line| !line.contains("Ctrl-C again to exit now"));
-    assert!(told.next().is_some(), "`mezzo dev` should react to the first Ctrl-C");
+    let mut stderr_lines =
+        stderr_lines.skip_while(|line| !line.contains("Ctrl-C again to exit now"));
+    assert!(stderr_lines.next().is_some(), "`mezzo dev` should react to the first Ctrl-C");
     interrupt(&dev);
     assert!(end_of(&mut dev).expect("the process should exit").success());
 
@@ -134,11 +142,11 @@ fn dev_with_tls_requires_client_certificate() {
         .stderr(Stdio::piped())
         .spawn()
         .expect("the process should start");
-    let told = BufReader::new(dev.stderr.take().expect("the output should be piped"))
+    let stderr_lines = BufReader::new(dev.stderr.take().expect("the output should be piped"))
         .lines()
         .map_while(Result::ok);
     let mut variables = Vec::new();
-    for line in told {
+    for line in stderr_lines {
         if let Some((name, value)) =
             line.trim().strip_prefix("export ").and_then(|line| line.split_once('='))
         {
@@ -155,9 +163,9 @@ fn dev_with_tls_requires_client_certificate() {
     };
     let output = run(&variables);
     assert_eq!(output.stdout, b"hello\n", "{variables:?} {output:?}");
-    let stranger = run(&variables[..2]);
+    let without_certificate = run(&variables[..2]);
     assert!(variables[..2].iter().map(|(name, _)| name).eq(["MEZZO_MASTER", "MEZZO_TLS_CA"]));
-    assert!(!stranger.status.success(), "{stranger:?}");
+    assert!(!without_certificate.status.success(), "{without_certificate:?}");
     kill(
         Pid::from_raw(i32::try_from(dev.id()).expect("the pid should fit in i32")),
         Signal::SIGINT,

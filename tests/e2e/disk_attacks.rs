@@ -7,7 +7,7 @@ use mezzo_sdk::v1::TaskState;
 use mezzo_sdk::{Framework, Image, Task};
 use mezzo_tests::{Cluster, Disk, Options, Registry};
 
-use crate::disks::{SMALL, assert_expected_exit, create_go_file, script_until_go_file};
+use crate::disks::{SMALL_DISK_MIB, assert_expected_exit, create_go_file, script_until_go_file};
 use crate::framework::{Probe, task};
 
 /// Size of each `FrameworkInfo`, and the number of updates that exceeds the store's queue of 128 MiB.
@@ -27,8 +27,8 @@ impl Attack {
     async fn start(attacker: Task) -> Self {
         let mut cluster =
             Cluster::prepare(Options::default()).expect("the cluster should be set up");
-        let disk =
-            Disk::mount(&cluster.agent_work_dir(), SMALL).expect("the test disk should mount");
+        let disk = Disk::mount(&cluster.agent_work_dir(), SMALL_DISK_MIB)
+            .expect("the test disk should mount");
         cluster.set_agent_flags(&["--disk-watch-interval", "100ms"]);
         cluster.start_master().expect("the master should start");
         cluster.start_agent().expect("the agent should start");
@@ -62,7 +62,7 @@ impl Attack {
         let Attack { cluster, probe, process, .. } = self;
         let mut kill = cluster.mezzo_in_background(&["kill", "fills"]).expect("mezzo should start");
         probe.until_seen("the attacker is killed", || !Path::new(process).exists()).await;
-        probe.ending("fills").await;
+        probe.until_ended("fills").await;
         kill.wait().expect("`mezzo kill` should exit");
 
         create_go_file(cluster);
@@ -99,7 +99,7 @@ async fn agent_starts_without_free_inodes() {
     let mut attack = Attack::start(task("fills").image(Image::named(busybox)).shell(fill)).await;
     let work_dir = attack.cluster.agent_work_dir();
     let has_no_inodes =
-        || nix::sys::statvfs::statvfs(&work_dir).is_ok_and(|it| it.files_free() == 0);
+        || nix::sys::statvfs::statvfs(&work_dir).is_ok_and(|stats| stats.files_free() == 0);
     attack.probe.until_seen("the inodes run out", has_no_inodes).await;
     attack.restart_and_kill().await;
     let logs = attack.cluster.logs();
@@ -111,7 +111,7 @@ async fn agent_starts_without_free_inodes() {
 #[test]
 fn new_agent_restarts_after_it_registered_on_a_full_disk() -> anyhow::Result<()> {
     let mut cluster = Cluster::prepare(Options::default())?;
-    let disk = Disk::mount(&cluster.agent_work_dir(), SMALL)?;
+    let disk = Disk::mount(&cluster.agent_work_dir(), SMALL_DISK_MIB)?;
     // Start the master once, so that it has an address.
     cluster.start_master()?;
     cluster.kill_master()?;

@@ -10,7 +10,7 @@ use mezzo_tests::{Cluster, Disk, Options};
 use crate::framework::{Probe, task};
 
 /// Size of the small test disks, in MiB. A daemon rejects new launches if less than an eighth of such a disk is free.
-pub(crate) const SMALL: u64 = 96;
+pub(crate) const SMALL_DISK_MIB: u64 = 96;
 
 /// Returns a task command that runs until the file `go` exists in the cluster's directory.
 pub(crate) fn script_until_go_file(cluster: &Cluster) -> String {
@@ -24,7 +24,7 @@ pub(crate) fn create_go_file(cluster: &Cluster) {
 
 /// Waits for a task to end and checks that it has the exit code of [`script_until_go_file`].
 pub(crate) async fn assert_expected_exit(probe: &mut Probe, id: &str) {
-    let status = probe.ending(id).await;
+    let status = probe.until_ended(id).await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5), "{status:?}");
 }
 
@@ -42,7 +42,7 @@ pub(crate) fn damage_log(store: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 
 /// Checks that a full disk rejects new launches with a clear message, that running tasks end normally, and that the
 /// daemons resume without a restart once there is space.
-async fn full(cluster: Cluster, disk: &Disk, address: String) {
+async fn check_full_disk(cluster: Cluster, disk: &Disk, address: String) {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
@@ -63,11 +63,12 @@ async fn full(cluster: Cluster, disk: &Disk, address: String) {
 #[tokio::test]
 async fn full_agent_disk_rejects_launches_until_freed() {
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
-    let disk = Disk::mount(&cluster.agent_work_dir(), SMALL).expect("the test disk should mount");
+    let disk =
+        Disk::mount(&cluster.agent_work_dir(), SMALL_DISK_MIB).expect("the test disk should mount");
     cluster.start_master().expect("the master should start");
     cluster.start_agent().expect("the agent should start");
     let address = cluster.agent_address().to_owned();
-    full(cluster, &disk, address).await;
+    check_full_disk(cluster, &disk, address).await;
 }
 
 /// Regression test: the agent kept accepting launches after its disk had run out of inodes, until its store could no
@@ -75,7 +76,8 @@ async fn full_agent_disk_rejects_launches_until_freed() {
 #[tokio::test]
 async fn agent_without_free_inodes_rejects_launches_until_freed() {
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
-    let _disk = Disk::mount(&cluster.agent_work_dir(), SMALL).expect("the test disk should mount");
+    let _disk =
+        Disk::mount(&cluster.agent_work_dir(), SMALL_DISK_MIB).expect("the test disk should mount");
     cluster.set_agent_flags(&["--disk-watch-interval", "100ms"]);
     cluster.start_master().expect("the master should start");
     cluster.start_agent().expect("the agent should start");
@@ -97,7 +99,8 @@ async fn agent_without_free_inodes_rejects_launches_until_freed() {
 #[tokio::test]
 async fn full_master_disk_rejects_launches_and_frameworks_until_freed() {
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
-    let disk = Disk::mount(&cluster.master_work_dir(), SMALL).expect("the test disk should mount");
+    let disk = Disk::mount(&cluster.master_work_dir(), SMALL_DISK_MIB)
+        .expect("the test disk should mount");
     cluster.start_master().expect("the master should start");
     cluster.start_agent().expect("the agent should start");
     disk.fill().expect("the disk should fill up");
@@ -106,13 +109,18 @@ async fn full_master_disk_rejects_launches_and_frameworks_until_freed() {
     assert!(!output.status.success() && errors.contains("new work is rejected"), "{errors}");
     disk.free().expect("the disk space should be freed");
     let address = cluster.address().to_owned();
-    full(cluster, &disk, address).await;
+    check_full_disk(cluster, &disk, address).await;
 }
 
 /// Checks that a disk failure stops the agent with a clear message, and that its tasks survive and are recovered.
-async fn fails(break_it: fn(&Disk), repair: Option<fn(&Disk)>, sentence: &str) {
+async fn check_disk_failure(
+    break_it: fn(&Disk),
+    repair: Option<fn(&Disk)>,
+    expected_message: &str,
+) {
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
-    let disk = Disk::mount(&cluster.agent_work_dir(), SMALL).expect("the test disk should mount");
+    let disk =
+        Disk::mount(&cluster.agent_work_dir(), SMALL_DISK_MIB).expect("the test disk should mount");
     cluster.start_master().expect("the master should start");
     cluster.start_agent().expect("the agent should start");
     let mut probe = Probe::connect(&cluster).await;
@@ -128,7 +136,7 @@ async fn fails(break_it: fn(&Disk), repair: Option<fn(&Disk)>, sentence: &str) {
     };
     let (status, mut cluster) = status.expect("the waiting thread should not panic");
     assert_eq!(status.expect("the agent should exit").code(), Some(1));
-    assert!(cluster.logs().contains(sentence), "{}", cluster.logs());
+    assert!(cluster.logs().contains(expected_message), "{}", cluster.logs());
     // While its disk is broken, the agent must refuse to start. If it started with empty state, it would kill the
     // running tasks as unknown.
     let error =
@@ -147,16 +155,21 @@ async fn fails(break_it: fn(&Disk), repair: Option<fn(&Disk)>, sentence: &str) {
 
 #[tokio::test]
 async fn unmounted_disk_stops_agent_but_not_tasks() {
-    let gone = |disk: &Disk| disk.vanish().expect("the disk should unmount");
-    let back: fn(&Disk) = |disk| disk.remount().expect("the disk should mount again");
-    fails(gone, Some(back), "was removed, replaced or unmounted while this process").await;
+    let unmount = |disk: &Disk| disk.vanish().expect("the disk should unmount");
+    let remount: fn(&Disk) = |disk| disk.remount().expect("the disk should mount again");
+    check_disk_failure(
+        unmount,
+        Some(remount),
+        "was removed, replaced or unmounted while this process",
+    )
+    .await;
 }
 
 /// This test has no repair step, because after an error ext4 stays read-only for as long as the file system is in use.
 #[tokio::test]
 async fn read_only_disk_stops_agent_but_not_tasks() {
     let abort = |disk: &Disk| disk.abort().expect("the disk should become read-only");
-    fails(abort, None, "became read-only").await;
+    check_disk_failure(abort, None, "became read-only").await;
 }
 
 /// Corrupts a byte in the first record of the store's MANIFEST. Damage at the end would look like an incomplete write.
@@ -237,13 +250,13 @@ async fn rejects_work_dir_of_another_daemon() {
         assert_eq!(output.status.code(), Some(1));
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
-    for (daemon, work_dir, sentence) in [
+    for (daemon, work_dir, expected_message) in [
         ("master", &agent, "is the work directory of an agent"),
         ("agent", &master, "is the work directory of a master"),
         ("master", &master, "is in use by process"),
         ("agent", &agent, "is in use by process"),
     ] {
         let text = start(daemon, work_dir);
-        assert!(text.contains(sentence), "{text}");
+        assert!(text.contains(expected_message), "{text}");
     }
 }

@@ -50,7 +50,7 @@ impl Fixture {
                 .expect("chmod should succeed");
             path.display().to_string()
         };
-        let known = serde_json::json!({ "credentials": [
+        let credentials = serde_json::json!({ "credentials": [
             { "principal": "ops", "secret": "o1" }, { "principal": "guest", "secret": "g1" },
         ] });
         let mut acls = serde_json::json!({ "permissive": false });
@@ -60,31 +60,32 @@ impl Fixture {
                 { "principals": { "values": ["ops"] }, objects: { "type": "ANY" } },
             ]);
         }
-        let known = write("known", known.to_string());
-        let of_agent = format!("--http-credentials={known}");
-        let known = format!("--credentials={known}");
-        let signs = format!("--jwt-secret-key={}", write("signs", "secret".to_owned()));
+        let credentials = write("known", credentials.to_string());
+        let agent_credentials = format!("--http-credentials={credentials}");
+        let credentials = format!("--credentials={credentials}");
+        let signing_key = format!("--jwt-secret-key={}", write("signs", "secret".to_owned()));
         let acls = format!("--acls={}", write("acls", acls.to_string()));
         let ops = serde_json::json!({ "principal": "ops", "secret": "o1" }).to_string();
         let ops = format!("--credential={}", write("ops", ops));
         let mut masters = Masters::prepare(1).expect("the master should be set up");
-        masters.set_flags(&[&known, &acls, &ops, "--root-submissions"]);
+        masters.set_flags(&[&credentials, &acls, &ops, "--root-submissions"]);
         masters.start(0, &[]).expect("the process should start");
 
         let resources = format!("cpus:4;mem:1024;cpus({MARK}):1");
         let options = Options {
             resources,
-            agent_flags: vec![ops.clone(), of_agent, signs, acls.clone()],
+            agent_flags: vec![ops.clone(), agent_credentials, signing_key, acls.clone()],
             ..Options::default()
         };
         let mut cluster = Cluster::prepare(options).expect("the cluster should be set up");
         cluster.set_master(&masters.addresses());
         cluster.start_agent_alone().expect("the agent should start");
-        for order in
+        for command in
             [&["weights", "set", "marker=2"][..], &["quota", "set", MARK, "--limit", "cpus:100"]]
         {
-            let done = masters.mezzo(&[order, &[ops.as_str()]].concat()).expect("mezzo should run");
-            assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+            let output =
+                masters.mezzo(&[command, &[ops.as_str()]].concat()).expect("mezzo should run");
+            assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         }
         let post = |path: &str, call: &serde_json::Value| {
             let headers = [JSON, ("Authorization", OPS)];
@@ -94,23 +95,23 @@ impl Fixture {
             "machine_ids": [{ "hostname": MARK }],
             "unavailability": { "start": { "nanoseconds": i64::MAX } },
         }] });
-        let planned = serde_json::json!({ "type": "UPDATE_MAINTENANCE_SCHEDULE",
+        let update = serde_json::json!({ "type": "UPDATE_MAINTENANCE_SCHEDULE",
             "update_maintenance_schedule": { "schedule": schedule } });
-        let planned = post("/api/v1", &planned);
-        assert_eq!((planned.code, planned.body()), (200, String::new()));
+        let response = post("/api/v1", &update);
+        assert_eq!((response.code, response.body()), (200, String::new()));
         // Create frameworks for the teardown calls to remove. They disconnect right after subscribing, and their
         // failover timeout keeps them registered.
         let info = serde_json::json!({ "user": "root", "name": "away", "failover_timeout": 1000 });
         let subscribe =
             serde_json::json!({ "type": "SUBSCRIBE", "subscribe": { "framework_info": info } });
-        let away = || {
+        let disconnected_framework = || {
             let subscribed = post("/api/v1/scheduler", &subscribe).record();
             let event: serde_json::Value =
                 serde_json::from_slice(&subscribed).expect("the JSON should parse");
             let framework = event["subscribed"]["framework_id"]["value"].as_str();
             framework.expect("the framework should have an id").to_owned()
         };
-        let frameworks = [away(), away()];
+        let frameworks = [disconnected_framework(), disconnected_framework()];
 
         let run = ["run", &ops, "--role", MARK, "--name", MARK, "--", "sleep", "1000"];
         let runner = cluster.mezzo_in_background(&run).expect("mezzo should start");
@@ -142,20 +143,20 @@ impl Fixture {
 
     /// Sends a request to the master three times: unauthenticated, as `guest` and as an authorized caller. Returns the
     /// outcomes as a row of the access table in `docs/endpoint-access.md`.
-    fn row(&self, shown: &str, method: &str, path: &str, kind: Kind, body: &[u8]) -> String {
-        self.row_at(self.masters.address(0), shown, method, path, kind, body)
+    fn row(&self, label: &str, method: &str, path: &str, kind: Kind, body: &[u8]) -> String {
+        self.row_at(self.masters.address(0), label, method, path, kind, body)
     }
 
     fn row_at(
         &self,
         address: &str,
-        shown: &str,
+        label: &str,
         method: &str,
         path: &str,
         kind: Kind,
         body: &[u8],
     ) -> String {
-        let ask = |who: Option<&str>| {
+        let send = |authorization: Option<&str>| {
             let kind_of_body = match kind {
                 Kind::Grpc | Kind::GrpcList | Kind::GrpcStream => {
                     ("Content-Type", "application/grpc")
@@ -163,22 +164,22 @@ impl Fixture {
                 Kind::Once | Kind::Stream => JSON,
             };
             let mut headers = vec![kind_of_body];
-            headers.extend(who.map(|who| ("Authorization", who)));
+            headers.extend(authorization.map(|authorization| ("Authorization", authorization)));
             outcome(request_to(address, method, path, &headers, body), kind)
         };
         // The executor API accepts only executor tokens, so its authorized caller is an executor instead of `ops`.
-        let is_of_executors =
+        let is_executor_api =
             path == "/api/v1/executor" || path.starts_with("/mezzo.v1.executor.Executor/");
-        let best = if is_of_executors { EXECUTOR } else { OPS };
+        let authorized = if is_executor_api { EXECUTOR } else { OPS };
         // The authorized caller goes last, because its request succeeds and may change the cluster's state.
-        let (nobody, guest, ops) = (ask(None), ask(Some(GUEST)), ask(Some(best)));
-        assert!(ops.refusal.is_none(), "{shown}: {}", ops.text);
-        let cell = |of: &Outcome| match &of.refusal {
+        let (nobody, guest, ops) = (send(None), send(Some(GUEST)), send(Some(authorized)));
+        assert!(ops.refusal.is_none(), "{label}: {}", ops.text);
+        let cell = |result: &Outcome| match &result.refusal {
             Some(refusal) => refusal.clone(),
-            None if ops.text.contains(MARK) && !of.text.contains(MARK) => "nothing".to_owned(),
+            None if ops.text.contains(MARK) && !result.text.contains(MARK) => "nothing".to_owned(),
             None => "yes".to_owned(),
         };
-        format!("| `{shown}` | {} | {} | {} |", cell(&nobody), cell(&guest), cell(&ops))
+        format!("| `{label}` | {} | {} | {} |", cell(&nobody), cell(&guest), cell(&ops))
     }
 }
 
@@ -234,12 +235,12 @@ fn outcome(mut answer: Answer, kind: Kind) -> Outcome {
     };
     let text = String::from_utf8_lossy(&text).into_owned();
     // The master refuses a framework with an error message on its stream, not with a status code.
-    let told = text.contains("Not authorized").then_some("403");
-    Outcome { refusal: by_status.or(told).map(str::to_owned), text }
+    let by_message = text.contains("Not authorized").then_some("403");
+    Outcome { refusal: by_status.or(by_message).map(str::to_owned), text }
 }
 
 /// Returns the body of each mutating operator call.
-fn orders(fixture: &Fixture) -> Vec<(Type, serde_json::Value)> {
+fn mutating_calls(fixture: &Fixture) -> Vec<(Type, serde_json::Value)> {
     let (agent, framework) = (&fixture.agent, &fixture.frameworks[0]);
     let agent_id = serde_json::json!({ "value": agent });
     let cpu = |role: Option<&str>| {
@@ -258,10 +259,10 @@ fn orders(fixture: &Fixture) -> Vec<(Type, serde_json::Value)> {
                   "volume": { "mode": "RW", "container_path": "v" } },
     });
     let machines = serde_json::json!({ "machines": [{ "hostname": "elsewhere" }] });
-    let of_agent = serde_json::json!({ "agent_id": agent_id });
+    let agent_body = serde_json::json!({ "agent_id": agent_id });
     let quota = serde_json::json!({ "role": MARK, "limits": {} });
     #[expect(deprecated, reason = "old clients set quotas so")]
-    let orders = vec![
+    let mutations = vec![
         (
             Type::SetLoggingLevel,
             serde_json::json!({ "level": 0, "duration": { "nanoseconds": 1 } }),
@@ -299,29 +300,30 @@ fn orders(fixture: &Fixture) -> Vec<(Type, serde_json::Value)> {
         (Type::UpdateMaintenanceSchedule, serde_json::json!({ "schedule": { "windows": [] } })),
         (Type::StartMaintenance, machines.clone()),
         (Type::StopMaintenance, machines),
-        (Type::DeactivateAgent, of_agent.clone()),
-        (Type::ReactivateAgent, of_agent.clone()),
-        (Type::DrainAgent, of_agent.clone()),
+        (Type::DeactivateAgent, agent_body.clone()),
+        (Type::ReactivateAgent, agent_body.clone()),
+        (Type::DrainAgent, agent_body.clone()),
         (Type::Teardown, serde_json::json!({ "framework_id": { "value": framework } })),
-        (Type::MarkAgentGone, of_agent),
+        (Type::MarkAgentGone, agent_body),
     ];
-    orders
+    mutations
 }
 
-/// Returns the state-changing requests for Mesos' legacy endpoints. Their bodies come from the v1 calls in `orders`, so
-/// they change nothing beyond what those calls change later in the test.
+/// Returns the state-changing requests for Mesos' legacy endpoints. Their bodies come from the v1 calls in
+/// `mutations`, so they change nothing beyond what those calls change later in the test.
 #[expect(deprecated, reason = "old endpoints mean what old calls mean")]
-fn old_orders(
+fn legacy_requests(
     fixture: &Fixture,
-    orders: &[(Type, serde_json::Value)],
+    mutations: &[(Type, serde_json::Value)],
 ) -> Vec<(&'static str, &'static str, String)> {
-    let part = |of: Type, name: &str| {
-        let found = orders.iter().find(|(kind, _)| *kind == of);
+    let part = |call_type: Type, name: &str| {
+        let found = mutations.iter().find(|(kind, _)| *kind == call_type);
         found.expect("the call type should be listed").1[name].to_string()
     };
     // These form-encoded requests name a nonexistent agent, so they change nothing. They still test authorization,
     // which the master checks before it looks up the agent.
-    let form = |of: Type, name: &str| format!("slaveId=nobody&{name}={}", part(of, name));
+    let form =
+        |call_type: Type, name: &str| format!("slaveId=nobody&{name}={}", part(call_type, name));
     vec![
         ("PUT", "/weights", part(Type::UpdateWeights, "weight_infos")),
         ("POST", "/quota", part(Type::SetQuota, "quota_request")),
@@ -424,11 +426,11 @@ fn table(fixture: &Fixture) -> Vec<String> {
     rows.push(grpc("mezzo.replicated_log.v1.ReplicatedLog/Messages", &nothing));
     rows.push(grpc("mezzo.replicated_log.v1.ReplicatedLog/State", &nothing));
 
-    let orders = orders(fixture);
-    let mut left: BTreeSet<i32> = (1..=39).collect();
-    left.extend(orders.iter().map(|(kind, _)| *kind as i32));
-    for (kind, _) in &orders {
-        left.remove(&(*kind as i32));
+    let mutations = mutating_calls(fixture);
+    let mut read_only_types: BTreeSet<i32> = (1..=39).collect();
+    read_only_types.extend(mutations.iter().map(|(kind, _)| *kind as i32));
+    for (kind, _) in &mutations {
+        read_only_types.remove(&(*kind as i32));
     }
     let call = |kind: Type, content: Option<&serde_json::Value>| {
         let name = kind.as_str_name();
@@ -440,20 +442,20 @@ fn table(fixture: &Fixture) -> Vec<String> {
         fixture.row(name, "POST", "/api/v1", stream, call.to_string().as_bytes())
     };
     let path = serde_json::json!({ "path": "/master/log", "offset": 0 });
-    for kind in left.into_iter().filter_map(|number| Type::try_from(number).ok()) {
+    for kind in read_only_types.into_iter().filter_map(|number| Type::try_from(number).ok()) {
         let asks_for_file = matches!(kind, Type::ListFiles | Type::ReadFile);
         rows.push(call(kind, asks_for_file.then_some(&path)));
     }
     rows.push(grpc("mezzo.v1.master.Operator/KillTask", &framed(&kill)));
-    rows.extend(old_orders(fixture, &orders).iter().map(|(method, path, body)| {
+    rows.extend(legacy_requests(fixture, &mutations).iter().map(|(method, path, body)| {
         fixture.row(&format!("{method} {path}"), method, path, Kind::Once, body.as_bytes())
     }));
-    rows.extend(orders.iter().map(|(kind, content)| call(*kind, Some(content))));
+    rows.extend(mutations.iter().map(|(kind, content)| call(*kind, Some(content))));
     rows
 }
 
 /// Calls each agent endpoint and returns the rows of the access table in `docs/endpoint-access.md`.
-fn table_of_agent(fixture: &Fixture) -> Vec<String> {
+fn agent_table(fixture: &Fixture) -> Vec<String> {
     use v1::agent::call::Type;
     let address = fixture.cluster.agent_address();
     let framework = {
@@ -498,7 +500,7 @@ fn table_of_agent(fixture: &Fixture) -> Vec<String> {
     for kind in (1..=13).chain([20, 26, 31]).filter_map(|number| Type::try_from(number).ok()) {
         let name = kind.as_str_name();
         let mut call = serde_json::json!({ "type": name });
-        if let Some((_, content)) = contents.iter().find(|(of, _)| *of == kind) {
+        if let Some((_, content)) = contents.iter().find(|(call_type, _)| *call_type == kind) {
             call[name.to_lowercase()] = content.clone();
         }
         let body = call.to_string();
@@ -564,25 +566,31 @@ fn assert_documented(section: &str, table: &[String]) {
 fn endpoint_access_matches_documented_tables() {
     let fixture = Fixture::new();
     // Test the agent's endpoints first, because some of the calls to the master shut the agent down.
-    let of_agent = table_of_agent(&fixture);
+    let agent_rows = agent_table(&fixture);
     let table = table(&fixture);
     assert_documented("Master", &table);
-    assert_documented("Agent", &of_agent);
+    assert_documented("Agent", &agent_rows);
 
-    let state = |who| {
-        request_to(fixture.masters.address(0), "GET", "/state", &[("Authorization", who)], b"")
-            .body()
+    let state = |authorization| {
+        request_to(
+            fixture.masters.address(0),
+            "GET",
+            "/state",
+            &[("Authorization", authorization)],
+            b"",
+        )
+        .body()
     };
     assert!(state(OPS).contains("permissive") && !state(GUEST).contains("permissive"));
 
     // An operator can find out why a call was denied, and who made it.
-    let asked = fixture.masters.mezzo(&["can-i", &fixture.as_ops, "guest", "run_tasks", "root"]);
-    let asked = asked.expect("the command should run");
-    let said = "no: no rule of run_tasks matches, and permissive is false\n";
-    assert_eq!((asked.status.code(), &*asked.stdout), (Some(1), said.as_bytes()));
+    let output = fixture.masters.mezzo(&["can-i", &fixture.as_ops, "guest", "run_tasks", "root"]);
+    let output = output.expect("the command should run");
+    let expected = "no: no rule of run_tasks matches, and permissive is false\n";
+    assert_eq!((output.status.code(), &*output.stdout), (Some(1), expected.as_bytes()));
     let log = fixture.masters.logs();
-    let tried = |line: &&str| {
+    let is_audit_line = |line: &&str| {
         line.contains("mezzo::audit") && line.contains("guest") && line.contains("MARK_AGENT_GONE")
     };
-    assert!(log.lines().any(|line| tried(&line)), "{log}");
+    assert!(log.lines().any(|line| is_audit_line(&line)), "{log}");
 }

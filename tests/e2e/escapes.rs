@@ -110,9 +110,9 @@ sys.exit(1 if came_through else 0)
 async fn task_cannot_escape_container() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    let place = cluster.directory().join("place");
-    probe.launch(task("neighbour").shell(format!("pwd >{}; sleep 1000", place.display())));
-    let other = || std::fs::read_to_string(&place).ok().filter(|path| path.ends_with('\n'));
+    let path_file = cluster.directory().join("place");
+    probe.launch(task("neighbour").shell(format!("pwd >{}; sleep 1000", path_file.display())));
+    let other = || std::fs::read_to_string(&path_file).ok().filter(|path| path.ends_with('\n'));
     probe.until_seen("the neighbouring task to start", || other().is_some()).await;
     let agent = cluster.agent_pid().expect("the agent should be running").to_string();
     let work = cluster.agent_work_dir().display().to_string();
@@ -123,15 +123,15 @@ async fn task_cannot_escape_container() {
     for user in ["root", "nobody"] {
         let argv = ["python3", "-c", ATTEMPTS, &work, &run, &agent, &other];
         let status = probe.run(task(user).user(user).argv(argv)).await;
-        let said = cluster.mezzo(&["logs", user]).expect("mezzo should run").stdout;
-        let said = String::from_utf8_lossy(&said);
-        assert_eq!(status.state(), TaskState::TaskFinished, "{user}: {said} {status:?}");
-        assert!(said.contains("came through: []"), "{said}");
+        let logs = cluster.mezzo(&["logs", user]).expect("mezzo should run").stdout;
+        let logs = String::from_utf8_lossy(&logs);
+        assert_eq!(status.state(), TaskState::TaskFinished, "{user}: {logs} {status:?}");
+        assert!(logs.contains("came through: []"), "{logs}");
     }
 }
 
 /// Capabilities that allow taking over a machine: `SYS_MODULE`, `SYS_RAWIO`, `SYS_BOOT` and `SYS_TIME`.
-const NEVER: [u32; 4] = [16, 17, 22, 25];
+const FORBIDDEN_CAPABILITIES: [u32; 4] = [16, 17, 22, 25];
 
 #[tokio::test]
 async fn agent_and_launcher_drop_unneeded_privileges() {
@@ -160,7 +160,7 @@ async fn agent_and_launcher_drop_unneeded_privileges() {
         for set in ["CapPrm:", "CapEff:", "CapBnd:"] {
             let set =
                 u64::from_str_radix(&field(set), 16).expect("the number should be hexadecimal");
-            assert!(NEVER.iter().all(|number| set >> number & 1 == 0), "{status}");
+            assert!(FORBIDDEN_CAPABILITIES.iter().all(|number| set >> number & 1 == 0), "{status}");
         }
     }
 }

@@ -25,26 +25,26 @@ fn stderr_of_failure(cluster: &Cluster, arguments: &[&str]) -> String {
 
 /// Waits until a command's output contains `text`.
 fn until(cluster: &mut Cluster, arguments: &[&str], text: &str) -> String {
-    let look = |cluster: &Cluster| {
+    let poll = |cluster: &Cluster| {
         let output = cluster.mezzo(arguments).ok()?;
-        let said = [output.stdout, output.stderr].concat();
-        let said = String::from_utf8_lossy(&said).into_owned();
-        said.contains(text).then_some(said)
+        let printed = [output.stdout, output.stderr].concat();
+        let printed = String::from_utf8_lossy(&printed).into_owned();
+        printed.contains(text).then_some(printed)
     };
     cluster
-        .wait(&format!("{text:?} in the output of {arguments:?}"), look)
+        .wait(&format!("{text:?} in the output of {arguments:?}"), poll)
         .expect("the wait should succeed")
 }
 
 #[test]
 fn run_explains_missing_program_and_out_of_memory_kill() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let said = stderr_of_failure(&cluster, &["run", "--", "echo $HOME; ls"]);
-    assert!(said.contains("program not found: 'echo $HOME; ls'"), "{said}");
-    assert!(said.contains("use: -- sh -c 'echo $HOME; ls'"), "{said}");
-    let said = stderr_of_failure(&cluster, &["run", "--mem=32", "--", "tail", "/dev/zero"]);
-    assert!(said.contains("its limit of 32MB") && said.contains("--mem"), "{said}");
-    assert!(!said.contains("STATISTICS"), "{said}");
+    let stderr = stderr_of_failure(&cluster, &["run", "--", "echo $HOME; ls"]);
+    assert!(stderr.contains("program not found: 'echo $HOME; ls'"), "{stderr}");
+    assert!(stderr.contains("use: -- sh -c 'echo $HOME; ls'"), "{stderr}");
+    let stderr = stderr_of_failure(&cluster, &["run", "--mem=32", "--", "tail", "/dev/zero"]);
+    assert!(stderr.contains("its limit of 32MB") && stderr.contains("--mem"), "{stderr}");
+    assert!(!stderr.contains("STATISTICS"), "{stderr}");
 }
 
 #[test]

@@ -55,13 +55,13 @@ fn test_executor() -> v1::ExecutorInfo {
     executor(&format!("exec {} {EXECUTOR}", python.display()))
 }
 
-fn task(id: &str, how: &str, agent: &v1::AgentId) -> v1::TaskInfo {
+fn task(id: &str, behavior: &str, agent: &v1::AgentId) -> v1::TaskInfo {
     v1::TaskInfo {
         name: id.to_owned(),
         task_id: v1::TaskId { value: id.to_owned() },
         agent_id: agent.clone(),
         resources: vec![scalar("cpus", 0.1), scalar("mem", 32.0)],
-        data: Some(how.as_bytes().to_vec().into()),
+        data: Some(behavior.as_bytes().to_vec().into()),
         ..v1::TaskInfo::default()
     }
 }
@@ -84,10 +84,12 @@ impl TestFramework {
         }
     }
 
-    async fn launch(&mut self, of: &v1::ExecutorInfo, id: &str, how: &str) {
-        let (of, id, how) = (of.clone(), id.to_owned(), how.to_owned());
+    async fn launch(&mut self, executor_info: &v1::ExecutorInfo, id: &str, behavior: &str) {
+        let (executor_info, id, behavior) =
+            (executor_info.clone(), id.to_owned(), behavior.to_owned());
         self.waiting.push_back(Box::new(move |agent| {
-            let info = v1::TaskInfo { executor: Some(of), ..task(&id, &how, agent) };
+            let info =
+                v1::TaskInfo { executor: Some(executor_info), ..task(&id, &behavior, agent) };
             offer::Operation {
                 r#type: Some(operation::Type::Launch as i32),
                 launch: Some(operation::Launch { task_infos: vec![info] }),
@@ -97,14 +99,18 @@ impl TestFramework {
         self.calls.revive(Vec::new()).await.expect("REVIVE should succeed");
     }
 
-    async fn launch_group(&mut self, of: &v1::ExecutorInfo, ids: &'static [&'static str]) {
-        let of = of.clone();
+    async fn launch_group(
+        &mut self,
+        executor_info: &v1::ExecutorInfo,
+        ids: &'static [&'static str],
+    ) {
+        let executor_info = executor_info.clone();
         self.waiting.push_back(Box::new(move |agent| {
             let tasks = ids.iter().map(|id| task(id, "wait", agent)).collect();
             offer::Operation {
                 r#type: Some(operation::Type::LaunchGroup as i32),
                 launch_group: Some(Box::new(operation::LaunchGroup {
-                    executor: of,
+                    executor: executor_info,
                     task_group: v1::TaskGroupInfo { tasks },
                 })),
                 ..offer::Operation::default()
@@ -156,28 +162,29 @@ impl TestFramework {
     }
 
     async fn until_state(&mut self, task: &str, state: TaskState) -> v1::TaskStatus {
-        let of = |status: &&v1::TaskStatus| status.task_id.value == task && status.state() == state;
+        let is_match =
+            |status: &&v1::TaskStatus| status.task_id.value == task && status.state() == state;
         let what = format!("{task} to be {}", state.as_str_name());
-        self.until(&what, |rig| rig.updates.iter().any(|status| of(&status))).await;
-        self.updates.iter().find(of).cloned().expect("the awaited event should have arrived")
+        self.until(&what, |rig| rig.updates.iter().any(|status| is_match(&status))).await;
+        self.updates.iter().find(is_match).cloned().expect("the awaited event should have arrived")
     }
 
     async fn until_ended(&mut self, task: &str) -> v1::TaskStatus {
-        let of =
+        let is_match =
             |status: &&v1::TaskStatus| status.task_id.value == task && is_terminal(status.state());
         let what = format!("{task} to end");
-        self.until(&what, |rig| rig.updates.iter().any(|status| of(&status))).await;
-        self.updates.iter().find(of).cloned().expect("the awaited event should have arrived")
+        self.until(&what, |rig| rig.updates.iter().any(|status| is_match(&status))).await;
+        self.updates.iter().find(is_match).cloned().expect("the awaited event should have arrived")
     }
 
-    async fn until_said(&mut self, begin: &str) -> String {
-        let of = |said: &&String| said.starts_with(begin);
-        let what = format!("a message '{begin}'");
-        self.until(&what, |rig| rig.messages.iter().any(|said| of(&said))).await;
-        self.messages.iter().find(of).cloned().expect("the awaited event should have arrived")
+    async fn until_message(&mut self, prefix: &str) -> String {
+        let is_match = |message: &&String| message.starts_with(prefix);
+        let what = format!("a message '{prefix}'");
+        self.until(&what, |rig| rig.messages.iter().any(|message| is_match(&message))).await;
+        self.messages.iter().find(is_match).cloned().expect("the awaited event should have arrived")
     }
 
-    async fn say(&self, text: &str) {
+    async fn send_message(&self, text: &str) {
         let agent = self.agent.clone().expect("an agent should have been offered");
         let executor = v1::ExecutorId { value: "puppet".to_owned() };
         self.calls
@@ -204,23 +211,23 @@ fn long_reregistration_timeout() -> Options {
 
 #[tokio::test]
 async fn pymesos_executor_runs_tasks_and_survives_agent_restart() {
-    let of = test_executor();
+    let executor_info = test_executor();
     let mut cluster =
         Cluster::start(long_reregistration_timeout()).expect("the cluster should start");
     let mut rig = TestFramework::connect(&cluster).await;
-    rig.launch(&of, "quick", "finish").await;
-    let registered = rig.until_said("registered puppet").await;
+    rig.launch(&executor_info, "quick", "finish").await;
+    let registered = rig.until_message("registered puppet").await;
     let status = rig.until_ended("quick").await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
     assert_eq!(status.executor_id.as_ref().map(|id| id.value.as_str()), Some("puppet"));
     // The executor and all its tasks share one container.
-    rig.launch(&of, "long", "wait").await;
-    rig.launch(&of, "longer", "wait").await;
+    rig.launch(&executor_info, "long", "wait").await;
+    rig.launch(&executor_info, "longer", "wait").await;
     rig.until_state("long", TaskState::TaskRunning).await;
     rig.until_state("longer", TaskState::TaskRunning).await;
     assert_eq!(containers_of(&cluster).len(), 1);
-    rig.say("hello there").await;
-    rig.until_said("heard hello there").await;
+    rig.send_message("hello there").await;
+    rig.until_message("heard hello there").await;
     // `/containers` shows the executor's name and resources.
     let containers =
         cluster.get(cluster.agent_address(), "/containers").expect("GET should succeed");
@@ -235,10 +242,10 @@ async fn pymesos_executor_runs_tasks_and_survives_agent_restart() {
     // The executor and its tasks survive a kill and restart of the agent.
     cluster.kill_agent().expect("the agent should be killed");
     cluster.start_agent().expect("the agent should restart");
-    let again = rig.until_said("reregistered").await;
-    let pid = |said: &str| said.rsplit(' ').next().map(str::to_owned);
-    assert_eq!(pid(&again), pid(&registered), "the executor should be the same process");
-    rig.say("finish long").await;
+    let reregistered = rig.until_message("reregistered").await;
+    let pid = |message: &str| message.rsplit(' ').next().map(str::to_owned);
+    assert_eq!(pid(&reregistered), pid(&registered), "the executor should be the same process");
+    rig.send_message("finish long").await;
     let status = rig.until_ended("long").await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
     let longer = v1::TaskId { value: "longer".to_owned() };
@@ -252,11 +259,11 @@ async fn pymesos_executor_runs_tasks_and_survives_agent_restart() {
 
 #[tokio::test]
 async fn pymesos_executor_receives_task_group_in_one_event() {
-    let of = test_executor();
+    let executor_info = test_executor();
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut rig = TestFramework::connect(&cluster).await;
-    rig.launch_group(&of, &["left", "right"]).await;
-    assert_eq!(rig.until_said("group").await, "group left right");
+    rig.launch_group(&executor_info, &["left", "right"]).await;
+    assert_eq!(rig.until_message("group").await, "group left right");
     rig.until_state("left", TaskState::TaskRunning).await;
     rig.until_state("right", TaskState::TaskRunning).await;
     // The executor exits on shutdown, and the framework is notified.
@@ -273,12 +280,12 @@ async fn pymesos_executor_receives_task_group_in_one_event() {
 
 #[tokio::test]
 async fn executor_crash_fails_its_tasks() {
-    let of = test_executor();
+    let executor_info = test_executor();
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut rig = TestFramework::connect(&cluster).await;
-    rig.launch(&of, "bystander", "wait").await;
+    rig.launch(&executor_info, "bystander", "wait").await;
     rig.until_state("bystander", TaskState::TaskRunning).await;
-    rig.launch(&of, "culprit", "crash").await;
+    rig.launch(&executor_info, "culprit", "crash").await;
     for task in ["bystander", "culprit"] {
         let status = rig.until_ended(task).await;
         assert_eq!(status.state(), TaskState::TaskFailed, "{status:?}");
@@ -288,7 +295,7 @@ async fn executor_crash_fails_its_tasks() {
     rig.until("the executor to exit", |rig| !rig.failures.is_empty()).await;
     assert_eq!(rig.failures, [("puppet".to_owned(), Some(7 << 8))]);
     // The same executor id can be launched again.
-    rig.launch(&of, "next", "finish").await;
+    rig.launch(&executor_info, "next", "finish").await;
     assert_eq!(rig.until_ended("next").await.state(), TaskState::TaskFinished);
 }
 
@@ -317,7 +324,7 @@ fn executors(cluster: &Cluster) -> serde_json::Value {
     serde_json::from_str(&answer.body()).expect("the JSON should parse")
 }
 
-fn by_hand(rig: &TestFramework, kind: call::Type) -> Call {
+fn raw_call(rig: &TestFramework, kind: call::Type) -> Call {
     Call {
         executor_id: v1::ExecutorId { value: "puppet".to_owned() },
         framework_id: rig.calls.framework_id().clone(),
@@ -364,19 +371,19 @@ async fn executor_endpoint_responds_like_mesos() {
     refused(&[JSON], "POST", &format!(r#"{{"type":"HEARTBEAT",{ids}}}"#), 202, "");
 
     rig.launch(&executor("sleep 1000"), "t", "wait").await;
-    let mut shown = false;
-    while !shown {
+    let mut is_listed = false;
+    while !is_listed {
         rig.until("the launch to be sent", |rig| rig.waiting.is_empty()).await;
-        shown = cluster
+        is_listed = cluster
             .wait("the agent to list the executor", |c| {
-                let known = executors(c)["get_executors"]["executors"].clone();
-                (known[0]["executor_info"]["executor_id"]["value"] == "puppet").then_some(true)
+                let listed = executors(c)["get_executors"]["executors"].clone();
+                (listed[0]["executor_info"]["executor_id"]["value"] == "puppet").then_some(true)
             })
             .expect("the wait should succeed");
     }
     let message = Call {
         message: Some(call::Message { data: b"hi".to_vec().into() }),
-        ..by_hand(&rig, call::Type::Message)
+        ..raw_call(&rig, call::Type::Message)
     };
     let answer = send(&cluster, &message);
     assert_eq!(answer.code, 403);
@@ -388,7 +395,7 @@ async fn executor_endpoint_responds_like_mesos() {
 
     let subscribe = Call {
         subscribe: Some(call::Subscribe::default()),
-        ..by_hand(&rig, call::Type::Subscribe)
+        ..raw_call(&rig, call::Type::Subscribe)
     };
     let body = subscribe.encode_to_vec();
     let headers = [PROTOBUF, ("Accept", "application/x-protobuf")];
@@ -413,8 +420,8 @@ async fn executor_endpoint_responds_like_mesos() {
     assert_eq!(second.launch.expect("the event should be LAUNCH").task.task_id.value, "t");
 
     assert_eq!(send(&cluster, &message).code, 202);
-    assert_eq!(rig.until_said("hi").await, "hi");
-    let mut update = by_hand(&rig, call::Type::Update);
+    assert_eq!(rig.until_message("hi").await, "hi");
+    let mut update = raw_call(&rig, call::Type::Update);
     let mut status = v1::TaskStatus {
         task_id: v1::TaskId { value: "t".to_owned() },
         uuid: Some(vec![7; 16].into()),
@@ -451,18 +458,19 @@ async fn executor_sandbox_has_mesos_layout() {
     let agent = rig.agent.clone().expect("an agent should have been offered").value;
     let framework = &rig.calls.framework_id().value;
     let runs = format!("slaves/{agent}/frameworks/{framework}/executors/puppet/runs/latest");
-    let said = std::fs::read_to_string(cluster.agent_work_dir().join(runs).join("stdout"));
-    let said = said.expect("the executor's output should be readable");
-    assert!(Path::new(said.trim()).is_absolute(), "{said}");
-    assert!(said.contains("/executors/puppet/runs/"), "{said}");
+    let stdout = std::fs::read_to_string(cluster.agent_work_dir().join(runs).join("stdout"));
+    let stdout = stdout.expect("the executor's output should be readable");
+    assert!(Path::new(stdout.trim()).is_absolute(), "{stdout}");
+    assert!(stdout.contains("/executors/puppet/runs/"), "{stdout}");
 }
 
 /// Returns the next message of a gRPC stream.
 async fn next(stream: &mut tonic::Streaming<ConnectResponse>) -> Option<connect_response::Message> {
-    let read = tokio::time::timeout(scaled_timeout(TIMEOUT_S), stream.message()).await;
-    read.expect("the agent should answer in time")
+    let result = tokio::time::timeout(scaled_timeout(TIMEOUT_S), stream.message()).await;
+    result
+        .expect("the agent should answer in time")
         .expect("the stream should not fail")
-        .and_then(|read| read.message)
+        .and_then(|response| response.message)
 }
 
 #[tokio::test]
@@ -477,17 +485,17 @@ async fn executor_api_works_over_grpc() {
     let mut client = ExecutorClient::new(endpoint.connect().await.expect("connect should succeed"));
     let subscribe = Call {
         subscribe: Some(call::Subscribe::default()),
-        ..by_hand(&rig, call::Type::Subscribe)
+        ..raw_call(&rig, call::Type::Subscribe)
     };
     let request = |seq, call: &Call| ConnectRequest { seq, call: Some(call.clone()) };
     // Retry: the subscription fails until the launch has reached the agent.
     let mut opened = None;
     for _ in 0..scaled_timeout(TIMEOUT_S).as_secs() * 10 {
-        let (first, rest) = tokio::sync::mpsc::channel(8);
-        first.send(request(1, &subscribe)).await.expect("the call should be sent");
-        match client.connect(tokio_stream::wrappers::ReceiverStream::new(rest)).await {
+        let (sender, receiver) = tokio::sync::mpsc::channel(8);
+        sender.send(request(1, &subscribe)).await.expect("the call should be sent");
+        match client.connect(tokio_stream::wrappers::ReceiverStream::new(receiver)).await {
             Ok(stream) => {
-                opened = Some((first, stream.into_inner()));
+                opened = Some((sender, stream.into_inner()));
                 break;
             }
             Err(status) => assert!(status.message().contains("cannot be found"), "{status}"),
@@ -508,7 +516,7 @@ async fn executor_api_works_over_grpc() {
         events[1].launch.as_ref().expect("the event should be LAUNCH").task.task_id.value,
         "t"
     );
-    let mut bad = by_hand(&rig, call::Type::Update);
+    let mut bad = raw_call(&rig, call::Type::Update);
     bad.update = Some(call::Update::default());
     calls.send(request(2, &bad)).await.expect("the call should be sent");
     let Some(connect_response::Message::Result(result)) = next(&mut stream).await else {
@@ -516,7 +524,7 @@ async fn executor_api_works_over_grpc() {
     };
     assert_eq!((result.seq, result.code), (2, 400));
     assert!(result.message.contains("'uuid'"), "{}", result.message);
-    let mut good = by_hand(&rig, call::Type::Update);
+    let mut good = raw_call(&rig, call::Type::Update);
     let mut status = v1::TaskStatus {
         task_id: v1::TaskId { value: "t".to_owned() },
         uuid: Some(vec![7; 16].into()),

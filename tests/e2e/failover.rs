@@ -11,18 +11,18 @@ fn masters() -> Masters {
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
     let list = masters.addresses();
     for index in 0..3 {
-        masters.start(index, &founder(&list)).expect("the process should start");
+        masters.start(index, &founder_flags(&list)).expect("the process should start");
     }
     masters.leader().expect("a master should be leader");
     masters
 }
 
-fn founder(list: &str) -> [&str; 3] {
+fn founder_flags(list: &str) -> [&str; 3] {
     ["--initial-cluster", list, "--root-submissions"]
 }
 
 /// Waits until the agent is registered with the current leader.
-pub(crate) fn has_agent(masters: &mut Masters) {
+pub(crate) fn wait_for_agent(masters: &mut Masters) {
     masters
         .wait("the agent to register with the leader", |masters| {
             let leads = |index: &usize| masters.metric(*index, "master/elected") == Some(1.0);
@@ -32,11 +32,11 @@ pub(crate) fn has_agent(masters: &mut Masters) {
         .expect("the wait should succeed");
 }
 
-fn lists(cluster: &Cluster, arguments: &[&str], task: &str) {
+fn assert_output_contains(cluster: &Cluster, arguments: &[&str], expected: &str) {
     let output = cluster.mezzo(arguments).expect("mezzo should run");
     let (out, err) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success() && out.contains(task), "{arguments:?}: {out}{err}");
+    assert!(output.status.success() && out.contains(expected), "{arguments:?}: {out}{err}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -46,11 +46,11 @@ async fn clients_find_new_leader_from_master_list() {
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     cluster.set_master(&list);
     cluster.start_agent_alone().expect("the agent should start");
-    has_agent(&mut masters);
+    wait_for_agent(&mut masters);
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("sleeper").shell("sleep 1000"));
     probe.until_running("sleeper").await;
-    lists(&cluster, &["run", "--name=ended", "--", "echo", "kept"], "kept");
+    assert_output_contains(&cluster, &["run", "--name=ended", "--", "echo", "kept"], "kept");
     let operator = Master::connect(&list).await.expect("connect should succeed");
     for round in 0..3 {
         // Make a call, so that the client is connected to the current leader when that leader is killed.
@@ -58,23 +58,27 @@ async fn clients_find_new_leader_from_master_list() {
         let leader = masters.leader().expect("a master should be leader");
         masters.end(leader, Signal::SIGKILL).expect("the master should exit");
         masters.leader().expect("a new leader should be elected");
-        has_agent(&mut masters);
+        wait_for_agent(&mut masters);
         // The new leader can launch on the re-registered agent.
         let status = probe.run_on_new_offers(&format!("round-{round}"), "true").await;
         assert_eq!(status.state(), TaskState::TaskFinished, "{}", masters.logs());
-        lists(&cluster, &["ps"], "sleeper");
+        assert_output_contains(&cluster, &["ps"], "sleeper");
         // A new leader does not know tasks that ended before the failover, but `mezzo logs` finds them on the agent.
-        lists(&cluster, &["logs", "ended"], "kept");
+        assert_output_contains(&cluster, &["logs", "ended"], "kept");
         operator.agents().await.expect("the new leader should list the agents");
-        masters.start(leader, &founder(&list)).expect("the master should restart");
+        masters.start(leader, &founder_flags(&list)).expect("the master should restart");
     }
     assert!(probe.end_of("sleeper").is_none(), "the task should still be running");
     // `--master` also works with only a follower's address, because the follower redirects to the leader, and with a
     // file that lists the masters.
     let leader = masters.leader().expect("a master should be leader");
     let other = masters.address((leader + 1) % 3).to_owned();
-    lists(&cluster, &["--master", &other, "ps"], "sleeper");
+    assert_output_contains(&cluster, &["--master", &other, "ps"], "sleeper");
     let file = cluster.directory().join("masters");
     std::fs::write(&file, &list).expect("the write should succeed");
-    lists(&cluster, &["--master", &format!("file://{}", file.display()), "ps"], "sleeper");
+    assert_output_contains(
+        &cluster,
+        &["--master", &format!("file://{}", file.display()), "ps"],
+        "sleeper",
+    );
 }

@@ -12,7 +12,7 @@ use mezzo_tests::{Cluster, scaled_timeout};
 
 const TIMEOUT_S: u64 = 120;
 /// Polling interval for conditions that no event signals.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) fn scalar(name: &str, value: f64) -> v1::Resource {
     v1::Resource {
@@ -82,7 +82,7 @@ impl Probe {
         let run = async {
             while !done(self) {
                 let event = self.events.next().await.expect("the subscription should stay open");
-                self.take(event).await;
+                self.handle_event(event).await;
             }
         };
         if tokio::time::timeout(scaled_timeout(TIMEOUT_S), run).await.is_err() {
@@ -99,9 +99,9 @@ impl Probe {
         let run = async {
             while !done() {
                 // The timeout loses no event, because `events.next()` is cancel-safe.
-                let event = tokio::time::timeout(LOOK_EVERY, self.events.next()).await;
+                let event = tokio::time::timeout(POLL_INTERVAL, self.events.next()).await;
                 if let Ok(event) = event {
-                    self.take(event.expect("the subscription should stay open")).await;
+                    self.handle_event(event.expect("the subscription should stay open")).await;
                 }
             }
         };
@@ -110,7 +110,7 @@ impl Probe {
         assert!(ended.is_ok(), "waited {waited} s for {what}; updates: {updates:#?}");
     }
 
-    async fn take(&mut self, event: Event) {
+    async fn handle_event(&mut self, event: Event) {
         match event {
             Event::Offers(offers) => self.place(&offers).await,
             Event::Update(status) => {
@@ -123,8 +123,9 @@ impl Probe {
 
     async fn place(&mut self, offers: &[v1::Offer]) {
         for offer in offers {
-            let mut room = OfferCapacity::of(offer);
-            let mut placed: Vec<_> = self.waiting.iter().map_while(|task| room.fit(task)).collect();
+            let mut capacity = OfferCapacity::of(offer);
+            let mut placed: Vec<_> =
+                self.waiting.iter().map_while(|task| capacity.fit(task)).collect();
             let tasks = Vec::from_iter(self.waiting.drain(..placed.len()));
             for task in &mut placed {
                 task.max_completion_time = self.limits.get(&task.task_id.value).map(duration);
@@ -159,7 +160,7 @@ impl Probe {
     pub(crate) async fn run(&mut self, task: Task) -> TaskStatus {
         let id = task.id().to_owned();
         self.launch(task);
-        self.ending(&id).await
+        self.until_ended(&id).await
     }
 
     /// Runs a task after a daemon restart. The first offers may be stale, so this launches the task again if it ends
@@ -174,7 +175,7 @@ impl Probe {
         panic!("task {name} was dropped in all ten attempts: {:#?}", self.updates);
     }
 
-    pub(crate) async fn ending(&mut self, id: &str) -> TaskStatus {
+    pub(crate) async fn until_ended(&mut self, id: &str) -> TaskStatus {
         self.until("the task to end", |probe| probe.end_of(id).is_some()).await;
         self.end_of(id).cloned().expect("the task should have ended")
     }
@@ -187,17 +188,22 @@ impl Probe {
 /// Handles the events of both frameworks until both tasks run. Otherwise one framework could hold the offer that the
 /// other needs.
 pub(crate) async fn until_both_run(first: (&mut Probe, &str), second: (&mut Probe, &str)) {
-    async fn until(probe: &mut Probe, task: &str, mine: &Cell<bool>, others: &Cell<bool>) {
+    async fn until(
+        probe: &mut Probe,
+        task: &str,
+        is_running: &Cell<bool>,
+        other_is_running: &Cell<bool>,
+    ) {
         let seen = |probe: &Probe| {
-            mine.set(probe.has(task, TaskState::TaskRunning));
-            mine.get() && others.get()
+            is_running.set(probe.has(task, TaskState::TaskRunning));
+            is_running.get() && other_is_running.get()
         };
         probe.until("both tasks to run", seen).await;
     }
-    let (one, other) = (Cell::new(false), Cell::new(false));
+    let (first_runs, second_runs) = (Cell::new(false), Cell::new(false));
     tokio::select! {
-        () = until(first.0, first.1, &one, &other) => {}
-        () = until(second.0, second.1, &other, &one) => {}
+        () = until(first.0, first.1, &first_runs, &second_runs) => {}
+        () = until(second.0, second.1, &second_runs, &first_runs) => {}
     }
 }
 

@@ -17,7 +17,7 @@ const MINORS: [u64; 2] = [240, 241];
 
 /// Task script that records the GPU device nodes that it may open, and the GPUs in `MEZZO_GPUS`. It repeats this when
 /// the file `again` appears.
-const LOOK: &str = r#"
+const REPORT_GPUS: &str = r#"
 look() {
     for gpu in gpu0 gpu1; do
         if (: < "$DIR/$gpu") 2>&1 | grep -q 'not permitted'; then echo -n "- "; else echo -n "$gpu "; fi
@@ -50,16 +50,16 @@ fn cluster(ebpf: &str) -> Cluster {
 
 /// Reads the report file that a test task wrote. Returns the GPU device nodes that the task may open, and the GPUs
 /// assigned to it.
-fn seen(cluster: &mut Cluster, task: &str, time: &str) -> (Vec<String>, Vec<String>) {
-    let path = cluster.directory().join(format!("{task}.{time}"));
+fn gpu_report(cluster: &mut Cluster, task: &str, phase: &str) -> (Vec<String>, Vec<String>) {
+    let path = cluster.directory().join(format!("{task}.{phase}"));
     let text = cluster.wait("a task to report its GPUs", |_| std::fs::read_to_string(&path).ok());
     let text = text.expect("the task should write its report");
-    let (nodes, told) =
+    let (nodes, assigned) =
         text.trim_end_matches('\n').rsplit_once(' ').expect("the report should have two parts");
     let nodes = nodes.split(' ').filter(|name| *name != "-").map(str::to_owned);
     let name = |path: &str| Path::new(path).file_name().unwrap().to_str().unwrap().to_owned();
-    let told = told.split(',').filter(|path| !path.is_empty()).map(name);
-    (nodes.collect(), told.collect())
+    let assigned = assigned.split(',').filter(|path| !path.is_empty()).map(name);
+    (nodes.collect(), assigned.collect())
 }
 
 /// Checks that a fractional GPU is rejected.
@@ -78,7 +78,7 @@ async fn refuse_half_a_gpu(probe: &mut Probe) {
     let resources = vec![allocated("cpus", 0.1), allocated("mem", 32.0), allocated("gpus", 0.5)];
     let half = task("half").shell("true").on(offer.agent_id.clone(), resources);
     probe.calls.launch(&offer, vec![half]).await.expect("the launch should be sent");
-    let status = probe.ending("half").await;
+    let status = probe.until_ended("half").await;
     assert_eq!(status.state(), TaskState::TaskError);
     assert!(status.message().contains("GPUs must be whole numbers"), "{}", status.message());
 }
@@ -89,17 +89,18 @@ async fn check(ebpf: &str) {
     refuse_half_a_gpu(&mut probe).await;
 
     let directory = cluster.directory().display().to_string();
-    let looks = |id: &str| -> Task { task(id).env("DIR", &directory).shell(LOOK) };
+    let reporting_task = |id: &str| -> Task { task(id).env("DIR", &directory).shell(REPORT_GPUS) };
     for id in ["one", "two"] {
-        probe.launch(looks(id).gpus(1));
+        probe.launch(reporting_task(id).gpus(1));
     }
-    probe.launch(looks("none"));
+    probe.launch(reporting_task("none"));
     for id in ["one", "two", "none"] {
         probe.until_running(id).await;
     }
-    let (one, two) = (seen(&mut cluster, "one", "first"), seen(&mut cluster, "two", "first"));
+    let (one, two) =
+        (gpu_report(&mut cluster, "one", "first"), gpu_report(&mut cluster, "two", "first"));
     assert!(one.1.len() == 1 && two.1.len() == 1 && one.1 != two.1, "{one:?} {two:?}");
-    let none = seen(&mut cluster, "none", "first");
+    let none = gpu_report(&mut cluster, "none", "first");
     // The agent can deny access to a GPU only with eBPF or the cgroup v1 devices controller. Without either, every task
     // can open both GPUs.
     let guarded = ebpf == "auto" || Path::new("/sys/fs/cgroup/devices").is_dir();
@@ -111,8 +112,8 @@ async fn check(ebpf: &str) {
     }
     let metrics =
         cluster.get(cluster.agent_address(), "/metrics/snapshot").expect("GET should succeed");
-    for (name, is) in [("guarded", guarded), ("guarded_by_ebpf", ebpf == "auto")] {
-        let line = format!("\"slave/devices_{name}\":{}", u8::from(is));
+    for (name, enabled) in [("guarded", guarded), ("guarded_by_ebpf", ebpf == "auto")] {
+        let line = format!("\"slave/devices_{name}\":{}", u8::from(enabled));
         assert!(metrics.contains(&line), "the metrics lack {line}: {metrics}");
     }
 
@@ -120,17 +121,17 @@ async fn check(ebpf: &str) {
     cluster.kill_agent().expect("the agent should be killed");
     cluster.start_agent().expect("the agent should restart");
     std::fs::write(cluster.directory().join("again"), "").expect("the write should succeed");
-    assert_eq!(seen(&mut cluster, "two", "second"), two);
-    assert_eq!(seen(&mut cluster, "none", "second"), none);
-    probe.launch(looks("three").gpus(1));
+    assert_eq!(gpu_report(&mut cluster, "two", "second"), two);
+    assert_eq!(gpu_report(&mut cluster, "none", "second"), none);
+    probe.launch(reporting_task("three").gpus(1));
     probe
         .calls
         .kill(v1::TaskId { value: "one".to_owned() }, None, None)
         .await
         .expect("KILL should succeed");
-    assert_eq!(probe.ending("one").await.state(), TaskState::TaskKilled);
+    assert_eq!(probe.until_ended("one").await.state(), TaskState::TaskKilled);
     probe.until_running("three").await;
-    assert_eq!(seen(&mut cluster, "three", "first"), one);
+    assert_eq!(gpu_report(&mut cluster, "three", "first"), one);
     assert!(probe.end_of("two").is_none());
 }
 
@@ -152,7 +153,7 @@ fn consecutive_tasks_reuse_gpus() {
     let run =
         ["run", "--gpus", "2", "--instances", "10", "--", "sh", "-c", "test -n \"$MEZZO_GPUS\""];
     let output = cluster.mezzo(&run).expect("mezzo should run");
-    let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.success(), "{told}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.success(), "{stderr}");
     cluster.end_agent(nix::sys::signal::Signal::SIGTERM).expect("the agent should exit");
 }

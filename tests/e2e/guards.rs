@@ -14,7 +14,7 @@ use crate::framework::{Probe, task};
 
 /// Start of the Python test scripts. It moves the process into a new cgroup two levels below the task's cgroup v2, and
 /// defines helpers that report the result of `bind`.
-const DEEP: &str = "
+const PYTHON_PRELUDE: &str = "
 import errno, os, socket, sys, time
 own = [line[3:].strip() for line in open('/proc/self/cgroup') if line.startswith('0::')][0]
 tree = '/sys/fs/cgroup/unified'
@@ -30,16 +30,16 @@ def binds(port): return {bind(f, k, port) for f in FAMILIES for k in KINDS}
 ";
 
 fn python(program: &str) -> [String; 3] {
-    ["python3".to_owned(), "-c".to_owned(), format!("{DEEP}{program}")]
+    ["python3".to_owned(), "-c".to_owned(), format!("{PYTHON_PRELUDE}{program}")]
 }
 
 /// Agent flag that leaves out the `confinement` isolator, which would prevent the tasks of these tests from creating
 /// cgroups.
 const ISOLATION: &str = "--isolation=cpu,memory,pids,namespaces,ports,devices";
 
-fn enforcing(more: &[&str]) -> Options {
-    let own = ["--ports-policy=enforce", ISOLATION];
-    let flags = own.iter().chain(more);
+fn enforcing(extra_flags: &[&str]) -> Options {
+    let base_flags = ["--ports-policy=enforce", ISOLATION];
+    let flags = base_flags.iter().chain(extra_flags);
     Options { agent_flags: flags.map(|flag| (*flag).to_owned()).collect(), ..Options::default() }
 }
 
@@ -68,17 +68,19 @@ async fn only_owning_task_can_bind_port() {
     );
     probe.launch(task("owner").ports(1).argv(python(&owner)));
     let status = probe.run(task("thief").ports(1).argv(python(&thief))).await;
-    let said = cluster.mezzo(&["logs", "--stderr", "thief"]).expect("mezzo should run");
-    assert_eq!(status.state(), TaskState::TaskFinished, "{status:?} {said:?}");
-    let told = |times: usize| {
+    let logs = cluster.mezzo(&["logs", "--stderr", "thief"]).expect("mezzo should run");
+    assert_eq!(status.state(), TaskState::TaskFinished, "{status:?} {logs:?}");
+    let violations_logged = |times: usize| {
         move |cluster: &Cluster| {
-            let told = cluster
+            let count = cluster
                 .logged(Daemon::Agent, "a task tried to use a port that it was not allocated");
-            (told >= times).then_some(())
+            (count >= times).then_some(())
         }
     };
     // Expect four denied binds in the agent's log: TCP and UDP, each over IPv4 and IPv6.
-    cluster.wait("four refused binds to be logged", told(4)).expect("the wait should succeed");
+    cluster
+        .wait("four refused binds to be logged", violations_logged(4))
+        .expect("the wait should succeed");
     assert_eq!(probe.end_of("owner"), None);
 
     // The default policy only counts and logs violations, because Mesos workloads bind arbitrary ports.
@@ -87,7 +89,9 @@ async fn only_owning_task_can_bind_port() {
     let mut probe = Probe::connect(&cluster).await;
     let any = task("any").argv(python("assert binds(0) == {'ok'}, binds(0)\n"));
     assert_eq!(probe.run(any).await.state(), TaskState::TaskFinished);
-    cluster.wait("the port violation to be logged", told(1)).expect("the wait should succeed");
+    cluster
+        .wait("the port violation to be logged", violations_logged(1))
+        .expect("the wait should succeed");
 }
 
 /// A task tries in a loop to bind a port that it was not allocated. Every attempt must fail, even while the agent is
@@ -111,48 +115,48 @@ async fn port_enforcement_continues_without_agent() {
     let count = move |_: &Cluster| -> u64 {
         std::fs::read_to_string(&attempts).ok().and_then(|n| n.parse().ok()).unwrap_or_default()
     };
-    let go_on = |cluster: &mut Cluster| {
+    let wait_for_attempts = |cluster: &mut Cluster| {
         let before = count(cluster);
         let more = |cluster: &Cluster| (count(cluster) > before + 1000).then_some(());
         cluster.wait("a thousand bind attempts", more).expect("every attempt should be refused");
     };
-    go_on(&mut cluster);
+    wait_for_attempts(&mut cluster);
     cluster.signal_agent(Signal::SIGSTOP).expect("the signal should be sent");
-    go_on(&mut cluster);
+    wait_for_attempts(&mut cluster);
     cluster.signal_agent(Signal::SIGCONT).expect("the signal should be sent");
     for _ in 0..3 {
         cluster.kill_agent().expect("the agent should be killed");
-        go_on(&mut cluster);
+        wait_for_attempts(&mut cluster);
         cluster.start_agent().expect("the agent should restart");
-        go_on(&mut cluster);
+        wait_for_attempts(&mut cluster);
     }
     // Restart the agent with `--ports-policy=observe`, which allows the bind. The task `prober` expects every bind to
     // be denied, so it then fails.
     cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
-    go_on(&mut cluster);
+    wait_for_attempts(&mut cluster);
     cluster.options().agent_flags = vec!["--ports-policy=observe".to_owned()];
     cluster.start_agent().expect("the agent should restart");
-    let status = probe.ending("prober").await;
+    let status = probe.until_ended("prober").await;
     assert_eq!(status.state(), TaskState::TaskFailed, "{status:?}");
-    let said = cluster.mezzo(&["logs", "--stderr", "prober"]).expect("mezzo should run");
-    let said = String::from_utf8_lossy(&said.stdout).into_owned();
-    assert!(said.contains("AssertionError: ok"), "{said}");
+    let logs = cluster.mezzo(&["logs", "--stderr", "prober"]).expect("mezzo should run");
+    let logs = String::from_utf8_lossy(&logs.stdout).into_owned();
+    assert!(logs.contains("AssertionError: ok"), "{logs}");
     cluster
         .wait("the task to be removed from the eBPF map", |cluster| {
-            (cluster.accounted() == 0).then_some(())
+            (cluster.ebpf_container_count() == 0).then_some(())
         })
         .expect("the wait should succeed");
 }
 
 /// Creates a character device node, and checks that opening it outside a task does not fail with EPERM. The device
 /// itself need not exist on this machine.
-fn node(path: &Path, minor: u64) {
+fn create_device_node(path: &Path, minor: u64) {
     let mode = Mode::from_bits_truncate(0o666);
     mknod(path, SFlag::S_IFCHR, mode, makedev(10, minor)).expect("mknod should succeed");
     assert!(path.metadata().expect("the path should exist").file_type().is_char_device());
-    let opened = std::fs::File::open(path).err().and_then(|error| error.raw_os_error());
+    let open_errno = std::fs::File::open(path).err().and_then(|error| error.raw_os_error());
     assert_ne!(
-        opened,
+        open_errno,
         Some(Errno::EPERM as i32),
         "the test process itself should be allowed to open the device"
     );
@@ -162,10 +166,10 @@ fn node(path: &Path, minor: u64) {
 async fn task_opens_only_default_and_allowed_devices() {
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     let [allowed, other] = ["allowed", "other"].map(|name| cluster.directory().join(name));
-    node(&allowed, 1);
-    node(&other, 2);
-    let allowing = format!("--allowed-devices={}:r", allowed.display());
-    cluster.options().agent_flags = vec![allowing, ISOLATION.to_owned()];
+    create_device_node(&allowed, 1);
+    create_device_node(&other, 2);
+    let allow_flag = format!("--allowed-devices={}:r", allowed.display());
+    cluster.options().agent_flags = vec![allow_flag, ISOLATION.to_owned()];
     cluster.start_master().expect("the master should start");
     cluster.start_agent().expect("the agent should start");
     let mut probe = Probe::connect(&cluster).await;
@@ -187,12 +191,14 @@ async fn task_opens_only_default_and_allowed_devices() {
         other.display()
     );
     let status = probe.run(task("opens").argv(python(&program))).await;
-    let said = cluster.mezzo(&["logs", "--stderr", "opens"]).expect("mezzo should run");
-    assert_eq!(status.state(), TaskState::TaskFinished, "{status:?} {said:?}");
-    let told = |cluster: &Cluster| {
+    let logs = cluster.mezzo(&["logs", "--stderr", "opens"]).expect("mezzo should run");
+    assert_eq!(status.state(), TaskState::TaskFinished, "{status:?} {logs:?}");
+    let denials_logged = |cluster: &Cluster| {
         (cluster.logged(Daemon::Agent, "a task was denied access to a device") >= 2).then_some(())
     };
-    cluster.wait("the refused devices to be logged", told).expect("the wait should succeed");
+    cluster
+        .wait("the refused devices to be logged", denials_logged)
+        .expect("the wait should succeed");
 }
 
 #[tokio::test]
@@ -224,7 +230,7 @@ async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("stays").shell("sleep 1000"));
     probe.until_running("stays").await;
-    assert_eq!(cluster.accounted(), 1);
+    assert_eq!(cluster.ebpf_container_count(), 1);
 
     // Make eBPF unavailable: this directory is not a bpffs, and the agent mounts a bpffs only on an empty directory.
     let bpffs = format!("--bpffs={}", cluster.directory().display());
@@ -236,18 +242,18 @@ async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
     restart(&mut cluster, &[&bpffs]).expect("the agent should restart");
     let status = probe.run_on_new_offers("runs", "true").await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
-    let told = cluster.logged(Daemon::Agent, "is not in a bpffs; mount one");
-    assert_eq!(told, 1, "{}", cluster.logs());
+    let warnings = cluster.logged(Daemon::Agent, "is not in a bpffs; mount one");
+    assert_eq!(warnings, 1, "{}", cluster.logs());
     let metrics = cluster.get(cluster.agent_address(), "/metrics").expect("GET should succeed");
     assert!(metrics.contains(r#"mezzo_ebpf_feature{feature="ports"} 0"#), "{metrics}");
 
-    for impossible in [&bpffs, "--ebpf=off"] {
+    for no_ebpf_flag in [&bpffs, "--ebpf=off"] {
         // The agent must exit with an error. If it exits early, `restart` itself fails; otherwise wait for the exit.
-        if restart(&mut cluster, &[impossible, "--ports-policy=enforce"]).is_ok() {
+        if restart(&mut cluster, &[no_ebpf_flag, "--ports-policy=enforce"]).is_ok() {
             assert!(!cluster.agent_ended().expect("the agent should exit").success());
         }
-        let told = cluster.logs();
-        assert!(told.contains("--ports-policy=enforce is not available on this machine"), "{told}");
+        let logs = cluster.logs();
+        assert!(logs.contains("--ports-policy=enforce is not available on this machine"), "{logs}");
         cluster.options().agent_flags = Vec::new();
         cluster.start_agent().expect("the agent should restart");
     }
@@ -255,15 +261,15 @@ async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
     // After a restart with `--ebpf=off`, running tasks keep their restrictions. The eBPF programs that the previous
     // agent process loaded are removed only once no task runs.
     cluster
-        .wait("accounts", |cluster| (cluster.accounted() == 1).then_some(()))
+        .wait("accounts", |cluster| (cluster.ebpf_container_count() == 1).then_some(()))
         .expect("the wait should succeed");
     restart(&mut cluster, &["--ebpf=off"]).expect("the agent should restart");
-    assert_eq!(cluster.accounted(), 1);
+    assert_eq!(cluster.ebpf_container_count(), 1);
     let killed = cluster.mezzo(&["kill", "stays"]).expect("mezzo should run");
     assert!(killed.status.success(), "{killed:?}");
-    probe.ending("stays").await;
+    probe.until_ended("stays").await;
     let gone = |cluster: &Cluster| cluster.container_cgroups().is_empty().then_some(());
     cluster.wait("the task's cgroups to be removed", gone).expect("the wait should succeed");
     restart(&mut cluster, &["--ebpf=off"]).expect("the agent should restart");
-    assert_eq!(cluster.accounted(), 0);
+    assert_eq!(cluster.ebpf_container_count(), 0);
 }

@@ -11,15 +11,15 @@ use mezzo_tests::{Cluster, Options};
 
 use crate::framework::{Probe, task};
 
-const OFTEN: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Configures a check with no delay, a short interval and no grace period.
 fn eager(check: HealthCheck) -> HealthCheck {
-    check.delay(Duration::ZERO).interval(OFTEN).grace(Duration::ZERO)
+    check.delay(Duration::ZERO).interval(CHECK_INTERVAL).grace(Duration::ZERO)
 }
 
 fn eager_check(check: Check) -> Check {
-    check.delay(Duration::ZERO).interval(OFTEN)
+    check.delay(Duration::ZERO).interval(CHECK_INTERVAL)
 }
 
 /// A file that makes a task's check succeed while it exists.
@@ -54,21 +54,21 @@ fn updates<'p>(probe: &'p Probe, task: &str) -> &'p [TaskStatus] {
 /// Returns the reported health values of a task, in order.
 fn health(probe: &Probe, task: &str) -> Vec<bool> {
     // Skip duplicates: the agent may resend an update after a restart.
-    let mut known = BTreeSet::new();
-    let told = updates(probe, task).iter().filter(|status| {
-        known.insert(status.uuid.clone())
+    let mut seen_uuids = BTreeSet::new();
+    let health_updates = updates(probe, task).iter().filter(|status| {
+        seen_uuids.insert(status.uuid.clone())
             && status.state() == TaskState::TaskRunning
             && status.reason.is_some()
             && status.reason() == Reason::TaskHealthCheckStatusUpdated
     });
-    told.filter_map(|status| status.healthy).collect()
+    health_updates.filter_map(|status| status.healthy).collect()
 }
 
 fn agent_metric(cluster: &Cluster, name: &str) -> f64 {
     let text =
         cluster.get(cluster.agent_address(), "/metrics/snapshot").expect("GET should succeed");
-    let all: serde_json::Value = serde_json::from_str(&text).expect("the JSON should parse");
-    all[name].as_f64().unwrap_or_else(|| panic!("{name} in {text}"))
+    let metrics: serde_json::Value = serde_json::from_str(&text).expect("the JSON should parse");
+    metrics[name].as_f64().unwrap_or_else(|| panic!("{name} in {text}"))
 }
 
 #[tokio::test]
@@ -84,16 +84,16 @@ async fn kills_task_after_three_failed_health_checks() {
     let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
     assert!(listed.contains(" healthy "), "{listed}");
     up.off();
-    let ending = probe.ending("t").await;
+    let ending = probe.until_ended("t").await;
     assert_eq!(health(&probe, "t"), [true, false, false, false]);
     // The task exits with 0 on SIGTERM, but is still reported as killed.
     assert_eq!(ending.state(), TaskState::TaskKilled, "{ending:?}");
     assert_eq!((ending.healthy, ending.reason), (Some(false), None), "{ending:?}");
     let running = |status: &&TaskStatus| status.state() == TaskState::TaskRunning;
     let last = updates(&probe, "t").iter().rev().find(running);
-    let said = last.expect("the task should have a status update").message().to_owned();
+    let message = last.expect("the task should have a status update").message().to_owned();
     let expected = "The health check failed 3 times in a row: the command exited with status 1";
-    assert_eq!(said, expected);
+    assert_eq!(message, expected);
     assert!(agent_metric(&cluster, "slave/health_checks_failed") >= 3.0);
     assert!(
         agent_metric(&cluster, "slave/health_checks")
@@ -106,8 +106,8 @@ async fn grace_period_ends_at_first_success() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let up = Switch::new(&cluster, "up");
     let mut probe = Probe::connect(&cluster).await;
-    let patient = eager(up.check()).grace(Duration::from_secs(3600));
-    probe.launch(task("t").shell("exec sleep 1000").health_check(patient));
+    let check = eager(up.check()).grace(Duration::from_secs(3600));
+    probe.launch(task("t").shell("exec sleep 1000").health_check(check));
     probe.until_running("t").await;
     cluster
         .wait("failed health checks within the grace period", |cluster| {
@@ -118,7 +118,7 @@ async fn grace_period_ends_at_first_success() {
     probe.until("the first health status", |probe| !health(probe, "t").is_empty()).await;
     assert_eq!(health(&probe, "t"), [true]);
     up.off();
-    let ending = probe.ending("t").await;
+    let ending = probe.until_ended("t").await;
     assert_eq!(health(&probe, "t"), [true, false, false, false]);
     assert_eq!(ending.state(), TaskState::TaskKilled);
 }
@@ -144,7 +144,7 @@ async fn health_checks_survive_agent_restart() {
         "an unchanged health status should not be reported again"
     );
     up.off();
-    let ending = probe.ending("t").await;
+    let ending = probe.until_ended("t").await;
     assert_eq!(health(&probe, "t"), [true, false, false, false]);
     assert_eq!((ending.state(), ending.healthy), (TaskState::TaskKilled, Some(false)));
 }
@@ -195,14 +195,14 @@ async fn http_checks_report_health_and_readiness() {
     probe
         .until("the check to report that the task is ready", |probe| code(probe) == Some(200))
         .await;
-    let told = updates(&probe, "web").last().expect("the task should have a status update");
-    assert_eq!(told.reason(), Reason::TaskCheckStatusUpdated);
-    assert_eq!(told.healthy, Some(true), "a check update should keep the health status");
+    let status = updates(&probe, "web").last().expect("the task should have a status update");
+    assert_eq!(status.reason(), Reason::TaskCheckStatusUpdated);
+    assert_eq!(status.healthy, Some(true), "a check update should keep the health status");
     let listed = cluster.mezzo(&["ps"]).expect("mezzo should run");
     let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
     assert!(listed.contains("healthy, HTTP 200"), "{listed}");
     healthy.off();
-    let ending = probe.ending("web").await;
+    let ending = probe.until_ended("web").await;
     assert_eq!((ending.state(), ending.healthy), (TaskState::TaskKilled, Some(false)));
     // The terminal update has no check result.
     let http = ending
@@ -220,8 +220,8 @@ async fn tcp_check_fails_without_listener() {
         .expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let check = eager(HealthCheck::tcp(CheckPort::Own(0))).consecutive_failures(2);
-    let deaf = task("deaf").ports(1).shell("exec sleep 1000").health_check(check.clone());
-    let ending = probe.run(deaf).await;
+    let no_listener = task("deaf").ports(1).shell("exec sleep 1000").health_check(check.clone());
+    let ending = probe.run(no_listener).await;
     assert_eq!(health(&probe, "deaf"), [false, false]);
     assert_eq!((ending.state(), ending.healthy), (TaskState::TaskKilled, Some(false)));
     let server = "exec python3 -c \"import os, socket, time
@@ -240,11 +240,11 @@ async fn hanging_check_kills_task_and_is_cleaned_up() {
     let check = eager(hang).timeout(Duration::from_millis(300)).consecutive_failures(1);
     let ending = probe.run(task("t").shell("exec sleep 1000").health_check(check)).await;
     assert_eq!((ending.state(), ending.healthy), (TaskState::TaskKilled, Some(false)));
-    let said = updates(&probe, "t").iter().filter_map(|status| status.message.as_deref());
-    let said: Vec<&str> = said.collect();
+    let messages = updates(&probe, "t").iter().filter_map(|status| status.message.as_deref());
+    let messages: Vec<&str> = messages.collect();
     assert!(
-        said.contains(&"The health check failed: timed out after 0.3 s (timeout_seconds)"),
-        "{said:?}"
+        messages.contains(&"The health check failed: timed out after 0.3 s (timeout_seconds)"),
+        "{messages:?}"
     );
     cluster
         .wait("the cgroups to be removed", |cluster| {
@@ -290,6 +290,6 @@ async fn run_applies_health_check_flags() {
         ])
         .expect("mezzo should run");
     assert_eq!(run.status.code(), Some(128 + 15), "{run:?}");
-    let said = String::from_utf8_lossy(&run.stderr).into_owned();
-    assert!(said.contains("sick was killed because its health check failed"), "{said}");
+    let stderr = String::from_utf8_lossy(&run.stderr).into_owned();
+    assert!(stderr.contains("sick was killed because its health check failed"), "{stderr}");
 }

@@ -292,8 +292,8 @@ fn rate_limit_delays_calls_and_rejects_them_beyond_capacity() {
         }
         let third = post(&cluster);
         assert_eq!(third.code, 503);
-        let sentence = third.body();
-        assert!(sentence.starts_with("Call SUPPRESS dropped: capacity(1) exceeded"), "{sentence}");
+        let message = third.body();
+        assert!(message.starts_with("Call SUPPRESS dropped: capacity(1) exceeded"), "{message}");
         let error = loop {
             let event: serde_json::Value =
                 serde_json::from_slice(&stream.record()).expect("the JSON should parse");
@@ -301,7 +301,7 @@ fn rate_limit_delays_calls_and_rejects_them_beyond_capacity() {
                 break event;
             }
         };
-        assert_eq!(error["error"]["message"], sentence.as_str());
+        assert_eq!(error["error"]["message"], message.as_str());
         assert_eq!(
             second.join().expect("the second request should be answered"),
             202,

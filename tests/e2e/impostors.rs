@@ -110,21 +110,21 @@ async fn tasks_cannot_bind_the_ports_of_restarting_daemons() {
         .await;
 
     let rounds = || fs::metadata(&attempts).expect("the path should exist").len();
-    let go_on = |cluster: &mut Cluster| {
+    let wait_for_attempts = |cluster: &mut Cluster| {
         let before = rounds();
         let more = |_: &Cluster| (rounds() > before + 50).then_some(());
         cluster
             .wait("fifty rounds of bind attempts", more)
             .expect("every attempt should be refused");
     };
-    go_on(&mut cluster);
+    wait_for_attempts(&mut cluster);
     cluster.kill_master().expect("the master should be killed");
-    go_on(&mut cluster);
+    wait_for_attempts(&mut cluster);
     cluster.kill_agent().expect("the agent should be killed");
-    go_on(&mut cluster);
+    wait_for_attempts(&mut cluster);
     cluster.start_master().expect("the master's port should be free");
     cluster.start_agent().expect("the agent's port should be free");
-    go_on(&mut cluster);
+    wait_for_attempts(&mut cluster);
     assert_eq!(probe.end_of("impostor"), None);
 }
 
@@ -169,19 +169,20 @@ fn listen(port: &str) -> (KillOnDrop, impl Iterator<Item = String>) {
 #[test]
 fn masters_send_nothing_to_local_impostor_on_peer_port() {
     let keys = Keys::new();
-    for is_known in [true, false] {
+    for has_credentials in [true, false] {
         let mut masters = Masters::prepare(3).expect("the masters should be set up");
-        let known = [keys.flag("credentials", "known"), keys.flag("credential", "master")];
-        if is_known {
-            let [known, own] = known.each_ref().map(String::as_str);
-            masters.set_flags(&[known, own, "--authenticate-http-readonly=false"]);
+        let credential_flags =
+            [keys.flag("credentials", "known"), keys.flag("credential", "master")];
+        if has_credentials {
+            let [credentials, credential] = credential_flags.each_ref().map(String::as_str);
+            masters.set_flags(&[credentials, credential, "--authenticate-http-readonly=false"]);
         }
         masters.start_founders().expect("the masters should elect a leader");
         let other = (masters.leader().expect("a master should be leader") + 1) % 3;
         masters.end(other, Signal::SIGKILL).expect("the master should exit");
         let (_impostor, printed) = listen(port_of(masters.address(other)));
-        let heard = Vec::from_iter(printed.skip(1).take(5));
-        assert_eq!(heard, ["0"; 5], "credentials: {is_known}");
+        let bytes_received = Vec::from_iter(printed.skip(1).take(5));
+        assert_eq!(bytes_received, ["0"; 5], "credentials: {has_credentials}");
     }
 }
 
@@ -208,10 +209,10 @@ fn agent_accepts_local_master_of_trusted_users_only() {
     let run = |user: &str| {
         text(&cluster.mezzo(&["run", "--user", user, "--", "id"]).expect("mezzo should run"))
     };
-    let said = run("nobody");
-    assert!(said.contains("'nobody' runs the master on this agent's machine"), "{said}");
-    let said = run("daemon");
-    assert!(said.contains("(daemon)"), "{said}");
+    let output = run("nobody");
+    assert!(output.contains("'nobody' runs the master on this agent's machine"), "{output}");
+    let output = run("daemon");
+    assert!(output.contains("(daemon)"), "{output}");
 }
 
 #[tokio::test]
@@ -224,13 +225,13 @@ async fn clients_do_not_send_credentials_to_local_impostor() {
     let mut next = || printed.next().expect("the impostor should print a line");
     let address = format!("127.0.0.1:{}", next());
 
-    let ask = |master_user: &str| {
+    let run_ps = |master_user: &str| {
         let mut mezzo = Command::new(binary("mezzo").expect("the binary should be built"));
         mezzo.args(["ps", "--master", &address, "--credential"]).arg(&credential);
         text(&mezzo.env("MEZZO_MASTER_USER", master_user).output().expect("the command should run"))
     };
-    let said = ask("mezzo");
-    assert!(said.contains("runs as user nobody"), "{said}");
+    let output = run_ps("mezzo");
+    assert!(output.contains("runs as user nobody"), "{output}");
     assert_eq!(next(), "0");
     let identity = Credential::read(&credential).expect("the credential should be valid");
     let refused = Master::connect_as(identity, Transport::Http, &address).await;
@@ -238,8 +239,8 @@ async fn clients_do_not_send_credentials_to_local_impostor() {
     assert_eq!(next(), "0");
     // The fake master runs as the user `nobody`. Once the client is configured to trust that user, it sends its
     // request.
-    let said = ask("nobody");
-    assert!(!said.contains("runs as user") && next() != "0", "{said}");
+    let output = run_ps("nobody");
+    assert!(!output.contains("runs as user") && next() != "0", "{output}");
 }
 
 #[test]
@@ -247,26 +248,26 @@ fn only_root_and_the_user_of_the_master_take_backups() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let dir = directory_of_nobody(&cluster, "stolen");
     let stolen = format!("{dir}/backup");
-    let said =
+    let output =
         as_nobody(&cluster, &["log", "backup", &stolen]).output().expect("the command should run");
-    let told = text(&said);
-    assert!(!said.status.success() && !Path::new(&stolen).exists(), "{told}");
-    assert!(told.contains("only root and the master's own user may take a backup"), "{told}");
-    assert!(told.contains("the caller is user 65534"), "{told}");
+    let message = text(&output);
+    assert!(!output.status.success() && !Path::new(&stolen).exists(), "{message}");
+    assert!(message.contains("only root and the master's own user may take a backup"), "{message}");
+    assert!(message.contains("the caller is user 65534"), "{message}");
 
     // Joining is refused too: a master that joins would get the same data as a backup, and could become leader.
     let join = ["master", "join", cluster.address(), "--port", "0", "--work-dir", &dir];
-    let said = as_nobody(&cluster, &join).output().expect("the command should run");
-    let told = text(&said);
-    assert!(!said.status.success() && told.contains("may change the masters"), "{told}");
+    let output = as_nobody(&cluster, &join).output().expect("the command should run");
+    let message = text(&output);
+    assert!(!output.status.success() && message.contains("may change the masters"), "{message}");
     // Harmless read-only commands remain allowed.
     assert!(as_nobody(&cluster, &["masters"]).status().expect("the command should run").success());
 
-    let own = cluster.directory().join("backup");
-    let said =
-        cluster.mezzo(&["log", "backup", &own.display().to_string()]).expect("mezzo should run");
-    assert!(said.status.success(), "{}", text(&said));
-    let mode = fs::metadata(&own).expect("the path should exist").permissions().mode();
+    let backup = cluster.directory().join("backup");
+    let output =
+        cluster.mezzo(&["log", "backup", &backup.display().to_string()]).expect("mezzo should run");
+    assert!(output.status.success(), "{}", text(&output));
+    let mode = fs::metadata(&backup).expect("the path should exist").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
 }
 
@@ -279,12 +280,12 @@ async fn agent_returns_to_the_right_master_after_an_impostor() {
 
     // Use a master restored from a backup as the impostor, because it leads with a higher term than the real master.
     let backup = cluster.directory().join("backup").display().to_string();
-    let (right, aside) = (cluster.master_work_dir(), cluster.directory().join("right"));
+    let (master_dir, saved_dir) = (cluster.master_work_dir(), cluster.directory().join("right"));
     assert!(cluster.mezzo(&["log", "backup", &backup]).expect("mezzo should run").status.success());
     cluster.kill_master().expect("the master should be killed");
-    fs::rename(&right, &aside).expect("the rename should succeed");
-    let place = right.display().to_string();
-    let restored = cluster.mezzo(&["log", "restore", "--work-dir", &place, &backup]);
+    fs::rename(&master_dir, &saved_dir).expect("the rename should succeed");
+    let restore_dir = master_dir.display().to_string();
+    let restored = cluster.mezzo(&["log", "restore", "--work-dir", &restore_dir, &backup]);
     assert!(restored.expect("mezzo should run").status.success());
     cluster.start_master().expect("the impostor should start");
     cluster
@@ -293,8 +294,8 @@ async fn agent_returns_to_the_right_master_after_an_impostor() {
         })
         .expect("the wait should succeed");
     cluster.kill_master().expect("the master should be killed");
-    fs::remove_dir_all(&right).expect("the directory should be removed");
-    fs::rename(&aside, &right).expect("the rename should succeed");
+    fs::remove_dir_all(&master_dir).expect("the directory should be removed");
+    fs::rename(&saved_dir, &master_dir).expect("the rename should succeed");
 
     cluster.start_master().expect("the master should start");
     let refused = |cluster: &Cluster| {
@@ -305,15 +306,19 @@ async fn agent_returns_to_the_right_master_after_an_impostor() {
         .expect("the wait should succeed");
     let work_dir = cluster.agent_work_dir().display().to_string();
     let reset = ["agent", "reset-term", "--work-dir", &work_dir];
-    let said = cluster.mezzo(&reset).expect("mezzo should run");
+    let output = cluster.mezzo(&reset).expect("mezzo should run");
     assert!(
-        !said.status.success(),
+        !output.status.success(),
         "the command should fail while the agent is running: {}",
-        text(&said)
+        text(&output)
     );
     cluster.kill_agent().expect("the agent should be killed");
-    let said = cluster.mezzo(&reset).expect("mezzo should run");
-    assert!(said.status.success() && text(&said).contains("has forgotten term"), "{}", text(&said));
+    let output = cluster.mezzo(&reset).expect("mezzo should run");
+    assert!(
+        output.status.success() && text(&output).contains("has forgotten term"),
+        "{}",
+        text(&output)
+    );
     cluster.start_agent().expect("the agent should register");
     assert_eq!(probe.end_of("t"), None);
     // The agent accepts launches from the legitimate master again.

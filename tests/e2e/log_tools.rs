@@ -13,16 +13,16 @@ use crate::framework::{Probe, task};
 use crate::masters::{set_weight, weight};
 
 /// Returns the exit code and the combined stdout and stderr.
-fn said(output: &Output) -> (Option<i32>, String) {
+fn code_and_text(output: &Output) -> (Option<i32>, String) {
     let text = [output.stdout.as_slice(), &output.stderr].concat();
     (output.status.code(), String::from_utf8_lossy(&text).into_owned())
 }
 
 /// Runs a tool on the work directory of a stopped master.
-fn tool(masters: &Masters, index: usize, line: &[&str]) -> (Option<i32>, String) {
+fn run_tool(masters: &Masters, index: usize, arguments: &[&str]) -> (Option<i32>, String) {
     let work_dir = masters.work_dir(index).display().to_string();
-    let line = [line, &["--work-dir", &work_dir]].concat();
-    said(&masters.mezzo(&line).expect("mezzo should run"))
+    let arguments = [arguments, &["--work-dir", &work_dir]].concat();
+    code_and_text(&masters.mezzo(&arguments).expect("mezzo should run"))
 }
 
 /// Waits until the leader reports this master as a voter that has caught up.
@@ -43,7 +43,7 @@ fn until_logged(masters: &mut Masters, text: &str) {
 
 #[test]
 fn recovers_from_minority_and_other_masters_rejoin() {
-    let mut masters = Masters::found(3).expect("the masters should form a cluster");
+    let mut masters = Masters::bootstrap(3).expect("the masters should form a cluster");
     set_weight(&masters, 0, 2.5);
     let survivor = masters.leader().expect("a master should be leader");
     let other = (survivor + 1) % 3;
@@ -52,34 +52,38 @@ fn recovers_from_minority_and_other_masters_rejoin() {
     let knows_its_group = (0..10).any(|_| {
         until_following(&mut masters, other);
         masters.end(other, SIGKILL).expect("the master should exit");
-        let (_, told) = tool(&masters, other, &["log", "inspect", "--output", "json"]);
-        let knows = told.contains("\"group_id\":\"");
-        if !knows {
+        let (_, report) = run_tool(&masters, other, &["log", "inspect", "--output", "json"]);
+        let has_group_id = report.contains("\"group_id\":\"");
+        if !has_group_id {
             masters.start_founder(other).expect("the master should restart");
         }
-        knows
+        has_group_id
     });
     assert!(knows_its_group, "{}", masters.logs());
     for index in (0..3).filter(|index| *index != other) {
         masters.end(index, SIGKILL).expect("the master should exit");
     }
 
-    let (code, told) = tool(&masters, survivor, &["log", "inspect", "--output", "json"]);
-    let told: Value = serde_json::from_str(&told).expect("the JSON should parse");
-    assert_eq!((code, told[0]["masters"].as_array().map(Vec::len)), (Some(0), Some(3)), "{told}");
-    assert_eq!(told[0]["weights"], 1);
-    let (code, entries) = tool(&masters, survivor, &["log", "inspect", "--from", "1"]);
+    let (code, report) = run_tool(&masters, survivor, &["log", "inspect", "--output", "json"]);
+    let report: Value = serde_json::from_str(&report).expect("the JSON should parse");
+    assert_eq!(
+        (code, report[0]["masters"].as_array().map(Vec::len)),
+        (Some(0), Some(3)),
+        "{report}"
+    );
+    assert_eq!(report[0]["weights"], 1);
+    let (code, entries) = run_tool(&masters, survivor, &["log", "inspect", "--from", "1"]);
     assert!(code == Some(0) && entries.contains("put weights eng=2.5"), "{entries}");
-    assert_eq!(tool(&masters, survivor, &["log", "verify"]).0, Some(0));
+    assert_eq!(run_tool(&masters, survivor, &["log", "verify"]).0, Some(0));
 
     let recover = ["master", "recover-from-minority"];
-    let (code, text) = tool(&masters, survivor, &recover);
+    let (code, text) = run_tool(&masters, survivor, &recover);
     assert!(code == Some(1) && text.contains("nothing was changed"), "{text}");
     let accept = [&recover[..], &["--yes-lose-what-the-others-had"]].concat();
-    let (code, text) = tool(&masters, survivor, &accept);
+    let (code, text) = run_tool(&masters, survivor, &accept);
     assert!(code == Some(0) && text.contains("would create two clusters"), "{text}");
-    assert_eq!(tool(&masters, survivor, &["log", "verify"]).0, Some(0));
-    let (code, text) = tool(&masters, survivor, &accept);
+    assert_eq!(run_tool(&masters, survivor, &["log", "verify"]).0, Some(0));
+    let (code, text) = run_tool(&masters, survivor, &accept);
     assert!(code == Some(1) && text.contains("the cluster's only master"), "{text}");
 
     masters.start(survivor, &[]).expect("the master should start alone");
@@ -102,43 +106,43 @@ fn recovers_from_minority_and_other_masters_rejoin() {
 
 #[test]
 fn torn_log_is_truncated_and_corrupt_log_requires_rejoin() {
-    let mut masters = Masters::found(3).expect("the masters should form a cluster");
+    let mut masters = Masters::bootstrap(3).expect("the masters should form a cluster");
     let leader = masters.leader().expect("a master should be leader");
-    let (ill, third) = ((leader + 1) % 3, (leader + 2) % 3);
-    until_following(&mut masters, ill);
-    masters.end(ill, SIGKILL).expect("the master should exit");
-    damage(&masters.work_dir(ill), |bytes| bytes.extend_from_within(..20));
-    masters.start_founder(ill).expect("the master should discard the torn record");
-    until_following(&mut masters, ill);
+    let (damaged, third) = ((leader + 1) % 3, (leader + 2) % 3);
+    until_following(&mut masters, damaged);
+    masters.end(damaged, SIGKILL).expect("the master should exit");
+    damage(&masters.work_dir(damaged), |bytes| bytes.extend_from_within(..20));
+    masters.start_founder(damaged).expect("the master should discard the torn record");
+    until_following(&mut masters, damaged);
 
     for round in 1..=8 {
         set_weight(&masters, leader, f64::from(round) + 0.5);
     }
-    until_following(&mut masters, ill);
-    masters.end(ill, SIGKILL).expect("the master should exit");
-    damage(&masters.work_dir(ill), |bytes| {
+    until_following(&mut masters, damaged);
+    masters.end(damaged, SIGKILL).expect("the master should exit");
+    damage(&masters.work_dir(damaged), |bytes| {
         let early = bytes.len() / 4;
         bytes[early] ^= 0x55;
     });
     let cluster = masters.addresses();
     let refused = masters
-        .startup_error(ill, &[], &["--initial-cluster", &cluster])
+        .startup_error(damaged, &[], &["--initial-cluster", &cluster])
         .expect("the master should refuse to start");
     assert!(refused.contains("the write-ahead log of store"), "{refused}");
     assert!(refused.contains("`mezzo master repair`"), "{refused}");
     // `mezzo master repair` must refuse to run. A repair may lose data, and it is unnecessary because the other masters
     // have a complete copy.
-    for line in [&["log", "verify"][..], &["master", "repair", "--yes"]] {
-        let (code, text) = tool(&masters, ill, line);
+    for arguments in [&["log", "verify"][..], &["master", "repair", "--yes"]] {
+        let (code, text) = run_tool(&masters, damaged, arguments);
         assert!(code == Some(1) && text.contains("the other masters have all the data"), "{text}");
     }
-    masters.lose_disk(ill).expect("the work directory should be deleted");
+    masters.lose_disk(damaged).expect("the work directory should be deleted");
     let others = format!("{},{}", masters.address(leader), masters.address(third));
-    masters.start_joiner(ill, &others).expect("the master should join");
-    until_following(&mut masters, ill);
+    masters.start_joiner(damaged, &others).expect("the master should join");
+    until_following(&mut masters, damaged);
     masters.end(leader, SIGKILL).expect("the master should exit");
     masters.leader().expect("two of three masters should elect a leader");
-    assert_eq!(weight(&masters, ill), Some(8.5));
+    assert_eq!(weight(&masters, damaged), Some(8.5));
 }
 
 /// Changes the newest write-ahead log of a master.
@@ -194,26 +198,27 @@ async fn task_survives_master_restore_from_backup() {
     probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
     let file = cluster.directory().join("backup").display().to_string();
-    let (code, text) = said(&cluster.mezzo(&["log", "backup", &file]).expect("mezzo should run"));
+    let (code, text) =
+        code_and_text(&cluster.mezzo(&["log", "backup", &file]).expect("mezzo should run"));
     assert!(code == Some(0) && text.contains("a backup of cluster"), "{text}");
     cluster.kill_master().expect("the master should be killed");
 
     let work_dir = cluster.master_work_dir().display().to_string();
     let restore = ["log", "restore", &file, "--work-dir", &work_dir];
-    let (code, text) = said(&cluster.mezzo(&restore).expect("mezzo should run"));
+    let (code, text) = code_and_text(&cluster.mezzo(&restore).expect("mezzo should run"));
     assert!(code == Some(1) && text.contains("is not empty"), "{text}");
-    let again = cluster.directory().join("again").display().to_string();
-    let offline = ["log", "backup", &again, "--work-dir", &work_dir];
+    let offline_backup = cluster.directory().join("again").display().to_string();
+    let offline = ["log", "backup", &offline_backup, "--work-dir", &work_dir];
     assert_eq!(cluster.mezzo(&offline).expect("mezzo should run").status.code(), Some(0));
 
     fs::remove_dir_all(&work_dir).expect("the directory should be removed");
-    let (code, text) = said(&cluster.mezzo(&restore).expect("mezzo should run"));
+    let (code, text) = code_and_text(&cluster.mezzo(&restore).expect("mezzo should run"));
     assert_eq!(code, Some(0), "{text}");
     cluster.start_master().expect("the master should start");
-    let back = |cluster: &Cluster| {
+    let reregistered = |cluster: &Cluster| {
         (cluster.master_metric("master/slaves_active").ok()? == 1.0).then_some(())
     };
-    cluster.wait("the agent to re-register", back).expect("the wait should succeed");
+    cluster.wait("the agent to re-register", reregistered).expect("the wait should succeed");
     create_go_file(&cluster);
     assert_expected_exit(&mut probe, "runs").await;
     let after = probe.run(task("after").shell("true")).await;

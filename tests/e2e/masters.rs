@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use crate::http::{JSON, request_to};
 
 /// Sends an operator call and follows redirects to the leader, as Mesos clients do. Returns status and body.
-fn call(masters: &Masters, asked: usize, call: &Value) -> (u16, String) {
+fn call(masters: &Masters, index: usize, call: &Value) -> (u16, String) {
     let body = call.to_string();
-    let mut address = masters.address(asked).to_owned();
+    let mut address = masters.address(index).to_owned();
     for _ in 0..3 {
         let answer = request_to(&address, "POST", "/api/v1", &[JSON], body.as_bytes());
         if answer.code != 307 {
@@ -25,14 +25,14 @@ fn call(masters: &Masters, asked: usize, call: &Value) -> (u16, String) {
     panic!("the masters redirect in a loop: {}", masters.logs())
 }
 
-pub(crate) fn set_weight(masters: &Masters, asked: usize, weight: f64) {
-    let order = json!({ "type": "UPDATE_WEIGHTS", "update_weights": {
+pub(crate) fn set_weight(masters: &Masters, index: usize, weight: f64) {
+    let update = json!({ "type": "UPDATE_WEIGHTS", "update_weights": {
         "weight_infos": [{ "role": "eng", "weight": weight }] } });
-    assert_eq!(call(masters, asked, &order), (200, String::new()), "{}", masters.logs());
+    assert_eq!(call(masters, index, &update), (200, String::new()), "{}", masters.logs());
 }
 
-pub(crate) fn weight(masters: &Masters, asked: usize) -> Option<f64> {
-    let (code, body) = call(masters, asked, &json!({ "type": "GET_WEIGHTS" }));
+pub(crate) fn weight(masters: &Masters, index: usize) -> Option<f64> {
+    let (code, body) = call(masters, index, &json!({ "type": "GET_WEIGHTS" }));
     assert_eq!(code, 200, "{body}");
     let answer: Value = serde_json::from_str(&body).expect("the JSON should parse");
     answer["get_weights"]["weight_infos"][0]["weight"].as_f64()
@@ -40,7 +40,7 @@ pub(crate) fn weight(masters: &Masters, asked: usize) -> Option<f64> {
 
 #[test]
 fn three_masters_survive_leader_loss_and_redirect_to_leader() {
-    let mut masters = Masters::found(3).expect("the masters should form a cluster");
+    let mut masters = Masters::bootstrap(3).expect("the masters should form a cluster");
     for round in 1..=3 {
         let leader = masters.leader().expect("a master should be leader");
         let other = (leader + 1) % 3;
@@ -59,7 +59,7 @@ fn three_masters_survive_leader_loss_and_redirect_to_leader() {
 
 #[test]
 fn five_masters_survive_two_simultaneous_failures() {
-    let mut masters = Masters::found(5).expect("the masters should form a cluster");
+    let mut masters = Masters::bootstrap(5).expect("the masters should form a cluster");
     let leader = masters.leader().expect("a master should be leader");
     // Kill a follower and the leader together, before the other masters can detect either failure.
     masters.signal((leader + 1) % 5, Signal::SIGKILL).expect("the signal should be sent");
@@ -71,17 +71,17 @@ fn five_masters_survive_two_simultaneous_failures() {
 
 #[test]
 fn minority_rejects_calls_and_keeps_data() {
-    let mut masters = Masters::found(3).expect("the masters should form a cluster");
+    let mut masters = Masters::bootstrap(3).expect("the masters should form a cluster");
     set_weight(&masters, 0, 2.5);
     let last = masters.address(2).to_owned();
     let stale = |call: &str| {
         let body = json!({ "type": call }).to_string();
         request_to(&last, "POST", "/api/v1?stale", &[JSON], body.as_bytes())
     };
-    let knows = || stale("GET_ROLES").body().contains(r#""name":"eng","weight":2.5"#);
+    let has_weight = || stale("GET_ROLES").body().contains(r#""name":"eng","weight":2.5"#);
     // Wait for master 2 to apply the new weight, because a follower learns of a commit slightly later than the leader.
     masters
-        .wait("the remaining master to apply the write", |_| knows().then_some(()))
+        .wait("the remaining master to apply the write", |_| has_weight().then_some(()))
         .expect("the wait should succeed");
     masters.end(0, Signal::SIGKILL).expect("the master should exit");
     masters.end(1, Signal::SIGKILL).expect("the master should exit");
@@ -93,14 +93,18 @@ fn minority_rejects_calls_and_keeps_data() {
         .expect("the wait should succeed");
     let (code, body) = call(&masters, 2, &json!({ "type": "GET_WEIGHTS" }));
     assert_eq!((code, body.as_str()), (503, "No leader elected\n"));
-    let said = crate::access::said(&masters.mezzo(&["masters"]).expect("mezzo should run"));
-    assert!(said.contains("no leader: 2 of 3 masters do not respond"), "{said}");
-    assert!(said.contains(masters.address(0)) && !said.contains(masters.address(2)), "{said}");
+    let message =
+        crate::access::combined_output(&masters.mezzo(&["masters"]).expect("mezzo should run"));
+    assert!(message.contains("no leader: 2 of 3 masters do not respond"), "{message}");
+    assert!(
+        message.contains(masters.address(0)) && !message.contains(masters.address(2)),
+        "{message}"
+    );
     let health = request_to(masters.address(2), "GET", "/health", &[], b"");
     assert_eq!(health.code, 200);
     // Clients that accept stale data can still read.
     assert_eq!(stale("GET_ROLES").header("mezzo-stale"), Some("true"));
-    assert!(knows(), "{}", masters.logs());
+    assert!(has_weight(), "{}", masters.logs());
     assert_eq!(stale("GET_MASTER").code, 400, "GET_MASTER should not be served from stale data");
     masters.start_founder(0).expect("the master should restart");
     masters.leader().expect("two of three masters should elect a leader");
@@ -112,7 +116,7 @@ fn masters_join_and_replace_lost_member() {
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
     masters.start(0, &[]).expect("the master should start alone");
     set_weight(&masters, 0, 2.5);
-    let size = |masters: &mut Masters, wanted: f64| {
+    let wait_for_size = |masters: &mut Masters, wanted: f64| {
         masters
             .wait("the group to reach the expected size", |masters| {
                 let sizes = (0..3).filter_map(|i| masters.metric(i, "registrar/log/ensemble_size"));
@@ -123,7 +127,7 @@ fn masters_join_and_replace_lost_member() {
     let first = masters.address(0).to_owned();
     for joiner in [1, 2] {
         masters.start_joiner(joiner, &first).expect("the master should join");
-        size(&mut masters, joiner as f64 + 1.0);
+        wait_for_size(&mut masters, joiner as f64 + 1.0);
     }
     masters.end(0, Signal::SIGKILL).expect("the master should exit");
     masters.leader().expect("a new leader should be elected");
@@ -151,26 +155,26 @@ fn masters_join_and_replace_lost_member() {
 
 #[test]
 fn leader_hands_over_and_removed_master_exits() {
-    let mut masters = Masters::found(3).expect("the masters should form a cluster");
+    let mut masters = Masters::bootstrap(3).expect("the masters should form a cluster");
     set_weight(&masters, 0, 2.5);
-    let order = |masters: &Masters, line: &[&str]| {
-        let output = masters.mezzo(line).expect("mezzo should run");
-        let complaint = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{complaint}{}", masters.logs());
-        complaint.into_owned()
+    let run_mezzo = |masters: &Masters, arguments: &[&str]| {
+        let output = masters.mezzo(arguments).expect("mezzo should run");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{stderr}{}", masters.logs());
+        stderr.into_owned()
     };
     let first = masters.leader().expect("a master should be leader");
-    let said = order(&masters, &["master", "hand-over"]);
+    let stderr = run_mezzo(&masters, &["master", "hand-over"]);
     let next = masters
         .wait("another master to become leader", |masters| {
             let leads = |index: usize| masters.metric(index, "master/elected") == Some(1.0);
             (0..3).find(|index| *index != first && leads(*index))
         })
         .expect("the wait should succeed");
-    assert_eq!(said, format!("{} is now the leader\n", masters.address(next)));
+    assert_eq!(stderr, format!("{} is now the leader\n", masters.address(next)));
     // This master is leader, so it must transfer leadership before it can be removed.
-    let gone = masters.address(next).to_owned();
-    order(&masters, &["master", "leave", &gone]);
+    let removed = masters.address(next).to_owned();
+    run_mezzo(&masters, &["master", "leave", &removed]);
     masters
         .wait("the removed master to log its removal", |masters| {
             masters.logs().contains("this master was removed from the cluster").then_some(())
@@ -181,8 +185,9 @@ fn leader_hands_over_and_removed_master_exits() {
     let leader = masters.leader().expect("a remaining master should be leader");
     let output = masters.mezzo(&["masters", "--output", "json"]).expect("mezzo should run");
     let rows: Vec<Value> = serde_json::from_slice(&output.stdout).expect("the JSON should parse");
-    let stays = |row: &Value| row["votes"] == true && row["address"] != gone.as_str();
-    assert!(rows.len() == 2 && rows.iter().all(stays), "{rows:?}");
+    let is_remaining_voter =
+        |row: &Value| row["votes"] == true && row["address"] != removed.as_str();
+    assert!(rows.len() == 2 && rows.iter().all(is_remaining_voter), "{rows:?}");
     assert_eq!(weight(&masters, leader), Some(2.5));
 }
 
@@ -190,11 +195,11 @@ fn leader_hands_over_and_removed_master_exits() {
 fn rejects_inconsistent_cluster_flags_with_reason() {
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
     let cluster = masters.addresses();
-    let strangers = masters
+    let not_listed = masters
         .startup_error(0, &[], &["--hostname", "elsewhere.example", "--initial-cluster", &cluster])
         .expect("the master should refuse to start");
-    assert!(strangers.contains("does not name this master"), "{strangers}");
-    assert!(strangers.contains("elsewhere.example"), "{strangers}");
+    assert!(not_listed.contains("does not name this master"), "{not_listed}");
+    assert!(not_listed.contains("elsewhere.example"), "{not_listed}");
     let six = format!("{cluster},127.0.0.1:1,127.0.0.1:2,127.0.0.1:3");
     let too_many = masters
         .startup_error(0, &[], &["--initial-cluster", &six])
@@ -208,8 +213,8 @@ fn rejects_inconsistent_cluster_flags_with_reason() {
         .expect("the master should refuse to start");
     assert!(grown.contains("error") && grown.contains("initial members"), "{grown}");
     // The error for an invalid join address shows the expected format.
-    let nobody = masters
+    let bad_address = masters
         .startup_error(1, &["join", "http://x"], &[])
         .expect("the master should refuse to start");
-    assert!(nobody.contains("HOST:PORT"), "{nobody}");
+    assert!(bad_address.contains("HOST:PORT"), "{bad_address}");
 }

@@ -34,7 +34,7 @@ impl<'a> OldClient<'a> {
         serde_json::from_slice(&self.stream.record()).expect("the JSON should parse")
     }
 
-    fn next_of(&mut self, kind: &str) -> Value {
+    fn next_of_type(&mut self, kind: &str) -> Value {
         loop {
             let event = self.next();
             if event["type"] == kind {
@@ -69,12 +69,12 @@ impl<'a> OldClient<'a> {
     /// Waits until any task reports `state`. Acknowledges every status update that it reads, including the last.
     fn until(&mut self, state: &str) -> Value {
         loop {
-            let event = self.next_of("UPDATE");
+            let event = self.next_of_type("UPDATE");
             let status = event["update"]["status"].clone();
             if !status["uuid"].is_null() {
-                let known = json!({"agent_id": status["agent_id"], "task_id": status["task_id"],
+                let acknowledge = json!({"agent_id": status["agent_id"], "task_id": status["task_id"],
                                    "uuid": status["uuid"]});
-                self.call("ACKNOWLEDGE", "acknowledge", &known);
+                self.call("ACKNOWLEDGE", "acknowledge", &acknowledge);
             }
             if status["state"] == state {
                 return status;
@@ -98,7 +98,7 @@ fn legacy_client_sees_same_responses_as_from_mesos() {
         json!({"role_constraints": {"web": {"groups": [{"attribute_constraints": [constraint]}]}}});
     let mut client = OldClient::subscribe(&cluster, &constraints);
     assert_eq!(client.next()["type"], "HEARTBEAT", "a heartbeat should follow SUBSCRIBED directly");
-    let event = client.next_of("OFFERS");
+    let event = client.next_of_type("OFFERS");
     assert_eq!(client.next()["type"], "HEARTBEAT", "a heartbeat should follow a burst of events");
     let offer = &event["offers"]["offers"][0];
     assert_eq!(offer["url"]["address"]["ip"], "127.0.0.1");
@@ -134,7 +134,7 @@ fn legacy_client_sees_same_responses_as_from_mesos() {
         "the field should be absent, because strict clients reject unknown fields"
     );
 
-    let event = client.next_of("OFFERS");
+    let event = client.next_of_type("OFFERS");
     client.launch(&event["offers"]["offers"][0], "huge", 1e6);
     client.until("TASK_ERROR");
     assert!(cluster.logged(Daemon::Master, "LAUNCH task 'huge'") > 0, "{}", cluster.logs());

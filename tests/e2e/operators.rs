@@ -14,13 +14,13 @@ fn call(cluster: &Cluster, call: &Value) -> (u16, String) {
     (answer.code, answer.body())
 }
 
-fn done(cluster: &Cluster, order: &Value) {
-    assert_eq!(call(cluster, order), (200, String::new()), "{order}");
+fn call_ok(cluster: &Cluster, request: &Value) {
+    assert_eq!(call(cluster, request), (200, String::new()), "{request}");
 }
 
-fn ask(cluster: &Cluster, question: &str) -> Value {
-    let (code, body) = call(cluster, &json!({ "type": question }));
-    assert_eq!(code, 200, "{question}: {body}");
+fn query(cluster: &Cluster, call_type: &str) -> Value {
+    let (code, body) = call(cluster, &json!({ "type": call_type }));
+    assert_eq!(code, 200, "{call_type}: {body}");
     serde_json::from_str(&body).expect("the JSON should parse")
 }
 
@@ -44,7 +44,7 @@ fn stderr_of_failure(cluster: &Cluster, arguments: &[&str]) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-fn agent(cluster: &Cluster) -> (String, String) {
+fn agent_id_and_state(cluster: &Cluster) -> (String, String) {
     let agents = mezzo_json(cluster, &["agents"]);
     // Default to empty strings, because a newly elected master may not list any agent yet.
     let text = |key: &str| agents[0][key].as_str().unwrap_or_default().to_owned();
@@ -56,7 +56,7 @@ fn weights_and_quotas_survive_master_restart() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let weights = json!({ "type": "UPDATE_WEIGHTS", "update_weights": {
         "weight_infos": [{ "role": "eng", "weight": 2.5 }, { "role": "ops", "weight": 3.0 }] } });
-    done(&cluster, &weights);
+    call_ok(&cluster, &weights);
     mezzo(&cluster, &["weights", "set", "ops=1"]);
     let bad = stderr_of_failure(&cluster, &["weights", "set", "eng=-1"]);
     assert!(bad.contains("positive"), "{bad}");
@@ -78,11 +78,11 @@ fn weights_and_quotas_survive_master_restart() {
     let quotas = json!([{
         "role": "eng", "guarantees": { "cpus": 2.0 }, "limits": { "cpus": 4.0, "mem": 512.0 } }]);
     assert_eq!(mezzo_json(&cluster, &["quota", "list"]), quotas);
-    let asked = ask(&cluster, "GET_QUOTA");
-    assert_eq!(asked["get_quota"]["status"]["configs"][0]["limits"]["mem"]["value"], 512.0);
-    let old = request(&cluster, "GET", "/master/weights", &[], b"");
-    let old: Value = serde_json::from_str(&old.body()).expect("the JSON should parse");
-    assert_eq!(old, json!([{ "role": "eng", "weight": 2.5 }]));
+    let response = query(&cluster, "GET_QUOTA");
+    assert_eq!(response["get_quota"]["status"]["configs"][0]["limits"]["mem"]["value"], 512.0);
+    let legacy = request(&cluster, "GET", "/master/weights", &[], b"");
+    let legacy: Value = serde_json::from_str(&legacy.body()).expect("the JSON should parse");
+    assert_eq!(legacy, json!([{ "role": "eng", "weight": 2.5 }]));
     let put = request(&cluster, "PUT", "/weights", &[], br#"[{"role":"eng","weight":1.0}]"#);
     assert_eq!(put.code, 200);
     assert_eq!(request(&cluster, "DELETE", "/quota/eng", &[], b"").code, 200);
@@ -96,35 +96,37 @@ async fn drain_continues_after_master_restart() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("stubborn").shell("trap '' TERM; while :; do sleep 0.1; done"));
     probe.until_running("stubborn").await;
-    let (id, state) = agent(&cluster);
+    let (id, state) = agent_id_and_state(&cluster);
     assert_eq!(state, "active");
     let unknown = stderr_of_failure(&cluster, &["drain", "nobody"]);
     assert!(unknown.contains("knows no agent \"nobody\""), "{unknown}");
     mezzo(&cluster, &["drain", &id, "--max-grace", "2s"]);
-    let own = cluster.agent_address().to_owned();
+    let agent_address = cluster.agent_address().to_owned();
     let body = json!({ "type": "GET_AGENT" }).to_string();
-    let drains = || post_to(&own, "/api/v1", &body).contains("\"drain_config\"");
-    probe.until_seen("the agent to learn that it is draining", drains).await;
+    let is_draining = || post_to(&agent_address, "/api/v1", &body).contains("\"drain_config\"");
+    probe.until_seen("the agent to learn that it is draining", is_draining).await;
     cluster.kill_master().expect("the master should be killed");
     cluster.start_master().expect("the master should restart");
     let status = probe.until_state("stubborn", TaskState::TaskKilled).await;
     assert_eq!(status.reason(), Reason::AgentDraining);
-    probe.until_seen("the agent to be drained", || agent(&cluster).1 == "drained").await;
-    let agents = ask(&cluster, "GET_AGENTS");
+    probe
+        .until_seen("the agent to be drained", || agent_id_and_state(&cluster).1 == "drained")
+        .await;
+    let agents = query(&cluster, "GET_AGENTS");
     assert_eq!(agents["get_agents"]["agents"][0]["drain_info"]["state"], "DRAINED");
-    probe.until_seen("the agent to clear its drain", || !drains()).await;
+    probe.until_seen("the agent to clear its drain", || !is_draining()).await;
 
     mezzo(&cluster, &["reactivate", &id]);
-    let again = stderr_of_failure(&cluster, &["reactivate", &id]);
-    assert!(again.contains("not deactivated"), "{again}");
+    let error = stderr_of_failure(&cluster, &["reactivate", &id]);
+    assert!(error.contains("not deactivated"), "{error}");
     let status = probe.run(task("next").shell("true")).await;
     assert_eq!(status.state(), TaskState::TaskFinished);
 
     mezzo(&cluster, &["deactivate", &id]);
-    assert_eq!(agent(&cluster).1, "deactivated");
+    assert_eq!(agent_id_and_state(&cluster).1, "deactivated");
     mezzo(&cluster, &["drain", &id, "--mark-gone"]);
     // Keep handling events, so that the last task's terminal update is acknowledged.
-    probe.until_seen("the agent to be gone", || agent(&cluster).1 == "gone").await;
+    probe.until_seen("the agent to be gone", || agent_id_and_state(&cluster).1 == "gone").await;
     let ended = cluster.agent_ended().expect("the agent should exit");
     assert!(!ended.success());
 }
@@ -139,19 +141,19 @@ async fn maintenance_takes_machine_down_and_up() {
     let early = stderr_of_failure(&cluster, &["maintenance", "start", machine]);
     assert!(early.contains("not part of a maintenance schedule"), "{early}");
     mezzo(&cluster, &["maintenance", "schedule", machine, "--in", "1h", "--for", "2h"]);
-    let planned = mezzo_json(&cluster, &["maintenance", "schedule"]);
-    assert_eq!(planned[0]["machine"], machine);
-    assert_eq!(planned[0]["duration_seconds"], 7200.0);
+    let schedule = mezzo_json(&cluster, &["maintenance", "schedule"]);
+    assert_eq!(schedule[0]["machine"], machine);
+    assert_eq!(schedule[0]["duration_seconds"], 7200.0);
     cluster.kill_master().expect("the master should be killed");
     cluster.start_master().expect("the master should restart");
     let status = request(&cluster, "GET", "/maintenance/status", &[], b"");
     assert!(status.body().contains("draining_machines"));
     let connected = || {
-        let all = ask(&cluster, "GET_FRAMEWORKS");
+        let all = query(&cluster, "GET_FRAMEWORKS");
         all["get_frameworks"]["frameworks"][0]["connected"] == true
     };
-    let back = || agent(&cluster).1 == "active" && connected();
-    probe.until_seen("the agent and the framework to reconnect", back).await;
+    let reconnected = || agent_id_and_state(&cluster).1 == "active" && connected();
+    probe.until_seen("the agent and the framework to reconnect", reconnected).await;
 
     let down = request(&cluster, "POST", "/machine/down", &[], br#"[{"ip":"127.0.0.1"}]"#);
     assert_eq!((down.code, down.body()), (200, String::new()));
@@ -172,7 +174,9 @@ async fn maintenance_takes_machine_down_and_up() {
         .expect("the wait should succeed");
     mezzo(&cluster, &["maintenance", "stop", machine]);
     cluster
-        .wait("the agent to join", |cluster| (agent(cluster).1 == "active").then_some(()))
+        .wait("the agent to join", |cluster| {
+            (agent_id_and_state(cluster).1 == "active").then_some(())
+        })
         .expect("the wait should succeed");
     let status = probe.run(task("next").shell("true")).await;
     assert_eq!(status.state(), TaskState::TaskFinished);
@@ -186,23 +190,24 @@ fn master_reports_flags_and_raises_log_level_temporarily() {
     let flags = request(&cluster, "GET", "/flags", &[], b"").body();
     let flags: Value = serde_json::from_str(&flags).expect("the JSON should parse");
     assert_eq!(flags["flags"]["offer_timeout"], "30secs");
-    let called = ask(&cluster, "GET_FLAGS");
-    let known = flags["flags"].as_object().expect("the flags should be a JSON object").len();
-    assert_eq!(called["get_flags"]["flags"].as_array().map(Vec::len), Some(known));
+    let response = query(&cluster, "GET_FLAGS");
+    let flag_count = flags["flags"].as_object().expect("the flags should be a JSON object").len();
+    assert_eq!(response["get_flags"]["flags"].as_array().map(Vec::len), Some(flag_count));
 
-    let level =
-        |cluster: &Cluster| ask(cluster, "GET_LOGGING_LEVEL")["get_logging_level"]["level"].clone();
+    let level = |cluster: &Cluster| {
+        query(cluster, "GET_LOGGING_LEVEL")["get_logging_level"]["level"].clone()
+    };
     assert_eq!(level(&cluster), 0);
     let set = |level: u32, nanoseconds: i64| {
         json!({ "type": "SET_LOGGING_LEVEL", "set_logging_level": {
             "level": level, "duration": { "nanoseconds": nanoseconds } } })
     };
-    done(&cluster, &set(1, 3_600_000_000_000));
+    call_ok(&cluster, &set(1, 3_600_000_000_000));
     assert_eq!(level(&cluster), 1);
     assert!(cluster.logs().contains("changed the log verbosity"), "{}", cluster.logs());
     // Level 1 was set for an hour. This call replaces it with level 2 for 1 ms, after which the level must return to 0,
     // not to 1.
-    done(&cluster, &set(2, 1_000_000));
+    call_ok(&cluster, &set(2, 1_000_000));
     let mut cluster = cluster;
     cluster
         .wait("the temporary log level to expire", |cluster| (level(cluster) == 0).then_some(()))

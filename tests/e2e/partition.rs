@@ -21,7 +21,7 @@ fn short_timeouts() -> Options {
 }
 
 /// Returns a task command that writes its PID to `file` and waits until the test lets it exit.
-fn waits(file: &Path) -> String {
+fn waiting_script(file: &Path) -> String {
     let file = file.display();
     format!("echo $$ > {file}.pid; while [ ! -e {file}.go ]; do sleep 0.05; done; exit 5")
 }
@@ -43,8 +43,8 @@ async fn paused_agent_becomes_unreachable_and_returns_with_tasks() {
     let mut aware = Probe::connect(&cluster).await;
     let mut plain = Probe::connect_plain(&cluster).await;
     let files = ["aware", "plain"].map(|name| cluster.directory().join(name));
-    aware.launch(task("aware").shell(waits(&files[0])));
-    plain.launch(task("plain").shell(waits(&files[1])));
+    aware.launch(task("aware").shell(waiting_script(&files[0])));
+    plain.launch(task("plain").shell(waiting_script(&files[1])));
     until_both_run((&mut aware, "aware"), (&mut plain, "plain")).await;
     let before = files.each_ref().map(|file| pid_of(&mut cluster, file));
 
@@ -88,7 +88,7 @@ async fn crashed_agent_returns_after_being_marked_unreachable() {
     let mut cluster = Cluster::start(short_timeouts()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let file = cluster.directory().join("waits");
-    probe.launch(task("waits").shell(waits(&file)));
+    probe.launch(task("waits").shell(waiting_script(&file)));
     probe.until_running("waits").await;
     let before = pid_of(&mut cluster, &file);
     cluster.kill_agent().expect("the agent should be killed");
@@ -108,7 +108,7 @@ async fn reboot_reports_running_tasks_as_gone_or_lost() {
     let mut aware = Probe::connect(&cluster).await;
     let mut plain = Probe::connect_plain(&cluster).await;
     aware.launch(task("over").shell("exit 7"));
-    let status = aware.ending("over").await;
+    let status = aware.until_ended("over").await;
     assert_eq!(status.state(), TaskState::TaskFailed);
     aware.launch(task("aware").shell("sleep 1000"));
     plain.launch(task("plain").shell("sleep 1000"));
@@ -148,7 +148,7 @@ async fn agent_resources_may_grow_but_not_shrink() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let file = cluster.directory().join("waits");
-    probe.launch(task("waits").shell(waits(&file)));
+    probe.launch(task("waits").shell(waiting_script(&file)));
     probe.until_running("waits").await;
     let resources = |cpus: u32| format!("cpus:{cpus};mem:65536;disk:65536;ports:[31000-31999]");
 
@@ -173,7 +173,7 @@ async fn agent_resources_may_grow_but_not_shrink() {
     let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
     assert!(listed.contains("0.1 of 65"), "{listed}");
     signal_exit(&file);
-    let status = probe.ending("waits").await;
+    let status = probe.until_ended("waits").await;
     assert_eq!(
         status.termination.and_then(|t| t.exit_code),
         Some(5),

@@ -39,8 +39,8 @@ async fn plugin_authorizes_calls_and_resolves_secrets() {
     };
     let cluster = Cluster::start(options).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    let knowing = task("knows").shell("[ \"$GREETING\" = hello ]");
-    let status = probe.run(knowing.secret("GREETING", Secret::named("greeting"))).await;
+    let with_secret = task("knows").shell("[ \"$GREETING\" = hello ]");
+    let status = probe.run(with_secret.secret("GREETING", Secret::named("greeting"))).await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
     let status = probe.run(task("asks").shell("true").secret("A", Secret::named("other"))).await;
     assert_eq!(status.state(), TaskState::TaskFailed, "{status:?}");
@@ -49,20 +49,20 @@ async fn plugin_authorizes_calls_and_resolves_secrets() {
     let rule = r#"{"run_tasks": [{"principals": {"type": "ANY"}, "users": {"type": "NONE"}}]}"#;
     writeln!(plugin.stdin.as_mut().expect("stdin should be piped"), "{rule}")
         .expect("the rule should be sent to the plugin");
-    let may = || cluster.mezzo(&["can-i", "ann", "run_tasks", "root"]).expect("mezzo should run");
-    probe.until_seen("the new policy to take effect", || may().status.code() == Some(1)).await;
+    let can_i = || cluster.mezzo(&["can-i", "ann", "run_tasks", "root"]).expect("mezzo should run");
+    probe.until_seen("the new policy to take effect", || can_i().status.code() == Some(1)).await;
     let status = probe.run(task("refused").shell("true")).await;
     assert_eq!(status.reason(), Reason::TaskUnauthorized, "{status:?}");
     let log = cluster.logs();
-    for (order, outcome) in [
+    for (action, outcome) in [
         ("SUBSCRIBE framework 'probe'", "carried out"),
         ("LAUNCH task 'knows'", "carried out"),
         ("LAUNCH task 'refused'", "refused"),
     ] {
-        let noted = |line: &str| {
-            ["mezzo::audit", "principal=", order, outcome].iter().all(|part| line.contains(part))
+        let is_audit_line = |line: &str| {
+            ["mezzo::audit", "principal=", action, outcome].iter().all(|part| line.contains(part))
         };
-        assert!(log.lines().any(noted), "{order}: {log}");
+        assert!(log.lines().any(is_audit_line), "{action}: {log}");
     }
     plugin.kill().expect("the process should be killed");
     plugin.wait().expect("the process should exit");
@@ -109,12 +109,12 @@ async fn assert_kill_cancels_lookups(task: Task) {
     probe.launch(task);
     probe.until_seen("the first lookup", || requests() > 0).await;
 
-    let killed = Instant::now();
+    let kill_time = Instant::now();
     let task_id = TaskId { value: id.clone() };
     probe.calls.kill(task_id, None, None).await.expect("the kill should succeed");
-    let status = probe.ending(&id).await;
+    let status = probe.until_ended(&id).await;
     probe.until_seen("the lookup to end", || Arc::strong_count(&resolver.pending) == 1).await;
-    assert!(killed.elapsed() < KILL_TIME_MAX, "the agent kept waiting for the resolver");
+    assert!(kill_time.elapsed() < KILL_TIME_MAX, "the agent kept waiting for the resolver");
     assert_eq!(status.state(), TaskState::TaskKilled, "{status:?}");
     assert_eq!(requests(), 1);
 }

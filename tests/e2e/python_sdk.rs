@@ -15,8 +15,9 @@ const INSTALL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/python_sdk_insta
 
 /// A virtual environment with the package, cached in the target directory.
 static ENVIRONMENT: LazyLock<PathBuf> = LazyLock::new(|| {
-    let own = std::env::current_exe().expect("the test's executable should have a path");
-    let target = own.ancestors().nth(3).expect("the test should be in the target directory");
+    let test_binary = std::env::current_exe().expect("the test's executable should have a path");
+    let target =
+        test_binary.ancestors().nth(3).expect("the test should be in the target directory");
     let directory = target.join("python-sdk");
     let mut install = Command::new("bash");
     install.args([INSTALL.as_ref(), directory.as_path(), PACKAGE.as_ref()]);
@@ -32,11 +33,11 @@ static ENVIRONMENT: LazyLock<PathBuf> = LazyLock::new(|| {
 
 /// Runs Python, checks that it succeeds, and returns its output.
 fn python(arguments: &[&str]) -> String {
-    python_as(&[], arguments)
+    python_with_env(&[], arguments)
 }
 
 /// Runs [`python`] with additional environment variables.
-fn python_as(variables: &[(&str, String)], arguments: &[&str]) -> String {
+fn python_with_env(variables: &[(&str, String)], arguments: &[&str]) -> String {
     let variables = variables.iter().map(|(name, value)| (name, value));
     let output = output(command(arguments).envs(variables)).expect("Python should run");
     let (out, err) =
@@ -122,13 +123,13 @@ fn framework_authenticates_with_credential() {
     let cluster = keys.cluster();
     let hello = ["examples/hello.py", cluster.address()];
     let refused = output(&mut command(&hello)).expect("Python should run");
-    let said = String::from_utf8_lossy(&refused.stderr);
+    let stderr = String::from_utf8_lossy(&refused.stderr);
     assert!(
-        !refused.status.success() && said.contains("refused the subscription with status 401"),
-        "{said}"
+        !refused.status.success() && stderr.contains("refused the subscription with status 401"),
+        "{stderr}"
     );
     let credential = keys.path("ops").display().to_string();
-    let out = python_as(&[("MEZZO_CREDENTIAL", credential)], &hello);
+    let out = python_with_env(&[("MEZZO_CREDENTIAL", credential)], &hello);
     assert!(out.contains("hello.5: TASK_FINISHED"), "{out}");
     let frameworks = cluster.get(cluster.address(), "/frameworks").expect("GET should succeed");
     assert!(frameworks.contains(r#""principal":"ops""#), "{frameworks}");
@@ -142,7 +143,7 @@ fn framework_uses_tls_and_rejects_impostor() {
     let as_ops = as_ops.map(|(name, file)| (name, certificates.path(&format!("{file}.pem"))));
     let start = |principal: &str| {
         let mut masters = Masters::prepare(1).expect("the master should be set up");
-        let flags = certificates.of(principal);
+        let flags = certificates.flags_for(principal);
         let [ca, certificate, key] = flags.each_ref().map(String::as_str);
         masters.set_flags(&[ca, certificate, key, "--root-submissions"]);
         masters.start(0, &[]).expect("the process should start");
@@ -151,21 +152,24 @@ fn framework_uses_tls_and_rejects_impostor() {
     let masters = start("master");
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     cluster.set_master(&masters.addresses());
-    cluster.set_agent_flags(&certificates.of("agent").each_ref().map(String::as_str));
+    cluster.set_agent_flags(&certificates.flags_for("agent").each_ref().map(String::as_str));
     cluster.start_agent_alone().expect("the agent should start");
-    let out = python_as(&as_ops, &["examples/hello.py", masters.address(0)]);
+    let out = python_with_env(&as_ops, &["examples/hello.py", masters.address(0)]);
     assert!(out.contains("hello.5: TASK_FINISHED"), "{out}");
 
     let impostor = start("agent");
     let mut hello = command(&["examples/hello.py", impostor.address(0)]);
     let mut hello =
         hello.envs(as_ops).stderr(Stdio::piped()).spawn().expect("the process should start");
-    let mut said = String::new();
+    let mut first_error = String::new();
     // The framework retries forever, so read its first error and kill it.
     BufReader::new(hello.stderr.take().expect("the output should be piped"))
-        .read_line(&mut said)
+        .read_line(&mut first_error)
         .expect("the framework should print an error");
     hello.kill().expect("the process should be killed");
     end_of(&mut hello).expect("the process should exit");
-    assert!(said.contains("could not verify the") && said.contains("master.mezzo"), "{said}");
+    assert!(
+        first_error.contains("could not verify the") && first_error.contains("master.mezzo"),
+        "{first_error}"
+    );
 }

@@ -68,7 +68,13 @@ impl Answer {
     }
 }
 
-fn ask(address: &str, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+fn send_request(
+    address: &str,
+    method: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: &[u8],
+) -> Answer {
     let mut stream = TcpStream::connect(address).expect("connect should succeed");
     stream.set_read_timeout(Some(Duration::from_secs(60))).expect("the timeout should be set");
     let mut head = format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\n");
@@ -98,13 +104,13 @@ fn ask(address: &str, method: &str, path: &str, headers: &[(&str, &str)], body: 
 }
 
 fn get(address: &str, path: &str) -> Answer {
-    ask(address, "GET", path, &[], b"")
+    send_request(address, "GET", path, &[], b"")
 }
 
 /// Sends a v1 call as JSON.
 fn call(address: &str, call: Value) -> Answer {
     let headers = [("Content-Type", "application/json"), ("Accept", "application/json")];
-    ask(address, "POST", "/api/v1", &headers, call.to_string().as_bytes())
+    send_request(address, "POST", "/api/v1", &headers, call.to_string().as_bytes())
 }
 
 /// Sends a v1 call as protobuf.
@@ -112,7 +118,7 @@ fn call_protobuf(address: &str, kind: call::Type) -> Response {
     let call = Call { r#type: Some(kind as i32), ..Call::default() };
     let kind = "application/x-protobuf";
     let headers = [("Content-Type", kind), ("Accept", kind)];
-    let answer = ask(address, "POST", "/api/v1", &headers, &call.encode_to_vec());
+    let answer = send_request(address, "POST", "/api/v1", &headers, &call.encode_to_vec());
     assert_eq!((answer.code, answer.header("content-type")), (200, kind));
     Response::decode(&*answer.body()).expect("the response should decode")
 }
@@ -238,10 +244,10 @@ fn master_serves_legacy_endpoints() {
     let script = script.text();
     assert!(script.starts_with("show({") && script.ends_with("});"), "{script}");
     assert_eq!(get(address, "/state?jsonp=alert(1)").code, 400);
-    assert_eq!(ask(address, "POST", "/state", &[], b"").code, 200);
-    let packed = ask(address, "GET", "/state", &[("Accept-Encoding", "gzip")], b"");
-    assert_eq!(packed.header("content-encoding"), "gzip");
-    assert!(packed.body().starts_with(&[0x1f, 0x8b]));
+    assert_eq!(send_request(address, "POST", "/state", &[], b"").code, 200);
+    let compressed = send_request(address, "GET", "/state", &[("Accept-Encoding", "gzip")], b"");
+    assert_eq!(compressed.header("content-encoding"), "gzip");
+    assert!(compressed.body().starts_with(&[0x1f, 0x8b]));
 }
 
 #[test]
@@ -289,7 +295,7 @@ struct Mirror {
 }
 
 impl Mirror {
-    fn note(&mut self, event: Event) {
+    fn apply(&mut self, event: Event) {
         self.kinds.push(event.r#type());
         if let Some(state) = event.subscribed.and_then(|subscribed| subscribed.get_state) {
             for task in state.get_tasks.map(|tasks| tasks.tasks).unwrap_or_default() {
@@ -302,15 +308,15 @@ impl Mirror {
         }
         if let Some(updated) = event.task_updated {
             let state = updated.state();
-            let known = self
+            let stored_state = self
                 .tasks
                 .get_mut(&updated.status.task_id.value)
                 .expect("an updated task should have been added before");
-            *known = state;
+            *stored_state = state;
         }
     }
 
-    fn is(&self, name: &str, state: TaskState) -> bool {
+    fn has_state(&self, name: &str, state: TaskState) -> bool {
         self.tasks.get(name) == Some(&state)
     }
 }
@@ -321,7 +327,8 @@ fn subscribers_receive_events_in_json_protobuf_and_grpc() {
     let address = cluster.address().to_owned();
     let streams = ["application/json", "application/x-protobuf"].map(|kind| {
         let headers = [("Content-Type", "application/json"), ("Accept", kind)];
-        let stream = ask(&address, "POST", "/api/v1", &headers, br#"{"type":"SUBSCRIBE"}"#);
+        let stream =
+            send_request(&address, "POST", "/api/v1", &headers, br#"{"type":"SUBSCRIBE"}"#);
         assert_eq!((stream.code, stream.header("content-type")), (200, kind));
         assert_eq!(stream.header("transfer-encoding"), "chunked");
         stream
@@ -335,19 +342,19 @@ fn subscribers_receive_events_in_json_protobuf_and_grpc() {
     for mut stream in streams {
         let json = stream.header("content-type") == "application/json";
         let (mut decoder, mut mirror) = (Decoder::new(1 << 20), Mirror::default());
-        while !mirror.is("db", TaskState::TaskKilled) {
+        while !mirror.has_state("db", TaskState::TaskKilled) {
             decoder.push(&stream.chunk());
             while let Some(record) =
                 decoder.next_record().expect("the stream should be valid RecordIO")
             {
-                mirror.note(match json {
+                mirror.apply(match json {
                     true => mezzo_proto::json::from_slice(&record).expect("the JSON should parse"),
                     false => Event::decode(record).expect("the event should decode"),
                 });
             }
         }
         assert_eq!(mirror.kinds[0], event::Type::Subscribed);
-        assert!(mirror.is("web", TaskState::TaskRunning));
+        assert!(mirror.has_state("web", TaskState::TaskRunning));
         for kind in [event::Type::TaskAdded, event::Type::TaskUpdated, event::Type::FrameworkAdded]
         {
             assert!(mirror.kinds.contains(&kind), "{kind:?} in {:?}", mirror.kinds);
@@ -375,7 +382,7 @@ fn subscribers_receive_events_in_json_protobuf_and_grpc() {
             .expect("the event stream should open")
             .into_inner();
         let mut mirror = Mirror::default();
-        mirror.note(
+        mirror.apply(
             events
                 .message()
                 .await
@@ -383,11 +390,11 @@ fn subscribers_receive_events_in_json_protobuf_and_grpc() {
                 .expect("the stream should stay open"),
         );
         assert_eq!(mirror.kinds, [event::Type::Subscribed]);
-        assert!(mirror.is("web", TaskState::TaskRunning));
+        assert!(mirror.has_state("web", TaskState::TaskRunning));
         let killed = cluster.mezzo(&["kill", "web"]).expect("mezzo should run");
         assert!(killed.status.success(), "{}", String::from_utf8_lossy(&killed.stderr));
-        while !mirror.is("web", TaskState::TaskKilled) {
-            mirror.note(
+        while !mirror.has_state("web", TaskState::TaskKilled) {
+            mirror.apply(
                 events
                     .message()
                     .await
@@ -408,7 +415,7 @@ fn subscriber_limit_disconnects_oldest() {
     let subscribe = || {
         let headers = [("Content-Type", "application/json")];
         let body = br#"{"type":"SUBSCRIBE"}"#;
-        let mut stream = ask(cluster.address(), "POST", "/api/v1", &headers, body);
+        let mut stream = send_request(cluster.address(), "POST", "/api/v1", &headers, body);
         assert!(String::from_utf8_lossy(&stream.chunk()).contains("SUBSCRIBED"));
         stream
     };

@@ -10,7 +10,7 @@ use mezzo_tests::{Cluster, Masters, Options};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::failover::has_agent;
+use crate::failover::wait_for_agent;
 use crate::framework::{Probe, task};
 
 /// A master of the older release.
@@ -46,47 +46,47 @@ async fn rolling_upgrade_raises_format_and_keeps_tasks() {
     let older = OlderRelease::find();
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
     let list = masters.addresses();
-    let newer = ["--initial-cluster", &list, "--root-submissions"];
+    let common_flags = ["--initial-cluster", &list, "--root-submissions"];
     for index in 0..3 {
         masters.set_program(index, older.program.clone());
         masters
-            .start(index, &[&newer[..], &older.flags].concat())
+            .start(index, &[&common_flags[..], &older.flags].concat())
             .expect("the process should start");
     }
     masters.leader().expect("a master should be leader");
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     cluster.set_master(&list);
     cluster.start_agent_alone().expect("the agent should start");
-    has_agent(&mut masters);
+    wait_for_agent(&mut masters);
     let mut probe = Probe::connect(&cluster).await;
-    let go = cluster.directory().join("go");
-    let waits = format!("while [ ! -e {} ]; do sleep 0.05; done; exit 5", go.display());
-    probe.launch(task("sleeper").shell(&waits));
+    let go_file = cluster.directory().join("go");
+    let script = format!("while [ ! -e {} ]; do sleep 0.05; done; exit 5", go_file.display());
+    probe.launch(task("sleeper").shell(&script));
     probe.until_running("sleeper").await;
 
     for index in 0..3 {
-        let seen = masters
+        let reported = masters
             .wait("the masters to report their formats", formats)
             .expect("the wait should succeed");
         assert!(
-            seen.iter().all(|(_, _, format)| *format == 1),
-            "the format should stay 1 with {index} upgraded masters: {seen:?}"
+            reported.iter().all(|(_, _, format)| *format == 1),
+            "the format should stay 1 with {index} upgraded masters: {reported:?}"
         );
         masters.end(index, Signal::SIGTERM).expect("the master should exit");
         masters.set_program(index, None);
-        masters.start(index, &newer).expect("the newer master should start");
+        masters.start(index, &common_flags).expect("the newer master should start");
         masters.leader().expect("a master should be leader");
-        has_agent(&mut masters);
+        wait_for_agent(&mut masters);
         let status = probe.run_on_new_offers(&format!("beside-{index}"), "true").await;
         assert_eq!(status.state(), TaskState::TaskFinished, "{}", masters.logs());
     }
     masters
         .wait("the cluster's format to be upgraded", |masters| {
             let all = formats(masters)?;
-            let risen = |(release, known, format): &(Value, u64, u64)| {
-                release.is_string() && (*known, *format) == (2, 2)
+            let is_upgraded = |(release, supported, format): &(Value, u64, u64)| {
+                release.is_string() && (*supported, *format) == (2, 2)
             };
-            (all.len() == 3 && all.iter().all(risen)).then_some(())
+            (all.len() == 3 && all.iter().all(is_upgraded)).then_some(())
         })
         .expect("the wait should succeed");
 
@@ -95,7 +95,7 @@ async fn rolling_upgrade_raises_format_and_keeps_tasks() {
     let old = (leader + 1) % 3;
     masters.end(old, Signal::SIGTERM).expect("the master should exit");
     masters.set_program(old, older.program.clone());
-    let flags = [&newer[..], &older.flags].concat();
+    let flags = [&common_flags[..], &older.flags].concat();
     let refused =
         masters.startup_error(old, &[], &flags).expect("the master should refuse to start");
     assert!(refused.contains("format 2"), "{refused}");
@@ -107,8 +107,8 @@ async fn rolling_upgrade_raises_format_and_keeps_tasks() {
     assert!(refused.contains("the cluster uses registry format 2"), "{refused}");
 
     assert!(probe.end_of("sleeper").is_none(), "the task should still be running");
-    std::fs::write(&go, "").expect("the write should succeed");
-    let status = probe.ending("sleeper").await;
+    std::fs::write(&go_file, "").expect("the write should succeed");
+    let status = probe.until_ended("sleeper").await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
     let ends = probe.updates["sleeper"].iter().filter(|s| mezzo_sdk::is_terminal(s.state()));
     assert_eq!(ends.count(), 1);

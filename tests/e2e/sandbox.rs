@@ -17,16 +17,16 @@ fn options(agent_flags: &[&str]) -> Options {
 }
 
 /// Agent flags that remove the sandboxes of ended tasks immediately.
-const GREEDY: [&str; 4] = ["--gc-delay", "1ms", "--disk-watch-interval", "100ms"];
+const IMMEDIATE_GC: [&str; 4] = ["--gc-delay", "1ms", "--disk-watch-interval", "100ms"];
 
 /// Returns the sandboxes of a task under all agent ids.
 pub(crate) fn sandboxes(cluster: &Cluster, task: &str) -> Vec<PathBuf> {
-    let below = |path: PathBuf| {
+    let children = |path: PathBuf| {
         std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path())
     };
-    below(cluster.agent_work_dir().join("slaves"))
-        .flat_map(|agent| below(agent.join("frameworks")))
-        .flat_map(|framework| below(framework.join("executors").join(task).join("runs")))
+    children(cluster.agent_work_dir().join("slaves"))
+        .flat_map(|agent| children(agent.join("frameworks")))
+        .flat_map(|framework| children(framework.join("executors").join(task).join("runs")))
         .filter(|path| !path.ends_with("latest"))
         .collect()
 }
@@ -76,19 +76,19 @@ async fn rotation_does_not_lose_or_duplicate_lines() {
     let flags = ["--task-log-max-size", "256KB", "--task-log-files", "100"];
     let mut cluster = Cluster::start(options(&flags)).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    let go = cluster.directory().join("go");
+    let go_file = cluster.directory().join("go");
     let script = format!(
         "while [ ! -e {} ]; do sleep 0.02; done; i=0; while [ $i -lt 60 ]; do \
          seq -f 'line %.0f' $((i*20000+1)) $(((i+1)*20000)); i=$((i+1)); sleep 0.1; done",
-        go.display()
+        go_file.display()
     );
     probe.launch(task("writer").shell(&script));
     probe.until_running("writer").await;
     let follower =
         cluster.mezzo_in_background(&["logs", "-f", "writer"]).expect("mezzo should start");
     let follower = tokio::task::spawn_blocking(move || output_of(follower));
-    std::fs::write(&go, "").expect("the write should succeed");
-    let status = probe.ending("writer").await;
+    std::fs::write(&go_file, "").expect("the write should succeed");
+    let status = probe.until_ended("writer").await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
 
     let expected: Vec<u8> =
@@ -96,23 +96,23 @@ async fn rotation_does_not_lose_or_duplicate_lines() {
     let sandbox = sandboxes(&cluster, "writer").pop().expect("a sandbox should exist");
     // Poll until the files are complete. On a slow disk, log rotation may still be creating and renaming them.
     let complete = |_: &Cluster| {
-        let piece = |number| std::fs::read(sandbox.join(format!("stdout.{number}")));
-        let mut kept = Vec::from_iter((1..).map_while(|number| piece(number).ok()));
-        let pieces = kept.len();
-        kept.reverse();
-        kept.push(std::fs::read(sandbox.join("stdout")).ok()?);
-        (kept.concat() == expected).then_some(pieces)
+        let read_rotated = |number| std::fs::read(sandbox.join(format!("stdout.{number}")));
+        let mut contents = Vec::from_iter((1..).map_while(|number| read_rotated(number).ok()));
+        let rotated_files = contents.len();
+        contents.reverse();
+        contents.push(std::fs::read(sandbox.join("stdout")).ok()?);
+        (contents.concat() == expected).then_some(rotated_files)
     };
-    let pieces = cluster
+    let rotated_files = cluster
         .wait("the files to have every line once", complete)
         .expect("the wait should succeed");
-    assert!(pieces >= 10, "expected at least 10 log files, found {pieces}");
+    assert!(rotated_files >= 10, "expected at least 10 log files, found {rotated_files}");
     let followed =
         follower.await.expect("the log follower should not panic").expect("mezzo logs should exit");
-    let told = String::from_utf8_lossy(&followed.stderr).into_owned();
+    let stderr = String::from_utf8_lossy(&followed.stderr).into_owned();
     assert!(
         followed.stdout == expected,
-        "`mezzo logs -f` printed wrong output, {} bytes: {told}",
+        "`mezzo logs -f` printed wrong output, {} bytes: {stderr}",
         followed.stdout.len()
     );
     let later = cluster.mezzo(&["logs", "writer"]).expect("mezzo should run");
@@ -127,14 +127,14 @@ async fn output_is_bounded_and_follower_survives_agent_restart() {
     let flags = ["--task-log-max-size", "64KB", "--task-log-files", "2"];
     let mut cluster = Cluster::start(options(&flags)).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    let go = cluster.directory().join("go");
+    let go_file = cluster.directory().join("go");
     // Before each write, the task waits for a file that the test creates once `mezzo logs -f` has caught up. Log
     // rotation therefore only deletes output that was already read.
     let script = format!(
         "for i in 1 2 3 4 5; do while [ ! -e {go}.$i ]; do sleep 0.02; done; \
          head -c 60000 /dev/zero | tr '\\0' a; done; \
          while [ ! -e {go} ]; do sleep 0.02; done; echo end",
-        go = go.display()
+        go = go_file.display()
     );
     probe.launch(task("chatty").shell(&script));
     probe.until_running("chatty").await;
@@ -142,29 +142,30 @@ async fn output_is_bounded_and_follower_survives_agent_restart() {
         cluster.mezzo_in_background(&["logs", "-f", "chatty"]).expect("mezzo should start");
     let mut output = follower.stdout.take().expect("the output should be piped");
     let mut followed = vec![0; 300_000];
-    for (i, piece) in followed.chunks_mut(60_000).enumerate() {
-        std::fs::write(format!("{}.{}", go.display(), i + 1), "")
+    for (i, chunk) in followed.chunks_mut(60_000).enumerate() {
+        std::fs::write(format!("{}.{}", go_file.display(), i + 1), "")
             .expect("the write should succeed");
-        output.read_exact(piece).expect("the task's output should arrive");
+        output.read_exact(chunk).expect("the task's output should arrive");
     }
     let sandbox = sandboxes(&cluster, "chatty").pop().expect("a sandbox should exist");
     let rotated = |_: &Cluster| sandbox.join("stdout.2").exists().then_some(());
     cluster.wait("two rotations", rotated).expect("the wait should succeed");
     cluster.kill_agent().expect("the agent should be killed");
     cluster.start_agent().expect("the agent should restart");
-    std::fs::write(&go, "").expect("the write should succeed");
-    probe.ending("chatty").await;
+    std::fs::write(&go_file, "").expect("the write should succeed");
+    probe.until_ended("chatty").await;
     output.read_to_end(&mut followed).expect("the stream should be read to its end");
     let ended = output_of(follower).expect("the process should exit");
-    let told = String::from_utf8_lossy(&ended.stderr).into_owned();
+    let stderr = String::from_utf8_lossy(&ended.stderr).into_owned();
     let mut expected = vec![b'a'; 300_000];
     expected.extend(b"end\n");
-    assert!(followed == expected, "{} bytes: {told}", followed.len());
+    assert!(followed == expected, "{} bytes: {stderr}", followed.len());
     assert!(
         !sandbox.join("stdout.3").exists(),
         "rotation should keep only the configured number of files"
     );
-    let size = |name: &str| std::fs::metadata(sandbox.join(name)).map_or(0, |facts| facts.len());
+    let size =
+        |name: &str| std::fs::metadata(sandbox.join(name)).map_or(0, |metadata| metadata.len());
     assert!(size("stdout.1") <= 64 << 10 && size("stdout.2") <= 64 << 10);
 }
 
@@ -183,16 +184,16 @@ async fn gc_removes_only_sandboxes_of_ended_tasks() {
         );
     }
     // Poll, because the agent schedules a sandbox for removal only after it has sent the task's terminal update.
-    let filed =
+    let scheduled =
         |cluster: &Cluster| (metric(cluster, "gc/path_removals_pending") >= 2.0).then_some(());
     cluster
-        .wait("both sandboxes to be scheduled for removal", filed)
+        .wait("both sandboxes to be scheduled for removal", scheduled)
         .expect("the wait should succeed");
-    let allowed = metric(&cluster, "slave/executor_directory_max_allowed_age_secs");
-    assert!(allowed > 0.0 && allowed < 0.9 * 604_800.0 + 1.0, "{allowed}");
+    let max_age_secs = metric(&cluster, "slave/executor_directory_max_allowed_age_secs");
+    assert!(max_age_secs > 0.0 && max_age_secs < 0.9 * 604_800.0 + 1.0, "{max_age_secs}");
     // A restarted agent rediscovers the sandboxes and knows which are still in use.
     cluster.kill_agent().expect("the agent should be killed");
-    cluster.set_agent_flags(&GREEDY);
+    cluster.set_agent_flags(&IMMEDIATE_GC);
     cluster.start_agent().expect("the agent should restart");
     for name in ["one", "two"] {
         cluster
@@ -246,7 +247,7 @@ async fn files_of_earlier_agent_id_are_readable_until_gc() {
         assert_eq!((code, body.as_str()), (200, "from before\n"), "{path}");
     }
     cluster.kill_agent().expect("the agent should be killed");
-    cluster.set_agent_flags(&GREEDY);
+    cluster.set_agent_flags(&IMMEDIATE_GC);
     cluster.start_agent().expect("the agent should restart");
     let gone = |_: &Cluster| (!sandbox.ancestors().nth(6).is_some_and(Path::exists)).then_some(());
     cluster
@@ -263,10 +264,13 @@ async fn files_endpoints_behave_like_mesos() {
     let status = probe.run(task("t").shell(script)).await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
     let text: String = (1..=30_000).map(|number| format!("{number}\n")).collect();
-    let real = sandboxes(&cluster, "t").pop().expect("a sandbox should exist");
-    let framework = probe_framework(&real);
-    let container =
-        real.file_name().expect("the path should have a file name").to_string_lossy().into_owned();
+    let sandbox = sandboxes(&cluster, "t").pop().expect("a sandbox should exist");
+    let framework = framework_id_of(&sandbox);
+    let container = sandbox
+        .file_name()
+        .expect("the path should have a file name")
+        .to_string_lossy()
+        .into_owned();
     let runs = format!("/frameworks/{framework}/executors/t/runs");
     let json = |path: &str| -> serde_json::Value {
         let (code, body) = get(&cluster, path);
@@ -274,18 +278,18 @@ async fn files_endpoints_behave_like_mesos() {
         serde_json::from_str(&body).expect("the JSON should parse")
     };
     for prefix in ["", "/slave(1)"] {
-        for place in
-            [format!("{runs}/latest"), format!("{runs}/{container}"), real.display().to_string()]
+        for directory in
+            [format!("{runs}/latest"), format!("{runs}/{container}"), sandbox.display().to_string()]
         {
             for suffix in ["", ".json"] {
-                let listing = json(&format!("{prefix}/files/browse{suffix}?path={place}"));
+                let listing = json(&format!("{prefix}/files/browse{suffix}?path={directory}"));
                 let entries = listing.as_array().expect("the JSON value should be an array");
-                let named = |name: &str| {
-                    let path = format!("{place}/{name}");
+                let entry_named = |name: &str| {
+                    let path = format!("{directory}/{name}");
                     let found = entries.iter().find(|entry| entry["path"] == path.as_str());
                     found.unwrap_or_else(|| panic!("no {path} in {listing}")).clone()
                 };
-                let stdout = named("stdout");
+                let stdout = entry_named("stdout");
                 assert_eq!(stdout["size"], text.len());
                 assert_eq!(stdout["mode"], "-rw-r--r--");
                 assert_eq!(
@@ -293,7 +297,9 @@ async fn files_endpoints_behave_like_mesos() {
                     (Some("root"), Some(1))
                 );
                 assert!(stdout["mtime"].as_u64().is_some_and(|seconds| seconds > 1_600_000_000));
-                assert!(named("sub")["mode"].as_str().is_some_and(|mode| mode.starts_with('d')));
+                assert!(
+                    entry_named("sub")["mode"].as_str().is_some_and(|mode| mode.starts_with('d'))
+                );
             }
         }
     }
@@ -308,16 +314,16 @@ async fn files_endpoints_behave_like_mesos() {
         Some(65536),
         "a read should return at most 16 pages"
     );
-    let (_, called) =
+    let (_, script) =
         get(&cluster, &format!("/files/read?path={stdout}&offset=0&length=2&jsonp=show"));
-    assert!(called.starts_with("show({") && called.ends_with("});"), "{called}");
+    assert!(script.starts_with("show({") && script.ends_with("});"), "{script}");
     assert_eq!(get(&cluster, &format!("/files/download?path={stdout}")), (200, text.clone()));
     let inner = format!("/files/download?path={runs}/latest/sub/a%20b");
     assert_eq!(get(&cluster, &inner), (200, "inner\n".to_owned()));
     let debug = json("/files/debug");
-    assert_eq!(debug[format!("{runs}/latest")], real.display().to_string().as_str(), "{debug}");
+    assert_eq!(debug[format!("{runs}/latest")], sandbox.display().to_string().as_str(), "{debug}");
 
-    for (path, code, sentence) in [
+    for (path, code, fragment) in [
         ("/files/browse".to_owned(), 400, "Expecting 'path=value' in query"),
         (format!("/files/read?path={stdout}&offset=-2"), 400, "Negative offset"),
         (format!("/files/read?path={stdout}&offset=x"), 400, "Failed to parse offset"),
@@ -339,7 +345,7 @@ async fn files_endpoints_behave_like_mesos() {
         ("/files/nonsense?path=/".to_owned(), 404, "no endpoint"),
     ] {
         let (got, body) = get(&cluster, &path);
-        assert!(got == code && body.contains(sentence), "{path}: {got} {body}");
+        assert!(got == code && body.contains(fragment), "{path}: {got} {body}");
     }
     assert_eq!(
         request(&cluster, "POST", "/files/browse", "").0,
@@ -356,17 +362,17 @@ async fn files_endpoints_behave_like_mesos() {
     assert_eq!(code, 200);
     let infos = &listed["list_files"]["file_infos"];
     assert_eq!(infos[0]["path"], format!("{runs}/latest/sub/a b").as_str(), "{listed}");
-    let (code, piece) = call(format!(
+    let (code, response) = call(format!(
         r#"{{"type":"READ_FILE","read_file":{{"path":"{stdout}","offset":2,"length":4}}}}"#
     ));
-    assert_eq!((code, &piece["read_file"]["data"]), (200, &"MgozCg==".into()), "{piece}");
-    assert_eq!(piece["read_file"]["size"].as_u64(), Some(text.len() as u64), "{piece}");
+    assert_eq!((code, &response["read_file"]["data"]), (200, &"MgozCg==".into()), "{response}");
+    assert_eq!(response["read_file"]["size"].as_u64(), Some(text.len() as u64), "{response}");
     let (code, _) =
         call(r#"{"type":"READ_FILE","read_file":{"path":"/none","offset":0}}"#.to_owned());
     assert_eq!(code, 404);
 }
 
-fn probe_framework(sandbox: &Path) -> String {
+fn framework_id_of(sandbox: &Path) -> String {
     let name = sandbox
         .ancestors()
         .nth(4)
@@ -393,14 +399,14 @@ async fn cli_lists_prints_and_copies_files() {
     assert_eq!((&rows[0]["name"], &rows[0]["size_bytes"]), (&"file".into(), &6.into()));
     assert_eq!(mezzo(&["fs", "t", "sub/file"]).1, "inner\n");
     let directory = cluster.directory().display().to_string();
-    let (code, _, told) = mezzo(&["cp", "t:sub/file", &directory]);
-    assert_eq!(code, Some(0), "{told}");
-    assert!(told.contains("6 bytes"), "{told}");
+    let (code, _, stderr) = mezzo(&["cp", "t:sub/file", &directory]);
+    assert_eq!(code, Some(0), "{stderr}");
+    assert!(stderr.contains("6 bytes"), "{stderr}");
     let copied =
         std::fs::read(cluster.directory().join("file")).expect("the file should be readable");
     assert_eq!(copied, b"inner\n");
     assert_eq!(mezzo(&["cp", "t:stdout", "-"]).1, "out\n");
-    for (arguments, sentence) in [
+    for (arguments, fragment) in [
         (["fs", "t", "none"], "no such file or directory"),
         (["fs", "t", "pipe"], "a pipe"),
         (["fs", "t", "../../latest"], "out of the sandbox"),
@@ -409,6 +415,6 @@ async fn cli_lists_prints_and_copies_files() {
         (["fs", "nobody", "x"], "nobody"),
     ] {
         let (code, _, error) = mezzo(&arguments);
-        assert!(code == Some(1) && error.contains(sentence), "{arguments:?}: {error}");
+        assert!(code == Some(1) && error.contains(fragment), "{arguments:?}: {error}");
     }
 }

@@ -48,7 +48,7 @@ pub(crate) fn keeps_one_task_running(service: impl Fn(&str, &Path) -> Command) {
     };
     // Reads the first status update that the example framework prints. Returns the task id and the stdout reader. The
     // caller must keep the reader, because the framework exits if its stdout is closed.
-    let hears_of = |service: &mut Child| {
+    let read_first_update = |service: &mut Child| {
         let mut output = BufReader::new(service.stdout.take().expect("the output should be piped"));
         let mut line = String::new();
         output.read_line(&mut line).expect("the service should print an update");
@@ -56,12 +56,12 @@ pub(crate) fn keeps_one_task_running(service: impl Fn(&str, &Path) -> Command) {
         (task.to_owned(), output)
     };
     let mut first = start();
-    let (task, _) = hears_of(&mut first);
+    let (task, _) = read_first_update(&mut first);
     first.kill().expect("the process should be killed");
     end_of(&mut first).expect("the process should exit");
 
     let mut second = start();
-    let (found, _output) = hears_of(&mut second);
+    let (found, _output) = read_first_update(&mut second);
     assert_eq!(found, task);
     let running = |cluster: &Cluster| {
         let tasks = cluster.get(cluster.address(), "/tasks").expect("GET should succeed");
@@ -161,7 +161,7 @@ async fn all_transports_return_same_responses() {
 }
 
 /// Runs the SDK's example of a custom executor over `transport`, and checks that its tasks finish.
-pub(crate) fn sleepers(cluster: &Cluster, transport: &str) {
+pub(crate) fn run_executor_example(cluster: &Cluster, transport: &str) {
     let program = binary("examples/executor")
         .expect("the example should be built by `cargo build -p mezzo-sdk --examples`");
     let mut command = Command::new(program);
@@ -180,12 +180,18 @@ pub(crate) fn sleepers(cluster: &Cluster, transport: &str) {
 
 #[test]
 fn executor_runs_tasks_over_grpc() {
-    sleepers(&Cluster::start(Options::default()).expect("the cluster should start"), "grpc");
+    run_executor_example(
+        &Cluster::start(Options::default()).expect("the cluster should start"),
+        "grpc",
+    );
 }
 
 #[test]
 fn executor_runs_tasks_over_http() {
-    sleepers(&Cluster::start(Options::default()).expect("the cluster should start"), "http");
+    run_executor_example(
+        &Cluster::start(Options::default()).expect("the cluster should start"),
+        "http",
+    );
 }
 
 #[test]

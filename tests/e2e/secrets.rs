@@ -13,23 +13,23 @@ use nix::sys::signal::Signal;
 use crate::framework::{Probe, task};
 use crate::http::{JSON, request_to};
 
-const SENT: &str = "correct-horse-battery";
-const KEPT: &str = "staple-of-the-operator";
-/// `SENT` in base64, as JSON encodes bytes.
-const SENT_IN_JSON: &str = "Y29ycmVjdC1ob3JzZS1iYXR0ZXJ5";
+const INLINE_SECRET: &str = "correct-horse-battery";
+const STORED_SECRET: &str = "staple-of-the-operator";
+/// `INLINE_SECRET` in base64, as JSON encodes bytes.
+const INLINE_SECRET_BASE64: &str = "Y29ycmVjdC1ob3JzZS1iYXR0ZXJ5";
 
 fn has_secret(bytes: &[u8]) -> bool {
     let text = String::from_utf8_lossy(bytes);
-    [SENT, KEPT, SENT_IN_JSON].iter().any(|secret| text.contains(secret))
+    [INLINE_SECRET, STORED_SECRET, INLINE_SECRET_BASE64].iter().any(|secret| text.contains(secret))
 }
 
 /// Collects all files below `directory` that contain a secret. Files deleted during the scan are skipped.
-fn with_secrets(directory: &Path, found: &mut Vec<String>) {
+fn find_files_with_secrets(directory: &Path, found: &mut Vec<String>) {
     for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let path = entry.path();
         let Ok(kind) = entry.file_type() else { continue };
         if kind.is_dir() {
-            with_secrets(&path, found);
+            find_files_with_secrets(&path, found);
         } else if kind.is_file() && has_secret(&std::fs::read(&path).unwrap_or_default()) {
             found.push(path.display().to_string());
         }
@@ -38,13 +38,15 @@ fn with_secrets(directory: &Path, found: &mut Vec<String>) {
 
 #[tokio::test]
 async fn secrets_are_visible_only_to_task() {
-    let kept = tempfile::tempdir().expect("a temporary directory should be created");
-    std::fs::set_permissions(kept.path(), PermissionsExt::from_mode(0o700))
+    let secrets_dir = tempfile::tempdir().expect("a temporary directory should be created");
+    std::fs::set_permissions(secrets_dir.path(), PermissionsExt::from_mode(0o700))
         .expect("chmod should succeed");
-    std::fs::create_dir_all(kept.path().join("all/db")).expect("the directory should be created");
-    std::fs::write(kept.path().join("all/db/password"), KEPT).expect("the write should succeed");
+    std::fs::create_dir_all(secrets_dir.path().join("all/db"))
+        .expect("the directory should be created");
+    std::fs::write(secrets_dir.path().join("all/db/password"), STORED_SECRET)
+        .expect("the write should succeed");
     let options = Options {
-        agent_flags: vec![format!("--secrets={}", kept.path().display())],
+        agent_flags: vec![format!("--secrets={}", secrets_dir.path().display())],
         // Leaks are most likely in rarely read log lines, so enable all of them, also for libraries.
         environment: vec![("RUST_LOG".to_owned(), "trace".to_owned())],
         ..Options::default()
@@ -56,43 +58,43 @@ async fn secrets_are_visible_only_to_task() {
     let script = format!(
         "[ \"$SENT\" = \"$(cat creds/sent)\" ] && [ ${{#SENT}} = {} ] && [ \"$KEPT\" = \"$(cat kept)\" ] && [ ${{#KEPT}} = {} ] || exit 3
          echo $$ >{}; sleep 1000",
-        SENT.len(),
-        KEPT.len(),
+        INLINE_SECRET.len(),
+        STORED_SECRET.len(),
         ready.display(),
     );
-    let knowing = task("knows")
+    let task_with_secrets = task("knows")
         .shell(script)
-        .secret("SENT", Secret::value(SENT))
+        .secret("SENT", Secret::value(INLINE_SECRET))
         .secret("KEPT", Secret::named("db/password"))
-        .secret_file("creds/sent", Secret::value(SENT))
+        .secret_file("creds/sent", Secret::value(INLINE_SECRET))
         .secret_file("kept", Secret::named("db/password"));
-    probe.launch(knowing);
+    probe.launch(task_with_secrets);
     let is_ready = || std::fs::read_to_string(&ready).is_ok_and(|pid| pid.ends_with('\n'));
     probe.until_seen("the task to have its secrets", is_ready).await;
 
     // The APIs show that secrets exist, but not their values.
-    let mut said = String::new();
+    let mut responses = String::new();
     for (address, paths) in [
         (cluster.address(), &["/state", "/tasks", "/frameworks"][..]),
         (cluster.agent_address(), &["/state", "/containers"][..]),
     ] {
         for path in paths {
-            said += &request_to(address, "GET", path, &[], b"").body();
+            responses += &request_to(address, "GET", path, &[], b"").body();
         }
         for call in ["GET_STATE", "GET_TASKS", "GET_EXECUTORS"] {
             let call = format!(r#"{{"type":"{call}"}}"#);
-            said += &request_to(address, "POST", "/api/v1", &[JSON], call.as_bytes()).body();
+            responses += &request_to(address, "POST", "/api/v1", &[JSON], call.as_bytes()).body();
         }
     }
-    assert!(said.contains("creds/sent"), "the secret's volume should be shown: {said}");
-    assert!(!has_secret(said.as_bytes()), "{said}");
+    assert!(responses.contains("creds/sent"), "the secret's volume should be shown: {responses}");
+    assert!(!has_secret(responses.as_bytes()), "{responses}");
 
     // Other local users cannot read the secrets from `/proc`.
-    let asked = Command::new("sh")
+    let environments = Command::new("sh")
         .args(["-c", "cat /proc/[0-9]*/environ 2>/dev/null"])
         .uid(65_534)
         .output();
-    assert!(!has_secret(&asked.expect("the command should run").stdout));
+    assert!(!has_secret(&environments.expect("the command should run").stdout));
 
     // No file of master or agent may contain a secret. Kill and restart both first, to also cover the files that they
     // write during recovery.
@@ -106,11 +108,11 @@ async fn secrets_are_visible_only_to_task() {
         })
         .expect("the wait should succeed");
     let mut found = Vec::new();
-    with_secrets(cluster.directory(), &mut found);
+    find_files_with_secrets(cluster.directory(), &mut found);
     assert_eq!(found, [""; 0]);
     assert_eq!(probe.end_of("knows"), None);
     cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
-    with_secrets(cluster.directory(), &mut found);
+    find_files_with_secrets(cluster.directory(), &mut found);
     assert_eq!(found, [""; 0]);
 }
 
@@ -118,8 +120,8 @@ async fn secrets_are_visible_only_to_task() {
 async fn missing_secret_fails_task_with_its_name() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    let lacking = task("lacks").shell("true").secret("A", Secret::named("db/password"));
-    let status = probe.run(lacking).await;
+    let with_missing_secret = task("lacks").shell("true").secret("A", Secret::named("db/password"));
+    let status = probe.run(with_missing_secret).await;
     assert_eq!(status.state(), TaskState::TaskFailed, "{status:?}");
     assert!(
         status.message().contains("secret 'db/password' is referenced"),

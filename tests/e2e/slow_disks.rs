@@ -5,7 +5,7 @@ use std::time::Duration;
 use mezzo_sdk::v1::TaskState;
 use mezzo_tests::{Cluster, Disk, Options, Speed, Throttle};
 
-use crate::disks::{SMALL, assert_expected_exit, create_go_file, script_until_go_file};
+use crate::disks::{SMALL_DISK_MIB, assert_expected_exit, create_go_file, script_until_go_file};
 use crate::framework::{Probe, task};
 
 /// Master and agent consider each other lost after `PINGS` missed pings at this interval.
@@ -29,12 +29,12 @@ fn stuck_for(health: &str) -> Option<f64> {
 
 /// Checks that tasks run normally on a slow disk. Then blocks the disk for longer than the timeout of the pings between
 /// master and agent. Work that needs the disk must wait, but both daemons must keep responding.
-async fn slow(mut cluster: Cluster, daemon: Daemon) {
+async fn check_slow_disk(mut cluster: Cluster, daemon: Daemon) {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
     let throttle =
-        Throttle::put(daemon.pid, &daemon.disk).expect("the disk throttle should be set up");
+        Throttle::attach(daemon.pid, &daemon.disk).expect("the disk throttle should be set up");
     throttle.set(Speed::Slow).expect("the disk speed should be set");
     let status = probe.run(task("slow").shell("exit 3")).await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(3), "{status:?}");
@@ -44,20 +44,20 @@ async fn slow(mut cluster: Cluster, daemon: Daemon) {
     probe.launch(task("waits").shell("exit 4"));
     let address = daemon.address;
     let agent_timeout_s = (PING * (PINGS + 1)).as_secs_f64();
-    let looking = tokio::task::spawn_blocking(move || {
+    let poller = tokio::task::spawn_blocking(move || {
         let health = cluster.wait("the disk to be stuck for a while", |cluster| {
             let health = cluster.get(&address, "/health").ok()?;
             (stuck_for(&health)? > agent_timeout_s).then_some(health)
         });
         (health, cluster.master_metric("master/slaves_active"), cluster, address)
     });
-    let looked = tokio::select! {
+    let polled = tokio::select! {
         // Keep the framework handling events and sending calls while the disk is stuck.
         () = probe.until("nothing", |_| false) => unreachable!(),
-        looked = looking => looked,
+        polled = poller => polled,
     };
     let (health, active, mut cluster, address) =
-        looked.expect("the polling thread should not panic");
+        polled.expect("the polling thread should not panic");
     let health = health.expect("/health should report the stuck disk");
     assert!(health.contains("nothing is lost, no restart is needed"), "{health}");
     assert_eq!(
@@ -69,7 +69,7 @@ async fn slow(mut cluster: Cluster, daemon: Daemon) {
 
     throttle.set(Speed::Full).expect("the disk speed should be set");
     assert_expected_exit(&mut probe, "runs").await;
-    let status = probe.ending("waits").await;
+    let status = probe.until_ended("waits").await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(4), "{status:?}");
     let after = probe.run(task("after").shell("true")).await;
     assert_eq!(after.state(), TaskState::TaskFinished, "{after:?}");
@@ -97,21 +97,23 @@ struct Daemon {
 #[tokio::test]
 async fn slow_agent_disk_delays_but_loses_nothing() {
     let mut cluster = prepare();
-    let disk = Disk::mount(&cluster.agent_work_dir(), SMALL).expect("the test disk should mount");
+    let disk =
+        Disk::mount(&cluster.agent_work_dir(), SMALL_DISK_MIB).expect("the test disk should mount");
     cluster.start_master().expect("the master should start");
     cluster.start_agent().expect("the agent should start");
     let pid = cluster.agent_pid().expect("the agent should be running");
     let address = cluster.agent_address().to_owned();
-    slow(cluster, Daemon { pid, address, disk }).await;
+    check_slow_disk(cluster, Daemon { pid, address, disk }).await;
 }
 
 #[tokio::test]
 async fn slow_master_disk_delays_but_loses_nothing() {
     let mut cluster = prepare();
-    let disk = Disk::mount(&cluster.master_work_dir(), SMALL).expect("the test disk should mount");
+    let disk = Disk::mount(&cluster.master_work_dir(), SMALL_DISK_MIB)
+        .expect("the test disk should mount");
     cluster.start_master().expect("the master should start");
     cluster.start_agent().expect("the agent should start");
     let pid = cluster.master_pid().expect("the master should be running");
     let address = cluster.address().to_owned();
-    slow(cluster, Daemon { pid, address, disk }).await;
+    check_slow_disk(cluster, Daemon { pid, address, disk }).await;
 }

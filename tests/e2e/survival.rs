@@ -12,24 +12,24 @@ use crate::framework::{Probe, task};
 async fn task_survives_agent_crash_with_exact_exit_code() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    let [go, end] = ["go", "end"].map(|name| cluster.directory().join(name));
+    let [go_file, end_file] = ["go", "end"].map(|name| cluster.directory().join(name));
     let until = |file: &Path| format!("while [ ! -e {} ]; do sleep 0.05; done", file.display());
-    probe.launch(task("waits").shell(format!("{}; exit 5", until(&go))));
-    probe.launch(task("ends").shell(format!("{}; exit 6", until(&end))));
+    probe.launch(task("waits").shell(format!("{}; exit 5", until(&go_file))));
+    probe.launch(task("ends").shell(format!("{}; exit 6", until(&end_file))));
     probe.until_running("waits").await;
     probe.until_running("ends").await;
     assert_eq!(cluster.inits().len(), 2);
     cluster.kill_agent().expect("the agent should be killed");
     // Let the task named "ends" exit while the agent is down. Only its `mezzo-init` and the launcher see the exit.
-    std::fs::write(&end, "").expect("the write should succeed");
+    std::fs::write(&end_file, "").expect("the write should succeed");
     let ended = cluster
         .wait("the unwatched task to end", |cluster| (cluster.inits().len() < 2).then_some(()));
     ended.expect("the task should end while the agent is down");
     cluster.start_agent().expect("the agent should restart");
-    let status = probe.ending("ends").await;
+    let status = probe.until_ended("ends").await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(6));
-    std::fs::write(&go, "").expect("the write should succeed");
-    let status = probe.ending("waits").await;
+    std::fs::write(&go_file, "").expect("the write should succeed");
+    let status = probe.until_ended("waits").await;
     assert_eq!(status.state(), TaskState::TaskFailed);
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
 }
@@ -47,7 +47,7 @@ async fn unrecorded_exit_status_comes_from_kernel() {
     let pid = nix::unistd::Pid::from_raw(inits[0].pid);
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGKILL)
         .expect("the kill should succeed");
-    let status = probe.ending("struck").await;
+    let status = probe.until_ended("struck").await;
     assert_eq!(status.state(), TaskState::TaskFailed, "{status:?}");
     assert_eq!(status.termination.and_then(|t| t.signal), Some(9), "{:?}", status.message);
 }
@@ -56,14 +56,14 @@ async fn unrecorded_exit_status_comes_from_kernel() {
 async fn task_survives_master_crash() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    let go = cluster.directory().join("go");
-    let waits = format!("while [ ! -e {} ]; do sleep 0.05; done; exit 5", go.display());
-    probe.launch(task("waits").shell(&waits));
+    let go_file = cluster.directory().join("go");
+    let script = format!("while [ ! -e {} ]; do sleep 0.05; done; exit 5", go_file.display());
+    probe.launch(task("waits").shell(&script));
     probe.until_running("waits").await;
     cluster.kill_master().expect("the master should be killed");
     cluster.start_master().expect("the master should restart");
-    std::fs::write(&go, "").expect("the write should succeed");
-    let status = probe.ending("waits").await;
+    std::fs::write(&go_file, "").expect("the write should succeed");
+    let status = probe.until_ended("waits").await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
     // The cluster has recovered: the agent is offered again.
     let status = probe.run(task("next").shell("true")).await;
@@ -82,7 +82,7 @@ async fn sigterm_leaves_tasks_running_and_sigusr1_ends_them() {
     cluster.start_agent().expect("the agent should restart");
     assert!(probe.end_of("stays").is_none());
     cluster.end_agent(Signal::SIGUSR1).expect("the agent should exit");
-    let status = probe.ending("stays").await;
+    let status = probe.until_ended("stays").await;
     assert_eq!(status.state(), TaskState::TaskLost);
     assert_eq!(status.reason(), mezzo_sdk::v1::task_status::Reason::AgentRemoved);
     let unregistered = cluster.master_metric("master/slave_removals/reason_unregistered");
@@ -110,10 +110,10 @@ fn tasks_are_killed_before_daemons_when_memory_runs_out() {
     // `CAP_SYS_RESOURCE` even root cannot lower the value.
     let mut shell = std::process::Command::new("sh");
     shell.args(["-c", "echo -900 > /proc/self/oom_score_adj; cat /proc/self/oom_score_adj"]);
-    let spared = shell.output().expect("the command should run").stdout;
+    let expected_score = shell.output().expect("the command should run").stdout;
     for pid in [cluster.master_pid(), cluster.agent_pid()] {
         let path = format!("/proc/{}/oom_score_adj", pid.expect("the process should be running"));
-        assert_eq!(std::fs::read(path).expect("the process should be running"), spared);
+        assert_eq!(std::fs::read(path).expect("the process should be running"), expected_score);
     }
     let output =
         cluster.mezzo(&["run", "--", "cat", "/proc/self/oom_score_adj"]).expect("mezzo should run");

@@ -16,17 +16,17 @@ use crate::framework::{Probe, task};
 async fn two_hundred_isolated_tasks_each_finish_once() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    const WORLD: &str = "for n in pid mnt ipc uts; do readlink /proc/self/ns/$n; done; \
+    const PRINT_ISOLATION: &str = "for n in pid mnt ipc uts; do readlink /proc/self/ns/$n; done; \
                          grep -o '[^/]*$' /proc/self/cgroup | sort -u | tail -1; pwd";
     for n in 0..200 {
-        probe.launch(task(&format!("t.{n}")).shell(WORLD));
+        probe.launch(task(&format!("t.{n}")).shell(PRINT_ISOLATION));
     }
     probe
         .until("200 endings", |probe| (0..200).all(|n| probe.end_of(&format!("t.{n}")).is_some()))
         .await;
     // Run one more task as a barrier: any duplicate update of the 200 tasks would arrive before this task ends.
     probe.run(task("after").shell("true")).await;
-    let mut worlds = BTreeSet::new();
+    let mut containers = BTreeSet::new();
     for n in 0..200 {
         let id = format!("t.{n}");
         let updates = &probe.updates[&id];
@@ -46,14 +46,15 @@ async fn two_hundred_isolated_tasks_each_finish_once() {
         assert!(lines[5].contains("/runs/"), "the task should run in its sandbox: {output}");
         // Tell the containers apart by cgroup and sandbox. The inode number of the PID namespace is not unique, because
         // the kernel reuses the numbers of destroyed namespaces.
-        worlds.insert((lines[4].clone(), lines[5].clone()));
+        containers.insert((lines[4].clone(), lines[5].clone()));
         let host = std::fs::read_link("/proc/self/ns/pid").expect("the link should be readable");
         assert_ne!(lines[0], host.to_string_lossy(), "the task should have its own PID namespace");
     }
-    assert_eq!(worlds.len(), 200, "each task should have its own cgroup and sandbox");
+    assert_eq!(containers.len(), 200, "each task should have its own cgroup and sandbox");
     cluster
         .wait("the cgroups to be removed", |cluster| {
-            (cluster.container_cgroups().is_empty() && cluster.accounted() == 0).then_some(())
+            (cluster.container_cgroups().is_empty() && cluster.ebpf_container_count() == 0)
+                .then_some(())
         })
         .expect("the wait should succeed");
 }
@@ -135,9 +136,12 @@ async fn killed_task_gets_sigterm_and_ends_promptly() {
     // Wait until each shell has installed its trap.
     for id in ["handles", "ignores"] {
         let up = || cluster.mezzo(&["logs", id]).is_ok_and(|output| output.stdout == b"up\n");
-        let end = Instant::now() + Duration::from_secs(30);
+        let deadline = Instant::now() + Duration::from_secs(30);
         while !up() {
-            assert!(Instant::now() < end, "task {id} did not install its signal handler in time");
+            assert!(
+                Instant::now() < deadline,
+                "task {id} did not install its signal handler in time"
+            );
         }
     }
     let began = Instant::now();
@@ -146,7 +150,7 @@ async fn killed_task_gets_sigterm_and_ends_promptly() {
         probe.calls.kill(id, None, None).await.expect("KILL should succeed");
     }
     for id in ["default", "handles", "ignores"] {
-        let status = probe.ending(id).await;
+        let status = probe.until_ended(id).await;
         assert_eq!(status.state(), TaskState::TaskKilled, "{status:?}");
     }
     assert!(
@@ -170,7 +174,7 @@ async fn time_limit_fails_task() {
     let mut probe = Probe::connect(&cluster).await;
     probe.limit("late", Duration::from_millis(200));
     probe.launch(task("late").shell("sleep 1000"));
-    let status = probe.ending("late").await;
+    let status = probe.until_ended("late").await;
     assert_eq!(status.state(), TaskState::TaskFailed, "{status:?}");
     assert_eq!(status.reason(), Reason::MaxCompletionTimeReached);
 }
@@ -253,23 +257,23 @@ async fn task_with_endless_grace_period_is_accounted_for_until_teardown_ends_it(
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
     let has_ended = || {
-        let shown = ps();
-        let listed =
+        let ps_output = ps();
+        let containers =
             cluster.get(cluster.agent_address(), "/containers").expect("GET should succeed");
         let is_alive = is_alive();
         assert!(
-            !is_alive || listed.contains("stubborn"),
-            "/containers should still list the task: {listed}"
+            !is_alive || containers.contains("stubborn"),
+            "/containers should still list the task: {containers}"
         );
         assert!(
-            !is_alive || shown.contains("stubborn"),
-            "`mezzo ps` should still list the task: {shown}"
+            !is_alive || ps_output.contains("stubborn"),
+            "`mezzo ps` should still list the task: {ps_output}"
         );
         !is_alive
     };
     next.until_seen("the task to end", has_ended).await;
     next.until_seen("`mezzo ps` to drop the task", || !ps().contains("stubborn")).await;
-    let status = next.ending("next").await;
+    let status = next.until_ended("next").await;
     assert_eq!(
         status.state(),
         TaskState::TaskFinished,

@@ -23,10 +23,10 @@ fn new_build(directory: &Path) -> PathBuf {
 async fn tasks_survive_agent_and_master_upgrade() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    let go = cluster.directory().join("go");
-    let waits = format!("while [ ! -e {} ]; do sleep 0.05; done; exit 5", go.display());
+    let go_file = cluster.directory().join("go");
+    let script = format!("while [ ! -e {} ]; do sleep 0.05; done; exit 5", go_file.display());
     for id in ["first", "second"] {
-        probe.launch(task(id).shell(&waits));
+        probe.launch(task(id).shell(&script));
     }
     for id in ["first", "second"] {
         probe.until_running(id).await;
@@ -50,9 +50,9 @@ async fn tasks_survive_agent_and_master_upgrade() {
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(4));
     assert_eq!(cluster.inits(), before, "the upgrade should not restart the tasks");
 
-    std::fs::write(&go, "").expect("the write should succeed");
+    std::fs::write(&go_file, "").expect("the write should succeed");
     for id in ["first", "second"] {
-        let status = probe.ending(id).await;
+        let status = probe.until_ended(id).await;
         assert_eq!(status.state(), TaskState::TaskFailed);
         assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
         let states: Vec<TaskState> = probe.updates[id].iter().map(|s| s.state()).collect();

@@ -31,11 +31,11 @@ const TRAFFIC: &str = r#"exec perl -MSocket -e '
 '"#;
 
 /// Parses a JSON array and returns its only element.
-fn only(json: &[u8]) -> serde_json::Value {
+fn only_element(json: &[u8]) -> serde_json::Value {
     let list: Vec<serde_json::Value> =
         serde_json::from_slice(json).expect("the JSON should be an array");
-    let [only] = list.try_into().expect("the array should have one element");
-    only
+    let [element] = list.try_into().expect("the array should have one element");
+    element
 }
 
 #[tokio::test]
@@ -49,21 +49,22 @@ async fn all_interfaces_report_same_usage() {
     probe.until_running("hungry").await;
 
     let stats = ["--output", "json", "stats", "--interval", "500ms", "hungry"];
-    let mut held = 0;
+    let mut anon_bytes = 0;
     for _ in 0..60 {
         let output = cluster.mezzo(&stats).expect("mezzo should run");
-        let figures = only(&output.stdout);
-        held = figures["mem_anon_bytes"].as_u64().expect("the memory usage should be a number");
-        let cpus = figures["cpus"].as_f64().expect("the CPU usage should be a number");
-        assert!(cpus <= 0.5, "{figures}");
-        assert_eq!(figures["cpus_limit"], 0.3);
-        assert_eq!(figures["mem_limit_bytes"], 128 << 20);
-        if held >= 20_000_000 && cpus > 0.0 && figures["throttled"].as_f64() > Some(0.0) {
+        let stats_row = only_element(&output.stdout);
+        anon_bytes =
+            stats_row["mem_anon_bytes"].as_u64().expect("the memory usage should be a number");
+        let cpus = stats_row["cpus"].as_f64().expect("the CPU usage should be a number");
+        assert!(cpus <= 0.5, "{stats_row}");
+        assert_eq!(stats_row["cpus_limit"], 0.3);
+        assert_eq!(stats_row["mem_limit_bytes"], 128 << 20);
+        if anon_bytes >= 20_000_000 && cpus > 0.0 && stats_row["throttled"].as_f64() > Some(0.0) {
             break;
         }
-        held = 0;
+        anon_bytes = 0;
     }
-    assert!(held >= 20_000_000, "the task should use 20 MB of memory and be throttled");
+    assert!(anon_bytes >= 20_000_000, "the task should use 20 MB of memory and be throttled");
     let table = cluster.mezzo(&["stats", "hungry"]).expect("mezzo should run");
     let table = String::from_utf8_lossy(&table.stdout).into_owned();
     assert!(table.contains(" of 128 MiB"), "{table}");
@@ -71,14 +72,14 @@ async fn all_interfaces_report_same_usage() {
     let top = cluster
         .mezzo(&["--output", "json", "top", "-n", "1", "-i", "200ms"])
         .expect("mezzo should run");
-    assert_eq!(only(&top.stdout)["task_id"], "hungry");
+    assert_eq!(only_element(&top.stdout)["task_id"], "hungry");
     let top = cluster.mezzo(&["top", "-n", "1", "-i", "200ms"]).expect("mezzo should run");
     let top = String::from_utf8_lossy(&top.stdout).into_owned();
     assert!(top.starts_with("1 task on 1 agent, "), "{top}");
 
     let agent = cluster.agent_address().to_owned();
     for path in ["/monitor/statistics", "/slave(1)/monitor/statistics.json", "/containers"] {
-        let entry = only(cluster.get(&agent, path).expect("GET should succeed").as_bytes());
+        let entry = only_element(cluster.get(&agent, path).expect("GET should succeed").as_bytes());
         assert_eq!(entry["executor_id"], "hungry", "{entry}");
         assert_eq!(entry["statistics"]["mem_limit_bytes"], 128 << 20, "{entry}");
         assert!(entry["statistics"]["cpus_user_time_secs"].as_f64() > Some(0.0), "{entry}");
@@ -91,14 +92,14 @@ async fn all_interfaces_report_same_usage() {
         let value = line.and_then(|line| line.rsplit(' ').next()?.parse::<f64>().ok());
         assert!(value > Some(0.0), "{name}: {line:?}");
     }
-    let over = cluster.mezzo(&["stats", "nobody"]).expect("mezzo should run");
-    let message = String::from_utf8_lossy(&over.stderr).into_owned();
+    let unknown = cluster.mezzo(&["stats", "nobody"]).expect("mezzo should run");
+    let message = String::from_utf8_lossy(&unknown.stderr).into_owned();
     assert!(message.contains("the master knows no task \"nobody\""), "{message}");
 }
 
-/// Returns the value of the first `/metrics` line that starts with `begin`.
-fn metric(metrics: &str, begin: &str) -> Option<f64> {
-    let line = metrics.lines().find(|line| line.starts_with(begin))?;
+/// Returns the value of the first `/metrics` line that starts with `prefix`.
+fn metric(metrics: &str, prefix: &str) -> Option<f64> {
+    let line = metrics.lines().find(|line| line.starts_with(prefix))?;
     line.rsplit(' ').next()?.parse().ok()
 }
 
@@ -113,32 +114,35 @@ async fn ebpf_counters_are_exact() {
     probe.until_running("talker").await;
 
     let stats = ["--output", "json", "stats", "--interval", "100ms", "talker"];
-    let figures = cluster
+    let stats_row = cluster
         .wait("the task to be refused a port", |cluster| {
             let output = cluster.mezzo(&stats).ok()?;
             let failure = String::from_utf8_lossy(&output.stderr);
             assert!(output.status.success(), "{failure}");
-            let figures = only(&output.stdout);
-            (figures["port_denials"] != 0).then_some(figures)
+            let stats_row = only_element(&output.stdout);
+            (stats_row["port_denials"] != 0).then_some(stats_row)
         })
         .expect("the wait should succeed");
     // Each datagram also counts 20 bytes of IPv4 header and 8 bytes of UDP header.
     for direction in ["in", "out"] {
-        assert_eq!(figures[format!("net_ipv4_udp_{direction}_packets")], 1000, "{figures}");
-        assert_eq!(figures[format!("net_ipv4_udp_{direction}_bytes")], 528_000, "{figures}");
-        let tcp = figures[format!("net_ipv4_tcp_{direction}_bytes")].as_u64();
+        assert_eq!(stats_row[format!("net_ipv4_udp_{direction}_packets")], 1000, "{stats_row}");
+        assert_eq!(stats_row[format!("net_ipv4_udp_{direction}_bytes")], 528_000, "{stats_row}");
+        let tcp = stats_row[format!("net_ipv4_tcp_{direction}_bytes")].as_u64();
         // The task owns both ends of the TCP connection. Each direction therefore counts the 1 MiB of data once, plus
         // the headers of data packets and acknowledgements.
-        assert!(tcp > Some(1 << 20) && tcp < Some(2 << 20), "{figures}");
+        assert!(tcp > Some(1 << 20) && tcp < Some(2 << 20), "{stats_row}");
     }
-    let off = figures["features_off"].to_string();
-    assert!(!["network", "ports", "scheduler"].iter().any(|name| off.contains(name)), "{figures}");
-    assert!(figures["run_queue_delay_p99_ns"].as_u64() >= Some(1024), "{figures}");
-    assert!(figures["execs"].as_u64() > Some(0) && figures["denials"] == 1, "{figures}");
-    let denial = &figures["recent_denials"][0];
+    let off = stats_row["features_off"].to_string();
+    assert!(
+        !["network", "ports", "scheduler"].iter().any(|name| off.contains(name)),
+        "{stats_row}"
+    );
+    assert!(stats_row["run_queue_delay_p99_ns"].as_u64() >= Some(1024), "{stats_row}");
+    assert!(stats_row["execs"].as_u64() > Some(0) && stats_row["denials"] == 1, "{stats_row}");
+    let denial = &stats_row["recent_denials"][0];
     let expected = ["bind", "tcp", "ipv4", "perl"].map(Value::from);
-    let told = ["call", "protocol", "family", "command"].map(|name| denial[name].clone());
-    assert_eq!(told, expected, "{figures}");
+    let actual = ["call", "protocol", "family", "command"].map(|name| denial[name].clone());
+    assert_eq!(actual, expected, "{stats_row}");
     assert_eq!((&denial["port"], &denial["enforced"]), (&Value::from(30_999), &Value::from(true)));
 
     let table =
@@ -146,29 +150,31 @@ async fn ebpf_counters_are_exact() {
     let table = String::from_utf8_lossy(&table.stdout).into_owned();
     assert!(table.contains("ago: bind tcp/ipv4 port 30999 by perl (pid "), "{table}");
     let top = ["--output", "json", "top", "-n", "1", "-i", "100ms", "--sort", "net"];
-    let top = only(&cluster.mezzo(&top).expect("mezzo should run").stdout);
+    let top = only_element(&cluster.mezzo(&top).expect("mezzo should run").stdout);
     assert_eq!((&top["denials"], &top["net_ipv4_udp_in_bytes"]), (&1.into(), &528_000.into()));
 
     let agent = cluster.agent_address().to_owned();
-    let entry =
-        only(cluster.get(&agent, "/monitor/statistics").expect("GET should succeed").as_bytes());
+    let entry = only_element(
+        cluster.get(&agent, "/monitor/statistics").expect("GET should succeed").as_bytes(),
+    );
     let statistics = &entry["statistics"];
     let sum = |direction: &str| {
-        let of = |protocol: &str| figures[format!("net_{protocol}_{direction}_bytes")].as_u64();
+        let bytes_of =
+            |protocol: &str| stats_row[format!("net_{protocol}_{direction}_bytes")].as_u64();
         let all = ["ipv4_tcp", "ipv4_udp", "ipv4_other", "ipv6_tcp", "ipv6_udp", "ipv6_other"];
-        all.into_iter().filter_map(of).sum::<u64>()
+        all.into_iter().filter_map(bytes_of).sum::<u64>()
     };
-    for (direction, told) in [("in", "net_rx_bytes"), ("out", "net_tx_bytes")] {
-        let (told, before) = (statistics[told].as_u64().unwrap_or_default(), sum(direction));
-        // The agent's counter (`told`) may be slightly higher than the earlier reading (`before`), because a last TCP
-        // ACK may have arrived in between.
-        assert!((before..before + 1000).contains(&told), "{direction}: {before}, {entry}");
+    for (direction, field) in [("in", "net_rx_bytes"), ("out", "net_tx_bytes")] {
+        let (reported, before) = (statistics[field].as_u64().unwrap_or_default(), sum(direction));
+        // The agent's counter (`reported`) may be slightly higher than the earlier reading (`before`), because a
+        // last TCP ACK may have arrived in between.
+        assert!((before..before + 1000).contains(&reported), "{direction}: {before}, {entry}");
     }
 
     let udp = r#"family="ipv4",protocol="udp",direction="in"}"#;
-    let of_all = format!("mezzo_tasks_network_bytes_total{{{udp}");
+    let total_metric = format!("mezzo_tasks_network_bytes_total{{{udp}");
     let metrics = cluster.get(&agent, "/metrics").expect("GET should succeed");
-    let framework = figures["framework_id"].as_str().expect("the id should be a string");
+    let framework = stats_row["framework_id"].as_str().expect("the id should be a string");
     let labels = format!(r#"framework="{framework}",executor="talker",task="talker",role="*""#);
     let line = format!("mezzo_task_network_bytes_total{{{labels},{udp}");
     assert_eq!(metric(&metrics, &line), Some(528_000.0), "{metrics}");
@@ -176,7 +182,7 @@ async fn ebpf_counters_are_exact() {
     assert!(metric(&metrics, &line) > Some(0.0), "{metrics}");
     let line = format!(r#"mezzo_task_denials_total{{{labels},kind="port"}}"#);
     assert_eq!(metric(&metrics, &line), Some(1.0), "{metrics}");
-    assert_eq!(metric(&metrics, &of_all), Some(528_000.0), "{metrics}");
+    assert_eq!(metric(&metrics, &total_metric), Some(528_000.0), "{metrics}");
     assert_eq!(metric(&metrics, r#"mezzo_ebpf_feature{feature="network"}"#), Some(1.0));
     assert_eq!(metric(&metrics, "mezzo_ebpf_entries "), Some(1.0));
 
@@ -191,7 +197,7 @@ async fn ebpf_counters_are_exact() {
             (departed && !metrics.contains("talker")).then_some(metrics)
         })
         .expect("the wait should succeed");
-    assert_eq!(metric(&metrics, &of_all), Some(528_000.0), "{metrics}");
+    assert_eq!(metric(&metrics, &total_metric), Some(528_000.0), "{metrics}");
 }
 
 #[tokio::test]
@@ -203,13 +209,13 @@ async fn disabled_counters_are_absent_and_explained() {
     probe.launch(task("quiet").shell("sleep 1000"));
     probe.until_running("quiet").await;
     let stats = ["--output", "json", "stats", "--interval", "100ms", "quiet"];
-    let figures = only(&cluster.mezzo(&stats).expect("mezzo should run").stdout);
-    let kernel = ["net_in_bytes", "block_read_bytes", "denials", "run_queue_delay_seconds"];
-    for name in kernel.into_iter().chain(["cpus", "cpu_user_seconds", "mem_bytes"]) {
-        assert_eq!(figures[name], Value::Null, "{name}: {figures}");
+    let stats_row = only_element(&cluster.mezzo(&stats).expect("mezzo should run").stdout);
+    let ebpf_counters = ["net_in_bytes", "block_read_bytes", "denials", "run_queue_delay_seconds"];
+    for name in ebpf_counters.into_iter().chain(["cpus", "cpu_user_seconds", "mem_bytes"]) {
+        assert_eq!(stats_row[name], Value::Null, "{name}: {stats_row}");
     }
-    assert!(figures["threads"].as_u64() > Some(0), "{figures}");
-    assert_eq!(figures["features_off"].as_array().map(Vec::len), Some(8), "{figures}");
+    assert!(stats_row["threads"].as_u64() > Some(0), "{stats_row}");
+    assert_eq!(stats_row["features_off"].as_array().map(Vec::len), Some(8), "{stats_row}");
     let table =
         cluster.mezzo(&["stats", "--interval", "100ms", "quiet"]).expect("mezzo should run");
     let table = String::from_utf8_lossy(&table.stdout).into_owned();

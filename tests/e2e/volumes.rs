@@ -13,7 +13,7 @@ use crate::http::{Answer, JSON, SCHEDULER, request};
 /// A subscribed framework with the role `db`.
 pub(crate) struct Client {
     framework: Option<String>,
-    id: String,
+    stream_id: String,
     stream: Answer,
     /// Events that arrived while the client waited for a different event.
     events: Vec<Value>,
@@ -35,11 +35,11 @@ impl Client {
         let headers = [JSON, ("Accept", "application/json")];
         let stream = request(cluster, "POST", SCHEDULER, &headers, call.to_string().as_bytes());
         assert_eq!(stream.code, 200);
-        let id = stream
+        let stream_id = stream
             .header("mesos-stream-id")
             .expect("the response should have a stream id")
             .to_owned();
-        let mut client = Client { framework: None, id, stream, events: Vec::new() };
+        let mut client = Client { framework: None, stream_id, stream, events: Vec::new() };
         let subscribed = client.until("SUBSCRIBED", |_| true);
         let id = &subscribed["subscribed"]["framework_id"]["value"];
         client.framework = Some(id.as_str().expect("the id should be a string").to_owned());
@@ -49,7 +49,7 @@ impl Client {
     fn call(&self, cluster: &Cluster, kind: &str, field: &str, body: Value) {
         let mut call = json!({"type": kind, "framework_id": {"value": self.framework}});
         call[field] = body;
-        let headers = [JSON, ("Mesos-Stream-Id", self.id.as_str())];
+        let headers = [JSON, ("Mesos-Stream-Id", self.stream_id.as_str())];
         let answer = request(cluster, "POST", SCHEDULER, &headers, call.to_string().as_bytes());
         let code = answer.code;
         assert_eq!(code, 202, "{kind}: {}", answer.body());
@@ -58,8 +58,8 @@ impl Client {
     /// Returns the next event of type `kind` that matches `wanted`. The caller must acknowledge task updates.
     fn until(&mut self, kind: &str, wanted: impl Fn(&Value) -> bool) -> Value {
         let fits = |event: &Value| event["type"] == kind && wanted(event);
-        if let Some(at) = self.events.iter().position(fits) {
-            return self.events.remove(at);
+        if let Some(index) = self.events.iter().position(fits) {
+            return self.events.remove(index);
         }
         loop {
             let event: Value =
@@ -73,14 +73,15 @@ impl Client {
 
     /// Returns the next offer with a resource that matches `wanted`.
     pub(crate) fn offer(&mut self, wanted: impl Fn(&Value) -> bool) -> Value {
-        let has = |offer: &Value| {
+        let has_resource = |offer: &Value| {
             offer["resources"].as_array().is_some_and(|all| all.iter().any(&wanted))
         };
         let offers = |event: &Value| event["offers"]["offers"].as_array().cloned();
-        let event = self
-            .until("OFFERS", |event| offers(event).is_some_and(|offers| offers.iter().any(has)));
+        let event = self.until("OFFERS", |event| {
+            offers(event).is_some_and(|offers| offers.iter().any(has_resource))
+        });
         offers(&event)
-            .and_then(|all| all.into_iter().find(has))
+            .and_then(|all| all.into_iter().find(has_resource))
             .expect("a matching offer should have arrived")
     }
 
@@ -161,7 +162,7 @@ fn with_id(mut operation: Value, id: &str) -> Value {
     operation
 }
 
-fn data(cluster: &Cluster) -> PathBuf {
+fn volume_dir(cluster: &Cluster) -> PathBuf {
     cluster.agent_work_dir().join("volumes/roles/db/v-1")
 }
 
@@ -181,7 +182,7 @@ fn volume_survives_tasks_and_restarts_until_destroyed() {
     }
     let ended = client.end_of(&cluster, "writer");
     assert_eq!(ended["state"], "TASK_FINISHED", "{ended}");
-    let file = data(&cluster).join("file");
+    let file = volume_dir(&cluster).join("file");
     assert_eq!(std::fs::read(&file).expect("the volume's data should exist"), b"precious\n");
 
     // Kill and restart both daemons, then resubscribe.
@@ -198,9 +199,9 @@ fn volume_survives_tasks_and_restarts_until_destroyed() {
     assert_eq!(ended["state"], "TASK_FINISHED", "{ended}");
 
     // Reconcile an operation that was already acknowledged.
-    let asked =
+    let reconcile =
         json!({"operations": [{"operation_id": {"value": "r"}, "agent_id": offer["agent_id"]}]});
-    client.call(&cluster, "RECONCILE_OPERATIONS", "reconcile_operations", asked);
+    client.call(&cluster, "RECONCILE_OPERATIONS", "reconcile_operations", reconcile);
     let status = client.status_of("r");
     assert_eq!(
         status["state"], "OPERATION_UNKNOWN",
@@ -210,15 +211,15 @@ fn volume_survives_tasks_and_restarts_until_destroyed() {
 
     let offer = client.offer(is_volume);
     let destroy = json!({"type": "DESTROY", "destroy": {"volumes": [volume()]}});
-    let taken = json!({"type": "CREATE", "create": {"volumes": [volume()]}});
-    let operations = json!([with_id(taken, "taken"), with_id(destroy, "d")]);
+    let duplicate = json!({"type": "CREATE", "create": {"volumes": [volume()]}});
+    let operations = json!([with_id(duplicate, "taken"), with_id(destroy, "d")]);
     client.accept(&cluster, &offer, operations);
     let refused = client.status_of("taken");
     assert_eq!(refused["state"], "OPERATION_ERROR", "{refused}");
     let status = client.status_of("d");
     assert_eq!(status["state"], "OPERATION_FINISHED", "{status}");
     assert!(
-        !data(&cluster).exists(),
+        !volume_dir(&cluster).exists(),
         "the data should be deleted before OPERATION_FINISHED is sent"
     );
     client.acknowledge_operation(&cluster, &status);
@@ -242,10 +243,10 @@ fn agent_refuses_disk_with_planted_link() {
     let resources = format!("--resources={resources}");
     let work_dir = format!("--work-dir={}/other-work", cluster.directory().display());
     let runtime_dir = format!("--runtime-dir={}/other-run", cluster.directory().display());
-    let line = ["agent", "--port=0", &work_dir, &runtime_dir, &resources];
+    let arguments = ["agent", "--port=0", &work_dir, &runtime_dir, &resources];
     for (mode, advice) in [(0o1777, "chmod o-w"), (0o755, "remove the link")] {
         fs::set_permissions(&disk, Permissions::from_mode(mode)).expect("chmod should succeed");
-        let output = cluster.mezzo(&line).expect("mezzo should run");
+        let output = cluster.mezzo(&arguments).expect("mezzo should run");
         let error = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(1), "{error}");
         assert!(error.contains(advice), "{error}");
@@ -283,7 +284,7 @@ fn operator_reserves_resources_and_creates_volumes() {
     // The master may offer the volume before the agent has created its directory.
     cluster
         .wait("the volume's directory to be created", |cluster| {
-            data(cluster).is_dir().then_some(())
+            volume_dir(cluster).is_dir().then_some(())
         })
         .expect("the wait should succeed");
     let destroy = json!({"type": "DESTROY_VOLUMES",
@@ -312,7 +313,7 @@ fn agent_keeps_reservations_after_reconfiguration() {
     cluster.options().resources = "cpus:64;mem:65536;disk:70000;ports:[31000-31999]".to_owned();
     cluster.set_agent_flags(&["--reconfiguration-policy=additive"]);
     cluster.start_agent().expect("the agent should start");
-    let has =
+    let has_reserved_disk =
         |amount: f64| move |r: &Value| is_reserved("disk")(r) && r["scalar"]["value"] == amount;
     let offer = client
         .offer(|resource| resource["name"] == "disk" && resource["scalar"]["value"] == 10000.0);
@@ -321,7 +322,7 @@ fn agent_keeps_reservations_after_reconfiguration() {
             .as_array()
             .expect("the JSON value should be an array")
             .iter()
-            .any(has(60000.0)),
+            .any(has_reserved_disk(60000.0)),
         "{offer}"
     );
 }

@@ -16,7 +16,7 @@ use crate::http::{Answer, JSON, SCHEDULER, request, request_to};
 /// The attack page. It reports the result of each attempt as JSON.
 const PAGE: &str = include_str!("web_pages.html");
 /// Timeout for the browser on a busy machine, in seconds.
-const BROWSER_S: u64 = 120;
+const BROWSER_TIMEOUT_S: u64 = 120;
 
 /// A received HTTP request: its request line and headers, and the connection from which its body can be read.
 struct HttpRequest {
@@ -41,11 +41,11 @@ impl HttpRequest {
     }
 
     /// Sends a response that any origin may read.
-    fn answer(&mut self, kind: &str, body: &str) -> std::io::Result<()> {
+    fn respond(&mut self, content_type: &str, body: &str) -> std::io::Result<()> {
         let length = body.len();
         write!(
             self.reader.get_mut(),
-            "HTTP/1.1 200 OK\r\nContent-Type: {kind}\r\nContent-Length: {length}\r\n\
+            "HTTP/1.1 200 OK\r\nContent-Type: {content_type}\r\nContent-Length: {length}\r\n\
              Access-Control-Allow-Origin: *\r\nConnection: close\r\n\r\n{body}"
         )
     }
@@ -53,15 +53,15 @@ impl HttpRequest {
 
 /// Starts a server with one thread per connection. It runs until the test process exits.
 fn listen(
-    answer: impl Fn(HttpRequest) -> std::io::Result<()> + Clone + Send + 'static,
+    handler: impl Fn(HttpRequest) -> std::io::Result<()> + Clone + Send + 'static,
 ) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
     let address = listener.local_addr().expect("the socket should have an address");
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            let answer = answer.clone();
+            let handler = handler.clone();
             // Ignore errors: a browser may close a connection at any time.
-            std::thread::spawn(move || HttpRequest::read(stream).and_then(answer));
+            std::thread::spawn(move || HttpRequest::read(stream).and_then(handler));
         }
     });
     address
@@ -72,7 +72,7 @@ fn listen(
 fn rebinding_site(page: String, target: String) -> SocketAddr {
     listen(move |mut received| {
         if received.head.starts_with("GET /page ") {
-            return received.answer("text/html; charset=utf-8", &page);
+            return received.respond("text/html; charset=utf-8", &page);
         }
         let mut daemon = TcpStream::connect(&target)?;
         daemon.write_all(received.head.as_bytes())?;
@@ -118,16 +118,16 @@ impl Drop for Browser {
 
 /// Opens `http://HOST:PORT/page` and returns the browser and the page's report.
 fn visit(cluster: &Cluster, host: &str, victim: &str) -> (Browser, Value) {
-    let (tell, reports) = mpsc::channel();
-    let own = listen(move |mut received| {
+    let (report_sender, reports) = mpsc::channel();
+    let report_server = listen(move |mut received| {
         if received.head.starts_with("POST ") {
             // The receiver is gone if the test has ended.
-            let _ = tell.send(received.body()?);
+            let _ = report_sender.send(received.body()?);
         }
-        received.answer("text/plain", "readable")
+        received.respond("text/plain", "readable")
     });
     let settings = json!({
-        "own": format!("http://{own}"),
+        "own": format!("http://{report_server}"),
         "master": format!("http://{}", cluster.address()),
         "agent": format!("http://{}", cluster.agent_address()),
         "victim": victim,
@@ -137,8 +137,9 @@ fn visit(cluster: &Cluster, host: &str, victim: &str) -> (Browser, Value) {
     let site = rebinding_site(page, cluster.address().to_owned());
     let profile = cluster.directory().join(format!("browser-{host}"));
     let browser = Browser::open(&format!("http://{host}:{}/page", site.port()), &profile);
-    let report =
-        reports.recv_timeout(scaled_timeout(BROWSER_S)).expect("the page should send its report");
+    let report = reports
+        .recv_timeout(scaled_timeout(BROWSER_TIMEOUT_S))
+        .expect("the page should send its report");
     (browser, serde_json::from_str(&report).expect("the JSON should parse"))
 }
 

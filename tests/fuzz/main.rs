@@ -14,51 +14,55 @@ use peak_alloc::PeakAlloc;
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
 
-/// Number of inputs per fuzz target that are generated from a constant random seed. After those, each target runs for
-/// `FRESH` on inputs from a seed that differs in every run.
-const FIXED: usize = 2_000;
-const FRESH: Duration = Duration::from_secs(3);
+/// Number of inputs per fuzz target that are generated from a constant random seed. After those, each target
+/// runs for `FRESH_SEED_TIME` on inputs from a seed that differs in every run.
+const FIXED_SEED_INPUTS: usize = 2_000;
+const FRESH_SEED_TIME: Duration = Duration::from_secs(3);
 
-/// Memory that a fuzz target may use per byte of input, in addition to `MEMORY_ALWAYS`. The factor is large because two
-/// bytes can encode an empty list element that decodes to a large struct. A decoded message may thus be a thousand
-/// times its encoded size, and a target holds up to four decoded messages at once.
+/// Memory that a fuzz target may use per byte of input, in addition to `MEMORY_BASE`. The factor is large
+/// because two bytes can encode an empty list element that decodes to a large struct. A decoded message may
+/// thus be a thousand times its encoded size, and a target holds up to four decoded messages at once.
 const MEMORY_PER_BYTE: usize = 16 * 1024;
-const MEMORY_ALWAYS: usize = 4 * 1024 * 1024;
+const MEMORY_BASE: usize = 4 * 1024 * 1024;
 
 /// Runs all fuzz targets in sequence. They cannot be separate, parallel tests, because peak memory is measured for the
 /// whole process.
 #[test]
 fn targets_do_not_panic_or_exceed_memory_limit() {
-    let fresh = match std::env::var("MEZZO_FUZZ_SEED") {
+    let fresh_seed = match std::env::var("MEZZO_FUZZ_SEED") {
         Ok(seed) => seed.parse().expect("MEZZO_FUZZ_SEED should be a number"),
         Err(_) => RandomState::new().build_hasher().finish(),
     };
-    println!("MEZZO_FUZZ_SEED={fresh}");
+    println!("MEZZO_FUZZ_SEED={fresh_seed}");
     // Run all targets, so that one run reports all failures.
     let failed: Vec<String> =
-        TARGETS.iter().filter_map(|target| smoke(target, fresh).err()).collect();
+        TARGETS.iter().filter_map(|target| smoke(target, fresh_seed).err()).collect();
     assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 
-fn smoke(target: &Target, fresh: u64) -> Result<(), String> {
+fn smoke(target: &Target, fresh_seed: u64) -> Result<(), String> {
     let seeds = (target.seeds)();
     for seed in &seeds {
         run(target, seed)?;
     }
     let mut rng = Rng::new(1);
-    for _ in 0..FIXED {
-        run(target, &damaged(&seeds, &mut rng))?;
+    for _ in 0..FIXED_SEED_INPUTS {
+        run(target, &mutated_input(&seeds, &mut rng))?;
     }
-    let (mut rng, end, mut count) = (Rng::new(fresh), Instant::now() + FRESH, 0);
+    let (mut rng, end, mut count) = (Rng::new(fresh_seed), Instant::now() + FRESH_SEED_TIME, 0);
     while Instant::now() < end {
-        run(target, &damaged(&seeds, &mut rng))?;
+        run(target, &mutated_input(&seeds, &mut rng))?;
         count += 1;
     }
-    println!("{}: {} valid, {FIXED} fixed, {count} fresh inputs", target.name, seeds.len());
+    println!(
+        "{}: {} valid, {FIXED_SEED_INPUTS} fixed, {count} fresh inputs",
+        target.name,
+        seeds.len()
+    );
     Ok(())
 }
 
-fn damaged(seeds: &[Vec<u8>], rng: &mut Rng) -> Vec<u8> {
+fn mutated_input(seeds: &[Vec<u8>], rng: &mut Rng) -> Vec<u8> {
     let mut input = seeds[rng.below(seeds.len())].clone();
     mutate(&mut input, seeds, rng);
     input
@@ -69,7 +73,7 @@ fn run(target: &Target, input: &[u8]) -> Result<(), String> {
     let before = MEMORY.current_usage();
     let outcome = catch_unwind(|| (target.body)(input));
     let peak = MEMORY.peak_usage().saturating_sub(before);
-    let allowed = MEMORY_ALWAYS + MEMORY_PER_BYTE * input.len();
+    let allowed = MEMORY_BASE + MEMORY_PER_BYTE * input.len();
     let problem = match outcome {
         Ok(()) if peak <= allowed => return Ok(()),
         Ok(()) => format!("used {peak} bytes of memory (limit: {allowed})"),

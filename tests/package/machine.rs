@@ -16,9 +16,9 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 pub struct Machine {
     /// The host PID of the machine's init.
     init: i32,
-    outer: Child,
+    unshare: Child,
     errors: File,
-    group: String,
+    cgroup: String,
     _directory: TempDir,
 }
 
@@ -31,13 +31,13 @@ impl Machine {
         );
         let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
         let errors = tempfile::tempfile().context("cannot create a temporary file")?;
-        let group = format!("mezzo-package-{}", std::process::id());
+        let cgroup = format!("mezzo-package-{}", std::process::id());
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("package/machine.sh");
         let mut command = Command::new("sh");
-        command.arg(script).arg(&group).arg(directory.path());
+        command.arg(script).arg(&cgroup).arg(directory.path());
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(errors.try_clone()?);
-        let outer = command.spawn().context("cannot run machine.sh")?;
-        let mut machine = Self { init: 0, outer, errors, group, _directory: directory };
+        let unshare = command.spawn().context("cannot run machine.sh")?;
+        let mut machine = Self { init: 0, unshare, errors, cgroup, _directory: directory };
         machine.init = machine.wait("systemd to start", Self::find_init)?;
         machine.wait("systemd to have booted", |machine| {
             let output = machine.run(&["systemctl", "is-system-running"]).ok()?;
@@ -48,12 +48,12 @@ impl Machine {
 
     /// Returns the PID of the child of `unshare`, once that child has executed systemd.
     fn find_init(&self) -> Option<i32> {
-        let outer = self.outer.id();
+        let unshare_pid = self.unshare.id();
         let children = std::fs::read_dir("/proc").ok()?.flatten().filter_map(|entry| {
             let pid: i32 = entry.file_name().to_str()?.parse().ok()?;
             let status = std::fs::read_to_string(entry.path().join("status")).ok()?;
             let parent = status.lines().find_map(|line| line.strip_prefix("PPid:"))?;
-            (parent.trim().parse() == Ok(outer) && status.starts_with("Name:\tsystemd\n"))
+            (parent.trim().parse() == Ok(unshare_pid) && status.starts_with("Name:\tsystemd\n"))
                 .then_some(pid)
         });
         children.into_iter().next()
@@ -74,35 +74,31 @@ impl Machine {
     #[track_caller]
     pub fn succeed(&self, command: &[&str]) -> String {
         let output = self.run(command).expect("nsenter should run");
-        let (said, complained) = (text(&output.stdout), text(&output.stderr));
+        let (stdout, stderr) = (text(&output.stdout), text(&output.stderr));
         if !output.status.success() {
             let journal =
                 self.run(&["journalctl", "--no-pager", "--lines=60"]).expect("nsenter should run");
-            panic!(
-                "{command:?}: {}\n{said}\n{complained}\n{}",
-                output.status,
-                text(&journal.stdout)
-            );
+            panic!("{command:?}: {}\n{stdout}\n{stderr}\n{}", output.status, text(&journal.stdout));
         }
-        said
+        stdout
     }
 
-    /// Polls `look` until it returns a value. Fails on timeout or if the machine exits.
-    pub fn wait<T>(&mut self, what: &str, look: impl Fn(&Self) -> Option<T>) -> Result<T> {
-        let end = Instant::now() + TIMEOUT;
-        while Instant::now() < end {
-            if let Some(seen) = look(self) {
-                return Ok(seen);
+    /// Calls `poll` until it returns a value. Fails on timeout or if the machine exits.
+    pub fn wait<T>(&mut self, description: &str, poll: impl Fn(&Self) -> Option<T>) -> Result<T> {
+        let deadline = Instant::now() + TIMEOUT;
+        while Instant::now() < deadline {
+            if let Some(value) = poll(self) {
+                return Ok(value);
             }
-            if let Some(status) = self.outer.try_wait().context("cannot wait for the machine")? {
-                let mut said = String::new();
+            if let Some(status) = self.unshare.try_wait().context("cannot wait for the machine")? {
+                let mut stderr = String::new();
                 self.errors
                     .rewind()
                     .context("cannot rewind the file with the test machine's stderr")?;
                 self.errors
-                    .read_to_string(&mut said)
+                    .read_to_string(&mut stderr)
                     .context("cannot read the test machine's stderr")?;
-                bail!("the test machine exited with {status}: {said}");
+                bail!("the test machine exited with {status}: {stderr}");
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -110,47 +106,47 @@ impl Machine {
             0 => String::new(),
             _ => text(&self.run(&["journalctl", "--no-pager", "--lines=60"])?.stdout),
         };
-        bail!("waited {} s for {what}: {journal}", TIMEOUT.as_secs())
+        bail!("waited {} s for {description}: {journal}", TIMEOUT.as_secs())
     }
 
     /// Copies a file from the host into the machine.
-    pub fn put(&self, source: &Path, place: &str) -> Result<()> {
-        let target = PathBuf::from(format!("/proc/{}/root{place}", self.init));
+    pub fn put(&self, source: &Path, path: &str) -> Result<()> {
+        let target = PathBuf::from(format!("/proc/{}/root{path}", self.init));
         std::fs::copy(source, &target).with_context(|| format!("cannot copy {source:?}"))?;
         Ok(())
     }
 
     /// Writes a file in the machine.
-    pub fn write(&self, place: &str, content: &str) -> Result<()> {
-        let target = PathBuf::from(format!("/proc/{}/root{place}", self.init));
+    pub fn write(&self, path: &str, content: &str) -> Result<()> {
+        let target = PathBuf::from(format!("/proc/{}/root{path}", self.init));
         if let Some(parent) = target.parent() {
             std::fs::create_dir_all(parent).with_context(|| format!("cannot create {parent:?}"))?;
         }
-        std::fs::write(&target, content).with_context(|| format!("cannot write {place}"))
+        std::fs::write(&target, content).with_context(|| format!("cannot write {path}"))
     }
 
     /// Reads a file in the machine.
-    pub fn read(&self, place: &str) -> Result<Vec<u8>> {
-        let path = format!("/proc/{}/root{place}", self.init);
-        std::fs::read(path).with_context(|| format!("cannot read {place}"))
+    pub fn read(&self, machine_path: &str) -> Result<Vec<u8>> {
+        let path = format!("/proc/{}/root{machine_path}", self.init);
+        std::fs::read(path).with_context(|| format!("cannot read {machine_path}"))
     }
 }
 
 impl Drop for Machine {
     fn drop(&mut self) {
         // Killing `unshare` kills the machine's init, and so all its processes.
-        let _ = self.outer.kill();
-        let _ = self.outer.wait();
+        let _ = self.unshare.kill();
+        let _ = self.unshare.wait();
         let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
         let groups = mounts.lines().filter_map(|line| {
             let mut fields = line.split(' ').skip(1);
             let (mountpoint, kind) = (fields.next()?, fields.next()?);
-            kind.starts_with("cgroup").then(|| Path::new(mountpoint).join(&self.group))
+            kind.starts_with("cgroup").then(|| Path::new(mountpoint).join(&self.cgroup))
         });
-        let end = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + TIMEOUT;
         for group in groups {
             // A cgroup is busy until its last process has exited.
-            while group.is_dir() && !remove(&group) && Instant::now() < end {
+            while group.is_dir() && !remove_cgroup(&group) && Instant::now() < deadline {
                 std::thread::sleep(POLL_INTERVAL);
             }
         }
@@ -158,10 +154,10 @@ impl Drop for Machine {
 }
 
 /// Removes a cgroup tree, children first. Returns true on success.
-fn remove(group: &Path) -> bool {
+fn remove_cgroup(group: &Path) -> bool {
     let entries = std::fs::read_dir(group).into_iter().flatten().flatten();
     for entry in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())) {
-        remove(&entry.path());
+        remove_cgroup(&entry.path());
     }
     std::fs::remove_dir(group).is_ok()
 }

@@ -17,10 +17,10 @@ fn dist(revision: u32, output: &Path) -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
         .expect("the crate should be inside the repository");
-    let said = command.current_dir(root).output().expect("cargo should run");
-    assert!(said.status.success(), "{}{}", text(&said.stdout), text(&said.stderr));
+    let result = command.current_dir(root).output().expect("cargo should run");
+    assert!(result.status.success(), "{}{}", text(&result.stdout), text(&result.stderr));
     let path = PathBuf::from(
-        text(&said.stdout).lines().last().expect("`cargo xtask dist` should print a path"),
+        text(&result.stdout).lines().last().expect("`cargo xtask dist` should print a path"),
     );
     assert!(path.is_file(), "{path:?}");
     path
@@ -35,8 +35,8 @@ fn with_another_launcher(package: &Path, directory: &Path) -> PathBuf {
         dpkg-deb --root-owner-group -Zgzip --build "$2/tree" "$2/another.deb""#;
     let mut shell = Command::new("sh");
     shell.args(["-c", script, "sh"]).arg(package).arg(directory);
-    let said = shell.output().expect("sh should run");
-    assert!(said.status.success(), "{}", text(&said.stderr));
+    let output = shell.output().expect("sh should run");
+    assert!(output.status.success(), "{}", text(&output.stderr));
     directory.join("another.deb")
 }
 
@@ -81,9 +81,9 @@ fn state(machine: &Machine, task: &str) -> Option<String> {
 }
 
 fn wait_for_state(machine: &mut Machine, task: &str, expected: &str) {
-    let what = format!("task {task} to be {expected}");
+    let description = format!("task {task} to be {expected}");
     machine
-        .wait(&what, |machine| (state(machine, task)?.contains(expected)).then_some(()))
+        .wait(&description, |machine| (state(machine, task)?.contains(expected)).then_some(()))
         .expect("the wait should succeed");
 }
 
@@ -93,20 +93,21 @@ const MASTER: &str = "mezzo-master.service";
 #[test]
 fn task_survives_package_restart_upgrade_and_removal() {
     let directory = tempfile::tempdir().expect("a temporary directory should be created");
-    let at = |name: &str| {
+    let new_directory = |name: &str| {
         let path = directory.path().join(name);
         std::fs::create_dir(&path).expect("the directory should be created");
         path
     };
-    let first = dist(1, &at("first"));
-    let again = dist(1, &at("again"));
-    assert_eq!(first.file_name(), again.file_name());
+    let first = dist(1, &new_directory("first"));
+    let rebuilt = dist(1, &new_directory("again"));
+    assert_eq!(first.file_name(), rebuilt.file_name());
     let bytes = |path: &Path| std::fs::read(path).expect("the file should be readable");
     assert!(
-        bytes(&first) == bytes(&again),
+        bytes(&first) == bytes(&rebuilt),
         "two builds from the same inputs should give identical packages"
     );
-    let second = with_another_launcher(&dist(2, &at("second")), &at("another"));
+    let second =
+        with_another_launcher(&dist(2, &new_directory("second")), &new_directory("another"));
 
     let mut machine = Machine::boot().expect("the test machine should boot");
     machine.put(&first, "/root/first.deb").expect("the package should be copied");
@@ -147,7 +148,7 @@ fn task_survives_package_restart_upgrade_and_removal() {
     let launcher = machine.succeed(&["pgrep", "--exact", "mezzo-launcher"]);
     let launcher = process(&machine, &launcher).expect("the launcher should be running");
     // Read inside the machine, because the host sees different cgroup paths.
-    let read = |place: String| machine.succeed(&["cat", &place]);
+    let read = |path: String| machine.succeed(&["cat", &path]);
     for process in [&task, &launcher] {
         let groups = read(format!("/proc/{}/cgroup", process.pid));
         let unified = groups
@@ -164,7 +165,7 @@ fn task_survives_package_restart_upgrade_and_removal() {
     let agent = read(format!("/proc/{}/oom_score_adj", property(&machine, AGENT, "MainPID")));
     assert_eq!(read(format!("/proc/{}/oom_score_adj", launcher.pid)), agent);
     assert_eq!(read(format!("/proc/{}/oom_score_adj", task.pid)), "0");
-    let unharmed = |machine: &mut Machine, when: &str| {
+    let assert_task_survived = |machine: &mut Machine, when: &str| {
         assert_eq!(
             process(machine, &task.pid).as_ref(),
             Some(&task),
@@ -177,34 +178,34 @@ fn task_survives_package_restart_upgrade_and_removal() {
     // The task must survive three kinds of agent restart: by `systemctl restart`, after the agent is killed, and by
     // systemd's watchdog after the agent hangs.
     machine.succeed(&["systemctl", "restart", AGENT, MASTER]);
-    unharmed(&mut machine, "after a restart");
-    let replaced = |machine: &mut Machine, why: &str| {
+    assert_task_survived(&mut machine, "after a restart");
+    let signal_and_await_restart = |machine: &mut Machine, signal: &str| {
         let before = property(machine, AGENT, "MainPID");
-        machine.succeed(&["kill", why, &before]);
+        machine.succeed(&["kill", signal, &before]);
         machine
             .wait("systemd to restart the agent", |machine| {
-                let other = property(machine, AGENT, "MainPID") != before;
-                (other && is_active(machine, AGENT)).then_some(())
+                let is_new_pid = property(machine, AGENT, "MainPID") != before;
+                (is_new_pid && is_active(machine, AGENT)).then_some(())
             })
             .expect("the wait should succeed");
     };
-    replaced(&mut machine, "-KILL");
-    unharmed(&mut machine, "after a kill");
+    signal_and_await_restart(&mut machine, "-KILL");
+    assert_task_survived(&mut machine, "after a kill");
     let watchdog = "[Service]\nWatchdogSec=2\n";
     machine
         .write(&format!("/run/systemd/system/{AGENT}.d/watchdog.conf"), watchdog)
         .expect("the write should succeed");
     machine.succeed(&["systemctl", "daemon-reload"]);
     machine.succeed(&["systemctl", "restart", AGENT]);
-    let fed = property(&machine, AGENT, "WatchdogTimestampMonotonic");
+    let last_ping = property(&machine, AGENT, "WatchdogTimestampMonotonic");
     machine
         .wait("the agent to ping the systemd watchdog", |machine| {
-            (property(machine, AGENT, "WatchdogTimestampMonotonic") != fed).then_some(())
+            (property(machine, AGENT, "WatchdogTimestampMonotonic") != last_ping).then_some(())
         })
         .expect("the wait should succeed");
-    replaced(&mut machine, "-STOP");
+    signal_and_await_restart(&mut machine, "-STOP");
     assert_eq!(property(&machine, AGENT, "NRestarts"), "1");
-    unharmed(&mut machine, "after a hang");
+    assert_task_survived(&mut machine, "after a hang");
     machine.succeed(&["rm", "-r", &format!("/run/systemd/system/{AGENT}.d")]);
     machine.succeed(&["systemctl", "daemon-reload"]);
 
@@ -217,9 +218,9 @@ fn task_survives_package_restart_upgrade_and_removal() {
         .read(&format!("/proc/{}/exe", launcher.pid))
         .expect("the launcher's executable should be readable");
     assert!(image.ends_with(b"later"), "the launcher of the new package should be running");
-    unharmed(&mut machine, "after an upgrade");
-    let kept = machine.read("/etc/default/mezzo-agent").expect("the file should be readable");
-    assert!(text(&kept).contains("cpus:2"), "the upgrade should keep the settings");
+    assert_task_survived(&mut machine, "after an upgrade");
+    let settings = machine.read("/etc/default/mezzo-agent").expect("the file should be readable");
+    assert!(text(&settings).contains("cpus:2"), "the upgrade should keep the settings");
 
     // Stop the agent. The task must keep running, and the agent must recover it at the next start.
     machine.succeed(&["systemctl", "stop", AGENT]);
@@ -230,7 +231,7 @@ fn task_survives_package_restart_upgrade_and_removal() {
         "the task should keep running without the agent"
     );
     machine.succeed(&["systemctl", "start", AGENT]);
-    unharmed(&mut machine, "after a stop");
+    assert_task_survived(&mut machine, "after a stop");
 
     // Remove the package and install it again. The task must keep running throughout.
     machine.succeed(&["dpkg", "--remove", "mezzo"]);
@@ -242,7 +243,7 @@ fn task_survives_package_restart_upgrade_and_removal() {
     );
     machine.succeed(&["dpkg", "--install", "/root/second.deb"]);
     machine.succeed(&["systemctl", "start", MASTER, AGENT]);
-    unharmed(&mut machine, "after a removal");
+    assert_task_survived(&mut machine, "after a removal");
 
     // Send SIGUSR1, which tells the agent to leave the cluster. The agent must kill its tasks and exit, and systemd
     // must not restart it.

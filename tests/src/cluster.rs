@@ -20,7 +20,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const TIMEOUT_S: u64 = 60;
 
 /// Shell script that bind-mounts `$1` over the kernel's boot id, then executes the remaining arguments.
-const BOOT_ID_OVER: &str = r#"mount --bind "$1" /proc/sys/kernel/random/boot_id; shift; exec "$@""#;
+const OVERRIDE_BOOT_ID: &str =
+    r#"mount --bind "$1" /proc/sys/kernel/random/boot_id; shift; exec "$@""#;
 
 /// Options for starting a cluster.
 #[derive(Debug, Clone)]
@@ -177,9 +178,9 @@ impl Cluster {
     /// Starts the master. A restarted master keeps its port.
     pub fn start_master(&mut self) -> Result<()> {
         let (command, log) = self.master_command()?;
-        let (child, address, took) = self.until_ready("master", command, log)?;
+        let (child, address, startup_time) = self.until_ready("master", command, log)?;
         self.master = Some(child);
-        self.master_start = took;
+        self.master_start = startup_time;
         self.address = address;
         Ok(())
     }
@@ -218,9 +219,9 @@ impl Cluster {
     /// Starts the agent without waiting for it to register.
     pub fn start_agent_alone(&mut self) -> Result<()> {
         let (command, log) = self.agent_command()?;
-        let (child, address, took) = self.until_ready("agent", command, log)?;
+        let (child, address, startup_time) = self.until_ready("agent", command, log)?;
         self.agent = Some(child);
-        self.agent_start = took;
+        self.agent_start = startup_time;
         self.agent_address = address;
         Ok(())
     }
@@ -245,19 +246,19 @@ impl Cluster {
             "--resources",
             &resources,
         ];
-        let more = self.options.agent_flags.clone();
-        flags.extend(more.iter().map(String::as_str));
+        let extra_flags = self.options.agent_flags.clone();
+        flags.extend(extra_flags.iter().map(String::as_str));
         self.daemon("agent", &flags)
     }
 
     /// Kills the master with SIGKILL.
     pub fn kill_master(&mut self) -> Result<()> {
-        end(&mut self.master, Signal::SIGKILL).context("cannot stop the master")
+        signal_and_wait(&mut self.master, Signal::SIGKILL).context("cannot stop the master")
     }
 
     /// Kills the agent with SIGKILL. Its tasks keep running.
     pub fn kill_agent(&mut self) -> Result<()> {
-        end(&mut self.agent, Signal::SIGKILL).context("cannot stop the agent")
+        signal_and_wait(&mut self.agent, Signal::SIGKILL).context("cannot stop the agent")
     }
 
     /// Sends a signal to the agent, such as SIGSTOP.
@@ -269,8 +270,8 @@ impl Cluster {
     /// Waits for the agent to exit on its own.
     pub fn agent_ended(&mut self) -> Result<std::process::ExitStatus> {
         let mut agent = self.agent.take().context("the agent is not running")?;
-        let end = Instant::now() + scaled_timeout(TIMEOUT_S);
-        while Instant::now() < end {
+        let deadline = Instant::now() + scaled_timeout(TIMEOUT_S);
+        while Instant::now() < deadline {
             if let Some(status) = agent.try_wait().context("cannot get the agent's exit status")? {
                 return Ok(status);
             }
@@ -287,15 +288,16 @@ impl Cluster {
     /// Kills everything that a reboot would end: the agent, its tasks and its launcher.
     pub fn kill_host(&mut self) -> Result<()> {
         self.kill_agent()?;
-        let end = Instant::now() + scaled_timeout(TIMEOUT_S);
-        while Instant::now() < end {
-            let left = self.leftovers.processes();
+        let deadline = Instant::now() + scaled_timeout(TIMEOUT_S);
+        while Instant::now() < deadline {
+            let remaining = self.leftovers.processes();
             let master = self.master.as_ref().and_then(|child| i32::try_from(child.id()).ok());
-            let left: Vec<i32> = left.into_iter().filter(|pid| Some(*pid) != master).collect();
-            if left.is_empty() {
+            let remaining: Vec<i32> =
+                remaining.into_iter().filter(|pid| Some(*pid) != master).collect();
+            if remaining.is_empty() {
                 return Ok(());
             }
-            for pid in left {
+            for pid in remaining {
                 // Ignore errors: killing an earlier process in the list may have ended this process too.
                 let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
             }
@@ -317,12 +319,12 @@ impl Cluster {
 
     /// Sends a signal to the master and waits for it to exit.
     pub fn end_master(&mut self, signal: Signal) -> Result<()> {
-        end(&mut self.master, signal).context("cannot stop the master")
+        signal_and_wait(&mut self.master, signal).context("cannot stop the master")
     }
 
     /// Sends a signal to the agent and waits for it to exit.
     pub fn end_agent(&mut self, signal: Signal) -> Result<()> {
-        end(&mut self.agent, signal).context("cannot stop the agent")
+        signal_and_wait(&mut self.agent, signal).context("cannot stop the agent")
     }
 
     /// Runs `mezzo` with these arguments against this cluster and waits for it to exit.
@@ -339,12 +341,16 @@ impl Cluster {
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().context("cannot run mezzo")
     }
 
-    /// Polls `look` until it returns a value. Fails on timeout or if a daemon exits.
-    pub fn wait<T>(&mut self, what: &str, look: impl Fn(&Cluster) -> Option<T>) -> Result<T> {
-        let end = Instant::now() + scaled_timeout(TIMEOUT_S);
-        while Instant::now() < end {
-            if let Some(seen) = look(self) {
-                return Ok(seen);
+    /// Calls `poll` until it returns a value. Fails on timeout or if a daemon exits.
+    pub fn wait<T>(
+        &mut self,
+        description: &str,
+        poll: impl Fn(&Cluster) -> Option<T>,
+    ) -> Result<T> {
+        let deadline = Instant::now() + scaled_timeout(TIMEOUT_S);
+        while Instant::now() < deadline {
+            if let Some(value) = poll(self) {
+                return Ok(value);
             }
             let mut ended = None;
             for daemon in [&mut self.master, &mut self.agent].into_iter().flatten() {
@@ -355,7 +361,7 @@ impl Cluster {
             }
             std::thread::sleep(POLL_INTERVAL);
         }
-        bail!("waited {} s for {what}: {}", scaled_timeout(TIMEOUT_S).as_secs(), self.logs())
+        bail!("waited {} s for {description}: {}", scaled_timeout(TIMEOUT_S).as_secs(), self.logs())
     }
 
     /// Returns the agent's root cgroup in each hierarchy.
@@ -369,8 +375,8 @@ impl Cluster {
     }
 
     /// Returns the number of containers that have usage counters in the agent's eBPF map.
-    pub fn accounted(&self) -> usize {
-        self.leftovers.accounted()
+    pub fn ebpf_container_count(&self) -> usize {
+        self.leftovers.ebpf_container_count()
     }
 
     /// Returns the PIDs of this cluster's tasks and launcher, without master and agent.
@@ -448,7 +454,14 @@ impl Cluster {
             None => Command::new(&program),
             Some(boot_id) => {
                 let mut command = Command::new("unshare");
-                command.args(["--mount", "--propagation", "private", "sh", "-euc", BOOT_ID_OVER]);
+                command.args([
+                    "--mount",
+                    "--propagation",
+                    "private",
+                    "sh",
+                    "-euc",
+                    OVERRIDE_BOOT_ID,
+                ]);
                 command.arg("sh").arg(boot_id).arg(&program);
                 command
             }
@@ -476,7 +489,7 @@ impl Drop for Cluster {
     }
 }
 
-fn end(child: &mut Option<Child>, signal: Signal) -> Result<()> {
+fn signal_and_wait(child: &mut Option<Child>, signal: Signal) -> Result<()> {
     let Some(mut child) = child.take() else { return Ok(()) };
     kill(Pid::from_raw(i32::try_from(child.id())?), signal)?;
     end_of(&mut child)?;
@@ -490,8 +503,9 @@ fn port_of(address: &str) -> Result<String> {
 
 /// Finds a binary of this build in the directories above the test executable.
 pub fn binary(name: &str) -> Result<PathBuf> {
-    let own = std::env::current_exe().context("cannot find the path of this executable")?;
-    let found = own.ancestors().skip(1).map(|dir| dir.join(name)).find(|path| path.is_file());
+    let executable = std::env::current_exe().context("cannot find the path of this executable")?;
+    let found =
+        executable.ancestors().skip(1).map(|dir| dir.join(name)).find(|path| path.is_file());
     found.with_context(|| format!("{name} is not built: run `cargo build` first"))
 }
 
@@ -500,8 +514,8 @@ pub fn http_get(address: &str, path: &str) -> Result<String> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(scaled_timeout(TIMEOUT_S)))?;
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n")?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    let (_, body) = answer.split_once("\r\n\r\n").context("the HTTP response has no body")?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    let (_, body) = response.split_once("\r\n\r\n").context("the HTTP response has no body")?;
     Ok(body.to_owned())
 }

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 /// A file system on a loop device, unmounted on drop. The kernel frees the loop device once it is unused.
 pub struct Disk {
     image: TempDir,
-    mounted: PathBuf,
+    mount_point: PathBuf,
 }
 
 impl Disk {
@@ -19,7 +19,7 @@ impl Disk {
     pub fn mount(directory: &Path, mib: u64) -> Result<Self> {
         fs::create_dir_all(directory).context("cannot create the mount point")?;
         let image = tempfile::Builder::new().prefix("mezzo-disk-").tempdir()?;
-        let disk = Self { image, mounted: directory.to_owned() };
+        let disk = Self { image, mount_point: directory.to_owned() };
         File::create(disk.image())?.set_len(mib << 20)?;
         run(
             "mkfs.ext4",
@@ -33,19 +33,19 @@ impl Disk {
     pub fn with_quota(directory: &Path, mib: u64, quota_mib: u64) -> Result<Self> {
         fs::create_dir_all(directory).context("cannot create the mount point")?;
         let image = tempfile::Builder::new().prefix("mezzo-disk-").tempdir()?;
-        let disk = Self { image, mounted: directory.to_owned() };
+        let disk = Self { image, mount_point: directory.to_owned() };
         File::create(disk.image())?.set_len(mib << 20)?;
         run("mkfs.btrfs", &["-q", "-f", &disk.image().display().to_string()])?;
         disk.remount()?;
-        let mounted = directory.display().to_string();
-        run("btrfs", &["quota", "enable", &mounted])?;
-        run("btrfs", &["qgroup", "limit", &format!("{quota_mib}M"), &mounted])?;
+        let mount_point = directory.display().to_string();
+        run("btrfs", &["quota", "enable", &mount_point])?;
+        run("btrfs", &["qgroup", "limit", &format!("{quota_mib}M"), &mount_point])?;
         Ok(disk)
     }
 
     /// Returns the mount point.
     pub fn path(&self) -> &Path {
-        &self.mounted
+        &self.mount_point
     }
 
     fn image(&self) -> PathBuf {
@@ -54,18 +54,18 @@ impl Disk {
 
     /// Mounts the image, for example after [`Disk::vanish`].
     pub fn remount(&self) -> Result<()> {
-        let (image, mounted) = (self.image(), self.mounted.display().to_string());
-        run("mount", &["-o", "loop", &image.display().to_string(), &mounted])
+        let (image, mount_point) = (self.image(), self.mount_point.display().to_string());
+        run("mount", &["-o", "loop", &image.display().to_string(), &mount_point])
     }
 
     /// Simulates an unplugged disk with a lazy unmount: paths no longer lead to the disk, but open files stay valid.
     pub fn vanish(&self) -> Result<()> {
-        run("umount", &["-l", &self.mounted.display().to_string()])
+        run("umount", &["-l", &self.mount_point.display().to_string()])
     }
 
     /// Aborts the file system, as the kernel does after a disk error.
     pub fn abort(&self) -> Result<()> {
-        run("mount", &["-o", "remount,abort", &self.mounted.display().to_string()])
+        run("mount", &["-o", "remount,abort", &self.mount_point.display().to_string()])
     }
 
     /// Fills all free space.
@@ -80,7 +80,7 @@ impl Disk {
 
     /// Creates empty files until no inode is free.
     pub fn use_up_inodes(&self) -> Result<()> {
-        let directory = self.mounted.join("inodes");
+        let directory = self.mount_point.join("inodes");
         fs::create_dir(&directory).context("cannot use up the inodes")?;
         let mut number = 0;
         while File::create(directory.join(number.to_string())).is_ok() {
@@ -95,14 +95,14 @@ impl Disk {
     }
 
     fn filler(&self) -> PathBuf {
-        self.mounted.join("filler")
+        self.mount_point.join("filler")
     }
 }
 
 impl Drop for Disk {
     fn drop(&mut self) {
         // The disk may be unmounted already.
-        let _ = Command::new("umount").arg("-l").arg(&self.mounted).output();
+        let _ = Command::new("umount").arg("-l").arg(&self.mount_point).output();
     }
 }
 

@@ -24,15 +24,15 @@ pub(crate) struct Leftovers {
 impl Leftovers {
     /// Returns the PIDs of the cluster's processes, including tasks and launcher.
     pub(crate) fn processes(&self) -> Vec<i32> {
-        let own = i32::try_from(std::process::id()).unwrap_or(0);
+        let own_pid = i32::try_from(std::process::id()).unwrap_or(0);
         let directory = self.directory.as_os_str().as_encoded_bytes();
         // `mezzo-memory` is a child of the master that shares the master's address space, and so has the same command
         // line. It exits when the master does, so it is not listed.
-        let is_keeper = |pid: &i32| {
+        let is_memory_helper = |pid: &i32| {
             let name = std::fs::read_to_string(format!("/proc/{pid}/comm"));
             name.is_ok_and(|name| name.trim_end() == "mezzo-memory")
         };
-        let ours = |pid: &i32| {
+        let is_in_cluster = |pid: &i32| {
             let groups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
             let command = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
             groups.split(['/', '\n']).any(|part| part == self.cgroup)
@@ -40,24 +40,24 @@ impl Leftovers {
         };
         let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
         let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        pids.filter(|pid| *pid != own && !is_keeper(pid)).filter(ours).collect()
+        pids.filter(|pid| *pid != own_pid && !is_memory_helper(pid)).filter(is_in_cluster).collect()
     }
 
     /// Returns the cluster's root cgroup in every hierarchy where it exists.
     pub(crate) fn roots(&self) -> Vec<PathBuf> {
         let base = Path::new("/sys/fs/cgroup");
-        let below = std::fs::read_dir(base).into_iter().flatten().flatten();
-        let hierarchies = below.map(|entry| entry.path()).chain([base.to_owned()]);
+        let entries = std::fs::read_dir(base).into_iter().flatten().flatten();
+        let hierarchies = entries.map(|entry| entry.path()).chain([base.to_owned()]);
         let groups = hierarchies.map(|hierarchy| hierarchy.join(&self.cgroup));
         groups.filter(|group| group.is_dir()).collect()
     }
 
     /// Returns the container cgroups: all children of the cluster's root cgroups, except the launcher's cgroup.
     pub(crate) fn containers(&self) -> Vec<PathBuf> {
-        let below = |root: PathBuf| std::fs::read_dir(root).into_iter().flatten().flatten();
+        let children = |root: PathBuf| std::fs::read_dir(root).into_iter().flatten().flatten();
         self.roots()
             .into_iter()
-            .flat_map(below)
+            .flat_map(children)
             .map(|entry| entry.path())
             .filter(|path| path.is_dir() && !path.ends_with("launcher"))
             .collect()
@@ -65,13 +65,13 @@ impl Leftovers {
 
     /// Kills the cluster's processes and removes its cgroups and pinned eBPF objects.
     pub(crate) fn remove(&self) {
-        let end = Instant::now() + scaled_timeout(TIMEOUT_S);
+        let deadline = Instant::now() + scaled_timeout(TIMEOUT_S);
         loop {
-            let left = self.processes();
-            if left.is_empty() || Instant::now() > end {
+            let remaining = self.processes();
+            if remaining.is_empty() || Instant::now() > deadline {
                 break;
             }
-            for pid in left {
+            for pid in remaining {
                 // The process may have exited in the meantime.
                 let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
             }
@@ -84,7 +84,7 @@ impl Leftovers {
     }
 
     /// Returns the number of entries in the eBPF map in which the agent keeps the usage counters of containers.
-    pub(crate) fn accounted(&self) -> usize {
+    pub(crate) fn ebpf_container_count(&self) -> usize {
         let layouts = std::fs::read_dir(self.pins()).into_iter().flatten().flatten();
         let count = |layout: std::fs::DirEntry| {
             let mut entries = 0;
@@ -120,8 +120,8 @@ fn remove_group(group: &Path) {
     for entry in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())) {
         remove_group(&entry.path());
     }
-    let end = Instant::now() + Duration::from_secs(2);
-    while std::fs::remove_dir(group).is_err() && group.is_dir() && Instant::now() < end {
+    let deadline = Instant::now() + Duration::from_secs(2);
+    while std::fs::remove_dir(group).is_err() && group.is_dir() && Instant::now() < deadline {
         std::thread::sleep(POLL_INTERVAL);
     }
 }

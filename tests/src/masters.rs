@@ -64,7 +64,7 @@ impl Masters {
     }
 
     /// Bootstraps a cluster of `count` masters and waits for a leader.
-    pub fn found(count: usize) -> Result<Self> {
+    pub fn bootstrap(count: usize) -> Result<Self> {
         let mut masters = Self::prepare(count)?;
         masters.start_founders()?;
         Ok(masters)
@@ -130,10 +130,10 @@ impl Masters {
     pub fn startup_error(
         &mut self,
         index: usize,
-        first: &[&str],
+        subcommand: &[&str],
         flags: &[&str],
     ) -> Result<String> {
-        let mut command = self.command(index, first, flags)?;
+        let mut command = self.command(index, subcommand, flags)?;
         let Output { status, stderr, .. } = output(&mut command)?;
         let stderr = String::from_utf8_lossy(&stderr).into_owned();
         if status.success() {
@@ -189,16 +189,20 @@ impl Masters {
         output(&mut command)
     }
 
-    /// Polls `look` until it returns a value or the timeout expires.
-    pub fn wait<T>(&mut self, what: &str, look: impl Fn(&Masters) -> Option<T>) -> Result<T> {
-        let end = Instant::now() + scaled_timeout(TIMEOUT_S);
-        while Instant::now() < end {
-            if let Some(seen) = look(self) {
-                return Ok(seen);
+    /// Calls `poll` until it returns a value or the timeout expires.
+    pub fn wait<T>(
+        &mut self,
+        description: &str,
+        poll: impl Fn(&Masters) -> Option<T>,
+    ) -> Result<T> {
+        let deadline = Instant::now() + scaled_timeout(TIMEOUT_S);
+        while Instant::now() < deadline {
+            if let Some(value) = poll(self) {
+                return Ok(value);
             }
             std::thread::sleep(POLL_INTERVAL);
         }
-        bail!("waited {} s for {what}: {}", scaled_timeout(TIMEOUT_S).as_secs(), self.logs())
+        bail!("waited {} s for {description}: {}", scaled_timeout(TIMEOUT_S).as_secs(), self.logs())
     }
 
     /// Returns the last lines of each master's log.
@@ -218,14 +222,14 @@ impl Masters {
         self.directory.path().join(format!("master-{index}.log"))
     }
 
-    fn command(&self, index: usize, first: &[&str], flags: &[&str]) -> Result<Command> {
+    fn command(&self, index: usize, subcommand: &[&str], flags: &[&str]) -> Result<Command> {
         let (_, port) =
             self.addresses[index].rsplit_once(':').context("the address has no port")?;
         let mut command = Command::new(match &self.programs[index] {
             Some(program) => program.clone(),
             None => binary("mezzo")?,
         });
-        command.arg("master").args(first).args(["--port", port, "--work-dir"]);
+        command.arg("master").args(subcommand).args(["--port", port, "--work-dir"]);
         command.arg(self.work_dir(index)).args(flags).args(&self.flags);
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
         command.stdin(Stdio::null()).stdout(Stdio::piped());

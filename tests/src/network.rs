@@ -22,7 +22,7 @@ const TABLE: &str =
 pub struct Network {
     hosts: Vec<Host>,
     /// For each host, the hosts whose packets it drops.
-    unheard: Mutex<Vec<BTreeSet<usize>>>,
+    blocked: Mutex<Vec<BTreeSet<usize>>>,
     _switch: Host,
 }
 
@@ -51,8 +51,8 @@ impl Network {
                 nft(TABLE)
             })?;
         }
-        let unheard = Mutex::new(vec![BTreeSet::new(); count]);
-        Ok(Network { hosts, unheard, _switch: switch })
+        let blocked = Mutex::new(vec![BTreeSet::new(); count]);
+        Ok(Network { hosts, blocked, _switch: switch })
     }
 
     /// Returns the IP address of a host.
@@ -66,11 +66,12 @@ impl Network {
     }
 
     /// Drops all packets in the given `(from, to)` directions and restores all other directions.
-    pub fn cut(&self, ways: &[(usize, usize)]) -> Result<()> {
-        let mut unheard = self.unheard.lock().unwrap_or_else(PoisonError::into_inner);
+    pub fn cut(&self, directions: &[(usize, usize)]) -> Result<()> {
+        let mut blocked = self.blocked.lock().unwrap_or_else(PoisonError::into_inner);
         for (number, host) in self.hosts.iter().enumerate() {
-            let cut = ways.iter().filter(|(_, to)| *to == number).map(|(from, _)| *from).collect();
-            if unheard[number] == cut {
+            let cut =
+                directions.iter().filter(|(_, to)| *to == number).map(|(from, _)| *from).collect();
+            if blocked[number] == cut {
                 continue;
             }
             let from = Vec::from_iter(cut.iter().map(|from| Self::address(*from).to_string()));
@@ -79,7 +80,7 @@ impl Network {
                 rules += &format!("add rule ip cuts input ip saddr {{ {} }} drop", from.join(", "));
             }
             host.run(|| nft(&rules))?;
-            unheard[number] = cut;
+            blocked[number] = cut;
         }
         Ok(())
     }
@@ -119,29 +120,29 @@ mod tests {
                 .expect("the timeout should be set");
             socket
         });
-        let send = |from: usize, to: usize, word: &[u8]| {
+        let send = |from: usize, to: usize, payload: &[u8]| {
             sockets[from]
-                .send_to(word, (Network::address(to), 1000))
+                .send_to(payload, (Network::address(to), 1000))
                 .expect("the datagram should be sent");
         };
-        let hears = |to: usize, word: &[u8]| {
+        let assert_receives = |to: usize, payload: &[u8]| {
             let mut buffer = [0; 16];
             let (length, _) =
                 sockets[to].recv_from(&mut buffer).expect("the datagram should arrive");
-            assert_eq!(&buffer[..length], word);
+            assert_eq!(&buffer[..length], payload);
         };
         network.cut(&[(0, 1), (2, 1)]).expect("the network should be cut");
         send(0, 1, b"lost");
         send(2, 1, b"lost");
         send(1, 0, b"the way back");
-        hears(0, b"the way back");
+        assert_receives(0, b"the way back");
         send(0, 2, b"a third");
-        hears(2, b"a third");
+        assert_receives(2, b"a third");
         // Restore the direction from host 0 to host 1. The packets that were dropped must not be delivered late, so
         // "mended" must be the first packet that host 1 receives.
         network.cut(&[(2, 1)]).expect("one direction should be restored");
         send(2, 1, b"lost");
         send(0, 1, b"mended");
-        hears(1, b"mended");
+        assert_receives(1, b"mended");
     }
 }

@@ -76,16 +76,16 @@ impl Cluster {
         self.launcher_process("mezzo-launcher")
     }
 
-    /// Returns the PID of the process named `called` in the launcher's cgroup. `called` is `mezzo-launcher`, or
-    /// `mezzo-zygote` for the launcher's helper process that forks containers.
-    fn launcher_process(&self, called: &str) -> Option<i32> {
+    /// Returns the PID of the process named `process_name` in the launcher's cgroup. The name is
+    /// `mezzo-launcher`, or `mezzo-zygote` for the launcher's helper process that forks containers.
+    fn launcher_process(&self, process_name: &str) -> Option<i32> {
         let groups = self.leftovers.roots().into_iter().map(|root| root.join("launcher"));
         // A newly forked container briefly has the same process name as its parent. To exclude it, skip processes in a
         // nested PID namespace and take the oldest match.
-        let named = groups
+        let matching = groups
             .flat_map(|group| processes(&group))
-            .filter(|pid| name(*pid).as_deref() == Some(called) && !is_contained(*pid));
-        named.min_by_key(|pid| (started(*pid), *pid))
+            .filter(|pid| name(*pid).as_deref() == Some(process_name) && !is_contained(*pid));
+        matching.min_by_key(|pid| (start_time(*pid), *pid))
     }
 
     /// Kills the launcher with SIGKILL. Returns false if it was not running.
@@ -106,7 +106,7 @@ impl Cluster {
             if known || name(pid).as_deref() != Some("mezzo-init") {
                 continue;
             }
-            if let Some(task) = variable(pid, "MESOS_TASK_ID") {
+            if let Some(task) = environment_variable(pid, "MESOS_TASK_ID") {
                 inits.push(Init { pid, task });
             }
         }
@@ -124,16 +124,16 @@ impl Cluster {
     /// daemons and the launcher do not count as leaks.
     pub fn leaks(&self) -> Vec<String> {
         let daemons = [&self.master, &self.agent].into_iter().flatten();
-        let mut known: Vec<i32> =
+        let mut expected_pids: Vec<i32> =
             daemons.filter_map(|child| i32::try_from(child.id()).ok()).collect();
-        known.extend(
+        expected_pids.extend(
             ["mezzo-launcher", "mezzo-zygote"]
                 .into_iter()
                 .filter_map(|it| self.launcher_process(it)),
         );
         let processes = self.leftovers.processes().into_iter().filter(|pid| {
             // Ignore zombies: reaping them is up to the machine's PID 1.
-            !known.contains(pid) && state(*pid).is_some_and(|state| state != 'Z')
+            !expected_pids.contains(pid) && state(*pid).is_some_and(|state| state != 'Z')
         });
         let mut leaks: Vec<String> = processes
             .map(|pid| format!("process {pid}: {}", name(pid).unwrap_or_default()))
@@ -147,9 +147,9 @@ impl Cluster {
         let exits = std::fs::read_dir(self.directory().join("run").join("exits"));
         let exits = exits.into_iter().flatten().flatten();
         leaks.extend(exits.map(|entry| format!("exit file {}", entry.path().display())));
-        let accounted = self.leftovers.accounted();
+        let ebpf_entries = self.leftovers.ebpf_container_count();
         leaks.extend(
-            (accounted > 0).then(|| format!("{accounted} entries in the eBPF counter map")),
+            (ebpf_entries > 0).then(|| format!("{ebpf_entries} entries in the eBPF counter map")),
         );
         leaks
     }
@@ -199,23 +199,23 @@ fn is_contained(pid: i32) -> bool {
 }
 
 /// Returns the fields of `/proc/<pid>/stat` that follow the process name, starting with field 3.
-fn fields(pid: i32) -> Option<Vec<String>> {
+fn stat_fields(pid: i32) -> Option<Vec<String>> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let (_, rest) = stat.rsplit_once(')')?;
     Some(rest.split_whitespace().map(str::to_owned).collect())
 }
 
 fn state(pid: i32) -> Option<char> {
-    fields(pid)?.first()?.chars().next()
+    stat_fields(pid)?.first()?.chars().next()
 }
 
 /// Returns the start time of a process, in clock ticks since boot.
-fn started(pid: i32) -> u64 {
-    let ticks = fields(pid).and_then(|fields| fields.get(19)?.parse().ok());
+fn start_time(pid: i32) -> u64 {
+    let ticks = stat_fields(pid).and_then(|fields| fields.get(19)?.parse().ok());
     ticks.unwrap_or(u64::MAX)
 }
 
-fn variable(pid: i32, wanted: &str) -> Option<String> {
+fn environment_variable(pid: i32, wanted: &str) -> Option<String> {
     let environment = std::fs::read(format!("/proc/{pid}/environ")).ok()?;
     let mut variables = environment.split(|byte| *byte == 0).map(String::from_utf8_lossy);
     variables.find_map(|variable| {

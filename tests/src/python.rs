@@ -13,8 +13,9 @@ use crate::timeouts::output;
 /// # Errors
 /// Fails with the script's output if the script fails.
 pub fn python(name: &str, install: &Path) -> Result<PathBuf> {
-    let own = std::env::current_exe().context("cannot find the path of this test's executable")?;
-    let target = own
+    let executable =
+        std::env::current_exe().context("cannot find the path of this test's executable")?;
+    let target = executable
         .ancestors()
         .nth(3)
         .context("the test's executable is not in a cargo target directory")?;

@@ -61,9 +61,9 @@ impl Registry {
             .stderr(log);
         let process = serve.spawn().context("cannot start docker-registry")?;
         let registry = Registry { directory, process, address, _reserved_port: port };
-        let end = Instant::now() + scaled_timeout(60);
+        let deadline = Instant::now() + scaled_timeout(60);
         while TcpStream::connect(&registry.address).is_err() {
-            ensure!(Instant::now() < end, "the registry does not listen: {}", registry.log());
+            ensure!(Instant::now() < deadline, "the registry does not listen: {}", registry.log());
             std::thread::sleep(Duration::from_millis(10));
         }
         Ok(registry)
@@ -134,11 +134,11 @@ impl Drop for Registry {
 }
 
 fn run(command: &mut Command) -> Result<()> {
-    let ended = output(command)?;
+    let result = output(command)?;
     ensure!(
-        ended.status.success(),
+        result.status.success(),
         "{command:?} failed: {}",
-        String::from_utf8_lossy(&ended.stderr)
+        String::from_utf8_lossy(&result.stderr)
     );
     Ok(())
 }

@@ -37,7 +37,7 @@ impl Throttle {
     ///
     /// # Errors
     /// Fails if neither the `blkio` controller (cgroup v1) nor the `io` controller (v2) is available.
-    pub fn put(pid: i32, disk: &Disk) -> Result<Self> {
+    pub fn attach(pid: i32, disk: &Disk) -> Result<Self> {
         let unified = Path::new(UNIFIED).join("cgroup.controllers").exists();
         let root = Path::new(if unified { UNIFIED } else { LEGACY });
         let control = if unified { "cgroup.procs" } else { "blkio.throttle.write_iops_device" };
@@ -52,9 +52,9 @@ impl Throttle {
         }
         let group = root.join(format!("mezzo-e2e-slow-{pid}"));
         fs::create_dir(&group).with_context(|| format!("cannot create {}", group.display()))?;
-        let facts = fs::metadata(disk.path()).context("cannot find the disk's device number");
-        let device = facts.map(|facts| {
-            let device = facts.dev();
+        let metadata = fs::metadata(disk.path()).context("cannot find the disk's device number");
+        let device = metadata.map(|metadata| {
+            let device = metadata.dev();
             format!("{}:{}", nix::sys::stat::major(device), nix::sys::stat::minor(device))
         });
         let throttle = Self { group, device: device?, unified };
@@ -71,8 +71,8 @@ impl Throttle {
             Speed::Stuck => (None, Some(1)),
             Speed::Full => (None, None),
         };
-        let number = |limit: Option<u32>, none: &str| {
-            limit.map_or_else(|| none.to_owned(), |limit| limit.to_string())
+        let number = |limit: Option<u32>, unlimited: &str| {
+            limit.map_or_else(|| unlimited.to_owned(), |limit| limit.to_string())
         };
         if self.unified {
             let (writes, bytes) = (number(writes, "max"), number(bytes, "max"));
@@ -95,9 +95,9 @@ impl Drop for Throttle {
         // Ignore errors, because `drop` cannot return them. At worst, the cgroup is left behind.
         let _ = self.set(Speed::Full);
         let processes = fs::read_to_string(self.group.join("cgroup.procs")).unwrap_or_default();
-        let above = self.group.with_file_name("cgroup.procs");
+        let parent_procs = self.group.with_file_name("cgroup.procs");
         for pid in processes.lines() {
-            let _ = fs::write(&above, pid);
+            let _ = fs::write(&parent_procs, pid);
         }
         let _ = fs::remove_dir(&self.group);
     }

@@ -25,9 +25,9 @@ impl Host {
             Ok(File::open("/proc/thread-self/ns/net")?)
         };
         // Use a separate thread, so that the caller stays in its namespace.
-        let made = std::thread::spawn(make).join();
+        let joined = std::thread::spawn(make).join();
         Ok(Host {
-            namespace: made
+            namespace: joined
                 .ok()
                 .context("the thread that creates the network namespace panicked")??,
         })

@@ -181,9 +181,10 @@ impl Ensemble {
                 if Instant::now() > deadline {
                     let log = self.servers[number].directory.join("log");
                     let log = std::fs::read_to_string(log).unwrap_or_default();
-                    let end = log.len().saturating_sub(4000);
-                    let end = (end..=log.len()).find(|at| log.is_char_boundary(*at)).unwrap_or(0);
-                    bail!("ZooKeeper server {number} did not become ready: …{}", &log[end..]);
+                    let start = log.len().saturating_sub(4000);
+                    let start =
+                        (start..=log.len()).find(|at| log.is_char_boundary(*at)).unwrap_or(0);
+                    bail!("ZooKeeper server {number} did not become ready: …{}", &log[start..]);
                 }
                 std::thread::sleep(POLL_INTERVAL);
             }

@@ -6,7 +6,7 @@ use mezzo_replicated_log_election::Detector;
 use mezzo_tests::zookeeper::Ensemble;
 
 use crate::proxy::{Flow, PausableProxy};
-use crate::{address, announce, finds, is_order, leads, until};
+use crate::{address, announce, is_order, leads, until, wait_for_leader};
 
 const LONG: Duration = Duration::from_secs(30);
 const SHORT: Duration = Duration::from_secs(1);
@@ -16,33 +16,33 @@ async fn raft_leader_is_always_listed_first() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/some/where/mezzo", ensemble.servers());
     let detector = Detector::parse(&url).expect("the URL should be valid");
-    let boards = [1, 2, 3].map(|number| announce(&url, number, LONG));
-    boards[0].follow();
-    until(boards[0].status(), "master 1 is listed", is_order(&[1])).await;
-    boards[1].follow();
-    until(boards[0].status(), "masters 1 and 2 are listed", is_order(&[1, 2])).await;
+    let announcers = [1, 2, 3].map(|number| announce(&url, number, LONG));
+    announcers[0].follow();
+    until(announcers[0].status(), "master 1 is listed", is_order(&[1])).await;
+    announcers[1].follow();
+    until(announcers[0].status(), "masters 1 and 2 are listed", is_order(&[1, 2])).await;
     // The leader creates its znode last, but must still come first in the list of masters.
-    boards[2].lead();
-    for board in &boards {
-        until(board.status(), "master 3 is listed first", leads(3, 3)).await;
+    announcers[2].lead();
+    for announcer in &announcers {
+        until(announcer.status(), "master 3 is listed first", leads(3, 3)).await;
     }
-    finds(&detector, 3).await;
+    wait_for_leader(&detector, 3).await;
     // Master 2 announces itself as leader while master 3 still claims to lead. Master 2 must be listed first without
     // waiting for master 3 to step down.
-    boards[1].lead();
-    until(boards[0].status(), "master 2 is listed first", |status| {
+    announcers[1].lead();
+    until(announcers[0].status(), "master 2 is listed first", |status| {
         leads(2, 3)(status) || leads(2, 2)(status)
     })
     .await;
-    boards[2].follow();
-    until(boards[0].status(), "master 2 is first of three", leads(2, 3)).await;
-    finds(&detector, 2).await;
-    boards[1].leave();
-    until(boards[0].status(), "master 2 is no longer listed", |status| {
+    announcers[2].follow();
+    until(announcers[0].status(), "master 2 is first of three", leads(2, 3)).await;
+    wait_for_leader(&detector, 2).await;
+    announcers[1].leave();
+    until(announcers[0].status(), "master 2 is no longer listed", |status| {
         status.order.as_ref().is_some_and(|order| order.len() == 2)
     })
     .await;
-    let [first, _, third] = boards;
+    let [first, _, third] = announcers;
     let status = first.status();
     third.close().await;
     until(status, "only master 1 is listed", is_order(&[1])).await;
@@ -52,9 +52,9 @@ async fn raft_leader_is_always_listed_first() {
 async fn hung_leader_loses_its_node() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
-    let proxy = PausableProxy::before(ensemble.server(0)).await;
-    let through = format!("zk://{}/mezzo", proxy.address);
-    let (hanging, other) = (announce(&through, 1, SHORT), announce(&url, 2, LONG));
+    let proxy = PausableProxy::in_front_of(ensemble.server(0)).await;
+    let proxy_url = format!("zk://{}/mezzo", proxy.address);
+    let (hanging, other) = (announce(&proxy_url, 1, SHORT), announce(&url, 2, LONG));
     hanging.lead();
     other.follow();
     until(other.status(), "masters 1 and 2 are listed", is_order(&[1, 2])).await;
@@ -79,20 +79,20 @@ async fn hung_leader_loses_its_node() {
 async fn new_leader_does_not_wait_for_old_session_to_expire() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
-    let proxy = PausableProxy::before(ensemble.server(0)).await;
-    let through = format!("zk://{}/mezzo", proxy.address);
-    let (dead, next) = (announce(&through, 1, LONG), announce(&url, 2, LONG));
+    let proxy = PausableProxy::in_front_of(ensemble.server(0)).await;
+    let proxy_url = format!("zk://{}/mezzo", proxy.address);
+    let (dead, next) = (announce(&proxy_url, 1, LONG), announce(&url, 2, LONG));
     let detector = Detector::parse(&url).expect("the URL should be valid");
     dead.lead();
     next.follow();
     until(next.status(), "masters 1 and 2 are listed", is_order(&[1, 2])).await;
-    finds(&detector, 1).await;
+    wait_for_leader(&detector, 1).await;
     proxy.set(Flow::Stopped);
     let moved = detector.clone();
     let moved = tokio::spawn(async move { moved.moved(Some(&address(1)), None).await });
     next.lead();
     until(next.status(), "the dead master's node is removed", is_order(&[2])).await;
-    finds(&detector, 2).await;
+    wait_for_leader(&detector, 2).await;
     assert_eq!(moved.await.expect("the spawned task should not panic"), address(2));
 }
 
@@ -100,16 +100,16 @@ async fn new_leader_does_not_wait_for_old_session_to_expire() {
 async fn restarted_master_removes_its_stale_node() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
-    let proxy = PausableProxy::before(ensemble.server(0)).await;
-    let through = format!("zk://{}/mezzo", proxy.address);
-    let (killed, other) = (announce(&through, 1, LONG), announce(&url, 2, LONG));
+    let proxy = PausableProxy::in_front_of(ensemble.server(0)).await;
+    let proxy_url = format!("zk://{}/mezzo", proxy.address);
+    let (killed, other) = (announce(&proxy_url, 1, LONG), announce(&url, 2, LONG));
     killed.follow();
     until(killed.status(), "master 1 is listed", is_order(&[1])).await;
     other.follow();
     until(other.status(), "masters 1 and 2 are listed", is_order(&[1, 2])).await;
     proxy.set(Flow::Stopped);
-    let again = announce(&url, 1, LONG);
-    again.follow();
+    let restarted = announce(&url, 1, LONG);
+    restarted.follow();
     until(other.status(), "each master is listed exactly once", is_order(&[2, 1])).await;
 }
 
@@ -131,11 +131,12 @@ async fn rejects_wrong_password_with_reason() {
     assert!(problem.contains("denied user mezzo access to /guarded/mezzo"), "{problem}");
     assert!(!problem.contains("guess"), "{problem}");
 
-    let nobody = announce(&format!("zk://{servers}/guarded/mezzo"), 3, LONG);
-    nobody.lead();
-    let refused =
-        until(nobody.status(), "ZooKeeper refuses the master", |status| status.problem.is_some())
-            .await;
+    let anonymous = announce(&format!("zk://{servers}/guarded/mezzo"), 3, LONG);
+    anonymous.lead();
+    let refused = until(anonymous.status(), "ZooKeeper refuses the master", |status| {
+        status.problem.is_some()
+    })
+    .await;
     let problem = refused.problem.expect("the announcer should report a problem");
     assert!(problem.contains("requires a password"), "{problem}");
 
@@ -144,13 +145,13 @@ async fn rejects_wrong_password_with_reason() {
     let second = announce(&right, 4, LONG);
     second.follow();
     until(owner.status(), "only the masters with the password are listed", is_order(&[1, 4])).await;
-    finds(
+    wait_for_leader(
         &Detector::parse(&format!("zk://{servers}/guarded/mezzo"))
             .expect("the URL should be valid"),
         1,
     )
     .await;
-    finds(&Detector::parse(&right).expect("the URL should be valid"), 1).await;
+    wait_for_leader(&Detector::parse(&right).expect("the URL should be valid"), 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -163,7 +164,7 @@ async fn early_client_is_notified_of_first_master() {
     assert!(error.to_string().contains("no master has announced itself"), "{error}");
     let waiting = detector.clone();
     let waiting = tokio::spawn(async move { waiting.leader_other_than(None).await });
-    let board = announce(&url, 7, LONG);
-    board.lead();
+    let announcer = announce(&url, 7, LONG);
+    announcer.lead();
     assert_eq!(waiting.await.expect("the spawned task should not panic"), address(7));
 }

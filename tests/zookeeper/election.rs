@@ -28,26 +28,26 @@ pub(crate) async fn wait_for_turn(contender: &mut Contender, who: &str) {
 async fn first_master_campaigns_and_yields_after_losing() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
-    let mut behind = compete(&url, 1);
-    until(behind.status(), "master 1 is listed", is_order(&[1])).await;
+    let mut first = compete(&url, 1);
+    until(first.status(), "master 1 is listed", is_order(&[1])).await;
     let mut second = compete(&url, 2);
-    until(behind.status(), "master 2 is listed", is_order(&[1, 2])).await;
+    until(first.status(), "master 2 is listed", is_order(&[1, 2])).await;
     let third = compete(&url, 3);
-    until(behind.status(), "master 3 is listed", is_order(&[1, 2, 3])).await;
+    until(first.status(), "master 3 is listed", is_order(&[1, 2, 3])).await;
 
-    wait_for_turn(&mut behind, "master 1").await;
-    behind.raft(RaftView::Campaigning);
-    behind.raft(RaftView::Leaderless);
+    wait_for_turn(&mut first, "master 1").await;
+    first.raft(RaftView::Campaigning);
+    first.raft(RaftView::Leaderless);
     until(third.status(), "master 1 has moved to the end of the list", is_order(&[2, 3, 1])).await;
     wait_for_turn(&mut second, "master 2").await;
     second.raft(RaftView::Campaigning);
     second.raft(RaftView::Leading);
-    behind.raft(RaftView::Following);
+    first.raft(RaftView::Following);
     third.raft(RaftView::Following);
 
     // The leader shuts down. Its znode is removed immediately, so the next master in the list may start an election.
     second.close().await;
-    until(behind.status(), "master 2 is no longer listed", is_order(&[3, 1])).await;
+    until(first.status(), "master 2 is no longer listed", is_order(&[3, 1])).await;
     let mut third = third;
     third.raft(RaftView::Leaderless);
     wait_for_turn(&mut third, "master 3").await;

@@ -6,7 +6,7 @@ use mezzo_replicated_log_election::{Announcer, Detector};
 use mezzo_tests::zookeeper::Ensemble;
 use nix::sys::signal::Signal;
 
-use crate::{address, announce, finds, leads, until};
+use crate::{address, announce, leads, until, wait_for_leader};
 
 async fn announced(url: &str, session_timeout: Duration) -> (Announcer, Announcer, Detector) {
     let leader = announce(url, 1, session_timeout);
@@ -16,7 +16,7 @@ async fn announced(url: &str, session_timeout: Duration) -> (Announcer, Announce
     follower.follow();
     until(leader.status(), "both masters are listed", leads(1, 2)).await;
     let detector = Detector::parse(url).expect("the URL should be valid");
-    finds(&detector, 1).await;
+    wait_for_leader(&detector, 1).await;
     (leader, follower, detector)
 }
 
@@ -26,8 +26,8 @@ async fn announcements_survive_server_restart() {
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let (leader, follower, detector) = announced(&url, Duration::from_secs(60)).await;
     ensemble.kill(0).expect("the ZooKeeper server should be killed");
-    for board in [&leader, &follower] {
-        until(board.status(), "the master notices that ZooKeeper is down", |status| {
+    for announcer in [&leader, &follower] {
+        until(announcer.status(), "the master notices that ZooKeeper is down", |status| {
             status.order.is_none()
         })
         .await;
@@ -40,10 +40,10 @@ async fn announcements_survive_server_restart() {
     );
     ensemble.launch(0).expect("the ZooKeeper server should start");
     ensemble.wait_until_it_serves().expect("ZooKeeper should become ready");
-    for board in [&leader, &follower] {
-        until(board.status(), "the masters are listed again", leads(1, 2)).await;
+    for announcer in [&leader, &follower] {
+        until(announcer.status(), "the masters are listed again", leads(1, 2)).await;
     }
-    finds(&detector, 1).await;
+    wait_for_leader(&detector, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -55,30 +55,33 @@ async fn announcements_survive_loss_of_ensemble_leader_and_quorum() {
     let order = ensemble.leader_first().expect("one ZooKeeper server should be leader");
     ensemble.kill(order[0]).expect("the ZooKeeper server should be killed");
     ensemble.wait_until_it_serves().expect("ZooKeeper should become ready");
-    for board in [&leader, &follower] {
-        until(board.status(), "the masters are listed with two of three servers up", |status| {
-            status.problem.is_none() && leads(1, 2)(status)
-        })
+    for announcer in [&leader, &follower] {
+        until(
+            announcer.status(),
+            "the masters are listed with two of three servers up",
+            |status| status.problem.is_none() && leads(1, 2)(status),
+        )
         .await;
     }
     // Master 2 takes over as leader while one ZooKeeper server is down.
     follower.lead();
     leader.follow();
     until(leader.status(), "master 2 is listed first", leads(2, 2)).await;
-    finds(&detector, 2).await;
+    wait_for_leader(&detector, 2).await;
 
-    let left = ensemble.leader_first().expect("one ZooKeeper server should be leader");
-    let left = left
+    let remaining = ensemble.leader_first().expect("one ZooKeeper server should be leader");
+    let remaining = remaining
         .into_iter()
         .find(|server| *server != order[0])
         .expect("a second server should be left");
-    ensemble.kill(left).expect("the ZooKeeper server should be killed");
-    for board in [&leader, &follower] {
-        let lost =
-            until(board.status(), "the master notices that ZooKeeper has no quorum", |status| {
-                status.order.is_none()
-            })
-            .await;
+    ensemble.kill(remaining).expect("the ZooKeeper server should be killed");
+    for announcer in [&leader, &follower] {
+        let lost = until(
+            announcer.status(),
+            "the master notices that ZooKeeper has no quorum",
+            |status| status.order.is_none(),
+        )
+        .await;
         assert!(lost.problem.is_some());
     }
     assert_eq!(
@@ -86,14 +89,14 @@ async fn announcements_survive_loss_of_ensemble_leader_and_quorum() {
         address(2)
     );
 
-    for server in [order[0], left] {
+    for server in [order[0], remaining] {
         ensemble.launch(server).expect("the ZooKeeper server should start");
     }
     ensemble.wait_until_it_serves().expect("ZooKeeper should become ready");
-    for board in [&leader, &follower] {
-        until(board.status(), "the masters are listed again", leads(2, 2)).await;
+    for announcer in [&leader, &follower] {
+        until(announcer.status(), "the masters are listed again", leads(2, 2)).await;
     }
-    finds(&detector, 2).await;
+    wait_for_leader(&detector, 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -103,8 +106,8 @@ async fn leader_is_first_again_after_all_sessions_expire() {
     let (leader, follower, detector) = announced(&url, Duration::from_secs(2)).await;
     // Pause the ZooKeeper server. Each master's ZooKeeper client gets no responses, and treats its session as expired.
     ensemble.signal(0, Signal::SIGSTOP).expect("the signal should be sent");
-    for board in [&leader, &follower] {
-        until(board.status(), "the master's session expires", |status| {
+    for announcer in [&leader, &follower] {
+        until(announcer.status(), "the master's session expires", |status| {
             status.problem.as_deref().is_some_and(|problem| problem.contains("no server answers"))
         })
         .await;
@@ -118,8 +121,8 @@ async fn leader_is_first_again_after_all_sessions_expire() {
     ensemble.kill(0).expect("the ZooKeeper server should be killed");
     ensemble.launch(0).expect("the ZooKeeper server should start");
     ensemble.wait_until_it_serves().expect("ZooKeeper should become ready");
-    for board in [&leader, &follower] {
-        until(board.status(), "the masters are announced again", leads(1, 2)).await;
+    for announcer in [&leader, &follower] {
+        until(announcer.status(), "the masters are announced again", leads(1, 2)).await;
     }
-    finds(&detector, 1).await;
+    wait_for_leader(&detector, 1).await;
 }

@@ -60,18 +60,18 @@ fn announce(url: &str, number: u8, session_timeout: Duration) -> Announcer {
     Announcer::start(url, &master(number), settings(session_timeout))
 }
 
-/// Waits until a master's announcement status matches `looks`.
+/// Waits until a master's announcement status matches `predicate`.
 async fn until(
     mut status: watch::Receiver<AnnouncerStatus>,
-    what: &str,
-    looks: impl Fn(&AnnouncerStatus) -> bool,
+    description: &str,
+    predicate: impl Fn(&AnnouncerStatus) -> bool,
 ) -> AnnouncerStatus {
     let found = {
-        let looking = status.wait_for(|seen| looks(seen));
-        let waited = tokio::time::timeout(scaled_timeout(30), looking).await;
+        let matching = status.wait_for(|seen| predicate(seen));
+        let waited = tokio::time::timeout(scaled_timeout(30), matching).await;
         waited.ok().map(|found| found.expect("the announcer should still be running").clone())
     };
-    found.unwrap_or_else(|| panic!("{what}: {:?}", *status.borrow()))
+    found.unwrap_or_else(|| panic!("{description}: {:?}", *status.borrow()))
 }
 
 /// Returns the masters' addresses in the order in which ZooKeeper lists them.
@@ -84,15 +84,15 @@ fn is_order(numbers: &'static [u8]) -> impl Fn(&AnnouncerStatus) -> bool {
     move |status| order(status) == Some(numbers.iter().map(|number| address(*number)).collect())
 }
 
-/// Returns a predicate that holds if ZooKeeper lists exactly `of` masters, with master `number` first.
-fn leads(number: u8, of: usize) -> impl Fn(&AnnouncerStatus) -> bool {
+/// Returns a predicate that holds if ZooKeeper lists exactly `count` masters, with master `number` first.
+fn leads(number: u8, count: usize) -> impl Fn(&AnnouncerStatus) -> bool {
     move |status| {
-        order(status).is_some_and(|order| order.len() == of && order[0] == address(number))
+        order(status).is_some_and(|order| order.len() == count && order[0] == address(number))
     }
 }
 
 /// Waits until `detector` reports master `number` as the leader.
-async fn finds(detector: &Detector, number: u8) {
+async fn wait_for_leader(detector: &Detector, number: u8) {
     let expected = address(number);
     let deadline = tokio::time::Instant::now() + scaled_timeout(30);
     loop {
@@ -100,10 +100,10 @@ async fn finds(detector: &Detector, number: u8) {
         if found.as_ref().is_ok_and(|found| found[0] == expected) {
             return;
         }
-        let known = found.ok().and_then(|found| found.into_iter().next());
-        let news = detector.leader_other_than(known.as_ref());
-        if tokio::time::timeout_at(deadline, news).await.is_err() {
-            panic!("the detector found {known:?} instead of {expected}");
+        let current = found.ok().and_then(|found| found.into_iter().next());
+        let leader_change = detector.leader_other_than(current.as_ref());
+        if tokio::time::timeout_at(deadline, leader_change).await.is_err() {
+            panic!("the detector found {current:?} instead of {expected}");
         }
     }
 }

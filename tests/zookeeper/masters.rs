@@ -29,7 +29,7 @@ fn masters(url: &str, flags: &[&str]) -> Masters {
 }
 
 /// Waits until ZooKeeper lists all three masters with `first` in front, and returns their order.
-async fn order_behind(first: &str, url: &str) -> Vec<Address> {
+async fn wait_for_order(first: &str, url: &str) -> Vec<Address> {
     let detector = Detector::parse(url).expect("the URL should be valid");
     let deadline = tokio::time::Instant::now() + scaled_timeout(30);
     loop {
@@ -37,13 +37,14 @@ async fn order_behind(first: &str, url: &str) -> Vec<Address> {
         if order.first().map(Address::as_str) == Some(first) && order.len() == 3 {
             return order;
         }
-        let known = order.first().cloned();
-        let news = tokio::time::timeout_at(deadline, detector.leader_other_than(known.as_ref()));
+        let current = order.first().cloned();
+        let leader_change =
+            tokio::time::timeout_at(deadline, detector.leader_other_than(current.as_ref()));
         // Wait only briefly and then look again. The detector signals a change of the leader, but not a change of the
         // followers.
-        let soon = tokio::time::timeout(scaled_timeout(1) / 10, news).await;
+        let waited = tokio::time::timeout(scaled_timeout(1) / 10, leader_change).await;
         assert!(
-            !matches!(soon, Ok(Err(_))),
+            !matches!(waited, Ok(Err(_))),
             "ZooKeeper does not list {first} first of three masters: {order:?}"
         );
         assert!(
@@ -55,8 +56,10 @@ async fn order_behind(first: &str, url: &str) -> Vec<Address> {
 
 /// Waits until all three masters have logged `text`.
 fn until_all_logged(masters: &mut Masters, text: &str) {
-    let said = |masters: &Masters| (masters.logs().matches(text).count() >= 3).then_some(());
-    masters.wait(&format!("all masters to log '{text}'"), said).expect("the wait should succeed");
+    let all_logged = |masters: &Masters| (masters.logs().matches(text).count() >= 3).then_some(());
+    masters
+        .wait(&format!("all masters to log '{text}'"), all_logged)
+        .expect("the wait should succeed");
 }
 
 fn conformance(name: &str) -> PathBuf {
@@ -80,19 +83,19 @@ fn pymesos_framework_follows_failover() {
         .stderr(Stdio::piped())
         .spawn()
         .expect("the process should start");
-    let mut said = BufReader::new(framework.stdout.take().expect("the output should be piped"));
+    let mut stdout = BufReader::new(framework.stdout.take().expect("the output should be piped"));
     let mut line = String::new();
-    said.read_line(&mut line).expect("the output should be readable");
+    stdout.read_line(&mut line).expect("the output should be readable");
     if line == "its task runs\n" {
         let leader = masters.leader().expect("a master should be leader");
         masters.end(leader, Signal::SIGKILL).expect("the master should exit");
     }
-    said.read_to_string(&mut line).expect("the output should be readable");
+    stdout.read_to_string(&mut line).expect("the output should be readable");
     let output = framework.wait_with_output().expect("the process should exit");
-    let complaint = String::from_utf8_lossy(&output.stderr);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(
         output.status.success() && line.ends_with("all went as it should\n"),
-        "{line}{complaint}{}",
+        "{line}{stderr}{}",
         masters.logs()
     );
 }
@@ -105,7 +108,7 @@ async fn zookeeper_election_picks_next_listed_master() {
     let mut masters = masters(&url, &flags);
     for _ in 0..2 {
         let leader = masters.leader().expect("a master should be leader");
-        let order = order_behind(masters.address(leader), &url).await;
+        let order = wait_for_order(masters.address(leader), &url).await;
         masters.end(leader, Signal::SIGKILL).expect("the master should exit");
         let next = masters.leader().expect("a new leader should be elected");
         assert_eq!(masters.address(next), order[1].as_str(), "{order:?}{}", masters.logs());
@@ -131,7 +134,7 @@ async fn agent_ignores_false_leader_in_zookeeper() {
     masters.wait("the agent to register", has_agent).expect("the wait should succeed");
 
     let ip = "127.0.0.1".to_owned();
-    let nobody = v1::MasterInfo {
+    let false_leader = v1::MasterInfo {
         ip: u32::from_le_bytes([127, 0, 0, 1]),
         port: 1,
         pid: Some("master@127.0.0.1:1".to_owned()),
@@ -139,8 +142,9 @@ async fn agent_ignores_false_leader_in_zookeeper() {
         address: Some(v1::Address { hostname: Some(ip.clone()), ip: Some(ip), port: 1 }),
         ..master(9)
     };
-    let at = ZooKeeperUrl::parse(&url).expect("the URL should be valid");
-    let impostor = Announcer::start(at, &nobody, settings(Duration::from_secs(30)));
+    let zookeeper_url = ZooKeeperUrl::parse(&url).expect("the URL should be valid");
+    let impostor =
+        Announcer::start(zookeeper_url, &false_leader, settings(Duration::from_secs(30)));
     impostor.lead();
     let noticed = |cluster: &Cluster| {
         (cluster.logged(Daemon::Agent, "does not respond as the leader") > 0).then_some(())
@@ -172,11 +176,11 @@ async fn masters_warn_about_open_path_and_blocked_election() {
 }
 
 /// Checks that the leader stays in place while ZooKeeper is down for longer than the masters' session timeout.
-async fn a_leader_outlives_zookeeper(flags: &[&str]) {
+async fn check_leader_outlives_zookeeper(flags: &[&str]) {
     let mut ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let mut masters = masters(&url, &[&["--zk-session-timeout", "2secs"], flags].concat());
-    let lead = |masters: &mut Masters| {
+    let leader_and_term = |masters: &mut Masters| {
         let leader = masters.leader().expect("a master should be leader");
         (
             leader,
@@ -185,30 +189,30 @@ async fn a_leader_outlives_zookeeper(flags: &[&str]) {
                 .expect("the master should report its term"),
         )
     };
-    let before = lead(&mut masters);
-    order_behind(masters.address(before.0), &url).await;
+    let before = leader_and_term(&mut masters);
+    wait_for_order(masters.address(before.0), &url).await;
     ensemble.kill(0).expect("the ZooKeeper server should be killed");
     // Wait until all masters have lost their ZooKeeper sessions. The ZooKeeper client logs this text only when it gives
     // up a session.
     until_all_logged(&mut masters, "fail to connect to cluster");
     let set = masters.mezzo(&["weights", "set", "eng=2.5"]).expect("mezzo should run");
     assert!(set.status.success(), "{}{}", String::from_utf8_lossy(&set.stderr), masters.logs());
-    assert_eq!(lead(&mut masters), before, "{}", masters.logs());
+    assert_eq!(leader_and_term(&mut masters), before, "{}", masters.logs());
 
     ensemble.launch(0).expect("the ZooKeeper server should start");
     ensemble.wait_until_it_serves().expect("ZooKeeper should become ready");
     // Wait for the masters' log messages before checking ZooKeeper. The znodes of the expired sessions remain for a
     // while, and could be mistaken for new znodes.
     until_all_logged(&mut masters, "the master is announced again");
-    order_behind(masters.address(before.0), &url).await;
+    wait_for_order(masters.address(before.0), &url).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_survives_zookeeper_outage() {
-    a_leader_outlives_zookeeper(&[]).await;
+    check_leader_outlives_zookeeper(&[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_survives_zookeeper_outage_with_zookeeper_election() {
-    a_leader_outlives_zookeeper(&["--election", "zookeeper"]).await;
+    check_leader_outlives_zookeeper(&["--election", "zookeeper"]).await;
 }

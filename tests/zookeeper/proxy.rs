@@ -21,24 +21,24 @@ pub struct PausableProxy {
 }
 
 impl PausableProxy {
-    pub async fn before(server: SocketAddr) -> Self {
+    pub async fn in_front_of(server: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port should be free");
         let address = listener.local_addr().expect("the socket should have an address");
-        let (flow, seen) = watch::channel(Flow::Open);
+        let (flow, flow_receiver) = watch::channel(Flow::Open);
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
-                let mut seen = seen.clone();
+                let mut flow_receiver = flow_receiver.clone();
                 tokio::spawn(async move {
                     // While the proxy is paused, wait before connecting a new client to the server.
-                    if seen.wait_for(|flow| *flow == Flow::Open).await.is_err() {
+                    if flow_receiver.wait_for(|flow| *flow == Flow::Open).await.is_err() {
                         return;
                     }
                     let Ok(server) = TcpStream::connect(server).await else { return };
                     let (from_client, to_client) = client.into_split();
                     let (from_server, to_server) = server.into_split();
                     tokio::select! {
-                        () = pass(from_client, to_server, seen.clone()) => {}
-                        () = pass(from_server, to_client, seen) => {}
+                        () = forward(from_client, to_server, flow_receiver.clone()) => {}
+                        () = forward(from_server, to_client, flow_receiver) => {}
                     }
                 });
             }
@@ -51,7 +51,7 @@ impl PausableProxy {
     }
 }
 
-async fn pass(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut flow: watch::Receiver<Flow>) {
+async fn forward(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut flow: watch::Receiver<Flow>) {
     let mut buffer = vec![0; 16 << 10];
     loop {
         let Ok(count @ 1..) = from.read(&mut buffer).await else { return };

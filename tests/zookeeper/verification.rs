@@ -61,8 +61,8 @@ async fn agent_contacts_unverified_remote_master_only_with_insecure_flag() {
     // address fails without sending a packet.
     let remote = v1::Address { hostname: None, ip: Some("233.252.0.9".to_owned()), port: 5050 };
     let info = v1::MasterInfo { address: Some(remote), ..master(9) };
-    let at = ZooKeeperUrl::parse(&url).expect("the URL should be valid");
-    let impostor = Announcer::start(at, &info, settings(SESSION));
+    let zookeeper_url = ZooKeeperUrl::parse(&url).expect("the URL should be valid");
+    let impostor = Announcer::start(zookeeper_url, &info, settings(SESSION));
     impostor.lead();
     until(impostor.status(), "the impostor is listed", |status| {
         status.order.as_ref().is_some_and(|order| !order.is_empty())

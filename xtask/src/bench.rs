@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::{cargo, host};
 
-const KEPT: &str = "docs/development/benchmarks.jsonl";
+const RESULTS_FILE: &str = "docs/development/benchmarks.jsonl";
 const PAGE: &str = "docs/development/benchmarks.md";
 
 /// The package of the benchmarks, and the packages of the programs that they start.
@@ -46,14 +46,14 @@ pub fn run(options: &Options) -> Result<()> {
     host::prepare_to_bench()?;
     // Build only these packages: a workspace build would enable test-only features.
     let mut build = cargo::release_command(["build", "--locked", "--release"]);
-    let is_alone =
+    let is_standalone =
         !names.is_empty() && names.iter().all(|name| STANDALONE.contains(&name.as_str()));
-    let programs = if is_alone { &[] } else { PROGRAMS };
+    let programs = if is_standalone { &[] } else { PROGRAMS };
     build.args(["--package", BENCHES]);
     build.args(programs.iter().flat_map(|package| ["--package", package]));
     cargo::run(build)?;
 
-    let program = cargo::released()?.join("mezzo-benches");
+    let program = cargo::release_binaries()?.join("mezzo-benches");
     let mut benches = Command::new(&program);
     match against {
         Some(other) => benches.arg("against").arg(other),
@@ -77,7 +77,7 @@ pub fn run(options: &Options) -> Result<()> {
         write(file, &(lines.join("\n") + "\n"))?;
     }
     if !quick && against.is_none() {
-        keep(&lines)?;
+        store_results(&lines)?;
     }
     if !status.success() {
         bail!("the benchmarks failed with {status}");
@@ -86,17 +86,17 @@ pub fn run(options: &Options) -> Result<()> {
 }
 
 /// Stores the new results, which replace older results of the same name, and regenerates the page.
-fn keep(lines: &[String]) -> Result<()> {
-    let file = cargo::root().join(KEPT);
+fn store_results(lines: &[String]) -> Result<()> {
+    let file = cargo::root().join(RESULTS_FILE);
     let before = match std::fs::read_to_string(&file) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
-        Err(error) => return Err(error).with_context(|| format!("cannot read {KEPT}")),
+        Err(error) => return Err(error).with_context(|| format!("cannot read {RESULTS_FILE}")),
     };
     let mut results = BTreeMap::new();
     for line in before.lines().chain(lines.iter().map(String::as_str)) {
         let result: Value = serde_json::from_str(line)
-            .with_context(|| format!("{KEPT} contains invalid JSON: {line}"))?;
+            .with_context(|| format!("{RESULTS_FILE} contains invalid JSON: {line}"))?;
         results.insert(text(&result["name"]), result);
     }
     let all = results.values().map(|result| format!("{result}\n")).collect::<String>();

@@ -41,8 +41,9 @@ pub fn release_command<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Comm
 
 /// Returns whether `cargo run` sets this variable to describe the crate.
 fn is_crate_variable(name: &str) -> bool {
-    let of_package = ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|part| name.starts_with(part));
-    of_package || matches!(name, "CARGO_CRATE_NAME" | "CARGO_BIN_NAME" | "OUT_DIR")
+    let is_package_variable =
+        ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|part| name.starts_with(part));
+    is_package_variable || matches!(name, "CARGO_CRATE_NAME" | "CARGO_BIN_NAME" | "OUT_DIR")
 }
 
 /// Prints and runs a command, with inherited output.
@@ -50,11 +51,11 @@ fn is_crate_variable(name: &str) -> bool {
 /// # Errors
 /// When the command cannot be started or does not succeed; the message names it.
 pub fn run(mut command: Command) -> Result<()> {
-    let shown = show(&command);
-    println!("$ {shown}");
-    let status = command.status().with_context(|| format!("cannot start `{shown}`"))?;
+    let command_line = show(&command);
+    println!("$ {command_line}");
+    let status = command.status().with_context(|| format!("cannot start `{command_line}`"))?;
     if !status.success() {
-        bail!("`{shown}` ended with {status}");
+        bail!("`{command_line}` ended with {status}");
     }
     Ok(())
 }
@@ -64,13 +65,14 @@ pub fn run(mut command: Command) -> Result<()> {
 /// # Errors
 /// When the command cannot be started, exits with an error, or prints invalid UTF-8.
 pub fn read(mut command: Command) -> Result<String> {
-    let shown = show(&command);
-    let output = command.output().with_context(|| format!("cannot start `{shown}`"))?;
+    let command_line = show(&command);
+    let output = command.output().with_context(|| format!("cannot start `{command_line}`"))?;
     if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
-        bail!("`{shown}` ended with {}: {}", output.status, said.trim());
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        bail!("`{command_line}` ended with {}: {}", output.status, stderr.trim());
     }
-    String::from_utf8(output.stdout).with_context(|| format!("`{shown}` printed invalid UTF-8"))
+    String::from_utf8(output.stdout)
+        .with_context(|| format!("`{command_line}` printed invalid UTF-8"))
 }
 
 /// Returns the directory of development binaries, which is the directory of this executable.
@@ -78,8 +80,9 @@ pub fn read(mut command: Command) -> Result<String> {
 /// # Errors
 /// When the path of this executable is unknown.
 pub fn binaries() -> Result<PathBuf> {
-    let own = std::env::current_exe().context("cannot find the path of this executable")?;
-    own.parent()
+    let executable = std::env::current_exe().context("cannot find the path of this executable")?;
+    executable
+        .parent()
         .map(Path::to_path_buf)
         .context("cannot find the directory that contains this executable")
 }
@@ -88,7 +91,7 @@ pub fn binaries() -> Result<PathBuf> {
 ///
 /// # Errors
 /// As [`binaries`].
-pub fn released() -> Result<PathBuf> {
+pub fn release_binaries() -> Result<PathBuf> {
     Ok(target()?.join("release"))
 }
 
@@ -104,10 +107,10 @@ pub fn target() -> Result<PathBuf> {
 /// Formats a command line for messages.
 pub fn show(command: &Command) -> String {
     let program = Path::new(command.get_program()).file_name().unwrap_or(command.get_program());
-    let mut shown = program.to_string_lossy().into_owned();
+    let mut command_line = program.to_string_lossy().into_owned();
     for argument in command.get_args() {
-        shown.push(' ');
-        shown.push_str(&argument.to_string_lossy());
+        command_line.push(' ');
+        command_line.push_str(&argument.to_string_lossy());
     }
-    shown
+    command_line
 }

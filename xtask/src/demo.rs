@@ -21,7 +21,7 @@ use crate::{cargo, host, registry};
 
 /// The result of one scenario, shown as one line of the demo's table.
 struct ScenarioResult {
-    shown: &'static str,
+    title: &'static str,
     outcome: Result<String>,
     seconds: f64,
 }
@@ -38,7 +38,7 @@ pub fn run() -> Result<()> {
     cargo::run(cargo::command(arguments))?;
 
     let mut cluster = Cluster::new()?;
-    let outcome = play(&mut cluster);
+    let outcome = run_scenarios(&mut cluster);
     if outcome.is_err() {
         cluster.print_logs();
     }
@@ -47,14 +47,14 @@ pub fn run() -> Result<()> {
     outcome.and(cleaned)
 }
 
-fn play(cluster: &mut Cluster) -> Result<()> {
+fn run_scenarios(cluster: &mut Cluster) -> Result<()> {
     println!("starting a master and an agent, data in {}", cluster.directory().display());
     cluster.start_master()?;
     cluster.start_agent()?;
     cluster.wait_for_agent()?;
 
     type Scenario = fn(&mut Cluster) -> Result<String>;
-    let program: [(&'static str, Scenario); 5] = [
+    let all_scenarios: [(&'static str, Scenario); 5] = [
         ("a CPU burner is limited to its share", scenarios::burner),
         ("a memory hog is killed and reported", scenarios::hog),
         ("a task survives kill -9 of the agent", scenarios::survivor),
@@ -62,12 +62,12 @@ fn play(cluster: &mut Cluster) -> Result<()> {
         ("a batch of 200 short tasks", scenarios::batch),
     ];
     let mut results = Vec::new();
-    for (shown, scenario) in program {
-        println!("… {shown}");
+    for (title, scenario) in all_scenarios {
+        println!("… {title}");
         let begin = Instant::now();
         let outcome = scenario(cluster);
         let seconds = begin.elapsed().as_secs_f64();
-        results.push(ScenarioResult { shown, outcome, seconds });
+        results.push(ScenarioResult { title, outcome, seconds });
         // After Ctrl-C, return before the table is printed, so that the interrupted scenario is not shown as failed.
         cluster.interrupted()?;
     }
@@ -80,15 +80,15 @@ fn play(cluster: &mut Cluster) -> Result<()> {
 }
 
 fn print_table(results: &[ScenarioResult]) {
-    let width = results.iter().map(|result| result.shown.len()).max().unwrap_or(0);
+    let width = results.iter().map(|result| result.title.len()).max().unwrap_or(0);
     println!("\n{:<width$}  {:<6}  {:>6}  measurement", "scenario", "result", "s");
     println!("{:-<width$}  {:-<6}  {:->6}  {:-<40}", "", "", "", "");
     for result in results {
-        let (status, seen) = match &result.outcome {
-            Ok(seen) => ("ok", seen.clone()),
+        let (status, measurement) = match &result.outcome {
+            Ok(measurement) => ("ok", measurement.clone()),
             Err(error) => ("FAILED", format!("{error:#}")),
         };
-        println!("{:<width$}  {status:<6}  {:>6.1}  {seen}", result.shown, result.seconds);
+        println!("{:<width$}  {status:<6}  {:>6.1}  {measurement}", result.title, result.seconds);
     }
     println!();
 }

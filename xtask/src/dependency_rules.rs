@@ -131,7 +131,7 @@ pub fn run() -> Result<()> {
             violations.join("\n  ")
         );
     }
-    let pure = workspace.deep.len();
+    let pure = workspace.transitive.len();
     println!("the dependency law holds: {} crates, {pure} of them pure", workspace.members.len());
     Ok(())
 }
@@ -141,7 +141,7 @@ pub fn run() -> Result<()> {
 struct Workspace {
     members: BTreeMap<String, Member>,
     /// Transitive dependencies of each crate in `PURE`, the list of crates that must do no I/O.
-    deep: BTreeMap<String, BTreeSet<String>>,
+    transitive: BTreeMap<String, BTreeSet<String>>,
 }
 
 #[derive(Default)]
@@ -184,16 +184,17 @@ impl Workspace {
             let arguments = ["tree", "--package", name, "--edges", "normal", "--prefix", "none"];
             let tree = cargo::read(cargo::command(arguments))?;
             let all = tree.lines().filter_map(|line| line.split_whitespace().next());
-            let deep = all.filter(|crate_name| crate_name != name).map(str::to_owned).collect();
-            workspace.deep.insert(name.to_string(), deep);
+            let transitive =
+                all.filter(|crate_name| crate_name != name).map(str::to_owned).collect();
+            workspace.transitive.insert(name.to_string(), transitive);
         }
         Ok(workspace)
     }
 
     fn violations(&self) -> Vec<String> {
         let mut violations = Vec::new();
-        for (name, deep) in &self.deep {
-            for impure in deep.iter().filter(|dependency| is_impure(dependency)) {
+        for (name, transitive) in &self.transitive {
+            for impure in transitive.iter().filter(|dependency| is_impure(dependency)) {
                 violations.push(format!(
                     "{name} must be free of I/O, clocks and randomness, but depends on {impure}"
                 ));
@@ -203,8 +204,8 @@ impl Workspace {
             for dependency in &member.dependencies {
                 violations.extend(self.violation(name, dependency));
             }
-            let may = OWN_LINTS.iter().any(|(own, _)| own == name);
-            if !member.takes_workspace_lints && !may {
+            let has_own_lints = OWN_LINTS.iter().any(|(listed, _)| listed == name);
+            if !member.takes_workspace_lints && !has_own_lints {
                 violations.push(format!("{name} lacks `[lints] workspace = true`"));
             }
         }
@@ -212,11 +213,11 @@ impl Workspace {
     }
 
     fn violation(&self, name: &str, dependency: &str) -> Option<String> {
-        let meets = MAY_USE_MASTER_AND_AGENT.contains(&name);
+        let may_use_both = MAY_USE_MASTER_AND_AGENT.contains(&name);
         let sides = (side(name), side(dependency));
-        if let (own, Some(other)) = sides
-            && own != Some(other)
-            && !meets
+        if let (own_side, Some(other)) = sides
+            && own_side != Some(other)
+            && !may_use_both
         {
             return Some(format!("{name} is not part of the {other}, but depends on {dependency}"));
         }
@@ -233,7 +234,7 @@ impl Workspace {
                 "{name} must not depend on {dependency}; see AGENT_LAYERS in xtask/src/dependency_rules.rs"
             ));
         }
-        let owner = ONE_IMPORTER.iter().find(|(only, _)| *only == dependency)?.1;
+        let owner = ONE_IMPORTER.iter().find(|(reserved, _)| *reserved == dependency)?.1;
         (name != owner)
             .then(|| format!("only {owner} may depend on {dependency}, but {name} depends on it"))
     }
@@ -283,8 +284,9 @@ mod tests {
     }
 
     fn workspace(members: &[(&str, &[&str])]) -> Workspace {
-        let members = members.iter().map(|(name, of)| (name.to_string(), member(of)));
-        Workspace { members: members.collect(), deep: BTreeMap::new() }
+        let members =
+            members.iter().map(|(name, dependencies)| (name.to_string(), member(dependencies)));
+        Workspace { members: members.collect(), transitive: BTreeMap::new() }
     }
 
     #[test]
@@ -299,7 +301,7 @@ mod tests {
             ("xtask", &["anyhow"]),
         ]);
         let pure = BTreeSet::from(["prost".to_owned(), "thiserror".to_owned()]);
-        valid.deep.insert("mezzo-types".to_owned(), pure);
+        valid.transitive.insert("mezzo-types".to_owned(), pure);
         assert_eq!(valid.violations(), Vec::<String>::new());
     }
 
@@ -341,8 +343,8 @@ mod tests {
     #[test]
     fn finds_transitive_impure_dependencies() {
         let mut broken = workspace(&[("mezzo-master-core", &["mezzo-types"])]);
-        let deep = ["mezzo-types", "tokio-util", "raft-proto"].map(str::to_owned);
-        broken.deep.insert("mezzo-master-core".to_owned(), deep.into());
+        let transitive = ["mezzo-types", "tokio-util", "raft-proto"].map(str::to_owned);
+        broken.transitive.insert("mezzo-master-core".to_owned(), transitive.into());
         let violations = broken.violations();
         assert_eq!(violations.len(), 2, "{violations:?}");
         assert!(violations.iter().any(|violation| violation.ends_with("depends on tokio-util")));

@@ -125,21 +125,24 @@ fn package(project: &Project, revision: u32, output: &Path) -> Result<PathBuf> {
     for name in ["mezzo", "mezzo-launcher"] {
         let built = project.binaries.join(name);
         let mut strip = Command::new("strip");
-        let place = tree.place(&format!("usr/bin/{name}"), true, b"")?;
-        strip.args(["--strip-unneeded", "--remove-section=.comment", "-o"]).arg(&place).arg(&built);
+        let installed = tree.write_file(&format!("usr/bin/{name}"), true, b"")?;
+        strip
+            .args(["--strip-unneeded", "--remove-section=.comment", "-o"])
+            .arg(&installed)
+            .arg(&built);
         cargo::run(strip)?;
-        binaries.push(place);
+        binaries.push(installed);
     }
-    for (source, place) in FILES {
+    for (source, destination) in FILES {
         let path = cargo::root().join(source);
         let content = std::fs::read(&path).with_context(|| format!("cannot read {path:?}"))?;
-        tree.place(place, false, &content)?;
+        tree.write_file(destination, false, &content)?;
     }
     let mezzo = tree.path("usr/bin/mezzo");
-    for (shell, place) in COMPLETIONS {
+    for (shell, destination) in COMPLETIONS {
         let mut completion = Command::new(&mezzo);
         completion.args(["completion", shell]);
-        tree.place(place, false, cargo::read(completion)?.as_bytes())?;
+        tree.write_file(destination, false, cargo::read(completion)?.as_bytes())?;
     }
     // Bundle the libraries only after the last use of the binary above. Bundling makes the binary load its libraries
     // from paths that exist only once the package is installed.
@@ -152,13 +155,13 @@ fn package(project: &Project, revision: u32, output: &Path) -> Result<PathBuf> {
     for (name, executable) in CONTROL {
         let path = cargo::root().join("packaging/debian").join(name);
         let content = std::fs::read(&path).with_context(|| format!("cannot read {path:?}"))?;
-        tree.place(&format!("DEBIAN/{name}"), *executable, &content)?;
+        tree.write_file(&format!("DEBIAN/{name}"), *executable, &content)?;
     }
-    tree.place("DEBIAN/md5sums", false, tree.sums()?.as_bytes())?;
+    tree.write_file("DEBIAN/md5sums", false, tree.md5sums()?.as_bytes())?;
     let architecture = cargo::read(command("dpkg", &["--print-architecture"]))?;
     let architecture = architecture.trim();
     let control = control(&version, architecture, &depends, tree.kilobytes()?);
-    tree.place("DEBIAN/control", false, control.as_bytes())?;
+    tree.write_file("DEBIAN/control", false, control.as_bytes())?;
 
     let package = output.join(format!("mezzo_{version}_{architecture}.deb"));
     let mut build = command("dpkg-deb", &["--root-owner-group", "-Zxz", "-z3", "--build"]);

@@ -38,7 +38,7 @@ const FLAGS: &[&str] = &[
 pub fn build() -> Result<()> {
     let toolchain = Toolchain::prepare()?;
     let object = compile(&toolchain)?;
-    let manifest = Manifest::new(&object, &sources()?, &toolchain);
+    let manifest = Manifest::new(&object, &sources_digest()?, &toolchain);
     let path = cargo::root().join(OBJECT);
     std::fs::write(&path, &object).with_context(|| format!("cannot write {path:?}"))?;
     manifest.write()?;
@@ -56,7 +56,7 @@ pub fn check() -> Result<()> {
     let committed = Manifest::read()?;
     let toolchain = Toolchain::prepare()?;
     let object = compile(&toolchain)?;
-    let built = Manifest::new(&object, &sources()?, &toolchain);
+    let built = Manifest::new(&object, &sources_digest()?, &toolchain);
     if built.same_tools(&committed) {
         if built.object != committed.object {
             bail!(
@@ -94,14 +94,14 @@ pub fn verify() -> Result<()> {
     if digest(&object) != manifest.object {
         bail!("{OBJECT} does not match its manifest; run `cargo xtask build-ebpf`");
     }
-    if sources()? != manifest.sources {
+    if sources_digest()? != manifest.sources {
         bail!("{SOURCES} was changed after the object was built; run `cargo xtask build-ebpf`");
     }
     Ok(())
 }
 
 /// Returns the digest of all build inputs: file names, file contents and [`FLAGS`].
-fn sources() -> Result<String> {
+fn sources_digest() -> Result<String> {
     let root = cargo::root().join(SOURCES);
     let mut files = Vec::new();
     for name in ["Cargo.toml", "Cargo.lock", "common/Cargo.toml"] {
@@ -110,14 +110,14 @@ fn sources() -> Result<String> {
     list(&root.join("src"), &mut files)?;
     list(&root.join("common/src"), &mut files)?;
     files.sort();
-    let mut all = Vec::new();
+    let mut listing = Vec::new();
     for path in &files {
         let content = std::fs::read(path).with_context(|| format!("cannot read {path:?}"))?;
         let name = path.strip_prefix(&root).unwrap_or(path).to_string_lossy().into_owned();
-        all.extend_from_slice(format!("{name} {}\n", digest(&content)).as_bytes());
+        listing.extend_from_slice(format!("{name} {}\n", digest(&content)).as_bytes());
     }
-    all.extend_from_slice(FLAGS.join(" ").as_bytes());
-    Ok(digest(&all))
+    listing.extend_from_slice(FLAGS.join(" ").as_bytes());
+    Ok(digest(&listing))
 }
 
 fn list(directory: &Path, files: &mut Vec<PathBuf>) -> Result<()> {

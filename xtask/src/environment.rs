@@ -40,9 +40,9 @@ pub fn prepare() -> Result<()> {
         return Ok(());
     }
     // Write a temporary file and rename it, so that a concurrent cargo never reads a partial file.
-    let new = file.with_extension("new");
-    std::fs::write(&new, text)
-        .and_then(|()| std::fs::rename(&new, &file))
+    let temporary = file.with_extension("new");
+    std::fs::write(&temporary, text)
+        .and_then(|()| std::fs::rename(&temporary, &file))
         .with_context(|| format!("cannot write {}", file.display()))
 }
 

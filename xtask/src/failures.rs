@@ -5,7 +5,7 @@ use std::fmt;
 
 /// Maximum length of a message in the summary. The log has the full message.
 const MESSAGE_BYTES: usize = 240;
-/// Number of lines from stderr that explain a crash: the binary's last words, and three lines from cargo.
+/// Number of lines from stderr that explain a crash: the binary's last output, and three lines from cargo.
 const ERROR_LINES: usize = 8;
 
 /// Failed tests with the location and first line of each panic, parsed from libtest's output. Also lists the test
@@ -39,8 +39,8 @@ impl Failures {
         } else if line == "failures:" {
             self.current = None;
         } else if let Some(test) = self.current.as_ref().and_then(|it| self.tests.get_mut(it)) {
-            if let Some((_, place)) = line.split_once("panicked at ") {
-                test.push(place.to_owned());
+            if let Some((_, location)) = line.split_once("panicked at ") {
+                test.push(location.to_owned());
                 self.at_message = true;
                 return;
             }
@@ -92,13 +92,13 @@ fn indent<'a>(lines: impl IntoIterator<Item = &'a String>) -> String {
 }
 
 impl fmt::Display for Failures {
-    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(to, "{} failed", self.tests.len() + self.crashes.len())?;
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} failed", self.tests.len() + self.crashes.len())?;
         for (test, panics) in &self.tests {
-            write!(to, "\n  {test}: {}", panics.join(" "))?;
+            write!(f, "\n  {test}: {}", panics.join(" "))?;
         }
         for crash in &self.crashes {
-            write!(to, "\n  a test binary crashed:{crash}")?;
+            write!(f, "\n  a test binary crashed:{crash}")?;
         }
         Ok(())
     }

@@ -15,7 +15,7 @@ use crate::failures::Failures;
 
 /// Time without output that counts as a hang. The slowest test, which covers the Debian package, needs a third of this
 /// time.
-const SILENCE: Duration = Duration::from_secs(20 * 60);
+const HANG_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs `cargo test` or another test program, and forwards its output. If it prints nothing for twenty minutes, its child
@@ -25,7 +25,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// When the command cannot be started or fails, or when a test hangs. The error names the hung or failed tests,
 /// or repeats the last error message on stderr.
 pub fn run_tests(command: Command) -> Result<()> {
-    run(command, SILENCE)
+    run(command, HANG_TIMEOUT)
 }
 
 enum Event {
@@ -34,11 +34,11 @@ enum Event {
     End(std::io::Result<ExitStatus>),
 }
 
-fn run(mut command: Command, silence: Duration) -> Result<()> {
-    let shown = show(&command);
-    println!("$ {shown}");
+fn run(mut command: Command, hang_timeout: Duration) -> Result<()> {
+    let command_line = show(&command);
+    println!("$ {command_line}");
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut cargo = command.spawn().with_context(|| format!("cannot start `{shown}`"))?;
+    let mut cargo = command.spawn().with_context(|| format!("cannot start `{command_line}`"))?;
     let pid = i32::try_from(cargo.id())?;
     let stdout = cargo.stdout.take().context("cargo's output is not piped")?;
     let stderr = cargo.stderr.take().context("cargo's errors are not piped")?;
@@ -52,11 +52,11 @@ fn run(mut command: Command, silence: Duration) -> Result<()> {
     std::thread::spawn(move || sender_end.send(Event::End(cargo.wait())).ok());
     let (mut slow, mut hung) = (SlowTests::default(), Vec::new());
     let mut failures = Failures::default();
-    let mut deadline = Instant::now() + silence;
+    let mut deadline = Instant::now() + hang_timeout;
     let status = loop {
         match events.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
             Ok(Event::Line(line)) => {
-                deadline = Instant::now() + silence;
+                deadline = Instant::now() + hang_timeout;
                 slow.parse_line(&line);
                 failures.parse_line(&line);
             }
@@ -64,11 +64,11 @@ fn run(mut command: Command, silence: Duration) -> Result<()> {
             Ok(Event::ErrorLine(line)) => failures.parse_error_line(&line),
             Ok(Event::End(status)) => break status?,
             Err(_) => {
-                deadline = Instant::now() + silence;
+                deadline = Instant::now() + hang_timeout;
                 hung.extend(std::mem::take(&mut slow.tests));
                 eprintln!(
                     "error: no output for {} s; these tests hang: {hung:?}",
-                    silence.as_secs()
+                    hang_timeout.as_secs()
                 );
                 children(pid).into_iter().for_each(kill_tree);
             }
@@ -90,7 +90,7 @@ fn run(mut command: Command, silence: Duration) -> Result<()> {
         bail!("{failures}");
     }
     if !status.success() {
-        bail!("`{shown}` ended with {status}:{}", failures.explanation());
+        bail!("`{command_line}` ended with {status}:{}", failures.explanation());
     }
     Ok(())
 }
@@ -119,10 +119,10 @@ struct SlowTests {
 
 impl SlowTests {
     fn parse_line(&mut self, line: &str) {
-        let Some(told) = line.strip_prefix("test ") else { return };
-        if let Some((test, _)) = told.split_once(" has been running for over") {
+        let Some(rest) = line.strip_prefix("test ") else { return };
+        if let Some((test, _)) = rest.split_once(" has been running for over") {
             self.tests.insert(test.to_owned());
-        } else if let Some((test, _)) = told.split_once(" ... ") {
+        } else if let Some((test, _)) = rest.split_once(" ... ") {
             self.tests.remove(test);
         }
     }
@@ -180,9 +180,9 @@ mod tests {
 
     #[test]
     fn accepts_binary_output_and_reports_exit_status() {
-        run(script(r"printf '\377\n'; echo more; sleep 3 &"), SILENCE)
+        run(script(r"printf '\377\n'; echo more; sleep 3 &"), HANG_TIMEOUT)
             .expect("the command should succeed");
-        let error = run(script("echo cause >&2; exit 3"), SILENCE)
+        let error = run(script("echo cause >&2; exit 3"), HANG_TIMEOUT)
             .expect_err("the failure should be reported");
         assert!(error.to_string().ends_with("exit status: 3:\n    cause"), "{error}");
     }
@@ -196,9 +196,9 @@ mod tests {
         let stdout = shell.stdout.take().expect("the output should be piped");
         BufReader::new(stdout).read_line(&mut line).expect("the shell should print a pid");
         let sleeper: i32 = line.trim().parse().expect("the line should be a pid");
-        let own = i32::try_from(shell.id()).expect("the pid should fit in i32");
-        assert_eq!(children(own), [sleeper]);
-        kill_tree(own);
+        let shell_pid = i32::try_from(shell.id()).expect("the pid should fit in i32");
+        assert_eq!(children(shell_pid), [sleeper]);
+        kill_tree(shell_pid);
         assert!(!shell.wait().expect("the process should exit").success());
     }
 }

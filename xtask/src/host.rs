@@ -351,8 +351,8 @@ fn library(name: &str) -> PathBuf {
     format!("/usr/lib/{}-linux-gnu/{name}", std::env::consts::ARCH).into()
 }
 
-fn prepare(needs: &[Package]) -> Result<()> {
-    let missing = Vec::from_iter(needs.iter().filter(|need| !(need.present)()));
+fn prepare(required: &[Package]) -> Result<()> {
+    let missing = Vec::from_iter(required.iter().filter(|need| !(need.present)()));
     if missing.is_empty() {
         return Ok(());
     }
@@ -360,19 +360,21 @@ fn prepare(needs: &[Package]) -> Result<()> {
         println!("missing: {} ({})", need.package, need.reason);
     }
     let packages = Vec::from_iter(missing.iter().map(|need| need.package));
-    let by_hand = format!("apt-get install {}", packages.join(" "));
+    let manual_command = format!("apt-get install {}", packages.join(" "));
     if !on_path("apt-get") {
-        bail!("apt-get not found; run your system's equivalent of `{by_hand}`");
+        bail!("apt-get not found; run your system's equivalent of `{manual_command}`");
     }
     // Update the package lists first: they may be outdated, and a fresh image often has no lists.
-    apt(&["update"])
-        .with_context(|| format!("cannot install the missing packages; try `{by_hand}` as root"))?;
+    apt(&["update"]).with_context(|| {
+        format!("cannot install the missing packages; try `{manual_command}` as root")
+    })?;
     let mut install = vec!["install", "--yes", "--no-install-recommends"];
     install.extend(&packages);
-    apt(&install)
-        .with_context(|| format!("cannot install the missing packages; try `{by_hand}` as root"))?;
-    if let Some(still) = missing.iter().find(|need| !(need.present)()) {
-        bail!("installed {}, but its files are still missing", still.package);
+    apt(&install).with_context(|| {
+        format!("cannot install the missing packages; try `{manual_command}` as root")
+    })?;
+    if let Some(still_missing) = missing.iter().find(|need| !(need.present)()) {
+        bail!("installed {}, but its files are still missing", still_missing.package);
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use crate::{cargo, chaos, host};
 
 /// Packages to build for `--release`. Including `mezzo-tests-kills` turns on the cargo feature that compiles the fault
 /// points into the daemons.
-const RELEASED: &[&str] = &["mezzo-tests-kills", "mezzo", "mezzo-agent-launcher"];
+const RELEASE_PACKAGES: &[&str] = &["mezzo-tests-kills", "mezzo", "mezzo-agent-launcher"];
 
 /// Flags of `cargo xtask kills`.
 #[derive(Debug, Default, clap::Args)]
@@ -30,9 +30,9 @@ pub fn run(options: &Options) -> Result<()> {
     // development build covers the whole workspace, so that it reuses the build of `cargo xtask test`.
     let binaries = if options.release {
         let mut build = cargo::release_command(["build", "--locked", "--release"]);
-        build.args(RELEASED.iter().flat_map(|package| ["--package", package]));
+        build.args(RELEASE_PACKAGES.iter().flat_map(|package| ["--package", package]));
         cargo::run(build)?;
-        cargo::released()?
+        cargo::release_binaries()?
     } else {
         cargo::run(cargo::command(["build", "--workspace", "--all-targets"]))?;
         cargo::binaries()?

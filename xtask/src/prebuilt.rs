@@ -57,18 +57,18 @@ pub fn mdbook() -> Result<PathBuf> {
     let directory = target.join(format!("mdbook-{MDBOOK_VERSION}"));
     if !directory.exists() {
         let staging = tempfile::Builder::new().prefix("mdbook-").tempdir_in(target)?;
-        let new = staging.path().join("installed");
+        let staged = staging.path().join("installed");
         let installed = manager()
             .context("none of micromamba, mamba and conda is on the PATH")
-            .and_then(|manager| create(manager, &new, &[&format!("mdbook={MDBOOK_VERSION}")]));
+            .and_then(|manager| create(manager, &staged, &[&format!("mdbook={MDBOOK_VERSION}")]));
         if let Err(error) = installed {
             eprintln!("warning: compiling mdBook, because it cannot be installed: {error:#}");
             let mut install = cargo::command(["install", "mdbook", "--locked", "--debug"]);
             install.args(["--no-default-features", "--features", "search"]);
-            install.args(["--version", MDBOOK_VERSION, "--root"]).arg(&new);
+            install.args(["--version", MDBOOK_VERSION, "--root"]).arg(&staged);
             cargo::run(install)?;
         }
-        std::fs::rename(&new, &directory)
+        std::fs::rename(&staged, &directory)
             .context("cannot move mdBook out of its staging directory")?;
     }
     Ok(directory.join("bin/mdbook"))
@@ -91,20 +91,20 @@ fn install_rocksdb(manager: &str, version: &str, directory: &Path) -> Result<()>
     let target = cargo::root().join("target");
     std::fs::create_dir_all(&target)?;
     let staging = tempfile::Builder::new().prefix("rocksdb-").tempdir_in(target)?;
-    let new = staging.path().join("installed");
-    create(manager, &new, &[&format!("rocksdb={version}"), "patchelf"])?;
+    let staged = staging.path().join("installed");
+    create(manager, &staged, &[&format!("rocksdb={version}"), "patchelf"])?;
 
     // Set the library's soname to its absolute path, so that programs find it without `LD_LIBRARY_PATH`. The linker
     // copies the soname into programs, and the loader treats a name that contains a slash as a path.
     let name = format!("lib/librocksdb.so.{version}");
-    let (library, renamed) = (new.join(&name), new.join("lib/renamed"));
-    let mut patch = Command::new(new.join("bin/patchelf"));
+    let (library, renamed) = (staged.join(&name), staged.join("lib/renamed"));
+    let mut patch = Command::new(staged.join("bin/patchelf"));
     patch.arg("--set-soname").arg(directory.join(&name));
     // Write a new file instead of patching in place: the library may be a hard link into the package manager's cache.
     patch.arg("--output").arg(&renamed).arg(&library);
     cargo::run(patch)?;
     std::fs::rename(&renamed, &library).context("cannot replace the library")?;
-    std::fs::rename(&new, directory).context("cannot move RocksDB out of its staging directory")
+    std::fs::rename(&staged, directory).context("cannot move RocksDB out of its staging directory")
 }
 
 /// Returns the RocksDB version that the bindings in `Cargo.lock` were made for.

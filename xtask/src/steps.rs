@@ -31,8 +31,8 @@ impl Steps {
     /// log.
     pub fn finish(self) -> Result<()> {
         println!("\n== summary");
-        for (name, took, outcome) in &self.done {
-            let seconds = took.as_secs_f64();
+        for (name, duration, outcome) in &self.done {
+            let seconds = duration.as_secs_f64();
             let mark = if outcome.is_ok() { "ok    " } else { "FAILED" };
             println!("{mark}  {seconds:>8.1} s  {name}");
         }

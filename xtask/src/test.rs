@@ -34,8 +34,8 @@ pub fn run(full: bool) -> Result<()> {
         // Run the crash test twice: with a fixed seed, so that the same kills are always tested, and with a random
         // seed.
         steps.run("kills", || {
-            let always = chaos::Options { seed: Some(1), ..chaos::Options::default() };
-            kills::run(&kills::Options { chaos: always, kills: 60, release: false })?;
+            let fixed_seed = chaos::Options { seed: Some(1), ..chaos::Options::default() };
+            kills::run(&kills::Options { chaos: fixed_seed, kills: 60, release: false })?;
             kills::run(&kills::Options { kills: 40, ..kills::Options::default() })
         });
         steps.run("outages", || {

@@ -36,7 +36,7 @@ fn hold() -> Result<(), Box<dyn Error>> {
         }
     }
     let accounting = Accounting::open(&Options::new(root, pins), &running)?;
-    println!("{:?} {:?}", accounting.state().take_over, accounting.state().warnings());
+    println!("{:?} {:?}", accounting.state().reuse, accounting.state().warnings());
     let mut events = accounting.events()?;
     loop {
         events.wait(Duration::from_secs(3600))?;

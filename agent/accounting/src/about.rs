@@ -23,13 +23,13 @@ pub(crate) fn read(pins: &Pins) -> Option<About> {
 /// programs are being replaced.
 pub(crate) fn write(pins: &Pins, root: &Root, object: Option<&Object>) -> Result<(), OpenError> {
     let path = pins.map(MAP);
-    let about = of(root, object);
+    let about = record(root, object);
     BpfMap::open(&path)
         .and_then(|map| map.set(0u32.as_bytes(), about.as_bytes()))
         .map_err(|source| OpenError::Pin { action: "write", path, source })
 }
 
-pub(crate) fn of(root: &Root, object: Option<&Object>) -> About {
+pub(crate) fn record(root: &Root, object: Option<&Object>) -> About {
     About {
         object: object.map(Object::digest).unwrap_or_default(),
         root: root.id,

@@ -40,7 +40,7 @@ pub struct Options {
     pub capacity: u32,
     /// Also record a histogram of each task's run-queue delays (the time that a runnable process waits for a CPU).
     pub delays: bool,
-    /// Ports of daemons on this machine; see [`Accounting::refuse_to_all`].
+    /// Ports of daemons on this machine; see [`Accounting::reserve_daemon_ports`].
     pub daemon_ports: Vec<u16>,
     /// Ports that the agent offers, if it enforces their allocation. A socket receives datagrams and new connections at
     /// such a port only while the task that created the socket holds the port.
@@ -97,17 +97,17 @@ impl Accounting {
         }
         let root = Root::open(&options.root)?;
         let pins = Pins::open(&options.pins)?;
-        let before = about::read(&pins);
-        let complete = before == Some(about::of(&root, Some(&options.object)))
+        let previous = about::read(&pins);
+        let complete = previous == Some(about::record(&root, Some(&options.object)))
             && PROGRAMS
                 .iter()
-                .all(|program| is_attached(program.place, program.name, &pins, &root));
+                .all(|program| is_attached(program.attach_point, program.name, &pins, &root));
         if complete {
             return Self::reuse(options, pins, running);
         }
-        let elsewhere =
-            before.is_some_and(|before| (before.root, before.level) != (root.id, root.level));
-        if elsewhere {
+        let root_changed = previous
+            .is_some_and(|previous| (previous.root, previous.level) != (root.id, root.level));
+        if root_changed {
             // The programs of the agent's previous run were attached to a root cgroup that no longer exists. So the
             // tasks of that run are gone too, and its pinned maps and links can be deleted.
             pins.clear()?;
@@ -123,7 +123,7 @@ impl Accounting {
         about::write(&accounting.pins, &root, Some(&options.object))?;
         let other_layout = accounting.pins.clear_other_layouts()?;
         accounting.state = State {
-            take_over: match (before, elsewhere || other_layout) {
+            reuse: match (previous, root_changed || other_layout) {
                 (_, true) => ReuseOutcome::Renewed,
                 (Some(_), false) => ReuseOutcome::Replaced,
                 (None, false) => ReuseOutcome::Fresh,
@@ -136,7 +136,7 @@ impl Accounting {
     fn reuse(options: &Options, pins: Pins, running: &[Admission]) -> Result<Self, OpenError> {
         let mut accounting = Self::with_maps(options, pins, running)?;
         accounting.pins.clear_other_layouts()?;
-        accounting.state.take_over = ReuseOutcome::Reused;
+        accounting.state.reuse = ReuseOutcome::Reused;
         Ok(accounting)
     }
 
@@ -144,7 +144,7 @@ impl Accounting {
     fn with_maps(options: &Options, pins: Pins, running: &[Admission]) -> Result<Self, OpenError> {
         let maps = Maps::open(&pins)?;
         let features = statuses(&BTreeMap::new());
-        let state = State { take_over: ReuseOutcome::Fresh, features };
+        let state = State { reuse: ReuseOutcome::Fresh, features };
         let mut devices = HashMap::<u64, Vec<DeviceKey>>::new();
         let entries = maps.devices.map.for_each(|key, _| {
             if let Ok(key) = DeviceKey::read_from_bytes(key)
@@ -165,14 +165,14 @@ impl Accounting {
             // more. While tasks run, the set is kept, because a master that is currently down may still need its port.
             accounting.maps.set_daemon_ports(&PortSet::EMPTY).map_err(OpenError::Admit)?;
         }
-        accounting.refuse_to_all(&options.daemon_ports).map_err(OpenError::Admit)?;
+        accounting.reserve_daemon_ports(&options.daemon_ports).map_err(OpenError::Admit)?;
         for device in &SAFE_DEVICES {
             let key = device.key(EVERY_TASK);
             accounting.maps.allow_device(&key, device.access.bits()).map_err(OpenError::Admit)?;
         }
-        accounting.keep_delays(options.delays).map_err(OpenError::Admit)?;
+        accounting.set_delay_histograms(options.delays).map_err(OpenError::Admit)?;
         for (task, grant) in running {
-            accounting.enter(*task, grant, UNKNOWN_PROCESS).map_err(OpenError::Admit)?;
+            accounting.write_entries(*task, grant, UNKNOWN_PROCESS).map_err(OpenError::Admit)?;
         }
         // Do this last: attached programs would drop the traffic of running tasks that are not in the maps yet.
         accounting.maps.set_offered_ports(&options.offered_ports).map_err(OpenError::Admit)?;
@@ -198,7 +198,7 @@ impl Accounting {
     /// Fails if a map is full or cannot be updated. A new task is then removed from all maps.
     pub fn admit(&self, task: TaskId, grant: &Grant) -> Result<(), AdmitError> {
         let known = self.maps.counters.map.get(task.0.as_bytes()).ok().flatten().is_some();
-        let outcome = self.enter(task, grant, 0);
+        let outcome = self.write_entries(task, grant, 0);
         if outcome.is_err() && !known {
             // Roll back the partial entry, and report the original error.
             let _ = self.remove(task);
@@ -206,22 +206,27 @@ impl Accounting {
         outcome
     }
 
-    /// Writes a task's entries to the eBPF maps. For a new task, `first` is the pid of its first process, or 0 if that
-    /// process has not started yet.
-    fn enter(&self, task: TaskId, grant: &Grant, first: u32) -> Result<(), AdmitError> {
-        self.maps.count(task.0)?;
+    /// Writes a task's entries to the eBPF maps. For a new task, `first_pid` is the pid of its first process,
+    /// or 0 if that process has not started yet.
+    fn write_entries(&self, task: TaskId, grant: &Grant, first_pid: u32) -> Result<(), AdmitError> {
+        self.maps.add_counters(task.0)?;
         let granted: &[_] = match &grant.devices {
             Devices::Unguarded => &[],
             Devices::Only(devices) => devices,
         };
-        let mut all = self.devices();
+        let mut keys_by_task = self.devices();
         let keys = Vec::from_iter(granted.iter().map(|device| device.key(task.0)));
         let stale = Vec::from_iter(
-            all.get(&task.0).into_iter().flatten().filter(|key| !keys.contains(key)).copied(),
+            keys_by_task
+                .get(&task.0)
+                .into_iter()
+                .flatten()
+                .filter(|key| !keys.contains(key))
+                .copied(),
         );
         // Remember the keys before inserting them into the eBPF device map, so that the entries can still be found and
         // removed if an insertion fails halfway.
-        all.entry(task.0).or_default().extend(&keys);
+        keys_by_task.entry(task.0).or_default().extend(&keys);
         for (device, key) in granted.iter().zip(&keys) {
             self.maps.allow_device(key, device.access.bits())?;
         }
@@ -230,13 +235,13 @@ impl Accounting {
             removed.map_err(|error| AdmitError::Map { map: error.map, source: error.source })?;
         }
         if keys.is_empty() {
-            all.remove(&task.0);
+            keys_by_task.remove(&task.0);
         } else {
-            all.insert(task.0, keys);
+            keys_by_task.insert(task.0, keys);
         }
-        drop(all);
+        drop(keys_by_task);
         self.maps.guard_ports(task.0, &grant.ports.record())?;
-        self.maps.guard_devices(task.0, matches!(grant.devices, Devices::Only(_)), first)
+        self.maps.guard_devices(task.0, matches!(grant.devices, Devices::Only(_)), first_pid)
     }
 
     /// Forbids all tasks to bind these ports, regardless of their [`PortPolicy`](crate::PortPolicy). This keeps a task
@@ -245,14 +250,14 @@ impl Accounting {
     ///
     /// # Errors
     /// Fails if the map cannot be read or updated.
-    pub fn refuse_to_all(&self, ports: &[u16]) -> Result<(), AdmitError> {
-        let _turn = self.daemon_ports.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut all = self.maps.daemon_ports()?;
-        if ports.iter().all(|port| all.contains(*port)) {
+    pub fn reserve_daemon_ports(&self, ports: &[u16]) -> Result<(), AdmitError> {
+        let _guard = self.daemon_ports.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reserved = self.maps.daemon_ports()?;
+        if ports.iter().all(|port| reserved.contains(*port)) {
             return Ok(());
         }
-        ports.iter().for_each(|port| all.insert(*port));
-        self.maps.set_daemon_ports(&all)
+        ports.iter().for_each(|port| reserved.insert(*port));
+        self.maps.set_daemon_ports(&reserved)
     }
 
     /// Removes a task after its last process has exited. Returns its final usage, or `None` if the task is unknown.
@@ -279,14 +284,15 @@ impl Accounting {
     /// Fails if a map cannot be read.
     pub fn usage(&self, task: TaskId) -> Result<Option<Usage>, ReadError> {
         let (counters, delays) = (&self.maps.counters, &self.maps.delays);
-        let read = counters.map.get(task.0.as_bytes());
-        let Some(bytes) = read.map_err(|source| counters.unreadable(source))? else {
+        let lookup = counters.map.get(task.0.as_bytes());
+        let Some(bytes) = lookup.map_err(|source| counters.read_error(source))? else {
             return Ok(None);
         };
-        let read = delays.map.get(task.0.as_bytes()).map_err(|source| delays.unreadable(source))?;
+        let delay_bytes =
+            delays.map.get(task.0.as_bytes()).map_err(|source| delays.read_error(source))?;
         Ok(Some(Usage {
             counters: usage::sum(&bytes, counters.map.copies()).unwrap_or_default(),
-            delays: read
+            delays: delay_bytes
                 .and_then(|bytes| usage::sum(&bytes, delays.map.copies()))
                 .unwrap_or_default(),
         }))
@@ -314,16 +320,16 @@ impl Accounting {
     /// # Errors
     /// Fails if a map cannot be read.
     pub fn tasks(&self) -> Result<Vec<TaskId>, ReadError> {
-        let mut all = BTreeSet::new();
+        let mut tasks = BTreeSet::new();
         // A partly added or removed task is in only some of the maps.
         for map in [&self.maps.counters, &self.maps.delays, &self.maps.ports, &self.maps.tasks] {
-            let read = map.map.for_each(|key, _| {
-                all.extend(u64::read_from_bytes(key).ok().map(TaskId));
+            let result = map.map.for_each(|key, _| {
+                tasks.extend(u64::read_from_bytes(key).ok().map(TaskId));
             });
-            read.map_err(|source| map.unreadable(source))?;
+            result.map_err(|source| map.read_error(source))?;
         }
-        all.extend(self.devices().keys().copied().map(TaskId));
-        Ok(all.into_iter().collect())
+        tasks.extend(self.devices().keys().copied().map(TaskId));
+        Ok(tasks.into_iter().collect())
     }
 
     /// Opens the stream of events, which supports one reader at a time.
@@ -341,7 +347,7 @@ impl Accounting {
     pub fn lost(&self) -> Result<LostEvents, ReadError> {
         let map = &self.maps.lost;
         let read = |index: u32| {
-            let values = map.map.get(index.as_bytes()).map_err(|source| map.unreadable(source))?;
+            let values = map.map.get(index.as_bytes()).map_err(|source| map.read_error(source))?;
             let sum = values.and_then(|values| usage::sum::<u64>(&values, map.map.copies()));
             Ok(sum.unwrap_or_default())
         };
@@ -352,8 +358,8 @@ impl Accounting {
     ///
     /// # Errors
     /// Fails if the map cannot be updated.
-    pub fn keep_delays(&self, keep: bool) -> Result<(), AdmitError> {
-        self.maps.configure(Settings { delays: u32::from(keep), reserved: 0 })
+    pub fn set_delay_histograms(&self, enabled: bool) -> Result<(), AdmitError> {
+        self.maps.configure(Settings { delays: u32::from(enabled), reserved: 0 })
     }
 
     /// Detaches all programs and deletes the maps, for an agent that leaves the host permanently.
@@ -375,14 +381,14 @@ fn entries<T: FromBytes + IntoBytes + Default>(
     map: &NamedMap,
 ) -> Result<Vec<(TaskId, T)>, ReadError> {
     let copies = map.map.copies();
-    let mut all = Vec::new();
-    let read = map.map.for_each(|key, values| {
+    let mut sums = Vec::new();
+    let result = map.map.for_each(|key, values| {
         if let (Ok(task), Some(sum)) = (u64::read_from_bytes(key), usage::sum(values, copies)) {
-            all.push((TaskId(task), sum));
+            sums.push((TaskId(task), sum));
         }
     });
-    read.map_err(|source| map.unreadable(source))?;
-    Ok(all)
+    result.map_err(|source| map.read_error(source))?;
+    Ok(sums)
 }
 
 /// Detaches and deletes everything pinned in one agent's directory. Does nothing if the directory is missing.
@@ -393,15 +399,15 @@ pub fn discard(pins: &Path) -> Result<(), OpenError> {
     if pins.is_dir() && host::is_bpffs(pins) { Pins::open(pins)?.remove() } else { Ok(()) }
 }
 
-/// Removes the pinned eBPF programs and maps of other agents whose root cgroup no longer exists. The directory `agents`
-/// has one subdirectory per agent. `own` is this agent's subdirectory, which is skipped.
+/// Removes the pinned eBPF programs and maps of other agents whose root cgroup no longer exists. The
+/// directory `agents` has one subdirectory per agent. `own_pins` is this agent's, which is skipped.
 ///
 /// # Errors
 /// Fails if a pin cannot be removed.
-pub fn discard_orphans(agents: &Path, own: &Path) -> Result<(), OpenError> {
+pub fn discard_orphans(agents: &Path, own_pins: &Path) -> Result<(), OpenError> {
     let Ok(entries) = std::fs::read_dir(agents) else { return Ok(()) };
     for path in entries.filter_map(|entry| Some(entry.ok()?.path())) {
-        if path != own && path.is_dir() {
+        if path != own_pins && path.is_dir() {
             Pins::remove_orphan(&path)?;
         }
     }
@@ -409,9 +415,9 @@ pub fn discard_orphans(agents: &Path, own: &Path) -> Result<(), OpenError> {
 }
 
 /// Returns whether a program's link is pinned and still attached.
-fn is_attached(place: AttachPoint, program: &str, pins: &Pins, root: &Root) -> bool {
+fn is_attached(attach_point: AttachPoint, program: &str, pins: &Pins, root: &Root) -> bool {
     let Some((link, _)) = pins.link(program) else { return false };
-    match (place, bpf_link_info(link.as_fd())) {
+    match (attach_point, bpf_link_info(link.as_fd())) {
         (AttachPoint::Cgroup(_), Ok(info)) => info.cgroup == root.id,
         (_, info) => info.is_ok(),
     }

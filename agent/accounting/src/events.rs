@@ -38,7 +38,7 @@ pub enum Denial {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventKind {
     PortDenied {
-        how: Denial,
+        denial: Denial,
         transport: Transport,
         ipv6: bool,
         /// The denied port; 0 for [`Denial::Listen`].
@@ -63,7 +63,7 @@ pub struct Event {
     pub process: u32,
     /// Command name of the process, at most 15 bytes.
     pub command: String,
-    pub what: EventKind,
+    pub kind: EventKind,
 }
 
 /// Number of events dropped because a ring buffer was full, since the maps were created.
@@ -107,7 +107,7 @@ impl Events {
             };
             // Skip malformed records.
             if let Ok((record, _)) = record::Event::read_from_prefix(&item)
-                && let Some(event) = read(&record)
+                && let Some(event) = decode(&record)
             {
                 return Some(event);
             }
@@ -130,11 +130,11 @@ impl Events {
     }
 }
 
-fn read(record: &record::Event) -> Option<Event> {
+fn decode(record: &record::Event) -> Option<Event> {
     let [first, second, third, fourth] = record.values;
-    let what = match record.kind {
+    let event_kind = match record.kind {
         kind::PORT_DENIED => EventKind::PortDenied {
-            how: match first {
+            denial: match first {
                 denial::BIND => Denial::Bind,
                 denial::BIND_EPHEMERAL => Denial::BindEphemeral,
                 denial::LISTEN => Denial::Listen,
@@ -175,6 +175,6 @@ fn read(record: &record::Event) -> Option<Event> {
         time_ns: record.time_ns,
         process: record.process,
         command: String::from_utf8_lossy(name).into_owned(),
-        what,
+        kind: event_kind,
     })
 }

@@ -126,7 +126,7 @@ pub enum ReuseOutcome {
 /// The status of eBPF accounting on this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct State {
-    pub take_over: ReuseOutcome,
+    pub reuse: ReuseOutcome,
     pub features: BTreeMap<Feature, Status>,
 }
 
@@ -163,50 +163,54 @@ pub(crate) enum AttachPoint {
 pub(crate) struct Program {
     /// The program's function name in `agent-ebpf`.
     pub name: &'static str,
-    pub place: AttachPoint,
+    pub attach_point: AttachPoint,
     /// Names of the global variables with kernel field offsets that the program needs.
-    pub needs: &'static [&'static str],
+    pub offsets: &'static [&'static str],
 }
 
 /// All programs in attach order. Access controls come first, so that tasks are restricted as early as possible.
 pub(crate) const PROGRAMS: [Program; 15] = [
-    Program { name: "device", place: AttachPoint::Cgroup(6), needs: &[] },
-    Program { name: "bind4", place: AttachPoint::Cgroup(8), needs: &[] },
-    Program { name: "bind6", place: AttachPoint::Cgroup(9), needs: &[] },
-    Program { name: "post_bind4", place: AttachPoint::Cgroup(12), needs: &[] },
-    Program { name: "post_bind6", place: AttachPoint::Cgroup(13), needs: &[] },
-    Program { name: "ingress", place: AttachPoint::Cgroup(0), needs: &[] },
-    Program { name: "egress", place: AttachPoint::Cgroup(1), needs: &[] },
+    Program { name: "device", attach_point: AttachPoint::Cgroup(6), offsets: &[] },
+    Program { name: "bind4", attach_point: AttachPoint::Cgroup(8), offsets: &[] },
+    Program { name: "bind6", attach_point: AttachPoint::Cgroup(9), offsets: &[] },
+    Program { name: "post_bind4", attach_point: AttachPoint::Cgroup(12), offsets: &[] },
+    Program { name: "post_bind6", attach_point: AttachPoint::Cgroup(13), offsets: &[] },
+    Program { name: "ingress", attach_point: AttachPoint::Cgroup(0), offsets: &[] },
+    Program { name: "egress", attach_point: AttachPoint::Cgroup(1), offsets: &[] },
     Program {
         name: "set_state",
-        place: AttachPoint::Raw(c"inet_sock_set_state", Some((0, "sock"))),
-        needs: SOCKET,
+        attach_point: AttachPoint::Raw(c"inet_sock_set_state", Some((0, "sock"))),
+        offsets: SOCKET_OFFSETS,
     },
     Program {
         name: "tcp_retransmit",
-        place: AttachPoint::Raw(c"tcp_retransmit_skb", Some((0, "sock"))),
-        needs: SOCKET,
+        attach_point: AttachPoint::Raw(c"tcp_retransmit_skb", Some((0, "sock"))),
+        offsets: SOCKET_OFFSETS,
     },
     Program {
         name: "sched_switch",
-        place: AttachPoint::Typed("sched_switch"),
-        needs: &["TASK_RUN_DELAY"],
+        attach_point: AttachPoint::Typed("sched_switch"),
+        offsets: &["TASK_RUN_DELAY"],
     },
     Program {
         name: "bio_queue",
-        place: AttachPoint::Raw(c"block_bio_queue", Some((0, "bio"))),
-        needs: &["BIO_OPERATION", "BIO_SIZE"],
+        attach_point: AttachPoint::Raw(c"block_bio_queue", Some((0, "bio"))),
+        offsets: &["BIO_OPERATION", "BIO_SIZE"],
     },
     Program {
         name: "fork",
-        place: AttachPoint::Raw(c"sched_process_fork", Some((1, "task_struct"))),
-        needs: &["TASK_PID", "TASK_TGID"],
+        attach_point: AttachPoint::Raw(c"sched_process_fork", Some((1, "task_struct"))),
+        offsets: &["TASK_PID", "TASK_TGID"],
     },
-    Program { name: "exec", place: AttachPoint::Raw(c"sched_process_exec", None), needs: &[] },
+    Program {
+        name: "exec",
+        attach_point: AttachPoint::Raw(c"sched_process_exec", None),
+        offsets: &[],
+    },
     Program {
         name: "exit",
-        place: AttachPoint::Raw(c"sched_process_exit", Some((0, "task_struct"))),
-        needs: &[
+        attach_point: AttachPoint::Raw(c"sched_process_exit", Some((0, "task_struct"))),
+        offsets: &[
             "TASK_SIGNAL",
             "TASK_EXIT_CODE",
             "TASK_GROUP_LEADER",
@@ -217,8 +221,8 @@ pub(crate) const PROGRAMS: [Program; 15] = [
     },
     Program {
         name: "mark_victim",
-        place: AttachPoint::Raw(c"mark_victim", Some((0, "task_struct"))),
-        needs: &[
+        attach_point: AttachPoint::Raw(c"mark_victim", Some((0, "task_struct"))),
+        offsets: &[
             "TASK_CGROUPS",
             "CSS_SET_CGROUP",
             "CGROUP_LEVEL",
@@ -236,7 +240,7 @@ pub(crate) const PROGRAMS: [Program; 15] = [
 ];
 
 /// Names of the kernel field offsets that a program needs to find the task that owns a socket.
-const SOCKET: &[&str] =
+const SOCKET_OFFSETS: &[&str] =
     &["SOCK_CGROUP", "SOCK_NUMBER", "CGROUP_LEVEL", "CGROUP_ANCESTORS", "CGROUP_NODE", "NODE_ID"];
 
 #[cfg(test)]
@@ -245,12 +249,12 @@ mod tests {
 
     #[test]
     fn programs_and_features_list_each_other() {
-        let of_features = || Feature::ALL.iter().flat_map(|feature| feature.programs());
-        for name in of_features() {
+        let feature_programs = || Feature::ALL.iter().flat_map(|feature| feature.programs());
+        for name in feature_programs() {
             assert!(PROGRAMS.iter().any(|program| program.name == *name), "{name}");
         }
         for program in PROGRAMS {
-            assert!(of_features().any(|name| *name == program.name), "{}", program.name);
+            assert!(feature_programs().any(|name| *name == program.name), "{}", program.name);
         }
     }
 }

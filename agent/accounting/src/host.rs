@@ -43,15 +43,15 @@ impl Root {
         let failed = |source| OpenError::Root { path: path.to_owned(), source };
         let path = path.canonicalize().map_err(failed)?;
         let directory = File::open(&path).map_err(failed)?;
-        let system = fstatfs(directory.as_fd()).map_err(|errno| failed(errno.into()))?;
-        if system.filesystem_type() != CGROUP2_SUPER_MAGIC {
+        let filesystem = fstatfs(directory.as_fd()).map_err(|errno| failed(errno.into()))?;
+        if filesystem.filesystem_type() != CGROUP2_SUPER_MAGIC {
             return Err(OpenError::NotUnified { path });
         }
-        let data = directory.metadata().map_err(failed)?;
+        let metadata = directory.metadata().map_err(failed)?;
         let mut level = 1;
         let mut top = path.as_path();
         while let Some(parent) = top.parent()
-            && fs::metadata(parent).map_err(failed)?.dev() == data.dev()
+            && fs::metadata(parent).map_err(failed)?.dev() == metadata.dev()
         {
             top = parent;
             level += 1;
@@ -64,7 +64,7 @@ impl Root {
         if level == 1 {
             return Err(OpenError::WholeTree { path });
         }
-        Ok(Root { directory, id: data.ino(), level })
+        Ok(Root { directory, id: metadata.ino(), level })
     }
 }
 
@@ -83,8 +83,8 @@ pub fn mount_bpffs(directory: &Path) -> std::io::Result<()> {
 pub fn is_bpffs(path: &Path) -> bool {
     let existing: Option<PathBuf> =
         path.ancestors().find(|ancestor| ancestor.exists()).map(Path::to_owned);
-    let system = existing.and_then(|existing| statfs(&existing).ok());
-    system.is_some_and(|system| system.filesystem_type() == BPF_FS_MAGIC)
+    let filesystem = existing.and_then(|existing| statfs(&existing).ok());
+    filesystem.is_some_and(|filesystem| filesystem.filesystem_type() == BPF_FS_MAGIC)
 }
 
 /// Name and number of each capability that loading needs.

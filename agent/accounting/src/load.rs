@@ -21,7 +21,7 @@ use crate::pins::Pins;
 const PER_TASK: [&str; 4] = ["TASKS", "COUNTERS", "DELAYS", "PORTS"];
 
 /// Average number of devices per task, which sizes the device map.
-const DEVICES_EACH: u32 = 16;
+const DEVICES_PER_TASK: u32 = 16;
 
 /// A loaded eBPF object file. Its maps are pinned, but the kernel's verifier has not checked its programs yet.
 pub(crate) struct LoadedObject {
@@ -54,7 +54,7 @@ impl LoadedObject {
         for map in PER_TASK {
             loader.map_max_entries(map, capacity);
         }
-        loader.map_max_entries("DEVICES", capacity.saturating_mul(DEVICES_EACH));
+        loader.map_max_entries("DEVICES", capacity.saturating_mul(DEVICES_PER_TASK));
         let ebpf = loader.load(object.bytes()).map_err(OpenError::Object)?;
         Ok(LoadedObject { ebpf, types, btf, offsets })
     }
@@ -66,7 +66,7 @@ impl LoadedObject {
             if let Err(reason) = self.attach_one(program, root, pins) {
                 // The new program could not be attached. Also detach the version that a previous run of the agent
                 // attached, because this agent does not know how that version behaves.
-                let _ = pins.drop_link(program.name);
+                let _ = pins.unpin_link(program.name);
                 failures.insert(program.name, reason);
             }
         }
@@ -77,13 +77,13 @@ impl LoadedObject {
         // Check that the tracepoint has the argument that the program reads, before checking the kernel's struct
         // fields. If both checks would fail, the missing argument is the more useful error message.
         if let (AttachPoint::Raw(name, Some((index, structure))), Some(types)) =
-            (program.place, &self.types)
+            (program.attach_point, &self.types)
             && let Ok(name) = name.to_str()
-            && !types.traces(name, index, structure)
+            && !types.has_argument(name, index, structure)
         {
             return Err(format!("this kernel's tracepoint {name} has no {structure} argument"));
         }
-        if let Some(field) = self.offsets.missing(program.needs) {
+        if let Some(field) = self.offsets.missing(program.offsets) {
             return Err(match self.types {
                 Some(_) => format!("this kernel has no field {field}"),
                 None => {
@@ -95,7 +95,7 @@ impl LoadedObject {
         let failed = |error: std::io::Error| {
             format!("program '{}' cannot be attached: {error}", program.name)
         };
-        let link = match program.place {
+        let link = match program.attach_point {
             AttachPoint::Cgroup(attach_type) => {
                 if let Some((link, info)) = pins.link(program.name)
                     && (info.cgroup, info.attach_type) == (root.id, attach_type)
@@ -108,18 +108,18 @@ impl LoadedObject {
                 // A tracepoint link cannot be switched to a new program, so it must be replaced. Remove the old link
                 // first, although a few events are then missed: with both links attached, every event would be counted
                 // twice.
-                pins.drop_link(program.name).map_err(failed)?;
+                pins.unpin_link(program.name).map_err(failed)?;
                 if program.name == "sched_switch" {
                     maps::forget_running(pins).map_err(failed)?;
                 }
-                match program.place {
+                match program.attach_point {
                     AttachPoint::Raw(name, _) => bpf_link_tracepoint(fd, Some(name)),
                     _ => bpf_link_tracepoint(fd, None),
                 }
             }
         };
         let link = link.map_err(failed)?;
-        pins.keep_link(program.name, &link).map_err(failed)
+        pins.pin_link(program.name, &link).map_err(failed)
     }
 
     /// Loads a program, which runs the kernel's verifier.
@@ -127,7 +127,7 @@ impl LoadedObject {
         use aya::programs::Program as Kind;
         let missing = || format!("the eBPF object has no program '{}'", program.name);
         let kind = self.ebpf.program_mut(program.name).ok_or_else(missing)?;
-        let loaded = match (&mut *kind, program.place, &self.btf) {
+        let loaded = match (&mut *kind, program.attach_point, &self.btf) {
             (Kind::CgroupSkb(kind), ..) => kind.load(),
             (Kind::CgroupSock(kind), ..) => kind.load(),
             (Kind::CgroupSockAddr(kind), ..) => kind.load(),
@@ -148,11 +148,12 @@ fn summarize_load_error(program: &str, error: &ProgramError) -> String {
     match error {
         ProgramError::LoadError { io_error, verifier_log } => {
             let log = verifier_log.to_string();
-            let said = |line: &&str| {
-                let figures = ["processed ", "stack depth ", "verification time "];
-                !line.trim().is_empty() && !figures.iter().any(|start| line.starts_with(start))
+            let is_reason = |line: &&str| {
+                let stats_prefixes = ["processed ", "stack depth ", "verification time "];
+                !line.trim().is_empty()
+                    && !stats_prefixes.iter().any(|start| line.starts_with(start))
             };
-            let last = log.lines().rev().find(said).unwrap_or("no reason given");
+            let last = log.lines().rev().find(is_reason).unwrap_or("no reason given");
             format!("the kernel rejected program '{program}': {io_error} ({})", last.trim())
         }
         error => format!("could not load program '{program}': {error}"),

@@ -71,10 +71,10 @@ impl Maps {
     }
 
     /// Adds zeroed counters for a task, unless it has counters already.
-    pub fn count(&self, task: u64) -> Result<(), AdmitError> {
+    pub fn add_counters(&self, task: u64) -> Result<(), AdmitError> {
         let key = task.as_bytes();
-        self.counters.add(key, Counters::default().as_bytes())?;
-        self.delays.add(key, Delays::default().as_bytes())
+        self.counters.insert_if_absent(key, Counters::default().as_bytes())?;
+        self.delays.insert_if_absent(key, Delays::default().as_bytes())
     }
 
     pub fn guard_ports(&self, task: u64, ports: &Ports) -> Result<(), AdmitError> {
@@ -84,7 +84,7 @@ impl Maps {
     /// Returns the ports of local daemons, which no task may bind.
     pub fn daemon_ports(&self) -> Result<PortSet, AdmitError> {
         let map = &self.daemon_ports;
-        let bytes = map.map.get(0u32.as_bytes()).map_err(|source| map.failed(source))?;
+        let bytes = map.map.get(0u32.as_bytes()).map_err(|source| map.admit_error(source))?;
         let ports = bytes.and_then(|bytes| PortSet::read_from_bytes(&bytes[..]).ok());
         Ok(ports.unwrap_or(PortSet::EMPTY))
     }
@@ -94,22 +94,22 @@ impl Maps {
     }
 
     pub fn set_offered_ports(&self, ports: &[u16]) -> Result<(), AdmitError> {
-        let mut all = PortSet::EMPTY;
-        ports.iter().for_each(|port| all.insert(*port));
-        self.offered_ports.set(0u32.as_bytes(), all.as_bytes())
+        let mut set = PortSet::EMPTY;
+        ports.iter().for_each(|port| set.insert(*port));
+        self.offered_ports.set(0u32.as_bytes(), set.as_bytes())
     }
 
     pub fn allow_device(&self, key: &DeviceKey, access: u32) -> Result<(), AdmitError> {
         self.devices.set(key.as_bytes(), access.as_bytes())
     }
 
-    /// Enables or disables device access control for a task, and keeps the other fields of its map entry. `first` is
-    /// the pid of the task's first process; it is used only if the task has no entry yet.
-    pub fn guard_devices(&self, task: u64, guard: bool, first: u32) -> Result<(), AdmitError> {
+    /// Enables or disables device access control for a task, and keeps the other fields of its map entry.
+    /// `first_pid` is the pid of the task's first process; it is used only if the task has no entry yet.
+    pub fn guard_devices(&self, task: u64, guard: bool, first_pid: u32) -> Result<(), AdmitError> {
         let key = task.as_bytes();
-        let old = self.tasks.map.get(key).map_err(|source| self.tasks.failed(source))?;
+        let old = self.tasks.map.get(key).map_err(|source| self.tasks.admit_error(source))?;
         let old = old.and_then(|bytes| FromBytes::read_from_bytes(&bytes[..]).ok());
-        let new = Task { first_process: first, ..Task::default() };
+        let new = Task { first_process: first_pid, ..Task::default() };
         let state = Task { guard_devices: u32::from(guard), ..old.unwrap_or(new) };
         self.tasks.set(key, state.as_bytes())
     }
@@ -154,17 +154,17 @@ impl NamedMap {
                 (Err(error), Some(pause)) if error.raw_os_error() == Some(libc::ENOMEM) => {
                     std::thread::sleep(pause);
                 }
-                (outcome, _) => return outcome.map_err(|source| self.failed(source)),
+                (outcome, _) => return outcome.map_err(|source| self.admit_error(source)),
             }
         }
     }
 
-    fn add(&self, key: &[u8], value: &[u8]) -> Result<(), AdmitError> {
-        let old = self.map.get(key).map_err(|source| self.failed(source))?;
+    fn insert_if_absent(&self, key: &[u8], value: &[u8]) -> Result<(), AdmitError> {
+        let old = self.map.get(key).map_err(|source| self.admit_error(source))?;
         if old.is_some() { Ok(()) } else { self.set(key, value) }
     }
 
-    fn failed(&self, source: std::io::Error) -> AdmitError {
+    fn admit_error(&self, source: std::io::Error) -> AdmitError {
         if source.raw_os_error() == Some(libc::E2BIG) {
             AdmitError::Full { map: self.name, capacity: self.map.max_entries() }
         } else {
@@ -172,12 +172,12 @@ impl NamedMap {
         }
     }
 
-    pub fn unreadable(&self, source: std::io::Error) -> ReadError {
+    pub fn read_error(&self, source: std::io::Error) -> ReadError {
         ReadError { map: self.name, source }
     }
 
     /// Removes an entry and returns whether it existed.
     pub fn remove(&self, key: &[u8]) -> Result<bool, ReadError> {
-        self.map.remove(key).map_err(|source| self.unreadable(source))
+        self.map.remove(key).map_err(|source| self.read_error(source))
     }
 }

@@ -18,15 +18,15 @@ impl Object {
     pub fn embedded() -> Self {
         let bytes: &[u8] =
             aya::include_bytes_aligned!("../../../agent-ebpf/object/mezzo-agent-ebpf.o");
-        Self::of(Cow::Borrowed(bytes))
+        Self::with_digest(Cow::Borrowed(bytes))
     }
 
     /// Wraps an eBPF object other than the embedded object. It must define the same maps.
     pub fn new(bytes: Vec<u8>) -> Self {
-        Self::of(Cow::Owned(bytes))
+        Self::with_digest(Cow::Owned(bytes))
     }
 
-    fn of(bytes: Cow<'static, [u8]>) -> Self {
+    fn with_digest(bytes: Cow<'static, [u8]>) -> Self {
         let digest = Sha256::digest(&bytes).into();
         Object { bytes, digest }
     }

@@ -56,13 +56,13 @@ impl Pins {
     }
 
     /// Pins a program's eBPF link. First unpins the earlier link, if any, which detaches the earlier program.
-    pub fn keep_link(&self, program: &str, link: &OwnedFd) -> io::Result<()> {
-        self.drop_link(program)?;
+    pub fn pin_link(&self, program: &str, link: &OwnedFd) -> io::Result<()> {
+        self.unpin_link(program)?;
         bpf_pin(link.as_fd(), &self.link_path(program))
     }
 
     /// Unpins a program's link, if any, which detaches the program.
-    pub fn drop_link(&self, program: &str) -> io::Result<()> {
+    pub fn unpin_link(&self, program: &str) -> io::Result<()> {
         match fs::remove_file(self.link_path(program)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
@@ -78,8 +78,8 @@ impl Pins {
 
     /// Creates the directory, accessible only to its owner.
     fn make(&self) -> Result<(), OpenError> {
-        let made = DirBuilder::new().recursive(true).mode(0o700).create(&self.directory);
-        made.map_err(failed("make", &self.directory))
+        let result = DirBuilder::new().recursive(true).mode(0o700).create(&self.directory);
+        result.map_err(pin_error("make", &self.directory))
     }
 
     /// Removes the pins left by agents that used another layout (format version of the maps). Returns whether there
@@ -99,14 +99,15 @@ impl Pins {
     pub fn remove(&self) -> Result<(), OpenError> {
         self.clear_other_layouts()?;
         remove_directory(&self.directory)?;
-        fs::remove_dir(&self.parent).map_err(failed("remove", &self.parent))
+        fs::remove_dir(&self.parent).map_err(pin_error("remove", &self.parent))
     }
 
     /// Removes another agent's pins if the cgroup that its programs were attached to has been deleted. Does nothing if
     /// that agent has no pinned cgroup links under this release's layout (format version of the maps).
     pub fn remove_orphan(parent: &Path) -> Result<(), OpenError> {
         let pins = Pins::at(parent);
-        let in_cgroups = PROGRAMS.iter().filter(|p| matches!(p.place, AttachPoint::Cgroup(_)));
+        let in_cgroups =
+            PROGRAMS.iter().filter(|p| matches!(p.attach_point, AttachPoint::Cgroup(_)));
         let mut links = in_cgroups.filter_map(|program| pins.link(program.name)).peekable();
         if links.peek().is_some() && links.all(|(_, info)| info.cgroup == 0) {
             pins.remove()
@@ -123,16 +124,16 @@ impl Pins {
 /// Removes a directory of pins, which has no subdirectories.
 fn remove_directory(directory: &Path) -> Result<(), OpenError> {
     for path in list(directory)? {
-        fs::remove_file(&path).map_err(failed("remove", &path))?;
+        fs::remove_file(&path).map_err(pin_error("remove", &path))?;
     }
-    fs::remove_dir(directory).map_err(failed("remove", directory))
+    fs::remove_dir(directory).map_err(pin_error("remove", directory))
 }
 
 fn list(directory: &Path) -> Result<Vec<PathBuf>, OpenError> {
-    let entries = fs::read_dir(directory).map_err(failed("list", directory))?;
-    entries.map(|entry| Ok(entry.map_err(failed("list", directory))?.path())).collect()
+    let entries = fs::read_dir(directory).map_err(pin_error("list", directory))?;
+    entries.map(|entry| Ok(entry.map_err(pin_error("list", directory))?.path())).collect()
 }
 
-fn failed(action: &'static str, path: &Path) -> impl Fn(io::Error) -> OpenError {
+fn pin_error(action: &'static str, path: &Path) -> impl Fn(io::Error) -> OpenError {
     move |source| OpenError::Pin { action, path: path.to_owned(), source }
 }

@@ -16,12 +16,12 @@ pub struct Usage {
 impl Usage {
     /// Returns a quantile (such as `0.99`) of the run-queue delay in nanoseconds, rounded up to its bucket's bound.
     /// `None` if there are no samples.
-    pub fn delay_quantile_ns(&self, share: f64) -> Option<u64> {
+    pub fn delay_quantile_ns(&self, quantile: f64) -> Option<u64> {
         let total: u64 = self.delays.buckets.iter().sum();
         if total == 0 {
             return None;
         }
-        let wanted = (total as f64 * share).ceil().max(1.0) as u64;
+        let wanted = (total as f64 * quantile).ceil().max(1.0) as u64;
         let mut seen = 0;
         let reached = |count: &u64| {
             seen += count;
@@ -55,11 +55,15 @@ impl AddAssign<&Usage> for Usage {
 }
 
 /// Combines two records of 64-bit counters, field by field.
-fn merge<T: FromBytes + IntoBytes + Immutable>(to: &mut T, other: &T, how: fn(u64, u64) -> u64) {
+fn merge<T: FromBytes + IntoBytes + Immutable>(
+    to: &mut T,
+    other: &T,
+    combine: fn(u64, u64) -> u64,
+) {
     let words = <[u64]>::mut_from_bytes(to.as_mut_bytes());
     if let (Ok(words), Ok(other)) = (words, <[u64]>::ref_from_bytes(other.as_bytes())) {
         for (word, other) in words.iter_mut().zip(other) {
-            *word = how(*word, *other);
+            *word = combine(*word, *other);
         }
     }
 }

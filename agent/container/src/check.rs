@@ -51,7 +51,7 @@ pub enum CheckOutcome {
     /// The command exited with this code, 0 to 255.
     Exited(i32),
     /// The HTTP status code.
-    Answered(u16),
+    HttpStatus(u16),
     /// `true` if the TCP connection was established.
     Connected(bool),
     /// The probe timed out, was killed by a signal or got no response. Counts as a failure of the check.
@@ -66,10 +66,10 @@ impl CheckOutcome {
     /// could not run the check.
     pub fn verdict(&self) -> Option<Result<(), String>> {
         Some(match self {
-            CheckOutcome::Exited(0) | CheckOutcome::Answered(200..=399) => Ok(()),
+            CheckOutcome::Exited(0) | CheckOutcome::HttpStatus(200..=399) => Ok(()),
             CheckOutcome::Connected(true) => Ok(()),
             CheckOutcome::Exited(code) => Err(format!("the command exited with status {code}")),
-            CheckOutcome::Answered(code) => Err(format!("the HTTP response has status {code}")),
+            CheckOutcome::HttpStatus(code) => Err(format!("the HTTP response has status {code}")),
             CheckOutcome::Connected(false) => Err("the TCP connection failed".to_owned()),
             CheckOutcome::Failed(message) => Err(message.clone()),
             CheckOutcome::Unavailable(_) => return None,

@@ -28,16 +28,16 @@ pub enum ContainerEvent {
     Started { container: ContainerId, pid: i32, start_time_ticks: u64 },
     /// The launch failed before the command was executed. `message` explains the failure to the framework.
     LaunchFailed { container: ContainerId, stage: LaunchStage, message: String },
-    /// Result of a resource update; `grant` is the sequence number of that update. Sent for each update while the container
-    /// lives.
-    Updated { container: ContainerId, grant: u64, result: Result<(), String> },
+    /// Result of a resource update; `resize_seq` is the sequence number of that update. Sent for each update while the
+    /// container lives.
+    Updated { container: ContainerId, resize_seq: u64, result: Result<(), String> },
     /// The container exceeded a resource limit and must be destroyed.
     Limited { container: ContainerId, limitation: Limitation },
     /// The result of a health check or a general check. Sent once for each requested check, unless the container ends
     /// first.
     Checked { container: ContainerId, kind: CheckKind, outcome: CheckOutcome },
     /// The command ended. Its child processes may still be running.
-    Exited { container: ContainerId, ending: CommandExit },
+    Exited { container: ContainerId, exit: CommandExit },
     /// The container's processes and cgroups are gone. Its sandbox and the file with its command's exit status are
     /// kept.
     Destroyed { container: ContainerId },

@@ -20,7 +20,7 @@ pub enum ObservedState {
         limitation: Option<Limitation>,
     },
     Ended {
-        ending: CommandExit,
+        exit: CommandExit,
         limitation: Option<Limitation>,
     },
 }

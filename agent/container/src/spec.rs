@@ -52,8 +52,8 @@ impl ContainerSpec {
             deprecated,
             reason = "frameworks without MULTI_ROLE still use the deprecated `role` field"
         )]
-        let own = self.framework.roles.first().or(self.framework.role.as_ref());
-        let role = allocated.first().map(|role| &**role).or(own.map(String::as_str));
+        let framework_role = self.framework.roles.first().or(self.framework.role.as_ref());
+        let role = allocated.first().map(|role| &**role).or(framework_role.map(String::as_str));
         role.unwrap_or(UNRESERVED_ROLE).to_owned()
     }
 
@@ -88,7 +88,8 @@ impl ContainerSpec {
     /// Returns whether the container may need a secret: an environment variable has a secret, or there is any volume.
     pub fn has_secrets(&self) -> bool {
         let variables = self.command().and_then(|command| command.environment.as_ref());
-        let variables = variables.map(|all| all.variables.as_slice()).unwrap_or_default();
+        let variables =
+            variables.map(|environment| environment.variables.as_slice()).unwrap_or_default();
         variables.iter().any(|variable| variable.secret.is_some())
             || self.container().is_some_and(|container| !container.volumes.is_empty())
     }

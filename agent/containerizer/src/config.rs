@@ -9,7 +9,7 @@ use mezzo_agent_images::ImagesConfig;
 use mezzo_agent_launcher::{ClientError, SpawnError};
 
 use crate::accounts::AccountsOptions;
-use crate::cgroups::{CgroupError, FactsError};
+use crate::cgroups::{CgroupError, DetectError};
 use crate::isolators::{DEFAULT_ISOLATION, IsolationError, IsolationOptions, IsolatorError};
 use crate::sandbox::SandboxOptions;
 use crate::secrets::Secrets;
@@ -72,7 +72,7 @@ impl ContainerizerConfig {
     ) -> Self {
         let work_dir = work_dir.into();
         ContainerizerConfig {
-            volume_roots: vec![VolumeRoot::own(&work_dir)],
+            volume_roots: vec![VolumeRoot::in_work_dir(&work_dir)],
             images: ImagesConfig::new(work_dir.join(IMAGES)),
             allowed_host_paths: AllowedHostPaths::default(),
             allow_privileged: false,
@@ -124,7 +124,7 @@ pub enum StartError {
     #[error("could not open /dev/null")]
     Null(#[source] io::Error),
     #[error("could not detect this machine's cgroup layout")]
-    Facts(#[source] FactsError),
+    DetectCgroups(#[source] DetectError),
     #[error("could not set up cgroups")]
     Cgroups(#[source] CgroupError),
     #[error("could not set up the isolators")]

@@ -58,7 +58,7 @@ impl Shared {
         cgroup: &ContainerCgroup,
         devices: &Devices,
     ) -> Result<(), CgroupError> {
-        match (devices, self.guard_of(devices)) {
+        match (devices, self.guard_for(devices)) {
             (Devices::Only(allowed), Some(DeviceGuard::Controller)) => cgroup.set_devices(allowed),
             _ => Ok(()),
         }
@@ -66,7 +66,7 @@ impl Shared {
 
     /// Returns the mechanism (eBPF or cgroup v1) that restricts a container to `devices`. Returns `None` if `devices`
     /// allows all devices. May block.
-    pub(crate) fn guard_of(&self, devices: &Devices) -> Option<&DeviceGuard> {
+    pub(crate) fn guard_for(&self, devices: &Devices) -> Option<&DeviceGuard> {
         matches!(devices, Devices::Only(_)).then(|| self.device_guard())
     }
 }

@@ -33,9 +33,9 @@ impl FrameworkPermits {
         framework: &FrameworkId,
         principal: &str,
     ) -> Result<[OwnedSemaphorePermit; 2], AcquireError> {
-        let of_framework = self.frameworks.get(framework.as_str()).acquire_owned().await?;
-        let of_principal = self.principals.get(principal).acquire_owned().await?;
-        Ok([of_framework, of_principal])
+        let framework_permit = self.frameworks.get(framework.as_str()).acquire_owned().await?;
+        let principal_permit = self.principals.get(principal).acquire_owned().await?;
+        Ok([framework_permit, principal_permit])
     }
 }
 
@@ -69,30 +69,32 @@ mod tests {
     /// A framework whose checks never end must not use up the permits of other frameworks.
     #[tokio::test]
     async fn framework_with_endless_checks_delays_only_itself() {
-        let places = FrameworkPermits::new(2);
+        let permits = FrameworkPermits::new(2);
         let (slow, other) = (FrameworkId::from("slow"), FrameworkId::from("other"));
-        let soon = async |framework| {
-            tokio::time::timeout(Duration::from_millis(20), places.acquire(framework, "")).await
+        let try_acquire = async |framework| {
+            tokio::time::timeout(Duration::from_millis(20), permits.acquire(framework, "")).await
         };
-        let held = [places.acquire(&slow, "").await, places.acquire(&slow, "").await];
-        soon(&slow).await.expect_err("no permit should be free");
-        let own = soon(&other).await.expect("another framework should get a permit").unwrap();
+        let held = [permits.acquire(&slow, "").await, permits.acquire(&slow, "").await];
+        try_acquire(&slow).await.expect_err("no permit should be free");
+        let other_permit =
+            try_acquire(&other).await.expect("another framework should get a permit").unwrap();
         drop(held);
-        let again = soon(&slow).await.expect("the permits should be released").unwrap();
-        drop((own, again));
-        let _last = places.acquire(&other, "").await;
-        assert_eq!(places.frameworks.by_name.lock().unwrap().len(), 1);
+        let slow_permit =
+            try_acquire(&slow).await.expect("the permits should be released").unwrap();
+        drop((other_permit, slow_permit));
+        let _last = permits.acquire(&other, "").await;
+        assert_eq!(permits.frameworks.by_name.lock().unwrap().len(), 1);
     }
 
     #[tokio::test]
     async fn principal_with_many_frameworks_delays_only_itself() {
-        let places = FrameworkPermits::new(1);
+        let permits = FrameworkPermits::new(1);
         let [a, b, c, d] = ["a", "b", "c", "d"].map(FrameworkId::from);
-        let _held = [places.acquire(&a, "many").await, places.acquire(&b, "many").await];
-        let soon = Duration::from_millis(20);
-        let third = tokio::time::timeout(soon, places.acquire(&c, "many")).await;
+        let _held = [permits.acquire(&a, "many").await, permits.acquire(&b, "many").await];
+        let timeout = Duration::from_millis(20);
+        let third = tokio::time::timeout(timeout, permits.acquire(&c, "many")).await;
         assert!(third.is_err(), "the principal has no permit left");
-        let other = tokio::time::timeout(soon, places.acquire(&d, "other")).await;
+        let other = tokio::time::timeout(timeout, permits.acquire(&d, "other")).await;
         assert!(other.is_ok(), "another principal has its own permits");
     }
 }

@@ -28,14 +28,14 @@ use crate::shared::Shared;
 use crate::{ContainerPaths, ContainerizerConfig, DeviceGuard, StartError, blocking, chain};
 
 /// Time that the launcher may take to shut down.
-const LAUNCHER_END: Duration = Duration::from_secs(5);
+const LAUNCHER_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// All containers of an agent. Cheap to clone; every method returns at once unless it says that it blocks.
 #[derive(Clone, Debug)]
 pub struct Containerizer {
     shared: Arc<Shared>,
     /// The async tasks that supervise the containers, one each; `None` once the containerizer has stopped.
-    runs: Arc<Mutex<Option<JoinSet<()>>>>,
+    supervisors: Arc<Mutex<Option<JoinSet<()>>>>,
 }
 
 impl Containerizer {
@@ -49,7 +49,7 @@ impl Containerizer {
     ) -> Result<Self, StartError> {
         let opened = task::spawn_blocking(move || Shared::open(config, events)).await;
         let shared = Arc::new(opened.unwrap_or(Err(StartError::Stopping))?);
-        Ok(Containerizer { shared, runs: Arc::new(Mutex::new(Some(JoinSet::new()))) })
+        Ok(Containerizer { shared, supervisors: Arc::new(Mutex::new(Some(JoinSet::new()))) })
     }
 
     /// Returns the kernel's boot id, which is stored in container records.
@@ -65,14 +65,14 @@ impl Containerizer {
         executor: &ExecutorId,
         container: &ContainerId,
     ) -> Result<ContainerPaths, SandboxError> {
-        let of = SandboxId {
+        let sandbox_id = SandboxId {
             agent: agent.clone(),
             framework: framework.clone(),
             executor: executor.clone(),
             container: container.clone(),
         };
         Ok(ContainerPaths {
-            sandbox: sandbox_path(&self.shared.config.work_dir, &of)?,
+            sandbox: sandbox_path(&self.shared.config.work_dir, &sandbox_id)?,
             cgroup: self.shared.cgroups.path_of(container.as_str()),
             exit_file: container.to_string(),
         })
@@ -96,7 +96,7 @@ impl Containerizer {
         let wanted = usize::try_from(resources.gpus().thousandths() / 1000).unwrap_or(0);
         self.shared.gpus().resize(container, wanted).unwrap_or_else(|error| {
             tracing::warn!(%container, %error, "could not assign more GPUs to a container");
-            self.shared.gpus().of(container)
+            self.shared.gpus().gpus_of(container)
         })
     }
 
@@ -114,7 +114,7 @@ impl Containerizer {
         let found = blocking::run(recover(Arc::clone(&self.shared), records)).await;
         let found = found.unwrap_or(Err(StartError::Stopping))?;
         let observed = found.into_iter().map(|found| self.resume(found)).collect();
-        self.shared.mailboxes.settle();
+        self.shared.mailboxes.end_recovery();
         // Look for the sandboxes of earlier containers, so that they can be garbage-collected. Do that in the
         // background, because there may be many.
         let sandboxes = self.shared.sandboxes.clone();
@@ -167,13 +167,17 @@ impl Containerizer {
         framework: &FrameworkId,
         executor: &ExecutorId,
         resources: Resources,
-        grant: u64,
+        resize_seq: u64,
     ) {
-        let update =
-            Update { framework: framework.clone(), executor: executor.clone(), resources, grant };
+        let update = Update {
+            framework: framework.clone(),
+            executor: executor.clone(),
+            resources,
+            resize_seq,
+        };
         if !self.shared.mailboxes.send(container.as_str(), Message::Update(Box::new(update))) {
             tracing::debug!(
-                %container, grant,
+                %container, resize_seq,
                 "could not update the resources of a container: the agent does not know the \
                  container"
             );
@@ -201,7 +205,7 @@ impl Containerizer {
     /// [`ContainerEvent::Destroyed`], even for an unknown container. [`ContainerEvent::Exited`] comes first if the
     /// command was running.
     pub fn destroy(&self, container: &ContainerId) {
-        self.shared.gpus().ending(container);
+        self.shared.gpus().mark_ending(container);
         if !self.shared.mailboxes.send(container.as_str(), Message::Destroy) {
             self.emit(ContainerEvent::Destroyed { container: container.clone() });
         }
@@ -256,7 +260,7 @@ impl Containerizer {
 
     /// Starts eBPF accounting and enforcement with this agent's settings. Call it after [`recover`](Self::recover) once
     /// the agent's startup can no longer fail, so that a failed startup leaves the eBPF state unchanged.
-    pub fn account(&self) {
+    pub fn start_accounting(&self) {
         let mut recovered =
             self.shared.recovered_accounts.lock().unwrap_or_else(PoisonError::into_inner);
         self.shared.accounts.begin(std::mem::take(&mut recovered));
@@ -287,7 +291,7 @@ impl Containerizer {
         let mut features = self.shared.accounts.features();
         let plan = self.shared.isolators.prepare(&ContainerDemand::default()).unwrap_or_default();
         let grant = plan.grant;
-        let unasked = [
+        let checks = [
             (
                 Feature::Ports,
                 grant.ports.policy == PortPolicy::Off,
@@ -299,9 +303,9 @@ impl Containerizer {
                 "--isolation does not include 'devices'",
             ),
         ];
-        for (feature, unasked, reason) in unasked {
+        for (feature, is_unused, reason) in checks {
             let status = features.entry(feature).or_insert(Status::On);
-            if unasked && *status == Status::On {
+            if is_unused && *status == Status::On {
                 *status = Status::Off(reason.to_owned());
             }
         }
@@ -310,12 +314,12 @@ impl Containerizer {
 
     /// Returns the reason why eBPF cannot restrict the ports that tasks bind, if the agent is configured to enforce
     /// that restriction. Otherwise returns `None`. Waits until the initialization of eBPF accounting has finished.
-    pub async fn unguarded(&self) -> Option<String> {
+    pub async fn port_enforcement_failure(&self) -> Option<String> {
         let plan = self.shared.isolators.prepare(&ContainerDemand::default());
-        let demanded = plan.is_ok_and(|plan| plan.grant.ports.policy == PortPolicy::Enforce);
+        let is_enforced = plan.is_ok_and(|plan| plan.grant.ports.policy == PortPolicy::Enforce);
         self.shared.accounts.opened().await;
         match self.shared.accounts.features().remove(&Feature::Ports) {
-            Some(Status::Off(reason)) if demanded => Some(reason),
+            Some(Status::Off(reason)) if is_enforced => Some(reason),
             _ => None,
         }
     }
@@ -357,9 +361,9 @@ impl Containerizer {
     pub async fn stop(&self) {
         self.shared.sandboxes.stop();
         self.shared.accounts.stop();
-        let runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(mut runs) = runs {
-            runs.shutdown().await;
+        let supervisors = self.supervisors.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(mut supervisors) = supervisors {
+            supervisors.shutdown().await;
         }
         let shared = Arc::clone(&self.shared);
         let closed = task::spawn_blocking(move || shared.link.close());
@@ -371,12 +375,12 @@ impl Containerizer {
     pub async fn stop_and_clean_up(&self) {
         // Just after startup, a background thread may still be choosing between eBPF and cgroup v1 for device access
         // control. Wait for that thread, because it could otherwise create a cgroup after this cleanup.
-        if let Some(found) = self.find_device_guard() {
-            let _ = found.await;
+        if let Some(detection) = self.find_device_guard() {
+            let _ = detection.await;
         }
         let shared = Arc::clone(&self.shared);
-        let ended = task::spawn_blocking(move || shared.link.shut_down()).await;
-        let ended = match ended {
+        let result = task::spawn_blocking(move || shared.link.shut_down()).await;
+        let is_shut_down = match result {
             Ok(Err(e)) => {
                 tracing::warn!(error = chain(&e), "the launcher refused to shut down");
                 false
@@ -384,8 +388,8 @@ impl Containerizer {
             _ => true,
         };
         self.stop().await;
-        if ended && let Ok(group) = self.shared.cgroups.launcher() {
-            let _ = group.wait_empty(LAUNCHER_END).await;
+        if is_shut_down && let Ok(group) = self.shared.cgroups.launcher() {
+            let _ = group.wait_empty(LAUNCHER_SHUTDOWN_TIMEOUT).await;
             self.shared.cgroups.remove_unused();
             let shared = Arc::clone(&self.shared);
             let _ = task::spawn_blocking(move || shared.accounts.discard()).await;
@@ -397,12 +401,12 @@ impl Containerizer {
         self.spawn(async move { shared.emit(event).await });
     }
 
-    fn spawn(&self, run: impl Future<Output = ()> + Send + 'static) {
-        let mut runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(runs) = &mut *runs else { return };
+    fn spawn(&self, future: impl Future<Output = ()> + Send + 'static) {
+        let mut supervisors = self.supervisors.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(supervisors) = &mut *supervisors else { return };
         // Drop finished supervisors, so that the set stays bounded.
-        while runs.try_join_next().is_some() {}
-        runs.spawn(run);
+        while supervisors.try_join_next().is_some() {}
+        supervisors.spawn(future);
     }
 }
 

@@ -55,9 +55,9 @@ fn launcher() -> PathBuf {
                 let built = build.status().expect("cargo runs");
                 assert!(built.success(), "mezzo-launcher could not be built");
             }
-            let tests = std::env::current_exe().expect("own path");
+            let test_binary = std::env::current_exe().expect("own path");
             let found = std::env::var_os("MEZZO_LAUNCHER").map(PathBuf::from).or_else(|| {
-                tests
+                test_binary
                     .ancestors()
                     .skip(1)
                     .map(|dir| dir.join("mezzo-launcher"))
@@ -92,7 +92,7 @@ impl std::ops::Deref for Root {
 impl Drop for Root {
     fn drop(&mut self) {
         let mut dirs: Vec<PathBuf> = hierarchies().map(|dir| dir.join(&self.0)).collect();
-        for name in groups(&self.0).iter().map(String::as_str).chain(["launcher"]) {
+        for name in container_cgroups(&self.0).iter().map(String::as_str).chain(["launcher"]) {
             dirs.splice(0..0, hierarchies().map(|dir| dir.join(&self.0).join(name)));
         }
         for pid in dirs.iter().flat_map(|dir| pids_in(dir)) {
@@ -120,10 +120,10 @@ impl Fixture {
     }
 
     async fn with_gpus(gpus: Gpus) -> Self {
-        Self::with(IsolationOptions { gpus, ..IsolationOptions::default() }).await
+        Self::with_options(IsolationOptions { gpus, ..IsolationOptions::default() }).await
     }
 
-    async fn with(options: IsolationOptions) -> Self {
+    async fn with_options(options: IsolationOptions) -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let root = format!("mezzo-test-{}-containers-{number}/root", std::process::id());
@@ -195,7 +195,7 @@ impl Fixture {
 
     async fn exited(&mut self) -> CommandExit {
         match self.event().await {
-            ContainerEvent::Exited { ending, .. } => ending,
+            ContainerEvent::Exited { exit, .. } => exit,
             other => panic!("expected an exit: {other:?}"),
         }
     }
@@ -205,13 +205,13 @@ impl Fixture {
         self.containers.forget(&id.into());
     }
 
-    async fn until(&self, what: &str, holds: impl Fn(&Self) -> bool) {
+    async fn wait_until(&self, description: &str, condition: impl Fn(&Self) -> bool) {
         let waiting = async {
-            while !holds(self) {
+            while !condition(self) {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(WAIT_TIMEOUT, waiting).await.expect(what);
+        tokio::time::timeout(WAIT_TIMEOUT, waiting).await.expect(description);
     }
 
     fn output(&self, id: &str, name: &str) -> String {
@@ -219,8 +219,8 @@ impl Fixture {
     }
 
     fn sandbox(&self, id: &str) -> PathBuf {
-        let places = self.containers.paths(&"a".into(), &"f".into(), &id.into(), &id.into());
-        places.expect("sandbox paths").sandbox
+        let paths = self.containers.paths(&"a".into(), &"f".into(), &id.into(), &id.into());
+        paths.expect("sandbox paths").sandbox
     }
 
     fn record(&self, id: &str, pid: i32, start_time_ticks: u64) -> ContainerRecord {
@@ -236,11 +236,11 @@ impl Fixture {
 
     /// Ends the test, and checks that no cgroup and no launcher is left.
     async fn finish(self) {
-        assert_eq!(groups(&self.root), [""; 0], "no container is left");
+        assert_eq!(container_cgroups(&self.root), [""; 0], "no container is left");
         self.containers.stop_and_clean_up().await;
-        let left: Vec<PathBuf> = hierarchies().map(|dir| dir.join(&*self.root)).collect();
-        let left: Vec<&PathBuf> = left.iter().filter(|dir| dir.exists()).collect();
-        assert!(left.is_empty(), "{left:?}");
+        let root_dirs: Vec<PathBuf> = hierarchies().map(|dir| dir.join(&*self.root)).collect();
+        let leftovers: Vec<&PathBuf> = root_dirs.iter().filter(|dir| dir.exists()).collect();
+        assert!(leftovers.is_empty(), "{leftovers:?}");
     }
 }
 
@@ -253,7 +253,7 @@ fn hierarchies() -> impl Iterator<Item = PathBuf> {
 }
 
 /// Lists the cgroups of containers below a root cgroup, in all hierarchies.
-fn groups(root: &str) -> Vec<String> {
+fn container_cgroups(root: &str) -> Vec<String> {
     let mut names: Vec<String> = hierarchies()
         .filter_map(|dir| fs::read_dir(dir.join(root)).ok())
         .flatten()

@@ -37,7 +37,7 @@ use crate::shared::Shared;
 use crate::{blocking, chain};
 
 pub(crate) use command::CommandLine;
-pub(crate) use environment::value_of;
+pub(crate) use environment::plain_value;
 pub use executor::ExecutorSettings;
 use fetch_slots::FetchSlots;
 use prepare::{ValidatedLaunch, invalid_task};
@@ -83,8 +83,8 @@ impl LaunchLimits {
         has_volumes: bool,
     ) -> (Option<[OwnedSemaphorePermit; 2]>, Option<SemaphorePermit<'_>>) {
         // Acquiring cannot fail, because the semaphores are never closed.
-        let own = self.per_framework.acquire(framework, principal).await.ok();
-        (own, if has_volumes { None } else { self.total.acquire().await.ok() })
+        let framework_permits = self.per_framework.acquire(framework, principal).await.ok();
+        (framework_permits, if has_volumes { None } else { self.total.acquire().await.ok() })
     }
 }
 
@@ -96,7 +96,7 @@ pub(crate) struct LaunchError {
 }
 
 impl LaunchError {
-    pub(crate) fn at<E: Error>(stage: LaunchStage) -> impl Fn(E) -> LaunchError {
+    pub(crate) fn at_stage<E: Error>(stage: LaunchStage) -> impl Fn(E) -> LaunchError {
         move |error| LaunchError { stage, message: chain(&error) }
     }
 
@@ -115,7 +115,7 @@ impl From<JoinError> for LaunchError {
 }
 
 /// Runs `future` until it ends or the launch is cancelled.
-async fn guard<T>(
+async fn unless_cancelled<T>(
     cancellation: &CancellationToken,
     future: impl Future<Output = T>,
 ) -> Result<T, LaunchError> {
@@ -136,11 +136,12 @@ pub(crate) async fn launch(
     let spec = Arc::new(spec);
     let request = ContainerRequest::parse(spec.container()).map_err(invalid_task)?;
     settings::check_privileged(&request, shared.config.allow_privileged).map_err(invalid_task)?;
-    let images = guard(&cancellation, pull::pull_images(&shared, &spec, &request)).await??;
+    let images =
+        unless_cancelled(&cancellation, pull::pull_images(&shared, &spec, &request)).await??;
     let launch = Arc::new(ValidatedLaunch { request, images });
 
     // Wait for the container's GPUs, which a container that is being destroyed may still hold.
-    guard(&cancellation, shared.gpus().turn(&spec.container_id)).await?;
+    unless_cancelled(&cancellation, shared.gpus().wait_until_ready(&spec.container_id)).await?;
 
     let limits = &shared.launch_limits;
     let context =
@@ -148,8 +149,9 @@ pub(crate) async fn launch(
     // Downloads and secret resolvers have their own limit, so that slow servers delay only the launches that need them.
     let mut prepared = None;
     if !spec.uris().is_empty() || (shared.config.secrets.may_be_slow() && spec.has_secrets()) {
-        let turn = limits.fetches.acquire(&spec.framework_id, spec.framework.principal.as_deref());
-        let _turn = guard(&cancellation, turn).await?;
+        let acquire_slot =
+            limits.fetches.acquire(&spec.framework_id, spec.framework.principal.as_deref());
+        let _fetch_slot = unless_cancelled(&cancellation, acquire_slot).await?;
         let (shared, spec, launch, cancellation) = context();
         let prepare = move || prepare::prepare(&shared, &spec, &launch, &cancellation);
         prepared = Some(task::spawn_blocking(prepare).await??);
@@ -167,11 +169,15 @@ pub(crate) async fn launch(
                 None => prepare::prepare(&shared, &spec, &launch, &cancellation)?,
             };
             let cgroup = provisioning.cgroup().await?;
-            guard(&cancellation, start::isolate(&shared, &spec, prepared, cgroup)).await?
+            unless_cancelled(&cancellation, start::isolate(&shared, &spec, prepared, cgroup))
+                .await?
         };
         let (isolated, user_namespace) = (isolated.await, provisioning.finish().await);
-        guard(&cancellation, start::start(&shared, isolated?, user_namespace?, &cancellation))
-            .await?
+        unless_cancelled(
+            &cancellation,
+            start::start(&shared, isolated?, user_namespace?, &cancellation),
+        )
+        .await?
     };
     blocking::run_limited(start, permits).await?
 }

@@ -56,7 +56,7 @@ pub use config::{ContainerizerConfig, StartError};
 pub use container::Container;
 pub use device_guard::DeviceGuard;
 pub use handle::Containerizer;
-pub(crate) use launch::{CommandLine, value_of};
+pub(crate) use launch::{CommandLine, plain_value};
 pub use launch::{ExecutorSettings, User, UserError, describe_pull};
 pub use paths::ContainerPaths;
 pub use process::Process;

@@ -106,7 +106,7 @@ impl ContainerTask {
 
     /// Supervises a container that a previous run of the agent launched.
     pub(crate) async fn resume(mut self, state: State, limitation_reported: bool) {
-        self.enter(state);
+        self.set_state(state);
         self.limitation_reported = limitation_reported;
         self.supervise().await;
     }
@@ -122,7 +122,7 @@ impl ContainerTask {
                     Some(message) => self.handle(message).await,
                 },
                 limitation = &mut self.breach => self.report_limitation(limitation).await,
-                () = self.exit.ended() => self.exited(self.recorded_ending()).await,
+                () = self.exit.ended() => self.exited(self.recorded_exit()).await,
             }
         }
         self.destroy().await;
@@ -134,7 +134,7 @@ impl ContainerTask {
             // Ignore the loss of a launcher if the connection that carried this container's launch request is still
             // open. The message is then about an earlier launcher, which died while the launch was being prepared.
             (Message::LauncherLost, _)
-                if self.launcher.upgrade().is_some_and(|own| own.is_connected()) => {}
+                if self.launcher.upgrade().is_some_and(|client| client.is_connected()) => {}
             (Message::Signal(signal), Running(process)) => self.signal(process, signal),
             (Message::Signal(signal), Requested) => self.defer_signal(signal),
             (Message::Check(check), Running(process)) => self.check(process, *check),
@@ -150,12 +150,12 @@ impl ContainerTask {
                 self.failed(LaunchError { stage: LaunchStage::Launch, message }).await;
             }
             (Message::RequestFailed(error), Requested) if !error.is_uncertain() => {
-                self.failed(LaunchError::at(LaunchStage::Launch)(error)).await;
+                self.failed(LaunchError::at_stage(LaunchStage::Launch)(error)).await;
             }
             (Message::RequestFailed(_) | Message::LauncherLost, Requested) => {
                 self.find_launch_outcome().await
             }
-            (Message::Exited(ending), Running(_)) => self.exited(ending).await,
+            (Message::Exited(exit), Running(_)) => self.exited(exit).await,
             (Message::LauncherLost, Running(process)) => self.watch_exit(process).await,
             // Ignore a message that is outdated or a duplicate.
             _ => {}
@@ -172,7 +172,7 @@ impl ContainerTask {
 
     /// Changes the container's state. In `Running`, makes the container's process known to the isolators and starts
     /// watching for exceeded limits. Any other state clears the process and stops the watch.
-    fn enter(&mut self, state: State) {
+    fn set_state(&mut self, state: State) {
         self.state = state;
         let process = if let State::Running(process) = state { Some(process) } else { None };
         self.shared.containers.set_process(&self.id, process);
@@ -204,7 +204,10 @@ impl ContainerTask {
         let target = Target {
             container: self.id.clone(),
             framework,
-            principal: self.container().map(|own| own.principal.clone()).unwrap_or_default(),
+            principal: self
+                .container()
+                .map(|container| container.principal.clone())
+                .unwrap_or_default(),
             process: (process.pid, process.start_time_ticks),
             cgroup: self.container().map(|container| container.cgroup.clone()),
             sandbox: self.sandbox.clone(),
@@ -236,9 +239,10 @@ impl ContainerTask {
     }
 
     async fn update(&mut self, update: Update) {
-        let grant = update.grant;
+        let resize_seq = update.resize_seq;
         let (framework, has_volumes) = (update.framework.clone(), update.has_volumes());
-        let principal = self.container().map(|of| of.principal.clone()).unwrap_or_default();
+        let principal =
+            self.container().map(|container| container.principal.clone()).unwrap_or_default();
         let limits = &self.shared.launch_limits;
         // Linking volumes blocks a thread for as long as the executor keeps its sandbox locked. An update with volumes
         // therefore counts towards the same concurrency limits as a launch.
@@ -271,7 +275,7 @@ impl ContainerTask {
             tracing::warn!(container = %self.id, error, "could not update the resources of a container");
         }
         self.shared
-            .emit(ContainerEvent::Updated { container: self.id.clone(), grant, result })
+            .emit(ContainerEvent::Updated { container: self.id.clone(), resize_seq, result })
             .await;
     }
 }

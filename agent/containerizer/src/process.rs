@@ -51,7 +51,7 @@ impl Process {
 
     /// Finds the init of a container whose launcher died during the launch. Returns `None` if the init does not exist,
     /// or not yet.
-    pub(crate) fn first_of(cgroup: &ContainerCgroup) -> Option<Self> {
+    pub(crate) fn find_init(cgroup: &ContainerCgroup) -> Option<Self> {
         let pids = cgroup.pids().unwrap_or_default();
         let inits = pids.into_iter().filter(|pid| {
             let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
@@ -99,7 +99,7 @@ impl ExitWatch {
     }
 
     /// Starts watching `process`. Returns `None` if the process has already ended.
-    pub(crate) fn on(process: Process) -> io::Result<Option<Self>> {
+    pub(crate) fn start(process: Process) -> io::Result<Option<Self>> {
         let Some(pidfd) = process.open()? else { return Ok(None) };
         let watch = watch_descriptor(OwnedFd::from(pidfd), Interest::READABLE)?;
         Ok(Some(ExitWatch(Some(watch))))
@@ -118,7 +118,7 @@ impl ExitWatch {
 
 /// Reads the file in which the container's init records the command's exit status. Returns [`CommandExit::Unknown`] if the
 /// file has no status.
-pub(crate) fn recorded_ending(exit_file: &Path) -> CommandExit {
+pub(crate) fn recorded_exit(exit_file: &Path) -> CommandExit {
     match File::open(exit_file).and_then(|file| read_exit_file(&file)) {
         Ok(Some(status)) => CommandExit::Status(status),
         Ok(None) => CommandExit::Unknown,

@@ -93,7 +93,7 @@ impl Provisioner {
             .recursive(true)
             .mode(0o700)
             .create(&directory)
-            .map_err(creating(&directory))?;
+            .map_err(create_error(&directory))?;
         Ok(directory)
     }
 
@@ -119,7 +119,7 @@ impl Provisioner {
     ) -> Result<(), ProvisionError> {
         let layer = self.images.layers_dir().join(MOUNT_POINT_LAYER.to_string());
         if !self.has_mount_points.load(Ordering::Acquire) {
-            create_mount_points(&layer).map_err(creating(&layer))?;
+            create_mount_points(&layer).map_err(create_error(&layer))?;
             self.has_mount_points.store(true, Ordering::Release);
         }
         create_writable_layer(&self.create_directory(id)?, owner)
@@ -135,7 +135,7 @@ impl Provisioner {
         owner: FileOwner,
     ) -> Result<Overlay, ProvisionError> {
         let directory = self.create_directory(id)?.join(number.to_string());
-        fs::create_dir(&directory).map_err(creating(&directory))?;
+        fs::create_dir(&directory).map_err(create_error(&directory))?;
         create_writable_layer(&directory, owner)?;
         Ok(self.overlay(&directory, image))
     }
@@ -206,19 +206,19 @@ fn create_writable_layer(directory: &Path, owner: FileOwner) -> Result<(), Provi
     create_readable(&upper)
         .and_then(|()| chown(&upper, Some(owner.uid), Some(owner.gid)))
         .and_then(|()| fs::create_dir(directory.join(OVERLAY_WORK)))
-        .map_err(creating(&upper))
+        .map_err(create_error(&upper))
 }
 
 /// Creates the mount points in the top layer. Existing entries are kept, so concurrent and interrupted calls do no
 /// harm.
 fn create_mount_points(layer: &Path) -> io::Result<()> {
-    let inside = |path: &Path| layer.join(path.strip_prefix("/").unwrap_or(path));
+    let in_layer = |path: &Path| layer.join(path.strip_prefix("/").unwrap_or(path));
     for directory in MOUNT_POINT_DIRECTORIES {
         let ancestors = Vec::from_iter(Path::new(directory).ancestors());
-        ancestors.into_iter().rev().try_for_each(|path| create_readable(&inside(path)))?;
+        ancestors.into_iter().rev().try_for_each(|path| create_readable(&in_layer(path)))?;
     }
     NETWORK_FILES.iter().try_for_each(|file| {
-        let file = File::options().create(true).append(true).open(inside(Path::new(file)))?;
+        let file = File::options().create(true).append(true).open(in_layer(Path::new(file)))?;
         file.set_permissions(Permissions::from_mode(0o644))
     })
 }
@@ -231,6 +231,6 @@ fn create_readable(path: &Path) -> io::Result<()> {
     }
 }
 
-pub(crate) fn creating(path: &Path) -> impl Fn(io::Error) -> ProvisionError {
+pub(crate) fn create_error(path: &Path) -> impl Fn(io::Error) -> ProvisionError {
     move |source| ProvisionError::Create { path: path.to_owned(), source }
 }

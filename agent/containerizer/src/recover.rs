@@ -17,12 +17,12 @@ use crate::cgroups::ContainerCgroup;
 use crate::container::HOST_ROOTFS;
 use crate::isolators::{BoxError, ContainerDemand};
 use crate::lifecycle::State;
-use crate::process::recorded_ending;
+use crate::process::recorded_exit;
 use crate::shared::Shared;
 use crate::{Container, Process, StartError};
 
 /// Maximum number of retries if the launcher dies while the recovery asks it for its list of containers.
-const LAUNCHERS_LOST: u32 = 3;
+const LIST_RETRIES_MAX: u32 = 3;
 
 /// A container that the agent's previous run left behind.
 pub(crate) struct RecoveredContainer {
@@ -63,29 +63,30 @@ pub(crate) async fn recover(
 ) -> Result<Vec<RecoveredContainer>, StartError> {
     // Containers of another boot have ended, and their pids may have been reused.
     records.retain(|record| record.boot_id == shared.boot_id);
-    let mut all = find_all(&shared, &records)?;
+    let mut recovered = find_all(&shared, &records)?;
     let containers =
-        Vec::from_iter(all.iter().filter_map(|found| shared.containers.get(&found.id)));
+        Vec::from_iter(recovered.iter().filter_map(|found| shared.containers.get(&found.id)));
     shared.isolators.recover(&containers).await.map_err(StartError::Recover)?;
 
-    let live = BTreeSet::from_iter(all.iter().map(|found| found.id.to_string()));
+    let live = BTreeSet::from_iter(recovered.iter().map(|found| found.id.to_string()));
     shared.provisioner.recover(&live).into_iter().for_each(|id| shared.release_images(id));
 
     let accounts = Vec::from_iter(records.iter().filter_map(|record| account(&shared, record)));
     // eBPF accounting normally starts after recovery. Start it now if a container has ended with an unknown exit
     // status, because the eBPF program may have recorded that status.
-    if all.iter().any(|found| {
-        matches!(found.observed, ObservedState::Ended { ending: CommandExit::Unknown, .. })
+    if recovered.iter().any(|found| {
+        matches!(found.observed, ObservedState::Ended { exit: CommandExit::Unknown, .. })
     }) {
         shared.accounts.begin(accounts.clone());
     }
     *shared.recovered_accounts.lock().unwrap_or_else(PoisonError::into_inner) = accounts;
-    for found in &mut all {
+    for found in &mut recovered {
         add_kernel_evidence(&shared, found);
-        let principal = shared.containers.get(&found.id).map(|known| known.principal.clone());
+        let principal =
+            shared.containers.get(&found.id).map(|container| container.principal.clone());
         shared.sandboxes.adopt(&found.id, principal.unwrap_or_default(), &found.sandbox);
     }
-    Ok(all)
+    Ok(recovered)
 }
 
 /// Finds all containers of the agent's previous run. A container is found if it has a checkpoint record, is in the
@@ -117,12 +118,12 @@ fn find_all(
 }
 
 fn list_launcher(shared: &Shared) -> Result<Vec<launcher::Container>, StartError> {
-    let mut lost = 0;
+    let mut retries = 0;
     loop {
         match shared.link.client().map_err(StartError::Launcher)?.list() {
             // The launcher died during the call, so retry with a new launcher. The new launcher lists no containers,
             // which is correct because it has no children.
-            Err(ClientError::Disconnected) if lost < LAUNCHERS_LOST => lost += 1,
+            Err(ClientError::Disconnected) if retries < LIST_RETRIES_MAX => retries += 1,
             listed => return listed.map_err(StartError::List),
         }
     }
@@ -182,7 +183,7 @@ fn observed_by_launcher(entry: &launcher::Container) -> ObservedState {
         }
         ContainerState::Failed(failure) => ObservedState::Failed { message: failure.to_string() },
         ContainerState::Exited { status, recorded } => ObservedState::Ended {
-            ending: CommandExit::from_wait_status(status, recorded),
+            exit: CommandExit::from_wait_status(status, recorded),
             limitation: None,
         },
     }
@@ -199,14 +200,14 @@ fn observe_without_launcher(
     let process = record
         .filter(|record| record.pid > 0)
         .map(|record| Process { pid: record.pid, start_time_ticks: record.start_time_ticks })
-        .or_else(|| Process::first_of(cgroup?));
+        .or_else(|| Process::find_init(cgroup?));
     if let Some(process @ Process { pid, start_time_ticks }) = process
         && process.open()?.is_some()
     {
         return Ok(ObservedState::Running { pid, start_time_ticks, limitation: None });
     }
     let exit_file = shared.exit_path(id);
-    Ok(match (process, recorded_ending(&exit_file)) {
+    Ok(match (process, recorded_exit(&exit_file)) {
         // No process and no exit status were found, but the file for the exit status exists. The agent creates that
         // file just before it sends the launch request, so the command may have run.
         (None, CommandExit::Unknown) if exit_file.exists() => {
@@ -215,7 +216,7 @@ fn observe_without_launcher(
             ObservedState::Failed { message: message.to_owned() }
         }
         (None, CommandExit::Unknown) => ObservedState::NotStarted,
-        (_, ending) => ObservedState::Ended { ending, limitation: None },
+        (_, exit) => ObservedState::Ended { exit, limitation: None },
     })
 }
 
@@ -228,14 +229,14 @@ fn account(
     shared: &Shared,
     record: &ContainerRecord,
 ) -> Option<(AccountOwner, ContainerCgroup, Grant)> {
-    let holder = AccountOwner {
+    let owner = AccountOwner {
         framework: record.framework_id.as_str().into(),
         task: record.executor_id.as_str().into(),
         container: record.container_id.as_str().into(),
     };
-    let container = shared.containers.get(&holder.container)?;
+    let container = shared.containers.get(&owner.container)?;
     let grant = shared.isolators.prepare(&container.demand).ok()?.grant;
-    Some((holder, container.cgroup.clone(), grant))
+    Some((owner, container.cgroup.clone(), grant))
 }
 
 /// Completes a recovered container's state with events that happened while the agent was down. Takes a missing exit
@@ -244,8 +245,8 @@ fn add_kernel_evidence(
     shared: &Shared,
     RecoveredContainer { id, observed, .. }: &mut RecoveredContainer,
 ) {
-    if let ObservedState::Ended { ending: ending @ CommandExit::Unknown, .. } = observed
-        && let Some(status) = shared.accounts.ended(id)
+    if let ObservedState::Ended { exit: ending @ CommandExit::Unknown, .. } = observed
+        && let Some(status) = shared.accounts.exit_status(id)
     {
         *ending = CommandExit::from_wait_status(status, false);
     }

@@ -30,7 +30,7 @@ use nix::errno::Errno;
 use nix::fcntl::{OFlag, open, openat};
 use nix::sys::stat::{Mode, fchmod};
 
-use crate::host::open_directory::create_open;
+use crate::host::open_directory::create_traversable;
 
 pub(crate) use collector::{REMOVING, SANDBOXES};
 pub use log::LogLimits;
@@ -88,7 +88,7 @@ pub enum SandboxError {
         source: io::Error,
     },
     #[error("could not change the owner of {path} to user {uid}, group {gid}")]
-    Own {
+    Chown {
         path: PathBuf,
         uid: u32,
         gid: u32,
@@ -104,13 +104,13 @@ pub enum SandboxError {
 }
 
 /// Returns the path of a sandbox, which need not exist.
-pub fn sandbox_path(work_dir: &Path, of: &SandboxId) -> Result<PathBuf, SandboxError> {
+pub fn sandbox_path(work_dir: &Path, ids: &SandboxId) -> Result<PathBuf, SandboxError> {
     let mut path = work_dir.to_owned();
     for (group, id_kind, id) in [
-        ("slaves", "agent", of.agent.as_str()),
-        ("frameworks", "framework", of.framework.as_str()),
-        ("executors", "executor", of.executor.as_str()),
-        ("runs", "container", of.container.as_str()),
+        ("slaves", "agent", ids.agent.as_str()),
+        ("frameworks", "framework", ids.framework.as_str()),
+        ("executors", "executor", ids.executor.as_str()),
+        ("runs", "container", ids.container.as_str()),
     ] {
         path.push(group);
         path.push(component(id_kind, id)?);
@@ -120,14 +120,14 @@ pub fn sandbox_path(work_dir: &Path, of: &SandboxId) -> Result<PathBuf, SandboxE
 
 impl SandboxId {
     /// Parses a sandbox path. Returns `None` if `path` is not a sandbox under `work_dir`.
-    pub(crate) fn of_path(work_dir: &Path, path: &Path) -> Option<SandboxId> {
-        let below: Vec<&str> = path
+    pub(crate) fn from_path(work_dir: &Path, path: &Path) -> Option<SandboxId> {
+        let parts: Vec<&str> = path
             .strip_prefix(work_dir)
             .ok()?
             .iter()
             .map(|part| part.to_str())
             .collect::<Option<_>>()?;
-        match below.as_slice() {
+        match parts.as_slice() {
             [
                 "slaves",
                 agent,
@@ -168,12 +168,12 @@ impl Sandbox {
     /// `None`).
     pub fn create(
         work_dir: &Path,
-        of: &SandboxId,
+        ids: &SandboxId,
         owner: Option<FileOwner>,
     ) -> Result<Self, SandboxError> {
-        let path = sandbox_path(work_dir, of)?;
+        let path = sandbox_path(work_dir, ids)?;
         let runs = path.parent().unwrap_or(work_dir);
-        create_open(runs)
+        create_traversable(runs)
             .map_err(|source| SandboxError::Create { path: runs.to_owned(), source })?;
         // Create the sandbox non-recursively, so that an existing directory is an error. The mode gives the group no
         // access, because other users may be in the same group as the task's user.
@@ -185,9 +185,9 @@ impl Sandbox {
         let directory = open(&path, flags | OFlag::O_RDONLY, Mode::empty())
             .map_err(|errno| SandboxError::Open { path: path.clone(), source: errno.into() })?;
         set_owner(&directory, &path, owner)?;
-        let stdout = output(&directory, &path, "stdout", owner)?;
-        let stderr = output(&directory, &path, "stderr", owner)?;
-        point_latest(runs, of.container.as_str())?;
+        let stdout = create_output_file(&directory, &path, "stdout", owner)?;
+        let stderr = create_output_file(&directory, &path, "stderr", owner)?;
+        point_latest(runs, ids.container.as_str())?;
         Ok(Sandbox { path, directory, stdout, stderr })
     }
 
@@ -203,7 +203,7 @@ impl Sandbox {
 }
 
 /// Creates a file that the task's output is appended to.
-fn output(
+fn create_output_file(
     directory: &OwnedFd,
     sandbox: &Path,
     name: &str,
@@ -224,7 +224,7 @@ fn output(
 
 fn set_owner(file: impl AsFd, path: &Path, owner: Option<FileOwner>) -> Result<(), SandboxError> {
     let Some(FileOwner { uid, gid }) = owner else { return Ok(()) };
-    fchown(file, Some(uid), Some(gid)).map_err(|source| SandboxError::Own {
+    fchown(file, Some(uid), Some(gid)).map_err(|source| SandboxError::Chown {
         path: path.to_owned(),
         uid,
         gid,
@@ -235,10 +235,10 @@ fn set_owner(file: impl AsFd, path: &Path, owner: Option<FileOwner>) -> Result<(
 /// Points `runs/latest` to the newest run atomically, so that the link is never missing.
 fn point_latest(runs: &Path, container: &str) -> Result<(), SandboxError> {
     let path = runs.join("latest");
-    let fresh = runs.join(format!(".latest.{container}"));
+    let temporary = runs.join(format!(".latest.{container}"));
     let failed = |source| SandboxError::Link { path: path.clone(), source };
-    symlink(container, &fresh).map_err(failed)?;
-    fs::rename(&fresh, &path).map_err(failed)
+    symlink(container, &temporary).map_err(failed)?;
+    fs::rename(&temporary, &path).map_err(failed)
 }
 
 #[cfg(test)]
@@ -249,7 +249,7 @@ mod tests {
 
     use super::*;
 
-    fn of(container: &str) -> SandboxId {
+    fn sandbox_id(container: &str) -> SandboxId {
         SandboxId {
             agent: "a-1".into(),
             framework: "f-1".into(),
@@ -262,7 +262,7 @@ mod tests {
     fn creates_sandbox_with_mesos_layout_and_owner() {
         let work = tempfile::tempdir().expect("tempdir");
         let owner = FileOwner { uid: 65534, gid: 65534 };
-        let first = Sandbox::create(work.path(), &of("c1"), Some(owner)).expect("create");
+        let first = Sandbox::create(work.path(), &sandbox_id("c1"), Some(owner)).expect("create");
         assert_eq!(
             first.path,
             work.path().join("slaves/a-1/frameworks/f-1/executors/my task/runs/c1")
@@ -273,28 +273,28 @@ mod tests {
         }
         let mode = fs::metadata(&first.path).expect("metadata").mode();
         assert_eq!(mode & 0o777, 0o700, "only the owner should have access");
-        assert_eq!(SandboxId::of_path(work.path(), &first.path), Some(of("c1")));
-        assert_eq!(SandboxId::of_path(work.path(), &first.path.join("stdout")), None);
+        assert_eq!(SandboxId::from_path(work.path(), &first.path), Some(sandbox_id("c1")));
+        assert_eq!(SandboxId::from_path(work.path(), &first.path.join("stdout")), None);
         let runs = first.path.parent().expect("parent");
         assert_eq!(fs::metadata(runs).expect("metadata").uid(), 0);
         assert_eq!(fs::read_link(runs.join("latest")).expect("link"), Path::new("c1"));
 
-        let second = Sandbox::create(work.path(), &of("c2"), Some(owner)).expect("create");
+        let second = Sandbox::create(work.path(), &sandbox_id("c2"), Some(owner)).expect("create");
         assert_eq!(fs::read_link(runs.join("latest")).expect("link"), Path::new("c2"));
         File::from(second.stdout).write_all(b"out").expect("write");
         assert_eq!(fs::read(runs.join("latest/stdout")).expect("read"), b"out");
 
-        let again = Sandbox::create(work.path(), &of("c1"), None).expect_err("must be new");
-        assert!(matches!(again, SandboxError::Create { .. }), "{again}");
+        let error = Sandbox::create(work.path(), &sandbox_id("c1"), None).expect_err("must be new");
+        assert!(matches!(error, SandboxError::Create { .. }), "{error}");
     }
 
     #[test]
     fn rejects_ids_that_are_unsafe_in_paths() {
         let work = Path::new("/work");
         for bad in ["", ".", "..", "a/b", "a\0b", "latest", &"x".repeat(256)] {
-            let refused = sandbox_path(work, &of(bad)).expect_err("must be refused");
-            assert!(matches!(refused, SandboxError::BadComponent { id_kind: "container", .. }));
+            let error = sandbox_path(work, &sandbox_id(bad)).expect_err("must be refused");
+            assert!(matches!(error, SandboxError::BadComponent { id_kind: "container", .. }));
         }
-        sandbox_path(work, &of("fine.id_1-2")).expect("a path");
+        sandbox_path(work, &sandbox_id("fine.id_1-2")).expect("a path");
     }
 }

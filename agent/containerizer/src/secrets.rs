@@ -16,10 +16,10 @@ use tokio_util::sync::CancellationToken;
 
 /// Maximum size of one secret in bytes.
 const MAX_BYTES: u64 = 128 << 10;
-/// Subdirectory of `--secrets` with the secrets that every task may read. `OF_ROLES` names the subdirectory with the
-/// secrets of each role.
-const FOR_ALL: &str = "all";
-const OF_ROLES: &str = "roles";
+/// Subdirectory of `--secrets` with the secrets that every task may read. `ROLES_DIR` names the subdirectory
+/// with the secrets of each role.
+const SHARED_DIR: &str = "all";
+const ROLES_DIR: &str = "roles";
 
 /// Failure to resolve a secret. Messages never contain the secret's value.
 #[derive(Debug, thiserror::Error)]
@@ -60,7 +60,7 @@ pub enum SecretError {
 #[derive(Clone, Debug, Default)]
 pub enum Secrets {
     #[default]
-    Nowhere,
+    Disabled,
     /// A directory with the subdirectories `all/` and `roles/ROLE/`. Each secret in them is a file, or a directory with
     /// one file per key. A `/` in a role name becomes a space in `ROLE`; role names cannot contain spaces.
     Directory(PathBuf),
@@ -79,15 +79,15 @@ pub(crate) struct Recipient<'a> {
 impl Secrets {
     /// Opens the source of secrets that `--secrets` names: a directory, or the socket of a resolver plugin. For a
     /// plugin, this must be called within a tokio runtime.
-    pub fn new(place: Option<&Path>) -> Self {
-        let Some(place) = place else { return Secrets::Nowhere };
-        if let Some(socket) = plugin_socket(place) {
+    pub fn new(path: Option<&Path>) -> Self {
+        let Some(path) = path else { return Secrets::Disabled };
+        if let Some(socket) = plugin_socket(path) {
             return Secrets::Resolver(Resolver::new(&socket));
         }
-        if fs::metadata(place).is_ok_and(|facts| facts.permissions().mode() & 0o077 != 0) {
-            tracing::warn!(path = %place.display(), "other users can access the --secrets directory; run chmod 700 on it");
+        if fs::metadata(path).is_ok_and(|metadata| metadata.permissions().mode() & 0o077 != 0) {
+            tracing::warn!(path = %path.display(), "other users can access the --secrets directory; run chmod 700 on it");
         }
-        Secrets::Directory(place.to_owned())
+        Secrets::Directory(path.to_owned())
     }
 
     /// Returns whether secrets come from a resolver plugin, which may take a long time to answer.
@@ -131,12 +131,15 @@ impl Secrets {
             None => reference.name.clone(),
         };
         let found = match self {
-            Secrets::Nowhere => return Err(SecretError::NoStore { name }),
+            Secrets::Disabled => return Err(SecretError::NoStore { name }),
             Secrets::Directory(directory) => read(directory, &name, role).map_err(|source| {
                 SecretError::Read { name: name.clone(), role: role.to_owned(), source }
             }),
             Secrets::Resolver(resolver) => Handle::current()
-                .block_on(cancellation.run_until_cancelled(ask(resolver, reference, recipient)))
+                .block_on(
+                    cancellation
+                        .run_until_cancelled(query_resolver(resolver, reference, recipient)),
+                )
                 .ok_or(SecretError::Cancelled)?
                 .map_err(|source| SecretError::Resolver { name: name.clone(), source }),
         }?;
@@ -148,16 +151,16 @@ impl Secrets {
 }
 
 fn read(directory: &Path, name: &str, role: &str) -> io::Result<Vec<u8>> {
-    let of_role = directory.join(OF_ROLES).join(role.replace('/', " "));
-    match read_beneath(&of_role, Path::new(name)) {
+    let role_dir = directory.join(ROLES_DIR).join(role.replace('/', " "));
+    match read_beneath(&role_dir, Path::new(name)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            read_beneath(&directory.join(FOR_ALL), Path::new(name))
+            read_beneath(&directory.join(SHARED_DIR), Path::new(name))
         }
         found => found,
     }
 }
 
-async fn ask(
+async fn query_resolver(
     resolver: &Resolver,
     reference: &v1::secret::Reference,
     recipient: Recipient<'_>,
@@ -193,7 +196,7 @@ fn read_beneath(directory: &Path, name: &Path) -> io::Result<Vec<u8>> {
 mod tests {
     use super::*;
 
-    fn named(name: &str, key: Option<&str>) -> v1::Secret {
+    fn secret_reference(name: &str, key: Option<&str>) -> v1::Secret {
         let reference = v1::secret::Reference { name: name.into(), key: key.map(str::to_owned) };
         let kind = Some(Type::Reference as i32);
         v1::Secret { r#type: kind, reference: Some(reference), value: None }
@@ -201,24 +204,27 @@ mod tests {
 
     #[test]
     fn resolves_secrets_only_from_own_role_and_shared_directory() {
-        let place = tempfile::tempdir().expect("a directory");
-        let kept = place.path().join("kept");
+        let temp_dir = tempfile::tempdir().expect("a directory");
+        let store = temp_dir.path().join("kept");
         for directory in ["all/db", "roles/web front", "roles/ops"] {
-            fs::create_dir_all(kept.join(directory)).expect("a directory");
+            fs::create_dir_all(store.join(directory)).expect("a directory");
         }
-        fs::write(kept.join("all/token"), "t").expect("written");
-        fs::write(kept.join("all/db/password"), "p").expect("written");
-        fs::write(kept.join("roles/web front/token"), "w").expect("written");
-        fs::write(kept.join("roles/ops/key"), "k").expect("written");
-        fs::write(place.path().join("other"), "o").expect("written");
-        std::os::unix::fs::symlink("../../other", kept.join("all/link")).expect("a link");
-        let secrets = Secrets::new(Some(&kept));
+        fs::write(store.join("all/token"), "t").expect("written");
+        fs::write(store.join("all/db/password"), "p").expect("written");
+        fs::write(store.join("roles/web front/token"), "w").expect("written");
+        fs::write(store.join("roles/ops/key"), "k").expect("written");
+        fs::write(temp_dir.path().join("other"), "o").expect("written");
+        std::os::unix::fs::symlink("../../other", store.join("all/link")).expect("a link");
+        let secrets = Secrets::new(Some(&store));
         let framework = v1::FrameworkInfo::default();
-        let of = |role| Recipient { framework: &framework, role };
+        let recipient = |role| Recipient { framework: &framework, role };
         let cancellation = CancellationToken::new();
-        let get = |name, key| secrets.resolve(&named(name, key), of("web/front"), &cancellation);
+        let get = |name, key| {
+            secrets.resolve(&secret_reference(name, key), recipient("web/front"), &cancellation)
+        };
         assert_eq!(get("token", None).expect("the role's secret should resolve"), b"w");
-        let shared = secrets.resolve(&named("token", None), of("*"), &cancellation);
+        let shared =
+            secrets.resolve(&secret_reference("token", None), recipient("*"), &cancellation);
         assert_eq!(shared.expect("the shared secret should resolve"), b"t");
         assert_eq!(get("db", Some("password")).expect("the secret should resolve"), b"p");
         for (name, key) in [
@@ -235,11 +241,12 @@ mod tests {
             get(name, key).expect_err(name);
         }
         let error = Secrets::default()
-            .resolve(&named("token", None), of("*"), &cancellation)
+            .resolve(&secret_reference("token", None), recipient("*"), &cancellation)
             .expect_err("no store");
         assert!(error.to_string().contains("'token' is referenced"), "{error}");
-        let withheld = v1::Secret { r#type: Some(Type::Value as i32), ..v1::Secret::default() };
-        let result = secrets.resolve(&withheld, of("*"), &cancellation);
+        let without_value =
+            v1::Secret { r#type: Some(Type::Value as i32), ..v1::Secret::default() };
+        let result = secrets.resolve(&without_value, recipient("*"), &cancellation);
         assert!(matches!(result, Err(SecretError::Withheld)));
     }
 
@@ -250,7 +257,7 @@ mod tests {
         let cancellation = CancellationToken::new();
         cancellation.cancel();
         let secrets = Secrets::Directory("/nonexistent".into());
-        let result = secrets.resolve(&named("token", None), recipient, &cancellation);
+        let result = secrets.resolve(&secret_reference("token", None), recipient, &cancellation);
         assert!(matches!(result, Err(SecretError::Cancelled)), "{result:?}");
     }
 

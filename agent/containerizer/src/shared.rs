@@ -94,8 +94,8 @@ impl Shared {
         }
         let isolators = Isolators::parse(&config.isolation, &config.isolation_options)
             .map_err(StartError::Isolation)?;
-        let facts = CgroupMounts::probe().map_err(StartError::Facts)?;
-        let cgroups = Cgroups::open(&facts, &config.cgroups_root, &isolators.controllers())
+        let mounts = CgroupMounts::probe().map_err(StartError::DetectCgroups)?;
+        let cgroups = Cgroups::open(&mounts, &config.cgroups_root, &isolators.controllers())
             .map_err(StartError::Cgroups)?;
         let exits = config.runtime_dir.join(EXITS);
         for dir in [&config.work_dir, &exits] {
@@ -121,7 +121,7 @@ impl Shared {
         let link = LauncherLink::new(&config, &launcher_group, mailboxes.clone());
         link.client().map_err(StartError::Launcher)?;
         tracing::info!(
-            layout = ?facts.layout(),
+            layout = ?mounts.layout(),
             isolation = isolators.names().join(","),
             root = config.cgroups_root,
             "the containerizer is ready"

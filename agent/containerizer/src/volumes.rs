@@ -44,7 +44,7 @@ pub use self::disks::{DiskError, check_disks};
 pub use self::host_paths::AllowedHostPaths;
 pub(crate) use self::host_paths::{HostPath, HostPathError};
 pub(crate) use self::link::{PersistentVolume, claim, link, put_link};
-pub(crate) use self::live_mount::show;
+pub(crate) use self::live_mount::mount_into_container;
 pub(crate) use self::named::open_named;
 use self::remover::Remover;
 pub(crate) use self::visible::Visibility;
@@ -78,7 +78,7 @@ pub enum VolumeError {
     )]
     Occupied { path: PathBuf },
     #[error("could not create the persistent volume {path}: {source}")]
-    Make {
+    Create {
         path: PathBuf,
         #[source]
         source: io::Error,
@@ -119,18 +119,18 @@ impl Default for Removals {
 impl Removals {
     /// Moves a volume to `volumes/.removed`, or deletes it in place if the move fails. Records the directories that
     /// must still be synced or emptied.
-    fn add(&mut self, place: VolumeLocation) -> Result<(), VolumeError> {
-        let parent = place.path.parent().map(Path::to_path_buf);
-        match move_away(&place, &mut self.names) {
+    fn add(&mut self, location: VolumeLocation) -> Result<(), VolumeError> {
+        let parent = location.path.parent().map(Path::to_path_buf);
+        match move_to_removed(&location, &mut self.names) {
             Ok(false) => {}
-            Ok(true) => self.to_sync.extend(parent.into_iter().chain([place.removed.clone()])),
+            Ok(true) => self.to_sync.extend(parent.into_iter().chain([location.removed.clone()])),
             Err(error) => {
-                tracing::warn!(path = %place.path.display(), %error, "could not move a destroyed volume; deleting it in place");
-                delete_in_place(&place.path)?;
+                tracing::warn!(path = %location.path.display(), %error, "could not move a destroyed volume; deleting it in place");
+                delete_in_place(&location.path)?;
                 self.to_sync.extend(parent);
             }
         }
-        self.to_empty.insert(place.removed);
+        self.to_empty.insert(location.removed);
         Ok(())
     }
 }
@@ -168,7 +168,7 @@ impl Volumes {
     pub fn make(&self, volumes: &Resources) -> Result<(), VolumeError> {
         let mut changed = BTreeSet::<PathBuf>::new();
         for volume in volumes.iter() {
-            let location = place(&self.work_dir, volume)?;
+            let location = locate(&self.work_dir, volume)?;
             make(&location)?;
             // Sync the volume's directory and its three nearest ancestors, which may be new too, so that the volume
             // survives a power loss.
@@ -176,7 +176,7 @@ impl Volumes {
         }
         // Syncing after all changes lets the file system write them together. Children come before their parents.
         for path in changed.into_iter().rev() {
-            sync(&path).map_err(|source| VolumeError::Make { path, source })?;
+            sync(&path).map_err(|source| VolumeError::Create { path, source })?;
         }
         Ok(())
     }
@@ -187,7 +187,7 @@ impl Volumes {
     pub fn remove(&self, volumes: &Resources) {
         for volume in volumes.iter() {
             let removed =
-                place(&self.work_dir, volume).and_then(|place| self.removals().add(place));
+                locate(&self.work_dir, volume).and_then(|location| self.removals().add(location));
             // The volume still counts as destroyed. A new volume with the same id cannot be created until an operator
             // removes the data.
             if let Err(error) = removed {
@@ -219,7 +219,7 @@ impl Volumes {
 ///
 /// # Errors
 /// Fails if the resource is not a persistent volume on a usable disk, or its role is too long.
-pub(crate) fn place(work_dir: &Path, volume: &Resource) -> Result<VolumeLocation, VolumeError> {
+pub(crate) fn locate(work_dir: &Path, volume: &Resource) -> Result<VolumeLocation, VolumeError> {
     let no_volume = || VolumeError::NoVolume { volume: volume.to_string() };
     let id = volume.persistence_id().ok_or_else(no_volume)?;
     let role = volume.reservation_role().ok_or_else(no_volume)?;
@@ -258,11 +258,11 @@ fn disk_root(
     Ok(Some((work_dir.join(root), source.kind)))
 }
 
-fn make(place: &VolumeLocation) -> Result<(), VolumeError> {
-    let path = &place.path;
-    let failed = |source| VolumeError::Make { path: path.clone(), source };
+fn make(location: &VolumeLocation) -> Result<(), VolumeError> {
+    let path = &location.path;
+    let failed = |source| VolumeError::Create { path: path.clone(), source };
     // Create this directory before a task can use up the disk's inodes or blocks.
-    fs::create_dir_all(&place.removed).map_err(failed)?;
+    fs::create_dir_all(&location.removed).map_err(failed)?;
     if let Some(parent) = path.parent() {
         fs::create_dir_all(parent).map_err(failed)?;
     }
@@ -289,14 +289,14 @@ fn is_empty(path: &Path) -> io::Result<bool> {
 }
 
 /// Moves a volume to the directory for destroyed volumes, without syncing. Returns `false` if the volume is missing.
-fn move_away(place: &VolumeLocation, names: &mut RangeFrom<u64>) -> io::Result<bool> {
-    match fs::symlink_metadata(&place.path) {
+fn move_to_removed(location: &VolumeLocation, names: &mut RangeFrom<u64>) -> io::Result<bool> {
+    match fs::symlink_metadata(&location.path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
         Err(error) => return Err(error),
         Ok(_) => {}
     }
-    fs::create_dir_all(&place.removed)?;
-    rename_into(&place.path, &place.removed, names)?;
+    fs::create_dir_all(&location.removed)?;
+    rename_into(&location.path, &location.removed, names)?;
     Ok(true)
 }
 
@@ -322,7 +322,7 @@ fn rename_into(path: &Path, directory: &Path, names: &mut RangeFrom<u64>) -> io:
             // Another directory that awaits deletion has this name, so try the next number. The loop ends, because the
             // number of such directories is finite.
             Err(Errno::EEXIST) => {}
-            done => return done.map_err(io::Error::from),
+            result => return result.map_err(io::Error::from),
         }
     }
     Err(Errno::EEXIST.into())
@@ -346,47 +346,48 @@ mod tests {
                 "disk": {{{source} "persistence": {{"id": "{id}"}},
                     "volume": {{"mode": "RW", "container_path": "data"}}}}}}]"#
         );
-        let read: Vec<v1::Resource> = mezzo_types::Resources::parse(&json, "*").unwrap().to_proto();
-        Resource::from_proto(&read[0]).unwrap()
+        let protos: Vec<v1::Resource> =
+            mezzo_types::Resources::parse(&json, "*").unwrap().to_proto();
+        Resource::from_proto(&protos[0]).unwrap()
     }
 
-    fn deleted(path: &Path) {
-        let removed = || path.read_dir().map_or(0, Iterator::count);
+    fn wait_until_empty(path: &Path) {
+        let remaining = || path.read_dir().map_or(0, Iterator::count);
         for _ in 0..10_000 {
-            if removed() == 0 {
+            if remaining() == 0 {
                 return;
             }
             std::thread::sleep(std::time::Duration::from_millis(1));
         }
-        panic!("{} is left in {path:?}", removed());
+        panic!("{} is left in {path:?}", remaining());
     }
 
     #[test]
     fn creates_empty_volume_and_removes_its_contents() {
         let work = tempfile::tempdir().unwrap();
         let volumes = Volumes::start(work.path(), &Resources::new());
-        let one = Resources::from(volume("eng/web", "v-1", ""));
-        volumes.make(&one).unwrap();
+        let resources = Resources::from(volume("eng/web", "v-1", ""));
+        volumes.make(&resources).unwrap();
         let path = work.path().join("volumes/roles/eng web/v-1");
         assert!(path.is_dir());
-        volumes.make(&one).unwrap();
+        volumes.make(&resources).unwrap();
         fs::write(path.join("data"), "mine").unwrap();
-        let error = volumes.make(&one).unwrap_err().to_string();
+        let error = volumes.make(&resources).unwrap_err().to_string();
         assert!(error.contains("holds files that belong to no volume"), "{error}");
         assert_eq!(
             fs::read(path.join("data")).unwrap(),
             b"mine",
             "the existing file should be kept"
         );
-        volumes.remove(&one);
+        volumes.remove(&resources);
         assert!(!path.exists());
-        volumes.make(&one).unwrap();
+        volumes.make(&resources).unwrap();
         assert_eq!(path.read_dir().unwrap().count(), 0);
         volumes.finish_removals();
-        deleted(&work.path().join("volumes/.removed"));
+        wait_until_empty(&work.path().join("volumes/.removed"));
         // Removal is idempotent.
-        volumes.remove(&one);
-        volumes.remove(&one);
+        volumes.remove(&resources);
+        volumes.remove(&resources);
     }
 
     #[test]
@@ -401,7 +402,7 @@ mod tests {
         volumes.remove(&both);
         assert_eq!(role.read_dir().unwrap().count(), 0);
         volumes.finish_removals();
-        deleted(&work.path().join("volumes/.removed"));
+        wait_until_empty(&work.path().join("volumes/.removed"));
     }
 
     #[test]
@@ -411,15 +412,15 @@ mod tests {
         let role = work.path().join("volumes/roles/web");
         let removed = work.path().join("volumes/.removed");
         for id in ["a", "b", "c"] {
-            let one = Resources::from(volume("web", id, ""));
-            volumes.make(&one).unwrap();
-            volumes.remove(&one);
+            let resources = Resources::from(volume("web", id, ""));
+            volumes.make(&resources).unwrap();
+            volumes.remove(&resources);
             assert!(!role.join(id).exists());
         }
         assert_eq!(volumes.removals().to_sync, BTreeSet::from([role, removed.clone()]));
         volumes.finish_removals();
         assert!(volumes.removals().to_sync.is_empty());
-        deleted(&removed);
+        wait_until_empty(&removed);
     }
 
     #[test]
@@ -428,7 +429,7 @@ mod tests {
         let removed = work.path().join("volumes/.removed");
         fs::create_dir_all(removed.join("7/deep")).unwrap();
         let _volumes = Volumes::start(work.path(), &Resources::new());
-        deleted(&removed);
+        wait_until_empty(&removed);
     }
 
     #[test]
@@ -462,19 +463,19 @@ mod tests {
         );
         let resource = volume("web", "v", &source);
         let (path, mount) =
-            (place(work.path(), &resource).unwrap().path, Resources::from(resource));
+            (locate(work.path(), &resource).unwrap().path, Resources::from(resource));
         volumes.make(&mount).unwrap();
-        let kept = File::open(&path).unwrap();
+        let old_directory = File::open(&path).unwrap();
         std::os::unix::fs::symlink(victim.path(), path.join(REMOVED)).unwrap();
 
         volumes.remove(&mount);
         volumes.finish_removals();
-        deleted(&disk.path().join("volumes/.removed"));
+        wait_until_empty(&disk.path().join("volumes/.removed"));
         assert!(victim.path().join("precious").exists());
         volumes.make(&mount).unwrap();
         fs::write(path.join("secret"), "x").unwrap();
         nix::fcntl::openat(
-            &kept,
+            &old_directory,
             "secret",
             nix::fcntl::OFlag::O_RDONLY,
             nix::sys::stat::Mode::empty(),
@@ -530,7 +531,7 @@ mod tests {
         volumes.remove(&disk.volume("a"));
         assert!(disk.path(".removed/0").exists(), "the volume is moved, not deleted in place");
         volumes.finish_removals();
-        deleted(&disk.path(REMOVED));
+        wait_until_empty(&disk.path(REMOVED));
         volumes.make(&disk.volume("b")).unwrap();
     }
 
@@ -557,11 +558,11 @@ mod tests {
         let roles = work.path().join("volumes/roles/web");
         fs::create_dir_all(&roles).unwrap();
         std::os::unix::fs::symlink(elsewhere.path(), roles.join("v")).unwrap();
-        let one = Resources::from(volume("web", "v", ""));
-        assert!(volumes.make(&one).is_err());
-        volumes.remove(&one);
+        let resources = Resources::from(volume("web", "v", ""));
+        assert!(volumes.make(&resources).is_err());
+        volumes.remove(&resources);
         volumes.finish_removals();
-        deleted(&work.path().join("volumes/.removed"));
+        wait_until_empty(&work.path().join("volumes/.removed"));
         assert!(elsewhere.path().join("precious").exists(), "links are removed, not followed");
     }
 }

@@ -33,10 +33,10 @@ pub(crate) fn with_framework(info: &v1::TaskInfo, raw: Bytes, framework: &Framew
     if info.executor.as_ref().is_none_or(|executor| executor.framework_id.is_some()) {
         return raw;
     }
-    let (mut executor, mut all) = (Vec::new(), raw.to_vec());
+    let (mut executor, mut encoded) = (Vec::new(), raw.to_vec());
     encoding::message::encode(FRAMEWORK_ID, &v1::FrameworkId::from(framework), &mut executor);
-    encoding::bytes::encode(EXECUTOR, &executor, &mut all);
-    all.into()
+    encoding::bytes::encode(EXECUTOR, &executor, &mut encoded);
+    encoded.into()
 }
 
 #[cfg(test)]
@@ -47,10 +47,13 @@ mod tests {
 
     #[test]
     fn fills_in_only_a_missing_role() {
-        let of = |role: Option<&str>| v1::resource::AllocationInfo { role: role.map(Into::into) };
-        for (allocation_info, expected) in
-            [(None, "web"), (Some(of(None)), "web"), (Some(of(Some("batch"))), "batch")]
-        {
+        let allocation =
+            |role: Option<&str>| v1::resource::AllocationInfo { role: role.map(Into::into) };
+        for (allocation_info, expected) in [
+            (None, "web"),
+            (Some(allocation(None)), "web"),
+            (Some(allocation(Some("batch"))), "batch"),
+        ] {
             let mut resources = [v1::Resource { allocation_info, ..v1::Resource::default() }];
             allocate(&mut resources, "web");
             assert_eq!(role_of(&resources), expected);

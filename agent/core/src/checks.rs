@@ -96,8 +96,8 @@ impl Checks {
                 check.timeout_seconds(),
             )
         });
-        let any = health.is_some() || check.is_some();
-        any.then_some(Checks { health, check, healthy, check_status, postponed: None })
+        let has_checks = health.is_some() || check.is_some();
+        has_checks.then_some(Checks { health, check, healthy, check_status, postponed: None })
     }
 
     /// Returns the monotonic time of the check's next run.
@@ -229,13 +229,13 @@ impl CommandStart {
     /// Returns the time on the monotonic clock that is `seconds` after the command's start. If that time has already
     /// passed, returns the current time.
     fn plus(self, seconds: f64) -> u64 {
-        self.now.plus(seconds_of(seconds).saturating_sub(self.elapsed))
+        self.now.plus(duration_from_secs(seconds).saturating_sub(self.elapsed))
     }
 }
 
 /// Converts a number of seconds from a protobuf field to a `Duration`. Negative values and NaN become zero; huge values
 /// saturate.
-fn seconds_of(seconds: f64) -> Duration {
+fn duration_from_secs(seconds: f64) -> Duration {
     if seconds.is_nan() || seconds <= 0.0 {
         return Duration::ZERO;
     }

@@ -95,9 +95,9 @@ impl Core {
             ContainerEvent::LaunchFailed { container, stage: _, message } => {
                 self.container_launch_failed(now, &container, &message);
             }
-            ContainerEvent::Updated { container, grant, result } => {
+            ContainerEvent::Updated { container, resize_seq, result } => {
                 if let Some(ContainerOwner::Executor(key)) = self.live_owner(&container) {
-                    self.executor_resized(&key, grant, result);
+                    self.executor_resized(&key, resize_seq, result);
                 }
             }
             ContainerEvent::Limited { container, limitation } => {
@@ -108,8 +108,8 @@ impl Core {
                     self.check_finished(now, &key, kind, &outcome);
                 }
             }
-            ContainerEvent::Exited { container, ending } => {
-                self.container_exited(now, &container, ending)
+            ContainerEvent::Exited { container, exit } => {
+                self.container_exited(now, &container, exit)
             }
             ContainerEvent::Destroyed { container } => self.container_destroyed(now, &container),
         }
@@ -162,8 +162,8 @@ impl Core {
         }
     }
 
-    pub(crate) fn container_exited(&mut self, now: Now, id: &ContainerId, ending: CommandExit) {
-        self.end_owner(now, id, ending);
+    pub(crate) fn container_exited(&mut self, now: Now, id: &ContainerId, exit: CommandExit) {
+        self.end_owner(now, id, exit);
         // The command has exited. Destroy the container to kill leftover processes and remove its cgroups.
         self.containers.destroy(id, &mut self.output);
     }
@@ -187,10 +187,10 @@ impl Core {
         self.finish_departure_if_idle();
     }
 
-    fn end_owner(&mut self, now: Now, id: &ContainerId, ending: CommandExit) {
+    fn end_owner(&mut self, now: Now, id: &ContainerId, exit: CommandExit) {
         match self.live_owner(id) {
-            Some(ContainerOwner::Task(key)) => self.command_exited(now, &key, ending),
-            Some(ContainerOwner::Executor(key)) => self.executor_exited(now, &key, ending),
+            Some(ContainerOwner::Task(key)) => self.command_exited(now, &key, exit),
+            Some(ContainerOwner::Executor(key)) => self.executor_exited(now, &key, exit),
             None => {}
         }
     }

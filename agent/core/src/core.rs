@@ -40,7 +40,7 @@ pub struct Core {
     pub(crate) drain: DrainState,
     pub(crate) departure: Departure,
     /// The error message with which the agent rejects launches and operations while its disk is full; otherwise `None`.
-    pub(crate) shortage: Option<String>,
+    pub(crate) disk_shortage: Option<String>,
     /// Time of the latest [`Input::PortOverloaded`].
     pub(crate) overloaded_at: Option<Now>,
     pub(crate) ids: IdSource,
@@ -70,7 +70,7 @@ impl Core {
             operations,
             drain: DrainState::default(),
             departure: Departure::default(),
-            shortage: None,
+            disk_shortage: None,
             overloaded_at: None,
             ids: IdSource::new(seed),
             statistics: Statistics::default(),
@@ -93,7 +93,7 @@ impl Core {
             Input::VolumesMade { operation, outcome } => {
                 self.volumes_made(now, operation, outcome);
             }
-            Input::DiskSpace { shortage } => self.shortage = shortage,
+            Input::DiskSpace { shortage } => self.disk_shortage = shortage,
             Input::PortOverloaded => self.overloaded_at = Some(now),
             Input::Leave => self.leave(now, None),
             Input::EndTasksAndLeave => self.end_tasks_and_leave(now),

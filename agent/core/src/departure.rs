@@ -15,14 +15,14 @@ pub(crate) use self::state::Departure;
 use crate::core::Core;
 
 impl Core {
-    /// Starts leaving the cluster. `refusal` is the master's message if the master shut the agent down.
-    pub(crate) fn leave(&mut self, now: Now, refusal: Option<String>) {
+    /// Starts leaving the cluster. `shutdown_reason` is the master's message if the master shut the agent down.
+    pub(crate) fn leave(&mut self, now: Now, shutdown_reason: Option<String>) {
         if self.departure.has_begun() {
             return;
         }
-        let refused = refusal.is_some();
-        self.departure.begin_unregistering(refusal);
-        if refused {
+        let shut_down_by_master = shutdown_reason.is_some();
+        self.departure.begin_unregistering(shutdown_reason);
+        if shut_down_by_master {
             self.departure.end_membership(&mut self.identity, &mut self.output);
         } else {
             self.unregister();

@@ -42,7 +42,7 @@ impl DescriptionKey {
         }
     }
 
-    fn put(&self, info: Bytes) -> Change {
+    fn put_change(&self, info: Bytes) -> Change {
         let (framework, task, executor) = match self {
             Self::Framework(framework) => (framework, "", ""),
             Self::Task(framework, task) => (framework, task.as_str(), ""),
@@ -188,7 +188,7 @@ impl Descriptions {
         info: &Arc<v1::FrameworkInfo>,
         changes: &mut Vec<Change>,
     ) -> v1::FrameworkInfo {
-        changes.push(DescriptionKey::Framework(id.clone()).put(info.encode_to_vec().into()));
+        changes.push(DescriptionKey::Framework(id.clone()).put_change(info.encode_to_vec().into()));
         let summary = summary::of_framework(info);
         let stored = StoredFramework { info: info.clone(), summary: summary.clone() };
         self.frameworks.insert(id.clone(), stored);
@@ -211,7 +211,9 @@ impl Descriptions {
             None if raw.len() <= INLINE_BYTES_MAX || newly_queued => None,
             Some(stored) if stored.bytes == raw.len() => Some(stored.summary.clone()),
             _ => {
-                changes.push(DescriptionKey::Task(key.0.clone(), key.1.clone()).put(raw.clone()));
+                changes.push(
+                    DescriptionKey::Task(key.0.clone(), key.1.clone()).put_change(raw.clone()),
+                );
                 let summary = Bytes::from(summary::of_task(info).encode_to_vec());
                 let stored = StoredTask { bytes: raw.len(), summary: summary.clone() };
                 self.tasks.insert(key.clone(), stored);
@@ -229,8 +231,8 @@ impl Descriptions {
         changes: &mut Vec<Change>,
     ) -> Option<v1::ExecutorInfo> {
         if bytes > INLINE_BYTES_MAX && !self.executors.contains_key(key) {
-            let subject = DescriptionKey::Executor(key.0.clone(), key.1.clone());
-            changes.push(subject.put(info.encode_to_vec().into()));
+            let description_key = DescriptionKey::Executor(key.0.clone(), key.1.clone());
+            changes.push(description_key.put_change(info.encode_to_vec().into()));
             self.executors.insert(key.clone(), summary::of_executor(info));
         }
         self.executors.get(key).cloned()

@@ -52,8 +52,9 @@ impl Core {
 
     /// Returns the terminal state of a task that the drain killed.
     pub(crate) fn drained_state(&self, framework: &FrameworkId) -> TaskState {
-        let aware = self.frameworks.has_capability(framework, capability::Type::PartitionAware);
-        if aware && self.drain.marks_gone() {
+        let partition_aware =
+            self.frameworks.has_capability(framework, capability::Type::PartitionAware);
+        if partition_aware && self.drain.marks_gone() {
             TaskState::TaskGoneByOperator
         } else {
             TaskState::TaskKilled

@@ -41,13 +41,13 @@ pub enum Effect {
         spec: Box<ContainerSpec>,
         after: Position,
     },
-    /// Resizes a container. `grant` is the sequence number of the resize. Answered by `Updated` with the same `grant`,
-    /// unless the container exits.
+    /// Resizes a container. `resize_seq` is the sequence number of the resize. Answered by `Updated` with the
+    /// same number, unless the container exits.
     Update {
         container: ContainerId,
-        of: (FrameworkId, ExecutorId),
+        executor: (FrameworkId, ExecutorId),
         resources: Resources,
-        grant: u64,
+        resize_seq: u64,
         after: Position,
     },
     /// Signals the command through the container's init.
@@ -190,10 +190,10 @@ pub struct TaskForExecutor {
 impl ExecutorEvent {
     /// Returns the memory that the event takes.
     pub fn bytes(&self) -> usize {
-        let of_task = |task: &TaskForExecutor| memory_of_task(&task.info, &task.raw);
+        let task_bytes = |task: &TaskForExecutor| memory_of_task(&task.info, &task.raw);
         match self {
-            ExecutorEvent::Launch(task) => of_task(task),
-            ExecutorEvent::LaunchGroup(tasks) => tasks.iter().map(of_task).sum(),
+            ExecutorEvent::Launch(task) => task_bytes(task),
+            ExecutorEvent::LaunchGroup(tasks) => tasks.iter().map(task_bytes).sum(),
             ExecutorEvent::Other(event) => size_of::<v1::executor::Event>() + event.encoded_len(),
         }
     }

@@ -96,9 +96,9 @@ impl IdentityState {
             ));
         }
         match self.id() {
-            Some(own) if own.value != message.agent_id => Err(format!(
+            Some(own_id) if own_id.value != message.agent_id => Err(format!(
                 "the master assigned the agent id '{}', but this agent's id is '{}'",
-                message.agent_id, own.value
+                message.agent_id, own_id.value
             )),
             _ => Ok(()),
         }

@@ -15,7 +15,7 @@ pub enum Violation {
     #[error(
         "no-task-lost: invariant violated: task {0:?} has ended without a terminal status update"
     )]
-    SilentEnding(TaskKey),
+    EndedWithoutUpdate(TaskKey),
     #[error(
         "updates-in-order: invariant violated: the latest status of task {0:?} is not the last entry in its queue of \
          status updates"
@@ -47,7 +47,7 @@ pub enum Violation {
     #[error(
         "no-operation-lost: invariant violated: operation {0} has ended without a terminal status update"
     )]
-    SilentOperation(Uuid16),
+    OperationWithoutUpdate(Uuid16),
     #[error(
         "no-operation-lost: invariant violated: status updates are queued for an unknown operation"
     )]
@@ -61,7 +61,7 @@ pub enum Violation {
         "no-operation-lost: invariant violated: {0} messages from the master are deferred, but no volume is being \
          created"
     )]
-    Waiting(usize),
+    StrayDeferredMessages(usize),
     #[error(
         "tasks-survive-restarts: invariant violated: container {0} belongs to no live task or executor, but is not \
          being destroyed"

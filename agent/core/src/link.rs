@@ -119,8 +119,10 @@ impl Core {
             Some(Message::Registered(_)) if registered => {
                 self.close_link(id, "the master confirmed the registration twice");
             }
-            Some(Message::Registered(confirmation)) => self.registered(now, id, confirmation),
-            Some(Message::Refused(refused)) => self.refused(now, id, refused),
+            Some(Message::Registered(confirmation)) => {
+                self.handle_registered(now, id, confirmation)
+            }
+            Some(Message::Refused(refused)) => self.handle_refused(now, id, refused),
             Some(Message::ListTasks(_)) => self.list_tasks(id),
             _ if !registered => {
                 self.close_link(
@@ -162,7 +164,7 @@ impl Core {
     /// later.
     fn accept_position(&mut self, link: LinkId, message: &MasterToAgent) -> bool {
         let Some(position) = position_of(message) else { return true };
-        let (subject, repeated) = if is_operation(message) {
+        let (message_kind, duplicate_count) = if is_operation(message) {
             ("an operation", &mut self.statistics.operations_repeated)
         } else {
             ("a launch", &mut self.statistics.launches_repeated)
@@ -170,7 +172,7 @@ impl Core {
         let term = self.link.term();
         if term != Some(position.term) {
             let reason = format!(
-                "{subject} of term {} arrived from the master of term {}",
+                "{message_kind} of term {} arrived from the master of term {}",
                 position.term,
                 term.unwrap_or_default()
             );
@@ -179,7 +181,7 @@ impl Core {
         }
         let last = [self.identity.last_launch(), self.link.last_deferred_position()];
         let is_new = last.into_iter().all(|last| launch_order(position) > launch_order(last));
-        *repeated += u64::from(!is_new);
+        *duplicate_count += u64::from(!is_new);
         is_new
     }
 

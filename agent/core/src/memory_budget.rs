@@ -27,10 +27,10 @@ impl<K: Ord + Clone> MemoryBudget<K> {
 
     /// Returns whether the holder may take `bytes` more.
     pub fn fits(&self, holder: &K, bytes: usize) -> bool {
-        let own = self.of(holder).saturating_add(bytes);
+        let holder_bytes = self.usage(holder).saturating_add(bytes);
         let holders = self.by_holder.len() + usize::from(!self.by_holder.contains_key(holder));
-        own <= self.max_per_holder
-            && (self.taken.saturating_add(bytes) <= self.max || own <= self.max / holders)
+        holder_bytes <= self.max_per_holder
+            && (self.taken.saturating_add(bytes) <= self.max || holder_bytes <= self.max / holders)
     }
 
     /// Charges memory to a holder, even beyond the limit: some data must be kept regardless.
@@ -42,17 +42,17 @@ impl<K: Ord + Clone> MemoryBudget<K> {
     }
 
     pub fn release(&mut self, holder: &K, bytes: usize) {
-        let Some(own) = self.by_holder.get_mut(holder) else { return };
-        let bytes = bytes.min(*own);
-        *own -= bytes;
+        let Some(holder_bytes) = self.by_holder.get_mut(holder) else { return };
+        let bytes = bytes.min(*holder_bytes);
+        *holder_bytes -= bytes;
         self.taken -= bytes;
-        if *own == 0 {
+        if *holder_bytes == 0 {
             self.by_holder.remove(holder);
         }
     }
 
     /// Returns the bytes that a holder has taken.
-    pub fn of(&self, holder: &K) -> usize {
+    pub fn usage(&self, holder: &K) -> usize {
         self.by_holder.get(holder).copied().unwrap_or_default()
     }
 }
@@ -87,7 +87,7 @@ impl FrameworkBudget {
         }
         let charged = self.charged.get(framework).cloned();
         let charged = charged.unwrap_or_else(|| principal.map(str::to_owned));
-        self.of(framework).saturating_add(bytes) <= self.frameworks.max_per_holder
+        self.usage(framework).saturating_add(bytes) <= self.frameworks.max_per_holder
             && self.principals.fits(&charged, bytes)
     }
 
@@ -101,18 +101,18 @@ impl FrameworkBudget {
     }
 
     pub fn release(&mut self, framework: &FrameworkId, bytes: usize) {
-        let own = self.of(framework);
+        let holder_bytes = self.usage(framework);
         let Some(charged) = self.charged.get(framework) else { return };
-        self.principals.release(charged, bytes.min(own));
+        self.principals.release(charged, bytes.min(holder_bytes));
         self.frameworks.release(framework, bytes);
-        if bytes >= own {
+        if bytes >= holder_bytes {
             self.charged.remove(framework);
         }
     }
 
     /// Returns the bytes that a framework has taken.
-    pub fn of(&self, framework: &FrameworkId) -> usize {
-        self.frameworks.of(framework)
+    pub fn usage(&self, framework: &FrameworkId) -> usize {
+        self.frameworks.usage(framework)
     }
 }
 
@@ -144,7 +144,7 @@ mod tests {
                 budget.take(&holder, 1);
             }
         }
-        assert_eq!([0, 1, 2, 3, 99].map(|holder| budget.of(&holder)), [400, 400, 333, 250, 10]);
+        assert_eq!([0, 1, 2, 3, 99].map(|holder| budget.usage(&holder)), [400, 400, 333, 250, 10]);
         assert!(budget.taken < 5 * 1000);
         budget.release(&0, 400);
         assert!(

@@ -68,10 +68,10 @@ impl Core {
             return Err((OperationState::OperationDropped, message));
         }
         let operation = ResourceOperation::from_proto(info)
-            .map_err(|fault| (OperationState::OperationError, fault.to_string()))?
+            .map_err(|error| (OperationState::OperationError, error.to_string()))?
             .unallocated();
         // A full disk rejects every operation except DESTROY, which frees disk space.
-        if let Some(shortage) = &self.shortage
+        if let Some(shortage) = &self.disk_shortage
             && !matches!(operation, ResourceOperation::Destroy { .. })
         {
             return Err((OperationState::OperationFailed, shortage.clone()));
@@ -85,7 +85,7 @@ impl Core {
         // operations succeed. Creating the volume again would read its directory, which a task can keep locked for
         // hours.
         if let ResourceOperation::Create { volumes } = &operation
-            && let Some((id, role)) = taken_key(self.operations.total(), volumes)
+            && let Some((id, role)) = conflicting_volume_key(self.operations.total(), volumes)
         {
             let message =
                 format!("the persistence id '{id}' is in use by another volume of role '{role}'");
@@ -154,7 +154,10 @@ impl Core {
 }
 
 /// Returns the [key](Resource::volume_key) of the first volume in `volumes` whose key is already used in `total`.
-fn taken_key<'a>(total: &'a Resources, volumes: &'a Resources) -> Option<(&'a str, &'a str)> {
+fn conflicting_volume_key<'a>(
+    total: &'a Resources,
+    volumes: &'a Resources,
+) -> Option<(&'a str, &'a str)> {
     let taken: BTreeSet<_> = total.iter().filter_map(Resource::volume_key).collect();
     volumes.iter().filter_map(Resource::volume_key).find(|key| taken.contains(key))
 }

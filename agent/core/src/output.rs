@@ -93,8 +93,8 @@ impl Output {
     /// Checks that no effect waits for a checkpoint write that comes later in the queue.
     pub(crate) fn check_invariants(&self) -> Result<(), Violation> {
         let persists = |effect: &&Effect| matches!(effect, Effect::Persist(_));
-        let ahead = self.effects.iter().filter(persists).count() as u64;
-        let mut position = Position(self.position.0 - ahead);
+        let queued_writes = self.effects.iter().filter(persists).count() as u64;
+        let mut position = Position(self.position.0 - queued_writes);
         for effect in &self.effects {
             if matches!(effect, Effect::Persist(_)) {
                 position = position.next();

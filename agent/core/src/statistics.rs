@@ -56,14 +56,14 @@ impl Statistics {
                 self.checks_unavailable += 1;
                 return;
             }
-            (CheckKind::Health, _) => outcome.verdict().is_some_and(|found| found.is_err()),
+            (CheckKind::Health, _) => outcome.verdict().is_some_and(|verdict| verdict.is_err()),
             (CheckKind::Check, _) => matches!(outcome, CheckOutcome::Failed(_)),
         };
-        let (all, bad) = match kind {
+        let (total_count, failed_count) = match kind {
             CheckKind::Health => (&mut self.health_checks, &mut self.health_checks_failed),
             CheckKind::Check => (&mut self.checks, &mut self.checks_failed),
         };
-        *all += 1;
-        *bad += u64::from(failed);
+        *total_count += 1;
+        *failed_count += u64::from(failed);
     }
 }

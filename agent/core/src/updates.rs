@@ -85,10 +85,10 @@ impl Core {
             return false;
         };
         let principal = self.frameworks.principal(&key.0);
-        let own_record =
+        let separate_record =
             self.updates.push(now, key, principal, status, self.output.position().next());
-        let in_task_record = own_record.is_none();
-        changes.extend(own_record);
+        let in_task_record = separate_record.is_none();
+        changes.extend(separate_record);
         in_task_record || state_changed
     }
 

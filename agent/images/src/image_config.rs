@@ -66,13 +66,13 @@ impl ImageConfig {
         layers: usize,
     ) -> Result<(ImageConfig, Vec<LayerIds>), ManifestError> {
         let document: Document = parse_json("configuration", bytes)?;
-        let or_ours = |field: Option<String>, ours: &String| {
-            field.filter(|value| !value.is_empty()).unwrap_or_else(|| ours.clone())
+        let or_default = |field: Option<String>, default: &String| {
+            field.filter(|value| !value.is_empty()).unwrap_or_else(|| default.clone())
         };
-        let os = or_ours(document.os, &platform.os);
-        let architecture = or_ours(document.architecture, &platform.architecture);
+        let os = or_default(document.os, &platform.os);
+        let architecture = or_default(document.architecture, &platform.architecture);
         if os != platform.os || architecture != platform.architecture {
-            return Err(platform.missing_in([&Platform {
+            return Err(platform.unavailable_error([&Platform {
                 os,
                 architecture,
                 ..Platform::default()

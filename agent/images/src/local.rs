@@ -196,7 +196,7 @@ fn blob_name(blob: &Descriptor) -> PathBuf {
 fn read_blob(files: &LocalFiles, blob: &Descriptor) -> Result<Vec<u8>, LocalError> {
     let name = blob_name(blob);
     let bytes = read(files, &name)?;
-    blob.describes(&bytes)
+    blob.matches_content(&bytes)
         .then_some(bytes)
         .ok_or_else(|| files.invalid(&name, "does not match its digest or size"))
 }

@@ -134,7 +134,7 @@ impl Descriptor {
         Err(ManifestError::MediaType(quote([&self.media_type])))
     }
 
-    pub(crate) fn describes(&self, bytes: &[u8]) -> bool {
+    pub(crate) fn matches_content(&self, bytes: &[u8]) -> bool {
         self.size == bytes.len() as u64 && self.digest == Digest::of(bytes)
     }
 }
@@ -155,11 +155,11 @@ impl Platform {
             let platforms = index.iter().filter_map(|entry| entry.platform.as_ref());
             // Leave build attestations out of the error. They are not images, and have the platform
             // unknown/unknown.
-            self.missing_in(platforms.filter(|platform| platform.os != "unknown"))
+            self.unavailable_error(platforms.filter(|platform| platform.os != "unknown"))
         })
     }
 
-    pub(crate) fn missing_in<'a>(
+    pub(crate) fn unavailable_error<'a>(
         &self,
         available: impl IntoIterator<Item = &'a Platform>,
     ) -> ManifestError {

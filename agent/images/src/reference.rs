@@ -187,8 +187,8 @@ impl FromStr for Reference {
     type Err = ReferenceError;
 
     fn from_str(text: &str) -> Result<Reference, ReferenceError> {
-        let shown = || text.chars().take(REFERENCE_MAX).collect();
-        Reference::parse(text).map_err(|rule| ReferenceError { text: shown(), rule })
+        let truncated = || text.chars().take(REFERENCE_MAX).collect();
+        Reference::parse(text).map_err(|rule| ReferenceError { text: truncated(), rule })
     }
 }
 

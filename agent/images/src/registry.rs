@@ -77,11 +77,11 @@ impl Repository {
 
     /// Reads a small blob into memory.
     pub(crate) async fn document(&self, blob: &Descriptor) -> Result<Vec<u8>, PullError> {
-        self.read(Capability::Pull, blob_path(blob), |bytes| blob.describes(bytes)).await
+        self.read(Capability::Pull, blob_path(blob), |bytes| blob.matches_content(bytes)).await
     }
 
     /// Checks that the registry would deliver the blob to this requester.
-    pub(crate) async fn confirm(&self, blob: &Descriptor) -> Result<(), PullError> {
+    pub(crate) async fn check_access(&self, blob: &Descriptor) -> Result<(), PullError> {
         let mut attempts = Attempts::new(self, Capability::Pull);
         loop {
             let endpoint = attempts.next().await?;

@@ -106,9 +106,9 @@ mod tests {
             header.set_path(path).unwrap();
             header.set_link_name("sparse").unwrap();
             header.set_cksum();
-            let mut left: u64 = 64 << 10;
+            let mut free_bytes: u64 = 64 << 10;
             let mut reserve = |bytes: u64| -> io::Result<()> {
-                left = left.checked_sub(bytes).ok_or(ErrorKind::StorageFull)?;
+                free_bytes = free_bytes.checked_sub(bytes).ok_or(ErrorKind::StorageFull)?;
                 Ok(())
             };
             let (target, limits) = (TempDir::new().unwrap(), UnpackLimits::default());

@@ -131,8 +131,8 @@ impl Accounts {
     }
 
     fn gid(&self, group: &str) -> Result<u32, UserError> {
-        let named = || self.groups().find(|entry| entry.name == group).map(|entry| entry.gid);
-        let gid = numeric_id(group)?.or_else(named);
+        let by_name = || self.groups().find(|entry| entry.name == group).map(|entry| entry.gid);
+        let gid = numeric_id(group)?.or_else(by_name);
         gid.ok_or_else(|| UserError::UnknownGroup { name: group.to_owned() })
     }
 

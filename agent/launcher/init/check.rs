@@ -7,7 +7,7 @@
 use core::mem::MaybeUninit;
 
 use crate::output::Output;
-use crate::processes::number;
+use crate::processes::parse_pid;
 use crate::protocol::{KIND_ENDED, STATUS_FD, record};
 use crate::syscall;
 
@@ -21,26 +21,26 @@ const LIST_SIZE: usize = 1024;
 /// descendants and exits.
 pub fn supervise(command: i32, signals: i32, mut output: Output) -> ! {
     loop {
-        let unwanted = output.copy_until(signals, STATUS_FD);
+        let agent_closed = output.copy_until(signals, STATUS_FD);
         while syscall::pending_signal() > 0 {}
         while let Some((pid, status)) = syscall::reap() {
             if pid == command {
                 output.copy_rest();
                 // Report the command's status before killing its descendants, because that may take a long time.
                 syscall::write(STATUS_FD, &record(KIND_ENDED, 0, 0, status));
-                end(command);
+                kill_descendants_and_exit(command);
             }
         }
-        if unwanted {
+        if agent_closed {
             break;
         }
     }
-    end(command)
+    kill_descendants_and_exit(command)
 }
 
 /// Kills all descendants and exits. Works down the process tree one generation at a time, so that no surviving parent
 /// can replace a killed child.
-fn end(command: i32) -> ! {
+fn kill_descendants_and_exit(command: i32) -> ! {
     loop {
         // The buffer stays uninitialized, because zeroing it would need `memset`, and this program has no libc.
         let mut list = MaybeUninit::<[u8; LIST_SIZE]>::uninit();
@@ -55,7 +55,7 @@ fn end(command: i32) -> ! {
         // loop reads the list again.
         let complete = list.rsplitn(2, |&byte| byte == b' ').nth(1).unwrap_or_default();
         for text in complete.split(|&byte| byte == b' ') {
-            if let Some(pid) = number(text) {
+            if let Some(pid) = parse_pid(text) {
                 found = true;
                 syscall::kill(pid, SIGKILL);
             }

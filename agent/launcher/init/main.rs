@@ -73,8 +73,8 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     syscall::block_all_signals();
     // SAFETY: argv[0] is a C string.
     let name = unsafe { command::bytes(*argv) };
-    let checks = name == CHECK_NAME.to_bytes();
-    syscall::set_name(if checks { CHECK_NAME } else { INIT_NAME });
+    let is_check = name == CHECK_NAME.to_bytes();
+    syscall::set_name(if is_check { CHECK_NAME } else { INIT_NAME });
     let has_namespace = syscall::own_pid() == 1;
     if !has_namespace {
         // Without a pid namespace this process is not pid 1, so it adopts orphaned descendants only as a subreaper.
@@ -83,7 +83,7 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     syscall::set_close_on_exec(STATUS_FD);
     // Map the exit file, which will receive the command's wait status. The supervisor of a check (such as a health
     // check) has no exit file, because it reports the status on a socket.
-    let record = if checks { Ok(core::ptr::null_mut()) } else { syscall::map_record(EXIT_FD) };
+    let record = if is_check { Ok(core::ptr::null_mut()) } else { syscall::map_record(EXIT_FD) };
     syscall::close(EXIT_FD);
     // Open the output pipes before the signalfd, because the order determines their descriptor numbers. The agent opens
     // the pipes by those numbers to save the last output of a killed container (see `src/last_output.rs`).
@@ -101,12 +101,12 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
         Ok(pid) => pid,
         Err(errno) => {
             syscall::write(STATUS_FD, &protocol::record(KIND_FAILED, STEP_EXEC, 0, errno));
-            if checks {
+            if is_check {
                 syscall::exit(EXIT_NOT_EXECUTED);
             }
             // Write the failure to the exit file too. If the launcher has died, the report on the status pipe is lost,
             // and the agent can learn of the failure only from the exit file.
-            write_ending(record, EXIT_NOT_EXECUTED << 8);
+            write_exit_status(record, EXIT_NOT_EXECUTED << 8);
             syscall::exit(EXIT_NOT_EXECUTED);
         }
     };
@@ -116,15 +116,15 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     output.close_writers();
     syscall::close(0);
     syscall::change_directory(c"/");
-    if checks {
+    if is_check {
         check::supervise(command, signals, output);
     }
     syscall::close(STATUS_FD);
 
-    // When SIGTERM arrives, `asked` is set to the most recently allocated pid. Processes with a higher pid started
-    // after the signal was forwarded, so they have not received it.
-    let mut asked = None;
-    let mut ending = None;
+    // When SIGTERM arrives, `last_pid_at_sigterm` is set to the most recently allocated pid. Processes with a
+    // higher pid started after the signal was forwarded, so they have not received it.
+    let mut last_pid_at_sigterm = None;
+    let mut command_status = None;
     loop {
         output.copy_until(signals, -1);
         loop {
@@ -133,30 +133,30 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
                     // Signals coalesce: one SIGCHLD may stand for many children.
                     while let Some((pid, status)) = syscall::reap() {
                         if pid == command {
-                            ending = Some(status);
-                            if let Some(youngest) = asked {
+                            command_status = Some(status);
+                            if let Some(newest_pid) = last_pid_at_sigterm {
                                 // Write the exit file now, before waiting for the remaining processes, because the
                                 // agent may kill init during that wait.
-                                write_ending(record, status);
-                                processes::signal_others(command, youngest, SIGTERM);
+                                write_exit_status(record, status);
+                                processes::signal_others(command, newest_pid, SIGTERM);
                             }
                         }
                     }
                 }
                 signal @ 1.. => {
                     if signal == SIGTERM && has_namespace {
-                        asked = Some(processes::last_id().unwrap_or(i32::MAX));
+                        last_pid_at_sigterm = Some(processes::last_pid().unwrap_or(i32::MAX));
                     }
                     syscall::signal_group(command, signal);
                 }
                 _ => break,
             }
         }
-        if let Some(status) = ending
-            && !(asked.is_some() && syscall::has_children())
+        if let Some(status) = command_status
+            && !(last_pid_at_sigterm.is_some() && syscall::has_children())
         {
             output.copy_rest();
-            write_ending(record, status);
+            write_exit_status(record, status);
             exit_like(status);
         }
     }
@@ -169,7 +169,7 @@ fn fail(errno: i32) -> ! {
 }
 
 /// Writes the command's wait status to the exit file.
-fn write_ending(record: *mut u64, status: i32) {
+fn write_exit_status(record: *mut u64, status: i32) {
     // Prepend the digits, least significant first. A status has 16 bits, so at most five digits.
     let mut text = u64::from_le_bytes(*b"\n       ");
     let mut rest = status as u32 & 0xffff;

@@ -7,14 +7,14 @@ use crate::{command, syscall};
 /// Size of the directory buffer, in units of eight bytes.
 const LIST_SIZE: usize = 256;
 /// Offsets of the length of an entry, and of its name, in `struct linux_dirent64`.
-const LENGTH_AT: usize = 16;
-const NAME_AT: usize = 19;
+const LENGTH_OFFSET: usize = 16;
+const NAME_OFFSET: usize = 19;
 
 /// Returns the most recently allocated pid.
-pub fn last_id() -> Option<i32> {
+pub fn last_pid() -> Option<i32> {
     let mut averages = MaybeUninit::<[u8; 128]>::uninit();
     let text = syscall::read_file(c"/proc/loadavg", &mut averages)?;
-    number(text.trim_ascii_end().rsplit(|&byte| byte == b' ').next()?)
+    parse_pid(text.trim_ascii_end().rsplit(|&byte| byte == b' ').next()?)
 }
 
 /// Sends `signal` to the processes in this pid namespace, except for init. Skips the members of the process group
@@ -34,16 +34,16 @@ pub fn signal_others(group: i32, last: i32, signal: i32) {
         if length == 0 {
             break;
         }
-        let mut at = 0;
-        while at < length {
+        let mut offset = 0;
+        while offset < length {
             // SAFETY: the kernel has written whole directory entries up to `length`. Each entry is aligned to eight
             // bytes, and its name is a C string.
             let (size, name) = unsafe {
-                let entry = start.add(at);
-                (entry.add(LENGTH_AT).cast::<u16>().read(), command::bytes(entry.add(NAME_AT)))
+                let entry = start.add(offset);
+                (entry.add(LENGTH_OFFSET).cast::<u16>().read(), command::bytes(entry.add(NAME_OFFSET)))
             };
-            at += size as usize;
-            if let Some(pid) = number(name)
+            offset += size as usize;
+            if let Some(pid) = parse_pid(name)
                 && (pid > last || syscall::group_of(pid) != group)
             {
                 syscall::kill(pid, signal);
@@ -55,7 +55,7 @@ pub fn signal_others(group: i32, last: i32, signal: i32) {
 
 /// Parses a decimal pid. Returns `None` for other text, and for 0 and 1, so that callers never signal their own process
 /// group or init.
-pub fn number(text: &[u8]) -> Option<i32> {
+pub fn parse_pid(text: &[u8]) -> Option<i32> {
     let mut value = 0i32;
     for &digit in text {
         if !digit.is_ascii_digit() {

@@ -80,11 +80,11 @@ pub fn set_close_on_exec(fd: i32) {
 pub fn write(fd: i32, mut bytes: &[u8]) {
     while !bytes.is_empty() {
         // SAFETY: the kernel reads `bytes`.
-        let done =
+        let written =
             unsafe { call(number::WRITE, [fd as usize, bytes.as_ptr() as usize, bytes.len(), 0]) };
-        match done {
+        match written {
             EINTR => {}
-            1.. => bytes = bytes.get(done as usize..).unwrap_or_default(),
+            1.. => bytes = bytes.get(written as usize..).unwrap_or_default(),
             _ => return,
         }
     }
@@ -196,11 +196,11 @@ fn set_mask(mask: u64) {
 pub fn pending_signal() -> i32 {
     let all = u64::MAX;
     let all = &raw const all;
-    let now = [0u64; 2];
-    let now = &raw const now;
+    let zero_timeout = [0u64; 2];
+    let zero_timeout = &raw const zero_timeout;
     // SAFETY: the kernel reads the 8-byte signal set and the 16-byte timeout, which is zero. The `siginfo` pointer is null.
     let signal =
-        unsafe { call(number::RT_SIGTIMEDWAIT, [all as usize, 0, now as usize, SIGNAL_SET_SIZE]) };
+        unsafe { call(number::RT_SIGTIMEDWAIT, [all as usize, 0, zero_timeout as usize, SIGNAL_SET_SIZE]) };
     signal as i32
 }
 
@@ -208,9 +208,9 @@ pub fn pending_signal() -> i32 {
 pub fn signal_descriptor() -> i32 {
     let all = u64::MAX;
     let all = &raw const all;
-    let none = -1isize as usize;
+    let new_fd = -1isize as usize;
     // SAFETY: the kernel reads the 8-byte signal set. `SFD_CLOEXEC` has the same value as `O_CLOEXEC`.
-    let fd = unsafe { call(number::SIGNALFD4, [none, all as usize, SIGNAL_SET_SIZE, O_CLOEXEC]) };
+    let fd = unsafe { call(number::SIGNALFD4, [new_fd, all as usize, SIGNAL_SET_SIZE, O_CLOEXEC]) };
     fd as i32
 }
 
@@ -235,17 +235,17 @@ impl PollFd {
 
 /// Polls the descriptors. With `waits`, blocks until a descriptor is ready.
 pub fn poll(files: &mut [PollFd], waits: bool) {
-    let now = [0u64; 2];
-    let timeout = if waits { core::ptr::null() } else { &raw const now };
+    let zero_timeout = [0u64; 2];
+    let timeout = if waits { core::ptr::null() } else { &raw const zero_timeout };
     // SAFETY: the kernel reads and writes `files`, and reads the 16-byte timeout unless its pointer is null.
     unsafe { call(number::PPOLL, [files.as_mut_ptr() as usize, files.len(), timeout as usize, 0]) };
 }
 
 /// Opens a file or directory for reading. Returns the descriptor, or a negative errno.
 pub fn open(path: &CStr) -> i32 {
-    let at = AT_FDCWD as usize;
+    let dir_fd = AT_FDCWD as usize;
     // SAFETY: the kernel reads a C string.
-    (unsafe { call(number::OPENAT, [at, path.as_ptr() as usize, O_CLOEXEC, 0]) }) as i32
+    (unsafe { call(number::OPENAT, [dir_fd, path.as_ptr() as usize, O_CLOEXEC, 0]) }) as i32
 }
 
 /// Reads the next entries of a directory, as `struct linux_dirent64`. Returns their length in bytes; 0 at the end.
@@ -269,22 +269,22 @@ pub fn read_file<'b, const N: usize>(
     }
     let start = buffer.as_mut_ptr().cast::<u8>();
     // SAFETY: the buffer has N bytes.
-    let done = unsafe { read(fd, start, N) };
+    let bytes_read = unsafe { read(fd, start, N) };
     close(fd);
-    let length = usize::try_from(done).ok()?;
+    let length = usize::try_from(bytes_read).ok()?;
     // SAFETY: the kernel has initialised `length` bytes, at most N.
     Some(unsafe { core::slice::from_raw_parts(start, length) })
 }
 
 /// Discards a pending signal.
 pub fn discard_signal(signal: i32) {
-    let only = 1u64 << (signal - 1);
-    let only = &raw const only;
-    let now = [0u64; 2];
-    let now = &raw const now;
+    let signal_set = 1u64 << (signal - 1);
+    let signal_set = &raw const signal_set;
+    let zero_timeout = [0u64; 2];
+    let zero_timeout = &raw const zero_timeout;
     // SAFETY: the kernel reads the 8-byte signal set and the 16-byte timeout, which is zero. The `siginfo` pointer is null.
     unsafe {
-        call(number::RT_SIGTIMEDWAIT, [only as usize, 0, now as usize, SIGNAL_SET_SIZE]);
+        call(number::RT_SIGTIMEDWAIT, [signal_set as usize, 0, zero_timeout as usize, SIGNAL_SET_SIZE]);
     }
 }
 

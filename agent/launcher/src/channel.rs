@@ -35,7 +35,7 @@ pub enum ReceiveError {
     )]
     Truncated,
     #[error("a packet on the launcher's socket has the unknown type {0}")]
-    Form(u8),
+    UnknownPacketType(u8),
     #[error("a large launcher message was passed in a file that is not a sealed memfd")]
     Unsealed,
     #[error("could not read a launcher message from its memfd")]
@@ -123,7 +123,7 @@ pub fn parse_packet<M: Message + Default>(
             let message = M::decode(body.as_slice()).map_err(ReceiveError::Decode)?;
             Ok(Some((message, descriptors)))
         }
-        [form, ..] => Err(ReceiveError::Form(*form)),
+        [packet_type, ..] => Err(ReceiveError::UnknownPacketType(*packet_type)),
     }
 }
 
@@ -167,8 +167,8 @@ mod tests {
             let call = ProcessSpec { arguments: vec![vec![b'x'; size]], ..ProcessSpec::default() };
             let request = Request { sequence: 4, call: Some(Call::Launch(call)) };
             send_message(left.as_fd(), &request, &[left.as_fd(), right.as_fd()]).expect("send");
-            let (read, descriptors) = receive(&right).expect("receive").expect("a message");
-            assert_eq!(read, request);
+            let (received, descriptors) = receive(&right).expect("receive").expect("a message");
+            assert_eq!(received, request);
             assert_eq!(descriptors.len(), 2);
         }
         let call = ProcessSpec { program: vec![0; MAX_MESSAGE], ..ProcessSpec::default() };

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 use mezzo_agent_container::Namespaces;
 use mezzo_agent_sys::{
-    KeptFds, Parent, bring_loopback_up, execute, fork, fork_beside, kill_unless_exec_within,
+    KeptFds, Parent, bring_loopback_up, execute, fork, fork_into_namespaces,
+    kill_unless_exec_within,
 };
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
@@ -59,7 +60,7 @@ pub(crate) fn start(
     let mut keep = plan.descriptors();
     keep.extend([child_context.init.as_fd(), status]);
     let child = || run(plan, child_context, status);
-    fork(Parent::This, clone_flags(plan.spec.namespaces()), KeptFds::only(&keep), child)
+    fork(Parent::Caller, clone_flags(plan.spec.namespaces()), KeptFds::only(&keep), child)
 }
 
 /// Returns the namespaces to create at the fork. The process creates its mount namespace later, in [`prepare`].
@@ -108,20 +109,21 @@ fn report(status: BorrowedFd<'_>, failure: Failure) {
 /// earlier steps need.
 fn prepare(plan: &ExecPlan, child_context: &ChildContext) -> Result<(), Failure> {
     let ExecPlan { spec, files, .. } = plan;
-    let at = |step| move |errno| Failure::new(step, errno);
-    setsid().map_err(at(Step::Session))?;
-    join(&files.cgroup_procs)?;
+    let failed_at = |step| move |errno| Failure::new(step, errno);
+    setsid().map_err(failed_at(Step::Session))?;
+    join_cgroups(&files.cgroup_procs)?;
     // Enter the sandbox before `unshare`, which carries the working directory over into the new mount namespace.
     // Afterwards it would be too late, because the descriptor refers to the mount in the host's namespace.
-    fchdir(&files.directory).map_err(at(Step::Directory))?;
+    fchdir(&files.directory).map_err(failed_at(Step::Directory))?;
     if spec.mount_namespace {
-        unshare(CloneFlags::CLONE_NEWNS).map_err(at(Step::Mounts))?;
+        unshare(CloneFlags::CLONE_NEWNS).map_err(failed_at(Step::Mounts))?;
         // Mounts propagate from the host to the container, but not back.
         let flags = MsFlags::MS_REC | MsFlags::MS_SLAVE;
-        mount(None::<&str>, "/", None::<&str>, flags, None::<&str>).map_err(at(Step::Mounts))?;
+        mount(None::<&str>, "/", None::<&str>, flags, None::<&str>)
+            .map_err(failed_at(Step::Mounts))?;
     }
     if !spec.secrets.is_empty() {
-        secrets::put(&spec.secrets, spec.uid, spec.gid)
+        secrets::mount_secrets(&spec.secrets, spec.uid, spec.gid)
             .map_err(|error| Failure::new(Step::Secrets, errno_of(&error)))?;
     }
     set_oom_score(child_context, spec.oom_score_adj.min(1000))?;
@@ -132,18 +134,18 @@ fn prepare(plan: &ExecPlan, child_context: &ChildContext) -> Result<(), Failure>
         file_systems::set_up(plan)?;
     }
     if let Some(hostname) = &spec.hostname {
-        sethostname(hostname).map_err(at(Step::Hostname))?;
+        sethostname(hostname).map_err(failed_at(Step::Hostname))?;
     }
     if let Some(socket) = &files.pause {
-        pause(socket).map_err(at(Step::Pause))?;
+        pause(socket).map_err(failed_at(Step::Pause))?;
     }
-    limit(child_context)?;
+    set_open_files_and_umask(child_context)?;
     plan.credentials().apply()?;
     if spec.rootfs.is_some() && spec.user_namespace {
-        rootfs::check_working_directory().map_err(at(Step::Directory))?;
+        rootfs::check_working_directory().map_err(failed_at(Step::Directory))?;
     }
     if let Some(file) = &files.late_limit {
-        write(file, &spec.late_limit).map_err(at(Step::Limits))?;
+        write(file, &spec.late_limit).map_err(failed_at(Step::Limits))?;
     }
     Ok(())
 }
@@ -167,7 +169,7 @@ fn pause(socket: &OwnedFd) -> Result<(), Errno> {
     }
 }
 
-fn join(cgroup_procs: &[OwnedFd]) -> Result<(), Failure> {
+fn join_cgroups(cgroup_procs: &[OwnedFd]) -> Result<(), Failure> {
     for (index, procs) in cgroup_procs.iter().enumerate() {
         // Writing "0" to `cgroup.procs` moves the writing process, in any pid namespace.
         write(procs, b"0").map_err(|errno| Failure {
@@ -186,7 +188,7 @@ fn set_oom_score(child_context: &ChildContext, score: u32) -> Result<(), Failure
         .map_err(|error| Failure::new(Step::OomScore, errno_of(&error)))
 }
 
-fn limit(child_context: &ChildContext) -> Result<(), Failure> {
+fn set_open_files_and_umask(child_context: &ChildContext) -> Result<(), Failure> {
     let (soft, hard) = child_context.open_files;
     setrlimit(Resource::RLIMIT_NOFILE, soft, hard)
         .map_err(|errno| Failure::new(Step::Limits, errno))?;
@@ -203,12 +205,12 @@ pub(crate) fn errno_of(error: &io::Error) -> Errno {
 /// temporary child. Reports failures on the socket `plan.report`.
 pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
     let failed = |error: io::Error| Failure::new(Step::Enter, errno_of(&error));
-    let entered = || -> Result<i32, Failure> {
+    let try_enter = || -> Result<i32, Failure> {
         kill_unless_exec_within(ENTER_TIMEOUT_SECONDS).map_err(failed)?;
-        join(&plan.cgroup_procs)?;
+        join_cgroups(&plan.cgroup_procs)?;
         // The container's process could exit, and its pid be reused, while its `/proc` directory is read below. That is
-        // harmless: `fork_beside` uses the pidfd and would then fail, so data of the wrong process is never used for a
-        // command.
+        // harmless: `fork_into_namespaces` uses the pidfd and would then fail, so data of the wrong process is never
+        // used for a command.
         let process = proc_directory(plan.pidfd.as_fd()).map_err(failed)?;
         // Use the container's OOM score. Otherwise a task could allocate its memory in a health check to evade the OOM
         // killer.
@@ -225,10 +227,12 @@ pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
             }
         };
         let environment = merge_environments(base, &plan.environment);
-        fork_beside(plan.pidfd.as_fd(), || run_in_namespaces(plan, &environment, child_context))
-            .map_err(failed)
+        fork_into_namespaces(plan.pidfd.as_fd(), || {
+            run_in_namespaces(plan, &environment, child_context)
+        })
+        .map_err(failed)
     };
-    match entered() {
+    match try_enter() {
         Ok(_) => 0,
         Err(failure) => {
             report(plan.report.as_fd(), failure);
@@ -257,7 +261,7 @@ fn run_in_namespaces(
     environment: &[CString],
     child_context: &ChildContext,
 ) -> i32 {
-    let prepared = || {
+    let set_up = || {
         // Start the kill timer again, because a fork inherits no timers. Do so first: once this process has switched to
         // the task's user or user namespace, the task can stop it with SIGSTOP.
         kill_unless_exec_within(ENTER_TIMEOUT_SECONDS)
@@ -265,7 +269,7 @@ fn run_in_namespaces(
         // Leave the launcher's process group. A group spans PID namespaces, so a task that takes over `mezzo-check`
         // could otherwise signal the checks of other tasks.
         setsid().map_err(|errno| Failure::new(Step::Session, errno))?;
-        limit(child_context)?;
+        set_open_files_and_umask(child_context)?;
         let enter_sandbox = || {
             chdir(plan.directory.as_c_str()).map_err(|errno| Failure::new(Step::Directory, errno))
         };
@@ -282,13 +286,13 @@ fn run_in_namespaces(
         set_dumpable(false).map_err(|errno| Failure::new(Step::Uid, errno))?;
         if plan.user_namespace { enter_sandbox() } else { Ok(()) }
     };
-    if let Err(failure) = prepared() {
+    if let Err(failure) = set_up() {
         report(plan.report.as_fd(), failure);
         return 255;
     }
     // Open the output file only after switching to the task's user. The task can replace that file, and could otherwise
     // make root open a file that the task may not write.
-    let opened = appended(&plan.output);
+    let opened = open_for_append(&plan.output);
     if !plan.working_directory.is_empty() {
         // Ignore a failure: if the task has removed its working directory, the command runs in the sandbox instead.
         let _ = chdir(plan.working_directory.as_c_str());
@@ -308,7 +312,7 @@ fn run_in_namespaces(
 }
 
 /// Opens a regular file in the working directory for appending.
-fn appended(name: &CStr) -> Option<OwnedFd> {
+fn open_for_append(name: &CStr) -> Option<OwnedFd> {
     if name.is_empty() {
         return None;
     }

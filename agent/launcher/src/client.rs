@@ -112,7 +112,7 @@ impl LauncherClient {
             let (socket, calls) = (Arc::clone(&socket), Arc::clone(&calls));
             thread::Builder::new()
                 .name("launcher-client".to_owned())
-                .spawn(move || read(&socket, &calls, on_event))?
+                .spawn(move || read_messages(&socket, &calls, on_event))?
         };
         Ok(LauncherClient {
             socket,
@@ -160,19 +160,19 @@ impl LauncherClient {
 
     /// Drops an ended container from the list.
     pub fn forget(&self, container: &str) -> Outcome<()> {
-        self.simple(Call::Forget(container_call(container, 0)))
+        self.call_and_wait(Call::Forget(container_call(container, 0)))
     }
 
     /// Sends a signal to the container's first process. That process forwards every signal except SIGKILL and SIGSTOP
     /// to the command's process group.
     pub fn signal(&self, container: &str, signal: i32) -> Outcome<()> {
-        self.simple(Call::Signal(container_call(container, signal)))
+        self.call_and_wait(Call::Signal(container_call(container, signal)))
     }
 
     /// Kills the container's first process. If the container has a pid namespace, the kernel then kills all its other
     /// processes. Otherwise they survive, and the caller must kill them through the container's cgroup.
     pub fn kill(&self, container: &str) -> Outcome<()> {
-        self.simple(Call::Kill(container_call(container, 0)))
+        self.call_and_wait(Call::Kill(container_call(container, 0)))
     }
 
     /// Returns the launcher's pid and the version of its state format. An old launcher that does not support in-place
@@ -198,7 +198,7 @@ impl LauncherClient {
 
     /// Stops the launcher. The launcher refuses with `Running` while a container is running.
     pub fn shutdown(&self) -> Outcome<()> {
-        self.simple(Call::Shutdown(Empty {}))
+        self.call_and_wait(Call::Shutdown(Empty {}))
     }
 
     /// Returns `false` once the connection is gone. That happens before [`Event::Disconnected`] is delivered.
@@ -206,33 +206,33 @@ impl LauncherClient {
         lock(&self.calls).is_some()
     }
 
-    fn simple(&self, call: Call) -> Outcome<()> {
+    fn call_and_wait(&self, call: Call) -> Outcome<()> {
         wait(|callback| self.request(call, &[], PendingCall::Done(callback))).map(|_| ())
     }
 
-    fn request(&self, call: Call, descriptors: &[BorrowedFd<'_>], waiting: PendingCall) {
+    fn request(&self, call: Call, descriptors: &[BorrowedFd<'_>], pending: PendingCall) {
         let sequence = self.sequence.fetch_add(1, Ordering::Relaxed);
         match lock(&self.calls).as_mut() {
             Some(calls) => {
-                calls.insert(sequence, waiting);
+                calls.insert(sequence, pending);
             }
             None => {
                 // The connection is closed, so fail the call here. The call was never added to `calls`, so the reader
                 // thread cannot fail it a second time.
-                return waiting.fail(ClientError::Disconnected);
+                return pending.fail(ClientError::Disconnected);
             }
         }
         let request = Request { sequence, call: Some(call) };
         let sent = {
-            let _order = lock(&self.sending);
+            let _send_lock = lock(&self.sending);
             send_message(self.socket.as_fd(), &request, descriptors)
         };
         if let Err(error) = sent {
             // If the connection was lost meanwhile, the reader thread may already have removed this call and reported
             // the error. Report the error only if the call is still registered.
-            let waiting = lock(&self.calls).as_mut().and_then(|calls| calls.remove(&sequence));
-            if let Some(waiting) = waiting {
-                waiting.fail(match error.kind() {
+            let pending = lock(&self.calls).as_mut().and_then(|calls| calls.remove(&sequence));
+            if let Some(pending) = pending {
+                pending.fail(match error.kind() {
                     io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset => {
                         ClientError::Disconnected
                     }
@@ -271,44 +271,45 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn wait<T: Send + 'static>(ask: impl FnOnce(Callback<T>)) -> Outcome<T> {
+fn wait<T: Send + 'static>(send_request: impl FnOnce(Callback<T>)) -> Outcome<T> {
     let (sender, receiver) = mpsc::sync_channel(1);
-    ask(Box::new(move |outcome| {
+    send_request(Box::new(move |outcome| {
         // The send cannot fail, because the receiver waits below.
         let _ = sender.send(outcome);
     }));
     receiver.recv().unwrap_or(Err(ClientError::Disconnected))
 }
 
-fn read(socket: &OwnedFd, calls: &Calls, mut on_event: impl FnMut(Event)) {
+fn read_messages(socket: &OwnedFd, calls: &Calls, mut on_event: impl FnMut(Event)) {
     let mut buffer = vec![0; PACKET_BUFFER];
     // An undecodable message ends the connection.
-    while let Ok(Some((notice, _))) =
+    while let Ok(Some((launcher_message, _))) =
         receive_message::<LauncherMessage>(socket.as_fd(), &mut buffer, true)
     {
         // Skip message types of newer launchers.
-        let Some(body) = notice.body else { continue };
+        let Some(body) = launcher_message.body else { continue };
         match body {
             Body::Done(done) => {
-                if let Some(PendingCall::Done(callback)) = take(calls, done.sequence) {
+                if let Some(PendingCall::Done(callback)) = take_call(calls, done.sequence) {
                     callback(Ok(done.pid));
                 }
             }
             Body::Refused(refused) => {
                 let code = refused.code();
-                if let Some(waiting) = take(calls, refused.sequence) {
+                if let Some(pending) = take_call(calls, refused.sequence) {
                     let errno = refused.errno;
                     let message = explain_refusal(refused.message, Features(refused.unsupported));
-                    waiting.fail(ClientError::Refused { code, errno, message });
+                    pending.fail(ClientError::Refused { code, errno, message });
                 }
             }
             Body::Hello(hello) => {
-                if let Some(PendingCall::Hello(callback)) = take(calls, hello.sequence) {
+                if let Some(PendingCall::Hello(callback)) = take_call(calls, hello.sequence) {
                     callback(Ok(LauncherInfo { pid: hello.pid, format: hello.format }));
                 }
             }
             Body::Listing(part) => {
-                let Some(PendingCall::Listing(mut list, callback)) = take(calls, part.sequence)
+                let Some(PendingCall::Listing(mut list, callback)) =
+                    take_call(calls, part.sequence)
                 else {
                     continue;
                 };
@@ -327,13 +328,13 @@ fn read(socket: &OwnedFd, calls: &Calls, mut on_event: impl FnMut(Event)) {
         }
     }
     // Fail all waiting calls. Later calls fail immediately.
-    let left = lock(calls).take().unwrap_or_default();
-    for waiting in left.into_values() {
-        waiting.fail(ClientError::Disconnected);
+    let unanswered = lock(calls).take().unwrap_or_default();
+    for pending in unanswered.into_values() {
+        pending.fail(ClientError::Disconnected);
     }
     on_event(Event::Disconnected);
 }
 
-fn take(calls: &Calls, sequence: u64) -> Option<PendingCall> {
+fn take_call(calls: &Calls, sequence: u64) -> Option<PendingCall> {
     lock(calls).as_mut().and_then(|calls| calls.remove(&sequence))
 }

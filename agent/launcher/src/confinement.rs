@@ -12,13 +12,13 @@ use nix::mount::{MsFlags, mount};
 use nix::sys::stat::Mode;
 use nix::unistd::{chdir, mkdir};
 
-use crate::launch::text;
+use crate::launch::c_string;
 use crate::terminals::replace_host_terminals;
 
 /// Host-wide parts of `/proc`, which are made read-only because root could change them without any capability. The list
 /// includes `/proc/pressure`, where any user can set triggers: a process with thousands of triggers takes minutes to
 /// exit after SIGKILL.
-const MACHINE: &[&CStr] = &[
+const HOST_WIDE_PROC_PATHS: &[&CStr] = &[
     c"/proc/sys",
     c"/proc/sysrq-trigger",
     c"/proc/irq",
@@ -45,7 +45,7 @@ pub(crate) struct ConfinementPlan {
 impl ConfinementPlan {
     pub fn new(spec: &Confinement) -> Result<Self, String> {
         let path = |bytes: &Vec<u8>| match bytes.first() {
-            Some(b'/') => text("the confinement path", bytes.clone()),
+            Some(b'/') => c_string("the confinement path", bytes.clone()),
             _ => Err(format!(
                 "invalid launch request: the confinement path {:?} is not an absolute path",
                 String::from_utf8_lossy(bytes)
@@ -82,14 +82,14 @@ impl ConfinementPlan {
         }
         protect_proc()?;
         ignore_missing(replace_host_terminals().map_err(io::Error::from))?;
-        self.cover()
+        self.hide_directories()
     }
 
     /// Hides all sandboxes by mounting a ramfs over their top directory, then mounts the container's own sandbox at its
     /// path again. The other directories to hide are covered with bind mounts from the same ramfs, which is cheaper
     /// than creating more file systems.
-    fn cover(&self) -> io::Result<()> {
-        let own = copy_directory(c".")?;
+    fn hide_directories(&self) -> io::Result<()> {
+        let own_sandbox = copy_directory(c".")?;
         let volumes = self.volumes.iter().map(|path| copy_directory(path));
         let volumes = volumes.collect::<io::Result<Vec<_>>>()?;
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
@@ -102,7 +102,7 @@ impl ConfinementPlan {
         let covers = (0..).zip(&self.hidden).map(|(number, path)| self.make_cover(number, path));
         let covers = covers.collect::<io::Result<Vec<_>>>()?;
         forbid(&self.sandboxes, MountRestriction::Writing)?;
-        attach_mount(own.as_fd(), &self.sandbox)?;
+        attach_mount(own_sandbox.as_fd(), &self.sandbox)?;
         forbid(&self.sandbox, MountRestriction::Privileges)?;
         chdir(self.sandbox.as_c_str())?;
         for (path, cover) in self.hidden.iter().zip(&covers) {
@@ -130,41 +130,41 @@ impl ConfinementPlan {
     /// Creates the directory that will be mounted over `hidden` to hide it. The directory holds only mount points for
     /// the container's volumes below `hidden`. Returns `None` if there is no such volume.
     fn make_cover(&self, number: usize, hidden: &CStr) -> io::Result<Option<Vec<u8>>> {
-        let ways = self.volumes.iter();
-        let mut ways =
-            ways.filter_map(|path| path_below(hidden.to_bytes(), path.as_bytes())).peekable();
-        if ways.peek().is_none() {
+        let suffixes = self.volumes.iter();
+        let mut suffixes =
+            suffixes.filter_map(|path| path_below(hidden.to_bytes(), path.as_bytes())).peekable();
+        if suffixes.peek().is_none() {
             return Ok(None);
         }
         let cover = format!("{}-{number}", String::from_utf8_lossy(EMPTY));
         let cover = [self.sandboxes.as_bytes(), cover.as_bytes()].concat();
         mkdir(cover.as_slice(), READABLE)?;
-        ways.try_for_each(|way| create_dirs(&cover, way))?;
+        suffixes.try_for_each(|suffix| create_dirs(&cover, suffix))?;
         Ok(Some(cover))
     }
 }
 
 /// Makes the host-wide parts of `/proc` read-only.
 pub(crate) fn protect_proc() -> io::Result<()> {
-    MACHINE.iter().try_for_each(|path| {
+    HOST_WIDE_PROC_PATHS.iter().try_for_each(|path| {
         ignore_missing(bind(path, path).and_then(|()| forbid(path, MountRestriction::Writing)))
     })
 }
 
 /// Returns the suffix of `path` after `top`: empty for `top` itself, `None` for a path outside of `top`.
 fn path_below<'a>(top: &[u8], path: &'a [u8]) -> Option<&'a [u8]> {
-    path.strip_prefix(top).filter(|way| way.is_empty() || way.starts_with(b"/"))
+    path.strip_prefix(top).filter(|suffix| suffix.is_empty() || suffix.starts_with(b"/"))
 }
 
-/// Creates the directory whose path is `top` followed by `way`, and its missing parents. `top` must exist.
-fn create_dirs(top: &[u8], way: &[u8]) -> io::Result<()> {
-    let path = [top, way].concat();
+/// Creates the directory whose path is `top` followed by `suffix`, and its missing parents. `top` must exist.
+fn create_dirs(top: &[u8], suffix: &[u8]) -> io::Result<()> {
+    let path = [top, suffix].concat();
     let ends = (top.len() + 1..path.len()).filter(|&end| path[end] == b'/');
     for end in ends.chain([path.len()]) {
         match mkdir(&path[..end], READABLE) {
             // Volumes may share parent directories.
             Err(Errno::EEXIST) => {}
-            made => made?,
+            result => result?,
         }
     }
     Ok(())
@@ -180,9 +180,9 @@ fn bind(from: &CStr, to: &CStr) -> io::Result<()> {
 }
 
 /// Ignores `ENOENT`: the available paths depend on the kernel.
-fn ignore_missing(done: io::Result<()>) -> io::Result<()> {
-    match done {
+fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+    match result {
         Err(error) if error.raw_os_error() == Some(Errno::ENOENT as i32) => Ok(()),
-        done => done,
+        result => result,
     }
 }

@@ -8,7 +8,7 @@ use mezzo_agent_sys::send_packet;
 
 /// Maximum bytes queued for a client. A slower client is disconnected; it catches up by reconnecting and listing the
 /// containers.
-const MAX_WAITING: usize = 4 * 1024 * 1024;
+const MAX_QUEUED_BYTES: usize = 4 * 1024 * 1024;
 
 /// The connection must be closed: the client reads too slowly, or has disconnected.
 #[derive(Debug)]
@@ -17,69 +17,69 @@ pub(crate) struct ConnectionLost(pub String);
 #[derive(Debug)]
 pub(crate) struct Connection {
     socket: OwnedFd,
-    waiting: VecDeque<Vec<u8>>,
-    waiting_bytes: usize,
-    has_asked: bool,
+    queue: VecDeque<Vec<u8>>,
+    queued_bytes: usize,
+    has_sent_request: bool,
 }
 
 impl Connection {
     pub fn new(socket: OwnedFd) -> Connection {
-        Connection { socket, waiting: VecDeque::new(), waiting_bytes: 0, has_asked: false }
+        Connection { socket, queue: VecDeque::new(), queued_bytes: 0, has_sent_request: false }
     }
 
     /// Restores a connection and its queue after an upgrade.
-    pub fn restore(socket: OwnedFd, waiting: Vec<Vec<u8>>) -> Connection {
-        let waiting_bytes = waiting.iter().map(Vec::len).sum();
+    pub fn restore(socket: OwnedFd, queue: Vec<Vec<u8>>) -> Connection {
+        let queued_bytes = queue.iter().map(Vec::len).sum();
         // The saved state does not say whether the client has sent a request, so assume that it has.
-        Connection { socket, waiting: waiting.into(), waiting_bytes, has_asked: true }
+        Connection { socket, queue: queue.into(), queued_bytes, has_sent_request: true }
     }
 
     /// Records that the client has sent a request.
     pub fn mark_request_received(&mut self) {
-        self.has_asked = true;
+        self.has_sent_request = true;
     }
 
     /// Returns whether the client has sent any request.
     pub fn has_sent_request(&self) -> bool {
-        self.has_asked
+        self.has_sent_request
     }
 
     /// Returns the queued packets, oldest first.
-    pub fn waiting(&self) -> impl Iterator<Item = &Vec<u8>> {
-        self.waiting.iter()
+    pub fn queued_packets(&self) -> impl Iterator<Item = &Vec<u8>> {
+        self.queue.iter()
     }
 
     /// Returns whether any packets are queued.
-    pub fn is_waiting(&self) -> bool {
-        !self.waiting.is_empty()
+    pub fn has_queued_packets(&self) -> bool {
+        !self.queue.is_empty()
     }
 
     /// Sends the packet, or queues it if the socket is full or other packets are queued.
     pub fn send(&mut self, packet: Vec<u8>) -> Result<(), ConnectionLost> {
-        if self.waiting.is_empty() {
+        if self.queue.is_empty() {
             match send_packet(self.socket.as_fd(), &packet, &[], false) {
                 Ok(()) => return Ok(()),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 Err(error) => return Err(ConnectionLost(error.to_string())),
             }
         }
-        self.waiting_bytes += packet.len();
-        if self.waiting_bytes > MAX_WAITING {
+        self.queued_bytes += packet.len();
+        if self.queued_bytes > MAX_QUEUED_BYTES {
             return Err(ConnectionLost(format!(
-                "the client reads too slowly: more than {MAX_WAITING} bytes are queued for it"
+                "the client reads too slowly: more than {MAX_QUEUED_BYTES} bytes are queued for it"
             )));
         }
-        self.waiting.push_back(packet);
+        self.queue.push_back(packet);
         Ok(())
     }
 
     /// Sends queued packets until the queue is empty or the socket's send buffer is full.
     pub fn flush(&mut self) -> Result<(), ConnectionLost> {
-        while let Some(packet) = self.waiting.front() {
+        while let Some(packet) = self.queue.front() {
             match send_packet(self.socket.as_fd(), packet, &[], false) {
                 Ok(()) => {
-                    self.waiting_bytes -= packet.len();
-                    self.waiting.pop_front();
+                    self.queued_bytes -= packet.len();
+                    self.queue.pop_front();
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) => return Err(ConnectionLost(error.to_string())),
@@ -110,11 +110,11 @@ mod tests {
         let mut connection = Connection::new(left);
         let packet = |number: u32| [number.to_le_bytes().to_vec(), vec![0; 10_000]].concat();
         let mut sent = 0;
-        while connection.waiting.len() < 20 {
+        while connection.queue.len() < 20 {
             connection.send(packet(sent)).expect("queued");
             sent += 1;
         }
-        assert!(connection.is_waiting());
+        assert!(connection.has_queued_packets());
         let mut buffer = vec![0; 20_000];
         for number in 0..sent {
             let received = receive_packet(right.as_fd(), &mut buffer, false).expect("receive");
@@ -122,8 +122,8 @@ mod tests {
             assert_eq!(buffer[..4], number.to_le_bytes());
             connection.flush().expect("flush");
         }
-        assert!(!connection.is_waiting());
-        assert_eq!(connection.waiting_bytes, 0);
+        assert!(!connection.has_queued_packets());
+        assert_eq!(connection.queued_bytes, 0);
         let ConnectionLost(reason) =
             (0..).find_map(|n| connection.send(packet(n)).err()).expect("lost");
         assert!(reason.contains("reads too slowly"), "{reason}");

@@ -151,12 +151,12 @@ mod tests {
     #[test]
     fn containers_round_trip_through_wire_records() {
         let failure = Failure { step: Step::Cgroup, index: 1, errno: 19, status: None };
-        let silent = Failure { step: Step::Init, index: 0, errno: 0, status: Some(9) };
+        let unreported = Failure { step: Step::Init, index: 0, errno: 0, status: Some(9) };
         for state in [
             ContainerState::Launching,
             ContainerState::Running,
             ContainerState::Failed(failure),
-            ContainerState::Failed(silent),
+            ContainerState::Failed(unreported),
             ContainerState::Exited { status: 768, recorded: true },
             ContainerState::Exited { status: 9, recorded: false },
         ] {

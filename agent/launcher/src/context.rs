@@ -66,7 +66,9 @@ impl CommandContext {
             environment: Vec::new(),
             no_new_privileges: spec.no_new_privileges(),
             user_namespace: spec.user_namespace,
-            working_directory: rootfs.map(|of| of.working_directory.clone()).unwrap_or_default(),
+            working_directory: rootfs
+                .map(|rootfs| rootfs.working_directory.clone())
+                .unwrap_or_default(),
             rlimits: spec.rlimits.clone(),
             ambient_capabilities: spec.ambient_capabilities,
         }
@@ -119,8 +121,9 @@ mod tests {
             no_new_privileges: true,
             ..CommandContext::default()
         };
-        let own = vec![b"A=3".to_vec()];
-        let mut call = EnterCall { groups: vec![0], environment: own, ..EnterCall::default() };
+        let request_variables = vec![b"A=3".to_vec()];
+        let mut call =
+            EnterCall { groups: vec![0], environment: request_variables, ..EnterCall::default() };
         context.apply(&mut call);
         assert_eq!((call.uid, call.gid, call.groups), (7, 8, vec![8, 9]));
         assert_eq!((call.capabilities, call.system_calls), (Some(3), vec![1; 8]));

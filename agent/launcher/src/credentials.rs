@@ -38,53 +38,53 @@ impl Credentials<'_> {
     /// Applies the limits, restrictions and user and group ids to this process. The order of the steps matters, because
     /// later steps give up privileges that earlier steps need.
     pub fn apply(&self) -> Result<(), Failure> {
-        let at = |step| move |errno| Failure::new(step, errno);
-        let at_io = |step| move |error| Failure::new(step, errno_of(&error));
+        let failed_at = |step| move |errno| Failure::new(step, errno);
+        let io_failed_at = |step| move |error| Failure::new(step, errno_of(&error));
         if self.user_namespace.is_some() || !self.rlimits.is_empty() {
             // Make this process non-dumpable. It has a copy of the launcher's memory, with the environments of all
             // containers, which the task must not read through ptrace or a core dump.
-            set_dumpable(false).map_err(at(Step::Limits))?;
+            set_dumpable(false).map_err(failed_at(Step::Limits))?;
         }
         // The inherited keyring has the keys of the session that started the agent, and all tasks would share it.
-        join_new_session_keyring().map_err(at_io(Step::Confinement))?;
+        join_new_session_keyring().map_err(io_failed_at(Step::Confinement))?;
         for ResourceLimit { resource, soft, hard } in self.rlimits {
-            set_resource_limit(*resource, *soft, *hard).map_err(at_io(Step::Limits))?;
+            set_resource_limit(*resource, *soft, *hard).map_err(io_failed_at(Step::Limits))?;
         }
         if let Some(namespace) = self.user_namespace {
-            setns(namespace, CloneFlags::CLONE_NEWUSER).map_err(at(Step::UserNamespace))?;
+            setns(namespace, CloneFlags::CLONE_NEWUSER).map_err(failed_at(Step::UserNamespace))?;
         }
         // Limit the capabilities only now, because entering a user namespace resets the bounding set to all
         // capabilities.
-        bound_capabilities(self.capabilities).map_err(at_io(Step::Confinement))?;
+        bound_capabilities(self.capabilities).map_err(io_failed_at(Step::Confinement))?;
         if !self.system_calls.is_empty() {
-            filter_system_calls(self.system_calls).map_err(at_io(Step::SystemCalls))?;
+            filter_system_calls(self.system_calls).map_err(io_failed_at(Step::SystemCalls))?;
         }
         if self.ambient_capabilities != 0 {
-            set_keepcaps(true).map_err(at(Step::Confinement))?;
+            set_keepcaps(true).map_err(failed_at(Step::Confinement))?;
         }
         self.change_ids()?;
         if self.ambient_capabilities != 0 {
             keep_capabilities_across_exec(self.ambient_capabilities)
-                .map_err(at_io(Step::Confinement))?;
+                .map_err(io_failed_at(Step::Confinement))?;
         }
         if self.no_new_privileges {
-            set_no_new_privs().map_err(at(Step::Confinement))?;
+            set_no_new_privs().map_err(failed_at(Step::Confinement))?;
         }
         Ok(())
     }
 
     fn change_ids(&self) -> Result<(), Failure> {
-        let at = |step| move |errno| Failure::new(step, errno);
-        let own = |host_id: u32| match self.user_namespace {
+        let failed_at = |step| move |errno| Failure::new(step, errno);
+        let local_id = |host_id: u32| match self.user_namespace {
             Some(_) => id_in_container(host_id).ok_or(Errno::EINVAL),
             None => Ok(host_id),
         };
-        let groups = self.groups.iter().map(|group| own(*group).map(Gid::from_raw));
+        let groups = self.groups.iter().map(|group| local_id(*group).map(Gid::from_raw));
         let groups = groups.collect::<Result<Vec<_>, _>>();
-        groups.and_then(|groups| setgroups(&groups)).map_err(at(Step::Groups))?;
-        let gid = own(self.gid).map(Gid::from_raw);
-        gid.and_then(|gid| setresgid(gid, gid, gid)).map_err(at(Step::Gid))?;
-        let uid = own(self.uid).map(Uid::from_raw);
-        uid.and_then(|uid| setresuid(uid, uid, uid)).map_err(at(Step::Uid))
+        groups.and_then(|groups| setgroups(&groups)).map_err(failed_at(Step::Groups))?;
+        let gid = local_id(self.gid).map(Gid::from_raw);
+        gid.and_then(|gid| setresgid(gid, gid, gid)).map_err(failed_at(Step::Gid))?;
+        let uid = local_id(self.uid).map(Uid::from_raw);
+        uid.and_then(|uid| setresuid(uid, uid, uid)).map_err(failed_at(Step::Uid))
     }
 }

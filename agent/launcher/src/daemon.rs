@@ -71,7 +71,7 @@ pub struct ResumeConfig {
     /// Descriptor number of the inherited memfd in which the previous binary saved the launcher's state.
     pub state: RawFd,
     /// Reason for the rollback, if the new binary rejected the state and executed the old binary again.
-    pub refused: Option<String>,
+    pub rollback_reason: Option<String>,
 }
 
 /// Runs the launcher. With `config.foreground`, returns after a shutdown request. Otherwise forks a daemon, and returns
@@ -88,7 +88,7 @@ pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
         join().map_err(|source| ServeError::Cgroup { path: path.clone(), source })?;
     }
     let log = open_log(&config)?;
-    let init = init()?;
+    let init = init_memfd()?;
     let listen = |source| ServeError::Listen { path: config.socket.clone(), source };
     match std::fs::remove_file(&config.socket) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(listen(error)),
@@ -120,7 +120,7 @@ pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
             1
         }
     };
-    fork(Parent::This, CloneFlags::empty(), KeptFds::all(), child)
+    fork(Parent::Caller, CloneFlags::empty(), KeptFds::all(), child)
         .map(|_| ())
         .map_err(ServeError::Daemon)
 }
@@ -138,19 +138,19 @@ pub fn resume(config: ResumeConfig) -> Result<(), ServeError> {
     let missing = || wrap(io::Error::other("the file descriptor that --resume names is not open"));
     let state = inherited.remove(&config.state).map(File::from).ok_or_else(missing)?;
     let bytes = read_all(&state).map_err(wrap)?;
-    let taken = init()
+    let resumed = init_memfd()
         .map_err(|error| Chain(&error).to_string())
         .and_then(|init| Server::resume(config.socket.clone(), init, &bytes, &mut inherited));
-    match taken {
+    match resumed {
         Ok((mut server, requester)) => {
             // Close the remaining descriptors of the previous binary.
             drop((state, inherited));
-            server.resumed(requester, config.refused).map_err(ServeError::Events)?;
+            server.finish_upgrade(requester, config.rollback_reason).map_err(ServeError::Events)?;
             server.run().map_err(ServeError::Events)
         }
         // This binary was started by a rollback and cannot restore the state either. Give up, because rolling back
         // again would loop forever.
-        Err(reason) if config.refused.is_some() => {
+        Err(reason) if config.rollback_reason.is_some() => {
             let source = io::Error::other(reason);
             Err(ServeError::Resume {
                 reason: "could not restore the state after a rollback".to_owned(),
@@ -165,7 +165,7 @@ pub fn resume(config: ResumeConfig) -> Result<(), ServeError> {
     }
 }
 
-fn init() -> Result<std::os::fd::OwnedFd, ServeError> {
+fn init_memfd() -> Result<std::os::fd::OwnedFd, ServeError> {
     executable_memfd(protocol::INIT_NAME, INIT).map_err(ServeError::Init)
 }
 

@@ -16,7 +16,7 @@ use crate::context::CommandContext;
 use crate::credentials::Credentials;
 use crate::failure::{Failure, Report, parse_report};
 use crate::features::Features;
-use crate::launch::{check_environment, check_ids, text, texts};
+use crate::launch::{c_string, c_strings, check_environment, check_ids};
 use crate::protocol::{self, CHECK_NAME};
 use crate::wire::{Call, ENTER_DESCRIPTORS, EnterCall, MAX_CGROUPS};
 
@@ -59,10 +59,10 @@ pub enum RunAs {
 /// Creates a socket pair: the caller's non-blocking end, and the end for [`EnterSpec::report`].
 pub fn check_socket() -> std::io::Result<(OwnedFd, OwnedFd)> {
     let flags = SockFlag::SOCK_CLOEXEC;
-    let (own, report) = socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
+    let (caller_end, report) = socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
     let nonblocking = nix::fcntl::FcntlArg::F_SETFL(nix::fcntl::OFlag::O_NONBLOCK);
-    nix::fcntl::fcntl(&own, nonblocking)?;
-    Ok((own, report))
+    nix::fcntl::fcntl(&caller_end, nonblocking)?;
+    Ok((caller_end, report))
 }
 
 /// Progress of a command that entered a container. Its parent process, `mezzo-check`, sends these reports over a
@@ -207,11 +207,11 @@ impl EnterPlan {
         let [pidfd, stdin, report] = fixed.map_err(|_| {
             "the request to run a command in a container has too few file descriptors".to_owned()
         })?;
-        let mut arguments = vec![CHECK_NAME.to_owned(), text("the program", call.program)?];
-        arguments.extend(texts("an argument", call.arguments)?);
+        let mut arguments = vec![CHECK_NAME.to_owned(), c_string("the program", call.program)?];
+        arguments.extend(c_strings("an argument", call.arguments)?);
         Ok(EnterPlan {
             arguments,
-            environment: texts("the environment", call.environment)?,
+            environment: c_strings("the environment", call.environment)?,
             base_environment: BaseEnvironment::Empty,
             uid: call.uid,
             gid: call.gid,
@@ -222,9 +222,9 @@ impl EnterPlan {
             user_namespace: call.user_namespace,
             rlimits: call.rlimits,
             ambient_capabilities: call.ambient_capabilities,
-            directory: text("the working directory", call.directory)?,
-            working_directory: text("the working directory", call.working_directory)?,
-            output: text("the output", call.output)?,
+            directory: c_string("the working directory", call.directory)?,
+            working_directory: c_string("the working directory", call.working_directory)?,
+            output: c_string("the output", call.output)?,
             pidfd,
             stdin,
             report,
@@ -253,10 +253,12 @@ impl EnterPlan {
     }
 }
 
-/// Merges `inherited`, in the format of `/proc/PID/environ`, with the variables in `own`, which take precedence.
-pub(crate) fn merge_environments(inherited: &[u8], own: &[CString]) -> Vec<CString> {
+/// Merges `inherited`, in the format of `/proc/PID/environ`, with the variables in `overrides`, which take
+/// precedence.
+pub(crate) fn merge_environments(inherited: &[u8], overrides: &[CString]) -> Vec<CString> {
     let inherited = inherited.split(|&byte| byte == 0).filter(|entry| !entry.is_empty());
-    let all = inherited.chain(own.iter().map(CString::as_bytes)).map(<[u8]>::to_vec).collect();
+    let all =
+        inherited.chain(overrides.iter().map(CString::as_bytes)).map(<[u8]>::to_vec).collect();
     last_of_each_name(all).into_iter().filter_map(|entry| CString::new(entry).ok()).collect()
 }
 

@@ -198,8 +198,8 @@ mod tests {
     fn records_round_trip() {
         for step in Step::ALL {
             let failure = Failure { step, index: 3, errno: 13, status: None };
-            let read = parse_report(&failure_record(&failure));
-            assert_eq!(read, Some(Report::Failed(failure)));
+            let parsed = parse_report(&failure_record(&failure));
+            assert_eq!(parsed, Some(Report::Failed(failure)));
         }
         let started = protocol::record(protocol::KIND_STARTED, 0, 0, 0);
         assert_eq!(parse_report(&started), Some(Report::Started));

@@ -55,7 +55,10 @@ impl Features {
             (Features::SECRETS, !spec.secrets.is_empty()),
             (Features::SYSTEM_CALLS, !spec.system_calls.is_empty()),
             (Features::SHARED_MEMORY, spec.ipc_namespace && spec.mount_namespace),
-            (Features::VOLUMES, confinement.is_some_and(|of| !of.volumes.is_empty())),
+            (
+                Features::VOLUMES,
+                confinement.is_some_and(|confinement| !confinement.volumes.is_empty()),
+            ),
             (Features::NO_NEW_PRIVILEGES, spec.no_new_privileges()),
             (Features::LATE_LIMIT, !spec.late_limit.is_empty()),
             (Features::PAUSE, spec.pause),

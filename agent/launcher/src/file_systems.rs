@@ -45,18 +45,18 @@ pub(crate) fn set_up(plan: &ExecPlan) -> Result<(), Failure> {
         }
         mount_shared_memory(spec)?;
         if let Some(confinement) = confinement {
-            confinement.apply().map_err(at(Step::Confinement))?;
+            confinement.apply().map_err(failed_at(Step::Confinement))?;
         }
         return attach_volumes();
     };
-    let new_root =
-        NewRoot::open(rootfs, &mut overlays, !spec.ipc_namespace).map_err(at(Step::Image))?;
-    new_root.enter(plan.devices.as_ref(), owners).map_err(at(Step::Rootfs))?;
+    let new_root = NewRoot::open(rootfs, &mut overlays, !spec.ipc_namespace)
+        .map_err(failed_at(Step::Image))?;
+    new_root.enter(plan.devices.as_ref(), owners).map_err(failed_at(Step::Rootfs))?;
     mount_shared_memory(spec)?;
     attach_volumes()?;
     mount_proc()?;
     if !rootfs.privileged {
-        protect_proc().map_err(at(Step::Confinement))?;
+        protect_proc().map_err(failed_at(Step::Confinement))?;
     }
     new_root
         .enter_working_directory(owners)
@@ -100,6 +100,6 @@ fn print_error(plan: &ExecPlan, message: impl Display) {
     let _ = write(stderr, format!("mezzo: {message}\n").as_bytes());
 }
 
-fn at(step: Step) -> impl Fn(io::Error) -> Failure {
+fn failed_at(step: Step) -> impl Fn(io::Error) -> Failure {
     move |error| Failure::new(step, errno_of(&error))
 }

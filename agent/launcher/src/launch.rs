@@ -47,9 +47,9 @@ impl ExecPlan {
         check_exit_file(&files.exit_file)?;
         let init_name = if spec.terminal { TERMINAL_NAME } else { INIT_NAME };
         let mut arguments =
-            vec![init_name.to_owned(), text("the program", take(&mut spec.program))?];
-        arguments.extend(texts("an argument", take(&mut spec.arguments))?);
-        let environment = texts("the environment", take(&mut spec.environment))?;
+            vec![init_name.to_owned(), c_string("the program", take(&mut spec.program))?];
+        arguments.extend(c_strings("an argument", take(&mut spec.arguments))?);
+        let environment = c_strings("the environment", take(&mut spec.environment))?;
         let confinement = spec.confinement.as_ref().filter(|_| spec.rootfs.is_none());
         let confinement = confinement.map(ConfinementPlan::new).transpose()?;
         Ok(ExecPlan { spec, files, arguments, environment, confinement, devices: None })
@@ -158,15 +158,15 @@ pub(crate) fn check_environment(environment: &[Vec<u8>]) -> Result<(), String> {
     Ok(())
 }
 
-pub(crate) fn texts(what: &str, all: Vec<Vec<u8>>) -> Result<Vec<CString>, String> {
-    all.into_iter().map(|bytes| text(what, bytes)).collect()
+pub(crate) fn c_strings(description: &str, values: Vec<Vec<u8>>) -> Result<Vec<CString>, String> {
+    values.into_iter().map(|bytes| c_string(description, bytes)).collect()
 }
 
-pub(crate) fn text(what: &str, bytes: Vec<u8>) -> Result<CString, String> {
+pub(crate) fn c_string(description: &str, bytes: Vec<u8>) -> Result<CString, String> {
     CString::new(bytes).map_err(|error| {
         let position = error.nul_position();
-        let shown = String::from_utf8_lossy(&error.into_vec()).into_owned();
-        format!("{what} {shown:?} has a zero byte at {position}")
+        let text = String::from_utf8_lossy(&error.into_vec()).into_owned();
+        format!("{description} {text:?} has a zero byte at {position}")
     })
 }
 

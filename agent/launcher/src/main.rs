@@ -39,14 +39,14 @@ fn main() -> ExitCode {
         eprintln!("mezzo-launcher: {problem}");
         return ExitCode::from(EXIT_USAGE);
     }
-    let order = match parse(arguments) {
-        Ok(order) => order,
+    let command = match parse(arguments) {
+        Ok(command) => command,
         Err(message) => {
             eprintln!("mezzo-launcher: {message}\n\n{USAGE}");
             return ExitCode::from(EXIT_USAGE);
         }
     };
-    match order.carry_out() {
+    match command.run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let mut line = format!("mezzo-launcher: {error}");
@@ -67,7 +67,7 @@ enum Command {
 }
 
 impl Command {
-    fn carry_out(self) -> Result<(), ServeError> {
+    fn run(self) -> Result<(), ServeError> {
         match self {
             Command::Serve(config) => serve(config),
             Command::Resume(config) => resume(config),
@@ -77,13 +77,13 @@ impl Command {
 
 fn parse(arguments: Vec<OsString>) -> Result<Command, String> {
     let (mut socket, mut log, mut cgroup_procs, mut foreground) = (None, None, Vec::new(), false);
-    let (mut state, mut refused) = (None, None);
+    let (mut state, mut rollback_reason) = (None, None);
     let mut arguments = arguments.into_iter();
     while let Some(argument) = arguments.next() {
         let name = argument.to_string_lossy().into_owned();
-        let mut value = |what: &str| {
+        let mut value = |expected: &str| {
             let value = arguments.next().filter(|value| !value.is_empty());
-            value.ok_or_else(|| format!("{name} needs {what} after it"))
+            value.ok_or_else(|| format!("{name} needs {expected} after it"))
         };
         match name.as_str() {
             "--socket" => socket = Some(PathBuf::from(value("a path")?)),
@@ -95,7 +95,9 @@ fn parse(arguments: Vec<OsString>) -> Result<Command, String> {
                 let number = number.to_str().and_then(|number| number.parse().ok());
                 state = Some(number.ok_or("--resume needs the number of a descriptor")?);
             }
-            "--refused" => refused = Some(value("a reason")?.to_string_lossy().into_owned()),
+            "--refused" => {
+                rollback_reason = Some(value("a reason")?.to_string_lossy().into_owned())
+            }
             _ => return Err(format!("unknown option {name}")),
         }
     }
@@ -104,7 +106,7 @@ fn parse(arguments: Vec<OsString>) -> Result<Command, String> {
         return Err(format!("--socket {socket:?} must be an absolute path"));
     }
     Ok(match state {
-        Some(state) => Command::Resume(ResumeConfig { socket, state, refused }),
+        Some(state) => Command::Resume(ResumeConfig { socket, state, rollback_reason }),
         None => Command::Serve(ServerConfig { socket, log, cgroup_procs, foreground }),
     })
 }

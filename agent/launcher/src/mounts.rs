@@ -75,8 +75,8 @@ impl<'a> OpenMount<'a> {
         let source = match &mount.source {
             None | Some(MountSource::Tmpfs(_)) => return Ok(OpenMount { mount, source: None }),
             Some(MountSource::Device(node)) => {
-                let node = copy_of(path(node))?;
-                return match kind(&node)? {
+                let node = copy_mounts_at(path(node))?;
+                return match file_type(&node)? {
                     SFlag::S_IFCHR | SFlag::S_IFBLK => Ok(OpenMount { mount, source: Some(node) }),
                     _ => Err(Errno::ENODEV.into()),
                 };
@@ -84,9 +84,9 @@ impl<'a> OpenMount<'a> {
             Some(MountSource::Path(source)) if path(source).is_relative() => {
                 copy_mount(open_or_create(path(source), true, owners)?.as_fd())?
             }
-            Some(MountSource::Path(source)) => copy_of(path(source))?,
+            Some(MountSource::Path(source)) => copy_mounts_at(path(source))?,
             Some(MountSource::IdMappedPath(source)) => {
-                let copy = copy_of(path(source))?;
+                let copy = copy_mounts_at(path(source))?;
                 match user_namespace.map(|namespace| map_ids(copy.as_fd(), namespace)) {
                     // On `EINVAL`, use the mount without id mapping: NFS and some other file systems do not support
                     // id-mapped mounts.
@@ -116,7 +116,7 @@ impl<'a> OpenMount<'a> {
     /// it, because a relative target is resolved there.
     pub fn attach(&self, owners: Owners) -> io::Result<()> {
         if let Some(source) = &self.source {
-            let is_directory = kind(source)? == SFlag::S_IFDIR;
+            let is_directory = file_type(source)? == SFlag::S_IFDIR;
             let target = self.open_target(is_directory, owners)?;
             return attach_mount_at(source.as_fd(), target.as_fd());
         }
@@ -151,7 +151,7 @@ fn mount_tmpfs_at(target: &OwnedFd, options: &str) -> io::Result<()> {
 }
 
 /// Returns a detached copy of the mounts at and below `source`.
-pub(crate) fn copy_of(source: &Path) -> io::Result<OwnedFd> {
+pub(crate) fn copy_mounts_at(source: &Path) -> io::Result<OwnedFd> {
     copy_mount(open_without_links(source)?.as_fd())
 }
 
@@ -247,7 +247,7 @@ fn as_user((uid, gid): (u32, u32), change: impl Fn() -> Result<(), Errno>) -> Re
     changed
 }
 
-fn kind(file: &OwnedFd) -> Result<SFlag, Errno> {
+fn file_type(file: &OwnedFd) -> Result<SFlag, Errno> {
     Ok(SFlag::from_bits_truncate(fstat(file)?.st_mode) & SFlag::S_IFMT)
 }
 

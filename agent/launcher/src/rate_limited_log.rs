@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::log::log_line;
 
 /// Minimum time between two lines.
-const PAUSE: Duration = Duration::from_secs(10);
+const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Time of the last line, and the number of lines suppressed since then.
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ impl RateLimitedLog {
     /// Returns `None` if a line must be suppressed at `now`. Otherwise returns the number of lines suppressed since the
     /// last written line.
     fn admit(&mut self, now: Instant) -> Option<u64> {
-        if self.last.is_some_and(|last| now.saturating_duration_since(last) < PAUSE) {
+        if self.last.is_some_and(|last| now.saturating_duration_since(last) < INTERVAL) {
             self.suppressed += 1;
             return None;
         }
@@ -48,9 +48,9 @@ mod tests {
         let begin = Instant::now();
         assert_eq!(rate_limited_log.admit(begin), Some(0));
         for _ in 0..1000 {
-            assert_eq!(rate_limited_log.admit(begin + PAUSE / 2), None);
+            assert_eq!(rate_limited_log.admit(begin + INTERVAL / 2), None);
         }
-        assert_eq!(rate_limited_log.admit(begin + PAUSE), Some(1000));
-        assert_eq!(rate_limited_log.admit(begin + 3 * PAUSE), Some(0));
+        assert_eq!(rate_limited_log.admit(begin + INTERVAL), Some(1000));
+        assert_eq!(rate_limited_log.admit(begin + 3 * INTERVAL), Some(0));
     }
 }

@@ -16,7 +16,7 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::stat::{fstatat, stat};
 use nix::unistd::{chdir, chroot, fchdir, pivot_root};
 
-use crate::mounts::{Owners, copy_of, open_or_create, path};
+use crate::mounts::{Owners, copy_mounts_at, open_or_create, path};
 use crate::overlay::Overlays;
 use crate::terminals::mount_terminals;
 
@@ -43,13 +43,14 @@ impl<'a> NewRoot<'a> {
         overlays: &mut Overlays<'_>,
         shares_ipc: bool,
     ) -> io::Result<Self> {
-        let copy_if =
-            |is_wanted: bool, source| is_wanted.then(|| copy_of(Path::new(source))).transpose();
+        let copy_if = |is_wanted: bool, source| {
+            is_wanted.then(|| copy_mounts_at(Path::new(source))).transpose()
+        };
         let new = NewRoot {
             spec,
             root: overlays.mount(&spec.overlay)?,
-            sandbox: copy_of(Path::new("."))?,
-            cgroups: copy_of(Path::new("/sys/fs/cgroup"))?,
+            sandbox: copy_mounts_at(Path::new("."))?,
+            cgroups: copy_mounts_at(Path::new("/sys/fs/cgroup"))?,
             host_devices: copy_if(spec.privileged, "/dev")?,
             host_shared_memory: copy_if(shares_ipc, "/dev/shm")?,
         };

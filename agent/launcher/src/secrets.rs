@@ -17,33 +17,33 @@ pub const SECRETS: &str = ".secrets";
 
 /// Mounts a ramfs at `.secrets` in the working directory, and writes the secrets to it so that only the given user can
 /// read them. A ramfs is never swapped to disk, and disappears with the mount namespace.
-pub(crate) fn put(secrets: &[Vec<u8>], uid: u32, gid: u32) -> io::Result<()> {
+pub(crate) fn mount_secrets(secrets: &[Vec<u8>], uid: u32, gid: u32) -> io::Result<()> {
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     // Name the mount point by its descriptor instead of its path, because the task's user could replace the path with a
     // symbolic link.
-    let below = directory()?;
+    let mount_point = directory()?;
     mount(
         Some("secrets"),
-        descriptor_path(&below).as_str(),
+        descriptor_path(&mount_point).as_str(),
         Some("ramfs"),
         flags,
         Some("mode=0500"),
     )?;
-    let inside = directory()?;
-    let endpoint = PathBuf::from(descriptor_path(&inside));
+    let ramfs_root = directory()?;
+    let ramfs_path = PathBuf::from(descriptor_path(&ramfs_root));
     for (number, secret) in secrets.iter().enumerate() {
         let file = OpenOptions::new()
             .write(true)
             .create_new(true)
             .mode(0o400)
-            .open(endpoint.join(number.to_string()));
+            .open(ramfs_path.join(number.to_string()));
         let mut file: File = file?;
         file.write_all(secret)?;
         fchown(&file, Some(uid), Some(gid))?;
     }
-    fchown(&inside, Some(uid), Some(gid))?;
+    fchown(&ramfs_root, Some(uid), Some(gid))?;
     let flags = flags | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY;
-    Ok(mount(None::<&str>, &endpoint, None::<&str>, flags, None::<&str>)?)
+    Ok(mount(None::<&str>, &ramfs_path, None::<&str>, flags, None::<&str>)?)
 }
 
 fn directory() -> io::Result<OwnedFd> {

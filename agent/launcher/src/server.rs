@@ -56,7 +56,7 @@ const REAPS_PER_TURN: usize = 16;
 
 /// Maximum number of containers in one packet of a `List` reply. Their records always fit into a packet, because a
 /// container id has at most 255 bytes.
-const LISTING_PART: usize = 64;
+const CONTAINERS_PER_PACKET: usize = 64;
 
 /// Maximum length of a refusal message in bytes.
 const MAX_REFUSAL: usize = 1024;
@@ -122,11 +122,11 @@ pub(crate) struct Server {
     table: Table,
     buffer: Vec<u8>,
     /// Length of the current request, which is at the start of `buffer`.
-    asked: usize,
+    request_length: usize,
     rate_limited_log: RateLimitedLog,
     /// Accepting is paused because the process ran out of descriptors.
-    pausing: bool,
-    ending: bool,
+    accept_paused: bool,
+    shutting_down: bool,
 }
 
 /// The epoll instance and the signalfd.
@@ -165,10 +165,10 @@ impl Server {
             port: None,
             table: Table::default(),
             buffer: vec![0; PACKET_BUFFER],
-            asked: 0,
+            request_length: 0,
             rate_limited_log: RateLimitedLog::default(),
-            pausing: false,
-            ending: false,
+            accept_paused: false,
+            shutting_down: false,
         })
     }
 
@@ -192,20 +192,20 @@ impl Server {
 
     fn event_loop(&mut self) -> io::Result<()> {
         let mut events = [EpollEvent::empty(); EVENTS_PER_TURN];
-        while !self.ending {
+        while !self.shutting_down {
             let count = match self.watch.epoll.wait(&mut events, self.accepting_timeout()) {
                 Ok(count) => count,
                 Err(Errno::EINTR) => continue,
                 Err(errno) => return Err(errno.into()),
             };
-            self.accept_again();
+            self.resume_accepting();
             for event in events.iter().take(count) {
                 match event.data() {
                     LISTENER => self.accept(),
-                    SIGNALS => self.signalled()?,
-                    // An earlier event of this batch may have closed the token's descriptor. `ready` then ignores the
-                    // token, which cannot refer to another descriptor because tokens are never reused.
-                    token => self.ready(token, event.events())?,
+                    SIGNALS => self.handle_signals()?,
+                    // An earlier event of this batch may have closed the token's descriptor. `handle_ready` then
+                    // ignores the token, which cannot refer to another descriptor because tokens are never reused.
+                    token => self.handle_ready(token, event.events())?,
                 }
             }
         }
@@ -223,16 +223,16 @@ impl Server {
         token
     }
 
-    fn signalled(&mut self) -> io::Result<()> {
+    fn handle_signals(&mut self) -> io::Result<()> {
         while let Some(info) = self.watch.signals.read_signal()? {
             let signal = i32::try_from(info.ssi_signo).map(Signal::try_from);
             if matches!(signal, Ok(Ok(Signal::SIGTERM | Signal::SIGINT))) {
-                if self.table.live() == 0 {
-                    self.ending = true;
+                if self.table.live_count() == 0 {
+                    self.shutting_down = true;
                 } else {
                     log_line(format_args!(
                         "ignoring a termination signal: {} containers are running",
-                        self.table.live()
+                        self.table.live_count()
                     ));
                 }
             }
@@ -266,7 +266,7 @@ impl Server {
         Ok(kill(Pid::this(), Signal::SIGCHLD)?)
     }
 
-    fn ready(&mut self, token: u64, events: EpollFlags) -> io::Result<()> {
+    fn handle_ready(&mut self, token: u64, events: EpollFlags) -> io::Result<()> {
         match self.sources.get(&token) {
             None => {}
             Some(Source::Launching { .. }) => self.read_status(token),
@@ -304,15 +304,15 @@ impl Server {
         }
     }
 
-    fn read_requests(&mut self, token: u64, most: usize) {
-        for _ in 0..most {
+    fn read_requests(&mut self, token: u64, max_requests: usize) {
+        for _ in 0..max_requests {
             let Some(Source::Connection(connection)) = self.sources.get(&token) else { return };
             let received = receive_whole(connection.as_fd(), &mut self.buffer, false);
-            let read = received.and_then(|(packet, descriptors)| {
-                self.asked = packet.len();
+            let parsed = received.and_then(|(packet, descriptors)| {
+                self.request_length = packet.len();
                 parse_packet::<Request>(packet, descriptors)
             });
-            let (request, descriptors) = match read {
+            let (request, descriptors) = match parsed {
                 Ok(Some(received)) => received,
                 Ok(None) => return self.close(token),
                 Err(ReceiveError::Socket(error)) if error.kind() == io::ErrorKind::WouldBlock => {
@@ -362,9 +362,9 @@ impl Server {
                 }
             },
             Some(Call::Kill(call)) => self.signal(&call.container, Signal::SIGKILL),
-            Some(Call::Shutdown(_)) => match self.table.live() {
+            Some(Call::Shutdown(_)) => match self.table.live_count() {
                 0 => {
-                    self.ending = true;
+                    self.shutting_down = true;
                     done
                 }
                 live => {
@@ -411,17 +411,17 @@ impl Server {
         let mut keep = plan.descriptors();
         keep.push(self.child_context.init.as_fd());
         let child = || child::enter(&plan, &self.child_context);
-        match fork(Parent::This, CloneFlags::empty(), KeptFds::only(&keep), child) {
+        match fork(Parent::Caller, CloneFlags::empty(), KeptFds::only(&keep), child) {
             Ok(pid) => CallReply::Done { pid },
             Err(error) => {
-                let what = "create a process that enters the container".to_owned();
-                failed(errno_of(&error), what)
+                let action = "create a process that enters the container".to_owned();
+                failed(errno_of(&error), action)
             }
         }
     }
 
     fn launch(&mut self, call: ProcessSpec, descriptors: Vec<OwnedFd>) -> CallReply {
-        let bounds = ZygoteConfinement::of(&call);
+        let confinement = ZygoteConfinement::of(&call);
         let mut plan = match ExecPlan::new(call, descriptors) {
             Ok(plan) => plan,
             Err(message) => return CallReply::from((RefusalCode::Invalid, message)),
@@ -432,9 +432,9 @@ impl Server {
         // Check the limit of open files. The launcher holds each container's exit file open, and also its status pipe
         // until the command has started.
         let (_, files) = self.child_context.open_files;
-        let held = self.table.live() + self.launching.len();
+        let held = self.table.live_count() + self.launching.len();
         if held as u64 + RESERVED_FILES >= files {
-            let live = self.table.live();
+            let live = self.table.live_count();
             let message = format!(
                 "the launcher has reached its limit of {files} open files with {live} running \
                  containers; raise the limit of open files (LimitNOFILE) and restart the launcher"
@@ -459,7 +459,7 @@ impl Server {
             return failed(errno, "add the container's status pipe to epoll".to_owned());
         }
         mezzo_fault_points::hit!("launcher.launch.forking");
-        let pid = match self.start(&plan, bounds, writer.as_fd()) {
+        let pid = match self.start(&plan, confinement, writer.as_fd()) {
             Ok(pid) => pid,
             Err(refused) => {
                 self.unwatch(reader.as_fd());
@@ -488,26 +488,26 @@ impl Server {
         CallReply::Done { pid }
     }
 
-    /// Forks the first process of a container. `bounds` holds the container's capabilities and seccomp filter if it may
-    /// be forked from the zygote, a helper process that has both applied already.
+    /// Forks the first process of a container. `confinement` holds the container's capabilities and seccomp
+    /// filter if it may be forked from the zygote, a helper process that has both applied already.
     fn start(
         &mut self,
         plan: &ExecPlan,
-        bounds: Option<ZygoteConfinement>,
+        confinement: Option<ZygoteConfinement>,
         status: BorrowedFd<'_>,
     ) -> Result<i32, CallReply> {
-        let cannot = |errno| failed(errno, "create the process and its namespaces".to_owned());
-        let request = self.buffer.get(..self.asked).unwrap_or_default();
-        if let Some(bounds) = bounds.filter(|_| is_inline(request)) {
-            if !self.zygote.as_ref().is_some_and(|zygote| zygote.has(&bounds)) {
+        let fork_failed = |errno| failed(errno, "create the process and its namespaces".to_owned());
+        let request = self.buffer.get(..self.request_length).unwrap_or_default();
+        if let Some(confinement) = confinement.filter(|_| is_inline(request)) {
+            if !self.zygote.as_ref().is_some_and(|zygote| zygote.has_confinement(&confinement)) {
                 // If the zygote fails to start, the launcher forks the container directly. That child then applies the
                 // capabilities and the seccomp filter itself, and reports any error.
-                self.zygote = Zygote::start(bounds, &self.child_context).ok();
+                self.zygote = Zygote::start(confinement, &self.child_context).ok();
             }
             let zygote = self.zygote.as_ref();
             match zygote.map(|zygote| zygote.launch(request, plan.descriptors(), status)) {
                 Some(Ok(pid)) => return Ok(pid),
-                Some(Err(ZygoteError::Failed(errno))) => return Err(cannot(errno)),
+                Some(Err(ZygoteError::Failed(errno))) => return Err(fork_failed(errno)),
                 Some(Err(ZygoteError::Unknown)) => {
                     self.zygote = None;
                     let message = "mezzo-zygote, the launcher's process that forks containers, \
@@ -518,7 +518,8 @@ impl Server {
                 None => {}
             }
         }
-        child::start(plan, &self.child_context, status).map_err(|error| cannot(errno_of(&error)))
+        child::start(plan, &self.child_context, status)
+            .map_err(|error| fork_failed(errno_of(&error)))
     }
 
     fn reply(&mut self, token: u64, sequence: u64, answer: CallReply) {
@@ -543,7 +544,7 @@ impl Server {
             }
             CallReply::Listing => {
                 let records: Vec<Record> = self.table.containers().map(Record::from).collect();
-                for part in records.chunks(LISTING_PART) {
+                for part in records.chunks(CONTAINERS_PER_PACKET) {
                     let containers = part.to_vec();
                     self.send(token, Body::Listing(Listing { sequence, containers, last: false }));
                 }
@@ -591,8 +592,11 @@ impl Server {
             return self.close(token);
         }
         let Some(Source::Connection(connection)) = self.sources.get(&token) else { return };
-        let writable =
-            if connection.is_waiting() { EpollFlags::EPOLLOUT } else { EpollFlags::empty() };
+        let writable = if connection.has_queued_packets() {
+            EpollFlags::EPOLLOUT
+        } else {
+            EpollFlags::empty()
+        };
         let mut interest = EpollEvent::new(EpollFlags::EPOLLIN | writable, token);
         if let Err(errno) = self.watch.epoll.modify(connection, &mut interest) {
             log_line(format_args!("closed a connection: epoll_ctl failed: {errno}"));
@@ -627,7 +631,7 @@ fn shortened(mut message: String) -> String {
     message
 }
 
-fn failed(errno: Errno, what: String) -> CallReply {
-    let message = format!("cannot {what}: {}", errno.desc());
+fn failed(errno: Errno, action: String) -> CallReply {
+    let message = format!("cannot {action}: {}", errno.desc());
     CallReply::Refused { code: RefusalCode::Failed, errno: errno as i32, message }
 }

@@ -99,7 +99,7 @@ impl Launcher {
     }
 
     /// Returns the launcher's path next to `program`, where builds and packages install it.
-    pub fn beside(program: &Path) -> PathBuf {
+    pub fn path_next_to(program: &Path) -> PathBuf {
         program.with_file_name("mezzo-launcher")
     }
 }

@@ -23,10 +23,11 @@ pub const MAX_ENDED: usize = 4_096;
 /// a container's checks. The limit is needed because frameworks choose the environments, and no task is charged for
 /// this memory. Beyond the limit, a context is stored without its environment, which each check then reads from the
 /// container's first process.
-const MAX_CONTEXTS: usize = 128 * 1024 * 1024;
+const MAX_CONTEXT_BYTES: usize = 128 * 1024 * 1024;
 
-/// Size limit in bytes for each new command context once [`MAX_CONTEXTS`] is reached. The environment and the seccomp
-/// filter do not count. A larger context is not stored, so the agent must send it with each health check.
+/// Size limit in bytes for each new command context once [`MAX_CONTEXT_BYTES`] is reached. The environment
+/// and the seccomp filter do not count. A larger context is not stored, so the agent must send it with each
+/// health check.
 const MAX_SMALL_CONTEXT: usize = 8 * 1024;
 
 /// State that only a live container has.
@@ -43,7 +44,7 @@ struct Entry {
     container: Container,
     live: Option<LiveState>,
     /// Sequence number that orders ended containers.
-    ended: u64,
+    end_sequence: u64,
 }
 
 #[derive(Debug, Default)]
@@ -51,9 +52,9 @@ pub(crate) struct Table {
     entries: BTreeMap<String, Entry>,
     by_pid: HashMap<i32, String>,
     by_end: BTreeMap<u64, String>,
-    ends: u64,
+    last_end_sequence: u64,
     /// Total size in bytes of all stored command contexts.
-    contexts: usize,
+    context_bytes: usize,
     /// The seccomp filter of the latest launch. Later containers with an equal filter share this buffer.
     filter: Bytes,
 }
@@ -94,14 +95,14 @@ impl Table {
         failure: Option<Failure>,
         context: Option<CommandContext>,
     ) {
-        let context = context.and_then(|context| self.remember(context));
+        let context = context.and_then(|context| self.admit_context(context));
         let live = Some(LiveState { exit_file: exit_file.into(), context, failure });
         self.by_pid.insert(container.pid, container.id.clone());
-        self.entries.insert(container.id.clone(), Entry { container, live, ended: 0 });
+        self.entries.insert(container.id.clone(), Entry { container, live, end_sequence: 0 });
     }
 
-    fn remember(&mut self, mut context: CommandContext) -> Option<CommandContext> {
-        if self.contexts + context.size() > MAX_CONTEXTS {
+    fn admit_context(&mut self, mut context: CommandContext) -> Option<CommandContext> {
+        if self.context_bytes + context.size() > MAX_CONTEXT_BYTES {
             // The memory limit for contexts is reached. Drop the environment, but keep the user and the restrictions.
             // Otherwise containers with large environments could use up the limit, and so weaken the isolation of other
             // containers' health checks. The size check below excludes the seccomp filter, because filters come from
@@ -111,7 +112,7 @@ impl Table {
                 return None;
             }
         }
-        self.contexts += context.size();
+        self.context_bytes += context.size();
         if context.system_calls == self.filter {
             context.system_calls = self.filter.clone();
         } else {
@@ -163,7 +164,7 @@ impl Table {
         let id = self.by_pid.remove(&pid)?;
         let entry = self.entries.get_mut(&id)?;
         let live = entry.live.take()?;
-        self.contexts -= live.context.as_ref().map_or(0, CommandContext::size);
+        self.context_bytes -= live.context.as_ref().map_or(0, CommandContext::size);
         entry.container.state = match (entry.container.state, live.failure) {
             (ContainerState::Launching, Some(failure)) => ContainerState::Failed(failure),
             (ContainerState::Launching, None) => ContainerState::Failed(Failure {
@@ -178,9 +179,9 @@ impl Table {
                 Ok(None) | Err(_) => ContainerState::Exited { status, recorded: false },
             },
         };
-        self.ends += 1;
-        entry.ended = self.ends;
-        self.by_end.insert(self.ends, id.clone());
+        self.last_end_sequence += 1;
+        entry.end_sequence = self.last_end_sequence;
+        self.by_end.insert(self.last_end_sequence, id.clone());
         if self.by_end.len() > MAX_ENDED
             && let Some((_, oldest)) = self.by_end.pop_first()
         {
@@ -196,7 +197,7 @@ impl Table {
             let message = format!("container {id:?} has not ended; kill it first");
             return Err((RefusalCode::Running, message));
         }
-        self.by_end.remove(&entry.ended);
+        self.by_end.remove(&entry.end_sequence);
         self.entries.remove(id);
         Ok(())
     }
@@ -211,7 +212,7 @@ impl Table {
         Ok(entry.container.pid)
     }
 
-    pub fn live(&self) -> usize {
+    pub fn live_count(&self) -> usize {
         self.by_pid.len()
     }
 
@@ -234,10 +235,11 @@ impl Table {
 
     /// Restores an ended container after an upgrade, as the most recently ended.
     pub fn restore_ended(&mut self, container: Container) {
-        self.ends += 1;
-        self.by_end.insert(self.ends, container.id.clone());
+        self.last_end_sequence += 1;
+        self.by_end.insert(self.last_end_sequence, container.id.clone());
         let id = container.id.clone();
-        self.entries.insert(id, Entry { container, live: None, ended: self.ends });
+        self.entries
+            .insert(id, Entry { container, live: None, end_sequence: self.last_end_sequence });
     }
 
     pub fn containers(&self) -> impl Iterator<Item = &Container> {
@@ -284,7 +286,7 @@ mod tests {
             assert_eq!(table.forget(id).expect_err("runs").0, RefusalCode::Running);
             assert_eq!(table.live_pid(id), Ok(pid));
         }
-        assert_eq!(table.live(), 2);
+        assert_eq!(table.live_count(), 2);
         table.reaped(10, 3 << 8).expect("ended");
         table.reaped(11, 9).expect("ended");
         let ended = |status, recorded| Some(ContainerState::Exited { status, recorded });
@@ -313,7 +315,7 @@ mod tests {
     #[test]
     fn keeps_small_contexts_without_environment_beyond_the_limit() {
         let mut table = Table::default();
-        insert(&mut table, "large", 10, "", MAX_CONTEXTS - 10);
+        insert(&mut table, "large", 10, "", MAX_CONTEXT_BYTES - 10);
         insert(&mut table, "small", 11, "", 10);
         insert(&mut table, "late", 12, "", 1);
         let state = ContainerState::Launching;
@@ -343,6 +345,6 @@ mod tests {
         }
         assert_eq!(table.containers().count(), MAX_ENDED);
         assert_eq!(table.containers().next().map(|c| c.id.as_str()), Some("000010"));
-        assert_eq!(table.live(), 0);
+        assert_eq!(table.live_count(), 0);
     }
 }

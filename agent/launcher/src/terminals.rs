@@ -46,7 +46,7 @@ mod tests {
             mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE).expect("private");
             mount_terminals(0).expect("the host's terminals");
             mount(Some("/dev/pts/ptmx"), "/dev/ptmx", NONE, MsFlags::MS_BIND, NONE).expect("bound");
-            let _of_host = File::open("/dev/ptmx").expect("a terminal");
+            let _host_terminal = File::open("/dev/ptmx").expect("a terminal");
 
             replace_host_terminals().expect("the container's terminals");
             let _terminal = File::open("/dev/ptmx").expect("a terminal");

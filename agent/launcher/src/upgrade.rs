@@ -26,7 +26,7 @@ pub enum Upgrade {
 #[derive(Debug, thiserror::Error)]
 pub enum UpgradeError {
     #[error("could not query the running launcher")]
-    Ask(#[source] ClientError),
+    Query(#[source] ClientError),
     #[error("could not compare the launcher binary {path:?} with the running launcher")]
     Compare { path: PathBuf, source: io::Error },
     #[error("could not run the new launcher binary {path:?}")]
@@ -35,7 +35,7 @@ pub enum UpgradeError {
         "the new launcher binary {path:?} did not report the state formats that it supports \
          (--formats): {message}"
     )]
-    Unfit { path: PathBuf, message: String },
+    NoFormats { path: PathBuf, message: String },
     #[error(
         "{path:?} cannot replace the running launcher in place: it does not support the launcher's \
          state format {format}"
@@ -53,7 +53,7 @@ impl Launcher {
     pub fn upgrade(&self, client: &LauncherClient) -> Result<Upgrade, UpgradeError> {
         let path = || self.program.clone();
         let compare = |source| UpgradeError::Compare { path: path(), source };
-        let running = client.hello().map_err(UpgradeError::Ask)?;
+        let running = client.hello().map_err(UpgradeError::Query)?;
         let program = File::open(&self.program).map_err(compare)?;
         // This opens the running binary even if it was replaced or removed on disk.
         let image = File::open(format!("/proc/{}/exe", running.pid)).map_err(compare)?;
@@ -61,14 +61,15 @@ impl Launcher {
             return Ok(Upgrade::Current);
         }
         // Ask the new binary which state formats it can read. This also proves that the binary can run on this machine.
-        let mut ask = Command::new(format!("/proc/self/fd/{}", program.as_raw_fd()));
-        ask.arg("--formats").env_clear().stdin(Stdio::null());
-        let said = ask.output().map_err(|source| UpgradeError::Run { path: path(), source })?;
-        let line = String::from_utf8_lossy(&said.stdout);
-        let Some(formats) = parse_formats(&line).filter(|_| said.status.success()) else {
-            let errors = String::from_utf8_lossy(&said.stderr);
-            let message = errors.lines().next().map_or(said.status.to_string(), str::to_owned);
-            return Err(UpgradeError::Unfit { path: path(), message });
+        let mut command = Command::new(format!("/proc/self/fd/{}", program.as_raw_fd()));
+        command.arg("--formats").env_clear().stdin(Stdio::null());
+        let output =
+            command.output().map_err(|source| UpgradeError::Run { path: path(), source })?;
+        let line = String::from_utf8_lossy(&output.stdout);
+        let Some(formats) = parse_formats(&line).filter(|_| output.status.success()) else {
+            let errors = String::from_utf8_lossy(&output.stderr);
+            let message = errors.lines().next().map_or(output.status.to_string(), str::to_owned);
+            return Err(UpgradeError::NoFormats { path: path(), message });
         };
         if !formats.contains(&running.format) {
             return Err(UpgradeError::Format { path: path(), format: running.format });
@@ -83,7 +84,7 @@ impl UpgradeError {
     pub fn is_disconnected(&self) -> bool {
         matches!(
             self,
-            UpgradeError::Ask(ClientError::Disconnected)
+            UpgradeError::Query(ClientError::Disconnected)
                 | UpgradeError::Upgrade(ClientError::Disconnected)
         )
     }
@@ -97,11 +98,11 @@ fn has_same_content(left: &File, right: &File) -> io::Result<bool> {
     let (mut left, mut right) = (left, right);
     let mut buffers = [vec![0; CHUNK], vec![0; CHUNK]];
     loop {
-        let [ours, theirs] = &mut buffers;
-        let length = left.read(ours)?;
-        let (ours, theirs) = (&ours[..length], &mut theirs[..length]);
-        right.read_exact(theirs)?;
-        if ours != theirs {
+        let [left_buffer, right_buffer] = &mut buffers;
+        let length = left.read(left_buffer)?;
+        let (left_chunk, right_chunk) = (&left_buffer[..length], &mut right_buffer[..length]);
+        right.read_exact(right_chunk)?;
+        if left_chunk != right_chunk {
             return Ok(false);
         }
         if length == 0 {

@@ -28,7 +28,7 @@ use crate::launch::ExecPlan;
 use crate::wire::{Call, Request};
 
 /// The set of all capabilities.
-const ALL: u64 = u64::MAX;
+const ALL_CAPABILITIES: u64 = u64::MAX;
 
 /// Reply timeout, so that a stopped zygote cannot block the launcher. A fork takes less than a millisecond.
 const REPLY_TIMEOUT: TimeVal = TimeVal::new(5, 0);
@@ -44,14 +44,14 @@ impl ZygoteConfinement {
     /// Returns the capabilities and the seccomp filter that the container would inherit from a zygote. Returns `None`
     /// if the container cannot be forked from a zygote.
     pub fn of(call: &ProcessSpec) -> Option<ZygoteConfinement> {
-        let is_usual = call.use_zygote && call.namespaces() == Namespaces::ALL;
-        (is_usual && !call.system_calls.is_empty()).then(|| ZygoteConfinement {
+        let is_eligible = call.use_zygote && call.namespaces() == Namespaces::ALL;
+        (is_eligible && !call.system_calls.is_empty()).then(|| ZygoteConfinement {
             capabilities: call.capabilities(),
             system_calls: call.system_calls.clone(),
         })
     }
 
-    fn keep(&self) -> io::Result<()> {
+    fn apply(&self) -> io::Result<()> {
         // Leave the launcher's session keyring now, so that containers do not inherit its keys. They cannot leave it
         // themselves, because the inherited seccomp filter blocks keyctl(2).
         join_new_session_keyring()?;
@@ -73,26 +73,31 @@ pub(crate) enum ZygoteError {
 /// Handle of the zygote. Dropping it kills the process.
 #[derive(Debug)]
 pub(crate) struct Zygote {
-    bounds: ZygoteConfinement,
+    confinement: ZygoteConfinement,
     process: PidFd,
     socket: OwnedFd,
 }
 
 impl Zygote {
-    /// Forks the zygote and waits until it has applied `bounds`.
-    pub fn start(bounds: ZygoteConfinement, child_context: &ChildContext) -> io::Result<Zygote> {
+    /// Forks the zygote and waits until it has applied `confinement`.
+    pub fn start(
+        confinement: ZygoteConfinement,
+        child_context: &ChildContext,
+    ) -> io::Result<Zygote> {
         let flags = SockFlag::SOCK_CLOEXEC;
-        let (socket, own) = socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
+        let (socket, child_socket) =
+            socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
         setsockopt(&socket, sockopt::ReceiveTimeout, &REPLY_TIMEOUT)?;
-        let keep = KeptFds::only(&[own.as_fd(), child_context.init.as_fd()]);
-        let event_loop = || match bounds.keep().and_then(|()| event_loop(&own, child_context)) {
-            Ok(()) => 0,
-            Err(_) => 1,
-        };
-        let process = PidFd::open(fork(Parent::This, CloneFlags::empty(), keep, event_loop)?)?;
-        drop(own);
-        let zygote = Zygote { bounds, process, socket };
-        match zygote.answer() {
+        let keep = KeptFds::only(&[child_socket.as_fd(), child_context.init.as_fd()]);
+        let event_loop =
+            || match confinement.apply().and_then(|()| event_loop(&child_socket, child_context)) {
+                Ok(()) => 0,
+                Err(_) => 1,
+            };
+        let process = PidFd::open(fork(Parent::Caller, CloneFlags::empty(), keep, event_loop)?)?;
+        drop(child_socket);
+        let zygote = Zygote { confinement, process, socket };
+        match zygote.receive_reply() {
             Some(_) => Ok(zygote),
             None => Err(io::Error::other(
                 "mezzo-zygote could not drop its capabilities or install its seccomp filter",
@@ -100,8 +105,8 @@ impl Zygote {
         }
     }
 
-    pub fn has(&self, bounds: &ZygoteConfinement) -> bool {
-        self.bounds == *bounds
+    pub fn has_confinement(&self, confinement: &ZygoteConfinement) -> bool {
+        self.confinement == *confinement
     }
 
     /// Asks the zygote to fork the first process of a container, and returns the pid. The process becomes a child of
@@ -115,16 +120,16 @@ impl Zygote {
         descriptors.push(status);
         send_packet(self.socket.as_fd(), request, &descriptors, true)
             .map_err(|_| ZygoteError::Gone)?;
-        match self.answer().ok_or(ZygoteError::Unknown)? {
+        match self.receive_reply().ok_or(ZygoteError::Unknown)? {
             pid @ 1.. => Ok(pid),
             errno => Err(ZygoteError::Failed(Errno::from_raw(-errno))),
         }
     }
 
-    fn answer(&self) -> Option<i32> {
+    fn receive_reply(&self) -> Option<i32> {
         let mut number = [0; size_of::<i32>()];
-        let answer = receive_packet(self.socket.as_fd(), &mut number, true).ok()?;
-        (answer.length == number.len()).then(|| i32::from_ne_bytes(number))
+        let packet = receive_packet(self.socket.as_fd(), &mut number, true).ok()?;
+        (packet.length == number.len()).then(|| i32::from_ne_bytes(number))
     }
 }
 
@@ -139,8 +144,8 @@ impl Drop for Zygote {
 /// Main loop of the zygote: forks containers until the launcher exits.
 fn event_loop(socket: &OwnedFd, child_context: &ChildContext) -> io::Result<()> {
     set_name(c"mezzo-zygote")?;
-    let answer = |number: i32| send_packet(socket.as_fd(), &number.to_ne_bytes(), &[], true);
-    answer(0)?;
+    let reply = |number: i32| send_packet(socket.as_fd(), &number.to_ne_bytes(), &[], true);
+    reply(0)?;
     let mut buffer = vec![0; PACKET_BUFFER];
     loop {
         let received = receive_whole(socket.as_fd(), &mut buffer, true);
@@ -152,9 +157,10 @@ fn event_loop(socket: &OwnedFd, child_context: &ChildContext) -> io::Result<()> 
         keep.push(child_context.init.as_fd());
         let keep = KeptFds::only(&keep);
         let child = || run(request, descriptors, child_context).unwrap_or(255);
-        let made = fork(Parent::Ours, child::clone_flags(Namespaces::ALL), keep, child);
+        let fork_result =
+            fork(Parent::CallersParent, child::clone_flags(Namespaces::ALL), keep, child);
         mezzo_fault_points::hit!("launcher.zygote.made");
-        answer(made.unwrap_or_else(|error| -(errno_of(&error) as i32)))?;
+        reply(fork_result.unwrap_or_else(|error| -(errno_of(&error) as i32)))?;
     }
 }
 
@@ -168,7 +174,7 @@ fn run(request: &[u8], descriptors: Vec<OwnedFd>, child_context: &ChildContext) 
     // set.
     call.system_calls.clear();
     if let Some(confinement) = call.confinement.as_mut().filter(|_| !call.user_namespace) {
-        confinement.capabilities = ALL;
+        confinement.capabilities = ALL_CAPABILITIES;
     }
     let devices = descriptors.pop_if(|_| needs_devices(&call));
     let plan = ExecPlan { devices, ..ExecPlan::new(call, descriptors).ok()? };

@@ -8,7 +8,7 @@ use mezzo_proto::v1::CommandInfo;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommandBehaviour {
     /// Run time; `None` if the command runs until it is killed.
-    pub runs: Option<Duration>,
+    pub run_time: Option<Duration>,
     /// Exit code; 0 is success.
     pub exit_code: u8,
 }
@@ -22,7 +22,7 @@ impl CommandBehaviour {
     /// # use mezzo_proto::v1::CommandInfo;
     /// let command = CommandInfo { value: Some("sleep 1.5; exit 3".into()), ..Default::default() };
     /// let behaviour = CommandBehaviour::of(&command);
-    /// assert_eq!((behaviour.runs.unwrap().as_millis(), behaviour.exit_code), (1500, 3));
+    /// assert_eq!((behaviour.run_time.unwrap().as_millis(), behaviour.exit_code), (1500, 3));
     /// ```
     pub fn of(command: &CommandInfo) -> CommandBehaviour {
         let value = command.value();
@@ -30,20 +30,20 @@ impl CommandBehaviour {
             // Without a shell the first argument is the program's name.
             let program = command.arguments.first().map_or(value, String::as_str);
             let argument = command.arguments.get(1).map(String::as_str);
-            let mut plan = CommandBehaviour { runs: Some(Duration::ZERO), exit_code: 0 };
-            plan.step(program.rsplit('/').next().unwrap_or(program), argument);
-            return plan;
+            let mut behaviour = CommandBehaviour { run_time: Some(Duration::ZERO), exit_code: 0 };
+            behaviour.step(program.rsplit('/').next().unwrap_or(program), argument);
+            return behaviour;
         }
-        let mut plan = CommandBehaviour { runs: Some(Duration::ZERO), exit_code: 0 };
+        let mut behaviour = CommandBehaviour { run_time: Some(Duration::ZERO), exit_code: 0 };
         for part in value.split(';').flat_map(|part| part.split("&&")) {
             let mut words = part.split_whitespace();
             let Some(program) = words.next() else { continue };
-            let goes_on = plan.step(program, words.next());
-            if !goes_on {
+            let continues = behaviour.step(program, words.next());
+            if !continues {
                 break;
             }
         }
-        plan
+        behaviour
     }
 
     /// Updates the run time and exit code for one simple command. Returns whether the shell would run the next command.
@@ -51,8 +51,9 @@ impl CommandBehaviour {
         match (program, argument) {
             ("sleep", Some(seconds)) => {
                 let slept = seconds.parse().ok().and_then(|s| Duration::try_from_secs_f64(s).ok());
-                self.runs = self.runs.zip(slept).and_then(|(runs, slept)| runs.checked_add(slept));
-                self.runs.is_some()
+                self.run_time =
+                    self.run_time.zip(slept).and_then(|(total, slept)| total.checked_add(slept));
+                self.run_time.is_some()
             }
             ("true" | ":", _) => {
                 self.exit_code = 0;
@@ -69,7 +70,7 @@ impl CommandBehaviour {
                 false
             }
             _ => {
-                self.runs = None;
+                self.run_time = None;
                 false
             }
         }
@@ -86,11 +87,14 @@ mod tests {
     use super::*;
 
     fn shell(value: &str) -> (Option<u64>, u8) {
-        let plan = CommandBehaviour::of(&CommandInfo {
+        let behaviour = CommandBehaviour::of(&CommandInfo {
             value: Some(value.to_owned()),
             ..Default::default()
         });
-        (plan.runs.map(|runs| u64::try_from(runs.as_millis()).unwrap()), plan.exit_code)
+        (
+            behaviour.run_time.map(|run_time| u64::try_from(run_time.as_millis()).unwrap()),
+            behaviour.exit_code,
+        )
     }
 
     #[test]
@@ -108,7 +112,7 @@ mod tests {
 
     #[test]
     fn uses_arguments_of_command_without_shell() {
-        let plan = |value: &str, arguments: &[&str]| {
+        let behaviour = |value: &str, arguments: &[&str]| {
             CommandBehaviour::of(&CommandInfo {
                 shell: Some(false),
                 value: Some(value.to_owned()),
@@ -116,16 +120,16 @@ mod tests {
                 ..Default::default()
             })
         };
-        let runs = Some(Duration::from_secs(2));
+        let run_time = Some(Duration::from_secs(2));
         assert_eq!(
-            plan("/bin/sleep", &["/bin/sleep", "2"]),
-            CommandBehaviour { runs, exit_code: 0 }
+            behaviour("/bin/sleep", &["/bin/sleep", "2"]),
+            CommandBehaviour { run_time, exit_code: 0 }
         );
         assert_eq!(
-            plan("/bin/false", &[]),
-            CommandBehaviour { runs: Some(Duration::ZERO), exit_code: 1 }
+            behaviour("/bin/false", &[]),
+            CommandBehaviour { run_time: Some(Duration::ZERO), exit_code: 1 }
         );
-        assert_eq!(plan("sh", &["sh", "-c"]).runs, None);
-        assert_eq!(CommandBehaviour { runs, exit_code: 3 }.wait_status(), 0x300);
+        assert_eq!(behaviour("sh", &["sh", "-c"]).run_time, None);
+        assert_eq!(CommandBehaviour { run_time, exit_code: 3 }.wait_status(), 0x300);
     }
 }

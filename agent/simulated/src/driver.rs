@@ -19,7 +19,7 @@ use crate::clock::Clock;
 use crate::fleet::FleetCounters;
 use crate::machine::{DriverRequest, Machine};
 use crate::outgoing::{CloseSignal, Sender, outgoing};
-use crate::route::{GOOD_LINK, Route};
+use crate::route::{Route, STABLE_LINK_DURATION};
 
 /// Maximum number of streams being opened concurrently. Keeps the connection busy without flooding a restarted master.
 const DIALS_MAX: usize = 32;
@@ -35,7 +35,7 @@ type Index = u32;
 /// Drives a group of simulated agents that share one gRPC connection to the master. Each agent has its own stream.
 pub(crate) struct ConnectionDriver {
     clock: Clock,
-    tally: Arc<FleetCounters>,
+    counters: Arc<FleetCounters>,
     route: Route,
     agents: Vec<Agent>,
     incoming: SelectAll<IncomingStream>,
@@ -46,21 +46,21 @@ pub(crate) struct ConnectionDriver {
     /// Random source for backoff jitter.
     jitter: IdSource,
     /// Buffer for the actions that a simulated agent requests, such as sending a message. Reused to avoid allocations.
-    wants: Vec<DriverRequest>,
+    requests: Vec<DriverRequest>,
 }
 
 /// One agent and its stream.
 struct Agent {
     machine: Machine,
     link: Option<(LinkId, Sender)>,
-    links: u64,
+    last_link_id: u64,
     /// Current reconnect backoff.
-    wait: Duration,
+    backoff: Duration,
     /// Monotonic time of this agent's pending `Alarm::Core` timer, if any. It may be earlier than the deadline that
     /// `Machine::timeout` returns, but never later.
     alarm: Option<u64>,
     /// Time of registration; `None` while unregistered.
-    registered: Option<u64>,
+    registered_at: Option<u64>,
     left: bool,
 }
 
@@ -78,7 +78,7 @@ type Dial = Pin<Box<dyn Future<Output = DialOutcome> + Send>>;
 struct DialOutcome {
     agent: Index,
     /// Generation number of the shared connection on which the stream was opened.
-    route: u64,
+    generation: u64,
     link: LinkId,
     sender: Sender,
     ended: CloseSignal,
@@ -120,7 +120,7 @@ impl Stream for IncomingStream {
 impl ConnectionDriver {
     pub(crate) fn new(
         clock: Clock,
-        tally: Arc<FleetCounters>,
+        counters: Arc<FleetCounters>,
         route: Route,
         machines: Vec<Machine>,
         jitter: IdSource,
@@ -128,17 +128,17 @@ impl ConnectionDriver {
         let agents = machines.into_iter().map(|machine| Agent {
             machine,
             link: None,
-            links: 0,
-            wait: RETRY_FIRST,
+            last_link_id: 0,
+            backoff: RETRY_FIRST,
             alarm: None,
-            registered: None,
+            registered_at: None,
             left: false,
         });
         let agents = Vec::from_iter(agents);
         let to_dial = (0..).take(agents.len()).collect();
         ConnectionDriver {
             clock,
-            tally,
+            counters,
             route,
             agents,
             incoming: SelectAll::new(),
@@ -146,20 +146,20 @@ impl ConnectionDriver {
             to_dial,
             timers: BTreeSet::new(),
             jitter,
-            wants: Vec::new(),
+            requests: Vec::new(),
         }
     }
 
     /// Runs until `stop` is set or its sender is dropped.
     pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>) {
         let mut sleep = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
-        let mut set = None;
+        let mut armed_deadline = None;
         loop {
             self.dial();
             let due = self.timers.first().map(|(due, _, _)| *due);
-            if let Some(at) = due.filter(|_| due != set) {
-                sleep.as_mut().reset(self.clock.instant(at));
-                set = due;
+            if let Some(deadline) = due.filter(|_| due != armed_deadline) {
+                sleep.as_mut().reset(self.clock.instant(deadline));
+                armed_deadline = due;
             }
             // All arms are cancel-safe: streams, timers and the watch lose nothing.
             tokio::select! {
@@ -172,11 +172,11 @@ impl ConnectionDriver {
                     }
                 }
                 () = self.route.wait_for_connection() => {}
-                Some(dialled) = self.dialling.next(), if !self.dialling.is_empty() => {
-                    self.dialled(dialled);
+                Some(outcome) = self.dialling.next(), if !self.dialling.is_empty() => {
+                    self.outcome(outcome);
                 }
                 () = sleep.as_mut(), if due.is_some() => {
-                    set = None;
+                    armed_deadline = None;
                     self.fire_timers();
                 }
                 changed = stop.changed() => {
@@ -190,36 +190,36 @@ impl ConnectionDriver {
 
     /// Opens the streams of waiting agents, at most `DIALS_MAX` at a time.
     fn dial(&mut self) {
-        let Some((route, client)) = self.route.client() else { return };
+        let Some((generation, client)) = self.route.client() else { return };
         while self.dialling.len() < DIALS_MAX
             && let Some(agent) = self.to_dial.pop_front()
         {
-            let carried = self.agents.get_mut(agent as usize).filter(|carried| !carried.left);
-            let Some(carried) = carried else { continue };
-            carried.links += 1;
-            let link = LinkId(carried.links);
+            let state = self.agents.get_mut(agent as usize).filter(|state| !state.left);
+            let Some(state) = state else { continue };
+            state.last_link_id += 1;
+            let link = LinkId(state.last_link_id);
             let (sender, messages, ended) = outgoing();
             let mut client = client.clone();
             self.dialling.push(Box::pin(async move {
                 let stream = client.connect(messages).await.map(tonic::Response::into_inner);
-                DialOutcome { agent, route, link, sender, ended, stream }
+                DialOutcome { agent, generation, link, sender, ended, stream }
             }));
         }
     }
 
-    fn dialled(&mut self, dialled: DialOutcome) {
-        let DialOutcome { agent, route, link, sender, ended, stream } = dialled;
+    fn outcome(&mut self, dialled: DialOutcome) {
+        let DialOutcome { agent, generation, link, sender, ended, stream } = dialled;
         let now = self.clock.now();
         match stream {
             Ok(stream) => {
-                self.route.opened(route);
+                self.route.opened(generation);
                 self.incoming.push(IncomingStream { agent, link, ended, stream: Some(stream) });
-                let Some(carried) = self.agents.get_mut(agent as usize) else { return };
-                carried.link = Some((link, sender));
-                carried.machine.link_up(now, link, &mut self.wants);
+                let Some(state) = self.agents.get_mut(agent as usize) else { return };
+                state.link = Some((link, sender));
+                state.machine.link_up(now, link, &mut self.requests);
                 self.carry_out(now, agent);
             }
-            Err(status) => match self.route.failed(route, &status) {
+            Err(status) => match self.route.failed(generation, &status) {
                 true => self.to_dial.push_back(agent),
                 false => self.dial_later(now, agent),
             },
@@ -227,29 +227,32 @@ impl ConnectionDriver {
     }
 
     fn dial_later(&mut self, now: Now, agent: Index) {
-        let Some(carried) = self.agents.get_mut(agent as usize) else { return };
-        if carried.left {
+        let Some(state) = self.agents.get_mut(agent as usize) else { return };
+        if state.left {
             return;
         }
         // Randomize half of the delay, so that the agents do not all reconnect at once.
-        let half = u64::try_from(carried.wait.as_nanos() / 2).unwrap_or(u64::MAX).max(1);
+        let half = u64::try_from(state.backoff.as_nanos() / 2).unwrap_or(u64::MAX).max(1);
         let pause = Duration::from_nanos(half + self.jitter.next_u64() % half);
-        carried.wait = (carried.wait * 2).min(RETRY_LONGEST);
+        state.backoff = (state.backoff * 2).min(RETRY_LONGEST);
         self.timers.insert((now.plus(pause), agent, Alarm::Dial));
     }
 
     fn receive(&mut self, agent: Index, link: LinkId, message: Option<MasterToAgent>) {
         let now = self.clock.now();
-        let Some(carried) = self.agents.get_mut(agent as usize) else { return };
+        let Some(state) = self.agents.get_mut(agent as usize) else { return };
         match message {
-            Some(message) => carried.machine.on_message(now, link, message, &mut self.wants),
+            Some(message) => state.machine.on_message(now, link, message, &mut self.requests),
             None => {
-                carried.link.take_if(|(own, _)| *own == link);
-                let good = carried.registered.map(|since| now.mono_ns.saturating_sub(since));
-                carried.machine.link_down(now, link, &mut self.wants);
-                // If the agent was registered for at least `GOOD_LINK`, reconnect without backoff. The likely cause of
-                // the disconnection is a failover, and a new leader is probably ready.
-                match good.is_some_and(|lasted| u128::from(lasted) >= GOOD_LINK.as_nanos()) {
+                state.link.take_if(|(current, _)| *current == link);
+                let registered_for =
+                    state.registered_at.map(|since| now.mono_ns.saturating_sub(since));
+                state.machine.link_down(now, link, &mut self.requests);
+                // If the agent was registered for at least `STABLE_LINK_DURATION`, reconnect without backoff. The
+                // likely cause of the disconnection is a failover, and a new leader is probably ready.
+                match registered_for
+                    .is_some_and(|nanos| u128::from(nanos) >= STABLE_LINK_DURATION.as_nanos())
+                {
                     true => self.to_dial.push_back(agent),
                     false => self.dial_later(now, agent),
                 }
@@ -265,16 +268,16 @@ impl ConnectionDriver {
             && now.reached(*due)
         {
             let Some((_, agent, alarm)) = self.timers.pop_first() else { return };
-            let Some(carried) = self.agents.get_mut(agent as usize) else { continue };
+            let Some(state) = self.agents.get_mut(agent as usize) else { continue };
             match alarm {
                 Alarm::Dial => self.to_dial.push_back(agent),
                 Alarm::End(container) => {
-                    carried.machine.end_command(now, &container, &mut self.wants);
+                    state.machine.end_command(now, &container, &mut self.requests);
                 }
                 Alarm::Core => {
-                    carried.alarm = None;
-                    if carried.machine.timeout().is_some_and(|due| now.reached(due)) {
-                        carried.machine.handle_timeout(now, &mut self.wants);
+                    state.alarm = None;
+                    if state.machine.timeout().is_some_and(|due| now.reached(due)) {
+                        state.machine.handle_timeout(now, &mut self.requests);
                     }
                 }
             }
@@ -283,46 +286,49 @@ impl ConnectionDriver {
     }
 
     fn carry_out(&mut self, now: Now, agent: Index) {
-        let Some(carried) = self.agents.get_mut(agent as usize) else { return };
-        for want in self.wants.drain(..) {
-            match want {
+        let Some(state) = self.agents.get_mut(agent as usize) else { return };
+        for request in self.requests.drain(..) {
+            match request {
                 DriverRequest::Send(link, message) => {
-                    let Some((_, sender)) = carried.link.as_ref().filter(|(own, _)| *own == link)
+                    let Some((_, sender)) =
+                        state.link.as_ref().filter(|(current, _)| *current == link)
                     else {
                         continue;
                     };
                     if sender.send(*message).is_err() {
-                        carried.link = None;
+                        state.link = None;
                     }
                 }
                 // Dropping the sender closes the agent's stream. `IncomingStream` then yields the end of that stream, which
                 // makes the agent reconnect.
-                DriverRequest::Close(link) => drop(carried.link.take_if(|(own, _)| *own == link)),
+                DriverRequest::Close(link) => {
+                    drop(state.link.take_if(|(current, _)| *current == link))
+                }
                 DriverRequest::EndAt(due, container) => {
                     self.timers.insert((due, agent, Alarm::End(container)));
                 }
                 DriverRequest::Registered(registered) => {
                     if registered {
-                        carried.wait = RETRY_FIRST;
+                        state.backoff = RETRY_FIRST;
                     }
-                    if registered != carried.registered.is_some() {
-                        carried.registered = registered.then_some(now.mono_ns);
-                        self.tally.registered(registered);
+                    if registered != state.registered_at.is_some() {
+                        state.registered_at = registered.then_some(now.mono_ns);
+                        self.counters.registered(registered);
                     }
                 }
                 DriverRequest::Left(reason) => {
-                    carried.left = true;
-                    carried.link = None;
-                    self.tally.left(reason.as_deref());
+                    state.left = true;
+                    state.link = None;
+                    self.counters.left(reason.as_deref());
                 }
             }
         }
         // Reschedule the agent's timer only if its deadline has moved earlier. If it has moved later, the timer fires
         // too early, which is harmless and cheaper than rescheduling after every message.
-        if let Some(due) = carried.machine.timeout()
-            && carried.alarm.is_none_or(|alarm| due < alarm)
+        if let Some(due) = state.machine.timeout()
+            && state.alarm.is_none_or(|alarm| due < alarm)
         {
-            if let Some(alarm) = carried.alarm.replace(due) {
+            if let Some(alarm) = state.alarm.replace(due) {
                 self.timers.remove(&(alarm, agent, Alarm::Core));
             }
             self.timers.insert((due, agent, Alarm::Core));

@@ -48,7 +48,7 @@ pub(crate) struct FleetCounters {
     registered: watch::Sender<u32>,
     left: AtomicU32,
     /// True if a connection failure has already been logged.
-    complained: AtomicBool,
+    failure_logged: AtomicBool,
 }
 
 impl FleetCounters {
@@ -57,7 +57,7 @@ impl FleetCounters {
             true => *count += 1,
             false => *count -= 1,
         });
-        self.complained.store(false, Ordering::Relaxed);
+        self.failure_logged.store(false, Ordering::Relaxed);
     }
 
     pub(crate) fn left(&self, reason: Option<&str>) {
@@ -67,7 +67,7 @@ impl FleetCounters {
 
     /// Logs a failure to reach the master. Further failures are not logged until an agent registers or unregisters.
     pub(crate) fn unreachable(&self, reason: &str) {
-        if !self.complained.swap(true, Ordering::Relaxed) {
+        if !self.failure_logged.swap(true, Ordering::Relaxed) {
             tracing::warn!(reason, "could not find the leading master yet; retrying");
         }
     }
@@ -97,11 +97,11 @@ impl Fleet {
             None => Vec::new(),
         };
         let clock = Clock::start();
-        let (registered, seen) = watch::channel(0);
-        let tally = Arc::new(FleetCounters {
+        let (registered, registered_receiver) = watch::channel(0);
+        let counters = Arc::new(FleetCounters {
             registered,
             left: AtomicU32::new(0),
-            complained: AtomicBool::new(false),
+            failure_logged: AtomicBool::new(false),
         });
         let (stop, stopped) = watch::channel(false);
         let mut seeds = IdSource::new([random(), random()]);
@@ -122,13 +122,14 @@ impl Fleet {
                 let seed = [seeds.next_u64(), seeds.next_u64()];
                 machines.push(Machine::new(clock.now(), config, seed).map_err(FleetError::Agent)?);
             }
-            let route = Route::new(&masters, &identity, Arc::clone(&tally));
-            let chance = IdSource::new([seeds.next_u64(), seeds.next_u64()]);
-            let driver = ConnectionDriver::new(clock, Arc::clone(&tally), route, machines, chance);
+            let route = Route::new(&masters, &identity, Arc::clone(&counters));
+            let jitter = IdSource::new([seeds.next_u64(), seeds.next_u64()]);
+            let driver =
+                ConnectionDriver::new(clock, Arc::clone(&counters), route, machines, jitter);
             drivers.spawn(driver.run(stopped.clone()));
             first = last;
         }
-        Ok(Fleet { registered: seen, agents: flags.agents, _stop: stop, drivers })
+        Ok(Fleet { registered: registered_receiver, agents: flags.agents, _stop: stop, drivers })
     }
 
     /// Resolves when all agents are registered at the same time. Cancel-safe.

@@ -45,12 +45,12 @@ impl Machine {
         Ok(Machine { core, running: BTreeMap::new(), next_pid: 1 })
     }
 
-    pub(crate) fn link_up(&mut self, now: Now, link: LinkId, wants: &mut Vec<DriverRequest>) {
-        self.input(now, Input::LinkUp { link }, wants);
+    pub(crate) fn link_up(&mut self, now: Now, link: LinkId, requests: &mut Vec<DriverRequest>) {
+        self.input(now, Input::LinkUp { link }, requests);
     }
 
-    pub(crate) fn link_down(&mut self, now: Now, link: LinkId, wants: &mut Vec<DriverRequest>) {
-        self.input(now, Input::LinkDown { link }, wants);
+    pub(crate) fn link_down(&mut self, now: Now, link: LinkId, requests: &mut Vec<DriverRequest>) {
+        self.input(now, Input::LinkDown { link }, requests);
     }
 
     pub(crate) fn on_message(
@@ -58,9 +58,9 @@ impl Machine {
         now: Now,
         link: LinkId,
         message: MasterToAgent,
-        wants: &mut Vec<DriverRequest>,
+        requests: &mut Vec<DriverRequest>,
     ) {
-        self.input(now, Input::Master { link, message: Box::new(message) }, wants);
+        self.input(now, Input::Master { link, message: Box::new(message) }, requests);
     }
 
     /// Ends a command whose planned run time is over.
@@ -68,12 +68,12 @@ impl Machine {
         &mut self,
         now: Now,
         container: &ContainerId,
-        wants: &mut Vec<DriverRequest>,
+        requests: &mut Vec<DriverRequest>,
     ) {
         // The command may have been killed before its planned end.
-        let Some(plan) = self.running.get(container) else { return };
-        self.end(now, container, plan.wait_status());
-        self.settle(now, wants);
+        let Some(behaviour) = self.running.get(container) else { return };
+        self.end(now, container, behaviour.wait_status());
+        self.drain_effects(now, requests);
     }
 
     /// Returns the deadline for `handle_timeout`, in monotonic nanoseconds.
@@ -81,30 +81,30 @@ impl Machine {
         self.core.poll_timeout()
     }
 
-    pub(crate) fn handle_timeout(&mut self, now: Now, wants: &mut Vec<DriverRequest>) {
+    pub(crate) fn handle_timeout(&mut self, now: Now, requests: &mut Vec<DriverRequest>) {
         self.core.handle_timeout(now);
-        self.settle(now, wants);
+        self.drain_effects(now, requests);
     }
 
-    fn input(&mut self, now: Now, input: Input, wants: &mut Vec<DriverRequest>) {
+    fn input(&mut self, now: Now, input: Input, requests: &mut Vec<DriverRequest>) {
         self.core.handle(now, input);
-        self.settle(now, wants);
+        self.drain_effects(now, requests);
     }
 
     /// Carries out the actions (`Effect`s) that the agent's state machine has requested, until none is left. Simulated
     /// container operations complete immediately, which may cause more effects.
-    fn settle(&mut self, now: Now, wants: &mut Vec<DriverRequest>) {
+    fn drain_effects(&mut self, now: Now, requests: &mut Vec<DriverRequest>) {
         while let Some(effect) = self.core.poll_effect() {
             match effect {
                 Effect::Persist(_) => {}
                 Effect::Send { link, message, .. } => {
-                    wants.push(DriverRequest::Send(link, message))
+                    requests.push(DriverRequest::Send(link, message))
                 }
                 Effect::CloseLink { link, reason } => {
                     tracing::debug!(reason, "closing a simulated agent's connection to the master");
-                    wants.push(DriverRequest::Close(link));
+                    requests.push(DriverRequest::Close(link));
                 }
-                Effect::Launch { spec, .. } => self.launch(now, &spec, wants),
+                Effect::Launch { spec, .. } => self.launch(now, &spec, requests),
                 Effect::Signal { container, signal, .. } => self.end(now, &container, signal),
                 Effect::Destroy { container, .. } => {
                     self.end(now, &container, KILLED);
@@ -116,7 +116,7 @@ impl Machine {
                     let kind = check.kind;
                     let outcome = match check.probe {
                         Probe::Command(_) => CheckOutcome::Exited(0),
-                        Probe::Http { .. } => CheckOutcome::Answered(200),
+                        Probe::Http { .. } => CheckOutcome::HttpStatus(200),
                         Probe::Tcp { .. } => CheckOutcome::Connected(true),
                     };
                     self.core.handle(
@@ -130,7 +130,7 @@ impl Machine {
                 }
                 Effect::RemoveVolumes { .. } => {}
                 Effect::View(ViewChange::Registered(term)) => {
-                    wants.push(DriverRequest::Registered(term.is_some()));
+                    requests.push(DriverRequest::Registered(term.is_some()));
                 }
                 Effect::View(_) => {}
                 // Simulated agents never start executors, so these effects need no action.
@@ -138,12 +138,12 @@ impl Machine {
                 | Effect::ExecutorAnswer { .. }
                 | Effect::ExecutorEvent { .. }
                 | Effect::CloseExecutor { .. } => {}
-                Effect::Left { reason, .. } => wants.push(DriverRequest::Left(reason)),
+                Effect::Left { reason, .. } => requests.push(DriverRequest::Left(reason)),
             }
         }
     }
 
-    fn launch(&mut self, now: Now, spec: &ContainerSpec, wants: &mut Vec<DriverRequest>) {
+    fn launch(&mut self, now: Now, spec: &ContainerSpec, requests: &mut Vec<DriverRequest>) {
         let container = spec.container_id.clone();
         let command = match &spec.workload {
             Workload::Task(task) => task.command.as_ref(),
@@ -162,28 +162,28 @@ impl Machine {
                 }),
             );
         };
-        let plan = CommandBehaviour::of(command);
+        let behaviour = CommandBehaviour::of(command);
         let pid = self.next_pid;
         self.next_pid = self.next_pid.checked_add(1).unwrap_or(1);
-        self.running.insert(container.clone(), plan);
+        self.running.insert(container.clone(), behaviour);
         let started = Input::Container(ContainerEvent::Started {
             container: container.clone(),
             pid,
             start_time_ticks: now.mono_ns,
         });
         self.core.handle(now, started);
-        if let Some(runs) = plan.runs {
-            wants.push(DriverRequest::EndAt(now.plus(runs), container));
+        if let Some(run_time) = behaviour.run_time {
+            requests.push(DriverRequest::EndAt(now.plus(run_time), container));
         }
     }
 
     /// Ends the container's command, if it runs.
     fn end(&mut self, now: Now, container: &ContainerId, status: i32) {
         if self.running.remove(container).is_some() {
-            let ending = CommandExit::Status(status);
+            let exit = CommandExit::Status(status);
             self.core.handle(
                 now,
-                Input::Container(ContainerEvent::Exited { container: container.clone(), ending }),
+                Input::Container(ContainerEvent::Exited { container: container.clone(), exit }),
             );
         }
     }
@@ -218,25 +218,25 @@ mod tests {
             let config = Config::new(info, "0", "simulated", "127.0.0.1");
             let machine = Machine::new(now, config, [1, 2]).unwrap();
             let mut world = World { machine, now, sequence: 0 };
-            let mut wants = Vec::new();
-            world.machine.link_up(now, LINK, &mut wants);
-            assert!(matches!(&wants[..], [DriverRequest::Send(LINK, _)]), "{wants:?}");
+            let mut requests = Vec::new();
+            world.machine.link_up(now, LINK, &mut requests);
+            assert!(matches!(&requests[..], [DriverRequest::Send(LINK, _)]), "{requests:?}");
             let registered = Registered {
                 agent_id: "S0".into(),
                 term: 7,
                 ping_timeout_ms: 1000,
                 ..Registered::default()
             };
-            let wants = world.on_message(master_to_agent::Message::Registered(registered));
-            assert!(matches!(&wants[..], [DriverRequest::Registered(true)]), "{wants:?}");
+            let requests = world.on_message(master_to_agent::Message::Registered(registered));
+            assert!(matches!(&requests[..], [DriverRequest::Registered(true)]), "{requests:?}");
             world
         }
 
         fn on_message(&mut self, message: master_to_agent::Message) -> Vec<DriverRequest> {
-            let mut wants = Vec::new();
+            let mut requests = Vec::new();
             let message = MasterToAgent { message: Some(message) };
-            self.machine.on_message(self.now, LINK, message, &mut wants);
-            wants
+            self.machine.on_message(self.now, LINK, message, &mut requests);
+            requests
         }
 
         fn run(&mut self, command: &str) -> Vec<DriverRequest> {
@@ -263,9 +263,9 @@ mod tests {
             })))
         }
 
-        /// Acknowledges the update in `wants` and returns the resulting requests.
-        fn acknowledge(&mut self, wants: &[DriverRequest]) -> Vec<DriverRequest> {
-            let (status, _) = update(wants).expect("an update");
+        /// Acknowledges the update in `requests` and returns the resulting requests.
+        fn acknowledge(&mut self, requests: &[DriverRequest]) -> Vec<DriverRequest> {
+            let (status, _) = update(requests).expect("an update");
             self.on_message(master_to_agent::Message::Acknowledge(Acknowledge {
                 framework_id: "f".into(),
                 task_id: status.task_id.value,
@@ -274,8 +274,8 @@ mod tests {
         }
     }
 
-    fn update(wants: &[DriverRequest]) -> Option<(v1::TaskStatus, TaskState)> {
-        wants.iter().find_map(|want| match want {
+    fn update(requests: &[DriverRequest]) -> Option<(v1::TaskStatus, TaskState)> {
+        requests.iter().find_map(|request| match request {
             DriverRequest::Send(_, message) => match message.message.clone()? {
                 agent_to_master::Message::StatusUpdate(update) => {
                     let latest = update.latest_state();
@@ -287,8 +287,8 @@ mod tests {
         })
     }
 
-    fn end_at(wants: &[DriverRequest]) -> Option<(u64, ContainerId)> {
-        wants.iter().find_map(|want| match want {
+    fn end_at(requests: &[DriverRequest]) -> Option<(u64, ContainerId)> {
+        requests.iter().find_map(|request| match request {
             DriverRequest::EndAt(due, container) => Some((*due, container.clone())),
             _ => None,
         })
@@ -297,22 +297,22 @@ mod tests {
     #[test]
     fn a_command_runs_for_its_time_and_is_reported_in_order() {
         let mut world = World::new();
-        let wants = world.run("sleep 2; exit 3");
-        let (due, container) = end_at(&wants).expect("an end");
+        let requests = world.run("sleep 2; exit 3");
+        let (due, container) = end_at(&requests).expect("an end");
         assert_eq!(due, world.now.mono_ns + 2_000_000_000);
-        let (starting, latest) = update(&wants).expect("an update");
+        let (starting, latest) = update(&requests).expect("an update");
         // The agent generates TASK_STARTING and TASK_RUNNING at the same time. So the TASK_STARTING update already has
         // TASK_RUNNING as the task's latest state.
         assert_eq!((starting.state(), latest), (TaskState::TaskStarting, TaskState::TaskRunning));
-        let running = world.acknowledge(&wants);
+        let running = world.acknowledge(&requests);
         assert_eq!(update(&running).expect("an update").0.state(), TaskState::TaskRunning);
         world.acknowledge(&running);
-        let mut wants = Vec::new();
-        world.machine.end_command(world.now, &container, &mut wants);
-        let (failed, _) = update(&wants).expect("an update");
+        let mut requests = Vec::new();
+        world.machine.end_command(world.now, &container, &mut requests);
+        let (failed, _) = update(&requests).expect("an update");
         assert_eq!(failed.state(), TaskState::TaskFailed);
         assert!(failed.message().contains('3'), "{failed:?}");
-        world.acknowledge(&wants);
+        world.acknowledge(&requests);
         assert!(world.machine.running.is_empty());
         // A second call to `end_command` must have no effect. Killing a command does not cancel its timer, so the method can be
         // called for a command that has already ended.
@@ -322,18 +322,18 @@ mod tests {
     #[test]
     fn a_kill_ends_a_command_at_once() {
         let mut world = World::new();
-        let mut wants = world.run("cat");
-        assert!(end_at(&wants).is_none(), "the command must have no planned end");
+        let mut requests = world.run("cat");
+        assert!(end_at(&requests).is_none(), "the command must have no planned end");
         for _ in 0..2 {
-            wants = world.acknowledge(&wants);
+            requests = world.acknowledge(&requests);
         }
         let kill = KillTask { framework_id: "f".into(), task_id: "t1".into(), kill_policy: None };
-        let mut wants = world.on_message(master_to_agent::Message::KillTask(kill));
-        while let Some((status, _)) = update(&wants) {
+        let mut requests = world.on_message(master_to_agent::Message::KillTask(kill));
+        while let Some((status, _)) = update(&requests) {
             if status.state() == TaskState::TaskKilled {
                 return;
             }
-            wants = world.acknowledge(&wants);
+            requests = world.acknowledge(&requests);
         }
         panic!("no TASK_KILLED");
     }
@@ -351,8 +351,8 @@ mod tests {
             user: String::new(),
             resources: Default::default(),
         };
-        let mut wants = Vec::new();
-        world.machine.launch(world.now, &spec, &mut wants);
-        assert!(wants.is_empty() && world.machine.running.is_empty());
+        let mut requests = Vec::new();
+        world.machine.launch(world.now, &spec, &mut requests);
+        assert!(requests.is_empty() && world.machine.running.is_empty());
     }
 }

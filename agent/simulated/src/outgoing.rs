@@ -35,8 +35,8 @@ pub(crate) struct CloseSignal {
 struct Shared {
     waiting: VecDeque<AgentToMaster>,
     ended: bool,
-    sending: Option<Waker>,
-    receiving: Option<Waker>,
+    message_waker: Option<Waker>,
+    close_waker: Option<Waker>,
 }
 
 /// The queue is full because the master is not reading.
@@ -45,8 +45,8 @@ pub(crate) struct QueueFull;
 
 pub(crate) fn outgoing() -> (Sender, Messages, CloseSignal) {
     let shared = Arc::new(Mutex::new(Shared::default()));
-    let (sending, receiving) = (Arc::clone(&shared), Arc::clone(&shared));
-    (Sender { shared }, Messages { shared: sending }, CloseSignal { shared: receiving })
+    let (for_messages, for_close_signal) = (Arc::clone(&shared), Arc::clone(&shared));
+    (Sender { shared }, Messages { shared: for_messages }, CloseSignal { shared: for_close_signal })
 }
 
 impl Sender {
@@ -56,7 +56,7 @@ impl Sender {
             return Err(QueueFull);
         }
         shared.waiting.push_back(message);
-        let waker = shared.sending.take();
+        let waker = shared.message_waker.take();
         drop(shared);
         waker.into_iter().for_each(Waker::wake);
         Ok(())
@@ -67,7 +67,7 @@ impl Drop for Sender {
     fn drop(&mut self) {
         let mut shared = lock(&self.shared);
         shared.ended = true;
-        let wakers = [shared.sending.take(), shared.receiving.take()];
+        let wakers = [shared.message_waker.take(), shared.close_waker.take()];
         drop(shared);
         wakers.into_iter().flatten().for_each(Waker::wake);
     }
@@ -87,7 +87,7 @@ impl Stream for Messages {
             }
             None if shared.ended => Poll::Ready(None),
             None => {
-                remember(&mut shared.sending, context);
+                register_waker(&mut shared.message_waker, context);
                 Poll::Pending
             }
         }
@@ -100,14 +100,14 @@ impl CloseSignal {
         if shared.ended {
             return Poll::Ready(());
         }
-        remember(&mut shared.receiving, context);
+        register_waker(&mut shared.close_waker, context);
         Poll::Pending
     }
 }
 
-fn remember(waker: &mut Option<Waker>, context: &Context<'_>) {
+fn register_waker(waker: &mut Option<Waker>, context: &Context<'_>) {
     match waker {
-        Some(known) if known.will_wake(context.waker()) => {}
+        Some(stored) if stored.will_wake(context.waker()) => {}
         other => *other = Some(context.waker().clone()),
     }
 }

@@ -16,7 +16,7 @@ use crate::fleet::FleetCounters;
 /// Backoff between attempts to find the leading master; the same as in real agents.
 const PAUSES: Pauses = Pauses { first: Duration::from_millis(5), longest: Duration::from_secs(2) };
 /// If an agent was registered for at least this long before it lost its connection, it reconnects without backoff.
-pub(crate) const GOOD_LINK: Duration = Duration::from_millis(500);
+pub(crate) const STABLE_LINK_DURATION: Duration = Duration::from_millis(500);
 const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const KEEPALIVE: Duration = Duration::from_secs(10);
@@ -27,9 +27,9 @@ type LeaderFuture = Pin<Box<dyn Future<Output = (LeaderSearch, Client)> + Send>>
 /// A shared connection to the leader.
 pub(crate) struct Route {
     identity: Identity,
-    tally: Arc<FleetCounters>,
+    counters: Arc<FleetCounters>,
     /// Generation number of the connection, used to ignore reports about earlier connections.
-    number: u64,
+    generation: u64,
     state: State,
 }
 
@@ -39,24 +39,28 @@ enum State {
         leader_search: LeaderSearch,
         client: Client,
         /// Time at which this master first accepted a stream. Only the leader accepts streams.
-        leads: Option<Instant>,
+        leader_since: Option<Instant>,
     },
     /// Placeholder during a state transition.
-    Between,
+    Transitioning,
 }
 
 impl Route {
-    pub(crate) fn new(masters: &Detector, identity: &Identity, tally: Arc<FleetCounters>) -> Route {
+    pub(crate) fn new(
+        masters: &Detector,
+        identity: &Identity,
+        counters: Arc<FleetCounters>,
+    ) -> Route {
         let identity = identity.clone();
-        let finding = find(masters.leader_search(PAUSES), identity.clone(), Arc::clone(&tally));
-        Route { identity, tally, number: 0, state: State::Finding(finding) }
+        let finding = find(masters.leader_search(PAUSES), identity.clone(), Arc::clone(&counters));
+        Route { identity, counters, generation: 0, state: State::Finding(finding) }
     }
 
     /// Returns the current connection's generation number and client.
     pub(crate) fn client(&self) -> Option<(u64, Client)> {
         match &self.state {
-            State::Found { client, .. } => Some((self.number, client.clone())),
-            State::Finding(_) | State::Between => None,
+            State::Found { client, .. } => Some((self.generation, client.clone())),
+            State::Finding(_) | State::Transitioning => None,
         }
     }
 
@@ -64,44 +68,44 @@ impl Route {
     pub(crate) async fn wait_for_connection(&mut self) {
         let State::Finding(finding) = &mut self.state else { return std::future::pending().await };
         let (leader_search, client) = finding.await;
-        self.number += 1;
-        self.state = State::Found { leader_search, client, leads: None };
+        self.generation += 1;
+        self.state = State::Found { leader_search, client, leader_since: None };
     }
 
-    /// Records that the master accepted an agent's stream, which shows that this master is the leader. Does nothing if
-    /// `number` is the generation number of an earlier connection.
-    pub(crate) fn opened(&mut self, number: u64) {
-        if number == self.number
-            && let State::Found { leader_search, leads, .. } = &mut self.state
-            && leads.is_none()
+    /// Records that the master accepted an agent's stream, which shows that this master is the leader. Does
+    /// nothing if `generation` belongs to an earlier connection.
+    pub(crate) fn opened(&mut self, generation: u64) {
+        if generation == self.generation
+            && let State::Found { leader_search, leader_since, .. } = &mut self.state
+            && leader_since.is_none()
         {
             leader_search.established();
-            *leads = Some(Instant::now());
+            *leader_since = Some(Instant::now());
         }
     }
 
-    /// Records that opening an agent's stream failed on the connection with the generation number `number`. If the
-    /// master was unavailable, starts searching for the leader again. Returns true in that case, and also if the
+    /// Records that opening an agent's stream failed on the connection `generation`. If the master was
+    /// unavailable, starts searching for the leader again. Returns true in that case, and also if the
     /// connection has already been replaced. The agent may then retry on the new connection without backoff.
-    pub(crate) fn failed(&mut self, number: u64, status: &Status) -> bool {
-        self.tally.unreachable(status.message());
-        if number != self.number {
+    pub(crate) fn failed(&mut self, generation: u64, status: &Status) -> bool {
+        self.counters.unreachable(status.message());
+        if generation != self.generation {
             return true;
         }
         if status.code() != Code::Unavailable {
             return false;
         }
-        match std::mem::replace(&mut self.state, State::Between) {
-            State::Found { mut leader_search, leads, .. } => {
-                if let Some(since) = leads {
-                    leader_search.lost(since.elapsed() >= GOOD_LINK);
+        match std::mem::replace(&mut self.state, State::Transitioning) {
+            State::Found { mut leader_search, leader_since, .. } => {
+                if let Some(since) = leader_since {
+                    leader_search.lost(since.elapsed() >= STABLE_LINK_DURATION);
                 }
                 let leader = status.metadata().get(LEADER_METADATA);
                 leader_search.refused(leader.and_then(|leader| leader.to_str().ok()));
                 self.state = State::Finding(find(
                     leader_search,
                     self.identity.clone(),
-                    Arc::clone(&self.tally),
+                    Arc::clone(&self.counters),
                 ));
             }
             other => self.state = other,
@@ -113,7 +117,7 @@ impl Route {
 fn find(
     mut leader_search: LeaderSearch,
     identity: Identity,
-    tally: Arc<FleetCounters>,
+    counters: Arc<FleetCounters>,
 ) -> LeaderFuture {
     Box::pin(async move {
         loop {
@@ -124,7 +128,7 @@ fn find(
                 },
                 Err(error) => mezzo_telemetry::chain(&error).to_string(),
             };
-            tally.unreachable(&failure);
+            counters.unreachable(&failure);
         }
     })
 }
@@ -142,7 +146,7 @@ async fn connect(
         .keep_alive_while_idle(true)
         .connect()
         .await?;
-    Ok(AgentLinkClient::new(identity.on(channel))
+    Ok(AgentLinkClient::new(identity.wrap(channel))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(usize::MAX))
 }

@@ -36,16 +36,16 @@ const LISTED_PATH_BYTES_MAX: usize = 4096;
 const REPEATED_PATH_BYTES_MAX: usize = 16 << 20;
 
 /// Maximum number of bytes of a file in one response: 16 pages (Mesos, `src/files/files.cpp`).
-const PIECE_BYTES: u64 = 16 * 4096;
+const READ_BYTES_MAX: u64 = 16 * 4096;
 
 impl From<SandboxPathError> for HttpError {
-    fn from(refused: SandboxPathError) -> Self {
-        let code = match refused {
+    fn from(error: SandboxPathError) -> Self {
+        let code = match error {
             SandboxPathError::Missing => StatusCode::NOT_FOUND,
             SandboxPathError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
             _ => StatusCode::BAD_REQUEST,
         };
-        HttpError { code, message: format!("{}.\n", mezzo_telemetry::chain(&refused)) }
+        HttpError { code, message: format!("{}.\n", mezzo_telemetry::chain(&error)) }
     }
 }
 
@@ -66,7 +66,8 @@ impl Files {
         }
         let (files, caller, path) = (self.clone(), caller.clone(), path.to_owned());
         let list = move || -> Result<T, HttpError> {
-            let place = files.authorized_place(&caller, &path)?.ok_or(SandboxPathError::Missing)?;
+            let place =
+                files.resolve_authorized(&caller, &path)?.ok_or(SandboxPathError::Missing)?;
             let entries = list_beneath(open_run(&place.sandbox)?, &place.path)?;
             if entries.len() * path.len() > REPEATED_PATH_BYTES_MAX {
                 return Err(HttpError::bad_request(format!(
@@ -80,27 +81,27 @@ impl Files {
             let info = |entry| file_info(&path, entry, &mut users, &mut groups);
             Ok(write(entries.into_iter().map(info).collect()))
         };
-        finished(LISTS.run(list).await)
+        flatten_join_result(LISTS.run(list).await)
     }
 
     /// Returns the size of a file, and up to `length` bytes from `offset` on.
-    pub(super) async fn piece(
+    pub(super) async fn read_range(
         &self,
         caller: &Caller,
         path: &str,
         offset: u64,
         length: Option<u64>,
     ) -> Result<(u64, Bytes), HttpError> {
-        let max = length.unwrap_or(u64::MAX).min(PIECE_BYTES);
-        self.blocking(caller, path, move |place, files| {
+        let max = length.unwrap_or(u64::MAX).min(READ_BYTES_MAX);
+        self.with_sandbox_path(caller, path, move |place, files| {
             let source = files.open(&place)?;
             let span = source.span()?;
-            let size = span.end - span.held;
+            let size = span.end - span.unrotated;
             let max = usize::try_from(max.min(size.saturating_sub(offset))).unwrap_or(0);
             if max == 0 {
                 return Ok((size, Bytes::new()));
             }
-            let (_, data) = source.read(span.held + offset, max)?;
+            let (_, data) = source.read(span.unrotated + offset, max)?;
             Ok((size, data))
         })
         .await
@@ -110,7 +111,7 @@ impl Files {
         Source::open(open_run(&place.sandbox)?, &place.path, self.locks.clone())
     }
 
-    async fn blocking<T: Send + 'static>(
+    async fn with_sandbox_path<T: Send + 'static>(
         &self,
         caller: &Caller,
         path: &str,
@@ -118,17 +119,18 @@ impl Files {
     ) -> Result<T, HttpError> {
         let threads = self.threads.of(caller);
         let (files, caller, path) = (self.clone(), caller.clone(), path.to_owned());
-        let done = threads.run(move || -> Result<T, HttpError> {
-            let place = files.authorized_place(&caller, &path)?.ok_or(SandboxPathError::Missing)?;
+        let task = threads.run(move || -> Result<T, HttpError> {
+            let place =
+                files.resolve_authorized(&caller, &path)?.ok_or(SandboxPathError::Missing)?;
             Ok(work(place, files)?)
         });
-        finished(done.await)
+        flatten_join_result(task.await)
     }
 }
 
 /// Unwraps the result of a blocking task, and converts a panic to an HTTP refusal.
-fn finished<T>(done: Result<Result<T, HttpError>, JoinError>) -> Result<T, HttpError> {
-    done.map_err(|error| SandboxPathError::from(io::Error::other(error)))?
+fn flatten_join_result<T>(result: Result<Result<T, HttpError>, JoinError>) -> Result<T, HttpError> {
+    result.map_err(|error| SandboxPathError::from(io::Error::other(error)))?
 }
 
 /// Answers `/files/…`.
@@ -139,7 +141,7 @@ pub(super) async fn handle(
     query: Option<String>,
 ) -> Response {
     let query = query.as_deref();
-    let answered = match path {
+    let result = match path {
         "/files/browse" => browse(files, caller, query).await,
         "/files/read" => read(files, caller, query).await,
         "/files/download" => download(files, caller, query).await,
@@ -149,10 +151,10 @@ pub(super) async fn handle(
             message: format!("no endpoint at '{other}'\n"),
         }),
     };
-    answered.unwrap_or_else(IntoResponse::into_response)
+    result.unwrap_or_else(IntoResponse::into_response)
 }
 
-fn asked_path(query: Option<&str>) -> Result<String, HttpError> {
+fn path_parameter(query: Option<&str>) -> Result<String, HttpError> {
     query_value(query, "path")
         .filter(|path| !path.is_empty())
         .ok_or_else(|| HttpError::bad_request("Expecting 'path=value' in query.\n".to_owned()))
@@ -176,25 +178,25 @@ async fn browse(
     };
     let write =
         move |infos: Vec<FileInfo>| Value::from_iter(infos.into_iter().map(entry)).to_string();
-    answer_text(query, files.list(caller, &asked_path(query)?, write).await?)
+    json_text_response(query, files.list(caller, &path_parameter(query)?, write).await?)
 }
 
 async fn read(files: &Files, caller: &Caller, query: Option<&str>) -> Result<Response, HttpError> {
-    let path = asked_path(query)?;
-    let offset = number(query, "offset")?;
-    let length = number(query, "length")?;
+    let path = path_parameter(query)?;
+    let offset = number_parameter(query, "offset")?;
+    let length = number_parameter(query, "length")?;
     // If `offset` is absent or -1, read no data. The response then carries the file's size in its `offset` field.
     let (size, data) = match offset {
-        None => files.piece(caller, &path, 0, Some(0)).await?,
-        Some(offset) => files.piece(caller, &path, offset, length).await?,
+        None => files.read_range(caller, &path, 0, Some(0)).await?,
+        Some(offset) => files.read_range(caller, &path, offset, length).await?,
     };
     // Echo the requested offset, even if it is past the end of the file.
     let offset = offset.unwrap_or(size);
-    answer(query, &json!({ "offset": offset, "data": String::from_utf8_lossy(&data) }))
+    json_response(query, &json!({ "offset": offset, "data": String::from_utf8_lossy(&data) }))
 }
 
 /// Parses a numeric query parameter; -1 counts as absent.
-fn number(query: Option<&str>, name: &str) -> Result<Option<u64>, HttpError> {
+fn number_parameter(query: Option<&str>, name: &str) -> Result<Option<u64>, HttpError> {
     let Some(text) = query_value(query, name) else { return Ok(None) };
     match text.parse::<i64>() {
         Ok(-1) => Ok(None),
@@ -214,12 +216,12 @@ async fn download(
     caller: &Caller,
     query: Option<&str>,
 ) -> Result<Response, HttpError> {
-    let path = asked_path(query)?;
-    let open = files.open.open(caller).map_err(|error| HttpError {
+    let path = path_parameter(query)?;
+    let permit = files.open_files.open(caller).map_err(|error| HttpError {
         code: StatusCode::TOO_MANY_REQUESTS,
         message: format!("{error}\n"),
     })?;
-    let opened = files.blocking(caller, &path, |place, files| {
+    let opened = files.with_sandbox_path(caller, &path, |place, files| {
         let source = files.open(&place)?;
         let span = source.span()?;
         Ok((source, span))
@@ -227,34 +229,35 @@ async fn download(
     let (source, span) = opened.await?;
     let (source, threads) = (Arc::new(source), files.threads.of(caller));
     // Read each chunk only when the connection is ready for it, so that nothing is buffered for a slow client.
-    let chunks = futures::stream::try_unfold((span.held, open), move |(position, open)| {
-        let (source, threads) = (Arc::clone(&source), threads.clone());
-        let read = move || {
-            let left = usize::try_from(span.end - position).unwrap_or(usize::MAX);
-            let (at, data) = source.read(position, left.min(CHUNK_BYTES))?;
-            // The file has lost data, so the body would be shorter than the Content-Length. Abort the connection so
-            // that the caller notices.
-            if at != position || data.is_empty() {
-                return Err(io::Error::other("the file was truncated while it was being read"));
+    let chunks =
+        futures::stream::try_unfold((span.unrotated, permit), move |(position, permit)| {
+            let (source, threads) = (Arc::clone(&source), threads.clone());
+            let read = move || {
+                let left = usize::try_from(span.end - position).unwrap_or(usize::MAX);
+                let (data_position, data) = source.read(position, left.min(CHUNK_BYTES))?;
+                // The file has lost data, so the body would be shorter than the Content-Length. Abort the connection so
+                // that the caller notices.
+                if data_position != position || data.is_empty() {
+                    return Err(io::Error::other("the file was truncated while it was being read"));
+                }
+                io::Result::Ok(data)
+            };
+            async move {
+                if position >= span.end {
+                    return io::Result::Ok(None);
+                }
+                let data = threads.run(read).await.map_err(io::Error::other)??;
+                let position = position + data.len() as u64;
+                Ok(Some((data, (position, permit))))
             }
-            io::Result::Ok(data)
-        };
-        async move {
-            if position >= span.end {
-                return io::Result::Ok(None);
-            }
-            let data = threads.run(read).await.map_err(io::Error::other)??;
-            let position = position + data.len() as u64;
-            Ok(Some((data, (position, open))))
-        }
-    });
+        });
     let name = path.rsplit('/').find(|part| !part.is_empty()).unwrap_or("file");
-    let kind = mime::of(name);
+    let content_type = mime::from_file_name(name);
     let name: String =
         name.chars().filter(|c| c.is_ascii_graphic() && !matches!(c, '"' | '\\' | ';')).collect();
     let headers = [
-        (header::CONTENT_TYPE, kind.to_owned()),
-        (header::CONTENT_LENGTH, (span.end - span.held).to_string()),
+        (header::CONTENT_TYPE, content_type.to_owned()),
+        (header::CONTENT_LENGTH, (span.end - span.unrotated).to_string()),
         (header::CONTENT_DISPOSITION, format!("attachment; filename={name}")),
         // Browsers do not always mark cross-site requests, so the agent cannot reject them all. This header makes the
         // browser refuse to load the file as a script or image of another site.
@@ -268,21 +271,21 @@ async fn debug(files: &Files, caller: &Caller, query: Option<&str>) -> Result<Re
     let (files, caller) = (files.clone(), caller.clone());
     let paths = run_blocking(move || {
         let path = |virtual_path: String| {
-            let real = files.place(&virtual_path)?.sandbox;
+            let real = files.resolve(&virtual_path)?.sandbox;
             Some((virtual_path, Value::String(real.display().to_string())))
         };
         files.virtual_paths(&caller).into_iter().filter_map(path).collect::<serde_json::Map<_, _>>()
     });
-    answer(query, &Value::Object(paths.await?))
+    json_response(query, &Value::Object(paths.await?))
 }
 
 /// Responds with JSON, or with JSONP if the query has `jsonp=name`.
-fn answer(query: Option<&str>, value: &Value) -> Result<Response, HttpError> {
-    answer_text(query, value.to_string())
+fn json_response(query: Option<&str>, value: &Value) -> Result<Response, HttpError> {
+    json_text_response(query, value.to_string())
 }
 
 /// Responds with already serialized JSON, or with JSONP if the query has `jsonp=name`.
-pub(super) fn answer_text(
+pub(super) fn json_text_response(
     query: Option<&str>,
     json: impl Into<Vec<u8>>,
 ) -> Result<Response, HttpError> {
@@ -297,8 +300,8 @@ pub(super) fn answer_text(
             "'{function}' is not a valid JSONP function name.\n"
         )));
     }
-    let kind = [(header::CONTENT_TYPE, "text/javascript")];
-    Ok((kind, [function.as_bytes(), b"(", json.as_slice(), b");"].concat()).into_response())
+    let content_type = [(header::CONTENT_TYPE, "text/javascript")];
+    Ok((content_type, [function.as_bytes(), b"(", json.as_slice(), b");"].concat()).into_response())
 }
 
 fn file_info(
@@ -307,21 +310,21 @@ fn file_info(
     users: &mut BTreeMap<u32, String>,
     groups: &mut BTreeMap<u32, String>,
 ) -> FileInfo {
-    let Entry { name, facts } = entry;
+    let Entry { name, stat } = entry;
     let user = |id| User::from_uid(Uid::from_raw(id)).ok().flatten().map(|user| user.name);
     let group = |id| Group::from_gid(Gid::from_raw(id)).ok().flatten().map(|group| group.name);
-    let owner = users.entry(facts.st_uid);
+    let owner = users.entry(stat.st_uid);
     let owner = owner.or_insert_with_key(|id| user(*id).unwrap_or_else(|| id.to_string()));
-    let group_name = groups.entry(facts.st_gid);
+    let group_name = groups.entry(stat.st_gid);
     let group_name =
         group_name.or_insert_with_key(|id| group(*id).unwrap_or_else(|| id.to_string()));
-    let nanoseconds = facts.st_mtime.saturating_mul(1_000_000_000);
+    let nanoseconds = stat.st_mtime.saturating_mul(1_000_000_000);
     FileInfo {
         path: format!("{}/{name}", directory.trim_end_matches('/')),
-        nlink: Some(i32::try_from(facts.st_nlink).unwrap_or(i32::MAX)),
-        size: Some(u64::try_from(facts.st_size).unwrap_or(0)),
-        mtime: Some(TimeInfo { nanoseconds: nanoseconds.saturating_add(facts.st_mtime_nsec) }),
-        mode: Some(facts.st_mode),
+        nlink: Some(i32::try_from(stat.st_nlink).unwrap_or(i32::MAX)),
+        size: Some(u64::try_from(stat.st_size).unwrap_or(0)),
+        mtime: Some(TimeInfo { nanoseconds: nanoseconds.saturating_add(stat.st_mtime_nsec) }),
+        mode: Some(stat.st_mode),
         uid: Some(owner.clone()),
         gid: Some(group_name.clone()),
     }
@@ -383,7 +386,7 @@ mod tests {
     async fn sends_json_without_copying_it() {
         let json = "[]".to_owned();
         let address = json.as_ptr();
-        let body = answer_text(None, json).unwrap().into_body();
+        let body = json_text_response(None, json).unwrap().into_body();
         assert_eq!(axum::body::to_bytes(body, 2).await.unwrap().as_ptr(), address);
     }
 
@@ -411,9 +414,9 @@ mod tests {
             assert_eq!(response.headers()["cross-origin-resource-policy"], "same-origin");
         }
         let code = response.status().as_u16();
-        let kind = response.headers()[header::CONTENT_TYPE].to_str().unwrap().to_owned();
+        let content_type = response.headers()[header::CONTENT_TYPE].to_str().unwrap().to_owned();
         let body = axum::body::to_bytes(response.into_body(), 1 << 20).await.unwrap();
-        (code, kind, String::from_utf8_lossy(&body).into_owned())
+        (code, content_type, String::from_utf8_lossy(&body).into_owned())
     }
 
     #[tokio::test]
@@ -463,9 +466,10 @@ mod tests {
 
     #[tokio::test]
     async fn download_sets_content_type() {
-        for (name, kind) in [("a.txt", "text/plain"), ("core", "application/octet-stream")] {
+        for (name, content_type) in [("a.txt", "text/plain"), ("core", "application/octet-stream")]
+        {
             let answer = get(name, "/files/download", "").await;
-            assert_eq!(answer, (200, kind.to_owned(), "sixbyt".to_owned()));
+            assert_eq!(answer, (200, content_type.to_owned(), "sixbyt".to_owned()));
         }
     }
 
@@ -558,9 +562,9 @@ mod tests {
 
     #[test]
     fn rejects_invalid_jsonp_function_names() {
-        answer(Some("jsonp=jQuery1_2.cb"), &json!({})).expect("a name");
+        json_response(Some("jsonp=jQuery1_2.cb"), &json!({})).expect("a name");
         for bad in ["jsonp=alert(1)//", "jsonp=", "jsonp=a%3Cb"] {
-            answer(Some(bad), &json!({})).expect_err(bad);
+            json_response(Some(bad), &json!({})).expect_err(bad);
         }
     }
 }

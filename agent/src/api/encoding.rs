@@ -83,10 +83,10 @@ impl Encoding {
                 value.split(',').map(|range| media_type(range).to_owned()).collect::<Vec<_>>()
             })
             .collect();
-        let takes = |wanted: &[&str]| values.iter().any(|value| wanted.contains(&value.as_str()));
-        if values.is_empty() || takes(&["application/json", "application/*", "*/*"]) {
+        let accepts = |wanted: &[&str]| values.iter().any(|value| wanted.contains(&value.as_str()));
+        if values.is_empty() || accepts(&["application/json", "application/*", "*/*"]) {
             Ok(Encoding::Json)
-        } else if takes(&["application/x-protobuf"]) {
+        } else if accepts(&["application/x-protobuf"]) {
             Ok(Encoding::Protobuf)
         } else {
             Err(HttpError {
@@ -132,8 +132,8 @@ impl IntoResponse for HttpError {
         let text = [(header::CONTENT_TYPE, "text/plain; charset=utf-8")];
         let mut response = (self.code, text, self.message).into_response();
         if self.code == StatusCode::UNAUTHORIZED {
-            let wanted = HeaderValue::from_static("Bearer realm=\"mesos-agent-executor\"");
-            response.headers_mut().insert(header::WWW_AUTHENTICATE, wanted);
+            let challenge = HeaderValue::from_static("Bearer realm=\"mesos-agent-executor\"");
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
         }
         response
     }
@@ -149,12 +149,15 @@ mod tests {
 
     #[test]
     fn content_type_selects_request_encoding() {
-        let of = |value| Encoding::of_body(&headers(header::CONTENT_TYPE, value));
-        assert_eq!(of("application/json; charset=utf-8"), Ok(Encoding::Json));
-        assert_eq!(of("application/x-protobuf"), Ok(Encoding::Protobuf));
-        assert_eq!(of("text/plain").unwrap_err().code, StatusCode::UNSUPPORTED_MEDIA_TYPE);
-        let silent = Encoding::of_body(&HeaderMap::new()).unwrap_err();
-        assert_eq!(silent.code, StatusCode::BAD_REQUEST);
+        let encoding_for = |value| Encoding::of_body(&headers(header::CONTENT_TYPE, value));
+        assert_eq!(encoding_for("application/json; charset=utf-8"), Ok(Encoding::Json));
+        assert_eq!(encoding_for("application/x-protobuf"), Ok(Encoding::Protobuf));
+        assert_eq!(
+            encoding_for("text/plain").unwrap_err().code,
+            StatusCode::UNSUPPORTED_MEDIA_TYPE
+        );
+        let missing_header = Encoding::of_body(&HeaderMap::new()).unwrap_err();
+        assert_eq!(missing_header.code, StatusCode::BAD_REQUEST);
     }
 
     #[test]

@@ -35,7 +35,7 @@ pub(super) fn authenticate(
     authorization: Option<&HeaderValue>,
 ) -> Result<Option<ExecutorClaims>, HttpError> {
     let Some(tokens) = &context.tokens else { return Ok(None) };
-    let Some(claims) = authorization.and_then(|shown| tokens.shown(shown)) else {
+    let Some(claims) = authorization.and_then(|header| tokens.verify(header)) else {
         let message = "missing or invalid executor token; send MESOS_EXECUTOR_AUTHENTICATION_TOKEN as `Authorization: Bearer`";
         return Err(HttpError { code: StatusCode::UNAUTHORIZED, message: message.to_owned() });
     };
@@ -78,12 +78,12 @@ pub(super) fn events(subscription: Subscription) -> impl Stream<Item = ExecutorE
 /// Encodes an event for the wire.
 pub(super) fn encode(event: &ExecutorEvent, encoding: Encoding) -> Bytes {
     match encoding {
-        Encoding::Json => json::to_vec(&decoded(event)).into(),
-        Encoding::Protobuf => encoded(event),
+        Encoding::Json => json::to_vec(&to_proto(event)).into(),
+        Encoding::Protobuf => encode_protobuf(event),
     }
 }
 
-fn decoded(event: &ExecutorEvent) -> Event {
+fn to_proto(event: &ExecutorEvent) -> Event {
     match event {
         ExecutorEvent::Launch(task) => Event {
             r#type: Some(event::Type::Launch as i32),
@@ -104,23 +104,23 @@ fn decoded(event: &ExecutorEvent) -> Event {
 
 /// Encodes an event as protobuf. Each `TaskInfo` is copied byte for byte as the framework sent it, which preserves
 /// unknown fields.
-fn encoded(event: &ExecutorEvent) -> Bytes {
+fn encode_protobuf(event: &ExecutorEvent) -> Bytes {
     match event {
         ExecutorEvent::Launch(task) => {
             let launch = field(LAUNCH_TASK, &task.raw);
-            of_type(event::Type::Launch, &field(EVENT_LAUNCH, &launch))
+            with_event_type(event::Type::Launch, &field(EVENT_LAUNCH, &launch))
         }
         ExecutorEvent::LaunchGroup(tasks) => {
-            let one = |task: &TaskForExecutor| field(TASK_GROUP_TASKS, &task.raw);
-            let group: Vec<u8> = tasks.iter().flat_map(one).collect();
+            let task_field = |task: &TaskForExecutor| field(TASK_GROUP_TASKS, &task.raw);
+            let group: Vec<u8> = tasks.iter().flat_map(task_field).collect();
             let launch = field(LAUNCH_GROUP_TASK_GROUP, &group);
-            of_type(event::Type::LaunchGroup, &field(EVENT_LAUNCH_GROUP, &launch))
+            with_event_type(event::Type::LaunchGroup, &field(EVENT_LAUNCH_GROUP, &launch))
         }
         ExecutorEvent::Other(event) => event.encode_to_vec().into(),
     }
 }
 
-fn of_type(kind: event::Type, body: &[u8]) -> Bytes {
+fn with_event_type(kind: event::Type, body: &[u8]) -> Bytes {
     let mut bytes = BytesMut::with_capacity(2 + body.len());
     prost::encoding::encode_varint(u64::from(EVENT_TYPE << 3), &mut bytes);
     prost::encoding::encode_varint(kind as u64, &mut bytes);
@@ -164,21 +164,22 @@ mod tests {
     async fn token_is_valid_only_for_its_executor() {
         let tokens = ExecutorTokens::new(b"secret");
         let claims = ExecutorClaims { fid: "f".into(), eid: "e".into(), cid: "c".into() };
-        let shown = HeaderValue::from_str(&format!("Bearer {}", tokens.mint(&claims))).unwrap();
+        let authorization =
+            HeaderValue::from_str(&format!("Bearer {}", tokens.mint(&claims))).unwrap();
         let context = Context { tokens: Some(tokens), ..Context::idle(View::default()) };
         let call = |framework: &str, executor: &str| Call {
             framework_id: v1::FrameworkId { value: framework.to_owned() },
             executor_id: v1::ExecutorId { value: executor.to_owned() },
             ..Call::default()
         };
-        let code = |shown: Option<&HeaderValue>, call: &Call| {
-            let admitted =
-                authenticate(&context, shown).and_then(|claims| admit(claims.as_ref(), call));
+        let code = |authorization: Option<&HeaderValue>, call: &Call| {
+            let admitted = authenticate(&context, authorization)
+                .and_then(|claims| admit(claims.as_ref(), call));
             admitted.err().map(|refusal| refusal.code.as_u16())
         };
-        assert_eq!(code(Some(&shown), &call("f", "e")), None);
-        assert_eq!(code(Some(&shown), &call("f", "other")), Some(403));
-        assert_eq!(code(Some(&shown), &call("other", "e")), Some(403));
+        assert_eq!(code(Some(&authorization), &call("f", "e")), None);
+        assert_eq!(code(Some(&authorization), &call("f", "other")), Some(403));
+        assert_eq!(code(Some(&authorization), &call("other", "e")), Some(403));
         assert_eq!(code(None, &call("f", "e")), Some(401));
     }
 
@@ -194,11 +195,15 @@ mod tests {
         ] {
             let protobuf = encode(&event, Encoding::Protobuf);
             let json = encode(&event, Encoding::Json);
-            let read = Event::decode(protobuf.clone()).expect("protobuf");
-            assert_eq!(read, json::from_slice::<Event>(&json).expect("JSON"));
+            let decoded_event = Event::decode(protobuf.clone()).expect("protobuf");
+            assert_eq!(decoded_event, json::from_slice::<Event>(&json).expect("JSON"));
             let unknown = protobuf.windows(3).filter(|part| *part == [0xa0, 0x38, 0x07]).count();
-            let tasks = read.launch.iter().count()
-                + read.launch_group.iter().map(|group| group.task_group.tasks.len()).sum::<usize>();
+            let tasks = decoded_event.launch.iter().count()
+                + decoded_event
+                    .launch_group
+                    .iter()
+                    .map(|group| group.task_group.tasks.len())
+                    .sum::<usize>();
             assert_eq!(unknown, tasks);
         }
     }

@@ -76,21 +76,24 @@ impl Api {
             .map_err(|error| Status::unavailable(error.to_string()))?
             .map_err(|refusal| match refusal {
                 // The token belongs to an earlier run of the executor, so use a code that clients do not retry.
-                ExecutorRefusal::Earlier(_) => Status::permission_denied(refusal.to_string()),
+                ExecutorRefusal::StaleToken(_) => Status::permission_denied(refusal.to_string()),
                 _ => Status::failed_precondition(refusal.to_string()),
             })?;
         let (results, receiver) = mpsc::channel(RESULTS_MAX);
-        let taken = CallResult { seq: first.seq, code: 200, message: String::new() };
-        results.try_send((taken, None)).map_err(|error| Status::internal(error.to_string()))?;
-        // The event stream owns `ended`. When the stream ends or is dropped, `over` resolves and `read_calls` stops.
-        let (ended, over) = oneshot::channel::<()>();
+        let subscribe_result = CallResult { seq: first.seq, code: 200, message: String::new() };
+        results
+            .try_send((subscribe_result, None))
+            .map_err(|error| Status::internal(error.to_string()))?;
+        // The event stream owns `close_guard`. When the stream ends or is dropped, `closed` resolves and
+        // `read_calls` stops.
+        let (close_guard, closed) = oneshot::channel::<()>();
         let errors = QueuedErrors::of(&extensions);
-        tokio::spawn(read_calls(calls, self.clone(), claims, over, results, errors));
+        tokio::spawn(read_calls(calls, self.clone(), claims, closed, results, errors));
         let events = executor::events(subscription).map(|event| RawResponse {
             event: Some(executor::encode(&event, Encoding::Protobuf)),
             result: None,
         });
-        let end = futures::stream::once(async move { drop(ended) });
+        let end = futures::stream::once(async move { drop(close_guard) });
         let events = events.chain(end.filter_map(|()| std::future::ready(None::<RawResponse>)));
         let results = ReceiverStream::new(receiver)
             .map(|(result, _)| RawResponse { event: None, result: Some(result) });
@@ -110,7 +113,7 @@ impl Api {
         };
         match self.context.executors.call(call, container).await {
             Ok(Ok(ExecutorAnswer::Accepted | ExecutorAnswer::Subscribed)) => (202, String::new()),
-            Ok(Err(refusal)) => code_of(&refusal),
+            Ok(Err(refusal)) => code_and_message(&refusal),
             Err(error) => (503, error.to_string()),
         }
     }
@@ -124,18 +127,18 @@ async fn parse(bytes: Bytes) -> Result<ConnectRequest, Status> {
     received.parse(|bytes| decode::<ConnectRequest>(&bytes)).await
 }
 
-fn code_of(refusal: &ExecutorRefusal) -> (u32, String) {
+fn code_and_message(refusal: &ExecutorRefusal) -> (u32, String) {
     (u32::from(refusal.http_code()), refusal.to_string())
 }
 
-/// Reads an executor's calls until the executor closes its side of the gRPC stream, or until `over` signals the end of
-/// the subscription. The agent keeps sending events after the executor has closed its side, so an executor that only
-/// receives events may close its side early.
+/// Reads an executor's calls until the executor closes its side of the gRPC stream, or until `closed`
+/// signals the end of the subscription. The agent keeps sending events after the executor has closed its
+/// side, so an executor that only receives events may close its side early.
 async fn read_calls(
     mut calls: Messages,
     api: Api,
     claims: Option<ExecutorClaims>,
-    mut over: oneshot::Receiver<()>,
+    mut closed: oneshot::Receiver<()>,
     results: mpsc::Sender<(CallResult, Option<MemoryGuard>)>,
     errors: QueuedErrors,
 ) {
@@ -144,7 +147,7 @@ async fn read_calls(
         let request = tokio::select! {
             biased;
             request = calls.message() => request,
-            _ = &mut over => return,
+            _ = &mut closed => return,
         };
         let Ok(Some(bytes)) = request else { return };
         let Ok(ConnectRequest { seq, call }) = parse(bytes).await else { return };
@@ -196,7 +199,7 @@ mod tests {
         let request = request.body(Body::from(body)).unwrap();
         let response = tokio::spawn(router(context).await.unwrap().oneshot(request));
         let mut executors = Executors::new();
-        let input = executors.take(messages.recv().await.unwrap());
+        let input = executors.accept_message(messages.recv().await.unwrap());
         let Input::ExecutorCall { request, stream: Some(stream), .. } = input else {
             panic!("SUBSCRIBE comes first: {input:?}")
         };

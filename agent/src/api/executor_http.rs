@@ -25,8 +25,8 @@ pub(super) async fn handle(context: Context, request: Request) -> Response {
 
 async fn answer(context: Context, request: Request) -> Result<Response, HttpError> {
     let (parts, body) = request.into_parts();
-    let shown = parts.headers.get(header::AUTHORIZATION);
-    let claims = match executor::authenticate(&context, shown) {
+    let authorization = parts.headers.get(header::AUTHORIZATION);
+    let claims = match executor::authenticate(&context, authorization) {
         Ok(claims) => claims,
         Err(refusal) => {
             discard(body).await;
@@ -42,13 +42,13 @@ async fn answer(context: Context, request: Request) -> Result<Response, HttpErro
     let container = executor::admit(claims.as_ref(), &call)?;
     ConnectionPrincipal::record(&parts.extensions, &call.framework_id.value);
     if call.r#type == Some(call::Type::Subscribe as i32) {
-        let accepted = Encoding::accepted(&parts.headers)?;
+        let response_encoding = Encoding::accepted(&parts.headers)?;
         let subscription =
             context.executors.subscribe(call, container).await.map_err(unavailable)?;
-        return Ok(stream(subscription.map_err(refused)?, accepted));
+        return Ok(stream(subscription.map_err(refused)?, response_encoding));
     }
-    let taken = context.executors.call(call, container).await.map_err(unavailable)?;
-    taken.map_err(refused)?;
+    let outcome = context.executors.call(call, container).await.map_err(unavailable)?;
+    outcome.map_err(refused)?;
     Ok(StatusCode::ACCEPTED.into_response())
 }
 

@@ -51,8 +51,8 @@ pub(crate) enum FileError {
     NoSandbox { task: TaskId },
     #[error("there is no file '{path}' in the sandbox of task '{task}'")]
     NoFile { path: String, task: TaskId },
-    #[error("cannot read '{path}' in the sandbox of task '{task}': {why}")]
-    Refused { path: String, task: TaskId, why: SandboxPathError },
+    #[error("cannot read '{path}' in the sandbox of task '{task}': {reason}")]
+    Refused { path: String, task: TaskId, reason: SandboxPathError },
     #[error(transparent)]
     Denied(#[from] AccessDenied),
     #[error(transparent)]
@@ -71,7 +71,7 @@ pub(crate) struct Files {
     pub(super) view: View,
     pub(super) work_dir: Arc<Path>,
     pub(super) locks: LogLocks,
-    pub(super) open: OpenFiles,
+    pub(super) open_files: OpenFiles,
     pub(super) threads: ReadThreads,
     changes: Changes,
 }
@@ -82,10 +82,10 @@ impl Files {
         view: View,
         work_dir: &Path,
         locks: LogLocks,
-        open: OpenFiles,
+        open_files: OpenFiles,
     ) -> io::Result<Self> {
         let (threads, changes) = (ReadThreads::new(), Changes::start()?);
-        Ok(Files { view, work_dir: work_dir.into(), locks, open, threads, changes })
+        Ok(Files { view, work_dir: work_dir.into(), locks, open_files, threads, changes })
     }
 
     /// Reads a file from an offset. With `follow`, also reads appended data until the task has ended.
@@ -97,7 +97,7 @@ impl Files {
         caller: &Caller,
         request: ReadFileRequest,
     ) -> Result<Reader, FileError> {
-        let place = self.open.open(caller)?;
+        let permit = self.open_files.open(caller)?;
         let task = request.task_id.as_ref().ok_or(FileError::Incomplete("task_id"))?;
         let task = TaskId::from(task);
         let framework = request.framework_id.as_ref().map(FrameworkId::from);
@@ -113,20 +113,20 @@ impl Files {
         let thread_error = |error: JoinError| read_error(io::Error::other(error));
         let (files, threads) = (self.clone(), self.threads.of(caller));
         let (directory, stage) = match located {
-            Some(mut located) => {
-                let container = located.container.as_ref();
+            Some(mut location) => {
+                let container = location.container.as_ref();
                 self.view.check_sandbox(
                     caller,
-                    &located.framework,
-                    &located.executor,
+                    &location.framework,
+                    &location.executor,
                     container,
                 )?;
                 if request.follow {
                     // Wait until the sandbox has been created.
-                    located.stage.wait_for(|stage| *stage != TaskStage::Launching).await.ok();
+                    location.stage.wait_for(|stage| *stage != TaskStage::Launching).await.ok();
                 }
-                let stage = located.stage.clone();
-                let sandbox = threads.run(move || files.sandbox(&located));
+                let stage = location.stage.clone();
+                let sandbox = threads.run(move || files.sandbox(&location));
                 (sandbox.await.map_err(thread_error)??, Some(stage))
             }
             None => {
@@ -138,53 +138,53 @@ impl Files {
             }
         };
         let (path, locks) = (request.path.clone(), self.locks.clone());
-        let positions = request.follow || request.with_rotated;
+        let absolute_offsets = request.follow || request.with_rotated;
         let opened = threads.run(move || {
             let source = Source::open(open_run(&directory)?, &path, locks)?;
             let span = source.span()?;
             Ok((source, span))
         });
         let opened = opened.await.map_err(thread_error)?;
-        let (source, span) = opened.map_err(|why| match why {
+        let (source, span) = opened.map_err(|error| match error {
             SandboxPathError::Missing => FileError::NoFile { path: request.path.clone(), task },
             SandboxPathError::Failed(source) => read_error(source),
-            why => FileError::Refused { path: request.path.clone(), task, why },
+            reason => FileError::Refused { path: request.path.clone(), task, reason },
         })?;
-        let begin = if positions { span.kept } else { span.held };
-        let base = if positions { 0 } else { span.held };
-        let from = match u64::try_from(request.offset) {
+        let begin = if absolute_offsets { span.oldest } else { span.unrotated };
+        let base = if absolute_offsets { 0 } else { span.unrotated };
+        let start = match u64::try_from(request.offset) {
             Ok(offset) => base.saturating_add(offset),
             Err(_) => span.end.saturating_sub(request.offset.unsigned_abs()),
         };
         let source = Arc::new(source);
         // Start the inotify watch before the first read, so that no later write to the file is missed.
-        let followed = match stage.filter(|_| request.follow) {
+        let follow_state = match stage.filter(|_| request.follow) {
             Some(stage) => {
-                let written = self.changes.follow(source.file()).map_err(read_error)?;
-                Some(FollowState { written, stage })
+                let writes = self.changes.follow(source.file()).map_err(read_error)?;
+                Some(FollowState { writes, stage })
             }
             None => None,
         };
         Ok(Reader {
             path: request.path,
             source,
-            position: from.clamp(begin, span.end.max(begin)),
+            position: start.clamp(begin, span.end.max(begin)),
             base,
-            skips_holes: positions,
+            skips_holes: absolute_offsets,
             // Without `follow`, stop at the file's current end, even if the task appends more during the read.
-            until: if request.follow { u64::MAX } else { span.end },
-            followed,
-            is_over: false,
+            end_position: if request.follow { u64::MAX } else { span.end },
+            follow_state,
+            is_finished: false,
             threads,
-            _place: place,
+            _permit: permit,
         })
     }
 
-    fn sandbox(&self, located: &TaskLocation) -> Result<PathBuf, FileError> {
-        let no_sandbox = || FileError::NoSandbox { task: located.task.clone() };
-        let container = located.container.clone().ok_or_else(no_sandbox)?;
-        let executor = &located.executor;
-        self.find_run(&located.framework, executor, Some(container)).ok_or_else(no_sandbox)
+    fn sandbox(&self, location: &TaskLocation) -> Result<PathBuf, FileError> {
+        let no_sandbox = || FileError::NoSandbox { task: location.task.clone() };
+        let container = location.container.clone().ok_or_else(no_sandbox)?;
+        let executor = &location.executor;
+        self.find_run(&location.framework, executor, Some(container)).ok_or_else(no_sandbox)
     }
 
     /// Finds a sandbox like [`Self::find_run`], and checks that the caller may access it. The check runs even if the
@@ -224,12 +224,12 @@ impl Files {
         executor: &ExecutorId,
         container: Option<ContainerId>,
     ) -> Option<PathBuf> {
-        let present = self.view.agent().and_then(|info| info.id).map(AgentId::from);
+        let current = self.view.agent().and_then(|info| info.id).map(AgentId::from);
         let entries = std::fs::read_dir(self.work_dir.join("slaves")).into_iter().flatten();
         let earlier = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
         let earlier = earlier.map(|id| AgentId::from(id.as_str()));
-        present.into_iter().chain(earlier).find_map(|agent| {
-            let of = |container| SandboxId {
+        current.into_iter().chain(earlier).find_map(|agent| {
+            let sandbox_id = |container| SandboxId {
                 agent: agent.clone(),
                 framework: framework.clone(),
                 executor: executor.clone(),
@@ -238,13 +238,13 @@ impl Files {
             let container = match container.clone() {
                 Some(container) => container,
                 None => {
-                    let runs = sandbox_path(&self.work_dir, &of("any".into())).ok()?;
+                    let runs = sandbox_path(&self.work_dir, &sandbox_id("any".into())).ok()?;
                     let newest = std::fs::read_link(runs.with_file_name("latest")).ok()?;
                     newest.to_str()?.into()
                 }
             };
-            let path = sandbox_path(&self.work_dir, &of(container)).ok()?;
-            std::fs::symlink_metadata(&path).is_ok_and(|facts| facts.is_dir()).then_some(path)
+            let path = sandbox_path(&self.work_dir, &sandbox_id(container)).ok()?;
+            std::fs::symlink_metadata(&path).is_ok_and(|metadata| metadata.is_dir()).then_some(path)
         })
     }
 }
@@ -254,7 +254,8 @@ fn unknown_task(caller: &Caller, task: &TaskId) -> FileError {
     let Err(denied) = caller.check_all(Action::AccessSandboxes) else {
         return FileError::NoTask { task: task.clone() };
     };
-    AuditGuard::new(caller, format!("READ sandbox of '{task}'")).ended(&Err::<(), _>(&denied));
+    AuditGuard::new(caller, format!("READ sandbox of '{task}'"))
+        .log_outcome(&Err::<(), _>(&denied));
     denied.into()
 }
 
@@ -275,68 +276,71 @@ pub(crate) struct Reader {
     base: u64,
     /// True if the reader skips large holes in a sparse file. Such holes can span terabytes.
     skips_holes: bool,
-    until: u64,
-    followed: Option<FollowState>,
-    is_over: bool,
+    end_position: u64,
+    follow_state: Option<FollowState>,
+    is_finished: bool,
     threads: PrincipalThreads,
-    _place: OpenFile,
+    _permit: OpenFile,
 }
 
 #[derive(Debug)]
 struct FollowState {
-    written: FileSubscription,
+    writes: FileSubscription,
     stage: watch::Receiver<TaskStage>,
 }
 
 impl Reader {
     /// Returns the next chunk. When following the file, waits until more data is written.
     pub(super) async fn next(&mut self) -> Option<Result<FileChunk, FileError>> {
-        if self.is_over {
+        if self.is_finished {
             return None;
         }
         let next = self.read_or_wait().await.transpose();
-        self.is_over = !matches!(next, Some(Ok(_)));
-        let failed = |source| FileError::Read { path: self.path.clone(), source };
-        next.map(|chunk| chunk.map_err(failed))
+        self.is_finished = !matches!(next, Some(Ok(_)));
+        let read_error = |source| FileError::Read { path: self.path.clone(), source };
+        next.map(|chunk| chunk.map_err(read_error))
     }
 
     async fn read_or_wait(&mut self) -> io::Result<Option<FileChunk>> {
         loop {
             // Check whether the task has ended before reading the file. In the opposite order, data that the task
             // writes between the read and the check would be missed.
-            let has_ended = match &mut self.followed {
-                Some(followed) => *followed.stage.borrow_and_update() == TaskStage::Ended,
+            let has_ended = match &mut self.follow_state {
+                Some(follow_state) => *follow_state.stage.borrow_and_update() == TaskStage::Ended,
                 None => true,
             };
             let chunk = self.read().await?;
             if chunk.is_some() || has_ended {
                 return Ok(chunk);
             }
-            let Some(FollowState { written, stage }) = &mut self.followed else { return Ok(None) };
+            let Some(FollowState { writes, stage }) = &mut self.follow_state else {
+                return Ok(None);
+            };
             let is_forgotten = tokio::select! {
                 // Both are cancel-safe.
-                () = written.changed() => false,
+                () = writes.changed() => false,
                 changed = stage.changed() => changed.is_err(),
             };
             if is_forgotten {
                 // The agent has dropped the task from its state, which happens only after the task has ended. No more
                 // data will be appended, so stop following the file.
-                self.followed = None;
+                self.follow_state = None;
             }
         }
     }
 
     async fn read(&mut self) -> io::Result<Option<FileChunk>> {
-        if self.position >= self.until {
+        if self.position >= self.end_position {
             return Ok(None);
         }
-        let (source, position, until) = (Arc::clone(&self.source), self.position, self.until);
+        let (source, position, end_position) =
+            (Arc::clone(&self.source), self.position, self.end_position);
         let skips_holes = self.skips_holes;
         let read = move || {
-            let written = if skips_holes { source.next_written(position)? } else { position };
-            let is_hole = written.saturating_sub(position) >= HOLE_BYTES_MIN;
-            let position = if is_hole { written } else { position };
-            let left = usize::try_from(until.saturating_sub(position)).unwrap_or(usize::MAX);
+            let data_start = if skips_holes { source.next_written(position)? } else { position };
+            let is_hole = data_start.saturating_sub(position) >= HOLE_BYTES_MIN;
+            let position = if is_hole { data_start } else { position };
+            let left = usize::try_from(end_position.saturating_sub(position)).unwrap_or(usize::MAX);
             source.read(position, left.min(CHUNK_BYTES))
         };
         let (position, data) = self.threads.run(read).await.map_err(io::Error::other)??;
@@ -392,10 +396,10 @@ mod tests {
         }
 
         fn put(&self, stage: TaskStage) {
-            self.put_of("f", stage);
+            self.put_for_framework("f", stage);
         }
 
-        fn put_of(&self, framework: &str, stage: TaskStage) {
+        fn put_for_framework(&self, framework: &str, stage: TaskStage) {
             self.view.apply(ViewChange::Task(Box::new(TaskView {
                 framework_id: framework.into(),
                 task_id: "t".into(),
@@ -471,23 +475,23 @@ mod tests {
         fixture.put(TaskStage::Launching);
         let follow = ReadFileRequest { follow: true, ..request("stdout") };
         let files = fixture.files.clone();
-        let (heard, mut listened) = mpsc::channel(16);
+        let (length_sender, mut lengths) = mpsc::channel(16);
         let reading = tokio::spawn(async move {
             let mut chunks = files.read(&anonymous(), follow).await.unwrap();
             let mut all = Vec::new();
             while let Some(chunk) = chunks.next().await {
                 all.extend_from_slice(&chunk.unwrap().data);
-                let _ = heard.send(all.len()).await;
+                let _ = length_sender.send(all.len()).await;
             }
             all
         });
         let mut file = File::create(fixture.sandbox().join("stdout")).unwrap();
         file.write_all(b"one").unwrap();
         fixture.put(TaskStage::Running);
-        assert_eq!(listened.recv().await, Some(3));
+        assert_eq!(lengths.recv().await, Some(3));
         // The task's stage does not change here, so only inotify can wake the reader that follows the file.
         file.write_all(b"two").unwrap();
-        assert_eq!(listened.recv().await, Some(6));
+        assert_eq!(lengths.recv().await, Some(6));
         file.write_all(b"three").unwrap();
         fixture.put(TaskStage::Ended);
         let all = tokio::time::timeout(Duration::from_secs(30), reading).await.unwrap().unwrap();
@@ -547,8 +551,8 @@ mod tests {
     #[tokio::test]
     async fn ambiguous_task_id_does_not_reveal_frameworks() {
         let fixture = Fixture::new();
-        fixture.put_of("secret-1", TaskStage::Running);
-        fixture.put_of("secret-2", TaskStage::Running);
+        fixture.put_for_framework("secret-1", TaskStage::Running);
+        fixture.put_for_framework("secret-2", TaskStage::Running);
         let request = ReadFileRequest { framework_id: None, ..request("stdout") };
         let error = fixture.read(request).await.unwrap_err();
         assert_eq!(error.to_string(), "several frameworks have a task 't': set framework_id");
@@ -573,7 +577,7 @@ mod tests {
         for framework in ["f", "g"] {
             let info = v1::FrameworkInfo { user: "bob".into(), ..Default::default() };
             fixture.view.apply(ViewChange::Framework(framework.into(), Arc::new(info)));
-            fixture.put_of(framework, TaskStage::Running);
+            fixture.put_for_framework(framework, TaskStage::Running);
             for acls in [r#"{"permissive": false}"#, hides_bob.as_str()] {
                 assert_eq!(errors(&fixture, acls).await, errors(&empty, acls).await, "{acls}");
             }

@@ -40,10 +40,10 @@ pub(super) fn pull(
     caller: &Caller,
     name: &str,
 ) -> Result<mpsc::Receiver<Result<PullImageProgress, HttpError>>, HttpError> {
-    let audited = AuditGuard::new(caller, format!("PULL_IMAGE {name}"));
-    let reference = match permitted(caller, name) {
+    let audit_guard = AuditGuard::new(caller, format!("PULL_IMAGE {name}"));
+    let reference = match authorize_and_parse(caller, name) {
         Ok(reference) => reference,
-        Err(refusal) => return audit(audited, Err(refusal)),
+        Err(refusal) => return audit(audit_guard, Err(refusal)),
     };
     let (progress, mut updates) = watch::channel(Progress::default());
     let request = PullRequest {
@@ -74,16 +74,16 @@ pub(super) fn pull(
             PullImageProgress { message, digest: image.digest().to_owned() }
         });
         // Ignore a failed send: the caller may have disconnected.
-        let _ = reports.send(audit(audited, last)).await;
+        let _ = reports.send(audit(audit_guard, last)).await;
     });
     Ok(receiver)
 }
 
 pub(super) async fn remove(images: &Images, caller: &Caller, name: &str) -> Result<(), HttpError> {
-    let audited = AuditGuard::new(caller, format!("REMOVE_IMAGE {name}"));
-    let reference = match permitted(caller, name) {
+    let audit_guard = AuditGuard::new(caller, format!("REMOVE_IMAGE {name}"));
+    let reference = match authorize_and_parse(caller, name) {
         Ok(reference) => reference,
-        Err(refusal) => return audit(audited, Err(refusal)),
+        Err(refusal) => return audit(audit_guard, Err(refusal)),
     };
     let remove = move |images: &Images| {
         images.remove(&reference).map_err(|error| match error {
@@ -92,7 +92,7 @@ pub(super) async fn remove(images: &Images, caller: &Caller, name: &str) -> Resu
             _ => internal(error),
         })
     };
-    audit(audited, blocking(images, remove).await)
+    audit(audit_guard, blocking(images, remove).await)
 }
 
 /// Removes all unused images except those named in `excluded`.
@@ -101,24 +101,24 @@ pub(super) async fn prune(
     caller: &Caller,
     excluded: Vec<String>,
 ) -> Result<PruneImagesResponse, HttpError> {
-    let audited = AuditGuard::new(caller, "PRUNE_IMAGES".to_owned());
+    let audit_guard = AuditGuard::new(caller, "PRUNE_IMAGES".to_owned());
     if let Err(denied) = caller.check(Action::PruneImages, None) {
-        return audit(audited, Err(denied.into()));
+        return audit(audit_guard, Err(denied.into()));
     }
     let prune = move |images: &Images| {
         let excluded = excluded.iter().map(|name| parse(name)).collect::<Result<Vec<_>, _>>()?;
         let pruned = images.prune(&excluded).map_err(internal)?;
         Ok(PruneImagesResponse { images: pruned.images as u64, bytes: pruned.bytes })
     };
-    audit(audited, blocking(images, prune).await)
+    audit(audit_guard, blocking(images, prune).await)
 }
 
 /// Returns the names in the `excluded_images` of PRUNE_IMAGES.
-pub(super) fn names(images: &[v1::Image]) -> Vec<String> {
+pub(super) fn image_names(images: &[v1::Image]) -> Vec<String> {
     images.iter().filter_map(|image| Some(image.docker.as_ref()?.name.clone())).collect()
 }
 
-fn permitted(caller: &Caller, name: &str) -> Result<Reference, HttpError> {
+fn authorize_and_parse(caller: &Caller, name: &str) -> Result<Reference, HttpError> {
     caller.check(Action::PruneImages, None)?;
     parse(name)
 }
@@ -135,8 +135,8 @@ async fn blocking<T: Send + 'static>(
     task::spawn_blocking(move || work(&images)).await.map_err(internal)?
 }
 
-fn audit<T>(audited: AuditGuard, outcome: Result<T, HttpError>) -> Result<T, HttpError> {
-    audited.ended(&outcome.as_ref().map_err(|refusal| refusal.message.trim_end()));
+fn audit<T>(audit_guard: AuditGuard, outcome: Result<T, HttpError>) -> Result<T, HttpError> {
+    audit_guard.log_outcome(&outcome.as_ref().map_err(|refusal| refusal.message.trim_end()));
     outcome
 }
 

@@ -12,7 +12,7 @@ use mezzo_proto::v1::agent::{
 use tonic::{Request, Response, Status};
 
 use super::images;
-use super::operator_grpc::refused;
+use super::operator_grpc::http_error_status;
 
 #[derive(Debug)]
 pub(super) struct Api(pub(super) Images);
@@ -26,7 +26,7 @@ impl images_server::Images for Api {
         images::list(&self.0, &Caller::of(request.extensions()))
             .await
             .map(Response::new)
-            .map_err(refused)
+            .map_err(http_error_status)
     }
 
     type PullStream = Pin<Box<dyn Stream<Item = Result<PullImageProgress, Status>> + Send>>;
@@ -36,9 +36,10 @@ impl images_server::Images for Api {
         request: Request<ImageRequest>,
     ) -> Result<Response<Self::PullStream>, Status> {
         let caller = Caller::of(request.extensions());
-        let reports = images::pull(&self.0, &caller, &request.get_ref().name).map_err(refused)?;
+        let reports =
+            images::pull(&self.0, &caller, &request.get_ref().name).map_err(http_error_status)?;
         let reports = stream::unfold(reports, async |mut reports| {
-            Some((reports.recv().await?.map_err(refused), reports))
+            Some((reports.recv().await?.map_err(http_error_status), reports))
         });
         Ok(Response::new(Box::pin(reports)))
     }
@@ -48,7 +49,9 @@ impl images_server::Images for Api {
         request: Request<ImageRequest>,
     ) -> Result<Response<RemoveImageResponse>, Status> {
         let caller = Caller::of(request.extensions());
-        images::remove(&self.0, &caller, &request.get_ref().name).await.map_err(refused)?;
+        images::remove(&self.0, &caller, &request.get_ref().name)
+            .await
+            .map_err(http_error_status)?;
         Ok(Response::new(RemoveImageResponse {}))
     }
 
@@ -60,6 +63,6 @@ impl images_server::Images for Api {
         images::prune(&self.0, &caller, request.into_inner().excluded)
             .await
             .map(Response::new)
-            .map_err(refused)
+            .map_err(http_error_status)
     }
 }

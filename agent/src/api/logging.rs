@@ -12,12 +12,12 @@ use super::operator::{logging_level, set_logging_level};
 
 /// Sets the log level to `level` for `duration`. Returns the current level if the query has neither.
 pub(super) fn toggle(caller: &Caller, query: Option<&str>) -> Response {
-    let set = match parse_query(query) {
+    let result = match parse_query(query) {
         Ok(None) => return format!("{}\n", logging_level()).into_response(),
-        Ok(Some(order)) => set_logging_level(caller, &order),
+        Ok(Some(change)) => set_logging_level(caller, &change),
         Err(refusal) => Err(refusal),
     };
-    set.map_or_else(IntoResponse::into_response, |()| StatusCode::OK.into_response())
+    result.map_or_else(IntoResponse::into_response, |()| StatusCode::OK.into_response())
 }
 
 /// Parses the level change that the query requests, if any.

@@ -2,7 +2,7 @@
 
 /// MIME types and their extensions: the part of Mesos' table (`3rdparty/libprocess/src/mime.cpp`) that is relevant to
 /// sandboxes.
-const KINDS: [(&str, &[&str]); 34] = [
+const MIME_TYPES: [(&str, &[&str]); 34] = [
     ("application/msword", &["doc", "dot"]),
     ("application/pdf", &["pdf"]),
     ("application/pkcs7-mime", &["p7c"]),
@@ -40,23 +40,23 @@ const KINDS: [(&str, &[&str]); 34] = [
 ];
 
 /// Returns the MIME type for a file name; `application/octet-stream` if the extension is unknown.
-pub(super) fn of(name: &str) -> &'static str {
+pub(super) fn from_file_name(name: &str) -> &'static str {
     let extension = name.rsplit_once('.').map_or("", |(_, extension)| extension);
-    let known = KINDS.iter().find(|(_, extensions)| extensions.contains(&extension));
-    known.map_or("application/octet-stream", |(kind, _)| kind)
+    let entry = MIME_TYPES.iter().find(|(_, extensions)| extensions.contains(&extension));
+    entry.map_or("application/octet-stream", |(mime_type, _)| mime_type)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::of;
+    use super::from_file_name;
 
     #[test]
     fn extension_selects_mime_type() {
-        assert_eq!(of("notes.txt"), "text/plain");
-        assert_eq!(of("a.b.html"), "text/html");
-        assert_eq!(of(".py"), "text/x-python");
+        assert_eq!(from_file_name("notes.txt"), "text/plain");
+        assert_eq!(from_file_name("a.b.html"), "text/html");
+        assert_eq!(from_file_name(".py"), "text/x-python");
         for unknown in ["stdout", "stdout.1", "x.TXT", "core.so", "", "txt", "x."] {
-            assert_eq!(of(unknown), "application/octet-stream", "{unknown}");
+            assert_eq!(from_file_name(unknown), "application/octet-stream", "{unknown}");
         }
     }
 }

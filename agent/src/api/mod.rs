@@ -34,7 +34,7 @@ pub use browse::mode_text;
 pub(crate) use files::Files;
 pub(crate) use open_files::OpenFiles;
 pub use routes::RoutesError;
-pub(crate) use routes::{GUARDED, endpoint, router, under};
+pub(crate) use routes::{GUARDED, endpoint, is_under, router};
 
 use self::encoding::HttpError;
 use crate::event_loop::executors::ExecutorHandle;

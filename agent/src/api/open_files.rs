@@ -11,8 +11,8 @@ use mezzo_agent_core::MemoryBudget;
 
 /// Divisors for the agent's file descriptor limit. All API callers together may use an eighth of the descriptors, and a
 /// single principal may use a sixteenth.
-const PART: u64 = 8;
-const PART_OF_ONE: u64 = 16;
+const TOTAL_DIVISOR: u64 = 8;
+const PRINCIPAL_DIVISOR: u64 = 16;
 
 /// Counts files by the principal that reads them. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -37,14 +37,17 @@ impl OpenFiles {
     /// Creates the limit. `descriptors` is the number of files that the agent may have open.
     pub(crate) fn new(descriptors: u64) -> Self {
         let part = |part| usize::try_from(descriptors / part).unwrap_or(usize::MAX);
-        OpenFiles(Arc::new(Mutex::new(MemoryBudget::new(part(PART), part(PART_OF_ONE)))))
+        OpenFiles(Arc::new(Mutex::new(MemoryBudget::new(
+            part(TOTAL_DIVISOR),
+            part(PRINCIPAL_DIVISOR),
+        ))))
     }
 
     pub(super) fn open(&self, caller: &Caller) -> Result<OpenFile, TooManyFiles> {
         let principal = caller.principal();
         let mut budget = self.budget();
         if !budget.fits(&principal, 1) {
-            return Err(TooManyFiles(budget.of(&principal)));
+            return Err(TooManyFiles(budget.usage(&principal)));
         }
         budget.take(&principal, 1);
         drop(budget);

@@ -25,8 +25,8 @@ use crate::view::Viewer;
 
 /// Returns the body of `/version`: the Mesos API version and Mezzo's own version.
 pub(super) fn version_json() -> String {
-    let own = env!("CARGO_PKG_VERSION");
-    format!(r#"{{"version":"{MESOS_VERSION}","mezzo_version":"{own}"}}"#)
+    let mezzo_version = env!("CARGO_PKG_VERSION");
+    format!(r#"{{"version":"{MESOS_VERSION}","mezzo_version":"{mezzo_version}"}}"#)
 }
 
 /// Answers one POST.
@@ -44,10 +44,10 @@ async fn answer(context: Context, request: Request) -> Result<Response, HttpErro
     if let Some(refusal) = not_implemented(&call) {
         return Err(refusal);
     }
-    let accepted = Encoding::accepted(&parts.headers)?;
+    let response_encoding = Encoding::accepted(&parts.headers)?;
     let caller = Caller::of(&parts.extensions);
     let encode = move |response: OperatorResponse| {
-        (response != OperatorResponse::default()).then(|| match accepted {
+        (response != OperatorResponse::default()).then(|| match response_encoding {
             Encoding::Json => json::to_vec(&response),
             Encoding::Protobuf => response.encode_to_vec(),
         })
@@ -55,7 +55,7 @@ async fn answer(context: Context, request: Request) -> Result<Response, HttpErro
     let Some(body) = invoke(&context, &caller, call, encode).await? else {
         return Ok(StatusCode::OK.into_response());
     };
-    Ok(([(header::CONTENT_TYPE, accepted.mime())], body).into_response())
+    Ok(([(header::CONTENT_TYPE, response_encoding.mime())], body).into_response())
 }
 
 /// Carries out a call, and passes the response to `write`. If the response grows with the number of tasks or
@@ -144,14 +144,15 @@ async fn invoke_other(
             response.get_metrics = Some(GetMetrics { metrics });
         }
         Type::ListFiles => {
-            let asked = call.list_files.as_ref().ok_or_else(|| expected("list_files"))?;
-            let file_infos = context.files.list(caller, &asked.path, |infos| infos).await?;
+            let request = call.list_files.as_ref().ok_or_else(|| missing_field("list_files"))?;
+            let file_infos = context.files.list(caller, &request.path, |infos| infos).await?;
             response.list_files = Some(ListFiles { file_infos });
         }
         Type::ReadFile => {
-            let asked = call.read_file.as_ref().ok_or_else(|| expected("read_file"))?;
-            let piece = context.files.piece(caller, &asked.path, asked.offset, asked.length);
-            let (size, data) = piece.await?;
+            let request = call.read_file.as_ref().ok_or_else(|| missing_field("read_file"))?;
+            let read =
+                context.files.read_range(caller, &request.path, request.offset, request.length);
+            let (size, data) = read.await?;
             response.read_file = Some(ReadFile { size, data });
         }
         Type::GetAgent => {
@@ -167,13 +168,13 @@ async fn invoke_other(
             response.get_logging_level = Some(GetLoggingLevel { level });
         }
         Type::SetLoggingLevel => {
-            let order = call.set_logging_level.as_ref();
-            set_logging_level(caller, order.ok_or_else(|| expected("set_logging_level"))?)?;
+            let change = call.set_logging_level.as_ref();
+            set_logging_level(caller, change.ok_or_else(|| missing_field("set_logging_level"))?)?;
             return Ok(response);
         }
         Type::PruneImages => {
             let excluded =
-                call.prune_images.as_ref().map(|prune| images::names(&prune.excluded_images));
+                call.prune_images.as_ref().map(|prune| images::image_names(&prune.excluded_images));
             images::prune(&context.images, caller, excluded.unwrap_or_default()).await?;
             return Ok(response);
         }
@@ -183,7 +184,7 @@ async fn invoke_other(
         }
         _ => {
             let refusal = not_implemented(call);
-            return Err(refusal.unwrap_or_else(|| expected("type")));
+            return Err(refusal.unwrap_or_else(|| missing_field("type")));
         }
     }
     response.r#type = response_type(kind);
@@ -226,18 +227,21 @@ pub(super) fn logging_level() -> u32 {
 }
 
 /// Handles SET_LOGGING_LEVEL, which sets the level temporarily.
-pub(super) fn set_logging_level(caller: &Caller, order: &SetLoggingLevel) -> Result<(), HttpError> {
-    let audited = AuditGuard::new(caller, format!("SET_LOGGING_LEVEL {}", json::to_string(order)));
+pub(super) fn set_logging_level(
+    caller: &Caller,
+    change: &SetLoggingLevel,
+) -> Result<(), HttpError> {
+    let audited = AuditGuard::new(caller, format!("SET_LOGGING_LEVEL {}", json::to_string(change)));
     let outcome = match caller.check(Action::SetLogLevel, None) {
-        Ok(()) => set_level(order),
+        Ok(()) => set_level(change),
         Err(denied) => Err(denied.into()),
     };
-    audited.ended(&outcome.as_ref().map_err(|refusal| refusal.message.trim_end()));
+    audited.log_outcome(&outcome.as_ref().map_err(|refusal| refusal.message.trim_end()));
     outcome
 }
 
-fn set_level(order: &SetLoggingLevel) -> Result<(), HttpError> {
-    let nanoseconds = order.duration.nanoseconds;
+fn set_level(change: &SetLoggingLevel) -> Result<(), HttpError> {
+    let nanoseconds = change.duration.nanoseconds;
     let nanoseconds = u64::try_from(nanoseconds).map_err(|_| {
         HttpError::bad_request(format!(
             "set_logging_level.duration is {nanoseconds} ns: it must not be negative"
@@ -248,12 +252,12 @@ fn set_level(order: &SetLoggingLevel) -> Result<(), HttpError> {
             "cannot set the log level: logging is not initialized in this process".to_owned(),
         )
     })?;
-    verbosity.set(order.level, Duration::from_nanos(nanoseconds));
+    verbosity.set(change.level, Duration::from_nanos(nanoseconds));
     Ok(())
 }
 
-fn expected(part: &str) -> HttpError {
-    HttpError::bad_request(format!("Expecting '{part}' to be present"))
+fn missing_field(field: &str) -> HttpError {
+    HttpError::bad_request(format!("Expecting '{field}' to be present"))
 }
 
 fn unimplemented(message: String) -> HttpError {
@@ -287,8 +291,8 @@ mod tests {
         ] {
             let call = Call { r#type: Some(kind as i32), ..Call::default() };
             let write = |response: OperatorResponse| (response.r#type(), thread::current().id());
-            let (answered, thread) = invoke(&context, &caller, call, write).await.unwrap();
-            assert_eq!(answered.as_str_name(), kind.as_str_name());
+            let (response_kind, thread) = invoke(&context, &caller, call, write).await.unwrap();
+            assert_eq!(response_kind.as_str_name(), kind.as_str_name());
             assert_ne!(thread, thread::current().id(), "{kind:?}");
         }
     }

@@ -36,7 +36,9 @@ type Chunks = Pin<Box<dyn Stream<Item = Result<FileChunk, Status>> + Send>>;
 impl Operator for Api {
     async fn invoke(&self, request: Request<Call>) -> Result<Response<OperatorResponse>, Status> {
         let caller = Caller::of(request.extensions());
-        invoke(&self.context, &caller, request.into_inner(), Response::new).await.map_err(refused)
+        invoke(&self.context, &caller, request.into_inner(), Response::new)
+            .await
+            .map_err(http_error_status)
     }
 
     type ReadFileStream = Chunks;
@@ -46,12 +48,16 @@ impl Operator for Api {
         request: Request<ReadFileRequest>,
     ) -> Result<Response<Chunks>, Status> {
         let caller = Caller::of(request.extensions());
-        let _charge = self.context.charge(request.get_ref()).map_err(refused)?;
-        let reader =
-            self.context.files.read(&caller, request.into_inner()).await.map_err(failed)?;
+        let _charge = self.context.charge(request.get_ref()).map_err(http_error_status)?;
+        let reader = self
+            .context
+            .files
+            .read(&caller, request.into_inner())
+            .await
+            .map_err(file_error_status)?;
         let chunks = futures::stream::unfold(reader, async |mut reader| {
             let chunk = reader.next().await?;
-            Some((chunk.map_err(failed), reader))
+            Some((chunk.map_err(file_error_status), reader))
         });
         Ok(send_messages(chunks))
     }
@@ -61,13 +67,14 @@ impl Operator for Api {
         request: Request<StatisticsRequest>,
     ) -> Result<Response<StatisticsResponse>, Status> {
         let caller = Caller::of(request.extensions());
-        let _charge = self.context.charge(request.get_ref()).map_err(refused)?;
-        let answer = statistics::of_tasks(&self.context, &caller, request.into_inner()).await;
-        answer.map(Response::new).map_err(refused)
+        let _charge = self.context.charge(request.get_ref()).map_err(http_error_status)?;
+        let answer =
+            statistics::task_statistics(&self.context, &caller, request.into_inner()).await;
+        answer.map(Response::new).map_err(http_error_status)
     }
 }
 
-pub(super) fn refused(HttpError { code, message }: HttpError) -> Status {
+pub(super) fn http_error_status(HttpError { code, message }: HttpError) -> Status {
     // HTTP error messages end with a newline.
     let message = message.trim_end();
     match code {
@@ -81,7 +88,7 @@ pub(super) fn refused(HttpError { code, message }: HttpError) -> Status {
     }
 }
 
-fn failed(error: FileError) -> Status {
+fn file_error_status(error: FileError) -> Status {
     let message = mezzo_telemetry::chain(&error).to_string();
     match error {
         FileError::Incomplete(_) | FileError::Path { .. } | FileError::Ambiguous { .. } => {

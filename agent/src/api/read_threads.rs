@@ -66,17 +66,19 @@ mod tests {
         runtime.max_blocking_threads(THREADS_PER_PRINCIPAL + 1).enable_time();
         runtime.build().unwrap().block_on(async {
             let threads = ReadThreads::new();
-            let of =
+            let threads_of =
                 |name: &str| threads.of(&Caller::new(Some(Principal(name.into())), Arc::default()));
             let mut releases = Vec::new();
             for _ in 0..2 * THREADS_PER_PRINCIPAL {
                 let (release, released) = mpsc::channel::<()>();
                 releases.push(release);
                 // Start the read and abandon it, like a caller that disconnects.
-                let read = of("blocked").run(move || released.recv().is_ok()).now_or_never();
+                let read =
+                    threads_of("blocked").run(move || released.recv().is_ok()).now_or_never();
                 assert!(read.is_none());
             }
-            let read = tokio::time::timeout(Duration::from_secs(60), of("other").run(|| ())).await;
+            let read =
+                tokio::time::timeout(Duration::from_secs(60), threads_of("other").run(|| ())).await;
             read.expect("a thread should be free").unwrap();
         });
     }

@@ -11,7 +11,7 @@ use mezzo_proto::v1::agent::images_server::ImagesServer;
 use mezzo_proto::v1::agent::operator_server::OperatorServer;
 use mezzo_telemetry::Metrics;
 
-use super::browse::answer_text;
+use super::browse::json_text_response;
 use super::encoding::HttpError;
 use super::executor_service::ExecutorService;
 use super::metrics::scrape;
@@ -85,17 +85,17 @@ async fn dispatch(State(context): State<Context>, request: Request) -> Response 
     let query = request.uri().query().map(str::to_owned);
     let caller = Caller::of(request.extensions());
     let json = |text: String| {
-        answer_text(query.as_deref(), text).unwrap_or_else(IntoResponse::into_response)
+        json_text_response(query.as_deref(), text).unwrap_or_else(IntoResponse::into_response)
     };
     match path {
         "/health" => health(&context),
         "/version" => json(operator::version_json()),
         "/metrics" => {
-            let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+            let content_type = "application/openmetrics-text; version=1.0.0; charset=utf-8";
             let metrics = context.metrics.clone();
             // Rendering the metrics reads the cgroup files of all tasks, so run it on a blocking thread.
             match run_blocking(move || metrics.render_prometheus()).await {
-                Ok(text) => ([(header::CONTENT_TYPE, kind)], text).into_response(),
+                Ok(text) => ([(header::CONTENT_TYPE, content_type)], text).into_response(),
                 Err(refusal) => refusal.into_response(),
             }
         }
@@ -113,19 +113,19 @@ async fn dispatch(State(context): State<Context>, request: Request) -> Response 
             Ok(text) => json(text),
             Err(refusal) => refusal.into_response(),
         },
-        _ if under(path, "/api/v1/executor") => match request.method() {
+        _ if is_under(path, "/api/v1/executor") => match request.method() {
             &Method::POST => executor_http::handle(context, request).await,
             other => not_allowed(other),
         },
-        _ if under(path, "/api/v1/resource_provider") => {
+        _ if is_under(path, "/api/v1/resource_provider") => {
             let message = format!("'{full}' is not served by this version of Mezzo\n");
             (StatusCode::NOT_IMPLEMENTED, message).into_response()
         }
-        _ if under(path, "/api/v1") => match request.method() {
+        _ if is_under(path, "/api/v1") => match request.method() {
             &Method::POST => operator::handle(context, request).await,
             other => not_allowed(other),
         },
-        _ if under(path, "/files") => browse::handle(&context.files, &caller, path, query).await,
+        _ if is_under(path, "/files") => browse::handle(&context.files, &caller, path, query).await,
         _ => {
             let message = format!(
                 "no endpoint at '{}'; this is a Mezzo agent: try GET /state, /health or /metrics\n",
@@ -164,7 +164,7 @@ pub(crate) fn endpoint(path: &str) -> &str {
     known_endpoint(&READ_ONLY, path).unwrap_or(path)
 }
 
-pub(crate) fn under(path: &str, prefix: &str) -> bool {
+pub(crate) fn is_under(path: &str, prefix: &str) -> bool {
     path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
@@ -185,10 +185,15 @@ mod tests {
         let context = Context::idle(View::default());
         context.metrics.counter("slave/tasks_finished").inc();
         let router = super::router(context).await.unwrap();
-        Caller::before(router, Default::default(), endpoint, GUARDED)
+        Caller::add_middleware(router, Default::default(), endpoint, GUARDED)
     }
 
-    async fn ask(method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> (u16, String) {
+    async fn send_request(
+        method: &str,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: &str,
+    ) -> (u16, String) {
         let mut request = http::Request::builder().method(method).uri(path);
         for (name, value) in headers {
             request = request.header(*name, *value);
@@ -205,7 +210,8 @@ mod tests {
     #[tokio::test]
     async fn serves_endpoints_with_and_without_slave_prefix() {
         for prefix in ["", "/slave(1)"] {
-            let get = async |path: &str| ask("GET", &format!("{prefix}{path}"), &[], "").await;
+            let get =
+                async |path: &str| send_request("GET", &format!("{prefix}{path}"), &[], "").await;
             assert_eq!(get("/health").await, (200, String::new()));
             assert!(get("/version").await.1.contains(r#""version":"1.11.0""#));
             assert!(get("/metrics/snapshot").await.1.contains(r#""slave/tasks_finished":1"#));
@@ -222,7 +228,7 @@ mod tests {
 
     #[tokio::test]
     async fn root_path_suggests_endpoints() {
-        let (code, body) = ask("GET", "/", &[], "").await;
+        let (code, body) = send_request("GET", "/", &[], "").await;
         assert_eq!(code, 404);
         assert!(body.contains("no endpoint at '/'") && body.contains("try GET /state"), "{body}");
     }
@@ -242,27 +248,30 @@ mod tests {
                 let request = http::Request::builder().uri(format!("{path}{query}"));
                 request.body(Body::empty()).unwrap()
             };
-            let kind = |response: &Response| response.headers()[header::CONTENT_TYPE].clone();
+            let content_type =
+                |response: &Response| response.headers()[header::CONTENT_TYPE].clone();
             let plain = router().await.oneshot(get("")).await.unwrap();
-            assert_eq!(kind(&plain), "application/json", "{path}");
+            assert_eq!(content_type(&plain), "application/json", "{path}");
             let script = router().await.oneshot(get("?jsonp=show")).await.unwrap();
-            assert_eq!(kind(&script), "text/javascript", "{path}");
+            assert_eq!(content_type(&script), "text/javascript", "{path}");
             let script = to_bytes(script.into_body(), 1 << 20).await.unwrap();
             assert!(script.starts_with(b"show(") && script.ends_with(b");"), "{path}");
             let bad = router().await.oneshot(get("?jsonp=alert(1)")).await.unwrap();
             assert_eq!(bad.status(), StatusCode::BAD_REQUEST, "{path}");
         }
-        let get = async |path: &str| ask("GET", path, &[], "").await;
+        let get = async |path: &str| send_request("GET", path, &[], "").await;
         assert_eq!(get("/containers?executor_id=e").await.0, 400);
         assert_eq!(get("/monitor/statistics?executor_id=e").await.0, 200);
     }
 
     #[tokio::test]
     async fn logging_toggle_behaves_like_operator_call() {
-        let get = async |query: &str| ask("GET", &format!("/logging/toggle{query}"), &[], "").await;
+        let get = async |query: &str| {
+            send_request("GET", &format!("/logging/toggle{query}"), &[], "").await
+        };
         assert_eq!(get("").await, (200, "0\n".into()));
-        let lacking = (400, "Expecting 'duration=value' in query.\n".into());
-        assert_eq!(get("?level=1").await, lacking);
+        let missing_duration = (400, "Expecting 'duration=value' in query.\n".into());
+        assert_eq!(get("?level=1").await, missing_duration);
         // Setting the level fails with 501, because tests do not initialize logging.
         assert_eq!(get("?level=1&duration=5secs").await.0, 501);
     }
@@ -270,16 +279,16 @@ mod tests {
     #[tokio::test]
     async fn executor_calls_are_checked_in_mesos_order() {
         let call = async |headers: &[(&str, &str)], body: &str| {
-            ask("POST", "/slave(1)/api/v1/executor", headers, body).await
+            send_request("POST", "/slave(1)/api/v1/executor", headers, body).await
         };
-        assert_eq!(ask("GET", "/api/v1/executor", &[], "").await.0, 405);
+        assert_eq!(send_request("GET", "/api/v1/executor", &[], "").await.0, 405);
         assert_eq!(call(&[], "{}").await.0, 400);
         assert_eq!(call(&[("Content-Type", "text/plain")], "{}").await.0, 415);
         assert_eq!(call(&[JSON], "{").await.0, 400);
         let ids = r#""framework_id":{"value":"f"},"executor_id":{"value":"e"}"#;
-        let lacking = call(&[JSON], &format!("{{{ids}}}")).await;
-        let sentence = "Failed to validate Executor::Call: Expecting 'type' to be present";
-        assert_eq!(lacking, (400, sentence.into()));
+        let missing_type = call(&[JSON], &format!("{{{ids}}}")).await;
+        let message = "Failed to validate Executor::Call: Expecting 'type' to be present";
+        assert_eq!(missing_type, (400, message.into()));
         let subscribe = format!(r#"{{{ids},"type":"SUBSCRIBE","subscribe":{{}}}}"#);
         assert_eq!(call(&[JSON, ("Accept", "text/html")], &subscribe).await.0, 406);
         // The call is valid, but fails with 503 because this test runs no event loop to receive it.
@@ -289,7 +298,7 @@ mod tests {
     #[tokio::test]
     async fn answers_valid_operator_calls_and_rejects_invalid_calls() {
         let call = async |headers: &[(&str, &str)], body: &str| {
-            ask("POST", "/api/v1/", headers, body).await
+            send_request("POST", "/api/v1/", headers, body).await
         };
         let health = call(&[JSON], r#"{"type":"GET_HEALTH"}"#).await;
         assert_eq!(health, (200, r#"{"type":"GET_HEALTH","get_health":{"healthy":true}}"#.into()));
@@ -298,7 +307,7 @@ mod tests {
         assert_eq!(call(&[JSON], "{").await.0, 400);
         assert_eq!(call(&[JSON], "{}").await, (400, "Expecting 'type' to be present".into()));
         assert_eq!(call(&[JSON, ("Accept", "text/html")], r#"{"type":"GET_HEALTH"}"#).await.0, 406);
-        let later = call(&[JSON], r#"{"type":"ATTACH_CONTAINER_INPUT"}"#).await;
-        assert_eq!(later.0, 501, "{}", later.1);
+        let unsupported = call(&[JSON], r#"{"type":"ATTACH_CONTAINER_INPUT"}"#).await;
+        assert_eq!(unsupported.0, 501, "{}", unsupported.1);
     }
 }

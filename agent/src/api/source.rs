@@ -44,7 +44,7 @@ impl Source {
     /// yet rotated) file, and the end of the data.
     pub(super) fn span(&self) -> io::Result<Span> {
         match self {
-            Source::File(file) => Ok(Span { kept: 0, held: 0, end: file.metadata()?.len() }),
+            Source::File(file) => Ok(Span { oldest: 0, unrotated: 0, end: file.metadata()?.len() }),
             Source::Output(log) => log.span(),
         }
     }

@@ -11,7 +11,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::agent::response::GetFrameworks;
 use mezzo_types::Resources;
 
-use super::browse::answer_text;
+use super::browse::json_text_response;
 use super::statistics::run_blocking;
 use super::{Context, MESOS_VERSION};
 use crate::view::{Executor, KnownContainer, Overview, WaitingTask};
@@ -21,7 +21,7 @@ type Key = (String, String);
 
 /// The data for one `/state` response.
 struct StateSnapshot<'a> {
-    seen: Overview,
+    overview: Overview,
     /// Container id and sandbox path of each executor's newest run.
     runs: HashMap<Key, (String, String)>,
     flags: &'a [v1::Flag],
@@ -46,32 +46,34 @@ struct Executors<'a> {
 /// Groups the executors and their tasks by framework id. If several executors have had the same id, all their tasks are
 /// listed under the first of them only. Listing the tasks under each of them would make the response grow
 /// quadratically.
-fn by_framework(seen: &Overview) -> HashMap<&str, Executors<'_>> {
+fn by_framework(overview: &Overview) -> HashMap<&str, Executors<'_>> {
     fn key(task: &v1::Task) -> (&str, &str) {
         let executor = task.executor_id.as_ref().map_or("", |id| id.value.as_str());
         (task.framework_id.value.as_str(), executor)
     }
     let mut tasks: HashMap<(&str, &str), Tasks<'_>> = HashMap::new();
-    for task in &seen.tasks.launched_tasks {
+    for task in &overview.tasks.launched_tasks {
         tasks.entry(key(task)).or_default().launched.push(task);
     }
-    for task in &seen.tasks.queued_tasks {
+    for task in &overview.tasks.queued_tasks {
         tasks.entry(key(task)).or_default().queued.push(task);
     }
-    for task in &seen.waiting {
+    for task in &overview.waiting {
         let owner = (task.framework.as_str(), task.executor.as_str());
         tasks.entry(owner).or_default().waiting.push(task);
     }
-    for task in seen.tasks.completed_tasks.iter().chain(&seen.tasks.terminated_tasks) {
+    for task in overview.tasks.completed_tasks.iter().chain(&overview.tasks.terminated_tasks) {
         tasks.entry(key(task)).or_default().ended.push(task);
     }
     let mut frameworks: HashMap<&str, Executors<'_>> = HashMap::new();
-    for (executors, is_running) in [(&seen.executors, true), (&seen.completed_executors, false)] {
+    for (executors, is_running) in
+        [(&overview.executors, true), (&overview.completed_executors, false)]
+    {
         for executor in executors {
             let Some(framework) = &executor.info.framework_id else { continue };
             let owner = (framework.value.as_str(), executor.info.executor_id.value.as_str());
-            let all = frameworks.entry(owner.0).or_default();
-            let list = if is_running { &mut all.running } else { &mut all.completed };
+            let grouped = frameworks.entry(owner.0).or_default();
+            let list = if is_running { &mut grouped.running } else { &mut grouped.completed };
             list.push((executor, tasks.remove(&owner).unwrap_or_default()));
         }
     }
@@ -82,17 +84,18 @@ fn by_framework(seen: &Overview) -> HashMap<&str, Executors<'_>> {
 pub(super) async fn answer(context: &Context, caller: Caller, query: Option<String>) -> Response {
     // Looking up sandboxes blocks on the disk.
     let context = context.clone();
-    let made = run_blocking(move || state(&context, &caller)).await;
-    let answered = made.and_then(|json| answer_text(query.as_deref(), json));
-    answered.unwrap_or_else(IntoResponse::into_response)
+    let state_json = run_blocking(move || state(&context, &caller)).await;
+    let response = state_json.and_then(|json| json_text_response(query.as_deref(), json));
+    response.unwrap_or_else(IntoResponse::into_response)
 }
 
 fn state(context: &Context, caller: &Caller) -> Vec<u8> {
     let view = &context.view;
     let mut runs = HashMap::new();
-    for KnownContainer { framework, executor, container, .. } in view.with_containers() {
+    for KnownContainer { framework, executor, container, .. } in view.known_containers() {
         let path = format!("/frameworks/{framework}/executors/{executor}/runs/{container}");
-        let directory = context.files.place(&path).map(|place| place.sandbox.display().to_string());
+        let directory =
+            context.files.resolve(&path).map(|place| place.sandbox.display().to_string());
         let key = (framework.to_string(), executor.to_string());
         runs.insert(key, (container.to_string(), directory.unwrap_or_default()));
     }
@@ -100,14 +103,14 @@ fn state(context: &Context, caller: &Caller) -> Vec<u8> {
         true => context.flags.as_slice(),
         false => &[],
     };
-    let shown = StateSnapshot { seen: view.seen_by(caller).overview(), runs, flags };
+    let snapshot = StateSnapshot { overview: view.seen_by(caller).overview(), runs, flags };
     let mut out = Vec::new();
-    write(&mut out, context, &shown);
+    write(&mut out, context, &snapshot);
     out
 }
 
-fn write(out: &mut Vec<u8>, context: &Context, shown: &StateSnapshot<'_>) {
-    let Overview { agent: info, total, used: allocated, .. } = &shown.seen;
+fn write(out: &mut Vec<u8>, context: &Context, snapshot: &StateSnapshot<'_>) {
+    let Overview { agent: info, total, used: allocated, .. } = &snapshot.overview;
     let mut object = Object::begin(out);
     object.text("version", MESOS_VERSION);
     object.text("build_date", "");
@@ -123,7 +126,7 @@ fn write(out: &mut Vec<u8>, context: &Context, shown: &StateSnapshot<'_>) {
     if let Some(domain) = &info.domain {
         object.message("domain", domain);
     }
-    if let Some((config, since)) = &shown.seen.drain {
+    if let Some((config, since)) = &snapshot.overview.drain {
         object.message("drain_config", config);
         object.integer("estimated_drain_start_time_seconds", since / 1_000_000_000);
     }
@@ -138,27 +141,27 @@ fn write(out: &mut Vec<u8>, context: &Context, shown: &StateSnapshot<'_>) {
     });
     object.field("resource_providers", |out| out.extend_from_slice(b"[]"));
     object.field("attributes", |out| legacy::attributes(out, &info.attributes));
-    if shown.seen.registered {
+    if snapshot.overview.registered {
         object.text("master_hostname", &context.master_hostname.borrow());
     }
     object.object("flags", |object| {
-        for flag in shown.flags {
+        for flag in snapshot.flags {
             object.text(&flag.name, flag.value.as_deref().unwrap_or_default());
         }
     });
-    let executors = by_framework(&shown.seen);
-    let GetFrameworks { frameworks, completed_frameworks } = &shown.seen.frameworks;
+    let executors = by_framework(&snapshot.overview);
+    let GetFrameworks { frameworks, completed_frameworks } = &snapshot.overview.frameworks;
     for (name, list) in [("frameworks", frameworks), ("completed_frameworks", completed_frameworks)]
     {
         object.list(name, list, |out, framework| {
-            shown.framework(out, &framework.framework_info, &executors);
+            snapshot.write_framework(out, &framework.framework_info, &executors);
         });
     }
     object.end();
 }
 
 impl StateSnapshot<'_> {
-    fn framework(
+    fn write_framework(
         &self,
         out: &mut Vec<u8>,
         info: &v1::FrameworkInfo,
@@ -184,20 +187,27 @@ impl StateSnapshot<'_> {
         let none = Executors::default();
         let Executors { running, completed } = executors.get(id).unwrap_or(&none);
         for (name, list) in [("executors", running), ("completed_executors", completed)] {
-            object
-                .list(name, list, |out, (executor, tasks)| self.executor(out, id, executor, tasks));
+            object.list(name, list, |out, (executor, tasks)| {
+                self.write_executor(out, id, executor, tasks)
+            });
         }
         object.end();
     }
 
-    fn executor(&self, out: &mut Vec<u8>, framework: &str, executor: &Executor, tasks: &Tasks<'_>) {
+    fn write_executor(
+        &self,
+        out: &mut Vec<u8>,
+        framework: &str,
+        executor: &Executor,
+        tasks: &Tasks<'_>,
+    ) {
         let info = &executor.info;
         let id = &info.executor_id.value;
         let key = (framework.to_owned(), id.clone());
         let (container, directory) =
             self.runs.get(&key).map_or(("", ""), |run| (run.0.as_str(), run.1.as_str()));
-        let living = tasks.launched.iter().chain(&tasks.queued);
-        let resources = living.map(|task| Resources::from_proto(&task.resources));
+        let active_tasks = tasks.launched.iter().chain(&tasks.queued);
+        let resources = active_tasks.map(|task| Resources::from_proto(&task.resources));
         let resources: Resources = resources.map(Result::unwrap_or_default).sum();
         let mut object = Object::begin(out);
         object.text("id", id);
@@ -210,7 +220,7 @@ impl StateSnapshot<'_> {
         object.text("container", container);
         object.text("directory", directory);
         object.field("resources", |out| {
-            legacy::resources(out, &(resources + executor.own.clone()));
+            legacy::resources(out, &(resources + executor.own_resources.clone()));
         });
         let role = info.resources.first().and_then(|resource| resource.allocation_info.as_ref());
         if !info.resources.is_empty() {
@@ -302,7 +312,7 @@ mod tests {
     }
 
     /// Returns the parsed `/state` response.
-    fn shown(view: &View) -> Value {
+    fn state_json(view: &View) -> Value {
         serde_json::from_slice(&state(
             &Context::idle(view.clone()),
             &Caller::new(None, Arc::default()),
@@ -317,7 +327,7 @@ mod tests {
         put_task(&view, "handed-over", Some("e"), 1.0, false);
         put_task(&view, "waits", Some("e"), 2.0, true);
         put_task(&view, "command", None, 4.0, false);
-        let state = shown(&view);
+        let state = state_json(&view);
         assert_eq!(state["unreserved_resources_allocated"]["cpus"], 7.5);
         let executors = &state["frameworks"][0]["executors"];
         assert_eq!((&executors[0]["id"], &executors[1]["id"]), (&json!("e"), &json!("command")));
@@ -327,9 +337,9 @@ mod tests {
         view.apply(ViewChange::TaskGone("f".into(), "waits".into()));
         view.apply(ViewChange::TaskGone("f".into(), "handed-over".into()));
         view.apply(ViewChange::ExecutorGone("f".into(), "e".into()));
-        let state = shown(&view);
-        let over = &state["frameworks"][0]["completed_executors"][0];
-        assert_eq!((&over["id"], &over["resources"]["cpus"]), (&json!("e"), &json!(0.5)));
+        let state = state_json(&view);
+        let completed = &state["frameworks"][0]["completed_executors"][0];
+        assert_eq!((&completed["id"], &completed["resources"]["cpus"]), (&json!("e"), &json!(0.5)));
         assert_eq!(state["unreserved_resources_allocated"]["cpus"], 4.0);
     }
 
@@ -342,36 +352,39 @@ mod tests {
         assert_eq!((tasks.queued_tasks.len(), tasks.launched_tasks.len()), (1, 0));
         assert_eq!(tasks.queued_tasks[0].state(), v1::TaskState::TaskStaging);
         let executor = |state: Value| state["frameworks"][0]["executors"][0].clone();
-        let waits = executor(shown(&view));
-        assert_eq!(waits["tasks"], json!([]));
+        let while_queued = executor(state_json(&view));
+        assert_eq!(while_queued["tasks"], json!([]));
         let resources = json!({ "cpus": 1.0, "disk": 0.0, "gpus": 0.0, "mem": 0.0 });
         let expected = json!([{
             "id": "t", "name": "t", "slave_id": "", "resources": resources, "role": "*",
             "command": { "value": "run", "argv": [], "uris": [] }, "executor_id": "e",
         }]);
-        assert_eq!(waits["queued_tasks"], expected);
+        assert_eq!(while_queued["queued_tasks"], expected);
         put_task(&view, "t", Some("e"), 1.0, false);
-        let has = executor(shown(&view));
-        assert_eq!((&has["tasks"][0]["id"], &has["queued_tasks"]), (&json!("t"), &json!([])));
+        let after_launch = executor(state_json(&view));
+        assert_eq!(
+            (&after_launch["tasks"][0]["id"], &after_launch["queued_tasks"]),
+            (&json!("t"), &json!([]))
+        );
         assert_eq!(view.tasks().launched_tasks.len(), 1);
     }
 
     #[tokio::test]
     async fn shows_drain_and_master_only_while_present() {
         let view = view();
-        let state = shown(&view);
+        let state = state_json(&view);
         for absent in ["drain_config", "estimated_drain_start_time_seconds", "master_hostname"] {
             assert_eq!(state.get(absent), None, "{absent}");
         }
         view.apply(ViewChange::Registered(Some(1)));
         let config = v1::DrainConfig { mark_gone: Some(true), ..v1::DrainConfig::default() };
         view.apply(ViewChange::Drain(Some((config, 5_900_000_000))));
-        let state = shown(&view);
+        let state = state_json(&view);
         assert_eq!(state["drain_config"], json!({ "mark_gone": true }));
         assert_eq!(state["estimated_drain_start_time_seconds"], json!(5));
         assert_eq!(state["master_hostname"], "master.example");
         view.apply(ViewChange::FrameworkGone("f".into()));
-        assert_eq!(shown(&view).get("drain_config"), None);
+        assert_eq!(state_json(&view).get("drain_config"), None);
     }
 
     /// Simulates an attack: a framework launches a large task many times with the same id. If each launch's executor
@@ -383,7 +396,7 @@ mod tests {
             put_task(&view, "t", None, 1.0, false);
             view.apply(ViewChange::TaskGone("f".into(), "t".into()));
         }
-        let state = shown(&view);
+        let state = state_json(&view);
         let executors = state["frameworks"][0]["completed_executors"].as_array().unwrap();
         let count = |executor: &Value| executor["completed_tasks"].as_array().unwrap().len();
         assert_eq!((executors.len(), executors.iter().map(count).sum::<usize>()), (10, 10));

@@ -13,7 +13,7 @@ use mezzo_types::{FrameworkId, TaskId};
 use serde_json::{Value, json};
 
 use super::Context;
-use super::browse::answer_text;
+use super::browse::json_text_response;
 use super::encoding::HttpError;
 use crate::meter::{MeterTarget, Reading, Readings};
 use crate::view::View;
@@ -39,18 +39,18 @@ async fn read<T: Send + 'static>(
     write: impl FnOnce(Readings) -> T + Send + 'static,
 ) -> Result<T, HttpError> {
     let (meter, view, caller) = (context.meter.clone(), context.view.clone(), caller.clone());
-    run_blocking(move || write(seen(&view, &caller, meter.all().0))).await
+    run_blocking(move || write(retain_visible(&view, &caller, meter.measure_all().0))).await
 }
 
-fn seen(view: &View, caller: &Caller, mut readings: Readings) -> Readings {
+fn retain_visible(view: &View, caller: &Caller, mut readings: Readings) -> Readings {
     let viewer = view.seen_by(caller);
-    readings.tasks.retain(|reading| viewer.sees_container(&reading.of));
+    readings.tasks.retain(|reading| viewer.sees_container(&reading.target));
     readings
 }
 
 /// Returns the executor id of a reading. For a command task, this is the task id.
 fn executor(reading: &Reading) -> v1::ExecutorId {
-    v1::ExecutorId { value: reading.of.task.to_string() }
+    v1::ExecutorId { value: reading.target.task.to_string() }
 }
 
 /// Answers the operator call GET_CONTAINERS. Passes the response to `write` on a blocking thread.
@@ -60,11 +60,11 @@ pub(super) async fn containers<T: Send + 'static>(
     write: impl FnOnce(GetContainers) -> T + Send + 'static,
 ) -> Result<T, HttpError> {
     let container = |reading: Reading| get_containers::Container {
-        framework_id: Some((&reading.of.framework).into()),
+        framework_id: Some((&reading.target.framework).into()),
         executor_id: Some(executor(&reading)),
-        executor_name: Some(reading.of.name),
-        container_id: reading.of.container.to_proto(),
-        container_status: reading.of.status,
+        executor_name: Some(reading.target.name),
+        container_id: reading.target.container.to_proto(),
+        container_status: reading.target.status,
         resource_statistics: Some(reading.statistics),
     };
     let respond = move |readings: Readings| {
@@ -74,12 +74,12 @@ pub(super) async fn containers<T: Send + 'static>(
 }
 
 /// Handles the gRPC call `Statistics`.
-pub(super) async fn of_tasks(
+pub(super) async fn task_statistics(
     context: &Context,
     caller: &Caller,
     request: StatisticsRequest,
 ) -> Result<StatisticsResponse, HttpError> {
-    let only = match (request.framework_id, request.task_id) {
+    let selected_task = match (request.framework_id, request.task_id) {
         (None, None) => None,
         (Some(framework), Some(task)) => Some((FrameworkId::from(&framework), TaskId::from(&task))),
         _ => {
@@ -88,14 +88,14 @@ pub(super) async fn of_tasks(
         }
     };
     let meter = context.meter.clone();
-    let (readings, mut denials) = match only.clone() {
+    let (readings, mut denials) = match selected_task.clone() {
         Some(key) => {
             let (readings, denials) = run_blocking(move || meter.measure_task(&key)).await?;
-            (seen(&context.view, caller, readings), denials)
+            (retain_visible(&context.view, caller, readings), denials)
         }
         None => (read(context, caller, |readings| readings).await?, Vec::new()),
     };
-    if let (Some((framework, task)), []) = (only, readings.tasks.as_slice()) {
+    if let (Some((framework, task)), []) = (selected_task, readings.tasks.as_slice()) {
         return Err(HttpError {
             code: StatusCode::NOT_FOUND,
             message: format!("no task '{task}' of framework '{framework}' runs here"),
@@ -103,13 +103,13 @@ pub(super) async fn of_tasks(
     }
     let Readings { tasks, features } = readings;
     let statistics = |reading: Reading| TaskStatistics {
-        framework_id: Some((&reading.of.framework).into()),
-        task_id: Some((&reading.of.task).into()),
+        framework_id: Some((&reading.target.framework).into()),
+        task_id: Some((&reading.target.task).into()),
         executor_id: Some(executor(&reading)),
-        container_id: Some(reading.of.container.to_proto()),
+        container_id: Some(reading.target.container.to_proto()),
         kernel: reading.kernel(&features),
-        name: reading.of.name,
-        role: reading.of.role,
+        name: reading.target.name,
+        role: reading.target.role,
         statistics: Some(reading.statistics),
         // `denials` lists the port and device accesses that eBPF denied to the task. The list is empty unless the
         // request names a single task.
@@ -129,13 +129,13 @@ struct Filter {
 
 impl Filter {
     fn of(query: Option<&str>) -> Result<Self, HttpError> {
-        let wanted = Filter {
+        let filter = Filter {
             container: query_value(query, "container_id"),
             framework: query_value(query, "framework_id"),
             executor: query_value(query, "executor_id"),
         };
-        match (&wanted.container, &wanted.framework, &wanted.executor) {
-            (Some(_), None, None) | (None, Some(_), _) | (None, None, None) => Ok(wanted),
+        match (&filter.container, &filter.framework, &filter.executor) {
+            (Some(_), None, None) | (None, Some(_), _) | (None, None, None) => Ok(filter),
             _ => Err(HttpError::bad_request(
                 "Supported query parameters are container_id only, framework_id only, or \
                  executor_id and framework_id only"
@@ -144,12 +144,13 @@ impl Filter {
         }
     }
 
-    fn accepts(&self, of: &MeterTarget) -> bool {
-        let is = |wanted: &Option<String>, id: &str| wanted.as_ref().is_none_or(|want| want == id);
-        is(&self.container, of.container.as_str())
-            && is(&self.framework, of.framework.as_str())
+    fn accepts(&self, target: &MeterTarget) -> bool {
+        let id_matches =
+            |wanted: &Option<String>, id: &str| wanted.as_ref().is_none_or(|want| want == id);
+        id_matches(&self.container, target.container.as_str())
+            && id_matches(&self.framework, target.framework.as_str())
             // For the container of an executor, the field `task` holds the executor id.
-            && is(&self.executor, of.task.as_str())
+            && id_matches(&self.executor, target.task.as_str())
     }
 }
 
@@ -159,21 +160,23 @@ pub(super) async fn containers_json(
     caller: &Caller,
     query: Option<&str>,
 ) -> Response {
-    let wanted = match Filter::of(query) {
-        Ok(wanted) => wanted,
+    let filter = match Filter::of(query) {
+        Ok(filter) => filter,
         Err(refusal) => return refusal.into_response(),
     };
     let meter = context.meter.clone();
     let write = |readings: Readings| list(&readings, entry_with_status);
-    let text = match wanted == Filter::default() {
+    let text = match filter == Filter::default() {
         true => read(context, caller, write).await,
         false => {
             let (view, caller) = (context.view.clone(), caller.clone());
-            let some = move || {
+            let measure = move || {
                 let viewer = view.seen_by(&caller);
-                write(meter.measure_matching(|of| wanted.accepts(of) && viewer.sees_container(of)))
+                write(meter.measure_matching(|target| {
+                    filter.accepts(target) && viewer.sees_container(target)
+                }))
             };
-            run_blocking(some).await
+            run_blocking(measure).await
         }
     };
     answer(query, text)
@@ -189,7 +192,8 @@ pub(super) async fn statistics_json(
 }
 
 fn answer(query: Option<&str>, text: Result<String, HttpError>) -> Response {
-    text.and_then(|text| answer_text(query, text)).unwrap_or_else(IntoResponse::into_response)
+    text.and_then(|text| json_text_response(query, text))
+        .unwrap_or_else(IntoResponse::into_response)
 }
 
 fn list(readings: &Readings, entry: fn(&Reading) -> Value) -> String {
@@ -198,24 +202,24 @@ fn list(readings: &Readings, entry: fn(&Reading) -> Value) -> String {
 
 fn entry_with_status(reading: &Reading) -> Value {
     let mut entry = entry(reading);
-    entry["container_id"] = reading.of.container.as_str().into();
-    let status = reading.of.status.as_ref();
-    entry["status"] = status.map_or_else(|| json!({}), |s| value(&json::to_vec(s)));
+    entry["container_id"] = reading.target.container.as_str().into();
+    let status = reading.target.status.as_ref();
+    entry["status"] = status.map_or_else(|| json!({}), |s| parse_json(&json::to_vec(s)));
     entry
 }
 
 fn entry(reading: &Reading) -> Value {
     json!({
-        "executor_id": reading.of.task.as_str(),
-        "executor_name": reading.of.name,
-        "framework_id": reading.of.framework.as_str(),
-        "source": reading.of.source,
-        "statistics": value(&json::to_vec(&reading.statistics)),
+        "executor_id": reading.target.task.as_str(),
+        "executor_name": reading.target.name,
+        "framework_id": reading.target.framework.as_str(),
+        "source": reading.target.source,
+        "statistics": parse_json(&json::to_vec(&reading.statistics)),
     })
 }
 
 /// Parses JSON that this module has just serialized.
-fn value(json: &[u8]) -> Value {
+fn parse_json(json: &[u8]) -> Value {
     serde_json::from_slice(json).unwrap_or_default()
 }
 
@@ -225,7 +229,7 @@ mod tests {
 
     #[test]
     fn filters_containers_like_mesos() {
-        let of = MeterTarget {
+        let target = MeterTarget {
             framework: "f".into(),
             task: "e".into(),
             name: String::new(),
@@ -250,7 +254,7 @@ mod tests {
             (Some("framework_id=f&executor_id=x"), false),
             (Some("framework_id=g&executor_id=e"), false),
         ] {
-            assert_eq!(Filter::of(query).unwrap().accepts(&of), expected, "{query:?}");
+            assert_eq!(Filter::of(query).unwrap().accepts(&target), expected, "{query:?}");
         }
         for bad in
             ["executor_id=e", "container_id=c&framework_id=f", "container_id=c&executor_id=e"]

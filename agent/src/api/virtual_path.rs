@@ -32,7 +32,8 @@ impl Files {
     pub(super) fn virtual_paths(&self, caller: &Caller) -> Vec<String> {
         let viewer = self.view.seen_by(caller);
         let mut paths = Vec::new();
-        for KnownContainer { framework, executor, container, user } in self.view.with_containers() {
+        for KnownContainer { framework, executor, container, user } in self.view.known_containers()
+        {
             if !viewer.sees_tasks_of(&framework, user.as_deref()) {
                 continue;
             }
@@ -44,19 +45,20 @@ impl Files {
     }
 
     /// Resolves a virtual or real path; `None` if there is no such sandbox. Blocks on the disk.
-    pub(super) fn place(&self, path: &str) -> Option<SandboxPath> {
-        let ParsedSandboxPath { framework, executor, container, path } = self.named(path)?;
+    pub(super) fn resolve(&self, path: &str) -> Option<SandboxPath> {
+        let ParsedSandboxPath { framework, executor, container, path } = self.parse_path(path)?;
         let sandbox = self.find_run(&framework, &executor, container)?;
         Some(SandboxPath { sandbox, path: path.to_owned() })
     }
 
-    /// Resolves a path like [`Self::place`], and checks that the caller may access the sandbox.
-    pub(super) fn authorized_place(
+    /// Resolves a path like [`Self::resolve`], and checks that the caller may access the sandbox.
+    pub(super) fn resolve_authorized(
         &self,
         caller: &Caller,
         path: &str,
     ) -> Result<Option<SandboxPath>, AccessDenied> {
-        let Some(ParsedSandboxPath { framework, executor, container, path }) = self.named(path)
+        let Some(ParsedSandboxPath { framework, executor, container, path }) =
+            self.parse_path(path)
         else {
             return Ok(None);
         };
@@ -64,8 +66,8 @@ impl Files {
         Ok(sandbox.map(|sandbox| SandboxPath { sandbox, path: path.to_owned() }))
     }
 
-    fn named<'a>(&self, path: &'a str) -> Option<ParsedSandboxPath<'a>> {
-        let below = match self.work_dir.to_str().and_then(|work| path.strip_prefix(work)) {
+    fn parse_path<'a>(&self, path: &'a str) -> Option<ParsedSandboxPath<'a>> {
+        let relative = match self.work_dir.to_str().and_then(|work| path.strip_prefix(work)) {
             // The path is a real path in the work directory: `slaves/<agent>/frameworks/…`. Ignore the agent id in it,
             // because the container id is enough to identify the sandbox.
             Some(real) => {
@@ -75,10 +77,10 @@ impl Files {
             }
             None => path.strip_prefix('/').unwrap_or(path),
         };
-        let mut parts = below.splitn(7, '/');
+        let mut parts = relative.splitn(7, '/');
         let mut expect = |group: &str| {
-            let named = parts.next()? == group;
-            named.then(|| parts.next()).flatten().filter(|id| !id.is_empty())
+            let is_match = parts.next()? == group;
+            is_match.then(|| parts.next()).flatten().filter(|id| !id.is_empty())
         };
         let framework = FrameworkId::from(expect("frameworks")?);
         let executor = ExecutorId::from(expect("executors")?);

@@ -47,7 +47,7 @@ pub(crate) fn check(
 /// Records `id` as the owner of `runtime_dir`.
 pub(crate) fn set(runtime_dir: &Path, id: &str) {
     let path = runtime_dir.join(NAME);
-    if fs::read_to_string(&path).is_ok_and(|known| known.trim() == id) {
+    if fs::read_to_string(&path).is_ok_and(|stored| stored.trim() == id) {
         return;
     }
     if let Err(error) = fs::write(&path, format!("{id}\n")) {

@@ -63,8 +63,16 @@ impl EventLoop {
                 }
                 self.agent.containers.launch(*spec);
             }
-            Effect::Update { container, of: (framework, executor), resources, grant, .. } => {
-                self.agent.containers.update(&container, &framework, &executor, resources, grant);
+            Effect::Update {
+                container,
+                executor: (framework, executor),
+                resources,
+                resize_seq,
+                ..
+            } => {
+                self.agent
+                    .containers
+                    .update(&container, &framework, &executor, resources, resize_seq);
             }
             Effect::ExecutorAnswer { request, result, .. } => {
                 self.executors.answer(request, result);
@@ -97,7 +105,7 @@ impl EventLoop {
                         kind,
                         outcome,
                     }));
-                    self.again = true;
+                    self.needs_poll = true;
                 }
             }
             Effect::MakeVolumes { operation, volumes, .. } => {
@@ -108,19 +116,19 @@ impl EventLoop {
                 });
                 if let Err(error) = started {
                     self.volumes_made(operation, Err(error));
-                    self.again = true;
+                    self.needs_poll = true;
                 }
             }
             Effect::RemoveVolumes { volumes, .. } => {
                 tracing::info!(%volumes, "removing the data of destroyed persistent volumes");
                 self.agent.volumes.remove(volumes);
             }
-            Effect::View(change) => self.show(change),
+            Effect::View(change) => self.apply_view_change(change),
             Effect::Left { reason, .. } => self.left = Some(reason),
         }
     }
 
-    fn show(&mut self, change: ViewChange) {
+    fn apply_view_change(&mut self, change: ViewChange) {
         match &change {
             ViewChange::Registered(Some(term)) => {
                 mezzo_fault_points::hit!("agent.registered");

@@ -134,7 +134,8 @@ impl ExecutorHandle {
         stream: Option<(ExecutorStreamId, mpsc::Sender<QueuedMessage<ExecutorEvent>>)>,
     ) -> Result<oneshot::Receiver<ExecutorCallResult>, DispatchError> {
         let (framework, call_bytes) = (FrameworkId::from(&call.framework_id), memory_of(&call));
-        let updates = call.subscribe.as_ref().map_or(0, |of| of.unacknowledged_updates.len());
+        let updates =
+            call.subscribe.as_ref().map_or(0, |subscribe| subscribe.unacknowledged_updates.len());
         let bytes = call_bytes + (1 + updates.min(REPLAYED_UPDATES_MAX)) * EFFECT_BYTES;
         let call = self.memory.hold(&framework, None, call_bytes, Box::new(call));
         let call = call.ok_or(DispatchError::Busy)?;
@@ -200,12 +201,12 @@ impl Executors {
 
     /// Returns whether the event loop may take another executor message. Returns false while the unanswered calls hold
     /// `UNANSWERED_BYTES_MAX` or more.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.unanswered_bytes < UNANSWERED_BYTES_MAX
     }
 
     /// Converts a message to an input for the core, and tracks its stream and reply channel.
-    pub(crate) fn take(&mut self, message: ExecutorMessage) -> Input {
+    pub(crate) fn accept_message(&mut self, message: ExecutorMessage) -> Input {
         match message {
             ExecutorMessage::Gone(stream) => {
                 self.streams.remove(&stream);
@@ -228,9 +229,9 @@ impl Executors {
 
     pub(crate) fn answer(&mut self, request: RequestId, answer: ExecutorCallResult) {
         // The caller may have disconnected meanwhile.
-        if let Some((waiting, bytes)) = self.requests.remove(&request) {
+        if let Some((reply, bytes)) = self.requests.remove(&request) {
             self.unanswered_bytes -= bytes;
-            let _ = waiting.send(answer);
+            let _ = reply.send(answer);
         }
     }
 
@@ -283,7 +284,7 @@ mod tests {
         let call = Call { r#type: Some(call::Type::Subscribe as i32), ..Call::default() };
         let subscribing = tokio::spawn(async move { handle.subscribe(call, None).await });
         let mut executors = Executors::new();
-        let input = executors.take(messages.recv().await.unwrap());
+        let input = executors.accept_message(messages.recv().await.unwrap());
         let Input::ExecutorCall { request, stream: Some(stream), .. } = input else {
             panic!("a call comes first: {input:?}")
         };
@@ -327,12 +328,12 @@ mod tests {
         assert_eq!(handle.queue(call, None, None).await.err(), Some(DispatchError::Busy));
         let mut executors = Executors::new();
         for _ in 0..2 {
-            assert!(executors.has_room());
-            executors.take(messages.recv().await.unwrap());
+            assert!(executors.has_capacity());
+            executors.accept_message(messages.recv().await.unwrap());
         }
-        assert!(!executors.has_room());
+        assert!(!executors.has_capacity());
         executors.answer(RequestId(1), Ok(ExecutorAnswer::Accepted));
-        assert!(executors.has_room());
+        assert!(executors.has_capacity());
     }
 
     /// Simulates an attack: an executor floods a restarted agent with calls, so that other executors miss the deadline
@@ -355,7 +356,7 @@ mod tests {
         assert!(!is_queued("large", 0));
         assert_eq!((0..CALLS_MAX).take_while(|_| is_queued("small", 0)).count(), FRAMEWORK_SLOTS);
         assert!(is_queued("other", 0));
-        Executors::new().take(messages.try_recv().unwrap());
+        Executors::new().accept_message(messages.try_recv().unwrap());
         assert!(is_queued("large", 0), "the event loop has taken the earlier call");
     }
 
@@ -374,7 +375,7 @@ mod tests {
         assert_eq!(received, STREAM_EVENTS_MAX);
         drop(subscription);
         assert!(matches!(
-            executors.take(messages.recv().await.unwrap()),
+            executors.accept_message(messages.recv().await.unwrap()),
             Input::ExecutorGone { stream: gone } if gone == stream
         ));
     }

@@ -72,7 +72,7 @@ impl FullDisk {
                 Verdict::Wait(Action::Effect(Box::new(close)))
             }
             Effect::ExecutorEvent { stream, event, .. } => match &**event {
-                ExecutorEvent::Other(event) if !self.keeps(*stream, event) => Verdict::Discard,
+                ExecutorEvent::Other(event) if !self.may_wait(*stream, event) => Verdict::Discard,
                 _ => Verdict::Wait(action),
             },
             _ => Verdict::Wait(action),
@@ -86,7 +86,7 @@ impl FullDisk {
 
     /// Returns whether an event for an executor may wait. Mesos does not guarantee the delivery of a MESSAGE, and a
     /// repeated KILL adds nothing. The number of all other events is bounded by the agent's tasks.
-    fn keeps(&mut self, stream: ExecutorStreamId, event: &Event) -> bool {
+    fn may_wait(&mut self, stream: ExecutorStreamId, event: &Event) -> bool {
         let is_optional = match &event.kill {
             Some(kill) => !self.kills.insert((stream, kill.task_id.value.clone())),
             None => event.message.is_some(),
@@ -136,7 +136,8 @@ mod tests {
         let message = || Event { message: Some(event::Message::default()), ..Event::default() };
         let verdicts = std::iter::repeat_with(|| full.decide(to_executor(message())));
         let limit = MESSAGE_BYTES_MAX / OVERHEAD_BYTES;
-        let kept = verdicts.take(limit + 1).filter(|it| matches!(it, Verdict::Wait(_))).count();
+        let kept =
+            verdicts.take(limit + 1).filter(|verdict| matches!(verdict, Verdict::Wait(_))).count();
         assert!((1..limit).contains(&kept), "{kept} messages wait");
         // Use up the rest of the limit, into which a smaller message could fit.
         full.message_bytes = MESSAGE_BYTES_MAX;

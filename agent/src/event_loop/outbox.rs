@@ -80,8 +80,9 @@ impl<E> Outbox<E> {
     /// Passes the waiting effects that no earlier call has seen to `keep`, oldest first. The effect that `keep` returns
     /// goes on waiting in the same place.
     pub(crate) fn review(&mut self, mut keep: impl FnMut(E) -> Option<E>) {
-        let new = Vec::from_iter(self.waiting.drain(self.reviewed..));
-        let kept = new.into_iter().filter_map(|(after, effect)| Some((after, keep(effect)?)));
+        let unreviewed = Vec::from_iter(self.waiting.drain(self.reviewed..));
+        let kept =
+            unreviewed.into_iter().filter_map(|(after, effect)| Some((after, keep(effect)?)));
         self.waiting.extend(kept);
         self.reviewed = self.waiting.len();
     }

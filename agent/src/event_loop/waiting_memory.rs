@@ -26,10 +26,10 @@ struct MemoryCharge {
 }
 
 impl WaitingMemory {
-    /// Creates a memory budget for queued messages: `max` bytes for all frameworks together, and `max_of_one` bytes for
-    /// each framework.
-    pub(crate) fn new(max: usize, max_of_one: usize) -> Self {
-        WaitingMemory(Arc::new(Mutex::new(FrameworkBudget::new(max, max_of_one))))
+    /// Creates a memory budget for queued messages: `max` bytes for all frameworks together, and
+    /// `max_per_framework` bytes for each framework.
+    pub(crate) fn new(max: usize, max_per_framework: usize) -> Self {
+        WaitingMemory(Arc::new(Mutex::new(FrameworkBudget::new(max, max_per_framework))))
     }
 
     /// Charges a message to the framework's budget. Returns `None` if it does not fit.

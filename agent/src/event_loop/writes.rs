@@ -34,17 +34,17 @@ impl EventLoop {
                 self.agent.assign_gpus(record);
                 let agent =
                     self.agent.core.info().and_then(|info| info.id.clone()).unwrap_or_default();
-                let places = self.agent.containers.paths(
+                let paths = self.agent.containers.paths(
                     &agent.into(),
                     &record.framework_id.as_str().into(),
                     &record.executor_id.as_str().into(),
                     &record.container_id.as_str().into(),
                 );
                 // Ignore the error for ids that are not valid file names; the launch fails later and reports it.
-                if let Ok(places) = places {
-                    record.sandbox = places.sandbox.to_string_lossy().into_owned();
-                    record.cgroup = places.cgroup;
-                    record.exit_file = places.exit_file;
+                if let Ok(paths) = paths {
+                    record.sandbox = paths.sandbox.to_string_lossy().into_owned();
+                    record.cgroup = paths.cgroup;
+                    record.exit_file = paths.exit_file;
                 }
             }
             Change::DeleteContainer(id) => {
@@ -61,21 +61,21 @@ impl EventLoop {
         mezzo_fault_points::hit!("agent.records.writing");
         let (batch, position) = (changes.into_batch(), self.position);
         self.bytes_since_write = 0;
-        let done = self.report_write(position);
+        let done = self.write_callback(position);
         let records = &self.agent.records;
-        let later = if sync {
+        let is_pending = if sync {
             records.write_synced(batch, done).map_err(LoopError::Write)?;
             true
         } else {
             records.write(batch, done).map_err(LoopError::Write)? == Progress::Held
         };
         mezzo_fault_points::hit!("agent.records.written");
-        self.outbox.written(position, later);
+        self.outbox.written(position, is_pending);
         Ok(())
     }
 
     /// Returns the callback with which the store reports the write of the batch that ends at `position`.
-    fn report_write(&self, position: Position) -> impl FnOnce(Result<(), WriteError>) + use<> {
+    fn write_callback(&self, position: Position) -> impl FnOnce(Result<(), WriteError>) + use<> {
         let synced = self.synced.clone();
         move |outcome| {
             synced.send_modify(|synced| match outcome {
@@ -85,7 +85,7 @@ impl EventLoop {
         }
     }
 
-    pub(super) fn take_sync(
+    pub(super) fn handle_sync_progress(
         &mut self,
         syncs: &mut watch::Receiver<SyncProgress>,
     ) -> Result<(), LoopError> {
@@ -107,7 +107,7 @@ impl EventLoop {
     /// its queued writes, so an agent that has nothing else to write would miss that request.
     pub(super) fn watch_full_store(&self) -> Result<(), LoopError> {
         if self.agent.records.store().is_full() {
-            let done = self.report_write(Position::NONE);
+            let done = self.write_callback(Position::NONE);
             self.agent.records.write(Batch::new(), done).map_err(LoopError::Write)?;
         }
         Ok(())
@@ -135,7 +135,7 @@ impl EventLoop {
         for operation in creations {
             let message = "could not create the volume: the agent's disk is full or too slow; try again later";
             self.volumes_made(operation, Err(message.to_owned()));
-            self.again = true;
+            self.needs_poll = true;
         }
     }
 
@@ -147,8 +147,8 @@ impl EventLoop {
             return;
         }
         let shortage = self.agent.records.shortage();
-        if shortage.is_some() || self.short {
-            self.short = shortage.is_some();
+        if shortage.is_some() || self.is_disk_short {
+            self.is_disk_short = shortage.is_some();
             self.input(Input::DiskSpace {
                 shortage: shortage.map(|shortage| shortage.to_string()),
             });

@@ -10,7 +10,7 @@ use mezzo_access::{
     OwnAgentKey, Plaintext, Realm, SecretFileError, Verifiers, acls_flag,
 };
 
-use crate::api::{endpoint, under};
+use crate::api::{endpoint, is_under};
 
 /// File in the work directory that holds the generated key for executor tokens.
 pub(crate) const EXECUTOR_KEY: &str = "executor-key";
@@ -30,7 +30,7 @@ pub enum AccessError {
     #[error(
         "--allow-plaintext is only valid while migrating to TLS: also set --tls-ca, --tls-cert and --tls-key"
     )]
-    NothingEncrypted,
+    PlaintextWithoutTls,
     #[error("could not use {path} as the signing key for executor tokens")]
     Key {
         path: PathBuf,
@@ -99,22 +99,23 @@ pub(crate) struct Access {
 }
 
 impl AccessFlags {
-    /// Returns whether the read-only endpoints, the operator API and the executor API all require authentication. `own`
-    /// holds the agent's own TLS and credential flags.
-    pub(crate) fn is_closed(&self, own: &IdentityFlags) -> bool {
-        let can_know = self.has_credential_source() || own.tls_ca.is_some();
-        let closed = |flag: Option<bool>| flag.unwrap_or(self.requires_authentication(can_know));
-        can_know
-            && closed(self.authenticate_http_readonly)
-            && closed(self.authenticate_http_readwrite)
-            && closed(self.authenticate_http_executors)
+    /// Returns whether the read-only endpoints, the operator API and the executor API all require authentication.
+    /// `identity_flags` holds the agent's own TLS and credential flags.
+    pub(crate) fn authenticates_all_apis(&self, identity_flags: &IdentityFlags) -> bool {
+        let can_identify = self.has_credential_source() || identity_flags.tls_ca.is_some();
+        let is_required =
+            |flag: Option<bool>| flag.unwrap_or(self.requires_authentication(can_identify));
+        can_identify
+            && is_required(self.authenticate_http_readonly)
+            && is_required(self.authenticate_http_readwrite)
+            && is_required(self.authenticate_http_executors)
     }
 
-    /// Returns whether authentication is required by default. `can_know` is true if any way to identify callers is
-    /// configured, including client certificates. With `--allow-plaintext`, certificates alone do not make
-    /// authentication required, because some callers have no certificate yet.
-    fn requires_authentication(&self, can_know: bool) -> bool {
-        self.has_credential_source() || can_know && !self.allow_plaintext
+    /// Returns whether authentication is required by default. `can_identify` is true if any way to identify
+    /// callers is configured, including client certificates. With `--allow-plaintext`, certificates alone do not
+    /// make authentication required, because some callers have no certificate yet.
+    fn requires_authentication(&self, can_identify: bool) -> bool {
+        self.has_credential_source() || can_identify && !self.allow_plaintext
     }
 
     fn has_credential_source(&self) -> bool {
@@ -123,29 +124,30 @@ impl AccessFlags {
 
     pub(crate) fn access(
         &self,
-        own: &IdentityFlags,
+        identity_flags: &IdentityFlags,
         identity: &Identity,
         work_dir: &Path,
     ) -> Result<Access, AccessError> {
         let acceptor = Acceptor::new(identity);
-        if own.tls_ca.is_some() && acceptor.is_none() {
+        if identity_flags.tls_ca.is_some() && acceptor.is_none() {
             return Err(AccessError::NoCertificate);
         }
         if self.allow_plaintext && acceptor.is_none() {
-            return Err(AccessError::NothingEncrypted);
+            return Err(AccessError::PlaintextWithoutTls);
         }
-        let can_know = self.has_credential_source() || acceptor.is_some();
-        let default = self.requires_authentication(can_know);
+        let can_identify = self.has_credential_source() || acceptor.is_some();
+        let default = self.requires_authentication(can_identify);
         let tokens = match self.authenticate_http_executors.unwrap_or(default) {
-            true => Some(ExecutorTokens::new(&self.key(work_dir)?)),
+            true => Some(ExecutorTokens::new(&self.executor_key(work_dir)?)),
             false => None,
         };
-        let known = Verifiers::read(self.http_credentials.as_deref(), self.jwt_keys.as_deref())?;
-        let agent_key = known.agent_key.clone();
+        let verifiers =
+            Verifiers::read(self.http_credentials.as_deref(), self.jwt_keys.as_deref())?;
+        let agent_key = verifiers.agent_key.clone();
         let readonly = self.authenticate_http_readonly.unwrap_or(default);
         let readwrite = self.authenticate_http_readwrite.unwrap_or(default);
         let realm_of = move |path: &str| realm(path, readonly, readwrite);
-        let authenticator = can_know.then(|| Authenticator::new(known, None, realm_of));
+        let authenticator = can_identify.then(|| Authenticator::new(verifiers, None, realm_of));
         let plaintext = match self.allow_plaintext {
             true => Plaintext::Everybody,
             // Third-party executors do not use TLS, so accept plaintext connections from this machine.
@@ -155,7 +157,7 @@ impl AccessFlags {
         Ok(Access { authenticator, acceptor, tokens, agent_key })
     }
 
-    fn key(&self, work_dir: &Path) -> Result<Vec<u8>, AccessError> {
+    fn executor_key(&self, work_dir: &Path) -> Result<Vec<u8>, AccessError> {
         let path = self.jwt_secret_key.clone().unwrap_or_else(|| work_dir.join(EXECUTOR_KEY));
         let key = match fs::read(&path) {
             Ok(key) if !key.is_empty() => Ok(key),
@@ -192,39 +194,39 @@ impl AccessFlags {
 fn make_key(path: &Path) -> io::Result<Vec<u8>> {
     let mut key = vec![0; KEY_BYTES];
     File::open("/dev/urandom")?.read_exact(&mut key)?;
-    let new = path.with_extension("new");
+    let temporary = path.with_extension("new");
     let mut file =
-        File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+        File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
     file.write_all(&key)?;
     file.sync_all()?;
-    fs::rename(&new, path)?;
+    fs::rename(&temporary, path)?;
     path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())?;
     Ok(key)
 }
 
-/// Returns the Mesos authentication realm of a URL path. Paths of the executor API get `Realm::Elsewhere`, because
-/// their handlers check the executor's token themselves.
+/// Returns the Mesos authentication realm of a URL path. Paths of the executor API get `Realm::CheckedByHandler`,
+/// because their handlers check the executor's token themselves.
 fn realm(path: &str, readonly: bool, readwrite: bool) -> Realm {
     if path == HEALTH_CHECK {
         return Realm::Open;
     }
     let service = path.strip_prefix('/').and_then(|path| path.split_once('/'));
-    let (name, is_closed) = match service.map(|(service, _)| service) {
-        Some("mezzo.v1.executor.Executor") => return Realm::Elsewhere,
+    let (name, is_required) = match service.map(|(service, _)| service) {
+        Some("mezzo.v1.executor.Executor") => return Realm::CheckedByHandler,
         _ => match endpoint(path.trim_end_matches('/')) {
             "/health" | "/version" => return Realm::Open,
-            path if under(path, "/api/v1/executor") => return Realm::Elsewhere,
+            path if is_under(path, "/api/v1/executor") => return Realm::CheckedByHandler,
             "/state"
             | "/containers"
             | "/flags"
             | "/metrics"
             | "/metrics/snapshot"
             | "/monitor/statistics" => ("mesos-agent-readonly", readonly),
-            path if under(path, "/files") => ("mesos-agent-readonly", readonly),
+            path if is_under(path, "/files") => ("mesos-agent-readonly", readonly),
             _ => ("mesos-agent-readwrite", readwrite),
         },
     };
-    if is_closed { Realm::Closed(name) } else { Realm::Open }
+    if is_required { Realm::Closed(name) } else { Realm::Open }
 }
 
 #[cfg(test)]
@@ -241,13 +243,13 @@ mod tests {
             ("/files/read", readonly),
             ("/logging/toggle", readwrite),
             ("/api/v1", readwrite),
-            ("/slave(1)/api/v1/executor/", Realm::Elsewhere),
+            ("/slave(1)/api/v1/executor/", Realm::CheckedByHandler),
             ("/api/v1/executors", readwrite),
             ("//state", readwrite),
             ("/mezzo.v1.agent.Operator/ReadFile", readwrite),
             ("/grpc.health.v1.Health/Check", Realm::Open),
             ("/grpc.health.v1.Health/Watch", readwrite),
-            ("/mezzo.v1.executor.Executor/Connect", Realm::Elsewhere),
+            ("/mezzo.v1.executor.Executor/Connect", Realm::CheckedByHandler),
         ] {
             assert_eq!(realm(path, true, true), expected, "{path}");
         }
@@ -259,14 +261,18 @@ mod tests {
         use std::os::unix::fs::PermissionsExt;
         let directory = tempfile::tempdir().expect("a directory");
         let flags = AccessFlags::default();
-        let key = flags.key(directory.path()).expect("made");
-        assert_eq!((key.len(), &flags.key(directory.path()).expect("found")), (KEY_BYTES, &key));
+        let key = flags.executor_key(directory.path()).expect("made");
+        assert_eq!(
+            (key.len(), &flags.executor_key(directory.path()).expect("found")),
+            (KEY_BYTES, &key)
+        );
         let mode = fs::metadata(directory.path().join(EXECUTOR_KEY))
             .expect("the file should exist")
             .permissions()
             .mode();
         assert_eq!(mode & 0o777, 0o600);
-        let named = AccessFlags { jwt_secret_key: Some("/none".into()), ..AccessFlags::default() };
-        named.key(directory.path()).expect_err("a configured key file must exist");
+        let with_key_file =
+            AccessFlags { jwt_secret_key: Some("/none".into()), ..AccessFlags::default() };
+        with_key_file.executor_key(directory.path()).expect_err("a configured key file must exist");
     }
 }

@@ -32,7 +32,7 @@ pub(crate) async fn dial_address(address: &str, timeout: Duration) -> io::Result
 }
 
 async fn dial_from_reserved_port(server: &str) -> io::Result<TcpStream> {
-    let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
+    let mut last_error = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for address in lookup_host(server).await? {
         for port in RESERVED_PORTS.rev() {
             match dial_from(port, address).await {
@@ -46,24 +46,27 @@ async fn dial_from_reserved_port(server: &str) -> io::Result<TcpStream> {
                     );
                     return Ok(stream);
                 }
-                Err(error) => last = error,
+                Err(error) => last_error = error,
             }
-            if !matches!(last.kind(), io::ErrorKind::AddrInUse | io::ErrorKind::AddrNotAvailable) {
+            if !matches!(
+                last_error.kind(),
+                io::ErrorKind::AddrInUse | io::ErrorKind::AddrNotAvailable
+            ) {
                 break;
             }
         }
     }
-    Err(last)
+    Err(last_error)
 }
 
 async fn dial_from(port: u16, address: SocketAddr) -> io::Result<TcpStream> {
-    let (socket, any) = match address {
+    let (socket, wildcard) = match address {
         SocketAddr::V4(_) => (TcpSocket::new_v4()?, Ipv4Addr::UNSPECIFIED.into()),
         SocketAddr::V6(_) => (TcpSocket::new_v6()?, Ipv6Addr::UNSPECIFIED.into()),
     };
     // Allow reuse of a port in TIME_WAIT.
     socket.set_reuseaddr(true)?;
-    socket.bind(SocketAddr::new(any, port))?;
+    socket.bind(SocketAddr::new(wildcard, port))?;
     socket.connect(address).await
 }
 

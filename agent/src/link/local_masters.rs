@@ -32,7 +32,7 @@ pub(crate) struct LocalMasters {
     accounts: Option<Accounts>,
     trusted: TrustedUsers,
     /// Master addresses that are already known to resolve to this machine, and so need no further lookup.
-    known: Arc<Mutex<BTreeSet<String>>>,
+    local_addresses: Arc<Mutex<BTreeSet<String>>>,
 }
 
 /// Failure to connect to a master or to verify its owner.
@@ -55,7 +55,7 @@ pub(crate) enum DialError {
 }
 
 impl DialError {
-    pub(crate) fn of(error: impl std::error::Error + Send + Sync + 'static) -> Self {
+    pub(crate) fn from_error(error: impl std::error::Error + Send + Sync + 'static) -> Self {
         DialError::Connect(Box::new(error))
     }
 
@@ -69,7 +69,7 @@ impl LocalMasters {
     /// `master_user` is the user that runs the master on this machine, if that is not root.
     pub(crate) fn new(accounts: Option<Accounts>, master_user: Option<u32>) -> Self {
         let trusted = TrustedUsers::new(master_user);
-        LocalMasters { accounts, trusted, known: Arc::default() }
+        LocalMasters { accounts, trusted, local_addresses: Arc::default() }
     }
 
     /// Denies tasks the ports of all masters on this machine whose addresses the detector knows.
@@ -84,19 +84,19 @@ impl LocalMasters {
     /// Denies a master's port to tasks if the master is on this machine.
     pub(crate) async fn protect(&self, address: &Address) {
         let Some(accounts) = &self.accounts else { return };
-        if self.known().contains(address.as_str()) {
+        if self.local_addresses().contains(address.as_str()) {
             return;
         }
         // Ignore a failed lookup: the attempt to connect to this host fails too.
-        let Ok(found) = lookup_host(address.as_str()).await else { return };
+        let Ok(resolved) = lookup_host(address.as_str()).await else { return };
         let is_local = |address: &SocketAddr| is_local_address(address.ip()).unwrap_or(false);
-        let mut local = found.filter(is_local).peekable();
+        let mut local = resolved.filter(is_local).peekable();
         // Cache the address only if it resolves to this machine. A remote master's host name is resolved again each
         // time, because the name may later point to this machine.
         if local.peek().is_some() {
-            self.known().insert(address.as_str().to_owned());
+            self.local_addresses().insert(address.as_str().to_owned());
         }
-        local.for_each(|address| accounts.refuse_to_all(address.port()));
+        local.for_each(|address| accounts.reserve_daemon_port(address.port()));
     }
 
     /// Connects to a master without TLS. If the master is on this machine, checks that a trusted user owns its socket
@@ -113,30 +113,33 @@ impl LocalMasters {
         let mut stream = Some(TokioIo::new(stream));
         // Give tonic a connector that returns the checked connection once and fails afterwards. Otherwise the tonic
         // channel would reconnect by itself, without checking the owner of the new socket.
-        let only = service_fn(move |_| {
+        let connector = service_fn(move |_| {
             let stream = stream.take().ok_or(std::io::ErrorKind::NotConnected);
             std::future::ready(stream.map_err(std::io::Error::from))
         });
-        let channel = endpoint.connect_with_connector(only).await;
-        channel.map_err(DialError::of)
+        let channel = endpoint.connect_with_connector(connector).await;
+        channel.map_err(DialError::from_error)
     }
 
     async fn check(&self, stream: &TcpStream) -> Result<(), DialError> {
-        let peer = stream.peer_addr().map_err(DialError::of)?;
-        match SocketAddresses::server_owner(stream, ACCEPT_TIMEOUT).await.map_err(DialError::of)? {
+        let peer = stream.peer_addr().map_err(DialError::from_error)?;
+        match SocketAddresses::server_owner(stream, ACCEPT_TIMEOUT)
+            .await
+            .map_err(DialError::from_error)?
+        {
             SocketOwner::Remote => Ok(()),
             SocketOwner::User(user) if self.trusted.contains(user) => Ok(()),
-            SocketOwner::User(user) => Err(DialError::Untrusted { peer, user: name_of(user) }),
+            SocketOwner::User(user) => Err(DialError::Untrusted { peer, user: user_name(user) }),
             SocketOwner::Nobody => Err(DialError::NoOwner { peer }),
         }
     }
 
-    fn known(&self) -> std::sync::MutexGuard<'_, BTreeSet<String>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn local_addresses(&self) -> std::sync::MutexGuard<'_, BTreeSet<String>> {
+        self.local_addresses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn name_of(user: u32) -> String {
+fn user_name(user: u32) -> String {
     let found = User::from_uid(Uid::from_raw(user)).ok().flatten();
     found.map_or_else(|| user.to_string(), |user| user.name)
 }

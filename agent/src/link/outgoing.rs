@@ -60,14 +60,14 @@ impl LinkHandle {
         principal_of: impl FnOnce(&FrameworkId) -> Option<&'a str>,
     ) -> Result<(), LinkCongested> {
         let message = match &message.message {
-            Some(agent_to_master::Message::ExecutorMessage(of_executor)) => {
-                let framework = FrameworkId::from(of_executor.framework_id.as_str());
+            Some(agent_to_master::Message::ExecutorMessage(executor_message)) => {
+                let framework = FrameworkId::from(executor_message.framework_id.as_str());
                 let principal = principal_of(&framework);
-                let bytes = of_executor.data.len() + MESSAGE_OVERHEAD_BYTES;
+                let bytes = executor_message.data.len() + MESSAGE_OVERHEAD_BYTES;
                 // Executor messages must not make the agent stop reading from the master, which affects all frameworks.
-                let has_room = queued(&self.outgoing) < OUTGOING_PAUSE / 2;
+                let has_capacity = queued(&self.outgoing) < OUTGOING_PAUSE / 2;
                 let held = self.memory.hold(&framework, principal, bytes, message);
-                let Some(message) = held.filter(|_| has_room) else {
+                let Some(message) = held.filter(|_| has_capacity) else {
                     tracing::debug!(framework_id = %framework, "dropping an executor's message to its framework: too much data is \
                          already queued for the master");
                     return Ok(());
@@ -124,7 +124,7 @@ pub(super) struct BackPressure {
 
 impl BackPressure {
     /// Waits until fewer than [`OUTGOING_PAUSE`] messages are queued, or until the queue is closed. Cancel-safe.
-    pub(super) async fn wait_for_room(&self) {
+    pub(super) async fn wait_for_capacity(&self) {
         let is_busy =
             |queue: mpsc::Sender<_>| !queue.is_closed() && queued(&queue) >= OUTGOING_PAUSE;
         while self.outgoing.upgrade().is_some_and(is_busy) {
@@ -164,12 +164,12 @@ mod tests {
         for _ in 0..=OUTGOING_PAUSE {
             handle.send(AgentToMaster::default(), |_| None).unwrap();
         }
-        let mut room = pin!(back_pressure.wait_for_room());
+        let mut capacity = pin!(back_pressure.wait_for_capacity());
         for _ in 0..2 {
-            assert!(poll!(&mut room).is_pending());
+            assert!(poll!(&mut capacity).is_pending());
             assert!(outgoing.next().await.is_some());
         }
-        assert!(poll!(room).is_ready());
+        assert!(poll!(capacity).is_ready());
     }
 
     /// The agent would never notice the end of the connection if reading stayed paused.
@@ -179,10 +179,10 @@ mod tests {
         for _ in 0..OUTGOING_PAUSE {
             handle.send(AgentToMaster::default(), |_| None).unwrap();
         }
-        let mut room = pin!(back_pressure.wait_for_room());
-        assert!(poll!(&mut room).is_pending());
+        let mut capacity = pin!(back_pressure.wait_for_capacity());
+        assert!(poll!(&mut capacity).is_pending());
         drop(outgoing);
-        assert!(poll!(room).is_ready());
+        assert!(poll!(capacity).is_ready());
     }
 
     /// Simulates an attack on the agent's memory: executors send large messages faster than the master reads them.

@@ -28,8 +28,8 @@ macro_rules! name {
 }
 
 impl Name {
-    fn of(self, whose: MetricScope) -> &'static str {
-        match whose {
+    fn for_scope(self, scope: MetricScope) -> &'static str {
+        match scope {
             MetricScope::Task => self.task,
             MetricScope::AllTasks => self.all,
         }
@@ -37,9 +37,9 @@ impl Name {
 }
 
 /// Selects the traffic counters of one address family, protocol and direction.
-type FlowOf = fn(&Counters) -> &Flow;
+type FlowSelector = fn(&Counters) -> &Flow;
 
-const FLOWS: [([&str; 3], FlowOf); 12] = [
+const FLOWS: [([&str; 3], FlowSelector); 12] = [
     (["ipv4", "tcp", "in"], |counters| &counters.ipv4.tcp_in),
     (["ipv4", "tcp", "out"], |counters| &counters.ipv4.tcp_out),
     (["ipv4", "udp", "in"], |counters| &counters.ipv4.udp_in),
@@ -109,54 +109,55 @@ const RUN_QUEUE_DELAY: Name = name!("run_queue_delay_seconds");
 
 /// Number of adjacent eBPF histogram buckets that are merged into one Prometheus bucket. Merging them in pairs saves
 /// half of the time series. Each Prometheus bucket's upper bound is then four times the previous bound.
-const BUCKETS_IN_ONE: usize = 2;
+const MERGED_BUCKETS: usize = 2;
 
 /// Adds the metrics of the features that are on.
 pub(super) fn add(
     families: &mut Families,
-    whose: MetricScope,
+    scope: MetricScope,
     labels: &Labels,
     usage: &Usage,
-    on: &BTreeSet<Feature>,
+    enabled: &BTreeSet<Feature>,
 ) {
     let counters = &usage.counters;
-    if on.contains(&Feature::Network) {
-        for ([family, protocol, direction], of) in FLOWS {
-            let part = [("family", family), ("protocol", protocol), ("direction", direction)];
-            let labels = labels.with(part);
-            let flow = of(counters);
-            families.counter(NETWORK_BYTES.of(whose), &labels, flow.bytes as f64);
-            families.counter(NETWORK_PACKETS.of(whose), &labels, flow.packets as f64);
+    if enabled.contains(&Feature::Network) {
+        for ([family, protocol, direction], select_flow) in FLOWS {
+            let flow_labels =
+                [("family", family), ("protocol", protocol), ("direction", direction)];
+            let labels = labels.with(flow_labels);
+            let flow = select_flow(counters);
+            families.counter(NETWORK_BYTES.for_scope(scope), &labels, flow.bytes as f64);
+            families.counter(NETWORK_PACKETS.for_scope(scope), &labels, flow.packets as f64);
         }
     }
-    for (feature, name, part, unit, of) in COUNTERS {
-        if on.contains(&feature) {
-            let value = of(counters) as f64;
+    for (feature, name, extra_label, unit, read_value) in COUNTERS {
+        if enabled.contains(&feature) {
+            let value = read_value(counters) as f64;
             let value = match unit {
                 Unit::One => value,
                 Unit::Ns => value / 1e9,
                 Unit::Us => value / 1e6,
             };
-            families.counter(name.of(whose), &labels.with(part), value);
+            families.counter(name.for_scope(scope), &labels.with(extra_label), value);
         }
     }
-    if on.contains(&Feature::Ports) || on.contains(&Feature::Devices) {
+    if enabled.contains(&Feature::Ports) || enabled.contains(&Feature::Devices) {
         let unreported = counters.unreported_denials as f64;
-        families.counter(UNREPORTED.of(whose), labels, unreported);
+        families.counter(UNREPORTED.for_scope(scope), labels, unreported);
     }
     // All buckets are empty if the histogram is disabled.
     let observed = usage.delays.buckets.iter().any(|count| *count > 0);
-    if on.contains(&Feature::Scheduler) && observed {
+    if enabled.contains(&Feature::Scheduler) && observed {
         let sum = counters.run_delay_ns as f64 / 1e9;
-        families.histogram(RUN_QUEUE_DELAY.of(whose), labels, sum, delays(usage));
+        families.histogram(RUN_QUEUE_DELAY.for_scope(scope), labels, sum, delays(usage));
     }
 }
 
 /// Returns the buckets with their upper bounds in seconds; the last bound is infinite.
 fn delays(usage: &Usage) -> Vec<(f64, u64)> {
-    let groups = usage.delays.buckets.chunks(BUCKETS_IN_ONE).enumerate();
+    let groups = usage.delays.buckets.chunks(MERGED_BUCKETS).enumerate();
     let bucket = |(index, group): (usize, &[u64])| {
-        let last = index * BUCKETS_IN_ONE + group.len() - 1;
+        let last = index * MERGED_BUCKETS + group.len() - 1;
         let bound = match last + 1 {
             DELAY_BUCKETS => f64::INFINITY,
             _ => delay_bound_ns(last) as f64 / 1e9,
@@ -172,9 +173,14 @@ mod tests {
 
     use super::*;
 
-    fn text(whose: MetricScope, labels: Labels, usage: Usage, on: BTreeSet<Feature>) -> String {
+    fn text(
+        scope: MetricScope,
+        labels: Labels,
+        usage: Usage,
+        enabled: BTreeSet<Feature>,
+    ) -> String {
         let metrics = Metrics::new();
-        metrics.family_source(move |families| add(families, whose, &labels, &usage, &on));
+        metrics.family_source(move |families| add(families, scope, &labels, &usage, &enabled));
         metrics.render_prometheus()
     }
 
@@ -203,7 +209,7 @@ mod tests {
             r#"mezzo_task_run_queue_delay_seconds_bucket{le="0.000002048",task="web"} 3"#,
             r#"mezzo_task_run_queue_delay_seconds_bucket{le="+Inf",task="web"} 7"#,
         ] {
-            assert!(rendered.lines().any(|held| held == line), "{line} is not in:\n{rendered}");
+            assert!(rendered.lines().any(|actual| actual == line), "{line} is not in:\n{rendered}");
         }
         assert_eq!(rendered.matches("run_queue_delay_seconds_bucket").count(), DELAY_BUCKETS / 2);
         let rendered = text(MetricScope::AllTasks, Labels::default(), usage, all);

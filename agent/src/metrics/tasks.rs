@@ -10,44 +10,44 @@ use crate::meter::{Features, Meter, Reading};
 /// Registers the usage of each running task, the totals including ended tasks, and the status of eBPF features.
 pub(crate) fn register(metrics: &Metrics, meter: Meter) {
     metrics.family_source(move |families| {
-        let (readings, totals) = meter.all();
-        let on = &readings.features.on;
+        let (readings, totals) = meter.measure_all();
+        let enabled = &readings.features.enabled;
         for reading in &readings.tasks {
             let labels = Labels::new([
-                ("framework", reading.of.framework.as_str()),
+                ("framework", reading.target.framework.as_str()),
                 // A command task has no separate executor, so its task id is the executor id.
-                ("executor", reading.of.task.as_str()),
-                ("task", reading.of.task.as_str()),
-                ("role", &reading.of.role),
+                ("executor", reading.target.task.as_str()),
+                ("task", reading.target.task.as_str()),
+                ("role", &reading.target.role),
             ]);
-            controllers(families, &labels, reading);
+            add_cgroup_metrics(families, &labels, reading);
             if let Some(usage) = &reading.kernel {
-                kernel::add(families, MetricScope::Task, &labels, usage, on);
+                kernel::add(families, MetricScope::Task, &labels, usage, enabled);
             }
         }
-        let none = Labels::default();
-        kernel::add(families, MetricScope::AllTasks, &none, &totals.usage, on);
-        accounts(families, &readings.features, &totals);
+        let no_labels = Labels::default();
+        kernel::add(families, MetricScope::AllTasks, &no_labels, &totals.usage, enabled);
+        add_ebpf_metrics(families, &readings.features, &totals);
     });
 }
 
 /// Adds the metrics about eBPF accounting itself.
-fn accounts(families: &mut Families, features: &Features, totals: &Totals) {
-    let none = Labels::default();
+fn add_ebpf_metrics(families: &mut Families, features: &Features, totals: &Totals) {
+    let no_labels = Labels::default();
     for feature in Feature::ALL {
-        let on = f64::from(u8::from(features.on.contains(&feature)));
-        families.gauge("ebpf_feature", &none.with([("feature", feature.name())]), on);
+        let is_enabled = f64::from(u8::from(features.enabled.contains(&feature)));
+        families.gauge("ebpf_feature", &no_labels.with([("feature", feature.name())]), is_enabled);
     }
-    families.gauge("ebpf_entries", &none, totals.entries as f64);
-    families.gauge("ebpf_capacity", &none, totals.capacity as f64);
-    families.counter("ebpf_departures", &none, totals.departures as f64);
+    families.gauge("ebpf_entries", &no_labels, totals.entries as f64);
+    families.gauge("ebpf_capacity", &no_labels, totals.capacity as f64);
+    families.counter("ebpf_departures", &no_labels, totals.removed_containers as f64);
     for (kind, lost) in [("denial", totals.lost.denials), ("ending", totals.lost.endings)] {
-        families.counter("ebpf_events_lost", &none.with([("kind", kind)]), lost as f64);
+        families.counter("ebpf_events_lost", &no_labels.with([("kind", kind)]), lost as f64);
     }
 }
 
 /// Adds the metrics of the cgroup controllers that are in use.
-fn controllers(families: &mut Families, labels: &Labels, reading: &Reading) {
+fn add_cgroup_metrics(families: &mut Families, labels: &Labels, reading: &Reading) {
     if let Some(cpu) = &reading.usage.cpu {
         let seconds = |ns: u64| ns as f64 / 1e9;
         for (name, value) in [
@@ -78,6 +78,6 @@ fn controllers(families: &mut Families, labels: &Labels, reading: &Reading) {
     if let Some(pids) = reading.usage.pids {
         families.gauge("task_threads", labels, pids as f64);
     }
-    families.gauge("task_cpus_requested", labels, reading.of.cpus);
-    families.gauge("task_cpus_limit", labels, reading.of.cpus_limit.unwrap_or(f64::INFINITY));
+    families.gauge("task_cpus_requested", labels, reading.target.cpus);
+    families.gauge("task_cpus_limit", labels, reading.target.cpus_limit.unwrap_or(f64::INFINITY));
 }

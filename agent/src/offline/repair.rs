@@ -12,12 +12,12 @@ use mezzo_proto::storage::v1::{
     ResourcesRecord, TaskRecord, UpdateRecord,
 };
 use mezzo_proto::v1;
-use mezzo_store::{FamilyContents as Saved, RepairReport, Salvage, SalvageError};
+use mezzo_store::{FamilyContents, RepairReport, Salvage, SalvageError};
 use prost::Message;
 
 use crate::checkpoint::{
     AGENT, CONTAINERS, DESCRIPTIONS, EXECUTORS, IDENTITY, LAST_LAUNCH, OPERATIONS, RESOURCES,
-    TASKS, UPDATES, description_key, executor_key, key_of_update, layout, name, store_path,
+    TASKS, UPDATES, description_key, executor_key, key_of_update, layout, record_name, store_path,
     task_key,
 };
 
@@ -41,11 +41,11 @@ pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, SalvageErr
         FAMILIES.map(|family| salvage.family(family).map(std::mem::take).unwrap_or_default());
     repair_records(&mut saved, &mut report);
     for (family, records) in FAMILIES.into_iter().zip(saved) {
-        if let Some(place) = salvage.family(family) {
-            *place = records;
+        if let Some(slot) = salvage.family(family) {
+            *slot = records;
         }
     }
-    if replace && !report.is_sound() {
+    if replace && !report.is_intact() {
         report.replaced = Some(salvage.replace(&dir, &layout())?);
     }
     Ok(report)
@@ -54,7 +54,8 @@ pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, SalvageErr
 /// Repairs the records that were salvaged from each column family: drops invalid records, and reconstructs missing data
 /// from other records. Adds each loss to `report`.
 fn repair_records(
-    [agent, tasks, containers, operations, executors, updates, descriptions]: &mut [Saved; 7],
+    [agent, tasks, containers, operations, executors, updates, descriptions]: &mut [FamilyContents;
+             7],
     report: &mut RepairReport,
 ) {
     let unreadable = |value: &Vec<u8>| ResourcesRecord::decode(value.as_slice()).is_err();
@@ -126,12 +127,12 @@ fn repair_records(
         }
     };
     let identity = agent.get(IDENTITY).map(|value| AgentIdentity::decode(value.as_slice()));
-    let known = |identity: &AgentIdentity| identity.info.as_ref().is_some_and(|i| i.id.is_some());
+    let has_id = |identity: &AgentIdentity| identity.info.as_ref().is_some_and(|i| i.id.is_some());
     match identity {
-        Some(Ok(identity)) if known(&identity) => {}
+        Some(Ok(identity)) if has_id(&identity) => {}
         found => {
             agent.remove(IDENTITY);
-            if let Some(identity) = identity_of(tasks, containers, &last_launch) {
+            if let Some(identity) = reconstruct_identity(tasks, containers, &last_launch) {
                 let id =
                     identity.info.as_ref().and_then(|info| info.id.clone()).unwrap_or_default();
                 agent.insert(IDENTITY.to_vec(), identity.encode_to_vec());
@@ -158,24 +159,24 @@ fn repair_records(
 
 /// Removes the records for which `check` returns `None`, and lists them as lost in `report`.
 fn retain(
-    records: &mut Saved,
+    records: &mut FamilyContents,
     family: &str,
     report: &mut RepairReport,
     check: impl Fn(&[u8], &[u8]) -> Option<()>,
 ) {
     records.retain(|key, value| {
-        let sound = check(key, value).is_some();
-        if !sound {
-            report.lost.push(format!("the record {}", name(family, key)));
+        let is_valid = check(key, value).is_some();
+        if !is_valid {
+            report.lost.push(format!("the record {}", record_name(family, key)));
         }
-        sound
+        is_valid
     });
 }
 
 /// Reconstructs the agent's identity: the id from a task record, and the boot id from a container record.
-fn identity_of(
-    tasks: &Saved,
-    containers: &Saved,
+fn reconstruct_identity(
+    tasks: &FamilyContents,
+    containers: &FamilyContents,
     last_launch: &LaunchPosition,
 ) -> Option<AgentIdentity> {
     let mut records = tasks.values().filter_map(|value| TaskRecord::decode(value.as_slice()).ok());
@@ -185,12 +186,12 @@ fn identity_of(
             Some(info.agent_id)
         })
     })?;
-    let mut boots =
+    let mut container_records =
         containers.values().filter_map(|value| ContainerRecord::decode(value.as_slice()).ok());
     let info = v1::AgentInfo { id: Some(id), ..v1::AgentInfo::default() };
     Some(AgentIdentity {
         info: Some(info),
-        boot_id: boots.next().map(|record| record.boot_id).unwrap_or_default(),
+        boot_id: container_records.next().map(|record| record.boot_id).unwrap_or_default(),
         highest_term: last_launch.term,
     })
 }
@@ -229,15 +230,15 @@ mod tests {
     #[test]
     fn does_not_change_undamaged_store() {
         let work = tempfile::tempdir().expect("a directory");
-        assert!(matches!(repair(work.path(), true), Err(SalvageError::Nothing { .. })));
+        assert!(matches!(repair(work.path(), true), Err(SalvageError::NoStore { .. })));
         fill(work.path(), Batch::new().put(TASKS, &b"f\0t"[..], task("t", "1").encode_to_vec()));
         // The store has a task record, but lacks the records of the agent's identity and of its last launch. An intact
         // store with tasks always has those two records, so the repair reports both as lost.
         let first = repair(work.path(), true).expect("repairs");
         assert_eq!(first.lost.len(), 2, "{first}");
-        let again = repair(work.path(), true).expect("the repair should succeed");
-        assert_eq!(again.kept, [("tasks", 1), ("containers", 0), ("executors", 0)]);
-        assert!(again.replaced.is_none() || !again.is_sound(), "{again}");
+        let second = repair(work.path(), true).expect("the repair should succeed");
+        assert_eq!(second.kept, [("tasks", 1), ("containers", 0), ("executors", 0)]);
+        assert!(second.replaced.is_none() || !second.is_intact(), "{second}");
     }
 
     #[test]
@@ -257,16 +258,16 @@ mod tests {
             .put(TASKS, &b"f\0other"[..], task("stranger", "2").encode_to_vec())
             .put(CONTAINERS, &b"1"[..], container.encode_to_vec());
         fill(work.path(), batch);
-        let dry = repair(work.path(), false).expect("the repair should succeed");
-        assert!(dry.replaced.is_none());
+        let dry_run = repair(work.path(), false).expect("the repair should succeed");
+        assert!(dry_run.replaced.is_none());
         let report = repair(work.path(), true).expect("repairs");
-        assert_eq!(report.lost, dry.lost);
+        assert_eq!(report.lost, dry_run.lost);
         let text = report.to_string();
         for part in ["tasks/f/bad", "tasks/f/other", "'c-S7'", "TASK_GONE", "1 tasks, 1 containers"]
         {
             assert!(text.contains(part), "{part} is missing in: {text}");
         }
-        assert!(report.replaced.is_some_and(|kept| kept.is_dir()));
+        assert!(report.replaced.is_some_and(|backup| backup.is_dir()));
         let store = Store::open(store_path(work.path()), &layout()).expect("opens");
         let identity =
             store.get(AGENT, IDENTITY).expect("reads").expect("the identity should exist");

@@ -36,14 +36,14 @@ pub fn reset_term(work_dir: &Path) -> Result<u64, ResetTermError> {
     }
     let records = CheckpointStore::open(work_dir)?;
     let Some(mut identity) = records.load()?.identity else { return Ok(0) };
-    let seen = std::mem::take(&mut identity.highest_term);
+    let previous_term = std::mem::take(&mut identity.highest_term);
     let mut batch = Batch::new();
     add(&mut batch, Change::PutIdentity(Box::new(identity)));
     // Also reset the position (master term and sequence number) of the last task launch. The agent ignores launches
     // with a lower position, so the high term of an impostor master would block all launches from the real master.
     add(&mut batch, Change::PutLastLaunch(LaunchPosition::default()));
     records.store().write_and_sync(batch)?;
-    Ok(seen)
+    Ok(previous_term)
 }
 
 #[cfg(test)]

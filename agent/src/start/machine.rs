@@ -54,9 +54,9 @@ pub(crate) fn resources(
             Resources::parse(text, default_role).map_err(ResourcesError::Flag)?.map(without_port_0)
         }
     };
-    let named: Vec<String> =
+    let given_names: Vec<String> =
         resources.names().iter().map(|name| name.as_str().to_owned()).collect();
-    let missing = |name: &str| !named.iter().any(|known| known == name);
+    let missing = |name: &str| !given_names.iter().any(|given_name| given_name == name);
     let wanted = usize::try_from(resources.gpus().thousandths() / 1000).unwrap_or(usize::MAX);
     match gpus {
         Some(found) if wanted > found => return Err(ResourcesError::TooManyGpus { wanted, found }),
@@ -106,9 +106,9 @@ fn minus_system_reserve(total: u64, system: u64) -> u64 {
 }
 
 fn disk_mb(path: &Path) -> Result<u64, ResourcesError> {
-    let facts = statvfs(path)
+    let stats = statvfs(path)
         .map_err(|errno| ResourcesError::Disk { path: path.to_owned(), source: errno.into() })?;
-    let bytes = facts.blocks().saturating_mul(facts.fragment_size());
+    let bytes = stats.blocks().saturating_mul(stats.fragment_size());
     Ok(bytes / MB)
 }
 
@@ -136,9 +136,9 @@ mod tests {
             all.unwrap().to_string(),
             Resources::parse("cpus:0.5;mem:64;disk:10;ports:[1-2]", "*").unwrap().to_string()
         );
-        let some = resources(Some("mem:64"), "*", Path::new("/"), None).unwrap();
-        assert!(some.cpus() >= mezzo_types::Scalar::from_f64(1.0).unwrap());
-        assert_eq!(some.ports().to_string(), "[31000-32000]");
+        let partial = resources(Some("mem:64"), "*", Path::new("/"), None).unwrap();
+        assert!(partial.cpus() >= mezzo_types::Scalar::from_f64(1.0).unwrap());
+        assert_eq!(partial.ports().to_string(), "[31000-32000]");
         assert!(matches!(
             resources(Some("cpus:x"), "*", Path::new("/"), None),
             Err(ResourcesError::Flag(_))
@@ -153,25 +153,25 @@ mod tests {
 
     #[test]
     fn detects_gpus_only_with_gpu_isolator() {
-        let with = |given: &str, gpus| {
+        let offered_gpus = |given: &str, gpus| {
             let given = format!("cpus:1;mem:64;disk:10;ports:[1-2]{given}");
             let all = resources(Some(&given), "*", Path::new("/"), gpus);
             all.map(|all| all.gpus().to_string()).map_err(|error| error.to_string())
         };
-        assert_eq!(with("", Some(2)), Ok("2".to_owned()));
-        assert_eq!(with(";gpus:1", Some(2)), Ok("1".to_owned()));
-        assert_eq!(with(";gpus(ml):1;gpus:1", Some(2)), Ok("2".to_owned()));
+        assert_eq!(offered_gpus("", Some(2)), Ok("2".to_owned()));
+        assert_eq!(offered_gpus(";gpus:1", Some(2)), Ok("1".to_owned()));
+        assert_eq!(offered_gpus(";gpus(ml):1;gpus:1", Some(2)), Ok("2".to_owned()));
         for gpus in [None, Some(0)] {
-            assert_eq!(with("", gpus), Ok("0".to_owned()), "{gpus:?}");
+            assert_eq!(offered_gpus("", gpus), Ok("0".to_owned()), "{gpus:?}");
         }
-        for (given, gpus, words) in [
+        for (given, gpus, fragment) in [
             (";gpus:3", Some(2), "specifies 3 GPUs, but 2 are available"),
             (";gpus(ml):2;gpus:1", Some(2), "specifies 3 GPUs, but 2 are available"),
             (";gpus:1", Some(0), "specifies 1 GPUs, but 0 are available"),
             (";gpus:1", None, "'gpus' is not in --isolation"),
         ] {
-            let refused = with(given, gpus).expect_err(words);
-            assert!(refused.contains(words), "{refused}");
+            let error = offered_gpus(given, gpus).expect_err(fragment);
+            assert!(error.contains(fragment), "{error}");
         }
         let fraction = resources(Some("gpus:0.5"), "*", Path::new("/"), Some(1));
         assert!(matches!(fraction, Err(ResourcesError::Flag(_))));

@@ -2,14 +2,14 @@
 
 use std::io;
 
-use mezzo_agent_containerizer::isolators::capabilities;
+use mezzo_agent_containerizer::isolators::parse_capabilities;
 use mezzo_agent_containerizer::seccomp::{Filter, ProfileError};
 use mezzo_agent_sys::{
     bound_capabilities, filter_system_calls, filters_system_calls, limit_capabilities,
 };
 
 /// Capabilities that the agent needs to unpack images, and to create, inspect and confine containers.
-const OWN: &str = "BPF,CHOWN,DAC_OVERRIDE,DAC_READ_SEARCH,FOWNER,FSETID,KILL,LINUX_IMMUTABLE,MKNOD,NET_ADMIN,NET_BIND_SERVICE,\
+const REQUIRED: &str = "BPF,CHOWN,DAC_OVERRIDE,DAC_READ_SEARCH,FOWNER,FSETID,KILL,LINUX_IMMUTABLE,MKNOD,NET_ADMIN,NET_BIND_SERVICE,\
                    PERFMON,SETFCAP,SETGID,SETPCAP,SETUID,SYS_ADMIN,SYS_CHROOT,SYS_PTRACE,SYS_RESOURCE,SYSLOG";
 
 /// Capabilities that the agent always removes from its bounding set: kernel modules, raw I/O, the clock, reboot, audit
@@ -44,9 +44,9 @@ pub fn give_up_privileges() -> Result<(), PrivilegesError> {
         let filter = Filter::of_agent()?;
         filter_system_calls(filter.program()).map_err(PrivilegesError::SystemCalls)?;
     }
-    let known = |names| capabilities(names).unwrap_or_default();
-    bound_capabilities(!known(FORBIDDEN))
-        .and_then(|()| limit_capabilities(known(OWN)))
+    let mask = |names| parse_capabilities(names).unwrap_or_default();
+    bound_capabilities(!mask(FORBIDDEN))
+        .and_then(|()| limit_capabilities(mask(REQUIRED)))
         .map_err(PrivilegesError::Capabilities)
 }
 
@@ -56,8 +56,9 @@ mod tests {
 
     #[test]
     fn capability_lists_are_valid_and_disjoint() {
-        let [own, forbidden] = [OWN, FORBIDDEN].map(|names| capabilities(names).expect("known"));
-        assert_eq!((own.count_ones(), forbidden.count_ones()), (21, 11));
-        assert_eq!(own & forbidden, 0);
+        let [required, forbidden] =
+            [REQUIRED, FORBIDDEN].map(|names| parse_capabilities(names).expect("known"));
+        assert_eq!((required.count_ones(), forbidden.count_ones()), (21, 11));
+        assert_eq!(required & forbidden, 0);
     }
 }

@@ -41,15 +41,15 @@ pub(crate) struct WaitingTask {
 pub(crate) struct Executor {
     pub(crate) info: v1::ExecutorInfo,
     /// The executor's resources without those of its tasks. Empty for a command task.
-    pub(crate) own: Resources,
+    pub(crate) own_resources: Resources,
 }
 
 impl Executor {
     pub(super) fn of(executor: &ExecutorView) -> Self {
-        let own = Resources::from_proto(&executor.info.resources).unwrap_or_default();
+        let own_resources = Resources::from_proto(&executor.info.resources).unwrap_or_default();
         let mut info = (*executor.info).clone();
         allocate(&mut info.resources, &executor.role);
-        Executor { info, own }
+        Executor { info, own_resources }
     }
 }
 
@@ -57,7 +57,8 @@ impl View {
     /// Takes a snapshot under a single lock.
     pub(crate) fn overview(&self) -> Overview {
         let state = self.read();
-        let waits = |entry: &&Entry| entry.task.waiting && entry.task.stage != TaskStage::Ended;
+        let is_waiting =
+            |entry: &&Entry| entry.task.waiting && entry.task.stage != TaskStage::Ended;
         let waiting = |entry: &Entry| WaitingTask {
             framework: entry.task.framework_id.clone(),
             executor: entry.executor_id(),
@@ -65,12 +66,12 @@ impl View {
         };
         Overview {
             agent: state.agent.as_deref().cloned().unwrap_or_default(),
-            registered: state.registered.is_some(),
+            registered: state.registered_term.is_some(),
             drain: state.drain,
             total: state.total.clone(),
             used: state.used(),
             tasks: state.tasks(),
-            waiting: state.tasks.values().filter(waits).map(waiting).collect(),
+            waiting: state.tasks.values().filter(is_waiting).map(waiting).collect(),
             executors: state.executors().collect(),
             completed_executors: state.completed_executors().collect(),
             frameworks: state.frameworks(),

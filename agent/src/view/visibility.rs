@@ -60,8 +60,8 @@ impl View {
             None => caller.check_all(Action::AccessSandboxes),
         };
         checked.inspect_err(|denied| {
-            let order = format!("READ sandbox of '{executor}' of framework {framework}");
-            AuditGuard::new(caller, order).ended(&Err::<(), _>(denied));
+            let description = format!("READ sandbox of '{executor}' of framework {framework}");
+            AuditGuard::new(caller, description).log_outcome(&Err::<(), _>(denied));
         })
     }
 }
@@ -112,10 +112,10 @@ impl State {
     ) -> Option<&ExecutorView> {
         let running = self.executors.get(&(framework.clone(), executor.clone()));
         let all = running.into_iter().chain(self.completed_executors.iter().rev());
-        all.map(|one| &**one).find(|one| {
-            one.framework_id == *framework
-                && one.executor_id == *executor
-                && container.is_none_or(|wanted| one.container == *wanted)
+        all.map(|candidate| &**candidate).find(|candidate| {
+            candidate.framework_id == *framework
+                && candidate.executor_id == *executor
+                && container.is_none_or(|wanted| candidate.container == *wanted)
         })
     }
 
@@ -125,14 +125,14 @@ impl State {
         framework: &FrameworkId,
         command: Option<&v1::CommandInfo>,
     ) -> Option<String> {
-        let own = command.and_then(|command| command.user.clone());
+        let command_user = command.and_then(|command| command.user.clone());
         let completed = || {
             let mut completed = self.completed_frameworks.iter();
             let id = |info: &v1::FrameworkInfo| info.id.as_ref().map(FrameworkId::from);
             completed.find(|info| id(info).as_ref() == Some(framework))
         };
         let owner = self.frameworks.get(framework).or_else(completed);
-        own.or_else(|| owner.map(|info| info.user.clone()))
+        command_user.or_else(|| owner.map(|info| info.user.clone()))
     }
 }
 
@@ -151,10 +151,10 @@ impl Viewer<'_> {
     }
 
     /// Returns whether the caller may view a task, executor or container, and its framework. The ACLs are checked
-    /// against the user that the workload runs as: `own`, or the framework's user if `own` is `None`.
-    fn sees(&self, action: Action, framework: &str, own: Option<&str>) -> bool {
+    /// against the user that the workload runs as: `workload_user`, or the framework's user if that is `None`.
+    fn sees(&self, action: Action, framework: &str, workload_user: Option<&str>) -> bool {
         let Some(users) = &self.users else { return true };
-        let user = own.or_else(|| users.get(framework).map(String::as_str));
+        let user = workload_user.or_else(|| users.get(framework).map(String::as_str));
         self.sees_framework(framework) && self.may(action, user)
     }
 
@@ -177,8 +177,8 @@ impl Viewer<'_> {
 
     fn sees_executor(&self, info: &v1::ExecutorInfo) -> bool {
         let framework = info.framework_id.as_ref().map_or("", |id| &id.value);
-        let own = info.command.as_ref().and_then(|command| command.user.as_deref());
-        self.sees(Action::ViewExecutors, framework, own)
+        let command_user = info.command.as_ref().and_then(|command| command.user.as_deref());
+        self.sees(Action::ViewExecutors, framework, command_user)
     }
 
     /// Returns whether the caller may view every role that the resource is reserved for or allocated to.
@@ -189,8 +189,8 @@ impl Viewer<'_> {
     }
 
     /// Returns whether the caller may view a container's usage.
-    pub(crate) fn sees_container(&self, of: &MeterTarget) -> bool {
-        self.sees(Action::ViewContainers, of.framework.as_str(), of.user.as_deref())
+    pub(crate) fn sees_container(&self, target: &MeterTarget) -> bool {
+        self.sees(Action::ViewContainers, target.framework.as_str(), target.user.as_deref())
     }
 
     pub(crate) fn tasks(&self) -> GetTasks {
@@ -211,8 +211,8 @@ impl Viewer<'_> {
 
     pub(crate) fn executors(&self) -> GetExecutors {
         let mut all = self.view.executors();
-        all.executors.retain(|one| self.sees_executor(&one.executor_info));
-        all.completed_executors.retain(|one| self.sees_executor(&one.executor_info));
+        all.executors.retain(|executor| self.sees_executor(&executor.executor_info));
+        all.completed_executors.retain(|executor| self.sees_executor(&executor.executor_info));
         all
     }
 
@@ -222,16 +222,19 @@ impl Viewer<'_> {
 
     fn visible_frameworks(&self, mut all: GetFrameworks) -> GetFrameworks {
         let id = |info: &v1::FrameworkInfo| info.id.clone().unwrap_or_default().value;
-        all.frameworks.retain(|one| self.sees_framework(&id(&one.framework_info)));
-        all.completed_frameworks.retain(|one| self.sees_framework(&id(&one.framework_info)));
+        all.frameworks.retain(|framework| self.sees_framework(&id(&framework.framework_info)));
+        all.completed_frameworks
+            .retain(|framework| self.sees_framework(&id(&framework.framework_info)));
         all
     }
 
     pub(crate) fn agent(&self) -> Option<v1::AgentInfo> {
         let mut info = self.view.agent()?;
-        info.resources.retain(|one| {
-            let read = Resources::from_proto(std::slice::from_ref(one));
-            read.is_ok_and(|read| read.iter().all(|one| self.sees_resource(one)))
+        info.resources.retain(|proto| {
+            let parsed = Resources::from_proto(std::slice::from_ref(proto));
+            parsed.is_ok_and(|resources| {
+                resources.iter().all(|resource| self.sees_resource(resource))
+            })
         });
         Some(info)
     }
@@ -239,28 +242,31 @@ impl Viewer<'_> {
     pub(crate) fn operations(&self) -> Vec<v1::Operation> {
         let mut all = self.view.operations();
         all.retain(|operation| {
-            let read = ResourceOperation::from_proto(&operation.info);
-            read.is_ok_and(|read| read.consumed().iter().all(|one| self.sees_resource(one)))
+            let parsed = ResourceOperation::from_proto(&operation.info);
+            parsed.is_ok_and(|parsed_operation| {
+                parsed_operation.consumed().iter().all(|resource| self.sees_resource(resource))
+            })
         });
         all
     }
 
     /// Returns the filtered snapshot for `/state`.
     pub(crate) fn overview(&self) -> Overview {
-        let mut seen = self.view.overview();
+        let mut overview = self.view.overview();
         if self.users.is_none() {
-            return seen;
+            return overview;
         }
-        let visible = |resources: &Resources| resources.filter(|one| self.sees_resource(one));
-        (seen.total, seen.used) = (visible(&seen.total), visible(&seen.used));
-        seen.tasks = self.visible_tasks(seen.tasks);
-        seen.frameworks = self.visible_frameworks(seen.frameworks);
-        seen.executors.retain(|executor| self.sees_executor(&executor.info));
-        seen.completed_executors.retain(|executor| self.sees_executor(&executor.info));
-        seen.waiting.retain(|waiting| {
+        let visible =
+            |resources: &Resources| resources.filter(|resource| self.sees_resource(resource));
+        (overview.total, overview.used) = (visible(&overview.total), visible(&overview.used));
+        overview.tasks = self.visible_tasks(overview.tasks);
+        overview.frameworks = self.visible_frameworks(overview.frameworks);
+        overview.executors.retain(|executor| self.sees_executor(&executor.info));
+        overview.completed_executors.retain(|executor| self.sees_executor(&executor.info));
+        overview.waiting.retain(|waiting| {
             self.sees(Action::ViewTasks, waiting.framework.as_str(), user_of(&waiting.info))
         });
-        seen
+        overview
     }
 }
 
@@ -333,12 +339,12 @@ mod tests {
 
     fn answers(view: &View, principal: &str) -> [String; 4] {
         let caller = caller(principal);
-        let seen = view.seen_by(&caller);
+        let viewer = view.seen_by(&caller);
         [
-            format!("{:?}", seen.tasks()),
-            format!("{:?}", seen.executors()),
-            format!("{:?}", seen.frameworks()),
-            format!("{:?}", seen.overview()),
+            format!("{:?}", viewer.tasks()),
+            format!("{:?}", viewer.executors()),
+            format!("{:?}", viewer.frameworks()),
+            format!("{:?}", viewer.overview()),
         ]
     }
 
@@ -355,8 +361,8 @@ mod tests {
         check();
         let ann = caller("ann");
         let (metered, viewer) = (view.metered(None), view.seen_by(&ann));
-        let seen = metered.iter().filter(|of| viewer.sees_container(of));
-        assert_eq!(Vec::from_iter(seen.map(|of| of.task.as_str())), ["task-ann"]);
+        let seen = metered.iter().filter(|target| viewer.sees_container(target));
+        assert_eq!(Vec::from_iter(seen.map(|target| target.task.as_str())), ["task-ann"]);
         // Completed tasks and frameworks are hidden too.
         for (framework, id, _) in TASKS {
             view.apply(ViewChange::TaskGone(framework.into(), id.into()));
@@ -370,14 +376,14 @@ mod tests {
     #[test]
     fn authorizes_sandbox_access_by_task_user() {
         let view = view();
-        let has = |principal: &str, framework: &str, id: &str| {
+        let may_read = |principal: &str, framework: &str, id: &str| {
             let container = ContainerId::from(format!("c-{id}").as_str());
             view.check_sandbox(&caller(principal), &framework.into(), &id.into(), Some(&container))
                 .is_ok()
         };
-        assert!(has("ann", "ann", "task-ann"));
+        assert!(may_read("ann", "ann", "task-ann"));
         for (framework, id) in [("ann", "task-root"), ("bob", "task-bob"), ("ann", "forgotten")] {
-            assert!(!has("ann", framework, id) && has("ops", framework, id), "{id}");
+            assert!(!may_read("ann", framework, id) && may_read("ops", framework, id), "{id}");
         }
     }
 

@@ -129,7 +129,7 @@ pub struct BpfLink {
     pub cgroup: u64,
     /// For a cgroup link: the attach type, one of `BPF_CGROUP_…`.
     pub attach_type: u32,
-    reserved_too: u32,
+    reserved2: u32,
 }
 
 impl BpfMap {
@@ -212,22 +212,22 @@ impl BpfMap {
     /// exactly once.
     pub fn for_each(&self, mut each: impl FnMut(&[u8], &[u8])) -> io::Result<()> {
         let stride = self.value_length * self.copies;
-        let mut room = BATCH;
-        let mut keys = vec![0u8; room * self.key_length];
-        let mut values = vec![0u8; room * stride];
+        let mut capacity = BATCH;
+        let mut keys = vec![0u8; capacity * self.key_length];
+        let mut values = vec![0u8; capacity * stride];
         // The kernel's opaque cursor: 4 bytes for a hash map, a key for other map types.
-        let (mut here, mut next) = ([0u64; 8], [0u64; 8]);
-        if self.key_length > size_of_val(&here) {
+        let (mut cursor, mut next) = ([0u64; 8], [0u64; 8]);
+        if self.key_length > size_of_val(&cursor) {
             return Err(io::Error::from_raw_os_error(libc::EINVAL));
         }
         let mut first = true;
         loop {
             let mut attributes = Batch {
-                in_batch: if first { 0 } else { here.as_ptr() as u64 },
+                in_batch: if first { 0 } else { cursor.as_ptr() as u64 },
                 out_batch: next.as_mut_ptr() as u64,
                 keys: keys.as_mut_ptr() as u64,
                 values: values.as_mut_ptr() as u64,
-                count: room as u32,
+                count: capacity as u32,
                 map: self.fd.as_raw_fd() as u32,
                 ..Batch::default()
             };
@@ -239,9 +239,9 @@ impl BpfMap {
                 Err(error) if error.raw_os_error() == Some(libc::ENOENT) => true,
                 Err(error) if error.raw_os_error() == Some(libc::ENOSPC) => {
                     // A single hash bucket has more entries than the batch can hold, so retry with a larger batch.
-                    room *= 2;
-                    keys.resize(room * self.key_length, 0);
-                    values.resize(room * stride, 0);
+                    capacity *= 2;
+                    keys.resize(capacity * self.key_length, 0);
+                    values.resize(capacity * stride, 0);
                     continue;
                 }
                 Err(error) => return Err(error),
@@ -254,7 +254,7 @@ impl BpfMap {
             if ended {
                 return Ok(());
             }
-            here = next;
+            cursor = next;
             first = false;
         }
     }

@@ -3,7 +3,7 @@
 use std::io;
 
 /// Upper bound of capability numbers.
-const NUMBERS: u32 = 64;
+const CAPABILITY_LIMIT: u32 = 64;
 
 /// The kernel's `_LINUX_CAPABILITY_VERSION_3`, in which each 64-bit capability set is split into two 32-bit halves.
 const VERSION: u32 = 0x2008_0522;
@@ -26,7 +26,7 @@ struct CapUserData {
 
 /// Reduces the bounding set to the bits in `kept`. This limits all programs executed from now on.
 pub fn bound_capabilities(kept: u64) -> io::Result<()> {
-    for number in (0..NUMBERS).filter(|number| kept >> number & 1 == 0) {
+    for number in (0..CAPABILITY_LIMIT).filter(|number| kept >> number & 1 == 0) {
         // SAFETY: takes no pointers.
         let dropped =
             unsafe { libc::prctl(libc::PR_CAPBSET_DROP, libc::c_ulong::from(number), 0, 0, 0) };
@@ -55,7 +55,7 @@ pub fn limit_capabilities(kept: u64) -> io::Result<()> {
 /// This thread must have them in its permitted set.
 pub fn keep_capabilities_across_exec(kept: u64) -> io::Result<()> {
     change_sets(kept, |half, kept| half.inheritable = kept)?;
-    for number in (0..NUMBERS).filter(|number| kept >> number & 1 == 1) {
+    for number in (0..CAPABILITY_LIMIT).filter(|number| kept >> number & 1 == 1) {
         let (raise, number) =
             (libc::PR_CAP_AMBIENT_RAISE as libc::c_ulong, libc::c_ulong::from(number));
         let unused: libc::c_ulong = 0;

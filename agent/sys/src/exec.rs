@@ -22,19 +22,19 @@ pub fn execute(
     failed: impl FnOnce(BorrowedFd<'_>, io::Error),
 ) -> ! {
     let first_free = RawFd::try_from(descriptors.len()).unwrap_or(RawFd::MAX);
-    let mut report_at = None;
+    let mut report_copy = None;
     let error = (|| {
         // First duplicate all needed descriptors to numbers from `first_free` up, because the numbers below are about
         // to be overwritten.
-        let report = above(report, first_free)?;
-        let program = above(program, first_free)?;
-        report_at = Some(report);
+        let report = duplicate_above(report, first_free)?;
+        let program = duplicate_above(program, first_free)?;
+        report_copy = Some(report);
         let sources = descriptors
             .iter()
-            .map(|descriptor| above(*descriptor, first_free))
+            .map(|descriptor| duplicate_above(*descriptor, first_free))
             .collect::<io::Result<Vec<_>>>()?;
         for (number, source) in (0..first_free).zip(&sources) {
-            place(source.as_fd(), number)?;
+            duplicate_to(source.as_fd(), number)?;
         }
         close_on_exec_from(first_free)?;
         let flags = AtFlags::AT_EMPTY_PATH;
@@ -44,20 +44,20 @@ pub fn execute(
         }
     })();
     let Err(error) = error;
-    failed(report_at.as_ref().map_or(report, |copy| copy.as_fd()), error);
+    failed(report_copy.as_ref().map_or(report, |copy| copy.as_fd()), error);
     // SAFETY: ends this forked child; its parent does the cleanup.
     unsafe { libc::_exit(255) }
 }
 
 /// Duplicates `descriptor` to the first free number that is at least `lowest`. The copy is close-on-exec.
-fn above(descriptor: BorrowedFd<'_>, lowest: RawFd) -> io::Result<OwnedFd> {
+fn duplicate_above(descriptor: BorrowedFd<'_>, lowest: RawFd) -> io::Result<OwnedFd> {
     let number = fcntl(descriptor, FcntlArg::F_DUPFD_CLOEXEC(lowest))?;
     // SAFETY: fcntl has just created this descriptor, so it has no other owner.
     Ok(unsafe { std::os::fd::FromRawFd::from_raw_fd(number) })
 }
 
 /// Duplicates `source` to the descriptor `number`. The copy stays open across exec.
-fn place(source: BorrowedFd<'_>, number: RawFd) -> io::Result<()> {
+fn duplicate_to(source: BorrowedFd<'_>, number: RawFd) -> io::Result<()> {
     // SAFETY: `dup2` closes whatever descriptor had this number. The code that owns that descriptor never runs again:
     // `execute` does not return, and uses only duplicates with higher numbers.
     match unsafe { libc::dup2(source.as_raw_fd(), number) } {

@@ -41,9 +41,9 @@ impl KeptFds {
 /// Selects the parent of the new process. The parent gets SIGCHLD when that process exits, and must reap it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Parent {
-    This,
+    Caller,
     /// The parent of the calling process (`CLONE_PARENT`), so the new process becomes the caller's sibling.
-    Ours,
+    CallersParent,
 }
 
 /// Forks and runs `child` in the new process. The return value of `child` is the exit code (255 on panic).
@@ -87,8 +87,8 @@ pub(crate) fn copy_process(
         )));
     }
     let parent = match parent {
-        Parent::This => 0,
-        Parent::Ours => libc::CLONE_PARENT,
+        Parent::Caller => 0,
+        Parent::CallersParent => libc::CLONE_PARENT,
     };
     let flags = libc::c_long::from(namespaces.bits() | parent | libc::SIGCHLD);
     // JUSTIFICATION: libc's fork() cannot create the child in new namespaces, and unshare(CLONE_NEWPID) would cost a
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn refuses_to_fork_multithreaded_process() {
         // The process has several threads already, because the test harness runs each test on its own thread.
-        let error = fork(Parent::This, CloneFlags::empty(), KeptFds::all(), || 0)
+        let error = fork(Parent::Caller, CloneFlags::empty(), KeptFds::all(), || 0)
             .expect_err("must not fork");
         assert!(error.to_string().contains("threads"), "{error}");
     }
@@ -131,7 +131,7 @@ mod tests {
         let fd = |number| unsafe { BorrowedFd::borrow_raw(number) };
         assert_eq!(KeptFds::all().closed, []);
         assert_eq!(KeptFds::only(&[]).closed, [(3, libc::c_uint::MAX)]);
-        let some = [fd(9), fd(4), fd(3), fd(2), fd(9)];
-        assert_eq!(KeptFds::only(&some).closed, [(5, 8), (10, libc::c_uint::MAX)]);
+        let kept = [fd(9), fd(4), fd(3), fd(2), fd(9)];
+        assert_eq!(KeptFds::only(&kept).closed, [(5, 8), (10, libc::c_uint::MAX)]);
     }
 }

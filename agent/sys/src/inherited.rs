@@ -53,16 +53,19 @@ mod tests {
 
     #[test]
     fn takes_only_inherited_descriptors_once() {
-        let own = File::open("/dev/null").expect("file");
+        let owned_file = File::open("/dev/null").expect("file");
         // Simulate a descriptor inherited across exec: no Rust value owns it, and it is not close-on-exec.
         // SAFETY: makes a new descriptor.
-        let left = unsafe { libc::dup(own.as_raw_fd()) };
-        assert!(left >= FIRST);
+        let inherited = unsafe { libc::dup(owned_file.as_raw_fd()) };
+        assert!(inherited >= FIRST);
         let taken = inherited_descriptors().expect("take");
-        assert!(taken.contains_key(&left));
-        assert!(!taken.contains_key(&own.as_raw_fd()), "an owned descriptor should not be taken");
+        assert!(taken.contains_key(&inherited));
+        assert!(
+            !taken.contains_key(&owned_file.as_raw_fd()),
+            "an owned descriptor should not be taken"
+        );
         // SAFETY: reads a flag.
-        let flags = unsafe { libc::fcntl(left, libc::F_GETFD) };
+        let flags = unsafe { libc::fcntl(inherited, libc::F_GETFD) };
         assert_eq!(flags, libc::FD_CLOEXEC);
         inherited_descriptors().expect_err("a second call should fail");
     }

@@ -2,7 +2,8 @@
 //!
 //! - [`fork`], [`Parent`], [`KeptFds`]: fork of a single-threaded process into new namespaces;
 //! - [`kill_unless_exec_within`]: a time limit for a forked process;
-//! - [`fork_beside`], [`tcp_socket_beside`]: creating a process or a socket in the namespaces of another process;
+//! - [`fork_into_namespaces`], [`tcp_socket_in_namespace`]: creating a process or a socket in the namespaces
+//!   of another process;
 //! - [`execute`]: exec of an open file with an exact set of descriptors, all others closed;
 //! - [`inherited_descriptors`]: descriptors inherited across exec;
 //! - [`default_signals`], [`ignore_signal`]: signal dispositions;
@@ -74,8 +75,8 @@ pub use mounts::{
     MountRestriction, allow_writing, attach_beneath_root, attach_mount, attach_mount_at,
     copy_mount, create_tmpfs, forbid, forbid_at, in_mount_namespace, map_ids, seal_read_only,
 };
-pub use net::{bring_loopback_up, tcp_socket_beside};
-pub use nsenter::fork_beside;
+pub use net::{bring_loopback_up, tcp_socket_in_namespace};
+pub use nsenter::fork_into_namespaces;
 pub use open_files::limit_open_files;
 pub use packet::{MAX_DESCRIPTORS, Packet, receive_packet, send_packet};
 pub use pidfd::PidFd;

@@ -19,8 +19,9 @@ pub struct ListenQueue {
 
 /// Returns the state of the queue of a listening TCP socket.
 pub fn listen_queue(listener: BorrowedFd<'_>) -> io::Result<ListenQueue> {
-    let [.., waiting] = words::<{ TCPI_UNACKED + 1 }>(listener, libc::IPPROTO_TCP, libc::TCP_INFO)?;
-    let [.., dropped] = words::<{ libc::SK_MEMINFO_DROPS as usize + 1 }>(
+    let [.., waiting] =
+        read_option_words::<{ TCPI_UNACKED + 1 }>(listener, libc::IPPROTO_TCP, libc::TCP_INFO)?;
+    let [.., dropped] = read_option_words::<{ libc::SK_MEMINFO_DROPS as usize + 1 }>(
         listener,
         libc::SOL_SOCKET,
         libc::SO_MEMINFO,
@@ -29,7 +30,7 @@ pub fn listen_queue(listener: BorrowedFd<'_>) -> io::Result<ListenQueue> {
 }
 
 /// Reads the first `N` words of a socket option.
-fn words<const N: usize>(
+fn read_option_words<const N: usize>(
     socket: BorrowedFd<'_>,
     level: libc::c_int,
     option: libc::c_int,

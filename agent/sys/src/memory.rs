@@ -5,7 +5,7 @@ use std::mem::MaybeUninit;
 use std::ptr;
 
 /// Stack size of the `mezzo-memory` child (the keeper), in units of 16 bytes. The child needs only a few frames.
-const STACK: usize = 1024;
+const STACK_UNITS: usize = 1024;
 
 /// Delays freeing this process's memory at exit, so that connected peers notice its death immediately.
 ///
@@ -24,30 +24,34 @@ pub fn free_memory_last() -> io::Result<()> {
     // this process exits, and the child then reads end of file.
     let [read, _write] = ends;
     // Leak the child's stack, because the child uses it as long as the address space exists.
-    let stack = Box::leak(vec![0_u128; STACK].into_boxed_slice());
+    let stack = Box::leak(vec![0_u128; STACK_UNITS].into_boxed_slice());
     let top = stack.as_mut_ptr_range().end.cast();
     let mut signals = MaybeUninit::uninit();
-    let mut before = MaybeUninit::uninit();
+    let mut old_mask = MaybeUninit::uninit();
     // JUSTIFICATION: no library creates a process that shares memory but not files.
     //
-    // SAFETY: the signal sets are written before they are read. The child runs `keep` on its own stack, and its
-    // argument is an integer, not a real pointer. The child shares this thread's `errno`, so it makes only system calls
-    // that do not fail. It starts with all signals blocked; otherwise a signal sent to both processes would run its
-    // handler twice on the shared memory.
+    // SAFETY: the signal sets are written before they are read. The child runs `run_keeper` on its own stack, and
+    // its argument is an integer, not a real pointer. The child shares this thread's `errno`, so it makes only
+    // system calls that do not fail. It starts with all signals blocked; otherwise a signal sent to both
+    // processes would run its handler twice on the shared memory.
     unsafe {
         libc::sigfillset(signals.as_mut_ptr());
-        libc::pthread_sigmask(libc::SIG_SETMASK, signals.as_ptr(), before.as_mut_ptr());
-        let keeper =
-            libc::clone(keep, top, libc::CLONE_VM, ptr::without_provenance_mut(read as usize));
+        libc::pthread_sigmask(libc::SIG_SETMASK, signals.as_ptr(), old_mask.as_mut_ptr());
+        let keeper = libc::clone(
+            run_keeper,
+            top,
+            libc::CLONE_VM,
+            ptr::without_provenance_mut(read as usize),
+        );
         let error = io::Error::last_os_error();
-        libc::pthread_sigmask(libc::SIG_SETMASK, before.as_ptr(), ptr::null_mut());
+        libc::pthread_sigmask(libc::SIG_SETMASK, old_mask.as_ptr(), ptr::null_mut());
         libc::close(read);
         if keeper == -1 { Err(error) } else { Ok(()) }
     }
 }
 
 /// Runs in the `mezzo-memory` child: closes all descriptors except the pipe, and waits for end of file.
-extern "C" fn keep(read: *mut libc::c_void) -> libc::c_int {
+extern "C" fn run_keeper(read: *mut libc::c_void) -> libc::c_int {
     let mut byte = 0_u8;
     // SAFETY: the system calls get only integers, a static C string, and a byte on this stack. Closing descriptors here
     // does not affect the Rust values that own them, because those belong to the parent, which has its own descriptor
@@ -73,11 +77,11 @@ mod tests {
     #[test]
     fn keeper_shares_memory_but_not_files() {
         free_memory_last().expect("a keeper");
-        let own = std::process::id().to_string();
+        let own_pid = std::process::id().to_string();
         let is_keeper = |stat: &str| {
             let (name, rest) = stat.rsplit_once(')')?;
             let parent = rest.split_ascii_whitespace().nth(1)?;
-            (name.ends_with("(mezzo-memory") && parent == own).then_some(())
+            (name.ends_with("(mezzo-memory") && parent == own_pid).then_some(())
         };
         let keeper = || {
             let processes = fs::read_dir("/proc").expect("/proc").flatten();

@@ -112,13 +112,18 @@ impl MountRestriction {
 }
 
 /// Restricts the mount at `path` and all mounts below it, in this namespace.
-pub fn forbid(path: &CStr, what: MountRestriction) -> io::Result<()> {
-    change_attributes(libc::AT_FDCWD, path, AT_RECURSIVE, what.attributes())
+pub fn forbid(path: &CStr, restriction: MountRestriction) -> io::Result<()> {
+    change_attributes(libc::AT_FDCWD, path, AT_RECURSIVE, restriction.attributes())
 }
 
 /// Restricts an open mount and all mounts below it.
-pub fn forbid_at(mount: BorrowedFd<'_>, what: MountRestriction) -> io::Result<()> {
-    change_attributes(mount.as_raw_fd(), c"", libc::AT_EMPTY_PATH | AT_RECURSIVE, what.attributes())
+pub fn forbid_at(mount: BorrowedFd<'_>, restriction: MountRestriction) -> io::Result<()> {
+    change_attributes(
+        mount.as_raw_fd(),
+        c"",
+        libc::AT_EMPTY_PATH | AT_RECURSIVE,
+        restriction.attributes(),
+    )
 }
 
 /// Makes an open mount and all mounts below it read-only and private. Otherwise a file system that the host mounts there
@@ -174,20 +179,20 @@ pub fn in_mount_namespace<T: Send>(
     work: impl FnOnce() -> io::Result<T> + Send,
 ) -> io::Result<T> {
     std::thread::scope(|scope| {
-        let entering = std::thread::Builder::new().name("enters-mounts".to_owned());
-        let done = entering.spawn_scoped(scope, || {
+        let builder = std::thread::Builder::new().name("enters-mounts".to_owned());
+        let thread = builder.spawn_scoped(scope, || {
             // Give this thread its own root and working directory. `setns` refuses to change the mount namespace of a
             // thread that shares them with other threads.
             //
             // SAFETY: takes no pointers; changes this thread only.
-            let alone = unsafe { libc::unshare(libc::CLONE_FS) } == 0;
+            let unshared = unsafe { libc::unshare(libc::CLONE_FS) } == 0;
             // SAFETY: takes no pointers; changes this thread only.
-            if !alone || unsafe { libc::setns(pidfd.as_raw_fd(), libc::CLONE_NEWNS) } != 0 {
+            if !unshared || unsafe { libc::setns(pidfd.as_raw_fd(), libc::CLONE_NEWNS) } != 0 {
                 return Err(io::Error::last_os_error());
             }
             work()
         })?;
-        done.join().unwrap_or_else(|_| {
+        thread.join().unwrap_or_else(|_| {
             Err(io::Error::other(
                 "the thread that entered the container's mount namespace panicked",
             ))

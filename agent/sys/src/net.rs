@@ -9,10 +9,10 @@ use crate::descriptor::owned;
 /// from any thread.
 ///
 /// A temporary thread enters the namespace, so other threads are unaffected. Blocks briefly.
-pub fn tcp_socket_beside(pidfd: BorrowedFd<'_>, ipv6: bool) -> io::Result<OwnedFd> {
+pub fn tcp_socket_in_namespace(pidfd: BorrowedFd<'_>, ipv6: bool) -> io::Result<OwnedFd> {
     std::thread::scope(|scope| {
-        let entering = std::thread::Builder::new().name("enters-netns".to_owned());
-        let socket = entering.spawn_scoped(scope, || {
+        let builder = std::thread::Builder::new().name("enters-netns".to_owned());
+        let socket = builder.spawn_scoped(scope, || {
             // SAFETY: takes no pointers; changes this thread only.
             if unsafe { libc::setns(pidfd.as_raw_fd(), libc::CLONE_NEWNET) } != 0 {
                 return Err(io::Error::last_os_error());

@@ -21,12 +21,12 @@ const NAMESPACES: libc::c_int = libc::CLONE_NEWNS
 /// working directory to `/`. Therefore call it only from a temporary forked process that exits afterwards.
 ///
 /// The new process is a child of the caller's parent. The returned pid is valid in that parent's PID namespace.
-pub fn fork_beside(pidfd: BorrowedFd<'_>, child: impl FnOnce() -> i32) -> io::Result<i32> {
+pub fn fork_into_namespaces(pidfd: BorrowedFd<'_>, child: impl FnOnce() -> i32) -> io::Result<i32> {
     // Count the threads before `setns`. Afterwards `/proc` is the container's, which does not show this process.
     check_threads()?;
     // SAFETY: takes no pointers. This process has one thread (checked), as mount namespaces demand.
     if unsafe { libc::setns(pidfd.as_raw_fd(), NAMESPACES) } != 0 {
         return Err(io::Error::last_os_error());
     }
-    copy_process(Parent::Ours, CloneFlags::empty(), KeptFds::all(), child)
+    copy_process(Parent::CallersParent, CloneFlags::empty(), KeptFds::all(), child)
 }

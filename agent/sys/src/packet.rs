@@ -122,10 +122,10 @@ pub fn receive_packet(socket: BorrowedFd<'_>, buffer: &mut [u8], wait: bool) -> 
             message = libc::CMSG_NXTHDR(&raw const header, message);
         }
     }
-    let cut = header.msg_flags & (libc::MSG_TRUNC | libc::MSG_CTRUNC) != 0;
+    let kernel_truncated = header.msg_flags & (libc::MSG_TRUNC | libc::MSG_CTRUNC) != 0;
     // Check the count as well as `MSG_CTRUNC`: the control buffer has room for more than `MAX_DESCRIPTORS` descriptors,
     // so the kernel does not flag every excess.
-    let truncated = cut || descriptors.len() > MAX_DESCRIPTORS;
+    let truncated = kernel_truncated || descriptors.len() > MAX_DESCRIPTORS;
     Ok(Packet { length, descriptors, truncated })
 }
 

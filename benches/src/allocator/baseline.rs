@@ -18,48 +18,51 @@ struct Offer {
 /// The baseline allocator, for a cluster of identical agents.
 pub struct BaselineAllocator {
     agents: Vec<Amounts>,
-    held: Vec<Amounts>,
+    allocated: Vec<Amounts>,
     total: Amounts,
     offers: Vec<Offer>,
 }
 
 impl BaselineAllocator {
     pub fn new(agents: usize, frameworks: usize) -> Self {
-        let one = [24_000, 4_096_000, 4_096_000];
+        let per_agent = [24_000, 4_096_000, 4_096_000];
         BaselineAllocator {
-            agents: vec![one; agents],
-            held: vec![[0; 3]; frameworks],
-            total: one.map(|amount| amount * agents as i64),
+            agents: vec![per_agent; agents],
+            allocated: vec![[0; 3]; frameworks],
+            total: per_agent.map(|amount| amount * agents as i64),
             offers: Vec::with_capacity(agents),
         }
     }
 
     /// Offers each agent to the framework that currently has the smallest share.
     pub fn cycle(&mut self) -> Duration {
-        self.held.fill([0; 3]);
+        self.allocated.fill([0; 3]);
         self.offers.clear();
         let begin = Instant::now();
         let mut shares: BinaryHeap<_> =
-            (0..self.held.len() as u32).map(|framework| Reverse((0, framework))).collect();
+            (0..self.allocated.len() as u32).map(|framework| Reverse((0, framework))).collect();
         for (agent, amounts) in self.agents.iter().enumerate() {
             let Some(mut first) = shares.peek_mut() else { break };
             let framework = first.0.1;
-            let held = &mut self.held[framework as usize];
-            held.iter_mut().zip(amounts).for_each(|(held, more)| *held += more);
-            first.0.0 = share(held, &self.total);
+            let allocated = &mut self.allocated[framework as usize];
+            allocated.iter_mut().zip(amounts).for_each(|(sum, amount)| *sum += amount);
+            first.0.0 = share(allocated, &self.total);
             self.offers.push(Offer { agent: agent as u32, framework, amounts: *amounts });
         }
         let time = begin.elapsed();
         // Read the offers, so that the compiler cannot optimize them away.
-        let read =
+        let checksum =
             |offer: &Offer| u64::from(offer.agent ^ offer.framework) ^ offer.amounts[0] as u64;
-        std::hint::black_box(self.offers.iter().map(read).sum::<u64>());
+        std::hint::black_box(self.offers.iter().map(checksum).sum::<u64>());
         time
     }
 }
 
 /// Returns the dominant share in units of 2^-40.
-fn share(held: &Amounts, total: &Amounts) -> u64 {
-    let parts = held.iter().zip(total);
-    parts.map(|(held, total)| (((*held as u128) << 40) / *total as u128) as u64).max().unwrap_or(0)
+fn share(allocated: &Amounts, total: &Amounts) -> u64 {
+    let parts = allocated.iter().zip(total);
+    parts
+        .map(|(allocated, total)| (((*allocated as u128) << 40) / *total as u128) as u64)
+        .max()
+        .unwrap_or(0)
 }

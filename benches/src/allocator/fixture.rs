@@ -26,11 +26,11 @@ impl Fixture {
         let mut fixture = Fixture {
             allocator: HierarchicalAllocator::new(AllocatorConfig::default()),
             agents: Vec::new(),
-            frameworks: (0..frameworks).map(|at| format!("cluster-{at:05}").into()).collect(),
+            frameworks: (0..frameworks).map(|index| format!("cluster-{index:05}").into()).collect(),
             now: Now::default(),
         };
-        for (at, framework) in fixture.frameworks.iter().enumerate() {
-            let roles = BTreeSet::from([role(at)]);
+        for (index, framework) in fixture.frameworks.iter().enumerate() {
+            let roles = BTreeSet::from([role(index)]);
             let options = FrameworkOptions { roles, ..FrameworkOptions::default() };
             fixture.allocator.add_framework(fixture.now, framework, options);
         }
@@ -38,17 +38,17 @@ impl Fixture {
     }
 
     /// Adds agents. Agent `i` has the resources `total(i)`.
-    pub fn join(&mut self, agents: usize, total: impl Fn(usize) -> Resources) {
-        for at in self.agents.len()..self.agents.len() + agents {
-            let id = AgentId::from(format!("cluster-S{at}"));
+    pub fn add_agents(&mut self, agents: usize, total: impl Fn(usize) -> Resources) {
+        for index in self.agents.len()..self.agents.len() + agents {
+            let id = AgentId::from(format!("cluster-S{index}"));
             let options = AgentOptions::default();
-            self.allocator.add_agent(self.now, &id, total(at), BTreeMap::new(), options);
+            self.allocator.add_agent(self.now, &id, total(index), BTreeMap::new(), options);
             self.agents.push(id);
         }
     }
 
     /// Resets an agent in the allocator: afterwards it has the resources `total`, and none of them are allocated.
-    pub fn replace(&mut self, agent: &AgentId, total: Resources) {
+    pub fn reset_agent(&mut self, agent: &AgentId, total: Resources) {
         let options = AgentOptions::default();
         self.allocator.add_agent(self.now, agent, total, BTreeMap::new(), options);
     }
@@ -56,15 +56,16 @@ impl Fixture {
     /// Calls the allocator until it has no pending work, and returns the offers and the time spent. Advances the
     /// virtual clock to each allocator timeout instead of waiting for it.
     pub fn cycle(&mut self) -> (Vec<Allocation>, Duration) {
-        let (mut all, mut time) = (Vec::new(), Duration::ZERO);
+        let (mut all_offers, mut time) = (Vec::new(), Duration::ZERO);
         loop {
-            let due = self.allocator.poll_timeout().filter(|due| *due < self.now.mono_ns + SOON_NS);
-            let Some(due) = due else { return (all, time) };
+            let due =
+                self.allocator.poll_timeout().filter(|due| *due < self.now.mono_ns + HORIZON_NS);
+            let Some(due) = due else { return (all_offers, time) };
             self.now.mono_ns = self.now.mono_ns.max(due);
             let begin = Instant::now();
             let offers = self.allocator.allocate(self.now);
             time += begin.elapsed();
-            all.extend(offers);
+            all_offers.extend(offers);
         }
     }
 
@@ -75,13 +76,13 @@ impl Fixture {
         (offers, begin.elapsed())
     }
 
-    pub fn advance(&mut self, by: Duration) {
-        self.now = self.now.advanced(by);
+    pub fn advance(&mut self, duration: Duration) {
+        self.now = self.now.advanced(duration);
     }
 
     /// Marks the resources of `task` as allocated to the task's framework, without an offer. The resources must be
     /// free.
-    pub fn hold(&mut self, task: &Allocation) {
+    pub fn charge(&mut self, task: &Allocation) {
         self.allocator.charge(&task.framework, &task.agent, &task.resources);
     }
 
@@ -99,7 +100,7 @@ impl Fixture {
 
 /// Time horizon of `Fixture::cycle`. It does not advance the virtual clock to an allocator timeout that is further away
 /// than this, such as the expiry of a long decline filter.
-const SOON_NS: u64 = 60_000_000_000;
+const HORIZON_NS: u64 = 60_000_000_000;
 
 pub fn machine() -> Result<Resources> {
     let machine = Resources::parse(MACHINE, "*").context("cannot parse the machine's resources")?;

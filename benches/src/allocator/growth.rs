@@ -23,10 +23,10 @@ const EVENTS: usize = 400;
 /// The offers are not as expected, or the plot cannot be written.
 pub fn draw() -> Result<()> {
     let mut lines = Vec::new();
-    for what in ["agents", "frameworks", "roles"] {
+    for dimension in ["agents", "frameworks", "roles"] {
         let (mut cycles, mut events) = (Vec::new(), Vec::new());
         for size in SIZES {
-            let (cycle, event) = measure(match what {
+            let (cycle, event) = measure(match dimension {
                 "agents" => [size, FRAMEWORKS, 1],
                 "frameworks" => [AGENTS, size, 1],
                 _ => [AGENTS, size, size],
@@ -34,8 +34,8 @@ pub fn draw() -> Result<()> {
             cycles.push((size as f64, cycle));
             events.push((size as f64, event));
         }
-        lines.push(Line { name: format!("full cycle, by {what}"), points: cycles });
-        lines.push(Line { name: format!("freed task to offer, by {what}"), points: events });
+        lines.push(Line { name: format!("full cycle, by {dimension}"), points: cycles });
+        lines.push(Line { name: format!("freed task to offer, by {dimension}"), points: events });
     }
     let title = format!("{AGENTS} agents, {FRAMEWORKS} frameworks, one role; one of these grows");
     plot::log_log(
@@ -50,35 +50,39 @@ pub fn draw() -> Result<()> {
 /// of a task until its resources are offered.
 fn measure([agents, frameworks, roles]: [usize; 3]) -> Result<(f64, f64)> {
     let machine = machine()?;
-    let mut fixture = Fixture::new(frameworks, |at| format!("role{}", at % roles));
-    fixture.join(agents, |_| machine.clone());
+    let mut fixture = Fixture::new(frameworks, |index| format!("role{}", index % roles));
+    fixture.add_agents(agents, |_| machine.clone());
     let mut cycles = Vec::new();
     let mut offers = Vec::new();
     for _ in 0..CYCLES {
         fixture.decline(&offers, None);
-        let (all, time) = fixture.cycle();
+        let (cycle_offers, time) = fixture.cycle();
         ensure!(
-            all.len() == agents,
+            cycle_offers.len() == agents,
             "expected one offer for each of {agents} agents, got {}",
-            all.len()
+            cycle_offers.len()
         );
-        offers = all;
+        offers = cycle_offers;
         cycles.push(time.as_secs_f64() * 1e6);
     }
-    let one = Resources::parse("cpus:1;mem:128", "*")?;
+    let task_resources = Resources::parse("cpus:1;mem:128", "*")?;
     let mut events = Times::default();
     for offer in offers.iter().cycle().take(EVENTS) {
-        let resources = one.allocate(offer.role.clone());
+        let resources = task_resources.allocate(offer.role.clone());
         let task = Allocation { resources, ..offer.clone() };
         let begin = Instant::now();
         fixture.decline(std::slice::from_ref(&task), None);
-        let (again, _) = fixture.cycle();
+        let (new_offers, _) = fixture.cycle();
         events.add(begin.elapsed());
-        ensure!(again.len() == 1, "expected one offer after a task ended, got {}", again.len());
+        ensure!(
+            new_offers.len() == 1,
+            "expected one offer after a task ended, got {}",
+            new_offers.len()
+        );
         // Give the resources back to the task's original framework, because a later iteration may end the same task
         // again.
-        fixture.decline(&again, None);
-        fixture.hold(&task);
+        fixture.decline(&new_offers, None);
+        fixture.charge(&task);
     }
     Ok((median(&cycles), events.quantile_ms(0.5) * 1e3))
 }

@@ -51,7 +51,7 @@ pub struct Outcome {
 pub fn draw() -> Result<(Outcome, Outcome)> {
     let mut lines =
         Vec::from_iter(NAMES.map(|name| Line { name: name.to_owned(), points: Vec::new() }));
-    let shared = share(&mut lines)?;
+    let shared = simulate_sharing(&mut lines)?;
     let quarter = 100.0 / NAMES.len() as f64;
     let points = vec![(0.0, quarter), (SECONDS as f64, quarter)];
     lines.push(Line { name: "a part of its own".to_owned(), points });
@@ -61,7 +61,7 @@ pub fn draw() -> Result<(Outcome, Outcome)> {
         ("seconds", "% of all cores"),
         &lines,
     )?;
-    Ok((shared, cut()))
+    Ok((shared, simulate_partitioning()))
 }
 
 /// The arrival times of a framework's waiting tasks, in seconds.
@@ -80,10 +80,10 @@ impl Queue {
 
 /// Simulates dynamic sharing of the cluster. Each framework launches its waiting tasks on the offers it receives, and
 /// declines the resources that it does not need.
-fn share(lines: &mut [Line]) -> Result<Outcome> {
+fn simulate_sharing(lines: &mut [Line]) -> Result<Outcome> {
     let mut fixture = Fixture::new(NAMES.len(), |framework| format!("role{framework}"));
     let machine = Resources::parse(&format!("cpus:{CORES};mem:{}", CORES * 1024), "*")?;
-    fixture.join(MACHINES, |_| machine.clone());
+    fixture.add_agents(MACHINES, |_| machine.clone());
     let core = Resources::parse("cpus:1;mem:1024", "*")?;
     let mut queues: [Queue; 4] = Default::default();
     let mut ends = BTreeMap::<u64, Vec<(usize, Allocation)>>::new();
@@ -111,15 +111,15 @@ fn share(lines: &mut [Line]) -> Result<Outcome> {
                 let framework = fixture.frameworks.iter().position(|id| *id == offer.framework);
                 let framework =
                     framework.context("the allocator made an offer to an unknown framework")?;
-                let one = core.allocate(offer.role.clone());
+                let task_resources = core.allocate(offer.role.clone());
                 let (mut rest, workload) = (offer.resources.clone(), &WORKLOADS[framework]);
-                while let Some(less) = rest.checked_sub(&one)
-                    && let Some(since) = queues[framework].waiting.pop_front()
+                while let Some(remaining) = rest.checked_sub(&task_resources)
+                    && let Some(arrival) = queues[framework].waiting.pop_front()
                 {
-                    rest = less;
+                    rest = remaining;
                     running[framework] += 1;
-                    (waited, started) = (waited + second - since, started + 1);
-                    let task = Allocation { resources: one.clone(), ..offer.clone() };
+                    (waited, started) = (waited + second - arrival, started + 1);
+                    let task = Allocation { resources: task_resources.clone(), ..offer.clone() };
                     ends.entry(second + workload.length).or_default().push((framework, task));
                 }
                 if !rest.is_empty() {
@@ -137,7 +137,7 @@ fn share(lines: &mut [Line]) -> Result<Outcome> {
 }
 
 /// Simulates static partitioning, with a quarter of the cluster per framework.
-fn cut() -> Outcome {
+fn simulate_partitioning() -> Outcome {
     let (mut used, mut waited, mut started) = (0, 0, 0);
     for workload in &WORKLOADS {
         let (mut queue, mut running) = (Queue::default(), 0);
@@ -146,10 +146,10 @@ fn cut() -> Outcome {
             running -= ends.remove(&second).unwrap_or_default();
             queue.arrive(workload, second);
             while running < MACHINES * CORES / WORKLOADS.len()
-                && let Some(since) = queue.waiting.pop_front()
+                && let Some(arrival) = queue.waiting.pop_front()
             {
                 running += 1;
-                (waited, started) = (waited + second - since, started + 1);
+                (waited, started) = (waited + second - arrival, started + 1);
                 *ends.entry(second + workload.length).or_default() += 1;
             }
             used += running as u64;
@@ -159,8 +159,8 @@ fn cut() -> Outcome {
 }
 
 fn outcome(used: u64, waited: u64, started: u64) -> Outcome {
-    let all = (MACHINES * CORES) as f64 * SECONDS as f64;
-    Outcome { utilisation: used as f64 / all, wait: waited as f64 / started.max(1) as f64 }
+    let core_seconds = (MACHINES * CORES) as f64 * SECONDS as f64;
+    Outcome { utilisation: used as f64 / core_seconds, wait: waited as f64 / started.max(1) as f64 }
 }
 
 fn percent(cores: usize) -> f64 {

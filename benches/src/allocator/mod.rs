@@ -25,7 +25,7 @@ use crate::launch::Sizes;
 use crate::result::{Baseline, Goal, Measurement, Times, median};
 
 /// Goal for the cycle time, as a multiple of the baseline allocator's time.
-const RATIO: f64 = 6.0;
+const GOAL_RATIO: f64 = 6.0;
 
 /// Cluster sizes to measure: number of agents, number of frameworks, and the cycle time that Mesos published.
 const GRID: [(usize, usize, &str); 7] = [
@@ -52,7 +52,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     for (agents, frameworks, published) in grid {
         cycles(sizes, *agents, *frameworks, published, report)?;
     }
-    kinds(sizes, report)?;
+    unique_resources(sizes, report)?;
     quotas(sizes, report)?;
     mixture(report)?;
     if sizes.quick { Ok(()) } else { growth::draw() }
@@ -61,22 +61,22 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
 /// Compares the utilisation of dynamic sharing and static partitioning.
 fn mixture(report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let conditions = Conditions::now()?;
-    let (shared, cut) = mix::draw()?;
+    let (shared, partitioned) = mix::draw()?;
     report(Measurement {
         name: "allocator/mix",
         value: shared.utilisation * 100.0,
         unit: "%",
         goal: None,
         baseline: Some(Baseline {
-            value: cut.utilisation * 100.0,
-            ratio: shared.utilisation / cut.utilisation,
+            value: partitioned.utilisation * 100.0,
+            ratio: shared.utilisation / partitioned.utilisation,
         }),
         conditions,
         note: format!(
             "share of CPU cores in use in a simulated cluster of four frameworks with different workloads; baseline: \
              each framework owns a fixed quarter of the cluster; tasks wait {:.0} s on average to start, and {:.0} s \
              in the baseline",
-            shared.wait, cut.wait
+            shared.wait, partitioned.wait
         ),
     });
     Ok(())
@@ -93,24 +93,24 @@ fn cycles(
     let conditions = Conditions::now()?;
     let mut fixture = Fixture::new(frameworks, |_| "role".to_owned());
     let machine = machine()?;
-    fixture.join(agents, |_| machine.clone());
+    fixture.add_agents(agents, |_| machine.clone());
     let mut baseline_allocator = BaselineAllocator::new(agents, frameworks);
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    let (mut times, mut baseline_times) = (Vec::new(), Vec::new());
     for _ in 0..sizes.batches {
-        theirs.push(ms(baseline_allocator.cycle()));
-        ours.extend(rounds(&mut fixture, 1, None)?);
+        baseline_times.push(ms(baseline_allocator.cycle()));
+        times.extend(rounds(&mut fixture, 1, None)?);
     }
-    let baseline = Baseline::paired(&ours, &theirs);
+    let baseline = Baseline::paired(&times, &baseline_times);
     report(Measurement {
         name: format!("allocator/cycle-{agents}x{frameworks}").leak(),
-        value: median(&ours),
+        value: median(&times),
         unit: "ms",
-        goal: Some(Goal::AtMost(rounded(RATIO * baseline.value))),
+        goal: Some(Goal::AtMost(rounded(GOAL_RATIO * baseline.value))),
         note: format!(
             "one allocation cycle that offers {agents} free agents to {frameworks} framework{}, median of {} rounds; \
              {published}",
             plural(frameworks),
-            ours.len()
+            times.len()
         ),
         baseline: Some(baseline),
         conditions: conditions.clone(),
@@ -136,7 +136,7 @@ fn declines(
         times.len(),
         plural(times.len())
     );
-    report(time(name, &times, conditions, note));
+    report(time_measurement(name, &times, conditions, note));
     Ok(())
 }
 
@@ -158,7 +158,12 @@ fn rounds(fixture: &mut Fixture, count: usize, refuse: Option<Duration>) -> Resu
 }
 
 /// Builds a measurement without a goal.
-fn time(name: &'static str, times: &[f64], conditions: Conditions, note: String) -> Measurement {
+fn time_measurement(
+    name: &'static str,
+    times: &[f64],
+    conditions: Conditions,
+    note: String,
+) -> Measurement {
     let value = median(times);
     Measurement { name, value, unit: "ms", goal: None, baseline: None, conditions, note }
 }
@@ -175,10 +180,10 @@ fn events(
     let before = resident_kib(nix::unistd::getpid().as_raw())?;
     let machine = machine()?;
     let mut fixture = Fixture::new(frameworks, |_| "role".to_owned());
-    fixture.join(agents, |_| machine.clone());
+    fixture.add_agents(agents, |_| machine.clone());
     let (offers, _) = fixture.cycle();
     let memory = resident_kib(nix::unistd::getpid().as_raw())? - before;
-    let mut say = |name, value, unit, goal, note| {
+    let mut add_measurement = |name, value, unit, goal, note| {
         let conditions = conditions.clone();
         report(Measurement {
             name,
@@ -190,7 +195,7 @@ fn events(
             note,
         });
     };
-    say(
+    add_measurement(
         "allocator/memory",
         memory / agents as f64,
         "KiB/agent",
@@ -208,7 +213,7 @@ fn events(
         begin.elapsed()
     });
     let idle = Times::from_iter(idle);
-    say(
+    add_measurement(
         "allocator/idle",
         idle.quantile_ms(0.5) * 1e3,
         "us",
@@ -220,17 +225,17 @@ fn events(
     );
 
     // Simulate the end of one task at a time, and measure how long the allocator takes to offer the freed resources.
-    let one = Resources::parse("cpus:1;mem:128", "*")?.allocate("role");
+    let task_resources = Resources::parse("cpus:1;mem:128", "*")?.allocate("role");
     let mut freed = Times::default();
     for offer in offers.iter().step_by(offers.len() / sizes.rounds.min(offers.len())) {
-        let task = Allocation { resources: one.clone(), ..offer.clone() };
+        let task = Allocation { resources: task_resources.clone(), ..offer.clone() };
         let begin = Instant::now();
         fixture.decline(std::slice::from_ref(&task), None);
         let (offers, _) = fixture.cycle();
         freed.add(begin.elapsed());
         ensure!(offers.len() == 1, "expected one offer after a task ended, got {}", offers.len());
     }
-    say(
+    add_measurement(
         "allocator/freed",
         freed.quantile_ms(0.5) * 1e3,
         "us",
@@ -249,7 +254,7 @@ fn events(
         fixture.allocator.suppress(framework, &[]);
     }
     for agent in fixture.agents.clone() {
-        fixture.replace(&agent, machine.clone());
+        fixture.reset_agent(&agent, machine.clone());
     }
     let mut revived = Times::default();
     for framework in fixture.frameworks.clone().into_iter().take(sizes.batches) {
@@ -265,7 +270,7 @@ fn events(
         fixture.allocator.suppress(&framework, &[]);
         fixture.decline(&offers, None);
     }
-    say(
+    add_measurement(
         "allocator/revived",
         revived.quantile_ms(0.5),
         "ms",
@@ -280,7 +285,7 @@ fn events(
 }
 
 /// Measures allocation cycles in a cluster where every agent has a unique reservation label or persistent volume.
-fn kinds(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+fn unique_resources(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let (agents, frameworks) = if sizes.quick { (1_000, 100) } else { (10_000, 1_000) };
     let machine = machine()?;
     let labelled = |agent: usize| {
@@ -300,17 +305,17 @@ fn kinds(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     type Kind<'a> = (&'static str, &'a dyn Fn(usize) -> Resources, &'static str);
     let labels: Kind = ("allocator/labels", &labelled, "a uniquely labelled reservation");
     let volumes: Kind = ("allocator/volumes", &volumes, "a persistent volume");
-    for (name, total, what) in [labels, volumes] {
+    for (name, total, description) in [labels, volumes] {
         let conditions = Conditions::now()?;
         let mut fixture = Fixture::new(frameworks, |_| "role".to_owned());
-        fixture.join(agents, total);
+        fixture.add_agents(agents, total);
         let times = rounds(&mut fixture, sizes.batches, None)?;
         let note = format!(
-            "one allocation cycle over {agents} agents, each with {what}, and {frameworks} frameworks, median of \
+            "one allocation cycle over {agents} agents, each with {description}, and {frameworks} frameworks, median of \
              {} rounds",
             times.len()
         );
-        report(time(name, &times, conditions, note));
+        report(time_measurement(name, &times, conditions, note));
     }
     Ok(())
 }
@@ -318,7 +323,7 @@ fn kinds(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
 /// Measures allocation cycles with quotas, modelled on Mesos' benchmark `LargeAndSmallQuota`. The cluster has one agent
 /// per role. Every tenth role has a quota of five machines; the other roles have a quota of one machine.
 fn quotas(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
-    let all = [
+    let cases = [
         (30, "allocator/quota-30", "no published Mesos figure"),
         (300, "allocator/quota-300", "no published Mesos figure"),
         (
@@ -327,11 +332,11 @@ fn quotas(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
             "published for Mesos 1.9, on other hardware: 15300 ms, and 12900 ms for a cycle that allocates nothing",
         ),
     ];
-    for (roles, name, published) in if sizes.quick { &all[..2] } else { &all[..] } {
+    for (roles, name, published) in if sizes.quick { &cases[..2] } else { &cases[..] } {
         let conditions = Conditions::now()?;
         let machine = machine()?;
         let mut times = Vec::new();
-        let (mut made, mut idle) = (0, Duration::ZERO);
+        let (mut offer_count, mut idle) = (0, Duration::ZERO);
         for _ in 0..sizes.batches.min(5) {
             let mut fixture = Fixture::new(*roles, |role| format!("role{role}"));
             for role in 0..*roles {
@@ -339,8 +344,8 @@ fn quotas(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
                 let amounts = machine.quantities();
                 let guarantees = std::iter::repeat_n(amounts, machines).fold(
                     mezzo_types::Quantities::new(),
-                    |mut sum, one| {
-                        sum.add_all(&one);
+                    |mut sum, quantities| {
+                        sum.add_all(&quantities);
                         sum
                     },
                 );
@@ -353,19 +358,19 @@ fn quotas(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
                     Quota { guarantees, limits },
                 );
             }
-            fixture.join(*roles, |_| machine.clone());
+            fixture.add_agents(*roles, |_| machine.clone());
             let (offers, time) = fixture.cycle();
-            made = offers.len();
+            offer_count = offers.len();
             times.push(ms(time));
             idle = fixture.cycle_now().1;
         }
         let note = format!(
-            "one allocation cycle that makes {made} offers, with {roles} agents and {roles} roles that each have a \
+            "one allocation cycle that makes {offer_count} offers, with {roles} agents and {roles} roles that each have a \
              quota; median of {} rounds; the next cycle, with nothing left to offer, takes {:.1} us; {published}",
             times.len(),
             idle.as_secs_f64() * 1e6
         );
-        report(time(name, &times, conditions, note));
+        report(time_measurement(name, &times, conditions, note));
     }
     Ok(())
 }

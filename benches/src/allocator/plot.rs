@@ -47,8 +47,8 @@ pub fn linear(file: &str, title: &str, labels: (&str, &str), lines: &[Line]) -> 
     draw(file, title, labels, lines, 0.0..x.1, 0.0..y.1 * 1.05, false)
 }
 
-fn span(lines: &[Line], of: impl Fn(&(f64, f64)) -> f64) -> (f64, f64) {
-    let values = || lines.iter().flat_map(|line| &line.points).map(&of);
+fn span(lines: &[Line], coordinate: impl Fn(&(f64, f64)) -> f64) -> (f64, f64) {
+    let values = || lines.iter().flat_map(|line| &line.points).map(&coordinate);
     (values().fold(f64::INFINITY, f64::min), values().fold(f64::NEG_INFINITY, f64::max))
 }
 

@@ -23,7 +23,7 @@ impl Fixture {
         Fixture::start_with(Vec::new(), Vec::new())
     }
 
-    /// Starts a master with the extra flags `master_flags`. `agent_flags` is saved for the agents that `join` starts.
+    /// Starts a master with the extra flags `master_flags`. `agent_flags` is saved for `start_agents`.
     pub fn start_with(master_flags: Vec<String>, agent_flags: Vec<String>) -> Result<Fixture> {
         let (name, value) = LARGE_PAGES;
         let environment = vec![(name.to_owned(), value.to_owned())];
@@ -36,27 +36,27 @@ impl Fixture {
     }
 
     /// Starts the simulated agents and waits until all are registered.
-    pub fn join(&mut self, agents: u32, resources: &str) -> Result<()> {
+    pub fn start_agents(&mut self, agents: u32, resources: &str) -> Result<()> {
         let (master, directory) = (self.cluster.address(), self.cluster.directory());
-        let crowd = SimulatorOptions { agents, resources, niceness: 0, flags: &self.agent_flags };
-        self.simulators = Some(Simulators::start(master, &crowd, directory)?);
+        let options = SimulatorOptions { agents, resources, niceness: 0, flags: &self.agent_flags };
+        self.simulators = Some(Simulators::start(master, &options, directory)?);
         Ok(())
     }
 
     /// Time from the start of the simulator until all agents were registered.
-    pub fn joined(&self) -> Duration {
-        self.simulators.as_ref().map_or(Duration::ZERO, |simulators| simulators.joined)
+    pub fn registration_time(&self) -> Duration {
+        self.simulators.as_ref().map_or(Duration::ZERO, |simulators| simulators.registration_time)
     }
 
     pub fn address(&self) -> &str {
         self.cluster.address()
     }
 
-    pub fn master(&self) -> Result<i32> {
+    pub fn master_pid(&self) -> Result<i32> {
         self.cluster.master_pid().context("the master is not running")
     }
 
-    pub fn simulators(&self) -> Result<i32> {
+    pub fn simulators_pid(&self) -> Result<i32> {
         self.simulators.as_ref().context("the simulated agents have not been started")?.pid()
     }
 

@@ -7,7 +7,7 @@ use mezzo_sdk::Identity;
 use mezzo_tests::{Cluster, Options};
 
 use super::load::{Load, TaskDuration};
-use super::pollers::batch;
+use super::pollers::run_batch;
 use super::secured::Keys;
 use crate::conditions::Conditions;
 use crate::result::{Baseline, Goal, Measurement, median};
@@ -25,20 +25,20 @@ const AGENT_RESOURCES: &str = "cpus:4000;mem:4096000;disk:4000000";
 
 pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
     let keys = Keys::make()?;
-    let open = Options {
+    let unsecured = Options {
         resources: AGENT_RESOURCES.to_owned(),
         agent_flags: vec![LIMITS_ONLY.to_owned()],
         ..Options::default()
     };
-    let closed = Options {
+    let secured = Options {
         resources: AGENT_RESOURCES.to_owned(),
-        master_flags: keys.of_master(),
-        agent_flags: keys.of_agent(),
+        master_flags: keys.master_flags(),
+        agent_flags: keys.agent_flags(),
         ..Options::default()
     };
-    let (open, closed) = (start(open)?, start(closed)?);
-    let measured = on(&open, &closed, keys.identity()?, size).await;
-    measured.with_context(|| format!("logs: {}{}", open.logs(), closed.logs()))
+    let (unsecured, secured) = (start(unsecured)?, start(secured)?);
+    let measured = compare(&unsecured, &secured, keys.identity()?, size).await;
+    measured.with_context(|| format!("logs: {}{}", unsecured.logs(), secured.logs()))
 }
 
 /// Starts a cluster without waiting for the agent to register. The first offer signals that.
@@ -49,32 +49,32 @@ fn start(options: Options) -> Result<Cluster> {
     Ok(cluster)
 }
 
-async fn on(
-    open: &Cluster,
-    closed: &Cluster,
+async fn compare(
+    unsecured: &Cluster,
+    secured: &Cluster,
     identity: Identity,
     size: &Size,
 ) -> Result<Vec<Measurement>> {
     let Size { rounds, tasks } = *size;
     let conditions = Conditions::now()?;
-    let mut open = Load::subscribe(open.address(), 1, TaskDuration::Nothing).await?;
-    let mut closed =
-        Load::subscribe_as(identity, closed.address(), 1, TaskDuration::Nothing).await?;
-    let mut took = [Vec::new(), Vec::new()];
+    let mut unsecured = Load::subscribe(unsecured.address(), 1, TaskDuration::Zero).await?;
+    let mut secured =
+        Load::subscribe_as(identity, secured.address(), 1, TaskDuration::Zero).await?;
+    let mut durations = [Vec::new(), Vec::new()];
     // Round 0 is a warm-up. Alternate the order, because the second run benefits from warm caches.
     for round in 0..=rounds {
-        let mut sides = [(&mut closed, 0), (&mut open, 1)];
+        let mut sides = [(&mut secured, 0), (&mut unsecured, 1)];
         sides.rotate_left(round % 2);
-        for (load, of) in sides {
-            took[of].push(batch(load, tasks).await?.as_secs_f64());
+        for (load, side) in sides {
+            durations[side].push(run_batch(load, tasks).await?.as_secs_f64());
         }
     }
-    let [with, without] = took.map(|times| times[1..].to_vec());
-    open.end().await?;
-    closed.end().await?;
+    let [secured_times, unsecured_times] = durations.map(|times| times[1..].to_vec());
+    unsecured.end().await?;
+    secured.end().await?;
     Ok(vec![Measurement {
         name: "api/guarded-launches",
-        value: Baseline::paired(&with, &without).ratio,
+        value: Baseline::paired(&secured_times, &unsecured_times).ratio,
         unit: "x",
         goal: Some(Goal::AtMost(1.1)),
         baseline: None,
@@ -83,8 +83,8 @@ async fn on(
             "slowdown from TLS, client certificates, ACLs, confinement and seccomp; workload: {tasks} `true` tasks on \
              a real agent, timed from the first ACCEPT to the last TASK_FINISHED; median of {rounds} rounds, each of \
              which measures both cases; {:.2} ms per task with these features, {:.2} ms without",
-            median(&with) / tasks as f64 * 1e3,
-            median(&without) / tasks as f64 * 1e3,
+            median(&secured_times) / tasks as f64 * 1e3,
+            median(&unsecured_times) / tasks as f64 * 1e3,
         ),
     }])
 }

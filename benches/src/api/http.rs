@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 
 /// Size of the read buffer, in bytes.
-const PIECE: usize = 1024 * 1024;
+const BUFFER_BYTES: usize = 1024 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy)]
@@ -28,7 +28,7 @@ impl Encoding {
 /// Timings and size of a response.
 pub struct Timings {
     pub first_byte: Duration,
-    pub whole: Duration,
+    pub total: Duration,
     /// Size of the body, including chunk framing.
     pub bytes: usize,
 }
@@ -44,14 +44,14 @@ pub fn request(address: &str, call: &str, accept: Encoding, close: bool) -> Stri
     )
 }
 
-/// Sends a call and reads the whole response. `keep` receives the body, including chunk framing.
+/// Sends a call and reads the whole response. `on_body` receives the body, including chunk framing.
 pub fn read(
     address: &str,
     call: &str,
     accept: Encoding,
-    keep: impl FnMut(&[u8]),
+    on_body: impl FnMut(&[u8]),
 ) -> Result<Timings> {
-    exchange(address, &request(address, call, accept, true), keep)
+    exchange(address, &request(address, call, accept, true), on_body)
 }
 
 /// Sends a GET request and reads the whole response.
@@ -60,16 +60,16 @@ pub fn get(address: &str, path: &str) -> Result<Timings> {
     exchange(address, &request, |_| {})
 }
 
-fn exchange(address: &str, request: &str, mut keep: impl FnMut(&[u8])) -> Result<Timings> {
+fn exchange(address: &str, request: &str, mut on_body: impl FnMut(&[u8])) -> Result<Timings> {
     let begin = Instant::now();
     let mut stream = TcpStream::connect(address).context("cannot connect to the master")?;
     stream.set_read_timeout(Some(TIMEOUT)).context("cannot set a timeout")?;
     stream.write_all(request.as_bytes()).context("cannot send the call")?;
-    let mut piece = vec![0; PIECE];
+    let mut buffer = vec![0; BUFFER_BYTES];
     let (mut head, mut first_byte) = (Vec::new(), Duration::ZERO);
     let mut bytes = 0;
     loop {
-        let read = stream.read(&mut piece).context("cannot read the response")?;
+        let read = stream.read(&mut buffer).context("cannot read the response")?;
         if read == 0 {
             break;
         }
@@ -78,18 +78,18 @@ fn exchange(address: &str, request: &str, mut keep: impl FnMut(&[u8])) -> Result
         }
         if bytes > 0 || head.ends_with(b"\r\n\r\n") {
             bytes += read;
-            keep(&piece[..read]);
+            on_body(&buffer[..read]);
             continue;
         }
-        head.extend_from_slice(&piece[..read]);
-        let Some(end) = head.windows(4).position(|four| four == b"\r\n\r\n") else { continue };
+        head.extend_from_slice(&buffer[..read]);
+        let Some(end) = head.windows(4).position(|window| window == b"\r\n\r\n") else { continue };
         let body = head.split_off(end + 4);
         ensure!(head.starts_with(b"HTTP/1.1 200"), "refused: {}", String::from_utf8_lossy(&head));
         bytes += body.len();
-        keep(&body);
+        on_body(&body);
     }
     ensure!(bytes > 0, "the response has no body: {}", String::from_utf8_lossy(&head));
-    Ok(Timings { first_byte, whole: begin.elapsed(), bytes })
+    Ok(Timings { first_byte, total: begin.elapsed(), bytes })
 }
 
 /// Measures the baseline: the time to send `bytes` between two threads over loopback, after a one-byte request.
@@ -106,10 +106,10 @@ pub fn loopback_baseline(bytes: usize) -> Result<Duration> {
     let begin = Instant::now();
     let mut stream = TcpStream::connect(address).context("cannot connect to the baseline")?;
     stream.write_all(&[1]).context("cannot send the request to the baseline")?;
-    let mut piece = vec![0; PIECE];
+    let mut buffer = vec![0; BUFFER_BYTES];
     let mut left = bytes;
     while left > 0 {
-        let read = stream.read(&mut piece).context("cannot read from the baseline")?;
+        let read = stream.read(&mut buffer).context("cannot read from the baseline")?;
         ensure!(read > 0, "the baseline ended early");
         left = left.saturating_sub(read);
     }
@@ -132,17 +132,17 @@ pub struct Chunks {
 
 impl Chunks {
     /// Decodes the received bytes in `piece` and appends the chunk data to `content`.
-    pub fn take(&mut self, mut piece: &[u8], content: &mut Vec<u8>) -> Result<()> {
+    pub fn decode(&mut self, mut piece: &[u8], content: &mut Vec<u8>) -> Result<()> {
         while !piece.is_empty() {
             if self.left > 0 {
-                let (now, later) = piece.split_at(self.left.min(piece.len()));
-                content.extend_from_slice(now);
-                self.left -= now.len();
-                piece = later;
+                let (data, rest) = piece.split_at(self.left.min(piece.len()));
+                content.extend_from_slice(data);
+                self.left -= data.len();
+                piece = rest;
                 continue;
             }
-            let (byte, later) = piece.split_at(1);
-            piece = later;
+            let (byte, rest) = piece.split_at(1);
+            piece = rest;
             self.line.extend_from_slice(byte);
             if !self.line.ends_with(b"\n") {
                 continue;
@@ -166,21 +166,21 @@ mod tests {
     #[test]
     fn decodes_chunks_at_any_split() {
         let wire = b"3\r\nabc\r\nA\r\n0123456789\r\n0\r\n\r\n";
-        for cut in 1..wire.len() {
+        for split_size in 1..wire.len() {
             let (mut chunks, mut content) = (Chunks::default(), Vec::new());
-            for piece in wire.chunks(cut) {
-                chunks.take(piece, &mut content).unwrap();
+            for piece in wire.chunks(split_size) {
+                chunks.decode(piece, &mut content).unwrap();
             }
             assert_eq!(
                 content, b"abc0123456789",
-                "wrong content when the input is split every {cut} bytes"
+                "wrong content when the input is split every {split_size} bytes"
             );
         }
-        Chunks::default().take(b"x\r\n", &mut Vec::new()).unwrap_err();
+        Chunks::default().decode(b"x\r\n", &mut Vec::new()).unwrap_err();
     }
 
     #[test]
     fn loopback_baseline_transfers_all_bytes() {
-        loopback_baseline(3 * PIECE + 1).unwrap();
+        loopback_baseline(3 * BUFFER_BYTES + 1).unwrap();
     }
 }

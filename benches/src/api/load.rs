@@ -19,17 +19,17 @@ use tokio::task::JoinSet;
 
 /// A generous timeout for every wait.
 const TIMEOUT: Duration = Duration::from_secs(900);
-/// Interval at which `Load::order_for` requests more tasks to keep up its fixed launch rate.
-const PACE: Duration = Duration::from_millis(5);
+/// Interval at which `Load::request_at_rate` requests more tasks to keep up its fixed launch rate.
+const REQUEST_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The run time of tasks.
 #[derive(Clone, Copy, Debug)]
 pub enum TaskDuration {
     Forever,
     /// Tasks end immediately.
-    Nothing,
+    Zero,
     /// Normally distributed, with this mean in seconds. The standard deviation is a third of the mean.
-    About(f64),
+    Normal(f64),
 }
 
 /// Task counts, summed over all frameworks.
@@ -47,7 +47,7 @@ pub struct TaskLatencies {
     /// Time from ACCEPT to TASK_RUNNING.
     pub to_running: Vec<u64>,
     /// Time from ACCEPT to TASK_FINISHED, minus the task's run time.
-    pub beyond_run: Vec<u64>,
+    pub overhead: Vec<u64>,
 }
 
 #[derive(Debug)]
@@ -63,20 +63,20 @@ pub struct Load {
     /// each task that it launches.
     due: Arc<Semaphore>,
     stop: watch::Sender<bool>,
-    working: JoinSet<Result<()>>,
+    workers: JoinSet<Result<()>>,
 }
 
 struct LaunchedTask {
     accepted: Instant,
-    runs: Option<Duration>,
+    run_time: Option<Duration>,
     running: bool,
 }
 
-type Answer = Pin<Box<dyn Future<Output = Result<(), CallError>> + Send>>;
+type LaunchCall = Pin<Box<dyn Future<Output = Result<(), CallError>> + Send>>;
 
 struct Worker {
-    name: usize,
-    runs: TaskDuration,
+    number: usize,
+    task_duration: TaskDuration,
     calls: Calls,
     events: Events,
     shared: Arc<Shared>,
@@ -85,15 +85,19 @@ struct Worker {
     launched: u64,
     offers: VecDeque<Offer>,
     tasks: HashMap<String, LaunchedTask>,
-    answers: FuturesUnordered<Answer>,
+    launch_calls: FuturesUnordered<LaunchCall>,
     random: IdSource,
 }
 
 impl Load {
     /// Subscribes the frameworks without launching anything. Call this before agents register. These frameworks keep
     /// unused offers, so the first one to subscribe would otherwise be offered the whole cluster and starve the rest.
-    pub async fn subscribe(master: &str, frameworks: usize, runs: TaskDuration) -> Result<Load> {
-        Load::subscribe_as(Identity::default(), master, frameworks, runs).await
+    pub async fn subscribe(
+        master: &str,
+        frameworks: usize,
+        task_duration: TaskDuration,
+    ) -> Result<Load> {
+        Load::subscribe_as(Identity::default(), master, frameworks, task_duration).await
     }
 
     /// Like `subscribe`, but authenticates with `identity`.
@@ -101,21 +105,21 @@ impl Load {
         identity: Identity,
         master: &str,
         frameworks: usize,
-        runs: TaskDuration,
+        task_duration: TaskDuration,
     ) -> Result<Load> {
-        let (counts, seen) = watch::channel(Counts::default());
+        let (counts, counts_receiver) = watch::channel(Counts::default());
         let shared = Arc::new(Shared { counts, recorded: Mutex::new(None) });
         let due = Arc::new(Semaphore::new(0));
         let (stop, stopped) = watch::channel(false);
-        let mut working = JoinSet::new();
-        for name in 0..frameworks {
-            let framework = Framework::new(format!("load-{name}"), "nobody");
+        let mut workers = JoinSet::new();
+        for number in 0..frameworks {
+            let framework = Framework::new(format!("load-{number}"), "nobody");
             let scheduler = Scheduler::new(master, framework).identity(identity.clone());
             let connected = scheduler.event_queue(65_536).start().await;
             let (calls, events) = connected.context("cannot subscribe the framework")?;
             let worker = Worker {
-                name,
-                runs,
+                number,
+                task_duration,
                 calls,
                 events,
                 shared: Arc::clone(&shared),
@@ -124,29 +128,29 @@ impl Load {
                 launched: 0,
                 offers: VecDeque::new(),
                 tasks: HashMap::new(),
-                answers: FuturesUnordered::new(),
-                random: IdSource::new([name as u64, 1]),
+                launch_calls: FuturesUnordered::new(),
+                random: IdSource::new([number as u64, 1]),
             };
-            working.spawn(worker.work());
+            workers.spawn(worker.work());
         }
-        Ok(Load { shared, counts: seen, due, stop, working })
+        Ok(Load { shared, counts: counts_receiver, due, stop, workers })
     }
 
     /// Requests `tasks` more tasks, to be launched as soon as offers allow.
-    pub fn order(&self, tasks: usize) {
+    pub fn request_tasks(&self, tasks: usize) {
         self.due.add_permits(tasks);
     }
 
     /// Requests tasks at a fixed rate for `time`, without waiting for them (open loop).
-    pub async fn order_for(&mut self, per_second: u32, time: Duration) -> Result<()> {
+    pub async fn request_at_rate(&mut self, per_second: u32, time: Duration) -> Result<()> {
         let begin = Instant::now();
-        let mut ordered = 0;
-        let mut ticks = tokio::time::interval(PACE);
+        let mut requested = 0;
+        let mut ticks = tokio::time::interval(REQUEST_INTERVAL);
         while begin.elapsed() < time {
             ticks.tick().await;
             let due = (begin.elapsed().as_secs_f64() * f64::from(per_second)) as usize;
-            self.order(due - ordered);
-            ordered = due;
+            self.request_tasks(due - requested);
+            requested = due;
             self.check()?;
         }
         Ok(())
@@ -157,29 +161,33 @@ impl Load {
     }
 
     /// Waits until the counts satisfy the predicate.
-    pub async fn until(&mut self, what: &str, predicate: impl Fn(&Counts) -> bool) -> Result<()> {
+    pub async fn wait_until(
+        &mut self,
+        description: &str,
+        predicate: impl Fn(&Counts) -> bool,
+    ) -> Result<()> {
         let mut counts = self.counts.clone();
-        let end = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             // Check for failed workers every second.
             let waited = tokio::time::timeout(
                 Duration::from_secs(1),
                 counts.wait_for(|counts| predicate(counts)),
             );
-            if let Ok(seen) = waited.await {
-                seen.context("all frameworks have ended")?;
+            if let Ok(result) = waited.await {
+                result.context("all frameworks have ended")?;
                 return Ok(());
             }
             self.check()?;
-            if Instant::now() > end {
-                bail!("waited {} s for {what}: {:?}", TIMEOUT.as_secs(), self.counts());
+            if Instant::now() > deadline {
+                bail!("waited {} s for {description}: {:?}", TIMEOUT.as_secs(), self.counts());
             }
         }
     }
 
     /// Fails if a framework has stopped.
     fn check(&mut self) -> Result<()> {
-        match self.working.try_join_next() {
+        match self.workers.try_join_next() {
             None => Ok(()),
             Some(Ok(Ok(()))) => bail!("a framework ended early"),
             Some(Ok(Err(error))) => Err(error.context("a framework ended early")),
@@ -188,19 +196,19 @@ impl Load {
     }
 
     /// Starts recording latencies.
-    pub fn record(&self) {
+    pub fn start_recording(&self) {
         *lock(&self.shared.recorded) = Some(TaskLatencies::default());
     }
 
     /// Stops recording and returns the latencies.
-    pub fn recorded(&self) -> TaskLatencies {
+    pub fn take_latencies(&self) -> TaskLatencies {
         lock(&self.shared.recorded).take().unwrap_or_default()
     }
 
     /// Tears the frameworks down.
     pub async fn end(mut self) -> Result<()> {
         self.stop.send_replace(true);
-        while let Some(ended) = self.working.join_next().await {
+        while let Some(ended) = self.workers.join_next().await {
             ended.context("a framework ended early")??;
         }
         Ok(())
@@ -219,11 +227,11 @@ impl Worker {
                 }
                 permit = due.acquire(), if !self.offers.is_empty() => {
                     permit.context("the semaphore of due tasks was closed")?.forget();
-                    self.place();
+                    self.launch_on_next_offer();
                 }
                 _ = self.stopped.changed() => break,
-                Some(answer) = self.answers.next(), if !self.answers.is_empty() => {
-                    answer.context("a launch was refused")?;
+                Some(result) = self.launch_calls.next(), if !self.launch_calls.is_empty() => {
+                    result.context("a launch was refused")?;
                 }
             }
         }
@@ -247,9 +255,9 @@ impl Worker {
                     if state != TaskState::TaskFinished {
                         bail!("a task did not finish successfully: {status:?}");
                     }
-                    let runs = task.runs.unwrap_or_default();
-                    let beyond = micros(task.accepted.elapsed().saturating_sub(runs));
-                    self.shared.note(|recorded| recorded.beyond_run.push(beyond));
+                    let run_time = task.run_time.unwrap_or_default();
+                    let overhead = micros(task.accepted.elapsed().saturating_sub(run_time));
+                    self.shared.note(|recorded| recorded.overhead.push(overhead));
                     self.tasks.remove(&status.task_id.value);
                     self.shared.counts.send_modify(|counts| counts.ended += 1);
                 }
@@ -262,44 +270,44 @@ impl Worker {
 
     /// Launches one task on the oldest offer, together with any other requested tasks that fit. The semaphore `due`
     /// has one permit for each requested task. The caller has already taken the first task's permit.
-    fn place(&mut self) {
+    fn launch_on_next_offer(&mut self) {
         let Some(offer) = self.offers.pop_front() else { return self.due.add_permits(1) };
         let mut capacity = OfferCapacity::of(&offer);
-        let (mut placed, mut ids) = (Vec::new(), Vec::new());
-        let mut taken = 1;
-        while taken > 0 {
-            let (task, runs) = self.task(placed.len());
+        let (mut task_infos, mut ids) = (Vec::new(), Vec::new());
+        let mut permits = 1;
+        while permits > 0 {
+            let (task, run_time) = self.task(task_infos.len());
             let Some(info) = capacity.fit(&task) else { break };
-            ids.push((task.id().to_owned(), runs));
-            placed.push(info);
-            taken -= 1;
+            ids.push((task.id().to_owned(), run_time));
+            task_infos.push(info);
+            permits -= 1;
             if let Ok(permit) = self.due.try_acquire() {
                 permit.forget();
-                taken += 1;
+                permits += 1;
             }
         }
-        self.due.add_permits(taken);
+        self.due.add_permits(permits);
         let accepted = Instant::now();
-        self.launched += placed.len() as u64;
-        self.shared.counts.send_modify(|counts| counts.launched += placed.len() as u64);
-        let scheduled = |runs| LaunchedTask { accepted, runs, running: false };
-        self.tasks.extend(ids.into_iter().map(|(id, runs)| (id, scheduled(runs))));
+        self.launched += task_infos.len() as u64;
+        self.shared.counts.send_modify(|counts| counts.launched += task_infos.len() as u64);
+        let scheduled = |run_time| LaunchedTask { accepted, run_time, running: false };
+        self.tasks.extend(ids.into_iter().map(|(id, run_time)| (id, scheduled(run_time))));
         let calls = self.calls.clone();
-        // If `placed` is empty, this call declines the offer. The master offers the agent's resources again when more
-        // of them are free.
-        self.answers.push(Box::pin(async move { calls.launch(&offer, placed).await }));
+        // If `task_infos` is empty, this call declines the offer. The master offers the agent's resources again
+        // when more of them are free.
+        self.launch_calls.push(Box::pin(async move { calls.launch(&offer, task_infos).await }));
     }
 
-    fn task(&mut self, after: usize) -> (Task, Option<Duration>) {
-        let number = self.launched + after as u64;
-        let task = Task::command(format!("{}.{number}", self.name), "load").cpus(1.0).mem(1024.0);
-        match self.runs {
+    fn task(&mut self, offset: usize) -> (Task, Option<Duration>) {
+        let number = self.launched + offset as u64;
+        let task = Task::command(format!("{}.{number}", self.number), "load").cpus(1.0).mem(1024.0);
+        match self.task_duration {
             TaskDuration::Forever => (task.shell("sleep infinity"), None),
-            TaskDuration::Nothing => (task.shell("true"), Some(Duration::ZERO)),
-            TaskDuration::About(mean) => {
+            TaskDuration::Zero => (task.shell("true"), Some(Duration::ZERO)),
+            TaskDuration::Normal(mean) => {
                 let seconds = (mean + mean / 3.0 * self.normal()).max(mean / 30.0);
-                let runs = Duration::from_millis((seconds * 1e3) as u64);
-                (task.shell(format!("sleep {}", runs.as_secs_f64())), Some(runs))
+                let run_time = Duration::from_millis((seconds * 1e3) as u64);
+                (task.shell(format!("sleep {}", run_time.as_secs_f64())), Some(run_time))
             }
         }
     }

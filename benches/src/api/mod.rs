@@ -85,33 +85,33 @@ type Report<'a> = &'a mut dyn FnMut(Measurement);
 ///
 /// # Errors
 /// Like all benchmarks here, fails if the master or the agents cannot start or misbehave.
-pub fn state(all: &launch::Sizes, report: Report<'_>) -> Result<()> {
-    run("state", state::measure(&sizes(all).state), report)
+pub fn state(launch_sizes: &launch::Sizes, report: Report<'_>) -> Result<()> {
+    run("state", state::measure(&sizes(launch_sizes).state), report)
 }
 
 /// Runs the benchmark `api/watchers`.
-pub fn watchers(all: &launch::Sizes, report: Report<'_>) -> Result<()> {
-    run("watchers", watchers::measure(&sizes(all).watchers), report)
+pub fn watchers(launch_sizes: &launch::Sizes, report: Report<'_>) -> Result<()> {
+    run("watchers", watchers::measure(&sizes(launch_sizes).watchers), report)
 }
 
 /// Runs the benchmark `api/pollers`.
-pub fn pollers(all: &launch::Sizes, report: Report<'_>) -> Result<()> {
-    run("pollers", pollers::measure(&sizes(all).pollers), report)
+pub fn pollers(launch_sizes: &launch::Sizes, report: Report<'_>) -> Result<()> {
+    run("pollers", pollers::measure(&sizes(launch_sizes).pollers), report)
 }
 
 /// Runs the benchmark `api/scale`.
-pub fn scale(all: &launch::Sizes, report: Report<'_>) -> Result<()> {
-    run("scale", scale::measure(&sizes(all).scale), report)
+pub fn scale(launch_sizes: &launch::Sizes, report: Report<'_>) -> Result<()> {
+    run("scale", scale::measure(&sizes(launch_sizes).scale), report)
 }
 
 /// Runs the benchmark `api/secured`.
-pub fn secured(all: &launch::Sizes, report: Report<'_>) -> Result<()> {
-    run("secured", secured::measure(&sizes(all).secured), report)
+pub fn secured(launch_sizes: &launch::Sizes, report: Report<'_>) -> Result<()> {
+    run("secured", secured::measure(&sizes(launch_sizes).secured), report)
 }
 
 /// Runs the benchmark `api/guarded`.
-pub fn guarded(all: &launch::Sizes, report: Report<'_>) -> Result<()> {
-    run("guarded", guarded::measure(&sizes(all).guarded), report)
+pub fn guarded(launch_sizes: &launch::Sizes, report: Report<'_>) -> Result<()> {
+    run("guarded", guarded::measure(&sizes(launch_sizes).guarded), report)
 }
 
 fn run(
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     /// Runs a benchmark on a small cluster. Checks the responses but not the timings.
-    fn small<F: Future<Output = Result<Vec<Measurement>>>>(work: F) -> Vec<&'static str> {
+    fn run_small<F: Future<Output = Result<Vec<Measurement>>>>(work: F) -> Vec<&'static str> {
         let mut names = Vec::new();
         run("small", work, &mut |measurement| names.push(measurement.name))
             .expect("the benchmark should succeed");
@@ -141,7 +141,7 @@ mod tests {
     #[test]
     fn state_bench_reads_complete_state() {
         let size = state::Size { agents: 20, tasks_per_agent: 3, frameworks: 2, reads: 2 };
-        let names = small(state::measure(&size));
+        let names = run_small(state::measure(&size));
         for name in ["api/state", "api/state-json", "api/legacy-state", "api/legacy-tasks"] {
             assert!(names.contains(&name), "{name}: {names:?}");
         }
@@ -150,19 +150,19 @@ mod tests {
     #[test]
     fn pollers_bench_runs() {
         let size = pollers::Size { agents: 20, pollers: 3, rounds: 2, tasks: 20 };
-        assert_eq!(small(pollers::measure(&size)).len(), 2);
+        assert_eq!(run_small(pollers::measure(&size)).len(), 2);
     }
 
     #[test]
     fn secured_bench_runs() {
         let size = secured::Size { agents: 5, rounds: 2, tasks: 20, calls: 3 };
-        assert_eq!(small(secured::measure(&size)).len(), 3);
+        assert_eq!(run_small(secured::measure(&size)).len(), 3);
     }
 
     #[test]
     fn guarded_bench_runs() {
         let size = guarded::Size { rounds: 2, tasks: 5 };
-        assert_eq!(small(guarded::measure(&size)), ["api/guarded-launches"]);
+        assert_eq!(run_small(guarded::measure(&size)), ["api/guarded-launches"]);
     }
 
     #[test]
@@ -176,7 +176,7 @@ mod tests {
             warm_up_s: 1,
             seconds: 2,
         };
-        let names = small(scale::measure(&size));
+        let names = run_small(scale::measure(&size));
         assert!(names.contains(&"api/scale-launches") && names.contains(&"api/scale-memory"));
     }
 }

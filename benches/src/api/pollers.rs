@@ -27,35 +27,35 @@ const FRAMEWORKS: usize = 10;
 
 pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
     let mut fixture = Fixture::start()?;
-    let measured = on(&mut fixture, size).await;
+    let measured = measure_on(&mut fixture, size).await;
     measured.with_context(|| format!("logs: {}", fixture.logs()))
 }
 
-async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
-    let mut load = Load::subscribe(fixture.address(), FRAMEWORKS, TaskDuration::Nothing).await?;
-    fixture.join(size.agents, "cpus:16;mem:16384")?;
+async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
+    let mut load = Load::subscribe(fixture.address(), FRAMEWORKS, TaskDuration::Zero).await?;
+    fixture.start_agents(size.agents, "cpus:16;mem:16384")?;
     // Warm up with an unmeasured batch of tasks. It fills the master's history of completed tasks, so the size of the
     // state stays the same during the measurements.
-    batch(&mut load, size.tasks).await?;
+    run_batch(&mut load, size.tasks).await?;
     let mut rows = Vec::new();
-    for (name, pause, goal, how) in [
+    for (name, pause, goal, description) in [
         ("api/pollers", SLOW_POLL_INTERVAL, Some(Goal::AtMost(1.05)), "each polling once a second"),
         // This measurement has no target value. Clients that poll without a pause compete with launches for CPU,
         // however cheap a response is.
         ("api/pollers-eager", Duration::ZERO, None, "each polling without a pause"),
     ] {
-        eprintln!("  {} pollers, {how}", size.pollers);
+        eprintln!("  {} pollers, {description}", size.pollers);
         let conditions = Conditions::now()?;
-        let (mut with, mut without) = (Vec::new(), Vec::new());
+        let (mut with_pollers, mut without_pollers) = (Vec::new(), Vec::new());
         let mut polls = 0;
         for _ in 0..size.rounds {
-            without.push(batch(&mut load, size.tasks).await?.as_secs_f64());
+            without_pollers.push(run_batch(&mut load, size.tasks).await?.as_secs_f64());
             let pollers = Pollers::start(fixture.address(), size.pollers, pause);
-            let took = batch(&mut load, size.tasks).await;
+            let took = run_batch(&mut load, size.tasks).await;
             polls += pollers.end()?;
-            with.push(took?.as_secs_f64());
+            with_pollers.push(took?.as_secs_f64());
         }
-        let paired = Baseline::paired(&with, &without);
+        let paired = Baseline::paired(&with_pollers, &without_pollers);
         rows.push(Measurement {
             name,
             value: paired.ratio,
@@ -65,16 +65,16 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
             conditions,
             note: format!(
                 "slowdown from clients that poll GET_STATE; workload: {} tasks of {FRAMEWORKS} frameworks on {} \
-                 simulated agents, timed from the first ACCEPT to the last TASK_FINISHED; {} pollers, {how}; median \
+                 simulated agents, timed from the first ACCEPT to the last TASK_FINISHED; {} pollers, {description}; median \
                  of {} rounds, each of which measures both cases; {:.0} tasks/s with pollers, {:.0} tasks/s without; \
                  {:.0} GET_STATE responses/s",
                 size.tasks,
                 size.agents,
                 size.pollers,
                 size.rounds,
-                size.tasks as f64 / median(&with),
-                size.tasks as f64 / median(&without),
-                polls as f64 / with.iter().sum::<f64>(),
+                size.tasks as f64 / median(&with_pollers),
+                size.tasks as f64 / median(&without_pollers),
+                polls as f64 / with_pollers.iter().sum::<f64>(),
             ),
         });
     }
@@ -83,11 +83,11 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
 }
 
 /// Runs `tasks` tasks to completion and returns the elapsed time.
-pub async fn batch(load: &mut Load, tasks: usize) -> Result<Duration> {
-    let aim = load.counts().ended + tasks as u64;
+pub async fn run_batch(load: &mut Load, tasks: usize) -> Result<Duration> {
+    let target = load.counts().ended + tasks as u64;
     let begin = Instant::now();
-    load.order(tasks);
-    load.until("the batch to end", |counts| counts.ended >= aim).await?;
+    load.request_tasks(tasks);
+    load.wait_until("the batch to end", |counts| counts.ended >= target).await?;
     Ok(begin.elapsed())
 }
 

@@ -30,54 +30,56 @@ pub struct Size {
 const NEWCOMERS: u32 = 5;
 /// Run time of the one task that each of the `NEWCOMERS` frameworks launches. The value is from the Mesos paper. The
 /// benchmark caps it at a quarter of the measurement's duration.
-const NEWCOMER_RUNS: Duration = Duration::from_secs(10);
+const NEWCOMER_RUN_TIME: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(120);
 const MIB: f64 = 1024.0;
 
 pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
     let mut fixture = Fixture::start()?;
-    let measured = on(&mut fixture, size).await;
+    let measured = measure_on(&mut fixture, size).await;
     measured.with_context(|| format!("logs: {}", fixture.logs()))
 }
 
-async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
+async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
     let mut load =
-        Load::subscribe(fixture.address(), size.frameworks, TaskDuration::About(size.mean_s))
+        Load::subscribe(fixture.address(), size.frameworks, TaskDuration::Normal(size.mean_s))
             .await?;
     eprintln!("  {} agents", size.agents);
-    fixture.join(size.agents, "cpus:2;mem:2048")?;
-    let (master, simulators) = (fixture.master()?, fixture.simulators()?);
+    fixture.start_agents(size.agents, "cpus:2;mem:2048")?;
+    let (master, simulators) = (fixture.master_pid()?, fixture.simulators_pid()?);
     let idle = [counters::resident_kib(master)?, counters::resident_kib(simulators)?];
-    let (calm_rate, calm) = calmly(&mut load, size).await?;
+    let (calm_rate, calm) = measure_calm_rate(&mut load, size).await?;
     eprintln!("  {} launches/s", size.launches_per_second);
-    load.order_for(size.launches_per_second, Duration::from_secs(size.warm_up_s.into())).await?;
+    load.request_at_rate(size.launches_per_second, Duration::from_secs(size.warm_up_s.into()))
+        .await?;
     let conditions = Conditions::now()?;
     let before = load.counts();
-    let spent = [counters::cpu_seconds(master, false)?, counters::cpu_seconds(simulators, false)?];
-    load.record();
+    let cpu_before =
+        [counters::cpu_seconds(master, false)?, counters::cpu_seconds(simulators, false)?];
+    load.start_recording();
     let mut newcomers = JoinSet::new();
     let time = Duration::from_secs(size.seconds.into());
     for number in 0..NEWCOMERS {
         let (address, wait) = (fixture.address().to_owned(), time / NEWCOMERS / 2 * number);
-        newcomers.spawn(newcomer(address, wait, NEWCOMER_RUNS.min(time / 4)));
+        newcomers.spawn(newcomer(address, wait, NEWCOMER_RUN_TIME.min(time / 4)));
     }
     let begin = Instant::now();
-    load.order_for(size.launches_per_second, time).await?;
+    load.request_at_rate(size.launches_per_second, time).await?;
     let took = begin.elapsed().as_secs_f64();
     let after = load.counts();
-    let recorded = load.recorded();
-    let spent = [
-        counters::cpu_seconds(master, false)? - spent[0],
-        counters::cpu_seconds(simulators, false)? - spent[1],
+    let recorded = load.take_latencies();
+    let cpu_used = [
+        counters::cpu_seconds(master, false)? - cpu_before[0],
+        counters::cpu_seconds(simulators, false)? - cpu_before[1],
     ];
     let memory = [counters::resident_kib(master)?, counters::resident_kib(simulators)?];
-    let own = counters::resident_kib(i32::try_from(std::process::id())?)?;
+    let bench_memory = counters::resident_kib(i32::try_from(std::process::id())?)?;
     let mut waits = Vec::new();
     while let Some(newcomer) = newcomers.join_next().await {
         waits.push(newcomer.context("a new framework ended early")??);
     }
-    let (running, beyond) = (times(recorded.to_running), times(recorded.beyond_run));
-    if running.len() == 0 || beyond.len() == 0 {
+    let (running, overhead) = (times(recorded.to_running), times(recorded.overhead));
+    if running.len() == 0 || overhead.len() == 0 {
         bail!(
             "no task started or ended during the measurement; counts before: {before:?}, \
              after: {after:?}"
@@ -95,7 +97,7 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
         note,
     };
     let agents = size.agents;
-    let total = memory[0] + memory[1] + own;
+    let total = memory[0] + memory[1] + bench_memory;
     Ok(vec![
         row(
             "api/scale-launches",
@@ -109,8 +111,8 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
                 size.frameworks,
                 size.mean_s,
                 size.launches_per_second,
-                spent[0] / took,
-                spent[1] / took,
+                cpu_used[0] / took,
+                cpu_used[1] / took,
             ),
         ),
         row(
@@ -141,14 +143,14 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
         ),
         row(
             "api/scale-life",
-            beyond.quantile_ms(0.99),
+            overhead.quantile_ms(0.99),
             "ms",
             None,
             format!(
                 "time from ACCEPT to TASK_FINISHED minus the task's run time, 99th percentile of {} tasks; median \
                  {:.3} ms",
-                beyond.len(),
-                beyond.quantile_ms(0.5),
+                overhead.len(),
+                overhead.quantile_ms(0.5),
             ),
         ),
         row(
@@ -160,7 +162,7 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
                 "time that a new framework needs to subscribe and run one task, minus the task's run time of {} s; \
                  median of {NEWCOMERS} frameworks; longest {:.1} ms; the Mesos paper reports less than 1 s, with its \
                  simulated agents spread over 99 machines",
-                NEWCOMER_RUNS.min(time / 4).as_secs_f64(),
+                NEWCOMER_RUN_TIME.min(time / 4).as_secs_f64(),
                 waits.quantile_ms(1.0),
             ),
         ),
@@ -174,7 +176,7 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
                  the frameworks {:.0} MiB",
                 memory[0] / MIB,
                 memory[1] / MIB,
-                own / MIB,
+                bench_memory / MIB,
             ),
         ),
         row(
@@ -191,13 +193,13 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
         ),
         row(
             "api/scale-join",
-            f64::from(agents) / fixture.joined().as_secs_f64(),
+            f64::from(agents) / fixture.registration_time().as_secs_f64(),
             "agents/s",
             None,
             format!(
                 "registration rate; time from the start of the simulator until all {agents} agents were \
                  registered: {:.1} s",
-                fixture.joined().as_secs_f64(),
+                fixture.registration_time().as_secs_f64(),
             ),
         ),
     ])
@@ -205,15 +207,15 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
 
 /// Launches tasks at `size.calm_per_second`, a rate that does not saturate the machine. Returns the tasks started per
 /// second and the times from ACCEPT to TASK_RUNNING.
-async fn calmly(load: &mut Load, size: &Size) -> Result<(f64, Times)> {
+async fn measure_calm_rate(load: &mut Load, size: &Size) -> Result<(f64, Times)> {
     let rate = size.calm_per_second;
     eprintln!("  {rate} launches/s");
-    load.order_for(rate, Duration::from_secs(size.warm_up_s.into())).await?;
-    load.record();
+    load.request_at_rate(rate, Duration::from_secs(size.warm_up_s.into())).await?;
+    load.start_recording();
     let (begin, before) = (Instant::now(), load.counts().started);
-    load.order_for(rate, Duration::from_secs(size.seconds.into()) / 2).await?;
+    load.request_at_rate(rate, Duration::from_secs(size.seconds.into()) / 2).await?;
     let started = (load.counts().started - before) as f64 / begin.elapsed().as_secs_f64();
-    let running = times(load.recorded().to_running);
+    let running = times(load.take_latencies().to_running);
     if running.len() == 0 {
         bail!("no task started at {rate} launches/s: {:?}", load.counts());
     }
@@ -225,13 +227,13 @@ fn times(micros: Vec<u64>) -> Times {
 }
 
 /// Runs a new framework with one task. Returns the total time minus the task's run time.
-async fn newcomer(master: String, wait: Duration, runs: Duration) -> Result<Duration> {
+async fn newcomer(master: String, wait: Duration, run_time: Duration) -> Result<Duration> {
     tokio::time::sleep(wait).await;
     let begin = Instant::now();
     let connected = Scheduler::connect(&master, Framework::new("newcomer", "nobody")).await;
     let (calls, mut events) = connected.context("a new framework cannot subscribe")?;
     let task = Task::command("one", "newcomer").cpus(1.0).mem(1024.0);
-    let task = task.shell(format!("sleep {}", runs.as_secs_f64()));
+    let task = task.shell(format!("sleep {}", run_time.as_secs_f64()));
     let mut launched = false;
     loop {
         let event = tokio::time::timeout(TIMEOUT, events.next()).await;
@@ -241,21 +243,21 @@ async fn newcomer(master: String, wait: Duration, runs: Duration) -> Result<Dura
         {
             Event::Offers(offers) => {
                 for offer in offers {
-                    let placed = OfferCapacity::of(&offer).fit(&task).filter(|_| !launched);
-                    if placed.is_some() {
+                    let task_info = OfferCapacity::of(&offer).fit(&task).filter(|_| !launched);
+                    if task_info.is_some() {
                         launched = true;
                         // This framework needs no more offers, so suppress them. It has the smallest share of the
                         // cluster, so the allocator would otherwise offer it all freed resources.
                         calls.suppress(Vec::new()).await?;
                     }
-                    calls.launch(&offer, placed.into_iter().collect()).await?;
+                    calls.launch(&offer, task_info.into_iter().collect()).await?;
                 }
             }
             Event::Update(status) if status.state() == TaskState::TaskFinished => break,
             _ => {}
         }
     }
-    let took = begin.elapsed().saturating_sub(runs);
+    let took = begin.elapsed().saturating_sub(run_time);
     calls.teardown().await.context("cannot tear down a new framework")?;
     Ok(took)
 }

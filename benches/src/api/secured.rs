@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use super::fixture::Fixture;
 use super::load::{Load, TaskDuration};
-use super::pollers::batch;
+use super::pollers::run_batch;
 use crate::conditions::Conditions;
 use crate::result::{Baseline, Goal, Measurement};
 
@@ -47,15 +47,11 @@ struct Side {
 
 impl Side {
     async fn new(fixture: Fixture, identity: Identity, size: &Size) -> Result<Side> {
-        let frameworks = Load::subscribe_as(
-            identity.clone(),
-            fixture.address(),
-            FRAMEWORKS,
-            TaskDuration::Nothing,
-        );
+        let frameworks =
+            Load::subscribe_as(identity.clone(), fixture.address(), FRAMEWORKS, TaskDuration::Zero);
         let mut side = Side { load: frameworks.await?, fixture, identity };
-        side.fixture.join(size.agents, "cpus:16;mem:16384")?;
-        batch(&mut side.load, size.tasks).await?;
+        side.fixture.start_agents(size.agents, "cpus:16;mem:16384")?;
+        run_batch(&mut side.load, size.tasks).await?;
         Ok(side)
     }
 
@@ -66,7 +62,7 @@ impl Side {
 
     /// Makes `calls` API calls with a new connection for each, then `calls` API calls on a single connection. Returns
     /// the seconds that each series took.
-    async fn ask(&self, calls: usize) -> Result<[f64; 2]> {
+    async fn time_calls(&self, calls: usize) -> Result<[f64; 2]> {
         let begin = Instant::now();
         for _ in 0..calls {
             self.connect().await?.weights().await?;
@@ -83,25 +79,25 @@ impl Side {
 
 pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
     let keys = Keys::make()?;
-    let mut open = Side::new(Fixture::start()?, Identity::default(), size).await?;
-    let fixture = Fixture::start_with(keys.of_master(), keys.of_agent())?;
-    let mut closed = Side::new(fixture, keys.identity()?, size).await?;
+    let mut unsecured = Side::new(Fixture::start()?, Identity::default(), size).await?;
+    let fixture = Fixture::start_with(keys.master_flags(), keys.agent_flags())?;
+    let mut secured = Side::new(fixture, keys.identity()?, size).await?;
 
     let conditions = Conditions::now()?;
     let mut rounds: [[Vec<f64>; 2]; 3] = Default::default();
     for round in 0..size.rounds {
-        let mut sides = [(&mut closed, 0), (&mut open, 1)];
+        let mut sides = [(&mut secured, 0), (&mut unsecured, 1)];
         // Alternate the order, because the second run benefits from warm caches.
         sides.rotate_left(round % 2);
-        for (side, of) in sides {
-            rounds[0][of].push(batch(&mut side.load, size.tasks).await?.as_secs_f64());
-            let [connections, calls] = side.ask(size.calls).await?;
-            rounds[1][of].push(connections);
-            rounds[2][of].push(calls);
+        for (side, index) in sides {
+            rounds[0][index].push(run_batch(&mut side.load, size.tasks).await?.as_secs_f64());
+            let [connections, calls] = side.time_calls(size.calls).await?;
+            rounds[1][index].push(connections);
+            rounds[2][index].push(calls);
         }
     }
-    open.load.end().await?;
-    closed.load.end().await?;
+    unsecured.load.end().await?;
+    secured.load.end().await?;
     let Size { agents, rounds: count, tasks, calls } = size;
     let rows = [
         (
@@ -119,17 +115,19 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
         ),
         ("api/secured-calls", None, format!("{calls} sequential calls on one connection")),
     ];
-    let row = |([closed, open], (name, goal, what)): ([Vec<f64>; 2], (_, _, String))| Measurement {
-        name,
-        value: Baseline::paired(&closed, &open).ratio,
-        unit: "x",
-        goal,
-        baseline: None,
-        conditions: conditions.clone(),
-        note: format!(
-            "slowdown from TLS, client certificates and ACLs; workload: {what}; median of {count} rounds, each of \
+    let row = |([secured, unsecured], (name, goal, workload)): ([Vec<f64>; 2], (_, _, String))| {
+        Measurement {
+            name,
+            value: Baseline::paired(&secured, &unsecured).ratio,
+            unit: "x",
+            goal,
+            baseline: None,
+            conditions: conditions.clone(),
+            note: format!(
+                "slowdown from TLS, client certificates and ACLs; workload: {workload}; median of {count} rounds, each of \
              which measures both cases"
-        ),
+            ),
+        }
     };
     Ok(rounds.into_iter().zip(rows).map(row).collect())
 }
@@ -146,11 +144,11 @@ impl Keys {
         mezzo
             .args(["certs", "bench", "--host", "127.0.0.1,master.mezzo", "--dir"])
             .arg(directory.path());
-        let made = mezzo.output().context("cannot run mezzo certs")?;
+        let output = mezzo.output().context("cannot run mezzo certs")?;
         ensure!(
-            made.status.success(),
+            output.status.success(),
             "`mezzo certs` failed: {}",
-            String::from_utf8_lossy(&made.stderr)
+            String::from_utf8_lossy(&output.stderr)
         );
         std::fs::write(directory.path().join("acls"), ACLS).context("cannot write the ACLs")?;
         Ok(Keys { directory })
@@ -167,14 +165,14 @@ impl Keys {
     }
 
     /// Returns the TLS flags for an agent.
-    pub fn of_agent(&self) -> Vec<String> {
+    pub fn agent_flags(&self) -> Vec<String> {
         let files = [("tls-ca", "ca.pem"), ("tls-cert", "bench.pem"), ("tls-key", "bench-key.pem")];
         files.map(|(name, file)| self.flag(name, file)).into()
     }
 
     /// Returns the TLS and ACL flags for a master.
-    pub fn of_master(&self) -> Vec<String> {
-        [self.of_agent(), vec![self.flag("acls", "acls")]].concat()
+    pub fn master_flags(&self) -> Vec<String> {
+        [self.agent_flags(), vec![self.flag("acls", "acls")]].concat()
     }
 
     fn flag(&self, name: &str, file: &str) -> String {

@@ -33,21 +33,21 @@ const CALL: &str = r#"{"type":"GET_STATE"}"#;
 
 pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
     let mut fixture = Fixture::start()?;
-    let measured = on(&mut fixture, size).await;
+    let measured = measure_on(&mut fixture, size).await;
     measured.with_context(|| format!("logs: {}", fixture.logs()))
 }
 
-async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
+async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
     let mut load =
         Load::subscribe(fixture.address(), size.frameworks, TaskDuration::Forever).await?;
     eprintln!("  {} agents", size.agents);
     let slots = size.tasks_per_agent;
-    fixture.join(size.agents, &format!("cpus:{slots};mem:{}", slots * 1024))?;
+    fixture.start_agents(size.agents, &format!("cpus:{slots};mem:{}", slots * 1024))?;
     let tasks = u64::from(size.agents * size.tasks_per_agent);
     eprintln!("  {tasks} tasks");
-    load.order(usize::try_from(tasks)?);
-    load.until("all tasks to run", |counts| counts.started >= tasks).await?;
-    let (master, simulators) = (fixture.master()?, fixture.simulators()?);
+    load.request_tasks(usize::try_from(tasks)?);
+    load.wait_until("all tasks to run", |counts| counts.started >= tasks).await?;
+    let (master, simulators) = (fixture.master_pid()?, fixture.simulators_pid()?);
     // Measure memory before requesting the state, because building the responses grows the master's heap.
     let memory = [counters::resident_kib(master)?, counters::resident_kib(simulators)?];
     eprintln!("  reads");
@@ -72,8 +72,9 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
                 ],
             ),
         ] {
-            let what = StateReads { address: &address, encoding, reads, tasks, names, master };
-            rows.extend(what.measure(&conditions)?);
+            let state_reads =
+                StateReads { address: &address, encoding, reads, tasks, names, master };
+            rows.extend(state_reads.measure(&conditions)?);
         }
         for (path, name) in PATHS {
             rows.push(path_row(&address, path, name, reads, &conditions)?);
@@ -112,7 +113,7 @@ fn path_row(
     let warm = http::get(address, path)?;
     let mut times = Vec::new();
     for _ in 0..reads {
-        times.push(http::get(address, path)?.whole.as_secs_f64() * 1e3);
+        times.push(http::get(address, path)?.total.as_secs_f64() * 1e3);
     }
     Ok(Measurement {
         name,
@@ -125,7 +126,7 @@ fn path_row(
             "time to read {path} ({} bytes) from the same cluster as in api/state, median of {reads} reads; the first \
              read takes {:.1} ms, because the master has not cached the encoded data yet",
             warm.bytes,
-            warm.whole.as_secs_f64() * 1e3,
+            warm.total.as_secs_f64() * 1e3,
         ),
     })
 }
@@ -140,7 +141,7 @@ fn check(address: &str, agents: usize, tasks: usize) -> Result<()> {
     let response = match Response::decode(framed.as_slice()) {
         Ok(response) => response,
         Err(_) => {
-            chunks.take(&framed, &mut body)?;
+            chunks.decode(&framed, &mut body)?;
             Response::decode(body.as_slice()).context("cannot decode the GET_STATE response")?
         }
     };
@@ -169,20 +170,20 @@ impl StateReads<'_> {
         // Warm up the master's caches and the CPU caches.
         let warm = http::read(address, CALL, encoding, |_| {})?;
         http::loopback_baseline(warm.bytes)?;
-        let (mut whole, mut first) = (Vec::new(), Vec::new());
+        let (mut total_times, mut first_byte_times) = (Vec::new(), Vec::new());
         let mut baseline_ms = Vec::new();
         let before = counters::cpu_nanoseconds(master)?;
         for _ in 0..reads {
-            let took = http::read(address, CALL, encoding, |_| {})?;
-            whole.push(took.whole);
-            first.push(took.first_byte);
+            let timings = http::read(address, CALL, encoding, |_| {})?;
+            total_times.push(timings.total);
+            first_byte_times.push(timings.first_byte);
             baseline_ms.push(http::loopback_baseline(warm.bytes)?.as_secs_f64() * 1e3);
         }
         let spent_ms = (counters::cpu_nanoseconds(master)? - before) as f64 / 1e6 / reads as f64;
         let ms =
             |times: &[Duration]| Vec::from_iter(times.iter().map(|time| time.as_secs_f64() * 1e3));
-        let baseline = || Some(Baseline::paired(&ms(&whole), &baseline_ms));
-        let kind = encoding.mime();
+        let baseline = || Some(Baseline::paired(&ms(&total_times), &baseline_ms));
+        let content_type = encoding.mime();
         let goal = match encoding {
             Encoding::Protobuf => Some(Goal::AtMost(150.0)),
             Encoding::Json => None,
@@ -196,16 +197,16 @@ impl StateReads<'_> {
             conditions: conditions.clone(),
             note,
         };
-        let times = Times::from_iter(whole.iter().copied());
+        let times = Times::from_iter(total_times.iter().copied());
         Ok(vec![
             row(
                 names[0],
-                median(&ms(&whole)),
+                median(&ms(&total_times)),
                 "ms",
                 goal,
                 baseline(),
                 format!(
-                    "median of {reads} reads of GET_STATE as {kind} with {tasks} tasks; each read uses loopback and \
+                    "median of {reads} reads of GET_STATE as {content_type} with {tasks} tasks; each read uses loopback and \
                      is timed from connecting to the last byte; {spent_ms:.1} ms of master CPU time per read; \
                      baseline: sending the same number of bytes between two threads over loopback"
                 ),
@@ -220,7 +221,7 @@ impl StateReads<'_> {
             ),
             row(
                 names[2],
-                median(&ms(&first)),
+                median(&ms(&first_byte_times)),
                 "ms",
                 None,
                 None,

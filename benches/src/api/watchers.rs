@@ -33,10 +33,10 @@ const CALL: &str = r#"{"type":"SUBSCRIBE"}"#;
 const UPDATES_PER_TASK: u32 = 3;
 /// Only one in this many watchers (event subscribers) decodes the events. The other watchers only count bytes, so that
 /// the benchmark process is not the bottleneck.
-const DECODES: usize = 50;
+const DECODER_RATIO: usize = 50;
 const FRAMEWORKS: usize = 10;
 /// Mean run time of tasks: long enough for TASK_RUNNING to be acknowledged before they end.
-const RUNS_S: f64 = 2.0;
+const MEAN_RUN_TIME_S: f64 = 2.0;
 const WARM_UP: Duration = Duration::from_secs(5);
 
 /// Statistics shared by all watchers.
@@ -51,22 +51,28 @@ struct WatcherStatistics {
 
 pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
     let mut fixture = Fixture::start()?;
-    let measured = on(&mut fixture, size).await;
+    let measured = measure_on(&mut fixture, size).await;
     measured.with_context(|| format!("logs: {}", fixture.logs()))
 }
 
-async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
+async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
     let mut load =
-        Load::subscribe(fixture.address(), FRAMEWORKS, TaskDuration::About(RUNS_S)).await?;
-    fixture.join(size.agents, "cpus:16;mem:16384")?;
+        Load::subscribe(fixture.address(), FRAMEWORKS, TaskDuration::Normal(MEAN_RUN_TIME_S))
+            .await?;
+    fixture.start_agents(size.agents, "cpus:16;mem:16384")?;
     eprintln!("  {} watchers", size.watchers);
-    let seen = Arc::new(WatcherStatistics::default());
+    let statistics = Arc::new(WatcherStatistics::default());
     let (subscribed, mut ready) = watch::channel(0);
-    let mut watching = JoinSet::new();
+    let mut watcher_tasks = JoinSet::new();
     for number in 0..size.watchers {
-        let decodes = number % DECODES == 0;
+        let decodes = number % DECODER_RATIO == 0;
         let address = fixture.address().to_owned();
-        watching.spawn(watch_events(address, decodes, Arc::clone(&seen), subscribed.clone()));
+        watcher_tasks.spawn(watch_events(
+            address,
+            decodes,
+            Arc::clone(&statistics),
+            subscribed.clone(),
+        ));
     }
     drop(subscribed);
     tokio::select! {
@@ -74,27 +80,27 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
         all = ready.wait_for(|count| *count == size.watchers) => {
             all.context("the event subscribers ended early")?;
         }
-        Some(ended) = watching.join_next() => ended.context("an event subscriber ended early")??,
+        Some(ended) = watcher_tasks.join_next() => ended.context("an event subscriber ended early")??,
     }
     let per_second = size.updates_per_second / UPDATES_PER_TASK;
     eprintln!("  {} updates/s", per_second * UPDATES_PER_TASK);
-    load.order_for(per_second, WARM_UP).await?;
+    load.request_at_rate(per_second, WARM_UP).await?;
     let conditions = Conditions::now()?;
-    let (before, spent) = (load.counts(), counters::cpu_seconds(fixture.master()?, false)?);
-    seen.recording.store(true, Ordering::Relaxed);
-    load.order_for(per_second, Duration::from_secs(size.seconds.into())).await?;
-    seen.recording.store(false, Ordering::Relaxed);
-    let spent = counters::cpu_seconds(fixture.master()?, false)? - spent;
+    let (before, spent) = (load.counts(), counters::cpu_seconds(fixture.master_pid()?, false)?);
+    statistics.recording.store(true, Ordering::Relaxed);
+    load.request_at_rate(per_second, Duration::from_secs(size.seconds.into())).await?;
+    statistics.recording.store(false, Ordering::Relaxed);
+    let spent = counters::cpu_seconds(fixture.master_pid()?, false)? - spent;
     let (after, seconds) = (load.counts(), f64::from(size.seconds));
-    if let Some(ended) = watching.try_join_next() {
+    if let Some(ended) = watcher_tasks.try_join_next() {
         ended.context("an event subscriber ended early")??;
         bail!("the stream of an event subscriber ended early");
     }
-    let lags = std::mem::take(&mut *lock(&seen.lags));
+    let lags = std::mem::take(&mut *lock(&statistics.lags));
     ensure!(!lags.is_empty(), "no event subscriber received a task update");
     let lags = Times::from_iter(lags.into_iter().map(Duration::from_micros));
-    let decoding = size.watchers.div_ceil(DECODES);
-    let bytes = seen.bytes.load(Ordering::Relaxed) as f64;
+    let decoding = size.watchers.div_ceil(DECODER_RATIO);
+    let bytes = statistics.bytes.load(Ordering::Relaxed) as f64;
     let rows = vec![Measurement {
         name: "api/watchers",
         value: lags.quantile_ms(0.99),
@@ -111,13 +117,13 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
             lags.quantile_ms(0.5),
             lags.quantile_ms(1.0),
             (after.ended - before.ended) as f64 / seconds,
-            seen.updates.load(Ordering::Relaxed) as f64 / decoding as f64 / seconds,
+            statistics.updates.load(Ordering::Relaxed) as f64 / decoding as f64 / seconds,
             size.watchers,
             bytes / seconds / 1024.0 / 1024.0,
             spent / seconds,
         ),
     }];
-    watching.shutdown().await;
+    watcher_tasks.shutdown().await;
     load.end().await?;
     Ok(rows)
 }
@@ -126,29 +132,31 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
 async fn watch_events(
     address: String,
     decodes: bool,
-    seen: Arc<WatcherStatistics>,
+    statistics: Arc<WatcherStatistics>,
     subscribed: watch::Sender<usize>,
 ) -> Result<()> {
     let mut stream = TcpStream::connect(&address).await.context("cannot connect to the master")?;
     let request = http::request(&address, CALL, Encoding::Protobuf, false);
     stream.write_all(request.as_bytes()).await.context("cannot subscribe to the event stream")?;
-    let mut piece = vec![0; 64 * 1024];
+    let mut buffer = vec![0; 64 * 1024];
     let (mut head, mut in_body) = (Vec::new(), false);
     let mut records = Records::default();
     let mut subscribed = Some(subscribed);
     loop {
-        let read = stream.read(&mut piece).await.context("cannot read from the event stream")?;
+        let read = stream.read(&mut buffer).await.context("cannot read from the event stream")?;
         ensure!(read > 0, "the master closed the event stream");
-        let mut body = piece.get(..read).unwrap_or_default().to_vec();
+        let mut body = buffer.get(..read).unwrap_or_default().to_vec();
         if !in_body {
             head.extend_from_slice(&body);
-            let Some(end) = head.windows(4).position(|four| four == b"\r\n\r\n") else { continue };
+            let Some(end) = head.windows(4).position(|window| window == b"\r\n\r\n") else {
+                continue;
+            };
             body = head.split_off(end + 4);
             ensure!(head.starts_with(b"HTTP/1.1 200"), "{}", String::from_utf8_lossy(&head));
             in_body = true;
         }
-        if seen.recording.load(Ordering::Relaxed) {
-            seen.bytes.fetch_add(body.len() as u64, Ordering::Relaxed);
+        if statistics.recording.load(Ordering::Relaxed) {
+            statistics.bytes.fetch_add(body.len() as u64, Ordering::Relaxed);
         }
         // Skip decoding once SUBSCRIBED has arrived (`subscribed` is then `None`), unless this watcher is one of the
         // few that decode all events.
@@ -156,30 +164,30 @@ async fn watch_events(
             continue;
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        for record in records.take(&body)? {
+        for record in records.decode(&body)? {
             let event = Event::decode(record.as_slice()).context("cannot decode an event")?;
             if event.r#type() == event::Type::Subscribed
                 && let Some(subscribed) = subscribed.take()
             {
                 subscribed.send_modify(|count| *count += 1);
             }
-            if decodes && seen.recording.load(Ordering::Relaxed) {
-                note(&seen, &event, now);
+            if decodes && statistics.recording.load(Ordering::Relaxed) {
+                record_lag(&statistics, &event, now);
             }
         }
     }
 }
 
-fn note(seen: &WatcherStatistics, event: &Event, now: Duration) {
+fn record_lag(statistics: &WatcherStatistics, event: &Event, now: Duration) {
     let Some(updated) = &event.task_updated else { return };
-    seen.updates.fetch_add(1, Ordering::Relaxed);
+    statistics.updates.fetch_add(1, Ordering::Relaxed);
     let state = updated.status.state();
     if !matches!(state, TaskState::TaskStarting | TaskState::TaskFinished) {
         return;
     }
-    let Some(made) = updated.status.timestamp else { return };
-    let lag = (now.as_secs_f64() - made).max(0.0);
-    lock(&seen.lags).push((lag * 1e6) as u64);
+    let Some(created_at) = updated.status.timestamp else { return };
+    let lag = (now.as_secs_f64() - created_at).max(0.0);
+    lock(&statistics.lags).push((lag * 1e6) as u64);
 }
 
 /// An incremental decoder for RecordIO in a chunked body.
@@ -190,10 +198,10 @@ struct Records {
 }
 
 impl Records {
-    fn take(&mut self, piece: &[u8]) -> Result<Vec<Vec<u8>>> {
-        self.chunks.take(piece, &mut self.content)?;
-        let (mut records, mut at) = (Vec::new(), 0);
-        while let Some(rest) = self.content.get(at..)
+    fn decode(&mut self, piece: &[u8]) -> Result<Vec<Vec<u8>>> {
+        self.chunks.decode(piece, &mut self.content)?;
+        let (mut records, mut offset) = (Vec::new(), 0);
+        while let Some(rest) = self.content.get(offset..)
             && let Some(end) = rest.iter().position(|byte| *byte == b'\n')
         {
             let length = std::str::from_utf8(&rest[..end])
@@ -202,9 +210,9 @@ impl Records {
                 length.parse().with_context(|| format!("invalid record length `{length}`"))?;
             let Some(record) = rest.get(end + 1..end + 1 + length) else { break };
             records.push(record.to_vec());
-            at += end + 1 + length;
+            offset += end + 1 + length;
         }
-        self.content.drain(..at);
+        self.content.drain(..offset);
         Ok(records)
     }
 }
@@ -221,13 +229,13 @@ mod tests {
     #[test]
     fn decodes_records_at_any_split() {
         let wire = b"7\r\n5\nhello\r\n6\r\n3\nbye2\r\n4\r\n\nok0\r\n";
-        for cut in 1..wire.len() {
+        for split_size in 1..wire.len() {
             let mut records = Records::default();
             let mut found = Vec::new();
-            for piece in wire.chunks(cut) {
-                found.extend(records.take(piece).unwrap());
+            for piece in wire.chunks(split_size) {
+                found.extend(records.decode(piece).unwrap());
             }
-            assert_eq!(found, [b"hello".to_vec(), b"bye".to_vec(), b"ok".to_vec()], "{cut}");
+            assert_eq!(found, [b"hello".to_vec(), b"bye".to_vec(), b"ok".to_vec()], "{split_size}");
         }
     }
 }

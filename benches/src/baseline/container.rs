@@ -70,8 +70,8 @@ impl MinimalContainer {
         self.count += 1;
         let name = self.count.to_string();
         let groups = Vec::from_iter(self.parents.iter().map(|parent| parent.join(&name)));
-        let (go, gate) = pipe()?;
-        let (say, said) = pipe()?;
+        let (start_writer, start_reader) = pipe()?;
+        let (error_writer, error_reader) = pipe()?;
 
         let begin = Instant::now();
         for group in &groups {
@@ -84,10 +84,10 @@ impl MinimalContainer {
             }
         }
         let root = self.root.path();
-        let child = || match contain(root, &gate) {
+        let child = || match enter_container(root, &start_reader) {
             Ok(never) => match never {},
             Err(step) => {
-                let _ = write(&say, step.as_bytes());
+                let _ = write(&error_writer, step.as_bytes());
                 1
             }
         };
@@ -95,29 +95,29 @@ impl MinimalContainer {
             | CloneFlags::CLONE_NEWNS
             | CloneFlags::CLONE_NEWIPC
             | CloneFlags::CLONE_NEWUTS;
-        let pid = fork(Parent::This, namespaces, KeptFds::all(), child)
+        let pid = fork(Parent::Caller, namespaces, KeptFds::all(), child)
             .context("cannot fork the container process")?;
         for group in &groups {
             write_existing(&group.join("cgroup.procs"), &pid.to_string()).with_context(|| {
                 format!("cannot move the child into the cgroup {}", group.display())
             })?;
         }
-        write(&go, b"x").context("cannot signal the child to continue")?;
-        drop(say);
+        write(&start_writer, b"x").context("cannot signal the child to continue")?;
+        drop(error_writer);
         // Read the error pipe until the child's end closes: on exec, or when the child exits after reporting an error.
-        let mut word = String::new();
-        fs::File::from(said)
-            .read_to_string(&mut word)
+        let mut message = String::new();
+        fs::File::from(error_reader)
+            .read_to_string(&mut message)
             .context("cannot read from the child's error pipe")?;
         let exec = begin.elapsed();
         let status = waitpid(Pid::from_raw(pid), None).context("cannot wait for the child")?;
         for group in &groups {
             fs::remove_dir(group).with_context(|| format!("cannot remove {}", group.display()))?;
         }
-        let life = begin.elapsed();
+        let lifetime = begin.elapsed();
         match status {
-            WaitStatus::Exited(_, 0) => Ok(Round { exec, life }),
-            status => bail!("the hand-written container failed: {word} ({status:?})"),
+            WaitStatus::Exited(_, 0) => Ok(Round { exec, lifetime }),
+            status => bail!("the hand-written container failed: {message} ({status:?})"),
         }
     }
 }
@@ -131,23 +131,26 @@ impl Drop for MinimalContainer {
 }
 
 /// Runs in the child between fork and exec. The error names the step that failed.
-fn contain(root: &Path, gate: &OwnedFd) -> Result<std::convert::Infallible, String> {
-    let at = |step: &'static str| move |errno: nix::Error| format!("{step}: {errno}");
+fn enter_container(
+    root: &Path,
+    start_reader: &OwnedFd,
+) -> Result<std::convert::Infallible, String> {
+    let step_error = |step: &'static str| move |errno: nix::Error| format!("{step}: {errno}");
     let none = None::<&str>;
-    read(gate.as_fd(), &mut [0]).map_err(at("wait"))?;
-    unshare(CloneFlags::CLONE_NEWCGROUP).map_err(at("cgroup namespace"))?;
+    read(start_reader.as_fd(), &mut [0]).map_err(step_error("wait"))?;
+    unshare(CloneFlags::CLONE_NEWCGROUP).map_err(step_error("cgroup namespace"))?;
     let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
-    mount(none, "/", none, private, none).map_err(at("private mounts"))?;
-    mount(Some("/"), root, none, MsFlags::MS_BIND, none).map_err(at("bind"))?;
-    chdir(root).map_err(at("chdir"))?;
-    pivot_root(".", ".").map_err(at("pivot_root"))?;
-    umount2(".", MntFlags::MNT_DETACH).map_err(at("umount"))?;
-    chdir("/").map_err(at("chdir"))?;
+    mount(none, "/", none, private, none).map_err(step_error("private mounts"))?;
+    mount(Some("/"), root, none, MsFlags::MS_BIND, none).map_err(step_error("bind"))?;
+    chdir(root).map_err(step_error("chdir"))?;
+    pivot_root(".", ".").map_err(step_error("pivot_root"))?;
+    umount2(".", MntFlags::MNT_DETACH).map_err(step_error("umount"))?;
+    chdir("/").map_err(step_error("chdir"))?;
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    mount(Some("proc"), "/proc", Some("proc"), flags, none).map_err(at("proc"))?;
-    sethostname("baseline").map_err(at("hostname"))?;
+    mount(Some("proc"), "/proc", Some("proc"), flags, none).map_err(step_error("proc"))?;
+    sethostname("baseline").map_err(step_error("hostname"))?;
     let program = std::ffi::CString::new(PROGRAM).map_err(|error| error.to_string())?;
-    execve(&program, &[&program], &[] as &[&std::ffi::CStr]).map_err(at("exec"))
+    execve(&program, &[&program], &[] as &[&std::ffi::CStr]).map_err(step_error("exec"))
 }
 
 /// Returns the write end and the read end of a new pipe.

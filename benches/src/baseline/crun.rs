@@ -30,7 +30,7 @@ done
 pub struct Crun {
     child: Child,
     commands: Option<ChildStdin>,
-    answers: BufReader<ChildStdout>,
+    replies: BufReader<ChildStdout>,
     _bundle: TempDir,
 }
 
@@ -53,9 +53,9 @@ impl Crun {
         command.args(["--mount", "sh", "-c", SCRIPT, "sh"]).arg(bundle.path());
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().context("cannot start a shell for crun")?;
-        let answers = child.stdout.take().context("the shell that runs crun has no stdout pipe")?;
+        let replies = child.stdout.take().context("the shell that runs crun has no stdout pipe")?;
         let commands = child.stdin.take();
-        Ok(Crun { child, commands, answers: BufReader::new(answers), _bundle: bundle })
+        Ok(Crun { child, commands, replies: BufReader::new(replies), _bundle: bundle })
     }
 
     /// Runs `count` containers sequentially and returns the total time.
@@ -67,7 +67,7 @@ impl Crun {
         let begin = Instant::now();
         writeln!(commands, "{count}").context("cannot write to the shell that runs crun")?;
         let mut line = String::new();
-        self.answers.read_line(&mut line).context("cannot read from the shell that runs crun")?;
+        self.replies.read_line(&mut line).context("cannot read from the shell that runs crun")?;
         let time = begin.elapsed();
         ensure!(
             line.trim() == count.to_string(),

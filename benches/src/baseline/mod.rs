@@ -29,14 +29,14 @@ pub struct Round {
     /// Time until the program was executed.
     pub exec: Duration,
     /// Time until the program had exited and was cleaned up.
-    pub life: Duration,
+    pub lifetime: Duration,
 }
 
 /// A child process that runs a baseline: a minimal implementation of a launch.
 pub struct BaselineProcess {
     child: Child,
     commands: Option<ChildStdin>,
-    answers: BufReader<ChildStdout>,
+    replies: BufReader<ChildStdout>,
 }
 
 impl BaselineProcess {
@@ -45,14 +45,15 @@ impl BaselineProcess {
     /// # Errors
     /// When the process cannot be started.
     pub fn start(name: &str) -> Result<BaselineProcess> {
-        let own = std::env::current_exe().context("cannot find the path of this executable")?;
-        let mut command = Command::new(own);
+        let executable =
+            std::env::current_exe().context("cannot find the path of this executable")?;
+        let mut command = Command::new(executable);
         command.args(["baseline", name]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child =
             command.spawn().with_context(|| format!("cannot start the baseline `{name}`"))?;
-        let answers = child.stdout.take().context("the baseline's stdout is not piped")?;
+        let replies = child.stdout.take().context("the baseline's stdout is not piped")?;
         let commands = child.stdin.take();
-        Ok(BaselineProcess { child, commands, answers: BufReader::new(answers) })
+        Ok(BaselineProcess { child, commands, replies: BufReader::new(replies) })
     }
 
     /// Runs the baseline `count` times in sequence, and returns the timings of each round.
@@ -62,17 +63,17 @@ impl BaselineProcess {
     pub fn rounds(&mut self, count: usize) -> Result<Vec<Round>> {
         let commands = self.commands.as_mut().context("the baseline's stdin is not piped")?;
         writeln!(commands, "{count}").context("cannot write to the baseline")?;
-        (0..count).map(|_| self.answer()).collect()
+        (0..count).map(|_| self.read_round()).collect()
     }
 
-    fn answer(&mut self) -> Result<Round> {
+    fn read_round(&mut self) -> Result<Round> {
         let mut line = String::new();
-        self.answers.read_line(&mut line).context("cannot read from the baseline")?;
+        self.replies.read_line(&mut line).context("cannot read from the baseline")?;
         let mut numbers = line.split_whitespace().map(str::parse);
-        let (Some(Ok(exec)), Some(Ok(life))) = (numbers.next(), numbers.next()) else {
+        let (Some(Ok(exec)), Some(Ok(lifetime))) = (numbers.next(), numbers.next()) else {
             bail!("the baseline failed with output {line:?}");
         };
-        Ok(Round { exec: Duration::from_nanos(exec), life: Duration::from_nanos(life) })
+        Ok(Round { exec: Duration::from_nanos(exec), lifetime: Duration::from_nanos(lifetime) })
     }
 }
 
@@ -103,11 +104,11 @@ pub fn serve(name: &str) -> Result<()> {
 
 fn serve_rounds(round: &mut dyn FnMut() -> Result<Round>) -> Result<()> {
     let mut output = std::io::stdout().lock();
-    for order in std::io::stdin().lock().lines() {
-        let count: usize = order.context("cannot read from stdin")?.trim().parse()?;
+    for line in std::io::stdin().lock().lines() {
+        let count: usize = line.context("cannot read from stdin")?.trim().parse()?;
         for _ in 0..count {
-            let Round { exec, life } = round()?;
-            writeln!(output, "{} {}", exec.as_nanos(), life.as_nanos())?;
+            let Round { exec, lifetime } = round()?;
+            writeln!(output, "{} {}", exec.as_nanos(), lifetime.as_nanos())?;
             output.flush()?;
         }
     }

@@ -17,7 +17,7 @@ pub(super) fn round() -> Result<Round> {
     let mut child = command.spawn().context("cannot start the child process")?;
     let exec = begin.elapsed();
     let status = child.wait().context("cannot wait for a child")?;
-    let life = begin.elapsed();
+    let lifetime = begin.elapsed();
     ensure!(status.success(), "{PROGRAM} ended with {status}");
-    Ok(Round { exec, life })
+    Ok(Round { exec, lifetime })
 }

@@ -42,7 +42,7 @@ impl Fixture {
     }
 
     /// Returns the directory of the pinned eBPF maps and links.
-    pub fn layout(&self) -> Result<PathBuf> {
+    pub fn pin_directory(&self) -> Result<PathBuf> {
         let mut entries = fs::read_dir(self.pins()).context("no eBPF objects are pinned")?;
         Ok(entries.next().context("no eBPF objects are pinned")??.path())
     }
@@ -52,7 +52,7 @@ impl Fixture {
     }
 
     /// Creates the cgroups of `count` more tasks.
-    pub fn crowd(&self, count: usize) -> Result<Vec<PathBuf>> {
+    pub fn create_cgroups(&self, count: usize) -> Result<Vec<PathBuf>> {
         let make = |number| {
             let path = self.root.join(format!("crowd{number}"));
             fs::create_dir(&path).with_context(|| format!("cannot create {path:?}"))?;

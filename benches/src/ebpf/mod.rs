@@ -45,16 +45,16 @@ fn packets(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)
     let mut work = WorkloadProcess::start("datagrams", &fixture.task)?;
     let (mut without, mut with) = (Vec::new(), Vec::new());
     for _ in 0..sizes.batches {
-        without.push(work.nanoseconds(EVENTS)?);
+        without.push(work.cpu_ns_per_event(EVENTS)?);
         let accounting = open(fixture, false)?;
-        with.push(work.nanoseconds(EVENTS)?);
+        with.push(work.cpu_ns_per_event(EVENTS)?);
         accounting.discard()?;
     }
     // Divide by two to get the cost per packet: the eBPF programs see each datagram when it is sent and again when it
     // is received.
     let costs =
         Vec::from_iter(with.iter().zip(&without).map(|(with, without)| (with - without) / 2.0));
-    let said = by_kernel(fixture, &mut work, false, &["egress", "ingress"])?;
+    let kernel_times = kernel_run_times(fixture, &mut work, false, &["egress", "ingress"])?;
     let spread = spread(&costs);
     report(Measurement {
         name: "ebpf/packet",
@@ -65,7 +65,7 @@ fn packets(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)
         conditions,
         note: format!(
             "CPU time that eBPF accounting adds to sending or to receiving a packet, median of {} rounds, range \
-             {spread} ns; {said}",
+             {spread} ns; {kernel_times}",
             costs.len()
         ),
     });
@@ -80,15 +80,15 @@ fn switches(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
         let mut work = WorkloadProcess::start("switches", &fixture.task)?;
         let (mut without, mut with) = (Vec::new(), Vec::new());
         for _ in 0..sizes.batches {
-            without.push(work.nanoseconds(EVENTS)?);
+            without.push(work.cpu_ns_per_event(EVENTS)?);
             let accounting = open(fixture, delays)?;
-            with.push(work.nanoseconds(EVENTS)?);
+            with.push(work.cpu_ns_per_event(EVENTS)?);
             accounting.discard()?;
         }
         // A round trip is two context switches.
         let costs =
             Vec::from_iter(with.iter().zip(&without).map(|(with, without)| (with - without) / 2.0));
-        let said = by_kernel(fixture, &mut work, delays, &["sched_switch"])?;
+        let kernel_times = kernel_run_times(fixture, &mut work, delays, &["sched_switch"])?;
         let spread = spread(&costs);
         report(Measurement {
             name,
@@ -100,7 +100,7 @@ fn switches(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
             note: format!(
                 "CPU time that eBPF accounting adds per context switch, median of {} rounds, range {spread} ns; a \
                  round trip between two threads (two switches) takes {:.0} ns without accounting and {:.0} ns with \
-                 it; {said}",
+                 it; {kernel_times}",
                 costs.len(),
                 median(&without),
                 median(&with)
@@ -116,22 +116,22 @@ fn requests(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
     let conditions = Conditions::now()?;
     let mut work = WorkloadProcess::start("requests", &fixture.task)?;
     // Warm up the caches.
-    work.nanoseconds(REQUESTS)?;
+    work.cpu_ns_per_event(REQUESTS)?;
     let (mut without, mut with) = (Vec::new(), Vec::new());
     for round in 0..sizes.batches * 2 {
         // Alternate which run goes first, with or without eBPF, so that changing machine load affects both alike.
         let measure = |work: &mut WorkloadProcess, with: &mut Vec<f64>| -> Result<()> {
             let accounting = open(fixture, true)?;
-            with.push(work.nanoseconds(REQUESTS)?);
+            with.push(work.cpu_ns_per_event(REQUESTS)?);
             accounting.discard()?;
             Ok(())
         };
         if round % 2 == 0 {
-            without.push(work.nanoseconds(REQUESTS)?);
+            without.push(work.cpu_ns_per_event(REQUESTS)?);
             measure(&mut work, &mut with)?;
         } else {
             measure(&mut work, &mut with)?;
-            without.push(work.nanoseconds(REQUESTS)?);
+            without.push(work.cpu_ns_per_event(REQUESTS)?);
         }
     }
     let shares = Vec::from_iter(
@@ -162,14 +162,15 @@ fn requests(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
 /// comparable data. The reported value is elapsed time, but the comparison with the baseline uses CPU time.
 fn snapshot(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let conditions = Conditions::now()?;
-    let groups = fixture.crowd(sizes.crowd)?;
+    let groups = fixture.create_cgroups(sizes.crowd)?;
     let accounting = open(fixture, false)?;
     for group in &groups {
         accounting.admit(TaskId::of(group)?, &Grant::default())?;
     }
-    let (mut ours, mut theirs, mut times) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut snapshot_cpu_ms, mut baseline_cpu_ms, mut times) =
+        (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..sizes.batches {
-        let (begin, before) = (Instant::now(), own_nanoseconds()?);
+        let (begin, before) = (Instant::now(), process_cpu_ns()?);
         // Repeat the snapshot and take the average, because one snapshot is too short for the CPU clock's resolution.
         for _ in 0..REPEATS {
             let all = accounting.snapshot()?;
@@ -178,16 +179,16 @@ fn snapshot(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
                 "the eBPF counter snapshot has fewer tasks than were registered"
             );
         }
-        ours.push((own_nanoseconds()? - before) / REPEATS as f64 / 1e6);
+        snapshot_cpu_ms.push((process_cpu_ns()? - before) / REPEATS as f64 / 1e6);
         times.push(begin.elapsed().as_secs_f64() * 1e3 / REPEATS as f64);
-        let before = own_nanoseconds()?;
+        let before = process_cpu_ns()?;
         for group in &groups {
             read_files(group)?;
         }
-        theirs.push((own_nanoseconds()? - before) / 1e6);
+        baseline_cpu_ms.push((process_cpu_ns()? - before) / 1e6);
     }
     accounting.discard()?;
-    let baseline = Baseline::paired(&ours, &theirs);
+    let baseline = Baseline::paired(&snapshot_cpu_ms, &baseline_cpu_ms);
     report(Measurement {
         name: "ebpf/snapshot",
         value: median(&times),
@@ -228,7 +229,7 @@ fn open(fixture: &Fixture, delays: bool) -> Result<Accounting> {
 
 /// Runs the workload, and returns a text with the mean run time of each eBPF program in `names`. The times come from
 /// the kernel's eBPF statistics, and include the overhead of collecting those statistics.
-fn by_kernel(
+fn kernel_run_times(
     fixture: &Fixture,
     work: &mut WorkloadProcess,
     delays: bool,
@@ -237,27 +238,27 @@ fn by_kernel(
     let accounting = open(fixture, delays)?;
     let statistics =
         bpf_run_time_statistics().context("cannot enable the kernel's eBPF run-time statistics")?;
-    work.nanoseconds(EVENTS)?;
+    work.cpu_ns_per_event(EVENTS)?;
     drop(statistics);
-    let mut said = Vec::new();
+    let mut entries = Vec::new();
     for name in names {
-        let path = fixture.layout()?.join(format!("link_{name}"));
+        let path = fixture.pin_directory()?.join(format!("link_{name}"));
         let link = bpf_open(&path).with_context(|| format!("cannot open {path:?}"))?;
         let id = LinkInfo::from_fd(std::os::fd::AsFd::as_fd(&link))?.prog_id;
         let program = ProgInfoIter::default().find(|program| program.id == id);
         let program = program.with_context(|| format!("the eBPF program {name} is not loaded"))?;
-        let each = program.run_time_ns as f64 / program.run_cnt.max(1) as f64;
-        said.push(format!("{name} {each:.0} ns"));
+        let mean_ns = program.run_time_ns as f64 / program.run_cnt.max(1) as f64;
+        entries.push(format!("{name} {mean_ns:.0} ns"));
     }
     accounting.discard()?;
     Ok(format!(
         "run time of each eBPF program according to the kernel's statistics: {}",
-        said.join(", ")
+        entries.join(", ")
     ))
 }
 
 /// Processor time of this process.
-fn own_nanoseconds() -> Result<f64> {
+fn process_cpu_ns() -> Result<f64> {
     let usage =
         getrusage(UsageWho::RUSAGE_SELF).context("cannot read the CPU time of this process")?;
     let microseconds =

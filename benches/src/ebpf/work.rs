@@ -10,14 +10,14 @@ use anyhow::{Context, Result, bail};
 use nix::sched::{CpuSet, sched_setaffinity};
 use nix::unistd::Pid;
 
-use super::own_nanoseconds;
+use super::process_cpu_ns;
 
 const PAYLOAD: [u8; 64] = [0; 64];
 
 pub struct WorkloadProcess {
     child: Child,
     commands: Option<ChildStdin>,
-    answers: BufReader<ChildStdout>,
+    replies: BufReader<ChildStdout>,
 }
 
 impl WorkloadProcess {
@@ -26,25 +26,29 @@ impl WorkloadProcess {
     /// # Errors
     /// When the process cannot be started.
     pub fn start(name: &str, cgroup: &Path) -> Result<WorkloadProcess> {
-        let own = std::env::current_exe().context("cannot find the path of this executable")?;
+        let executable =
+            std::env::current_exe().context("cannot find the path of this executable")?;
         let mut shell = Command::new("sh");
-        shell.args(["-c", "echo $$ > \"$0/cgroup.procs\" && exec \"$@\""]).arg(cgroup).arg(own);
+        shell
+            .args(["-c", "echo $$ > \"$0/cgroup.procs\" && exec \"$@\""])
+            .arg(cgroup)
+            .arg(executable);
         shell.args(["ebpf-work", name]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = shell.spawn().with_context(|| format!("cannot start `{name}`"))?;
-        let answers = child.stdout.take().context("the workload has no stdout")?;
+        let replies = child.stdout.take().context("the workload has no stdout")?;
         let commands = child.stdin.take();
-        Ok(WorkloadProcess { child, commands, answers: BufReader::new(answers) })
+        Ok(WorkloadProcess { child, commands, replies: BufReader::new(replies) })
     }
 
     /// Runs `events` iterations of the workload and returns the CPU time per iteration, in nanoseconds.
     ///
     /// # Errors
     /// The workload failed.
-    pub fn nanoseconds(&mut self, events: u32) -> Result<f64> {
+    pub fn cpu_ns_per_event(&mut self, events: u32) -> Result<f64> {
         let commands = self.commands.as_mut().context("the workload has ended")?;
         writeln!(commands, "{events}").context("cannot write to the workload process")?;
         let mut line = String::new();
-        self.answers.read_line(&mut line).context("cannot read from the workload process")?;
+        self.replies.read_line(&mut line).context("cannot read from the workload process")?;
         line.trim().parse().with_context(|| format!("the workload failed with output {line:?}"))
     }
 }
@@ -74,11 +78,11 @@ pub fn serve(name: &str) -> Result<()> {
     };
     for line in std::io::stdin().lock().lines() {
         let count: u32 = line?.trim().parse().context("invalid event count")?;
-        let before = own_nanoseconds()?;
+        let before = process_cpu_ns()?;
         for _ in 0..count {
             event()?;
         }
-        println!("{}", (own_nanoseconds()? - before) / f64::from(count));
+        println!("{}", (process_cpu_ns()? - before) / f64::from(count));
         std::io::stdout().flush()?;
     }
     Ok(())
@@ -86,12 +90,12 @@ pub fn serve(name: &str) -> Result<()> {
 
 /// Returns a workload function. Each call sends and receives one UDP datagram over loopback.
 fn datagrams() -> Result<Box<dyn FnMut() -> Result<()>>> {
-    let (here, there) = (UdpSocket::bind("127.0.0.1:0")?, UdpSocket::bind("127.0.0.1:0")?);
-    here.connect(there.local_addr()?)?;
+    let (sender, receiver) = (UdpSocket::bind("127.0.0.1:0")?, UdpSocket::bind("127.0.0.1:0")?);
+    sender.connect(receiver.local_addr()?)?;
     let mut buffer = [0; PAYLOAD.len()];
     Ok(Box::new(move || {
-        here.send(&PAYLOAD)?;
-        there.recv(&mut buffer)?;
+        sender.send(&PAYLOAD)?;
+        receiver.recv(&mut buffer)?;
         Ok(())
     }))
 }
@@ -99,22 +103,22 @@ fn datagrams() -> Result<Box<dyn FnMut() -> Result<()>>> {
 /// Returns a workload function. Each call sends a byte to another thread on the same CPU and waits for the reply, which
 /// takes two context switches.
 fn switches() -> Result<Box<dyn FnMut() -> Result<()>>> {
-    let (mut here, mut there) = UnixStream::pair()?;
+    let (mut client, mut server) = UnixStream::pair()?;
     std::thread::spawn(move || {
         let mut byte = [0; 1];
-        while there.read_exact(&mut byte).and_then(|()| there.write_all(&byte)).is_ok() {}
+        while server.read_exact(&mut byte).and_then(|()| server.write_all(&byte)).is_ok() {}
     });
     let mut byte = [0; 1];
     Ok(Box::new(move || {
-        here.write_all(&byte)?;
-        here.read_exact(&mut byte)?;
+        client.write_all(&byte)?;
+        client.read_exact(&mut byte)?;
         Ok(())
     }))
 }
 
 /// Size of a request and of its response, in bytes.
-const REQUEST: usize = 512;
-const ANSWER: usize = 4096;
+const REQUEST_BYTES: usize = 512;
+const RESPONSE_BYTES: usize = 4096;
 /// Number of values to sort per request, which takes about 100 us.
 const NUMBERS: usize = 4096;
 /// Every `WRITE_EACH`th request writes to a file; every `SPAWN_EACH`th starts a process.
@@ -130,19 +134,19 @@ fn requests() -> Result<Box<dyn FnMut() -> Result<()>>> {
     for end in [&client, &server] {
         end.set_nodelay(true)?;
     }
-    std::thread::spawn(move || answer(server));
-    let mut answer = [0; ANSWER];
+    std::thread::spawn(move || serve_requests(server));
+    let mut response = [0; RESPONSE_BYTES];
     Ok(Box::new(move || {
-        client.write_all(&[0; REQUEST])?;
-        client.read_exact(&mut answer)?;
+        client.write_all(&[0; REQUEST_BYTES])?;
+        client.read_exact(&mut response)?;
         Ok(())
     }))
 }
 
 /// Serves requests until the client disconnects.
-fn answer(mut server: TcpStream) -> Result<()> {
+fn serve_requests(mut server: TcpStream) -> Result<()> {
     let mut file = tempfile::tempfile().context("cannot create a temporary file")?;
-    let mut request = [0; REQUEST];
+    let mut request = [0; REQUEST_BYTES];
     let mut state = 1u64;
     for number in 1.. {
         server.read_exact(&mut request)?;
@@ -155,7 +159,7 @@ fn answer(mut server: TcpStream) -> Result<()> {
             state >> 33
         }));
         numbers.sort_unstable();
-        let mut reply = [0; ANSWER];
+        let mut reply = [0; RESPONSE_BYTES];
         for (byte, number) in reply.iter_mut().zip(&numbers) {
             *byte = number.to_le_bytes()[0];
         }

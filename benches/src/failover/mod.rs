@@ -39,12 +39,12 @@ const QUICK: Size = Size { agents: 1_000, tasks_per_agent: 10, frameworks: 5, ki
 /// Timeout for an election, and for all agents to reregister.
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// Timeout after which a call is retried, because it may have been redirected to a hung leader.
-const CALL: Duration = Duration::from_millis(300);
+const CALL_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// # Errors
 /// Masters or agents cannot be started, or no new leader is elected.
-pub fn run(all: &launch::Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
-    let size = if all.quick { &QUICK } else { &FULL };
+pub fn run(sizes: &launch::Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    let size = if sizes.quick { &QUICK } else { &FULL };
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let measured = runtime.context("cannot start the async runtime")?.block_on(measure(size));
     measured.context("bench `failover` failed")?.into_iter().for_each(report);
@@ -69,13 +69,13 @@ struct Fixture {
 }
 
 /// Recovery times, measured from the moment the leader was killed.
-struct Gap {
+struct RecoveryTimes {
     /// Time from the leader's failure until the first write succeeded.
     commit: Duration,
     /// Time until a framework that was subscribed before the failure received an offer from the new leader.
     offer: Duration,
     /// Time until all agents had reregistered.
-    whole: Duration,
+    reregistration: Duration,
 }
 
 impl Fixture {
@@ -92,13 +92,13 @@ impl Fixture {
         // Reserve resources on each agent for the probe, the framework that times its first offer after a failover. The
         // probe launches no tasks, so even a full cluster has something to offer it.
         let resources = format!("cpus:{tasks};mem:{tasks};cpus({ROLE}):1;mem({ROLE}):32");
-        let crowd = SimulatorOptions {
+        let options = SimulatorOptions {
             agents,
             resources: &resources,
             niceness: 19,
             ..SimulatorOptions::default()
         };
-        let simulators = Simulators::start(&list, &crowd, directory.path())?;
+        let simulators = Simulators::start(&list, &options, directory.path())?;
         tenants.fill(agents as usize, tasks as usize).await?;
         let probe = Probe::subscribe(&list).await?;
         let (_simulators, _tenants) = (simulators, tenants);
@@ -112,7 +112,7 @@ impl Fixture {
 
     async fn measure(&mut self, size: &Size) -> Result<Vec<Measurement>> {
         self.probe.offered_since(Instant::now() - TIMEOUT).await?;
-        self.settled()?;
+        self.wait_until_settled()?;
         let conditions = Conditions::now()?;
         eprintln!("  {} leaders killed", size.kills);
         let mut killed = Vec::new();
@@ -124,9 +124,10 @@ impl Fixture {
         for _ in 0..size.stops {
             stopped.push(self.stop().await?);
         }
-        let times = |of: fn(&Gap) -> Duration| Times::from_iter(killed.iter().map(of));
-        let (commit, offer, whole) =
-            (times(|gap| gap.commit), times(|gap| gap.offer), times(|gap| gap.whole));
+        let times =
+            |select: fn(&RecoveryTimes) -> Duration| Times::from_iter(killed.iter().map(select));
+        let (commit, offer, reregistration) =
+            (times(|gap| gap.commit), times(|gap| gap.offer), times(|gap| gap.reregistration));
         let state =
             format!("{} agents and {} tasks", size.agents, size.agents * size.tasks_per_agent);
         let row = |name, value, unit, goal, note: String| Measurement {
@@ -153,10 +154,10 @@ impl Fixture {
                 "a previously connected framework receives an offer",
             ),
         ];
-        for (median, tail, times, what) in pairs {
+        for (median, tail, times, event) in pairs {
             let count = times.len();
             let note = format!(
-                "median of {count} failovers: time from kill -9 of the leader until {what}; {state}"
+                "median of {count} failovers: time from kill -9 of the leader until {event}; {state}"
             );
             rows.push(row(median, times.quantile_ms(0.5), "ms", Some(Goal::AtMost(50.0)), note));
             let note = format!(
@@ -165,7 +166,7 @@ impl Fixture {
             );
             rows.push(row(tail, times.quantile_ms(0.99), "ms", Some(Goal::AtMost(250.0)), note));
         }
-        let seconds = whole.quantile_ms(0.5) / 1e3;
+        let seconds = reregistration.quantile_ms(0.5) / 1e3;
         rows.push(row(
             "failover/agents",
             f64::from(size.agents) / seconds,
@@ -190,7 +191,7 @@ impl Fixture {
         Ok(rows)
     }
 
-    async fn kill(&mut self) -> Result<Gap> {
+    async fn kill(&mut self) -> Result<RecoveryTimes> {
         let leader = self.masters.leader()?;
         let failed_at = Instant::now();
         let writing = self.write(leader);
@@ -200,11 +201,11 @@ impl Fixture {
             .context("the task that writes to the masters panicked or was cancelled")??
             .duration_since(failed_at);
         let offer = self.probe.offered_since(failed_at).await?.duration_since(failed_at);
-        self.all_agents()?;
-        let whole = failed_at.elapsed();
+        self.wait_for_all_agents()?;
+        let reregistration = failed_at.elapsed();
         self.masters.start_founder(leader)?;
-        self.settled()?;
-        Ok(Gap { commit, offer, whole })
+        self.wait_until_settled()?;
+        Ok(RecoveryTimes { commit, offer, reregistration })
     }
 
     async fn stop(&mut self) -> Result<Duration> {
@@ -219,8 +220,8 @@ impl Fixture {
         // what happens when a frozen leader resumes.
         self.masters.end(leader, Signal::SIGKILL)?;
         self.masters.start_founder(leader)?;
-        self.all_agents()?;
-        self.settled()?;
+        self.wait_for_all_agents()?;
+        self.wait_until_settled()?;
         Ok(written?.duration_since(failed_at))
     }
 
@@ -231,13 +232,13 @@ impl Fixture {
         let weight = f64::from(self.writes) + 0.5;
         let others = [1, 2].map(|next| self.masters.address((dead + next) % 3).to_owned());
         tokio::spawn(async move {
-            let end = Instant::now() + TIMEOUT;
+            let deadline = Instant::now() + TIMEOUT;
             for address in others.iter().cycle() {
-                let written = tokio::time::timeout(CALL, write(address, weight)).await;
+                let written = tokio::time::timeout(CALL_TIMEOUT, write(address, weight)).await;
                 if matches!(written, Ok(Ok(()))) {
                     return Ok(Instant::now());
                 }
-                if Instant::now() > end {
+                if Instant::now() > deadline {
                     bail!("nothing was committed for {} s: {written:?}", TIMEOUT.as_secs());
                 }
             }
@@ -246,19 +247,20 @@ impl Fixture {
     }
 
     /// Waits until all agents are active on the leader.
-    fn all_agents(&mut self) -> Result<()> {
-        self.leader_has("master/slaves_active", f64::from(self.agents))
+    fn wait_for_all_agents(&mut self) -> Result<()> {
+        self.wait_for_leader_metric("master/slaves_active", f64::from(self.agents))
     }
 
-    fn leader_has(&mut self, metric: &str, value: f64) -> Result<()> {
-        let end = Instant::now() + TIMEOUT;
-        while Instant::now() < end {
-            let has = self.masters.wait("the leader's metric to reach its target", |masters| {
-                let leads = |index: &usize| masters.metric(*index, "master/elected") == Some(1.0);
-                let leader = (0..3).find(leads)?;
+    fn wait_for_leader_metric(&mut self, metric: &str, value: f64) -> Result<()> {
+        let deadline = Instant::now() + TIMEOUT;
+        while Instant::now() < deadline {
+            let reached = self.masters.wait("the leader's metric to reach its target", |masters| {
+                let is_leader =
+                    |index: &usize| masters.metric(*index, "master/elected") == Some(1.0);
+                let leader = (0..3).find(is_leader)?;
                 (masters.metric(leader, metric) == Some(value)).then_some(())
             });
-            if has.is_ok() {
+            if reached.is_ok() {
                 return Ok(());
             }
         }
@@ -266,11 +268,12 @@ impl Fixture {
     }
 
     /// Waits until the leader reports all tasks as running, and all masters have recovered the log.
-    fn settled(&mut self) -> Result<()> {
-        self.leader_has("master/tasks_running", f64::from(self.tasks))?;
+    fn wait_until_settled(&mut self) -> Result<()> {
+        self.wait_for_leader_metric("master/tasks_running", f64::from(self.tasks))?;
         self.masters.wait("all masters to recover the log", |masters| {
-            let has_all = |index| masters.metric(index, "registrar/log/recovered") == Some(1.0);
-            (0..3).all(has_all).then_some(())
+            let is_recovered =
+                |index| masters.metric(index, "registrar/log/recovered") == Some(1.0);
+            (0..3).all(is_recovered).then_some(())
         })
     }
 }

@@ -14,11 +14,11 @@ const TIMEOUT: Duration = Duration::from_secs(1200);
 
 /// Maximum number of tasks per framework that are launched but not yet running. With more, status updates would arrive
 /// faster than the framework handles them.
-const STARTING: usize = 500;
+const STARTING_MAX: usize = 500;
 
 pub struct Tenants {
     subscribed: Vec<(Calls, Events)>,
-    living: JoinSet<Result<()>>,
+    running_frameworks: JoinSet<Result<()>>,
 }
 
 impl Tenants {
@@ -30,7 +30,7 @@ impl Tenants {
             let scheduler = Scheduler::new(masters, framework).event_queue(65_536);
             subscribed.push(scheduler.start().await.context("cannot subscribe the framework")?);
         }
-        Ok(Tenants { subscribed, living: JoinSet::new() })
+        Ok(Tenants { subscribed, running_frameworks: JoinSet::new() })
     }
 
     /// Launches `tasks` tasks on each of `agents` agents, and waits until all are running.
@@ -38,13 +38,20 @@ impl Tenants {
         let (count, mut running) = watch::channel(0);
         let wanted = agents * tasks;
         for (number, (calls, events)) in self.subscribed.drain(..).enumerate() {
-            self.living.spawn(live(number, calls, events, tasks, count.clone()));
+            self.running_frameworks.spawn(run_framework(
+                number,
+                calls,
+                events,
+                tasks,
+                count.clone(),
+            ));
         }
-        let all = tokio::time::timeout(TIMEOUT, running.wait_for(|running| *running >= wanted));
-        let ended = async { self.living.join_next().await };
+        let all_running =
+            tokio::time::timeout(TIMEOUT, running.wait_for(|running| *running >= wanted));
+        let ended = async { self.running_frameworks.join_next().await };
         tokio::select! {
-            all = all => {
-                all.context("timed out waiting for all tasks to start")?
+            result = all_running => {
+                result.context("timed out waiting for all tasks to start")?
                     .context("the frameworks that fill the cluster have stopped")?;
                 Ok(())
             }
@@ -54,7 +61,7 @@ impl Tenants {
 }
 
 /// Runs one framework, which fills each offered agent with tasks.
-async fn live(
+async fn run_framework(
     number: usize,
     calls: Calls,
     mut events: Events,
@@ -76,7 +83,7 @@ async fn live(
             }
             _ => {}
         }
-        while starting.len() < STARTING
+        while starting.len() < STARTING_MAX
             && let Some(offer) = offers.pop_front()
         {
             let mut capacity = OfferCapacity::of(&offer);
@@ -84,11 +91,12 @@ async fn live(
                 let task = Task::command(format!("{number}.{n}"), "tenant");
                 task.cpus(1.0).mem(1.0).shell("sleep infinity")
             };
-            let placed = (launched..launched + tasks).map_while(|n| capacity.fit(&task(n)));
-            let placed = Vec::from_iter(placed);
-            starting.extend((launched..launched + placed.len()).map(|n| format!("{number}.{n}")));
-            launched += placed.len();
-            calls.launch(&offer, placed).await?;
+            let task_infos = (launched..launched + tasks).map_while(|n| capacity.fit(&task(n)));
+            let task_infos = Vec::from_iter(task_infos);
+            starting
+                .extend((launched..launched + task_infos.len()).map(|n| format!("{number}.{n}")));
+            launched += task_infos.len();
+            calls.launch(&offer, task_infos).await?;
         }
     }
 }

@@ -46,9 +46,9 @@ fn collect(directory: &Path, files: &mut Vec<(PathBuf, u64)>) {
     entries.sort_by_key(fs::DirEntry::file_name);
     for entry in entries {
         match entry.metadata() {
-            Ok(found) if found.is_dir() => collect(&entry.path(), files),
-            Ok(found) if found.is_file() && found.len() <= FILE_BYTES_MAX => {
-                files.push((entry.path(), found.len()))
+            Ok(metadata) if metadata.is_dir() => collect(&entry.path(), files),
+            Ok(metadata) if metadata.is_file() && metadata.len() <= FILE_BYTES_MAX => {
+                files.push((entry.path(), metadata.len()))
             }
             _ => {}
         }
@@ -56,11 +56,11 @@ fn collect(directory: &Path, files: &mut Vec<(PathBuf, u64)>) {
 }
 
 pub(super) fn run(command: &mut Command) -> Result<()> {
-    let ended = command.output().with_context(|| format!("cannot start {command:?}"))?;
+    let output = command.output().with_context(|| format!("cannot start {command:?}"))?;
     ensure!(
-        ended.status.success(),
+        output.status.success(),
         "{command:?} failed: {}",
-        String::from_utf8_lossy(&ended.stderr)
+        String::from_utf8_lossy(&output.stderr)
     );
     Ok(())
 }

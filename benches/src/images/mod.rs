@@ -29,7 +29,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let measured = runtime.context("cannot start the async runtime")?.block_on(async {
         let image = registry.push_busybox("busybox", "", &[])?;
         let mut driver = Driver::connect(cluster.address()).await?;
-        report(crowd(&mut driver, &registry, &image, sizes).await?);
+        report(concurrent_pulls(&mut driver, &registry, &image, sizes).await?);
         starts(&mut driver, &podman, &image, sizes).await?.into_iter().for_each(&mut *report);
         driver.teardown().await?;
         report(
@@ -42,7 +42,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
 }
 
 /// Launches many tasks at once, all with the same image that the agent has not cached, and counts the pulls.
-async fn crowd(
+async fn concurrent_pulls(
     driver: &mut Driver,
     registry: &Registry,
     image: &str,
@@ -83,7 +83,7 @@ async fn starts(
         let task = image.into_iter().fold(task, |task, name| task.image(Image::named(name)));
         let begin = Instant::now();
         let (_, started) = driver.start(&task).await?;
-        driver.update(task.id(), is_terminal).await?;
+        driver.wait_for_update(task.id(), is_terminal).await?;
         let ended = begin.elapsed();
         // Pause, so that the removal of this container does not slow down the next start.
         tokio::time::sleep(CLEANUP_PAUSE).await;
@@ -95,10 +95,10 @@ async fn starts(
         in_image.push(run(Some(image)).await?[0]);
     }
     podman.pull(image)?;
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    let (mut mezzo_ms, mut podman_ms) = (Vec::new(), Vec::new());
     for _ in 0..sizes.crun {
-        ours.push(run(Some(image)).await?[1]);
-        theirs.push(podman.run(image)?.as_secs_f64() * 1e3);
+        mezzo_ms.push(run(Some(image)).await?[1]);
+        podman_ms.push(podman.run(image)?.as_secs_f64() * 1e3);
     }
     let (plain, in_image) = (median(&plain), median(&in_image));
     Ok([
@@ -117,10 +117,10 @@ async fn starts(
         },
         Measurement {
             name: "images/run-podman",
-            value: median(&ours),
+            value: median(&mezzo_ms),
             unit: "ms",
             goal: None,
-            baseline: Some(Baseline::paired(&ours, &theirs)),
+            baseline: Some(Baseline::paired(&mezzo_ms, &podman_ms)),
             conditions,
             note: format!(
                 "from ACCEPT to TASK_FINISHED of `true` in a cached image, median of {} tasks; baseline: `podman run \
@@ -143,7 +143,7 @@ async fn pulls(
     let (megabytes, rounds) = if sizes.quick { (40, 1) } else { (300, 5) };
     let image = layers::push(registry, megabytes, LAYERS)?;
     let conditions = Conditions::now()?;
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    let (mut mezzo_seconds, mut podman_seconds) = (Vec::new(), Vec::new());
     for _ in 0..rounds {
         agent.remove_unused_images(Vec::new()).await?;
         podman.remove_images()?;
@@ -152,13 +152,13 @@ async fn pulls(
         nix::unistd::sync();
         let begin = Instant::now();
         agent.pull_image(&image, |_| {}).await?;
-        ours.push(begin.elapsed().as_secs_f64());
-        theirs.push(podman.pull(&image)?.as_secs_f64());
+        mezzo_seconds.push(begin.elapsed().as_secs_f64());
+        podman_seconds.push(podman.pull(&image)?.as_secs_f64());
     }
-    let baseline = Baseline::paired(&ours, &theirs);
+    let baseline = Baseline::paired(&mezzo_seconds, &podman_seconds);
     Ok(Measurement {
         name: "images/pull-podman",
-        value: median(&ours),
+        value: median(&mezzo_seconds),
         unit: "s",
         goal: Some(Goal::AtMost(baseline.value)),
         baseline: Some(baseline),

@@ -45,7 +45,7 @@ pub(super) async fn measure(
     driver.run_batch(&["true"], tasks).await?;
     let (times_after, switches_after) = (times()?, switches()?);
     let bytes = counters::loopback_bytes()? - bytes_before;
-    let spent = [0, 1, 2].map(|at| (times_after[at] - times_before[at]) * 1e3);
+    let cpu_ms = [0, 1, 2].map(|index| (times_after[index] - times_before[index]) * 1e3);
 
     let tracefs = Tracefs::mount()?;
     let (calls_master, calls_agent, calls_launcher) = (
@@ -56,16 +56,17 @@ pub(super) async fn measure(
     driver.run_batch(&["true"], tasks).await?;
     let calls = [calls_master.events()?, calls_agent.events()?, calls_launcher.events()?];
 
-    let each = |figures: [f64; 3]| figures.map(|figure| figure / tasks as f64);
-    let ([m, a, l], [mc, ac, lc]) = (each(spent), each(calls.map(|calls| calls as f64)));
+    let per_task = |figures: [f64; 3]| figures.map(|figure| figure / tasks as f64);
+    let ([master_ms, agent_ms, launcher_ms], [master_calls, agent_calls, launcher_calls]) =
+        (per_task(cpu_ms), per_task(calls.map(|calls| calls as f64)));
     Ok(vec![
         row(
             "launch/cost-processor",
-            spent.iter().sum(),
+            cpu_ms.iter().sum(),
             "ms/task",
             &format!(
-                "CPU time per task: master {m:.3} ms, agent {a:.3} ms, launcher (with its containers and tasks) \
-                 {l:.3} ms"
+                "CPU time per task: master {master_ms:.3} ms, agent {agent_ms:.3} ms, launcher (with its containers and tasks) \
+                 {launcher_ms:.3} ms"
             ),
         ),
         row(
@@ -73,8 +74,8 @@ pub(super) async fn measure(
             calls.iter().sum::<u64>() as f64,
             "syscalls/task",
             &format!(
-                "system calls per task: master {mc:.0}, agent {ac:.0}, launcher (with its containers and tasks) \
-                 {lc:.0}"
+                "system calls per task: master {master_calls:.0}, agent {agent_calls:.0}, launcher (with its containers and tasks) \
+                 {launcher_calls:.0}"
             ),
         ),
         row(

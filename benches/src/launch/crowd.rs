@@ -24,13 +24,13 @@ pub(super) fn daemons(cluster: &Cluster) -> Result<[i32; 3]> {
     let directory = cluster.directory().to_string_lossy().into_owned();
     let master = cluster.master_pid().context("the master is not running")?;
     let agent = cluster.agent_pid().context("the agent is not running")?;
-    Ok([master, agent, counters::process("mezzo-launcher", &directory)?])
+    Ok([master, agent, counters::find_process("mezzo-launcher", &directory)?])
 }
 
 /// Returns the pid of the zygote, the helper process that forks containers. The zygote exists only after the first task
 /// has been launched.
 pub(super) fn zygote(cluster: &Cluster) -> Result<i32> {
-    counters::process("mezzo-zygote", &cluster.directory().to_string_lossy())
+    counters::find_process("mezzo-zygote", &cluster.directory().to_string_lossy())
 }
 
 pub(super) async fn measure(
@@ -40,9 +40,9 @@ pub(super) async fn measure(
 ) -> Result<Vec<Measurement>> {
     let [_, _, launcher] = daemons(cluster)?;
     let launcher_before = counters::memory_kib(launcher)?;
-    let crowd = driver.start_many(&FOREVER, sizes.crowd).await?;
-    let mut measured = vec![memory(&crowd, launcher, launcher_before)?];
-    measured.extend(endings(driver, cluster, sizes).await?);
+    let running_tasks = driver.start_many(&FOREVER, sizes.crowd).await?;
+    let mut measured = vec![memory(&running_tasks, launcher, launcher_before)?];
+    measured.extend(exit_latency(driver, cluster, sizes).await?);
     driver.settle().await?;
     measured.push(idle(cluster, sizes).await?);
     measured.push(recovery(cluster, sizes)?);
@@ -50,67 +50,72 @@ pub(super) async fn measure(
 }
 
 /// Measures the user-space memory overhead per running task.
-fn memory(crowd: &[TaskStatus], launcher: i32, launcher_before: f64) -> Result<Measurement> {
+fn memory(
+    running_tasks: &[TaskStatus],
+    launcher: i32,
+    launcher_before: f64,
+) -> Result<Measurement> {
     let conditions = Conditions::now()?;
-    let slope = (counters::memory_kib(launcher)? - launcher_before) / crowd.len() as f64;
+    let launcher_growth =
+        (counters::memory_kib(launcher)? - launcher_before) / running_tasks.len() as f64;
     let mut inits = 0.0;
-    for status in crowd {
-        inits += counters::memory_kib(init_of(status)?)?;
+    for status in running_tasks {
+        inits += counters::memory_kib(init_pid(status)?)?;
     }
-    let init = inits / crowd.len() as f64;
+    let init = inits / running_tasks.len() as f64;
     Ok(Measurement {
         name: "launch/memory-per-task",
-        value: slope + init,
+        value: launcher_growth + init,
         unit: "KiB",
         goal: Some(Goal::AtMost(64.0)),
         baseline: None,
         conditions,
         note: format!(
-            "memory (PSS) per task, mean of {} idle tasks: the launcher grows by {slope:.2} KiB, and the container's \
+            "memory (PSS) per task, mean of {} idle tasks: the launcher grows by {launcher_growth:.2} KiB, and the container's \
              init process uses {init:.2} KiB",
-            crowd.len()
+            running_tasks.len()
         ),
     })
 }
 
 /// Measures the time from sending SIGKILL to a task's command until the framework receives the terminal status update.
 /// The baseline is the time to kill and reap an ordinary child process.
-async fn endings(
+async fn exit_latency(
     driver: &mut Driver,
     cluster: &Cluster,
     sizes: &Sizes,
 ) -> Result<Vec<Measurement>> {
     let conditions = Conditions::now()?;
-    let (mut times, mut ours, mut baseline_ms) = (Times::default(), Vec::new(), Vec::new());
+    let (mut times, mut mezzo_ms, mut baseline_ms) = (Times::default(), Vec::new(), Vec::new());
     for _ in 0..sizes.rounds {
-        baseline_ms.push(bare_ending()?.as_secs_f64() * 1e3);
+        baseline_ms.push(time_plain_kill()?.as_secs_f64() * 1e3);
         let task = driver.task(&FOREVER);
         let (status, _) = driver.start(&task).await?;
-        let command = command_of(cluster, &status)?;
+        let command = command_pid(cluster, &status)?;
         let begin = Instant::now();
         kill(Pid::from_raw(command), Signal::SIGKILL).context("cannot kill a task's command")?;
-        driver.update(task.id(), is_terminal).await?;
+        driver.wait_for_update(task.id(), is_terminal).await?;
         let time = begin.elapsed();
         times.add(time);
-        ours.push(time.as_secs_f64() * 1e3);
+        mezzo_ms.push(time.as_secs_f64() * 1e3);
     }
-    let row = |name, part, goal, note: String| Measurement {
+    let row = |name, quantile, goal, note: String| Measurement {
         name,
-        value: times.quantile_ms(part),
+        value: times.quantile_ms(quantile),
         unit: "ms",
         goal: Some(Goal::AtMost(goal)),
-        baseline: Some(Baseline::paired(&ours, &baseline_ms)),
+        baseline: Some(Baseline::paired(&mezzo_ms, &baseline_ms)),
         conditions: conditions.clone(),
         note,
     };
-    let crowd = sizes.crowd;
+    let task_count = sizes.crowd;
     Ok(vec![
         row(
             "launch/exit-to-update",
             0.5,
             1.0,
             format!(
-                "median of {} sequential kills with {crowd} tasks on the host: time from SIGKILL of a task's \
+                "median of {} sequential kills with {task_count} tasks on the host: time from SIGKILL of a task's \
                  command until the framework receives the update; baseline: from SIGKILL of a plain child process \
                  until waitpid returns",
                 times.len()
@@ -125,7 +130,7 @@ async fn endings(
     ])
 }
 
-fn bare_ending() -> Result<Duration> {
+fn time_plain_kill() -> Result<Duration> {
     let mut child = std::process::Command::new(FOREVER[0])
         .arg(FOREVER[1])
         .spawn()
@@ -140,7 +145,7 @@ fn bare_ending() -> Result<Duration> {
 async fn idle(cluster: &Cluster, sizes: &Sizes) -> Result<Measurement> {
     let conditions = Conditions::now()?;
     let [master, agent, launcher] = daemons(cluster)?;
-    let all = || -> Result<[u64; 3]> {
+    let cpu_times = || -> Result<[u64; 3]> {
         Ok([
             counters::cpu_nanoseconds(master)?,
             counters::cpu_nanoseconds(agent)?,
@@ -149,10 +154,11 @@ async fn idle(cluster: &Cluster, sizes: &Sizes) -> Result<Measurement> {
     };
     // Wait for the last task's cleanup to finish and for idle threads to exit.
     tokio::time::sleep(Duration::from_secs(2)).await;
-    let (begin, before) = (Instant::now(), all()?);
+    let (begin, before) = (Instant::now(), cpu_times()?);
     tokio::time::sleep(Duration::from_secs(sizes.seconds.into())).await;
-    let (after, took) = (all()?, begin.elapsed().as_nanos() as f64);
-    let percent = [0, 1, 2].map(|at| after[at].saturating_sub(before[at]) as f64 / took * 100.0);
+    let (after, took) = (cpu_times()?, begin.elapsed().as_nanos() as f64);
+    let percent =
+        [0, 1, 2].map(|index| after[index].saturating_sub(before[index]) as f64 / took * 100.0);
     Ok(Measurement {
         name: "launch/idle-agent",
         value: percent[1],
@@ -170,11 +176,11 @@ async fn idle(cluster: &Cluster, sizes: &Sizes) -> Result<Measurement> {
 /// Measures how long the agent takes to recover all tasks after `kill -9`.
 fn recovery(cluster: &mut Cluster, sizes: &Sizes) -> Result<Measurement> {
     let conditions = Conditions::now()?;
-    let (mut whole, mut inside) = (Vec::new(), Vec::new());
+    let (mut total_ms, mut reported_ms) = (Vec::new(), Vec::new());
     for _ in 0..sizes.recoveries {
         cluster.kill_agent()?;
         cluster.start_agent()?;
-        whole.push(cluster.agent_start().as_secs_f64() * 1e3);
+        total_ms.push(cluster.agent_start().as_secs_f64() * 1e3);
         let text = http_get(cluster.agent_address(), "/metrics/snapshot")?;
         let snapshot: serde_json::Value =
             serde_json::from_str(&text).context("the agent's metrics are not valid JSON")?;
@@ -187,11 +193,11 @@ fn recovery(cluster: &mut Cluster, sizes: &Sizes) -> Result<Measurement> {
         let seconds = snapshot["slave/recovery_time_secs"]
             .as_f64()
             .context("the agent's metrics have no recovery time")?;
-        inside.push(seconds * 1e3);
+        reported_ms.push(seconds * 1e3);
     }
     Ok(Measurement {
         name: "launch/recovery",
-        value: median(&whole),
+        value: median(&total_ms),
         unit: "ms",
         goal: Some(Goal::AtMost(100.0)),
         baseline: None,
@@ -201,20 +207,20 @@ fn recovery(cluster: &mut Cluster, sizes: &Sizes) -> Result<Measurement> {
              after `kill -9`; {:.1} ms according to the agent's own metric",
             sizes.crowd,
             sizes.recoveries,
-            median(&inside)
+            median(&reported_ms)
         ),
     })
 }
 
-fn init_of(status: &TaskStatus) -> Result<i32> {
+fn init_pid(status: &TaskStatus) -> Result<i32> {
     let container = status.container_status.as_ref();
     let pid = container.and_then(|container| container.executor_pid);
     Ok(i32::try_from(pid.context("the status of a running task has no pid")?)?)
 }
 
 /// Returns the pid of the task's command: the process in the container's cgroup that is not init.
-fn command_of(cluster: &Cluster, status: &TaskStatus) -> Result<i32> {
-    let init = init_of(status)?;
+fn command_pid(cluster: &Cluster, status: &TaskStatus) -> Result<i32> {
+    let init = init_pid(status)?;
     let id = status.container_status.as_ref().and_then(|status| status.container_id.as_ref());
     let id = id.context("the status of a running task has no container id")?;
     let hierarchies = ["memory", "unified", ""].map(|name| format!("/sys/fs/cgroup/{name}"));

@@ -16,7 +16,7 @@ pub struct Driver {
     events: Events,
     offers: VecDeque<Offer>,
     /// Launch calls in flight. `next` checks their results.
-    answers: JoinSet<Result<()>>,
+    launch_calls: JoinSet<Result<()>>,
     tasks: u64,
 }
 
@@ -24,8 +24,8 @@ impl Driver {
     pub async fn connect(master: &str) -> Result<Driver> {
         let connected = Scheduler::connect(master, Framework::new("bench", "root")).await;
         let (calls, events) = connected.context("cannot subscribe the framework")?;
-        let (offers, answers) = (VecDeque::new(), JoinSet::new());
-        Ok(Driver { calls, events, offers, answers, tasks: 0 })
+        let (offers, launch_calls) = (VecDeque::new(), JoinSet::new());
+        Ok(Driver { calls, events, offers, launch_calls, tasks: 0 })
     }
 
     pub async fn teardown(self) -> Result<()> {
@@ -48,10 +48,11 @@ impl Driver {
 
     /// Launches a task and waits for TASK_RUNNING. Returns that status and the time since ACCEPT.
     pub async fn start(&mut self, task: &Task) -> Result<(TaskStatus, Duration)> {
-        let offer = self.offer().await?;
+        let offer = self.next_offer().await?;
         let begin = Instant::now();
         self.launch(offer, std::slice::from_ref(task))?;
-        let status = self.update(task.id(), |state| state == TaskState::TaskRunning).await?;
+        let status =
+            self.wait_for_update(task.id(), |state| state == TaskState::TaskRunning).await?;
         Ok((status, begin.elapsed()))
     }
 
@@ -60,7 +61,7 @@ impl Driver {
         let mut waiting = VecDeque::from_iter((0..count).map(|_| self.task(argv)));
         let mut running = Vec::new();
         while running.len() < count {
-            self.place(&mut waiting)?;
+            self.launch_waiting(&mut waiting)?;
             let Some(status) = self.next().await? else { continue };
             ensure!(!is_terminal(status.state()), "a task ended too early: {status:?}");
             if status.state() == TaskState::TaskRunning {
@@ -78,12 +79,12 @@ impl Driver {
 
     /// Like [`run_batch`](Self::run_batch), for the given tasks.
     pub async fn run_tasks(&mut self, mut waiting: VecDeque<Task>) -> Result<Duration> {
-        let first = self.offer().await?;
+        let first = self.next_offer().await?;
         self.offers.push_front(first);
         let begin = Instant::now();
         let mut unfinished = waiting.len();
         while unfinished > 0 {
-            self.place(&mut waiting)?;
+            self.launch_waiting(&mut waiting)?;
             let Some(status) = self.next().await? else { continue };
             unfinished -= usize::from(finished(&status)?);
         }
@@ -91,7 +92,7 @@ impl Driver {
     }
 
     /// Launches waiting tasks on the available offers.
-    pub fn place(&mut self, waiting: &mut VecDeque<Task>) -> Result<()> {
+    pub fn launch_waiting(&mut self, waiting: &mut VecDeque<Task>) -> Result<()> {
         while !waiting.is_empty()
             && let Some(offer) = self.offers.pop_front()
         {
@@ -109,17 +110,17 @@ impl Driver {
     /// error.
     fn launch(&mut self, offer: Offer, tasks: &[Task]) -> Result<()> {
         let mut capacity = OfferCapacity::of(&offer);
-        let placed: Option<Vec<_>> = tasks.iter().map(|task| capacity.fit(task)).collect();
-        let placed = placed.context("the tasks do not fit into the offer")?;
+        let task_infos: Option<Vec<_>> = tasks.iter().map(|task| capacity.fit(task)).collect();
+        let task_infos = task_infos.context("the tasks do not fit into the offer")?;
         let calls = self.calls.clone();
-        self.answers.spawn(async move {
-            calls.launch(&offer, placed).await.context("a launch was refused")
+        self.launch_calls.spawn(async move {
+            calls.launch(&offer, task_infos).await.context("a launch was refused")
         });
         Ok(())
     }
 
     /// Returns the oldest offer, waiting if necessary.
-    async fn offer(&mut self) -> Result<Offer> {
+    async fn next_offer(&mut self) -> Result<Offer> {
         loop {
             if let Some(offer) = self.offers.pop_front() {
                 return Ok(offer);
@@ -130,7 +131,7 @@ impl Driver {
     }
 
     /// Waits for an update of this task that matches `wanted`.
-    pub async fn update(
+    pub async fn wait_for_update(
         &mut self,
         id: &str,
         wanted: impl Fn(TaskState) -> bool,
@@ -149,8 +150,8 @@ impl Driver {
 
     /// Handles one event, and returns its status if it is an update. Cancel-safe.
     pub async fn next(&mut self) -> Result<Option<TaskStatus>> {
-        while let Some(answer) = self.answers.try_join_next() {
-            answer
+        while let Some(result) = self.launch_calls.try_join_next() {
+            result
                 .context("the async task that sends an ACCEPT call panicked or was cancelled")??;
         }
         let event = tokio::time::timeout(TIMEOUT, self.events.next()).await;

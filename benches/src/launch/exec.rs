@@ -10,7 +10,7 @@ use crate::conditions::Conditions;
 use crate::result::{Baseline, Goal, Measurement, median};
 
 /// Name of the agent's metric for the duration of its latest launch.
-const LATEST: &str = "containerizer/launch_ms";
+const LAUNCH_METRIC: &str = "containerizer/launch_ms";
 
 pub(super) async fn measure(
     driver: &mut Driver,
@@ -18,17 +18,17 @@ pub(super) async fn measure(
     sizes: &Sizes,
 ) -> Result<Vec<Measurement>> {
     let conditions = Conditions::now()?;
-    let (mut ours, mut baseline_ms) = (Vec::new(), Vec::new());
+    let (mut agent_ms, mut baseline_ms) = (Vec::new(), Vec::new());
     let mut container = BaselineProcess::start("container")?;
     for _ in 0..sizes.rounds {
         let round = container.rounds(1)?;
         baseline_ms.extend(round.iter().map(|round| round.exec.as_secs_f64() * 1e3));
         let task = driver.task(&["true"]);
         driver.start(&task).await?;
-        driver.update(task.id(), is_terminal).await?;
-        ours.push(latest(cluster)?);
+        driver.wait_for_update(task.id(), is_terminal).await?;
+        agent_ms.push(latest_launch_ms(cluster)?);
     }
-    let baseline = Baseline::paired(&ours, &baseline_ms);
+    let baseline = Baseline::paired(&agent_ms, &baseline_ms);
     Ok(vec![Measurement {
         name: "launch/request-to-exec",
         value: baseline.ratio,
@@ -40,16 +40,18 @@ pub(super) async fn measure(
              {:.3} ms from the launch request to the start of the task's command; the floor, a minimal hand-written \
              container, takes {:.3} ms",
             sizes.rounds,
-            median(&ours),
+            median(&agent_ms),
             baseline.value,
         ),
         baseline: None,
     }])
 }
 
-fn latest(cluster: &Cluster) -> Result<f64> {
+fn latest_launch_ms(cluster: &Cluster) -> Result<f64> {
     let text = http_get(cluster.agent_address(), "/metrics/snapshot")?;
     let snapshot: serde_json::Value =
         serde_json::from_str(&text).context("the agent's metrics are not valid JSON")?;
-    snapshot[LATEST].as_f64().with_context(|| format!("the agent does not report {LATEST}"))
+    snapshot[LAUNCH_METRIC]
+        .as_f64()
+        .with_context(|| format!("the agent does not report {LAUNCH_METRIC}"))
 }

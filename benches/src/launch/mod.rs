@@ -84,7 +84,7 @@ impl Sizes {
 /// The cluster cannot be started, or a task does not run as expected.
 pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let mut cluster = Cluster::start(options())?;
-    let measured = runtime()?.block_on(all(&mut cluster, sizes, report));
+    let measured = runtime()?.block_on(run_all(&mut cluster, sizes, report));
     measured.with_context(|| format!("logs: {}\nbench `launch` failed", cluster.logs()))
 }
 
@@ -99,7 +99,7 @@ fn runtime() -> Result<Runtime> {
     runtime.context("cannot start the async runtime")
 }
 
-async fn all(
+async fn run_all(
     cluster: &mut Cluster,
     sizes: &Sizes,
     report: &mut dyn FnMut(Measurement),

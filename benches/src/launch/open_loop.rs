@@ -51,10 +51,10 @@ pub(super) async fn syncs(
     let tracefs = Tracefs::mount()?;
     let count = (SYNCED_STARTS_PER_SECOND * sizes.seconds) as usize;
     let mut counted = Vec::new();
-    for together in [1, TASKS_PER_ACCEPT] {
+    for tasks_per_tick in [1, TASKS_PER_ACCEPT] {
         let on_agent = tracefs.count(SYNCS, &[agent, launcher], true)?;
         let on_master = tracefs.count(SYNCS, &[master], true)?;
-        driver.open_loop(SYNCED_STARTS_PER_SECOND, together, count).await?;
+        driver.open_loop(SYNCED_STARTS_PER_SECOND, tasks_per_tick, count).await?;
         counted.push([on_agent.events()?, on_master.events()?].map(|n| n as f64 / count as f64));
     }
     let row = |name, value, goal, note: String| Measurement {
@@ -96,27 +96,28 @@ pub(super) async fn syncs(
 }
 
 impl Driver {
-    /// Starts `count` tasks at a fixed rate and waits for them to end. A timer creates `together` tasks at each tick.
-    /// Returns, for each task, the time from its creation to TASK_RUNNING. That time includes the wait for an offer.
-    /// If the timer fires late, that delay is not included.
+    /// Starts `count` tasks at a fixed rate and waits for them to end. A timer creates `tasks_per_tick` tasks at
+    /// each tick. Returns, for each task, the time from its creation to TASK_RUNNING. That time includes the wait
+    /// for an offer. If the timer fires late, that delay is not included.
     pub async fn open_loop(
         &mut self,
         per_second: u32,
-        together: usize,
+        tasks_per_tick: usize,
         count: usize,
     ) -> Result<Times> {
-        let mut ticks = interval(Duration::from_secs(1) * u32::try_from(together)? / per_second);
+        let mut ticks =
+            interval(Duration::from_secs(1) * u32::try_from(tasks_per_tick)? / per_second);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
-        let (mut due, mut begun) = (VecDeque::new(), HashMap::new());
+        let (mut due, mut created_at) = (VecDeque::new(), HashMap::new());
         let mut running = Times::default();
         let (mut started, mut ended) = (0, 0);
         while ended < count {
             tokio::select! {
                 // `tick` is cancel-safe: no tick is lost if the other branch completes first.
                 _ = ticks.tick(), if started < count => {
-                    for _ in 0..together.min(count - started) {
+                    for _ in 0..tasks_per_tick.min(count - started) {
                         let task = self.task(&["true"]);
-                        begun.insert(task.id().to_owned(), Instant::now());
+                        created_at.insert(task.id().to_owned(), Instant::now());
                         due.push_back(task);
                         started += 1;
                     }
@@ -124,14 +125,14 @@ impl Driver {
                 // `next` is cancel-safe.
                 status = self.next() => if let Some(status) = status? {
                     if status.state() == TaskState::TaskRunning
-                        && let Some(begin) = begun.remove(&status.task_id.value)
+                        && let Some(begin) = created_at.remove(&status.task_id.value)
                     {
                         running.add(begin.elapsed());
                     }
                     ended += usize::from(finished(&status)?);
                 },
             }
-            self.place(&mut due)?;
+            self.launch_waiting(&mut due)?;
         }
         Ok(running)
     }

@@ -9,32 +9,33 @@ use crate::result::{Baseline, Goal, Measurement, median};
 
 pub(super) async fn measure(driver: &mut Driver, sizes: &Sizes) -> Result<Vec<Measurement>> {
     let conditions = Conditions::now()?;
-    let (mut ours, mut bare, mut by_hand, mut rival) = (vec![], vec![], vec![], vec![]);
+    let (mut mezzo_rates, mut spawn_rates, mut container_rates, mut crun_rates) =
+        (vec![], vec![], vec![], vec![]);
     let (mut spawn, mut container) =
         (BaselineProcess::start("spawn")?, BaselineProcess::start("container")?);
     let mut crun = Crun::start()?;
     for _ in 0..sizes.batches {
         let rounds = spawn.rounds(sizes.batch)?;
-        let seconds: f64 = rounds.iter().map(|round| round.life.as_secs_f64()).sum();
-        bare.push(sizes.batch as f64 / seconds);
+        let seconds: f64 = rounds.iter().map(|round| round.lifetime.as_secs_f64()).sum();
+        spawn_rates.push(sizes.batch as f64 / seconds);
         let took = driver.run_batch(&["true"], sizes.batch).await?;
-        ours.push(sizes.batch as f64 / took.as_secs_f64());
-        rival.push(sizes.crun as f64 / crun.run(sizes.crun)?.as_secs_f64());
+        mezzo_rates.push(sizes.batch as f64 / took.as_secs_f64());
+        crun_rates.push(sizes.crun as f64 / crun.run(sizes.crun)?.as_secs_f64());
         let rounds = container.rounds(sizes.batch)?;
-        let seconds: f64 = rounds.iter().map(|round| round.life.as_secs_f64()).sum();
-        by_hand.push(sizes.batch as f64 / seconds);
+        let seconds: f64 = rounds.iter().map(|round| round.lifetime.as_secs_f64()).sum();
+        container_rates.push(sizes.batch as f64 / seconds);
     }
-    let value = median(&ours);
+    let value = median(&mezzo_rates);
     let row = |name, goal, theirs: &[f64], note: String| Measurement {
         name,
         value,
         unit: "tasks/s",
         goal,
-        baseline: Some(Baseline::paired(&ours, theirs)),
+        baseline: Some(Baseline::paired(&mezzo_rates, theirs)),
         conditions: conditions.clone(),
         note,
     };
-    let extremes = ours
+    let extremes = mezzo_rates
         .iter()
         .fold((f64::MAX, 0f64), |(least, most), rate| (least.min(*rate), most.max(*rate)));
     let processors = std::thread::available_parallelism()?;
@@ -42,7 +43,7 @@ pub(super) async fn measure(driver: &mut Driver, sizes: &Sizes) -> Result<Vec<Me
         row(
             "launch/rate",
             Some(Goal::AtLeast(300.0)),
-            &bare,
+            &spawn_rates,
             format!(
                 "median of {} batches of {} `true` tasks, from the first ACCEPT to the last TASK_FINISHED, on \
                  {processors} CPUs; worst batch {:.0} tasks/s, best {:.0} tasks/s; baseline: sequential vfork, exec \
@@ -53,14 +54,14 @@ pub(super) async fn measure(driver: &mut Driver, sizes: &Sizes) -> Result<Vec<Me
         row(
             "launch/rate-by-hand",
             None,
-            &by_hand,
+            &container_rates,
             "as launch/rate; baseline: minimal hand-written containers, run sequentially"
                 .to_owned(),
         ),
         row(
             "launch/rate-crun",
             None,
-            &rival,
+            &crun_rates,
             format!(
                 "as launch/rate; baseline: {} sequential calls of `crun run` in each round",
                 sizes.crun

@@ -12,7 +12,7 @@ use crate::result::{Goal, Measurement, Times};
 pub(super) fn measure(sizes: &Sizes) -> Result<Vec<Measurement>> {
     let conditions = Conditions::now()?;
     let mut first = [Times::default(), Times::default()];
-    let mut again = [Times::default(), Times::default()];
+    let mut restart = [Times::default(), Times::default()];
     for _ in 0..sizes.starts {
         let mut cluster = Cluster::start(Options::default())?;
         first[0].add(cluster.master_start());
@@ -21,17 +21,17 @@ pub(super) fn measure(sizes: &Sizes) -> Result<Vec<Measurement>> {
         cluster.kill_master()?;
         cluster.start_master()?;
         cluster.start_agent()?;
-        again[0].add(cluster.master_start());
-        again[1].add(cluster.agent_start());
+        restart[0].add(cluster.master_start());
+        restart[1].add(cluster.agent_start());
     }
     let names = [
         ("launch/start-master", "is leader and serves requests"),
         ("launch/start-agent", "has a launcher and serves requests"),
     ];
-    let measured = names.into_iter().zip(first.iter().zip(&again));
+    let measured = names.into_iter().zip(first.iter().zip(&restart));
     Ok(measured
-        .map(|((name, what), (first, again))| {
-            let slower = first.quantile_ms(0.5).max(again.quantile_ms(0.5));
+        .map(|((name, condition), (first, restart))| {
+            let slower = first.quantile_ms(0.5).max(restart.quantile_ms(0.5));
             Measurement {
                 name,
                 value: slower,
@@ -40,11 +40,11 @@ pub(super) fn measure(sizes: &Sizes) -> Result<Vec<Measurement>> {
                 baseline: None,
                 conditions: conditions.clone(),
                 note: format!(
-                    "time from the start of the process until it {what}; median of {} starts: {:.1} ms with an empty \
+                    "time from the start of the process until it {condition}; median of {} starts: {:.1} ms with an empty \
                      work directory, {:.1} ms on a restart; the value is the slower case",
                     sizes.starts,
                     first.quantile_ms(0.5),
-                    again.quantile_ms(0.5),
+                    restart.quantile_ms(0.5),
                 ),
             }
         })

@@ -13,7 +13,7 @@ const SOURCE: &str = include_str!("baseline.c");
 pub struct BaselineLog {
     child: Child,
     commands: Option<ChildStdin>,
-    answers: BufReader<ChildStdout>,
+    replies: BufReader<ChildStdout>,
 }
 
 impl BaselineLog {
@@ -31,39 +31,39 @@ impl BaselineLog {
         let mut command = Command::new(&program);
         command.arg(dir).arg(bytes.to_string()).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().context("cannot start the baseline")?;
-        let answers = child.stdout.take().context("the baseline's stdout is not piped")?;
+        let replies = child.stdout.take().context("the baseline's stdout is not piped")?;
         let commands = child.stdin.take();
-        Ok(BaselineLog { child, commands, answers: BufReader::new(answers) })
+        Ok(BaselineLog { child, commands, replies: BufReader::new(replies) })
     }
 
     /// Appends `count` records to one file, and syncs after each record.
     ///
     /// # Errors
     /// The baseline program failed. It prints the reason to stderr.
-    pub fn raw(&mut self, count: usize) -> Result<Vec<Duration>> {
-        self.order("raw", count)
+    pub fn append_single(&mut self, count: usize) -> Result<Vec<Duration>> {
+        self.run_command("raw", count)
     }
 
-    /// Like [`BaselineLog::raw`], but replicates to three files and waits for two of them.
+    /// Like [`BaselineLog::append_single`], but replicates to three files and waits for two of them.
     ///
     /// # Errors
-    /// See [`BaselineLog::raw`].
-    pub fn group(&mut self, count: usize) -> Result<Vec<Duration>> {
-        self.order("group", count)
+    /// See [`BaselineLog::append_single`].
+    pub fn append_replicated(&mut self, count: usize) -> Result<Vec<Duration>> {
+        self.run_command("group", count)
     }
 
-    fn order(&mut self, kind: &str, count: usize) -> Result<Vec<Duration>> {
+    fn run_command(&mut self, kind: &str, count: usize) -> Result<Vec<Duration>> {
         let commands = self.commands.as_mut().context("the baseline's stdin is not piped")?;
         writeln!(commands, "{kind} {count}")
             .context("cannot send input to the baseline program")?;
         let mut line = String::new();
-        let mut answer = || {
+        let mut read_latency = || {
             line.clear();
-            self.answers.read_line(&mut line).context("cannot read from the baseline")?;
+            self.replies.read_line(&mut line).context("cannot read from the baseline")?;
             let took = line.trim().parse().context("the baseline failed")?;
             Ok(Duration::from_nanos(took))
         };
-        (0..count).map(|_| answer()).collect()
+        (0..count).map(|_| read_latency()).collect()
     }
 }
 

@@ -15,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Group {
     nodes: Vec<(Child, Option<ChildStdin>)>,
     /// Output lines of all nodes, each with the node's index.
-    said: mpsc::Receiver<(usize, String)>,
+    output_lines: mpsc::Receiver<(usize, String)>,
     leader: usize,
 }
 
@@ -25,7 +25,8 @@ impl Group {
     /// # Errors
     /// A process cannot be started, or no leader is elected.
     pub fn start(dir: &Path, size: usize) -> Result<Group> {
-        let own = std::env::current_exe().context("cannot find the path of this executable")?;
+        let executable =
+            std::env::current_exe().context("cannot find the path of this executable")?;
         let listeners = (0..size).map(|_| TcpListener::bind("127.0.0.1:0"));
         let listeners = listeners
             .collect::<Result<Vec<_>, _>>()
@@ -34,11 +35,11 @@ impl Group {
         let addresses = addresses.collect::<Result<Vec<_>>>()?;
         // Release the ports for the nodes to bind.
         drop(listeners);
-        let (sender, said) = mpsc::channel();
+        let (sender, output_lines) = mpsc::channel();
         let mut nodes = Vec::new();
-        for place in 0..size {
-            let number = place + 1;
-            let mut command = Command::new(&own);
+        for index in 0..size {
+            let number = index + 1;
+            let mut command = Command::new(&executable);
             command
                 .arg("log-node")
                 .arg(number.to_string())
@@ -50,15 +51,16 @@ impl Group {
             let sender = sender.clone();
             std::thread::spawn(move || {
                 for line in BufReader::new(output).lines().map_while(Result::ok) {
-                    if sender.send((place, line)).is_err() {
+                    if sender.send((index, line)).is_err() {
                         return;
                     }
                 }
             });
             nodes.push((child, commands));
         }
-        let mut group = Group { nodes, said, leader: 0 };
-        let (leader, line) = group.said.recv_timeout(TIMEOUT).context("no leader was elected")?;
+        let mut group = Group { nodes, output_lines, leader: 0 };
+        let (leader, line) =
+            group.output_lines.recv_timeout(TIMEOUT).context("no leader was elected")?;
         if line != "leads" {
             bail!("unexpected output {line:?} from a node before the election");
         }
@@ -70,9 +72,9 @@ impl Group {
     ///
     /// # Errors
     /// The leader fails or changes.
-    pub fn one(&mut self, count: usize, bytes: usize) -> Result<Vec<Duration>> {
-        let answer = self.order(&format!("one {count} {bytes}"), Duration::ZERO)?;
-        let took = answer.split(' ').map(|took| Ok(Duration::from_nanos(took.parse()?)));
+    pub fn commit_latencies(&mut self, count: usize, bytes: usize) -> Result<Vec<Duration>> {
+        let reply = self.order(&format!("one {count} {bytes}"), Duration::ZERO)?;
+        let took = reply.split(' ').map(|took| Ok(Duration::from_nanos(took.parse()?)));
         took.collect()
     }
 
@@ -80,20 +82,20 @@ impl Group {
     ///
     /// # Errors
     /// The leader fails or changes.
-    pub fn many(&mut self, window: usize, bytes: usize, time: Duration) -> Result<f64> {
+    pub fn commit_rate(&mut self, window: usize, bytes: usize, time: Duration) -> Result<f64> {
         self.rate(&format!("many {window} {bytes} {}", time.as_millis()), time)
     }
 
-    /// Like `many`, but each entry holds the task placements of one ACCEPT.
+    /// Like `commit_rate`, but each entry holds the task placements of one ACCEPT.
     ///
     /// # Errors
     /// The leader fails or changes.
-    pub fn place(&mut self, window: usize, time: Duration) -> Result<f64> {
+    pub fn placement_rate(&mut self, window: usize, time: Duration) -> Result<f64> {
         self.rate(&format!("place {window} {}", time.as_millis()), time)
     }
 
-    fn rate(&mut self, order: &str, time: Duration) -> Result<f64> {
-        let answer = self.order(order, time)?;
+    fn rate(&mut self, command: &str, time: Duration) -> Result<f64> {
+        let answer = self.order(command, time)?;
         let (entries, ns) = answer.split_once(' ').context("cannot parse the leader's result")?;
         Ok(entries.parse::<f64>()? / (ns.parse::<f64>()? / 1e9))
     }
@@ -102,10 +104,10 @@ impl Group {
         let (_, commands) = &mut self.nodes[self.leader];
         let commands = commands.as_mut().context("the leader has ended")?;
         writeln!(commands, "{order}").context("cannot write to the leader")?;
-        let answer = self.said.recv_timeout(TIMEOUT + time);
+        let answer = self.output_lines.recv_timeout(TIMEOUT + time);
         match answer.context("the leader does not answer")? {
-            (place, line) if place == self.leader && line != "leads" => Ok(line),
-            (place, line) => bail!("the leader changed: node {} printed {line:?}", place + 1),
+            (index, line) if index == self.leader && line != "leads" => Ok(line),
+            (index, line) => bail!("the leader changed: node {} printed {line:?}", index + 1),
         }
     }
 }

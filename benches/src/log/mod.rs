@@ -28,19 +28,19 @@ use crate::launch;
 use crate::result::{Baseline, Goal, Measurement, Times, median};
 
 /// Size of an entry.
-const BYTES: usize = 256;
-/// Number of uncommitted commands in the throughput measurement. One variant sends each command as its own log entry.
-/// The other variant batches them into two entries of `GATHERED` commands each. That resembles a master, which syncs
-/// one entry while it fills the next.
+const ENTRY_BYTES: usize = 256;
+/// Number of uncommitted commands in the throughput measurement. One variant sends each command as its own
+/// log entry. The other variant batches them into two entries of `COMMANDS_PER_ENTRY` commands each. That
+/// resembles a master, which syncs one entry while it fills the next.
 const WINDOW: usize = 1024;
-const GATHERED: usize = WINDOW / 2;
+const COMMANDS_PER_ENTRY: usize = WINDOW / 2;
 
 /// Maximum number of uncommitted log entries when measuring entries that hold task placements (the records of launched
 /// tasks). A real master has the same limit.
 const PLACEMENT_WINDOW: usize = 64;
 
 /// Pause between the rounds of the throughput measurement.
-const REST: Duration = Duration::from_millis(500);
+const BURST_PAUSE: Duration = Duration::from_millis(500);
 
 struct Size {
     /// Number of rounds for the latency measurement.
@@ -70,19 +70,19 @@ const QUICK: Size = Size {
 
 /// # Errors
 /// When baseline programs or log nodes cannot be started, or fail.
-pub fn run(all: &launch::Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
-    measure(if all.quick { &QUICK } else { &FULL }, report).context("bench `log` failed")
+pub fn run(sizes: &launch::Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    measure(if sizes.quick { &QUICK } else { &FULL }, report).context("bench `log` failed")
 }
 
 fn measure(size: &Size, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let conditions = Conditions::now()?;
     let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
-    let mut baseline = BaselineLog::start(dir.path(), BYTES)?;
-    let mut one = Group::start(dir.path(), 1)?;
-    let mut three = Group::start(dir.path(), 3)?;
-    one_by_one(size, &mut baseline, &mut one, &mut three, &conditions, report)?;
-    many(size, &mut baseline, &mut one, &mut three, &conditions, report)?;
-    placements(size, &mut three, report)
+    let mut baseline = BaselineLog::start(dir.path(), ENTRY_BYTES)?;
+    let mut one_node = Group::start(dir.path(), 1)?;
+    let mut three_nodes = Group::start(dir.path(), 3)?;
+    measure_latency(size, &mut baseline, &mut one_node, &mut three_nodes, &conditions, report)?;
+    measure_throughput(size, &mut baseline, &mut one_node, &mut three_nodes, &conditions, report)?;
+    placements(size, &mut three_nodes, report)
 }
 
 /// The commit latencies of one configuration, and their median in each round.
@@ -105,31 +105,37 @@ impl Latencies {
     }
 }
 
-fn one_by_one(
+fn measure_latency(
     size: &Size,
     baseline: &mut BaselineLog,
-    one: &mut Group,
-    three: &mut Group,
+    one_node: &mut Group,
+    three_nodes: &mut Group,
     conditions: &Conditions,
     report: &mut dyn FnMut(Measurement),
 ) -> Result<()> {
     let count = size.entries_per_round;
-    let [mut raw, mut ours, mut group, mut ours_of_three] = [(); 4].map(|()| Latencies::default());
+    let [mut baseline_single, mut mezzo_single, mut baseline_replicated, mut mezzo_replicated] =
+        [(); 4].map(|()| Latencies::default());
     // Round 0 is a warm-up.
     for round in 0..=size.rounds {
         let took = [
-            baseline.raw(count)?,
-            one.one(count, BYTES)?,
-            baseline.group(count)?,
-            three.one(count, BYTES)?,
+            baseline.append_single(count)?,
+            one_node.commit_latencies(count, ENTRY_BYTES)?,
+            baseline.append_replicated(count)?,
+            three_nodes.commit_latencies(count, ENTRY_BYTES)?,
         ];
         if round > 0 {
-            let places = [&mut raw, &mut ours, &mut group, &mut ours_of_three];
-            places.into_iter().zip(took).for_each(|(place, took)| place.add(took));
+            let series = [
+                &mut baseline_single,
+                &mut mezzo_single,
+                &mut baseline_replicated,
+                &mut mezzo_replicated,
+            ];
+            series.into_iter().zip(took).for_each(|(latencies, took)| latencies.add(took));
         }
     }
     let rounds = size.rounds;
-    let mut say = |name, goal, ours: &Latencies, baseline: &Latencies, note: &str| {
+    let mut add_measurement = |name, goal, ours: &Latencies, baseline: &Latencies, note: &str| {
         let ratio = Baseline::paired(&ours.medians_us, &baseline.medians_us).ratio;
         let (ours, baseline) = (ours.text(), baseline.text());
         report(Measurement {
@@ -140,58 +146,60 @@ fn one_by_one(
             baseline: None,
             conditions: conditions.clone(),
             note: format!(
-                "{note}; median of {rounds} rounds, each of {count} sequential commits of {BYTES} bytes; Mezzo takes \
+                "{note}; median of {rounds} rounds, each of {count} sequential commits of {ENTRY_BYTES} bytes; Mezzo takes \
                  {ours}, the floor {baseline}"
             ),
         });
     };
-    say(
+    add_measurement(
         "log/commit",
         1.3,
-        &ours,
-        &raw,
+        &mezzo_single,
+        &baseline_single,
         "commit time on a single node, divided by the floor's (append and fdatasync)",
     );
-    say(
+    add_measurement(
         "log/commit-three",
         2.0,
-        &ours_of_three,
-        &group,
+        &mezzo_replicated,
+        &baseline_replicated,
         "commit time on three nodes, divided by the floor's (three C processes that replicate and sync each entry over \
          loopback TCP)",
     );
     Ok(())
 }
 
-fn many(
+fn measure_throughput(
     size: &Size,
     baseline: &mut BaselineLog,
-    one: &mut Group,
-    three: &mut Group,
+    one_node: &mut Group,
+    three_nodes: &mut Group,
     conditions: &Conditions,
     report: &mut dyn FnMut(Measurement),
 ) -> Result<()> {
-    let [mut raw, mut gathered, mut ours, mut ours_of_three] = [(); 4].map(|()| Vec::new());
+    let [mut baseline_rates, mut batched, mut mezzo_single, mut mezzo_replicated] =
+        [(); 4].map(|()| Vec::new());
     for burst in 0..=size.bursts {
         // Let the previous round's disk writes finish, so that they do not slow down the baseline measurement.
-        std::thread::sleep(REST);
-        let took: Duration = baseline.raw(200)?.into_iter().sum();
+        std::thread::sleep(BURST_PAUSE);
+        let took: Duration = baseline.append_single(200)?.into_iter().sum();
         let rates = [
             200.0 / took.as_secs_f64(),
-            one.many(2, GATHERED * BYTES, size.burst)? * GATHERED as f64,
-            one.many(WINDOW, BYTES, size.burst)?,
-            three.many(WINDOW, BYTES, size.burst)?,
+            one_node.commit_rate(2, COMMANDS_PER_ENTRY * ENTRY_BYTES, size.burst)?
+                * COMMANDS_PER_ENTRY as f64,
+            one_node.commit_rate(WINDOW, ENTRY_BYTES, size.burst)?,
+            three_nodes.commit_rate(WINDOW, ENTRY_BYTES, size.burst)?,
         ];
         if burst > 0 {
-            [&mut raw, &mut gathered, &mut ours, &mut ours_of_three]
+            [&mut baseline_rates, &mut batched, &mut mezzo_single, &mut mezzo_replicated]
                 .into_iter()
                 .zip(rates)
-                .for_each(|(place, rate)| place.push(rate));
+                .for_each(|(series, rate)| series.push(rate));
         }
     }
     let bursts = size.bursts;
-    let mut say = |name, goal, rates: &[f64], note: &str| {
-        let ratio = Baseline::paired(rates, &raw).ratio;
+    let mut add_measurement = |name, goal, rates: &[f64], note: &str| {
+        let ratio = Baseline::paired(rates, &baseline_rates).ratio;
         report(Measurement {
             name,
             value: ratio,
@@ -201,25 +209,39 @@ fn many(
             conditions: conditions.clone(),
             note: format!(
                 "commit rate relative to a floor that appends and syncs each command; {note}, {WINDOW} commands \
-                 of {BYTES} bytes in flight; median of {bursts} rounds; Mezzo commits {:.0} commands/s, the floor \
+                 of {ENTRY_BYTES} bytes in flight; median of {bursts} rounds; Mezzo commits {:.0} commands/s, the floor \
                  {:.0} commands/s",
                 median(rates),
-                median(&raw)
+                median(&baseline_rates)
             ),
         });
     };
     // Set a performance goal only for the variant with many commands per log entry, because that is how real masters
     // use the log.
     let goal = Some(Goal::AtLeast(100.0));
-    say("log/depth-1024-gathered", goal, &gathered, "a single node, 512 commands per entry");
-    say("log/depth-1024", None, &ours, "a single node, one command per entry");
-    say("log/depth-1024-three", None, &ours_of_three, "three nodes, one command per entry");
+    add_measurement(
+        "log/depth-1024-gathered",
+        goal,
+        &batched,
+        "a single node, 512 commands per entry",
+    );
+    add_measurement("log/depth-1024", None, &mezzo_single, "a single node, one command per entry");
+    add_measurement(
+        "log/depth-1024-three",
+        None,
+        &mezzo_replicated,
+        "three nodes, one command per entry",
+    );
     Ok(())
 }
 
-fn placements(size: &Size, three: &mut Group, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+fn placements(
+    size: &Size,
+    three_nodes: &mut Group,
+    report: &mut dyn FnMut(Measurement),
+) -> Result<()> {
     let conditions = Conditions::now()?;
-    let rate = three.place(PLACEMENT_WINDOW, size.placements)?;
+    let rate = three_nodes.placement_rate(PLACEMENT_WINDOW, size.placements)?;
     let seconds = size.placements.as_secs();
     report(Measurement {
         name: "log/placements",
@@ -244,15 +266,22 @@ mod tests {
     #[test]
     fn baselines_report_latency_of_every_record() {
         let dir = tempfile::tempdir().expect("a temporary directory should be created");
-        let mut baseline = BaselineLog::start(dir.path(), BYTES).expect("the process should start");
-        assert_eq!(baseline.raw(3).expect("the baseline should append to one file").len(), 3);
-        assert_eq!(baseline.group(4).expect("the baseline should append to three files").len(), 4);
+        let mut baseline =
+            BaselineLog::start(dir.path(), ENTRY_BYTES).expect("the process should start");
+        assert_eq!(
+            baseline.append_single(3).expect("the baseline should append to one file").len(),
+            3
+        );
+        assert_eq!(
+            baseline.append_replicated(4).expect("the baseline should append to three files").len(),
+            4
+        );
         drop(baseline);
         let length = |number: u64| {
             let file = dir.path().join(format!("baseline-{number}"));
             std::fs::metadata(file).expect("the path should exist").len()
         };
-        let record = BYTES as u64 + 8;
+        let record = ENTRY_BYTES as u64 + 8;
         assert_eq!(length(0), 7 * record);
         // A replicated write waits for only one of the two followers, so only one is expected to have all four records.
         assert!([1, 2].map(length).contains(&(4 * record)));

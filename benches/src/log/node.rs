@@ -25,12 +25,12 @@ use super::placements::Placements;
 const STATE: &str = "state";
 
 /// Maximum number of events to apply in one batch.
-const APPLIED_AT_ONCE: usize = 1024;
+const APPLY_BATCH_MAX: usize = 1024;
 
 /// The measurement in progress.
 enum Run {
-    One { left: usize, payload: Vec<u8>, begun: Instant, took: Vec<Duration> },
-    Many { entries: Entries, begun: Instant, time: Duration, under_way: u64, committed: u64 },
+    Sequential { left: usize, payload: Vec<u8>, begun: Instant, took: Vec<Duration> },
+    Windowed { entries: Entries, begun: Instant, time: Duration, in_flight: u64, committed: u64 },
 }
 
 /// A function that generates the next log entry.
@@ -69,41 +69,41 @@ pub fn serve(arguments: &[String]) -> Result<()> {
         }
         Box::new(peers)
     })?;
-    let own = addresses[id as usize - 1];
+    let own_address = addresses[id as usize - 1];
     let server = Server::builder().add_service(service(log.inbox()));
     let listener = runtime
-        .block_on(tokio::net::TcpListener::bind(own))
+        .block_on(tokio::net::TcpListener::bind(own_address))
         .context("cannot listen on this node's address")?;
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     runtime.spawn(server.serve_with_incoming(incoming));
     let running = CurrentRun::default();
     let commands = (log.clone(), Arc::clone(&running));
     // This thread runs until the process exits.
-    std::thread::spawn(move || listen(&commands.0, &commands.1));
-    let consuming = tokio::runtime::Builder::new_current_thread().build()?;
-    consuming.block_on(consume(&store, &log, events, &running))
+    std::thread::spawn(move || read_commands(&commands.0, &commands.1));
+    let consumer_runtime = tokio::runtime::Builder::new_current_thread().build()?;
+    consumer_runtime.block_on(consume(&store, &log, events, &running))
 }
 
 /// Executes commands from stdin, and exits the process at end of input.
-fn listen(log: &Log, running: &CurrentRun) {
-    for order in std::io::stdin().lock().lines().map_while(Result::ok) {
-        let begun = begin(&order, log, running);
-        if let Err(error) = begun {
-            eprintln!("{order}: {error:#}");
+fn read_commands(log: &Log, running: &CurrentRun) {
+    for line in std::io::stdin().lock().lines().map_while(Result::ok) {
+        let result = start_run(&line, log, running);
+        if let Err(error) = result {
+            eprintln!("{line}: {error:#}");
             std::process::exit(1);
         }
     }
     std::process::exit(0);
 }
 
-fn begin(order: &str, log: &Log, running: &CurrentRun) -> Result<()> {
-    let mut words = order.split(' ');
+fn start_run(line: &str, log: &Log, running: &CurrentRun) -> Result<()> {
+    let mut words = line.split(' ');
     let kind = words.next().context("the benchmark node read an empty command from stdin")?;
     let numbers: Vec<usize> = words.map(str::parse).collect::<Result<_, _>>()?;
     let (mut entries, window, ms): (Entries, _, _) = match (kind, numbers.as_slice()) {
         ("one", &[left, bytes]) => {
             let (payload, begun) = (vec![7; bytes], Instant::now());
-            let run = Run::One { left, payload: payload.clone(), begun, took: Vec::new() };
+            let run = Run::Sequential { left, payload: payload.clone(), begun, took: Vec::new() };
             *running.lock().unwrap_or_else(PoisonError::into_inner) = Some(run);
             propose(log, payload);
             return Ok(());
@@ -121,8 +121,8 @@ fn begin(order: &str, log: &Log, running: &CurrentRun) -> Result<()> {
     for _ in 0..window {
         propose(log, entries()?);
     }
-    let (time, under_way) = (Duration::from_millis(ms as u64), window as u64);
-    *running = Some(Run::Many { entries, begun, time, under_way, committed: 0 });
+    let (time, in_flight) = (Duration::from_millis(ms as u64), window as u64);
+    *running = Some(Run::Windowed { entries, begun, time, in_flight, committed: 0 });
     Ok(())
 }
 
@@ -133,17 +133,17 @@ fn propose(log: &Log, payload: Vec<u8>) {
 
 async fn consume(store: &Store, log: &Log, mut events: Events, running: &CurrentRun) -> Result<()> {
     let mut batch = Vec::new();
-    while events.recv_many(&mut batch, APPLIED_AT_ONCE).await > 0 {
+    while events.recv_many(&mut batch, APPLY_BATCH_MAX).await > 0 {
         let mut applied = None;
         for event in batch.drain(..) {
             match event {
                 LogEvent::Committed { index, token, .. } => {
                     applied = Some(index);
                     if token.is_some() {
-                        committed(log, running)?;
+                        on_commit(log, running)?;
                     }
                 }
-                LogEvent::Leader { .. } => say("leads"),
+                LogEvent::Leader { .. } => print_line("leads"),
                 LogEvent::Restoring { hold } => hold.release(),
                 LogEvent::Failed { error } => return Err(error.into()),
                 LogEvent::Dropped { reason, .. } => bail!("a proposal was dropped: {reason}"),
@@ -160,10 +160,10 @@ async fn consume(store: &Store, log: &Log, mut events: Events, running: &Current
 
 /// Handles the commit of one log entry. Proposes the next entry while the measurement lasts, and prints the result
 /// after the last commit.
-fn committed(log: &Log, running: &CurrentRun) -> Result<()> {
+fn on_commit(log: &Log, running: &CurrentRun) -> Result<()> {
     let mut running = running.lock().unwrap_or_else(PoisonError::into_inner);
     match &mut *running {
-        Some(Run::One { left, payload, begun, took }) => {
+        Some(Run::Sequential { left, payload, begun, took }) => {
             took.push(begun.elapsed());
             *left -= 1;
             if *left > 0 {
@@ -172,19 +172,19 @@ fn committed(log: &Log, running: &CurrentRun) -> Result<()> {
                 return Ok(());
             }
             let took: Vec<String> = took.iter().map(|took| took.as_nanos().to_string()).collect();
-            say(&took.join(" "));
+            print_line(&took.join(" "));
         }
-        Some(Run::Many { entries, begun, time, under_way, committed }) => {
+        Some(Run::Windowed { entries, begun, time, in_flight, committed }) => {
             *committed += 1;
             if begun.elapsed() < *time {
                 propose(log, entries()?);
                 return Ok(());
             }
-            *under_way -= 1;
-            if *under_way > 0 {
+            *in_flight -= 1;
+            if *in_flight > 0 {
                 return Ok(());
             }
-            say(&format!("{committed} {}", begun.elapsed().as_nanos()));
+            print_line(&format!("{committed} {}", begun.elapsed().as_nanos()));
         }
         None => return Ok(()),
     }
@@ -192,7 +192,7 @@ fn committed(log: &Log, running: &CurrentRun) -> Result<()> {
     Ok(())
 }
 
-fn say(line: &str) {
+fn print_line(line: &str) {
     let mut output = std::io::stdout().lock();
     // Ignore write errors. They mean that the parent is gone, so stdin closes too, which makes this process exit.
     let _ = writeln!(output, "{line}").and_then(|()| output.flush());

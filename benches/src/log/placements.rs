@@ -24,7 +24,7 @@ pub const TASKS: usize = 100;
 const AGENTS: u64 = 500;
 /// Resources per agent: enough for more tasks than a benchmark can place.
 const AGENT_RESOURCES: &str = "cpus:100000;mem:10000000";
-const NEEDED: &str = "cpus:0.01;mem:1";
+const TASK_RESOURCES: &str = "cpus:0.01;mem:1";
 
 const STREAM: StreamId = StreamId(1);
 
@@ -34,9 +34,9 @@ pub struct Placements {
     begun: Instant,
     framework: v1::FrameworkId,
     offers: VecDeque<v1::Offer>,
-    needed: Vec<v1::Resource>,
+    task_resources: Vec<v1::Resource>,
     /// Registry changes that the master's core has asked to persist since the last log entry was built.
-    decided: CommandBatch,
+    pending_commands: CommandBatch,
     accepted: u64,
 }
 
@@ -44,7 +44,7 @@ impl Placements {
     /// # Errors
     /// The core refuses the framework.
     pub fn new() -> Result<Self> {
-        let resources = |text| Resources::parse(text, "*").map(|found| found.to_proto());
+        let resources = |text| Resources::parse(text, "*").map(|parsed| parsed.to_proto());
         let info = v1::MasterInfo { id: "m".to_owned(), ..v1::MasterInfo::default() };
         let counters = Counters { cluster_id: "c".to_owned(), ..Counters::default() };
         let registry = Registry { counters, ..Registry::default() };
@@ -55,8 +55,8 @@ impl Placements {
             begun,
             framework: v1::FrameworkId::default(),
             offers: VecDeque::new(),
-            needed: resources(NEEDED)?,
-            decided: CommandBatch::default(),
+            task_resources: resources(TASK_RESOURCES)?,
+            pending_commands: CommandBatch::default(),
             accepted: 0,
         };
         let framework_info = v1::FrameworkInfo {
@@ -126,7 +126,7 @@ impl Placements {
             call: Box::new(call),
             task_infos: Vec::new(),
         })?;
-        Ok(std::mem::take(&mut self.decided).encode_to_vec())
+        Ok(std::mem::take(&mut self.pending_commands).encode_to_vec())
     }
 
     fn task(&self, number: u64, agent: &v1::AgentId) -> v1::TaskInfo {
@@ -135,7 +135,7 @@ impl Placements {
             name: "bench".to_owned(),
             task_id: v1::TaskId { value: id },
             agent_id: agent.clone(),
-            resources: self.needed.clone(),
+            resources: self.task_resources.clone(),
             command: Some(v1::CommandInfo {
                 value: Some("true".to_owned()),
                 ..v1::CommandInfo::default()
@@ -150,7 +150,7 @@ impl Placements {
             let due = self.core.poll_timeout();
             if due.is_some_and(|due| due <= now.mono_ns) {
                 self.core.handle_timeout(now);
-                self.settle()?;
+                self.drain_effects()?;
             }
             if let Some(offer) = self.offers.pop_front() {
                 return Ok(offer);
@@ -162,13 +162,13 @@ impl Placements {
 
     fn input(&mut self, input: Input) -> Result<()> {
         self.core.handle(now(self.begun), input);
-        self.settle()
+        self.drain_effects()
     }
 
-    fn settle(&mut self) -> Result<()> {
+    fn drain_effects(&mut self) -> Result<()> {
         while let Some(effect) = self.core.poll_effect() {
             match effect {
-                Effect::Persist(command) => self.decided.commands.push(*command),
+                Effect::Persist(command) => self.pending_commands.commands.push(*command),
                 Effect::Event { event, .. } => {
                     if let Some(subscribed) = event.subscribed {
                         self.framework = subscribed.framework_id;

@@ -93,10 +93,10 @@ impl Events {
             if let Some(record) = self.records.next_record().context("invalid RecordIO")? {
                 return serde_json::from_slice(&record).context("an event is not valid JSON");
             }
-            let (mut piece, mut content) = ([0; 8192], Vec::new());
-            let length = self.response.read(&mut piece).context("cannot read an event")?;
+            let (mut buffer, mut content) = ([0; 8192], Vec::new());
+            let length = self.response.read(&mut buffer).context("cannot read an event")?;
             ensure!(length > 0, "the subscription ended");
-            self.chunks.take(&piece[..length], &mut content)?;
+            self.chunks.decode(&buffer[..length], &mut content)?;
             self.records.push(&content);
         }
     }

@@ -109,8 +109,8 @@ fn task(number: usize, agent_id: &Value, script: &str) -> Value {
 fn capacity(offers: &[Value]) -> usize {
     let total = |name: &str| -> f64 {
         let resources = offers.iter().flat_map(|offer| elements(&offer["resources"]));
-        let named = resources.filter(|resource| resource["name"] == name);
-        named.filter_map(|resource| resource["scalar"]["value"].as_f64()).sum()
+        let matching = resources.filter(|resource| resource["name"] == name);
+        matching.filter_map(|resource| resource["scalar"]["value"].as_f64()).sum()
     };
     f64::min(total("cpus") / TASK_CPUS, total("mem") / f64::from(TASK_MEMORY_MIB)) as usize
 }

@@ -53,9 +53,11 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
 
 /// Installs the rivals below Cargo's target directory, and returns their directory.
 fn install() -> Result<PathBuf> {
-    let own = std::env::current_exe().context("cannot locate this executable")?;
-    let target =
-        own.ancestors().nth(2).context("this executable is not in Cargo's `target` directory")?;
+    let executable = std::env::current_exe().context("cannot locate this executable")?;
+    let target = executable
+        .ancestors()
+        .nth(2)
+        .context("this executable is not in Cargo's `target` directory")?;
     let directory = target.join("rivals");
     let mut script = Command::new("bash");
     // Stdout is reserved for results.

@@ -25,9 +25,10 @@ fn enter() -> Result<()> {
 /// Returns the processes in the calling thread's network namespace. When called inside [`isolated`], the result
 /// excludes the benchmark's own process, because its main thread stays in the original namespace.
 pub fn processes() -> Result<Vec<i32>> {
-    let own = fs::read_link("/proc/thread-self/ns/net");
-    let own = own.context("cannot identify the network namespace")?;
-    let is_inside =
-        |pid: &i32| fs::read_link(format!("/proc/{pid}/ns/net")).is_ok_and(|link| link == own);
+    let own_namespace = fs::read_link("/proc/thread-self/ns/net");
+    let own_namespace = own_namespace.context("cannot identify the network namespace")?;
+    let is_inside = |pid: &i32| {
+        fs::read_link(format!("/proc/{pid}/ns/net")).is_ok_and(|link| link == own_namespace)
+    };
     Ok(counters::processes()?.filter(is_inside).collect())
 }

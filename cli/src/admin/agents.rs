@@ -43,8 +43,8 @@ pub(crate) async fn deactivate(global: &Global, agent: &str) -> Result<(), Failu
     let master = global.connect().await?;
     let agent_id = find::agent_id(&master, agent).await?;
     let id = agent_id.value.clone();
-    let order = call::DeactivateAgent { agent_id };
-    let call = Call { deactivate_agent: Some(order), ..call_of(call::Type::DeactivateAgent) };
+    let request = call::DeactivateAgent { agent_id };
+    let call = Call { deactivate_agent: Some(request), ..call_of(call::Type::DeactivateAgent) };
     master.invoke(call).await?;
     note(&format!("agent {id} gets no new tasks; its current tasks keep running"));
     Ok(())
@@ -54,8 +54,8 @@ pub(crate) async fn reactivate(global: &Global, agent: &str) -> Result<(), Failu
     let master = global.connect().await?;
     let agent_id = find::agent_id(&master, agent).await?;
     let id = agent_id.value.clone();
-    let order = call::ReactivateAgent { agent_id };
-    let call = Call { reactivate_agent: Some(order), ..call_of(call::Type::ReactivateAgent) };
+    let request = call::ReactivateAgent { agent_id };
+    let call = Call { reactivate_agent: Some(request), ..call_of(call::Type::ReactivateAgent) };
     master.invoke(call).await?;
     note(&format!("agent {id} is reactivated and can receive new tasks"));
     Ok(())

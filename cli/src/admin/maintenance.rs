@@ -79,10 +79,10 @@ pub(crate) async fn maintenance(
 
 async fn schedule(global: &Global, arguments: ScheduleArguments) -> Result<(), Failure> {
     let response = invoke(global, call_of(call::Type::GetMaintenanceSchedule)).await?;
-    let known = response.get_maintenance_schedule.unwrap_or_default().schedule;
+    let current = response.get_maintenance_schedule.unwrap_or_default().schedule;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     if arguments.machines.is_empty() {
-        return output::print(global.output, &planned(&known, now.as_secs_f64()));
+        return output::print(global.output, &plan_rows(&current, now.as_secs_f64()));
     }
     let window = (!arguments.remove).then(|| v1::Unavailability {
         start: v1::TimeInfo {
@@ -90,23 +90,25 @@ async fn schedule(global: &Global, arguments: ScheduleArguments) -> Result<(), F
         },
         duration: arguments.lasts.map(|lasts| v1::DurationInfo { nanoseconds: nanoseconds(lasts) }),
     });
-    let schedule = replanned(known, arguments.machines, window);
+    let schedule = reschedule(current, arguments.machines, window);
     let update = Some(call::UpdateMaintenanceSchedule { schedule });
-    let kind = call_of(call::Type::UpdateMaintenanceSchedule);
-    invoke(global, Call { update_maintenance_schedule: update, ..kind }).await?;
+    let base_call = call_of(call::Type::UpdateMaintenanceSchedule);
+    invoke(global, Call { update_maintenance_schedule: update, ..base_call }).await?;
     note("maintenance schedule updated");
     Ok(())
 }
 
 /// Returns `schedule` with `machines` moved to the new maintenance window `window`, or removed if `window` is `None`.
 /// Windows that are left without machines are dropped.
-fn replanned(
+fn reschedule(
     mut schedule: Schedule,
     machines: Vec<v1::MachineId>,
     window: Option<v1::Unavailability>,
 ) -> Schedule {
     for window in &mut schedule.windows {
-        window.machine_ids.retain(|known| !machines.iter().any(|one| name(one) == name(known)));
+        window
+            .machine_ids
+            .retain(|scheduled| !machines.iter().any(|machine| name(machine) == name(scheduled)));
     }
     schedule.windows.retain(|window| !window.machine_ids.is_empty());
     schedule
@@ -119,15 +121,15 @@ async fn status(global: &Global) -> Result<(), Failure> {
     let response = invoke(global, call_of(call::Type::GetMaintenanceStatus)).await?;
     let status = response.get_maintenance_status.unwrap_or_default().status;
     let draining = status.draining_machines.iter().map(|machine| {
-        let answered = |wanted| {
-            let of_kind = machine.statuses.iter().filter(move |s| s.status() == wanted);
-            of_kind.map(|s| s.framework_id.value.clone()).collect()
+        let frameworks_with_status = |wanted| {
+            let matching = machine.statuses.iter().filter(move |s| s.status() == wanted);
+            matching.map(|s| s.framework_id.value.clone()).collect()
         };
         StatusRow {
             machine: name(&machine.id),
             mode: "draining",
-            accepted: answered(Status::Accept),
-            declined: answered(Status::Decline),
+            accepted: frameworks_with_status(Status::Accept),
+            declined: frameworks_with_status(Status::Decline),
         }
     });
     let down = status.down_machines.iter().map(|id| StatusRow {
@@ -139,7 +141,7 @@ async fn status(global: &Global) -> Result<(), Failure> {
     output::print(global.output, &draining.chain(down).collect::<Vec<_>>())
 }
 
-fn planned(schedule: &Schedule, now: f64) -> Vec<PlanRow> {
+fn plan_rows(schedule: &Schedule, now: f64) -> Vec<PlanRow> {
     let mut rows = BTreeMap::new();
     for window in &schedule.windows {
         for id in &window.machine_ids {
@@ -172,8 +174,8 @@ impl Row for PlanRow {
             ahead if ahead > 0.0 => format!("in {}", quantity::age(ahead)),
             past => format!("since {}", quantity::age(-past)),
         };
-        let lasts = self.duration_seconds.map_or_else(|| "ever".to_owned(), quantity::age);
-        vec![self.machine.clone(), start, lasts]
+        let duration = self.duration_seconds.map_or_else(|| "ever".to_owned(), quantity::age);
+        vec![self.machine.clone(), start, duration]
     }
 }
 
@@ -209,20 +211,20 @@ fn name(id: &v1::MachineId) -> String {
 }
 
 fn parse_machine(text: &str) -> Result<v1::MachineId, String> {
-    let ip = |text: &str| text.parse::<std::net::Ipv4Addr>().is_ok();
+    let is_ip = |text: &str| text.parse::<std::net::Ipv4Addr>().is_ok();
     let id = |hostname: &str, ip: &str| {
         let part = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         v1::MachineId { hostname: part(hostname), ip: part(ip) }
     };
     match text.split_once('/') {
-        Some((host, address)) if !host.is_empty() && ip(address) => Ok(id(host, address)),
+        Some((host, address)) if !host.is_empty() && is_ip(address) => Ok(id(host, address)),
         Some(_) => {
             Err(format!("machine `{text}` is not of the form HOST/IP, such as node7/10.0.0.7"))
         }
         None if text.is_empty() => {
             Err("the machine name is empty; use HOST, HOST/IP or IP".to_owned())
         }
-        None if ip(text) => Ok(id("", text)),
+        None if is_ip(text) => Ok(id("", text)),
         None => Ok(id(text, "")),
     }
 }
@@ -249,19 +251,19 @@ mod tests {
     #[test]
     fn a_machine_is_in_one_window_at_most() {
         let id = |text| parse_machine(text).expect("valid");
-        let at = |nanoseconds| v1::Unavailability {
+        let window_at = |nanoseconds| v1::Unavailability {
             start: v1::TimeInfo { nanoseconds },
             duration: None,
         };
         let both = vec![id("a"), id("b")];
         let schedule = Schedule {
-            windows: vec![Window { machine_ids: both, unavailability: at(1_000_000_000) }],
+            windows: vec![Window { machine_ids: both, unavailability: window_at(1_000_000_000) }],
         };
-        let moved = replanned(schedule, vec![id("A")], Some(at(5_000_000_000)));
-        let rows = planned(&moved, 3.0);
+        let moved = reschedule(schedule, vec![id("A")], Some(window_at(5_000_000_000)));
+        let rows = plan_rows(&moved, 3.0);
         let cells: Vec<_> = rows.iter().map(|row| row.cells().join(" ")).collect();
         assert_eq!(cells, ["a in 2s ever", "b since 2s ever"]);
-        let removed = replanned(moved, vec![id("a"), id("b")], None);
+        let removed = reschedule(moved, vec![id("a"), id("b")], None);
         assert_eq!(removed.windows, []);
     }
 }

@@ -86,12 +86,12 @@ pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
         Some(AgentCommand::Repair { records: StoreArguments { work_dir }, yes }) => {
             let report =
                 mezzo_agent::repair(&work_dir, yes).map_err(|error| Failure::of(&error))?;
-            return repair::print(&report, report.is_sound(), report.replaced.is_some(), None);
+            return repair::print(&report, report.is_intact(), report.replaced.is_some(), None);
         }
         Some(AgentCommand::ResetTerm(StoreArguments { work_dir })) => {
-            let seen = mezzo_agent::reset_term(&work_dir).map_err(|error| Failure::of(&error))?;
+            let term = mezzo_agent::reset_term(&work_dir).map_err(|error| Failure::of(&error))?;
             return print_text(&format!(
-                "the agent has forgotten term {seen} and will accept the next master that it \
+                "the agent has forgotten term {term} and will accept the next master that it \
                  finds\n"
             ));
         }
@@ -102,15 +102,15 @@ pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
     let mut interrupts = Interrupts::listen()?;
     let mut leave = signal(SignalKind::user_defined1())
         .map_err(|error| Failure::from_error("could not handle signals", &error))?;
-    let (heartbeat, at_end) = (manager.heartbeat(), manager.clone());
+    let (heartbeat, shutdown_notifier) = (manager.heartbeat(), manager.clone());
     let shutdown = async move {
         // Both arms are cancel-safe; only the first signal counts.
-        let order = tokio::select! {
+        let request = tokio::select! {
             _ = interrupts.next() => Shutdown::Stop,
             _ = leave.recv() => Shutdown::Leave,
         };
-        at_end.stopping();
-        order
+        shutdown_notifier.stopping();
+        request
     };
     let ready = |address| {
         manager.ready(&format!("serving at {address}"));
@@ -120,7 +120,7 @@ pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
     let agent = mezzo_agent::Flags { identity: global.identity.clone(), ..flags.agent };
     let running = mezzo_agent::run(agent, heartbeat, ready, shutdown);
     running.await.map_err(|error| match &error {
-        mezzo_agent::AgentError::StartAgain(_) => Failure::of(&error).with_restart(),
+        mezzo_agent::AgentError::ReopenStore(_) => Failure::of(&error).with_restart(),
         _ => Failure::of(&error),
     })
 }

@@ -65,23 +65,23 @@ impl Identities {
         // Unlike `mezzo certs`, also reject the directory if it or a parent is group-writable or belongs to another
         // non-root user, as a home directory does.
         if let Some(shared) = certs::check_directory(directory).map_err(hint)? {
-            return Err(hint(Failure::new(certs::replaceable(&shared))));
+            return Err(hint(Failure::new(certs::replaceable_message(&shared))));
         }
         let directory = directory.join("certs");
-        let here = ["localhost".to_owned(), "127.0.0.1".to_owned()];
+        let local_hosts = ["localhost".to_owned(), "127.0.0.1".to_owned()];
         let issue = |principal, host: &[String]| {
-            certs::issue(&directory, principal, host, CERTIFIED_DAYS).map_err(hint)
+            certs::issue(&directory, principal, host, VALIDITY_DAYS).map_err(hint)
         };
         Ok(Identities {
-            master: issue("master", &here)?,
-            agent: issue("agent", &here)?,
+            master: issue("master", &local_hosts)?,
+            agent: issue("agent", &local_hosts)?,
             user: issue("you", &[])?,
         })
     }
 }
 
 /// Validity of the certificates, which are reissued at each start.
-const CERTIFIED_DAYS: i64 = 365;
+const VALIDITY_DAYS: i64 = 365;
 
 /// Parser for the master's flags, so that clap fills in their defaults.
 #[derive(Debug, Parser)]
@@ -168,14 +168,14 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
         }
     }
     note("stopping the tasks, the agent and the master; press Ctrl-C again to exit now");
-    let orderly = async {
+    let graceful_shutdown = async {
         let agent = agent.stop(Shutdown::EndTasksAndLeave).await;
         let master = master.stop(()).await;
         agent.and(master)
     };
     tokio::select! {
-        // A second Ctrl-C exits immediately. It deliberately cancels `orderly`, the graceful shutdown.
-        outcome = orderly => outcome,
+        // A second Ctrl-C exits immediately. It deliberately cancels the graceful shutdown.
+        outcome = graceful_shutdown => outcome,
         _ = interrupts.next() => {
             warn("tasks may still be running; the next `mezzo dev` recovers them");
             Ok(())
@@ -227,11 +227,11 @@ impl<S> Daemon<S> {
     }
 
     /// Stops the daemon and waits for it to exit.
-    async fn stop(&mut self, order: S) -> Result<(), Failure> {
+    async fn stop(&mut self, message: S) -> Result<(), Failure> {
         if let Some(stop) = self.stop.take() {
             // Ignore the error: sending fails only if the daemon has already exited, and `end` below returns its exit
             // result.
-            let _ = stop.send(order);
+            let _ = stop.send(message);
         }
         self.end().await
     }
@@ -313,15 +313,15 @@ fn welcome(
 ) -> String {
     // With `--tls`, the suggested commands need the client's private key. Only root can read that key, so tell the user
     // to run them as root.
-    let whose = if user.tls_key.is_some() { ", as root" } else { "" };
-    let elsewhere = (master.port() != 5050).then(|| ("master", master.to_string()));
-    let variables = elsewhere.into_iter().chain(user.flag_values());
+    let as_root = if user.tls_key.is_some() { ", as root" } else { "" };
+    let master_variable = (master.port() != 5050).then(|| ("master", master.to_string()));
+    let variables = master_variable.into_iter().chain(user.flag_values());
     let export = variables
         .map(|(name, value)| format!("  export MEZZO_{}='{value}'\n", name.to_uppercase()))
         .collect::<String>();
     format!(
         "a cluster is running on this machine: master {master}, agent {agent}, data in {}\n\
-         Ctrl-C stops the cluster and all its tasks. In another terminal{whose}:\n\n\
+         Ctrl-C stops the cluster and all its tasks. In another terminal{as_root}:\n\n\
          {export}  \
          mezzo run -- echo hello\n  \
          mezzo run --detach --name sleeper -- sleep 1000\n  \
@@ -340,13 +340,15 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         dev: DevFlags,
     }
 
     fn dev(line: &[&str]) -> DevFlags {
-        Line::try_parse_from(std::iter::once("dev").chain(line.iter().copied())).expect("valid").dev
+        CommandLine::try_parse_from(std::iter::once("dev").chain(line.iter().copied()))
+            .expect("valid")
+            .dev
     }
 
     #[test]
@@ -393,12 +395,14 @@ mod tests {
     #[test]
     fn welcome_exports_non_default_master() {
         let agent = "127.0.0.1:1".parse().expect("address");
-        let at = |port: &str| {
+        let welcome_for_port = |port: &str| {
             let master = format!("127.0.0.1:{port}").parse().expect("address");
             welcome(master, agent, Path::new("/d"), &IdentityFlags::default())
         };
-        assert!(!at("5050").contains("MEZZO_MASTER"));
-        assert!(at("6060").contains("export MEZZO_MASTER='127.0.0.1:6060'\n  mezzo run"));
+        assert!(!welcome_for_port("5050").contains("MEZZO_MASTER"));
+        assert!(
+            welcome_for_port("6060").contains("export MEZZO_MASTER='127.0.0.1:6060'\n  mezzo run")
+        );
     }
 
     #[tokio::test]
@@ -410,14 +414,14 @@ mod tests {
 
     #[tokio::test]
     async fn daemon_receives_stop_message() {
-        let (told, hears) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let mut daemon = Daemon::start(|ready, stop| async move {
             ready("127.0.0.1:7".parse().expect("address"));
-            told.send(stop.await).expect("the receiver should exist");
+            sender.send(stop.await).expect("the receiver should exist");
             Ok(())
         });
         assert_eq!(daemon.ready().await.expect("ready").port(), 7);
         daemon.stop("leave").await.expect("no failure");
-        assert_eq!(hears.await.expect("the result should be sent"), Ok("leave"));
+        assert_eq!(receiver.await.expect("the result should be sent"), Ok("leave"));
     }
 }

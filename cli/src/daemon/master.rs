@@ -146,8 +146,8 @@ pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
         Some(MasterCommand::Repair { work_dir, yes }) => {
             let report =
                 mezzo_master::repair(&work_dir, yes).map_err(|error| Failure::of(&error))?;
-            let instead = report.instead.as_deref();
-            repair::print(&report, report.is_sound(), report.replaced.is_some(), instead)
+            let instead = report.alternative.as_deref();
+            repair::print(&report, report.is_intact(), report.replaced.is_some(), instead)
         }
         Some(MasterCommand::RecoverFromMinority { work_dir, yes_lose_what_the_others_had }) => {
             recover(&work_dir, yes_lose_what_the_others_had)
@@ -182,19 +182,19 @@ async fn serve(flags: mezzo_master::Flags, log_level: Option<String>) -> Result<
     }
     let manager = ServiceManager::from_environment().map_err(|error| Failure::of(&error))?;
     let mut interrupts = Interrupts::listen()?;
-    let (of_loop, at_end) = (manager.clone(), manager.clone());
+    let (watchdog, shutdown_notifier) = (manager.clone(), manager.clone());
     let shutdown = async move {
         interrupts.next().await;
-        at_end.stopping();
+        shutdown_notifier.stopping();
     };
     let ready = |address| {
         manager.ready(&format!("serving at {address}"));
         // Ignore write errors: the parent process may have closed stdout.
         let _ = print_text(&format!("ready {address}\n"));
     };
-    let running = mezzo_master::run(flags, || of_loop.heartbeat(), ready, shutdown);
+    let running = mezzo_master::run(flags, || watchdog.heartbeat(), ready, shutdown);
     running.await.map_err(|error| match &error {
-        mezzo_master::MasterError::StartAgain(_) | mezzo_master::MasterError::Stranded => {
+        mezzo_master::MasterError::Restart(_) | mezzo_master::MasterError::StepDownTimeout => {
             Failure::of(&error).with_restart()
         }
         _ => Failure::of(&error),

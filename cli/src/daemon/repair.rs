@@ -5,20 +5,20 @@ use std::fmt::Display;
 use crate::failure::Failure;
 use crate::output::print_text;
 
-/// Prints the report of a store check or repair. Fails unless the store is `sound` or was `replaced` by a repaired
-/// store, so that scripts get a non-zero exit code. The error's hint suggests `--yes`, unless `instead` gives another
-/// hint.
+/// Prints the report of a store check or repair. Fails unless the store is intact or was `replaced` by a
+/// repaired store, so that scripts get a non-zero exit code. The error's hint suggests `--yes`, unless
+/// `other_hint` is given.
 pub(crate) fn print(
     report: &impl Display,
-    sound: bool,
+    is_intact: bool,
     replaced: bool,
-    instead: Option<&str>,
+    other_hint: Option<&str>,
 ) -> Result<(), Failure> {
     print_text(&report.to_string())?;
-    if sound || replaced {
+    if is_intact || replaced {
         return Ok(());
     }
-    let next = instead.unwrap_or("add --yes to repair; a copy of the damaged store is kept");
+    let hint = other_hint.unwrap_or("add --yes to repair; a copy of the damaged store is kept");
     Err(Failure::new("the store is damaged and was not repaired; nothing was changed on disk")
-        .hint(next))
+        .hint(hint))
 }

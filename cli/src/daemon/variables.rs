@@ -58,11 +58,11 @@ mod tests {
     #[test]
     fn master_variables_do_not_collide_with_other_commands() {
         let arguments = Arguments::command();
-        let own = variables(arguments.find_subcommand("master").expect("a command"));
+        let master_variables = variables(arguments.find_subcommand("master").expect("a command"));
         let others = arguments.get_subcommands().filter(|command| command.get_name() != "master");
         let others = others.chain([&arguments]).flat_map(variables);
         let others = BTreeSet::from_iter(others.chain(TAKEN.map(str::to_owned)));
         assert!(others.contains("MEZZO_MASTER") && others.contains("MEZZO_WORK_DIR"));
-        assert!(own.is_disjoint(&others), "{own:?} and {others:?}");
+        assert!(master_variables.is_disjoint(&others), "{master_variables:?} and {others:?}");
     }
 }

@@ -26,8 +26,8 @@ pub(super) struct StatusRow {
 }
 
 /// Returns the statuses of a task, the oldest first.
-pub(super) fn of(task: &Task) -> Vec<StatusRow> {
-    let mut before = None;
+pub(super) fn status_rows(task: &Task) -> Vec<StatusRow> {
+    let mut previous_time = None;
     let row = |status: &TaskStatus| {
         let (exit_code, signal) = match ProcessExit::of(status) {
             Some(ProcessExit::Exited(code)) => (Some(code), None),
@@ -35,8 +35,9 @@ pub(super) fn of(task: &Task) -> Vec<StatusRow> {
             None => (None, None),
         };
         let time = status.timestamp;
-        let seconds_later =
-            time.zip(std::mem::replace(&mut before, time)).map(|(now, then)| now - then);
+        let seconds_later = time
+            .zip(std::mem::replace(&mut previous_time, time))
+            .map(|(now, previous)| now - previous);
         StatusRow {
             state: state_name(status.state),
             time,
@@ -86,7 +87,7 @@ mod tests {
             let state = TaskState::TaskKilled as i32;
             let status = TaskStatus { state, healthy, ..Default::default() };
             let task = Task { statuses: vec![status], ..Default::default() };
-            assert_eq!(of(&task)[0].cells(), ["killed", "", reason, ""]);
+            assert_eq!(status_rows(&task)[0].cells(), ["killed", "", reason, ""]);
         }
     }
 }

@@ -45,7 +45,7 @@ pub(crate) struct AgentRow {
 }
 
 impl AgentRow {
-    pub(crate) fn known(agent: &Agent, now: f64) -> Self {
+    pub(crate) fn registered(agent: &Agent, now: f64) -> Self {
         let drain = agent.drain_info.as_ref().map(|info| info.state());
         let state = if drain == Some(DrainState::Draining) {
             "draining"
@@ -113,13 +113,13 @@ impl AgentRow {
     }
 
     /// Builds the row of an unreachable or gone agent.
-    pub(crate) fn away(agent: &Away, state: &'static str, now: f64) -> Self {
+    pub(crate) fn unreachable_or_gone(agent: &Away, state: &'static str, now: f64) -> Self {
         let since = agent.since.map(seconds);
         let age_seconds = since.map(|since| now - since);
         AgentRow { state, since, age_seconds, ..AgentRow::recovered(&agent.agent_info) }
     }
 
-    pub(crate) fn order(&self) -> (&str, i32) {
+    pub(crate) fn sort_key(&self) -> (&str, i32) {
         (&self.hostname, self.port)
     }
 }
@@ -133,15 +133,15 @@ impl Row for AgentRow {
         &["AGENT", "HOST", "STATE", "SINCE", "CPUS", "MEM", "DISK", "PORTS"];
 
     fn cells(&self) -> Vec<String> {
-        let share = |used: f64, total: f64| format!("{} of {}", amount(used), amount(total));
+        let usage = |used: f64, total: f64| format!("{} of {}", amount(used), amount(total));
         vec![
             self.agent_id.clone(),
             format!("{}:{}", self.hostname, self.port),
             self.state.to_owned(),
             self.age_seconds.map_or_else(|| "-".to_owned(), quantity::age),
-            share(self.cpus_allocated, self.cpus),
-            format!("{} MB", share(self.mem_mb_allocated, self.mem_mb)),
-            format!("{} MB", share(self.disk_mb_allocated, self.disk_mb)),
+            usage(self.cpus_allocated, self.cpus),
+            format!("{} MB", usage(self.mem_mb_allocated, self.mem_mb)),
+            format!("{} MB", usage(self.disk_mb_allocated, self.disk_mb)),
             self.ports.clone(),
         ]
     }
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn shows_active_agent() {
-        let row = AgentRow::known(&agent(), 17.0);
+        let row = AgentRow::registered(&agent(), 17.0);
         let cells = row.cells();
         assert_eq!(cells.len(), AgentRow::HEADINGS.len());
         assert_eq!(&cells[..5], ["a-1", "node1:5051", "active", "12s", "0.5 of 4"]);
@@ -191,19 +191,19 @@ mod tests {
     #[test]
     fn derives_agent_state() {
         let deactivated = Agent { deactivated: Some(true), ..agent() };
-        assert_eq!(AgentRow::known(&deactivated, 0.0).state, "deactivated");
+        assert_eq!(AgentRow::registered(&deactivated, 0.0).state, "deactivated");
         for (state, name) in [(DrainState::Draining, "draining"), (DrainState::Drained, "drained")]
         {
             let info = v1::DrainInfo { state: state as i32, config: v1::DrainConfig::default() };
             let drained = Agent { drain_info: Some(info), ..deactivated.clone() };
-            assert_eq!(AgentRow::known(&drained, 0.0).state, name);
+            assert_eq!(AgentRow::registered(&drained, 0.0).state, name);
         }
         let disconnected_time = Some(v1::TimeInfo { nanoseconds: 9_000_000_000 });
-        let broken = Agent { active: false, disconnected_time, ..agent() };
-        let row = AgentRow::known(&broken, 10.0);
+        let disconnected = Agent { active: false, disconnected_time, ..agent() };
+        let row = AgentRow::registered(&disconnected, 10.0);
         assert_eq!((row.state, row.since, row.age_seconds), ("disconnected", Some(9.0), Some(1.0)));
-        let away = Away { agent_info: agent().agent_info, since: disconnected_time };
-        let row = AgentRow::away(&away, "unreachable", 10.0);
+        let unreachable = Away { agent_info: agent().agent_info, since: disconnected_time };
+        let row = AgentRow::unreachable_or_gone(&unreachable, "unreachable", 10.0);
         assert_eq!((row.state, row.since, row.age_seconds), ("unreachable", Some(9.0), Some(1.0)));
         assert_eq!(AgentRow::recovered(&agent().agent_info).state, "recovering");
     }

@@ -143,14 +143,14 @@ mod tests {
 
     #[test]
     fn derives_framework_state() {
-        for (connected, active, recovered, completed, expect) in [
+        for (connected, active, recovered, completed, expected) in [
             (true, true, false, false, "active"),
             (true, false, false, false, "inactive"),
             (false, false, false, false, "disconnected"),
             (false, false, true, false, "recovered"),
             (false, false, false, true, "completed"),
         ] {
-            assert_eq!(state(&framework(connected, active, recovered), completed), expect);
+            assert_eq!(state(&framework(connected, active, recovered), completed), expected);
         }
     }
 

@@ -71,11 +71,13 @@ pub(crate) async fn tasks(global: &Global, arguments: &PsArguments) -> Result<()
         .filter(|task| framework.as_ref().is_none_or(|id| task.framework_id.value == *id))
         .map(|task| TaskRow::new(task, hostnames.get(task.agent_id.value.as_str()).copied(), now))
         .collect();
-    let waiting = frameworks.frameworks.iter().filter(|framework| framework.connected);
-    let waiting = waiting.map(|framework| &framework.framework_info).filter(|info| {
-        framework.as_ref().is_none_or(|id| info.id.as_ref().is_some_and(|own| own.value == *id))
+    let connected = frameworks.frameworks.iter().filter(|framework| framework.connected);
+    let infos = connected.map(|framework| &framework.framework_info).filter(|info| {
+        framework
+            .as_ref()
+            .is_none_or(|id| info.id.as_ref().is_some_and(|info_id| info_id.value == *id))
     });
-    rows.extend(waiting.filter_map(|info| {
+    rows.extend(infos.filter_map(|info| {
         let waiting = WaitingTasks::of(info)?;
         Some(TaskRow::waiting(
             info,
@@ -83,7 +85,7 @@ pub(crate) async fn tasks(global: &Global, arguments: &PsArguments) -> Result<()
             unschedulable_reason(&agents.agents, &waiting.demand),
         ))
     }));
-    rows.sort_by(|a, b| a.order().cmp(&b.order()));
+    rows.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
     output::print(global.output, &rows)
 }
 
@@ -107,12 +109,17 @@ pub(crate) async fn agents(global: &Global) -> Result<(), Failure> {
     let mut rows: Vec<AgentRow> = agents
         .agents
         .iter()
-        .map(|agent| AgentRow::known(agent, now))
+        .map(|agent| AgentRow::registered(agent, now))
         .chain(agents.recovered_agents.iter().map(AgentRow::recovered))
-        .chain(agents.unreachable_agents.iter().map(|a| AgentRow::away(a, "unreachable", now)))
-        .chain(agents.gone_agents.iter().map(|a| AgentRow::away(a, "gone", now)))
+        .chain(
+            agents
+                .unreachable_agents
+                .iter()
+                .map(|a| AgentRow::unreachable_or_gone(a, "unreachable", now)),
+        )
+        .chain(agents.gone_agents.iter().map(|a| AgentRow::unreachable_or_gone(a, "gone", now)))
         .collect();
-    rows.sort_by(|a, b| a.order().cmp(&b.order()));
+    rows.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
     output::print(global.output, &rows)
 }
 

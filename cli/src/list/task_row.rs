@@ -61,15 +61,15 @@ impl TaskRow {
         let newest = task.statuses.last();
         let since = Some(last_status_time(task)).filter(|time| *time > 0.0);
         let running = newest.filter(|status| status.state() == TaskState::TaskRunning);
-        let unknown = running.is_some() && task.health_check.is_some();
-        let ending = newest.and_then(ProcessExit::of);
+        let unknown_health = running.is_some() && task.health_check.is_some();
+        let exit = newest.and_then(ProcessExit::of);
         let role = task
             .resources
             .iter()
             .filter_map(|resource| resource.allocation_info.as_ref())
             .find_map(|allocation| allocation.role.clone());
         let mut containers =
-            task.statuses.iter().rev().filter_map(|of| of.container_status.as_ref());
+            task.statuses.iter().rev().filter_map(|status| status.container_status.as_ref());
         let image = containers.find_map(|container| container.image.as_ref());
         TaskRow {
             task_id: task.task_id.value.clone(),
@@ -97,11 +97,11 @@ impl TaskRow {
                 .iter()
                 .find(|status| status.state() == TaskState::TaskRunning)
                 .and_then(|status| status.timestamp),
-            exit_code: match ending {
+            exit_code: match exit {
                 Some(ProcessExit::Exited(code)) => Some(code),
                 _ => None,
             },
-            signal: match ending {
+            signal: match exit {
                 Some(ProcessExit::Signaled(signal)) => Some(signal),
                 _ => None,
             },
@@ -110,13 +110,13 @@ impl TaskRow {
                 .map(|status| status.reason().as_str_name()),
             message: newest.and_then(|status| status.message.clone()),
             age_seconds: since.map(|since| now - since),
-            unknown_health: unknown,
+            unknown_health,
         }
     }
 
-    /// Builds a single row that stands for all of a framework's tasks that are still waiting for an offer. `obstacle`
-    /// says why they wait.
-    pub(crate) fn waiting(info: &FrameworkInfo, waiting: &WaitingTasks, obstacle: String) -> Self {
+    /// Builds a single row that stands for all of a framework's tasks that are still waiting for an offer.
+    /// `reason` says why they wait.
+    pub(crate) fn waiting(info: &FrameworkInfo, waiting: &WaitingTasks, reason: String) -> Self {
         let WaitingTasks { count, demand } = waiting;
         let name = info.name.strip_prefix("mezzo run ").unwrap_or(&info.name);
         TaskRow {
@@ -131,15 +131,15 @@ impl TaskRow {
             cpus: demand.cpus,
             mem_mb: demand.mem_mb,
             disk_mb: demand.disk_mb,
-            message: Some(obstacle),
+            message: Some(reason),
             ..TaskRow::default()
         }
     }
 
     /// Returns the sort key: active tasks first, then by id.
-    pub(crate) fn order(&self) -> (bool, &str, &str) {
-        let over = TaskState::from_str_name(self.state).is_some_and(is_terminal);
-        (over, &self.task_id, &self.framework_id)
+    pub(crate) fn sort_key(&self) -> (bool, &str, &str) {
+        let has_ended = TaskState::from_str_name(self.state).is_some_and(is_terminal);
+        (has_ended, &self.task_id, &self.framework_id)
     }
 
     /// Formats the result of the health check: `healthy`, `unhealthy` or, before the first result, `starting`. Appends
@@ -158,7 +158,7 @@ impl TaskRow {
     /// Returns why the task waits, which image it runs, or how it ended.
     fn details(&self) -> String {
         let message = || shortened(self.message.as_deref().unwrap_or_default());
-        let is_over = TaskState::from_str_name(self.state).is_some_and(is_terminal);
+        let has_ended = TaskState::from_str_name(self.state).is_some_and(is_terminal);
         match (self.exit_code, self.signal) {
             _ if self.reason == Some("REASON_CONTAINER_LIMITATION_MEMORY") => {
                 "out of memory".to_owned()
@@ -168,7 +168,7 @@ impl TaskRow {
             }
             (Some(code), _) => format!("exit {code}"),
             (None, Some(signal)) => format!("signal {signal}"),
-            (None, None) if is_over || matches!(self.state, "waiting" | "TASK_STARTING") => {
+            (None, None) if has_ended || matches!(self.state, "waiting" | "TASK_STARTING") => {
                 message()
             }
             (None, None) => match self.image.as_ref().zip(self.image_digest.as_ref()) {
@@ -305,22 +305,22 @@ mod tests {
 
     #[test]
     fn shows_latest_health_while_task_runs() {
-        let shown = |task: &Task| TaskRow::new(task, None, 95.0).health();
+        let health = |task: &Task| TaskRow::new(task, None, 95.0).health();
         let mut task = failed_task();
         task.health_check = Some(v1::HealthCheck::default());
-        assert_eq!(shown(&task), "");
+        assert_eq!(health(&task), "");
         task.statuses.truncate(1);
-        assert_eq!(shown(&task), "starting");
+        assert_eq!(health(&task), "starting");
         task.statuses[0].healthy = Some(true);
         let http = Some(v1::check_status_info::Http { status_code: Some(503) });
         task.statuses[0].check_status = Some(v1::CheckStatusInfo { http, ..Default::default() });
-        assert_eq!(shown(&task), "healthy, HTTP 503");
+        assert_eq!(health(&task), "healthy, HTTP 503");
         task.statuses[0].healthy = Some(false);
         let tcp = Some(v1::check_status_info::Tcp { succeeded: Some(false) });
         task.statuses[0].check_status = Some(v1::CheckStatusInfo { tcp, ..Default::default() });
-        assert_eq!(shown(&task), "unhealthy, not connected");
+        assert_eq!(health(&task), "unhealthy, not connected");
         task.statuses[0].set_state(TaskState::TaskKilled);
-        assert_eq!(shown(&task), "unhealthy");
+        assert_eq!(health(&task), "unhealthy");
     }
 
     #[test]

@@ -27,21 +27,22 @@ impl TemporaryFile {
         // applies only to a newly created file, so first remove any leftover file of the same name.
         let _ = fs::remove_file(&temporary);
         let file = File::options().write(true).create_new(true).mode(0o600).open(&temporary);
-        let file = file.map_err(|error| failed(&temporary, &error))?;
+        let file = file.map_err(|error| write_failure(&temporary, &error))?;
         Ok(Self { path: path.to_owned(), temporary, out: BufWriter::new(file) })
     }
 
     /// Syncs the file, verifies it by reading it back, and renames it.
     fn finish(mut self) -> Result<BackupHeader, Failure> {
         let synced = self.out.flush().and_then(|()| self.out.get_ref().sync_all());
-        synced.map_err(|error| failed(&self.temporary, &error))?;
+        synced.map_err(|error| write_failure(&self.temporary, &error))?;
         let backup = Backup::read(&self.temporary).map_err(|error| Failure::of(&error))?;
-        fs::rename(&self.temporary, &self.path).map_err(|error| failed(&self.path, &error))?;
+        fs::rename(&self.temporary, &self.path)
+            .map_err(|error| write_failure(&self.path, &error))?;
         let parent = self.path.parent().filter(|parent| !parent.as_os_str().is_empty());
         let parent = parent.unwrap_or(Path::new("."));
         File::open(parent)
             .and_then(|parent| parent.sync_all())
-            .map_err(|error| failed(parent, &error))?;
+            .map_err(|error| write_failure(parent, &error))?;
         Ok(backup.header)
     }
 }
@@ -53,26 +54,26 @@ impl Drop for TemporaryFile {
     }
 }
 
-fn failed(path: &Path, error: &std::io::Error) -> Failure {
+fn write_failure(path: &Path, error: &std::io::Error) -> Failure {
     Failure::from_error(format!("could not write {}", path.display()), error)
 }
 
-pub(super) async fn of_leader(global: &Global, path: &Path) -> Result<(), Failure> {
-    let mut pieces = global.connect().await?.backup().await?;
+pub(super) async fn from_leader(global: &Global, path: &Path) -> Result<(), Failure> {
+    let mut chunks = global.connect().await?.backup().await?;
     let mut file = TemporaryFile::create(path)?;
-    while let Some(piece) = pieces.next().await? {
-        file.out.write_all(&piece).map_err(|error| failed(&file.temporary, &error))?;
+    while let Some(chunk) = chunks.next().await? {
+        file.out.write_all(&chunk).map_err(|error| write_failure(&file.temporary, &error))?;
     }
-    done(path, &file.finish()?)
+    report_written(path, &file.finish()?)
 }
 
-pub(super) fn of_stopped(work_dir: &Path, path: &Path) -> Result<(), Failure> {
+pub(super) fn from_work_dir(work_dir: &Path, path: &Path) -> Result<(), Failure> {
     let mut file = TemporaryFile::create(path)?;
     mezzo_master::back_up(work_dir, &mut file.out).map_err(|error| Failure::of(&error))?;
-    done(path, &file.finish()?)
+    report_written(path, &file.finish()?)
 }
 
-fn done(path: &Path, header: &BackupHeader) -> Result<(), Failure> {
+fn report_written(path: &Path, header: &BackupHeader) -> Result<(), Failure> {
     let BackupHeader { cluster_id, index, .. } = header;
     print_text(&format!(
         "wrote {}: a backup of cluster {cluster_id} up to log entry {index}\n",

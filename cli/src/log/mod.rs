@@ -12,7 +12,7 @@ use crate::failure::Failure;
 use crate::output::{self, Format, Row, print_text};
 
 /// Default number of entries to show.
-const ENTRIES: usize = 100;
+const DEFAULT_LIMIT: usize = 100;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LogCommand {
@@ -98,26 +98,26 @@ pub(crate) struct InspectArguments {
 pub(crate) async fn run(global: &Global, command: LogCommand) -> Result<(), Failure> {
     match command {
         LogCommand::Inspect(arguments) => inspect(global, &arguments),
-        LogCommand::Verify { place } => verify(&place),
-        LogCommand::Backup { file, work_dir: None } => backup::of_leader(global, &file).await,
-        LogCommand::Backup { file, work_dir: Some(dir) } => backup::of_stopped(&dir, &file),
+        LogCommand::Verify { place: location } => verify(&location),
+        LogCommand::Backup { file, work_dir: None } => backup::from_leader(global, &file).await,
+        LogCommand::Backup { file, work_dir: Some(dir) } => backup::from_work_dir(&dir, &file),
         LogCommand::Restore { file, work_dir } => backup::restore(&file, &work_dir),
     }
 }
 
-fn read(place: &WorkDir) -> Result<StoreContents, Failure> {
-    StoreContents::read(&place.work_dir).map_err(|error| Failure::of(&error))
+fn read_store(location: &WorkDir) -> Result<StoreContents, Failure> {
+    StoreContents::read(&location.work_dir).map_err(|error| Failure::of(&error))
 }
 
 fn inspect(global: &Global, arguments: &InspectArguments) -> Result<(), Failure> {
-    let stored = read(&arguments.place)?;
-    let limit = arguments.limit.unwrap_or(ENTRIES);
+    let store = read_store(&arguments.place)?;
+    let limit = arguments.limit.unwrap_or(DEFAULT_LIMIT);
     let entries: Vec<EntryLine> = match (arguments.from, arguments.limit) {
-        (None, None) => return summary(global.output, &stored.summary()),
-        (Some(from), _) => stored.entries(from).take(limit).collect(),
+        (None, None) => return print_summary(global.output, &store.summary()),
+        (Some(from), _) => store.entries(from).take(limit).collect(),
         (None, Some(_)) => {
-            let beyond = stored.summary().last_index + 1;
-            stored.entries(beyond.saturating_sub(limit as u64)).collect()
+            let next_index = store.summary().last_index + 1;
+            store.entries(next_index.saturating_sub(limit as u64)).collect()
         }
     };
     output::print(global.output, &entries)
@@ -133,29 +133,29 @@ impl Row for EntryLine {
 }
 
 /// Prints the summary as a JSON array of one object, or as one line per field.
-fn summary(format: Format, summary: &Summary) -> Result<(), Failure> {
+fn print_summary(format: Format, summary: &Summary) -> Result<(), Failure> {
     if format == Format::Json {
         return print_text(&output::json(std::slice::from_ref(summary))?);
     }
     let none = || "none yet".to_owned();
     let master = |master: &MasterLine| {
         let address = master.address.as_deref().unwrap_or("an unknown address");
-        let own = if master.node_id == summary.node_id { ", this one" } else { "" };
+        let self_note = if master.node_id == summary.node_id { ", this one" } else { "" };
         let vote = if master.votes { "" } else { ", without a vote" };
-        format!("{} at {address}{own}{vote}", master.node_id)
+        format!("{} at {address}{self_note}{vote}", master.node_id)
     };
     let vote = summary.vote.map_or_else(none, |vote| vote.to_string());
     let entries =
         format!("{} to {} ({} bytes)", summary.first_index, summary.last_index, summary.log_bytes);
-    let mut facts = vec![
+    let mut fields = vec![
         (
             "cluster",
             Some(summary.cluster_id.clone()).filter(|id| !id.is_empty()).unwrap_or_else(none),
         ),
         ("group", summary.group_id.clone().unwrap_or_else(none)),
     ];
-    facts.extend(summary.masters.iter().map(|line| ("master", master(line))));
-    facts.extend([
+    fields.extend(summary.masters.iter().map(|line| ("master", master(line))));
+    fields.extend([
         ("term", format!("{}, vote for {vote}", summary.term)),
         ("committed", summary.commit_index.to_string()),
         ("applied", summary.applied_index.to_string()),
@@ -167,14 +167,14 @@ fn summary(format: Format, summary: &Summary) -> Result<(), Failure> {
         ("weights", summary.weights.to_string()),
         ("quotas", summary.quotas.to_string()),
     ]);
-    let lines: String = facts.iter().map(|(name, value)| format!("{name:<12}{value}\n")).collect();
+    let lines: String = fields.iter().map(|(name, value)| format!("{name:<12}{value}\n")).collect();
     print_text(&lines)
 }
 
-fn verify(place: &WorkDir) -> Result<(), Failure> {
-    let stored = read(place)?;
-    let faults = stored.faults();
-    let summary = stored.summary();
+fn verify(location: &WorkDir) -> Result<(), Failure> {
+    let store = read_store(location)?;
+    let faults = store.faults();
+    let summary = store.summary();
     if faults.is_empty() {
         return print_text(&format!(
             "no problems found: the log ends at entry {}; {} agents, {} frameworks, {} tasks\n",
@@ -188,7 +188,7 @@ fn verify(place: &WorkDir) -> Result<(), Failure> {
         if count == 1 { "1 problem".to_owned() } else { format!("{count} problems") };
     Err(Failure::new(format!(
         "found {problem_count} in the master's store in {}",
-        place.work_dir.display()
+        location.work_dir.display()
     ))
-    .hint(stored.remedy()))
+    .hint(store.remedy()))
 }

@@ -12,10 +12,10 @@ use crate::run::container::ContainerArguments;
 use crate::run::health::HealthArguments;
 
 /// Maximum length of a task name derived from the command. Task ids are limited to 255 bytes.
-const NAME_LENGTH: usize = 64;
+const NAME_LENGTH_MAX: usize = 64;
 
 /// CPUs that an instance requests without `--cpus`.
-const CPUS: f64 = 0.1;
+const DEFAULT_CPUS: f64 = 0.1;
 
 /// Minimum memory of a task in megabytes. Agents round smaller requests up, as in Mesos.
 const MEMORY_MIN: f64 = 32.0;
@@ -165,7 +165,7 @@ impl RunArguments {
 
     fn task(&self, id: String, name: &str) -> Task {
         let mut task = Task::command(id, name)
-            .cpus(self.cpus.unwrap_or(CPUS))
+            .cpus(self.cpus.unwrap_or(DEFAULT_CPUS))
             .mem(self.mem)
             .ports(usize::from(self.ports).max(self.health.ports_needed()))
             .gpus(self.gpus)
@@ -237,7 +237,7 @@ fn parse_name(text: &str) -> Result<String, String> {
 fn name_of_command(program: &str) -> String {
     let file = program.rsplit('/').find(|part| !part.is_empty()).unwrap_or("");
     let name: String =
-        file.chars().filter(|c| !c.is_control() && *c != '\\').take(NAME_LENGTH).collect();
+        file.chars().filter(|c| !c.is_control() && *c != '\\').take(NAME_LENGTH_MAX).collect();
     if name.is_empty() || name == "." || name == ".." { "task".to_owned() } else { name }
 }
 
@@ -257,18 +257,18 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         run: RunArguments,
     }
 
     fn parse(line: &[&str]) -> Result<RunArguments, String> {
-        Line::try_parse_from(std::iter::once("run").chain(line.iter().copied()))
+        CommandLine::try_parse_from(std::iter::once("run").chain(line.iter().copied()))
             .map(|line| line.run)
             .map_err(|error| error.to_string())
     }
 
-    fn refused(line: &[&str], part: &str) {
+    fn assert_refused(line: &[&str], part: &str) {
         let error = parse(line).expect_err("refused");
         assert!(error.contains(part), "{error}");
     }
@@ -332,7 +332,7 @@ mod tests {
         let task = &arguments.tasks()[0];
         let demand = Demand { cpus: 0.5, mem_mb: 64.0, disk_mb: 10.0, ports: 2, gpus: 1 };
         assert_eq!(task.demand(), demand);
-        let expect = Task::command("t", "t")
+        let expected = Task::command("t", "t")
             .cpus(0.5)
             .mem(64.0)
             .disk(10.0)
@@ -349,20 +349,20 @@ mod tests {
                 ..Uri::default()
             })
             .health_check(HealthCheck::http(CheckPort::Own(0), "/up"));
-        assert_eq!(*task, expect);
+        assert_eq!(*task, expected);
     }
 
     #[test]
     fn wrong_usage_names_the_option_and_the_rule() {
-        refused(&["true"], "unexpected argument");
-        refused(&["--"], "required");
-        refused(&["--cpus", "0", "--", "true"], "--cpus <N>': the amount must be greater");
-        refused(&["--mem", "1", "--", "true"], "a task needs at least 32 MB");
-        refused(&["--env", "A", "--", "true"], "not of the form NAME=VALUE");
-        refused(&["--env", "=A", "--", "true"], "the name before the = is missing");
-        refused(&["--name", "a/b", "--", "true"], "must not contain /");
-        refused(&["--instances", "0", "--", "true"], "0 is not in 1..");
-        refused(&["--timeout", "5x", "--", "true"], "unknown unit");
+        assert_refused(&["true"], "unexpected argument");
+        assert_refused(&["--"], "required");
+        assert_refused(&["--cpus", "0", "--", "true"], "--cpus <N>': the amount must be greater");
+        assert_refused(&["--mem", "1", "--", "true"], "a task needs at least 32 MB");
+        assert_refused(&["--env", "A", "--", "true"], "not of the form NAME=VALUE");
+        assert_refused(&["--env", "=A", "--", "true"], "the name before the = is missing");
+        assert_refused(&["--name", "a/b", "--", "true"], "must not contain /");
+        assert_refused(&["--instances", "0", "--", "true"], "0 is not in 1..");
+        assert_refused(&["--timeout", "5x", "--", "true"], "unknown unit");
     }
 
     #[test]
@@ -376,7 +376,8 @@ mod tests {
 
     #[test]
     fn random_suffixes_differ() {
-        let endings: std::collections::HashSet<String> = (0..20).map(|_| random_suffix()).collect();
-        assert!(endings.len() > 15);
+        let suffixes: std::collections::HashSet<String> =
+            (0..20).map(|_| random_suffix()).collect();
+        assert!(suffixes.len() > 15);
     }
 }

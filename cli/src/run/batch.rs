@@ -12,16 +12,16 @@ use mezzo_sdk::{OfferCapacity, Task, is_terminal};
 enum Phase {
     /// Waiting for an offer.
     Waiting,
-    /// The launch was sent to the master. `sure` is false if the connection broke before the master answered, so that
-    /// the launch may or may not have arrived.
+    /// The launch was sent to the master. `answered` is false if the connection broke before the master
+    /// answered, so that the launch may or may not have arrived.
     Launched {
-        sure: bool,
+        answered: bool,
     },
     /// A status update has confirmed the launch.
-    Alive {
+    Confirmed {
         running: bool,
     },
-    Over,
+    Ended,
 }
 
 #[derive(Debug)]
@@ -31,7 +31,7 @@ struct Entry {
     agent_id: Option<v1::AgentId>,
     /// True once an agent has reported on the task, which means that a sandbox exists.
     on_agent: bool,
-    last: Option<TaskStatus>,
+    last_status: Option<TaskStatus>,
 }
 
 /// Effect of a status update.
@@ -46,7 +46,7 @@ pub(crate) enum Transition {
     /// The task's agent is unreachable.
     Unreachable(usize),
     /// The task has ended.
-    Over(usize),
+    Ended(usize),
 }
 
 #[derive(Debug)]
@@ -59,7 +59,8 @@ pub(crate) struct Batch {
 
 impl Batch {
     pub(crate) fn new(tasks: Vec<Task>) -> Self {
-        let by_id = tasks.iter().enumerate().map(|(at, task)| (task.id().to_owned(), at)).collect();
+        let by_id =
+            tasks.iter().enumerate().map(|(index, task)| (task.id().to_owned(), index)).collect();
         let waiting = (0..tasks.len()).collect();
         let unfinished = tasks.len();
         let entries = tasks
@@ -69,14 +70,14 @@ impl Batch {
                 phase: Phase::Waiting,
                 agent_id: None,
                 on_agent: false,
-                last: None,
+                last_status: None,
             })
             .collect();
         Batch { entries, by_id, waiting, unfinished }
     }
 
     /// Returns whether one of the tasks has this id.
-    pub(crate) fn has(&self, id: &str) -> bool {
+    pub(crate) fn contains(&self, id: &str) -> bool {
         self.by_id.contains_key(id)
     }
 
@@ -84,31 +85,31 @@ impl Batch {
         self.entries.len()
     }
 
-    pub(crate) fn task(&self, at: usize) -> &Task {
-        &self.entries[at].task
+    pub(crate) fn task(&self, index: usize) -> &Task {
+        &self.entries[index].task
     }
 
-    pub(crate) fn task_id(&self, at: usize) -> v1::TaskId {
-        v1::TaskId { value: self.entries[at].task.id().to_owned() }
+    pub(crate) fn task_id(&self, index: usize) -> v1::TaskId {
+        v1::TaskId { value: self.entries[index].task.id().to_owned() }
     }
 
     /// The agent that the task was last launched on.
-    pub(crate) fn agent_id(&self, at: usize) -> Option<&v1::AgentId> {
-        self.entries[at].agent_id.as_ref()
+    pub(crate) fn agent_id(&self, index: usize) -> Option<&v1::AgentId> {
+        self.entries[index].agent_id.as_ref()
     }
 
     /// Returns the agent that has the task's sandbox, once that agent has reported on the task.
-    pub(crate) fn sandbox(&self, at: usize) -> Option<&v1::AgentId> {
-        let entry = &self.entries[at];
+    pub(crate) fn sandbox(&self, index: usize) -> Option<&v1::AgentId> {
+        let entry = &self.entries[index];
         entry.agent_id.as_ref().filter(|_| entry.on_agent)
     }
 
     /// Returns the ended tasks that have a status, each with its last status.
-    pub(crate) fn endings(&self) -> impl Iterator<Item = (&Task, &TaskStatus)> {
+    pub(crate) fn ended_tasks(&self) -> impl Iterator<Item = (&Task, &TaskStatus)> {
         self.entries
             .iter()
-            .filter(|entry| entry.phase == Phase::Over)
-            .filter_map(|entry| Some((&entry.task, entry.last.as_ref()?)))
+            .filter(|entry| entry.phase == Phase::Ended)
+            .filter_map(|entry| Some((&entry.task, entry.last_status.as_ref()?)))
     }
 
     pub(crate) fn is_waiting(&self) -> bool {
@@ -128,69 +129,69 @@ impl Batch {
     pub(crate) fn has_started(&self) -> bool {
         self.entries
             .iter()
-            .all(|entry| matches!(entry.phase, Phase::Alive { running: true } | Phase::Over))
+            .all(|entry| matches!(entry.phase, Phase::Confirmed { running: true } | Phase::Ended))
     }
 
     /// Assigns waiting tasks to the offer until its resources run out. Marks those tasks as launched and returns them,
     /// for the caller to send to the master.
     pub(crate) fn place(&mut self, offer: &Offer) -> Vec<TaskInfo> {
-        let mut room = OfferCapacity::of(offer);
-        let mut placed = Vec::new();
-        while let Some(at) = self.waiting.front().copied() {
-            let entry = &mut self.entries[at];
-            let Some(info) = room.fit(&entry.task) else { break };
-            entry.phase = Phase::Launched { sure: true };
+        let mut capacity = OfferCapacity::of(offer);
+        let mut launches = Vec::new();
+        while let Some(index) = self.waiting.front().copied() {
+            let entry = &mut self.entries[index];
+            let Some(info) = capacity.fit(&entry.task) else { break };
+            entry.phase = Phase::Launched { answered: true };
             entry.agent_id = Some(offer.agent_id.clone());
-            placed.push(info);
+            launches.push(info);
             self.waiting.pop_front();
         }
-        placed
+        launches
     }
 
     /// Records that the connection broke before the master answered the launch of these tasks.
     pub(crate) fn launch_unanswered<'i>(&mut self, ids: impl IntoIterator<Item = &'i str>) {
         for id in ids {
-            let Some(at) = self.by_id.get(id) else { continue };
-            if let Phase::Launched { sure } = &mut self.entries[*at].phase {
-                *sure = false;
+            let Some(index) = self.by_id.get(id) else { continue };
+            if let Phase::Launched { answered } = &mut self.entries[*index].phase {
+                *answered = false;
             }
         }
     }
 
     /// Applies a status update.
     pub(crate) fn update(&mut self, status: &TaskStatus) -> Transition {
-        let Some(&at) = self.by_id.get(&status.task_id.value) else { return Transition::None };
-        let entry = &mut self.entries[at];
-        if matches!(entry.phase, Phase::Over | Phase::Waiting) {
+        let Some(&index) = self.by_id.get(&status.task_id.value) else { return Transition::None };
+        let entry = &mut self.entries[index];
+        if matches!(entry.phase, Phase::Ended | Phase::Waiting) {
             return Transition::None;
         }
         let state = status.state();
         if never_ran(&entry.phase, status) {
             entry.phase = Phase::Waiting;
             entry.agent_id = None;
-            self.waiting.push_back(at);
+            self.waiting.push_back(index);
             return Transition::Waiting;
         }
         entry.on_agent |= status.source.is_some_and(|source| source != Source::Master as i32);
-        entry.last = Some(super::ending::with_program_name(&entry.task, status));
+        entry.last_status = Some(super::ending::with_program_name(&entry.task, status));
         // Treat TASK_UNKNOWN as terminal: the master no longer knows the task's agent, so no further updates are
         // expected.
         if is_terminal(state) || state == TaskState::TaskUnknown {
-            entry.phase = Phase::Over;
+            entry.phase = Phase::Ended;
             self.unfinished -= 1;
-            return Transition::Over(at);
+            return Transition::Ended(index);
         }
-        let was_running = entry.phase == Phase::Alive { running: true };
+        let was_running = entry.phase == Phase::Confirmed { running: true };
         match state {
             TaskState::TaskRunning => {
-                entry.phase = Phase::Alive { running: true };
-                if was_running { Transition::None } else { Transition::Running(at) }
+                entry.phase = Phase::Confirmed { running: true };
+                if was_running { Transition::None } else { Transition::Running(index) }
             }
-            TaskState::TaskUnreachable => Transition::Unreachable(at),
+            TaskState::TaskUnreachable => Transition::Unreachable(index),
             // Any other state, such as TASK_STARTING, proves that the launch reached the cluster.
             _ => {
                 if !was_running {
-                    entry.phase = Phase::Alive { running: false };
+                    entry.phase = Phase::Confirmed { running: false };
                 }
                 Transition::None
             }
@@ -199,8 +200,8 @@ impl Batch {
 
     /// Marks the tasks that were never launched as ended.
     pub(crate) fn abandon_waiting(&mut self) {
-        while let Some(at) = self.waiting.pop_front() {
-            self.entries[at].phase = Phase::Over;
+        while let Some(index) = self.waiting.pop_front() {
+            self.entries[index].phase = Phase::Ended;
             self.unfinished -= 1;
         }
     }
@@ -209,7 +210,7 @@ impl Batch {
     pub(crate) fn launched(&self) -> Vec<(v1::TaskId, Option<v1::AgentId>)> {
         self.entries
             .iter()
-            .filter(|entry| matches!(entry.phase, Phase::Launched { .. } | Phase::Alive { .. }))
+            .filter(|entry| matches!(entry.phase, Phase::Launched { .. } | Phase::Confirmed { .. }))
             .map(|entry| (v1::TaskId { value: entry.task.id().to_owned() }, entry.agent_id.clone()))
             .collect()
     }
@@ -221,7 +222,7 @@ fn never_ran(phase: &Phase, status: &TaskStatus) -> bool {
     let offer_was_gone = status.reason == Some(Reason::InvalidOffers as i32)
         && matches!(state, TaskState::TaskDropped | TaskState::TaskLost);
     let reconciled = status.reason == Some(Reason::Reconciliation as i32);
-    let nobody_knows_it = matches!(
+    let is_unknown = matches!(
         state,
         TaskState::TaskUnknown
             | TaskState::TaskGone
@@ -230,9 +231,9 @@ fn never_ran(phase: &Phase, status: &TaskStatus) -> bool {
             | TaskState::TaskGoneByOperator
     );
     match phase {
-        Phase::Launched { sure: true } => offer_was_gone,
-        Phase::Launched { sure: false } => offer_was_gone || (reconciled && nobody_knows_it),
-        Phase::Waiting | Phase::Alive { .. } | Phase::Over => false,
+        Phase::Launched { answered: true } => offer_was_gone,
+        Phase::Launched { answered: false } => offer_was_gone || (reconciled && is_unknown),
+        Phase::Waiting | Phase::Confirmed { .. } | Phase::Ended => false,
     }
 }
 
@@ -266,15 +267,15 @@ mod tests {
         }
     }
 
-    fn because(reason: Reason, status: TaskStatus) -> TaskStatus {
+    fn with_reason(reason: Reason, status: TaskStatus) -> TaskStatus {
         TaskStatus { reason: Some(reason as i32), ..status }
     }
 
     #[test]
     fn tasks_fill_offers_in_order() {
         let mut batch = batch(3);
-        let placed = batch.place(&offer(1.2));
-        let ids: Vec<_> = placed.iter().map(|info| info.task_id.value.as_str()).collect();
+        let launches = batch.place(&offer(1.2));
+        let ids: Vec<_> = launches.iter().map(|info| info.task_id.value.as_str()).collect();
         assert_eq!(ids, ["t.0", "t.1"]);
         assert!(batch.is_waiting());
         assert!(batch.place(&offer(0.4)).is_empty());
@@ -298,28 +299,28 @@ mod tests {
         assert_eq!(batch.sandbox(0).map(|agent| agent.value.as_str()), Some("a"));
         assert_eq!(batch.update(&running), Transition::None);
         assert!(batch.has_started() && !batch.is_finished());
-        assert_eq!(batch.update(&status("t.0", TaskState::TaskFinished)), Transition::Over(0));
+        assert_eq!(batch.update(&status("t.0", TaskState::TaskFinished)), Transition::Ended(0));
         assert!(batch.is_finished());
         // The agent resends an update whose acknowledgement was lost.
         assert_eq!(batch.update(&status("t.0", TaskState::TaskFinished)), Transition::None);
-        assert_eq!(batch.endings().count(), 1);
+        assert_eq!(batch.ended_tasks().count(), 1);
     }
 
     #[test]
     fn retries_launch_after_stale_offer() {
         let mut batch = batch(1);
         batch.place(&offer(1.0));
-        let dropped = because(Reason::InvalidOffers, status("t.0", TaskState::TaskDropped));
+        let dropped = with_reason(Reason::InvalidOffers, status("t.0", TaskState::TaskDropped));
         assert_eq!(batch.update(&dropped), Transition::Waiting);
         assert_eq!(batch.place(&offer(1.0)).len(), 1);
         // TASK_DROPPED with a reason other than invalid offers is not retried. It ends the task.
-        let dropped = because(Reason::AgentRestarted, status("t.0", TaskState::TaskDropped));
-        assert_eq!(batch.update(&dropped), Transition::Over(0));
+        let dropped = with_reason(Reason::AgentRestarted, status("t.0", TaskState::TaskDropped));
+        assert_eq!(batch.update(&dropped), Transition::Ended(0));
     }
 
     #[test]
     fn retries_unanswered_launch_only_if_task_is_unknown() {
-        let unknown = because(Reason::Reconciliation, status("t.0", TaskState::TaskGone));
+        let unknown = with_reason(Reason::Reconciliation, status("t.0", TaskState::TaskGone));
         let mut batch = batch(1);
         batch.place(&offer(1.0));
         batch.launch_unanswered(["t.0", "stranger"]);
@@ -330,7 +331,7 @@ mod tests {
         assert_eq!(batch.update(&status("t.0", TaskState::TaskStaging)), Transition::None);
         assert_eq!(
             batch.update(&unknown),
-            Transition::Over(0),
+            Transition::Ended(0),
             "a confirmed task that becomes unknown has ended"
         );
     }
@@ -344,7 +345,7 @@ mod tests {
         assert_eq!(batch.launched().len(), 1);
         batch.update(&status("t.0", TaskState::TaskKilled));
         assert!(batch.is_finished());
-        assert_eq!(batch.endings().count(), 1, "t.1 never had a status");
+        assert_eq!(batch.ended_tasks().count(), 1, "t.1 never had a status");
     }
 
     #[test]
@@ -355,6 +356,6 @@ mod tests {
         let lost = status("t.0", TaskState::TaskUnreachable);
         assert_eq!(batch.update(&lost), Transition::Unreachable(0));
         assert!(!batch.is_finished());
-        assert_eq!(batch.update(&status("t.0", TaskState::TaskFinished)), Transition::Over(0));
+        assert_eq!(batch.update(&status("t.0", TaskState::TaskFinished)), Transition::Ended(0));
     }
 }

@@ -19,7 +19,7 @@ pub(crate) fn exit_code(status: &TaskStatus) -> u8 {
         // The process exited with 0, but the task failed for another reason. Do not report success.
         (TaskState::TaskFailed, Some(ProcessExit::Exited(0))) => FAILED,
         (TaskState::TaskKilled, Some(ProcessExit::Exited(0))) if unhealthy(status) => FAILED,
-        (_, Some(ending)) => ending.shell_code(),
+        (_, Some(exit)) => exit.shell_code(),
         (_, None) => FAILED,
     }
 }
@@ -69,22 +69,22 @@ pub(crate) fn failure_message(task_id: &str, status: &TaskStatus) -> Option<Stri
         TaskState::TaskError => "was refused".to_owned(),
         _ => format!("ended as {}", state_name(status.state)),
     };
-    let mut sentence = format!("{task_id} {verb}");
+    let mut text = format!("{task_id} {verb}");
     let out_of_memory = out_of_memory_message(status);
     let message = out_of_memory.as_deref().unwrap_or(status.message()).trim();
     let (first, details) = message.split_once('\n').unwrap_or((message, ""));
     if !first.is_empty() {
-        sentence.push_str(": ");
-        sentence.push_str(first.trim_end());
+        text.push_str(": ");
+        text.push_str(first.trim_end());
     }
     if status.reason.is_some() {
-        sentence.push_str(&format!(" ({})", status.reason().as_str_name()));
+        text.push_str(&format!(" ({})", status.reason().as_str_name()));
     }
     for detail in details.lines().filter(|line| !line.trim().is_empty()) {
-        sentence.push_str("\n  ");
-        sentence.push_str(detail.trim_end());
+        text.push_str("\n  ");
+        text.push_str(detail.trim_end());
     }
-    Some(sentence)
+    Some(text)
 }
 
 #[cfg(test)]
@@ -105,7 +105,7 @@ mod tests {
     #[test]
     fn exit_codes_follow_shell_convention() {
         use TaskState::{TaskDropped, TaskError, TaskFailed, TaskFinished, TaskKilled};
-        for (state, code, signal, expect) in [
+        for (state, code, signal, expected) in [
             (TaskFinished, Some(0), None, 0),
             (TaskFinished, None, None, 0),
             (TaskFailed, Some(3), None, 3),
@@ -122,7 +122,7 @@ mod tests {
         ] {
             assert_eq!(
                 exit_code(&status(state, code, signal)),
-                expect,
+                expected,
                 "{state:?} {code:?} {signal:?}"
             );
         }

@@ -15,11 +15,11 @@ pub(crate) struct HealthArguments {
     pub(crate) health_cmd: Option<String>,
 
     /// Path to check with HTTP GET; status 200 to 399 means healthy. The port defaults to PORT0.
-    #[arg(long, value_name = "[PORT]/PATH", group = "health", value_parser = parse_place)]
+    #[arg(long, value_name = "[PORT]/PATH", group = "health", value_parser = parse_endpoint)]
     pub(crate) health_http: Option<(CheckPort, String)>,
 
     /// Like --health-http, but over TLS. The certificate is not verified.
-    #[arg(long, value_name = "[PORT]/PATH", group = "health", value_parser = parse_place)]
+    #[arg(long, value_name = "[PORT]/PATH", group = "health", value_parser = parse_endpoint)]
     pub(crate) health_https: Option<(CheckPort, String)>,
 
     /// Port to check with a TCP connection: a number, or `PORT0`, `PORT1`, … from --ports.
@@ -27,7 +27,7 @@ pub(crate) struct HealthArguments {
     pub(crate) health_tcp: Option<CheckPort>,
 
     /// Time before the first check [default: 15s]
-    #[arg(long, value_name = "TIME", requires = "health", value_parser = parse_span)]
+    #[arg(long, value_name = "TIME", requires = "health", value_parser = parse_duration_or_zero)]
     pub(crate) health_delay: Option<Duration>,
 
     /// Time between checks [default: 10s]
@@ -39,7 +39,7 @@ pub(crate) struct HealthArguments {
     pub(crate) health_timeout: Option<Duration>,
 
     /// Time after the start in which failures are ignored, until the first success [default: 10s]
-    #[arg(long, value_name = "TIME", requires = "health", value_parser = parse_span)]
+    #[arg(long, value_name = "TIME", requires = "health", value_parser = parse_duration_or_zero)]
     pub(crate) health_start_period: Option<Duration>,
 
     /// Number of consecutive failures after which the task is killed [default: 3]
@@ -79,10 +79,10 @@ impl HealthArguments {
 
     /// Returns the number of ports that the task needs for its check.
     pub(crate) fn ports_needed(&self) -> usize {
-        let places = [&self.health_http, &self.health_https].into_iter().flatten();
-        let ports = places.map(|(port, _)| *port).chain(self.health_tcp);
+        let endpoints = [&self.health_http, &self.health_https].into_iter().flatten();
+        let ports = endpoints.map(|(port, _)| *port).chain(self.health_tcp);
         let needed = ports.map(|port| match port {
-            CheckPort::Own(place) => place + 1,
+            CheckPort::Own(index) => index + 1,
             CheckPort::Number(_) => 0,
         });
         needed.max().unwrap_or(0)
@@ -90,7 +90,7 @@ impl HealthArguments {
 }
 
 /// Parses a duration that may be zero.
-fn parse_span(text: &str) -> Result<Duration, String> {
+fn parse_duration_or_zero(text: &str) -> Result<Duration, String> {
     if text.trim_end_matches("ms").trim_end_matches('s') == "0" {
         return Ok(Duration::ZERO);
     }
@@ -98,20 +98,20 @@ fn parse_span(text: &str) -> Result<Duration, String> {
 }
 
 /// Parses the port and path of an HTTP check: `8080/health`, `PORT1/health` or `/health`.
-fn parse_place(text: &str) -> Result<(CheckPort, String), String> {
+fn parse_endpoint(text: &str) -> Result<(CheckPort, String), String> {
     let text = text.strip_prefix(':').unwrap_or(text);
-    let Some(at) = text.find('/') else {
+    let Some(slash) = text.find('/') else {
         return Err("the path is missing; use [PORT]/PATH, for example 8080/health".to_owned());
     };
-    let (port, path) = text.split_at(at);
+    let (port, path) = text.split_at(slash);
     let port = if port.is_empty() { CheckPort::Own(0) } else { parse_port(port)? };
     Ok((port, path.to_owned()))
 }
 
 /// Parses a port number or a variable name such as `PORT0`.
 fn parse_port(text: &str) -> Result<CheckPort, String> {
-    if let Some(place) = text.strip_prefix("PORT").and_then(|place| place.parse().ok()) {
-        return Ok(CheckPort::Own(place));
+    if let Some(index) = text.strip_prefix("PORT").and_then(|index| index.parse().ok()) {
+        return Ok(CheckPort::Own(index));
     }
     match text.parse() {
         Ok(0) | Err(_) => {
@@ -128,13 +128,13 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         health: HealthArguments,
     }
 
     fn parse(line: &[&str]) -> Result<HealthArguments, String> {
-        Line::try_parse_from(std::iter::once("run").chain(line.iter().copied()))
+        CommandLine::try_parse_from(std::iter::once("run").chain(line.iter().copied()))
             .map(|line| line.health)
             .map_err(|error| error.to_string())
     }

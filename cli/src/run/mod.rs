@@ -34,10 +34,10 @@ pub(crate) use crate::run::arguments::RunArguments;
 pub(crate) use crate::run::ending::failure_message;
 
 /// Failover timeout: tasks keep running this long after `mezzo run` crashes or loses its connection.
-const FAILOVER: Duration = Duration::from_secs(15);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Failover timeout with `--detach`. No scheduler reconnects, so this is the maximum lifetime of the tasks.
-const DETACHED_FAILOVER: Duration = Duration::from_secs(365 * 24 * 3600);
+const DETACHED_FAILOVER_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Runs the tasks and returns the exit code of `mezzo run`.
 pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, Failure> {
@@ -56,12 +56,12 @@ pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, 
     };
     let framework = if arguments.detach {
         framework
-            .failover_timeout(DETACHED_FAILOVER)
+            .failover_timeout(DETACHED_FAILOVER_TIMEOUT)
             // Opt out of TASK_KILLING updates. After `mezzo run` detaches, no scheduler acknowledges updates, and an
             // unacknowledged TASK_KILLING would delay TASK_KILLED.
             .without_capability(Capability::TaskKillingState)
     } else {
-        framework.failover_timeout(FAILOVER)
+        framework.failover_timeout(FAILOVER_TIMEOUT)
     };
     let batch = Batch::new(arguments.tasks());
     if arguments.name.is_some() {
@@ -80,7 +80,7 @@ async fn check_names(global: &Global, batch: &Batch) -> Result<(), Failure> {
     let taken = tasks
         .tasks
         .iter()
-        .find(|task| !is_terminal(task.state()) && batch.has(&task.task_id.value));
+        .find(|task| !is_terminal(task.state()) && batch.contains(&task.task_id.value));
     match taken.map(|task| &task.task_id.value) {
         None => Ok(()),
         Some(id) => Err(Failure::new(format!("a task with the id {id:?} is already running"))

@@ -13,14 +13,14 @@ use crate::find;
 use crate::follow::{self, CopyError, Source};
 
 /// Time to wait for the remaining output after the task has ended.
-const DRAIN: Duration = Duration::from_secs(15);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Streams the task's `stdout` and `stderr` from its agent in the background.
 #[derive(Debug)]
 pub(crate) struct Output {
     /// One Tokio task per file; each returns whether its copy is complete.
     copies: JoinSet<bool>,
-    over: watch::Sender<bool>,
+    ended_sender: watch::Sender<bool>,
     reader_gone: mpsc::Receiver<()>,
 }
 
@@ -32,8 +32,8 @@ impl Output {
         framework_id: v1::FrameworkId,
         task_id: v1::TaskId,
     ) -> Self {
-        let (over, is_over) = watch::channel(false);
-        let (gone, reader_gone) = mpsc::channel(2);
+        let (ended_sender, ended) = watch::channel(false);
+        let (gone_sender, reader_gone) = mpsc::channel(2);
         let mut copies = JoinSet::new();
         for path in ["stdout", "stderr"] {
             let request = FileRequest {
@@ -45,15 +45,15 @@ impl Output {
                 with_rotated: true,
             };
             let (global, agent_id) = (global.clone(), agent_id.clone());
-            let (is_over, gone) = (is_over.clone(), gone.clone());
+            let (ended, gone_sender) = (ended.clone(), gone_sender.clone());
             copies.spawn(async move {
-                let copied = copy(&global, &agent_id, request, is_over).await;
+                let copied = copy(&global, &agent_id, request, ended).await;
                 let is_complete = copied.is_ok();
                 match copied {
                     Ok(()) => {}
                     // Ignore a full channel. It means that the copy of the other stream (stdout or stderr) has already
                     // reported a closed pipe, and one notification is enough.
-                    Err(CopyError::ReaderGone) => drop(gone.try_send(())),
+                    Err(CopyError::ReaderGone) => drop(gone_sender.try_send(())),
                     Err(CopyError::Write(error)) => {
                         warn(&format!("could not print {path}: {error}"))
                     }
@@ -64,7 +64,7 @@ impl Output {
                 is_complete
             });
         }
-        Output { copies, over, reader_gone }
+        Output { copies, ended_sender, reader_gone }
     }
 
     /// Waits until the reader of stdout or stderr closes its pipe, which may never happen. Cancel-safe.
@@ -76,9 +76,9 @@ impl Output {
 
     /// Waits for the last of the output of a task that has ended. Returns whether all of it was printed.
     pub(crate) async fn finish(mut self) -> bool {
-        self.over.send_replace(true);
+        self.ended_sender.send_replace(true);
         let mut is_complete = true;
-        let drained = timeout(DRAIN, async {
+        let drained = timeout(DRAIN_TIMEOUT, async {
             while let Some(copy) = self.copies.join_next().await {
                 is_complete &= copy.unwrap_or(false);
             }
@@ -86,7 +86,7 @@ impl Output {
         if drained.await.is_err() {
             warn(&format!(
                 "the rest of the task's output did not arrive within {} s; `mezzo logs` may show it",
-                DRAIN.as_secs()
+                DRAIN_TIMEOUT.as_secs()
             ));
             return false;
         }
@@ -98,15 +98,15 @@ async fn copy(
     global: &Global,
     agent_id: &v1::AgentId,
     request: FileRequest,
-    over: watch::Receiver<bool>,
+    ended: watch::Receiver<bool>,
 ) -> Result<(), CopyError> {
-    let found = async {
+    let lookup = async {
         let master = global.connect().await?;
         let agent = find::agent(&master, agent_id).await?;
         Ok::<_, Failure>((master, agent))
     };
-    let (master, agent) = found.await.map_err(|failure| CopyError::Read(failure.to_string()))?;
+    let (master, agent) = lookup.await.map_err(|failure| CopyError::Read(failure.to_string()))?;
     let sink = if request.path == "stderr" { follow::stderr() } else { follow::stdout() };
     let sink = sink.map_err(CopyError::Write)?;
-    follow::copy(Source { master, agent, request }, sink, over).await
+    follow::copy(Source { master, agent, request }, sink, ended).await
 }

@@ -19,10 +19,10 @@ use crate::run::summary::{DetachedTask, Summary};
 use crate::waiting::{WaitingTasks, unschedulable_reason};
 
 /// Interval at which kill requests are repeated, because a request can be lost when a master or agent fails.
-const KILL_AGAIN: Duration = Duration::from_secs(5);
+const KILL_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Interval at which the warning about tasks that fit no offer is repeated.
-const EXPLAIN_AGAIN: Duration = Duration::from_secs(30);
+const EXPLAIN_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Time to wait for the master to answer the teardown.
 const TEARDOWN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,7 +35,7 @@ const TIMED_OUT: u8 = 124;
 
 /// Time for which the master should not offer declined resources again. Used once no task is waiting. A REVIVE call
 /// clears this decline filter.
-const NO_MORE_OFFERS: Duration = Duration::from_secs(3600);
+const REFUSE_DURATION: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Runner<'r> {
     global: &'r Global,
@@ -44,7 +44,7 @@ pub(crate) struct Runner<'r> {
     framework: Framework,
     /// True if this run has published its number of waiting tasks in the framework's labels, for `mezzo ps`, and has
     /// not yet removed those labels.
-    is_waiting_told: bool,
+    has_waiting_labels: bool,
     calls: Calls,
     events: Events,
     interrupts: Interrupts,
@@ -52,7 +52,7 @@ pub(crate) struct Runner<'r> {
     shortage: Shortage,
     output: Option<Output>,
     /// Exit code to return; set once the run starts to kill its tasks.
-    ending_with: Option<u8>,
+    stop_code: Option<u8>,
     first_launch: Option<Instant>,
     explain_at: Instant,
     kill_at: Option<Instant>,
@@ -74,14 +74,14 @@ impl<'r> Runner<'r> {
             global,
             arguments,
             framework,
-            is_waiting_told: false,
+            has_waiting_labels: false,
             calls,
             events,
             interrupts,
             batch,
             shortage: Shortage::default(),
             output: None,
-            ending_with: None,
+            stop_code: None,
             first_launch: None,
             explain_at: now + arguments.patience,
             kill_at: None,
@@ -97,7 +97,7 @@ impl<'r> Runner<'r> {
                 self.teardown().await;
                 Ok(code)
             }
-            Ok(RunOutcome::Detached) => self.leave().await,
+            Ok(RunOutcome::Detached) => self.detach().await,
             Ok(RunOutcome::GivenUp(code)) => {
                 warn(
                     "exiting without waiting; the master will kill any tasks that are still running",
@@ -115,37 +115,37 @@ impl<'r> Runner<'r> {
 
     async fn run_to_completion(&mut self) -> Result<RunOutcome, Failure> {
         loop {
-            if self.arguments.detach && self.ending_with.is_none() && self.batch.has_started() {
+            if self.arguments.detach && self.stop_code.is_none() && self.batch.has_started() {
                 return Ok(RunOutcome::Detached);
             }
             if self.batch.is_finished() {
                 return Ok(RunOutcome::Finished);
             }
-            let far = Instant::now() + EXPLAIN_AGAIN;
+            let fallback_deadline = Instant::now() + EXPLAIN_INTERVAL;
             // All arms are cancel-safe: no event or signal is lost when another arm completes first.
             tokio::select! {
                 event = self.events.next() => self.handle(event).await?,
                 signal = self.interrupts.next() => {
-                    if self.ending_with.is_some() {
+                    if self.stop_code.is_some() {
                         return Ok(RunOutcome::GivenUp(128 + signal));
                     }
                     note("stopping the task; press Ctrl-C again to exit without waiting");
                     self.end_tasks(128 + signal).await;
                 }
-                () = reader_gone(&mut self.output), if self.ending_with.is_none() => {
+                () = reader_gone(&mut self.output), if self.stop_code.is_none() => {
                     self.end_tasks(BROKEN_PIPE).await;
                 }
-                () = sleep_until(self.timeout_at.unwrap_or(far)),
-                    if self.timeout_at.is_some() && self.ending_with.is_none() =>
+                () = sleep_until(self.timeout_at.unwrap_or(fallback_deadline)),
+                    if self.timeout_at.is_some() && self.stop_code.is_none() =>
                 {
                     note("--timeout has expired; stopping the task");
                     self.end_tasks(TIMED_OUT).await;
                 }
                 () = sleep_until(self.explain_at), if self.batch.is_waiting() => {
                     self.explain().await;
-                    self.explain_at = Instant::now() + EXPLAIN_AGAIN;
+                    self.explain_at = Instant::now() + EXPLAIN_INTERVAL;
                 }
-                () = sleep_until(self.kill_at.unwrap_or(far)), if self.kill_at.is_some() => {
+                () = sleep_until(self.kill_at.unwrap_or(fallback_deadline)), if self.kill_at.is_some() => {
                     self.kill_all().await;
                 }
             }
@@ -165,7 +165,7 @@ impl<'r> Runner<'r> {
         }
         warn(&text);
         self.update_labels(WaitingTasks { count, demand }.add_labels(self.framework.clone())).await;
-        self.is_waiting_told = true;
+        self.has_waiting_labels = true;
     }
 
     /// Updates the framework's labels. They are only informational, so errors are ignored.
@@ -182,7 +182,7 @@ impl<'r> Runner<'r> {
         match event {
             Ok(Event::Offers(offers)) => self.handle_offers(&offers).await,
             Ok(Event::Update(status)) => {
-                self.take(&status).await;
+                self.handle_update(&status).await;
                 Ok(())
             }
             Ok(Event::Subscribed { .. }) => {
@@ -215,21 +215,21 @@ impl<'r> Runner<'r> {
 
     async fn handle_offers(&mut self, offers: &[Offer]) -> Result<(), Failure> {
         for offer in offers {
-            let placed = self.batch.place(offer);
-            if placed.is_empty() {
+            let launches = self.batch.place(offer);
+            if launches.is_empty() {
                 let refuse = if self.batch.is_waiting() {
-                    self.shortage.note(offer);
+                    self.shortage.record(offer);
                     None
                 } else {
-                    Some(NO_MORE_OFFERS)
+                    Some(REFUSE_DURATION)
                 };
                 // Ignore the error: if the connection is lost, the master rescinds the offer anyway.
                 let _ = self.calls.decline(vec![offer.id.clone()], refuse).await;
                 continue;
             }
             self.first_launch.get_or_insert_with(Instant::now);
-            let ids: Vec<String> = placed.iter().map(|info| info.task_id.value.clone()).collect();
-            match self.calls.launch(offer, placed).await {
+            let ids: Vec<String> = launches.iter().map(|info| info.task_id.value.clone()).collect();
+            match self.calls.launch(offer, launches).await {
                 Ok(()) => {}
                 Err(CallError::Disconnected { .. }) => {
                     self.batch.launch_unanswered(ids.iter().map(String::as_str));
@@ -237,7 +237,7 @@ impl<'r> Runner<'r> {
                 Err(error) => return Err(Failure::new(error.to_string())),
             }
             if !self.batch.is_waiting() {
-                if std::mem::take(&mut self.is_waiting_told) {
+                if std::mem::take(&mut self.has_waiting_labels) {
                     self.update_labels(self.framework.clone()).await;
                 }
                 let _ = self.calls.suppress(Vec::new()).await;
@@ -246,7 +246,7 @@ impl<'r> Runner<'r> {
         Ok(())
     }
 
-    async fn take(&mut self, status: &TaskStatus) {
+    async fn handle_update(&mut self, status: &TaskStatus) {
         // The agent reports the progress of an image pull for every task. Show it for one task only.
         if status.state() == TaskState::TaskStarting
             && status.task_id.value == self.batch.task(0).id()
@@ -256,31 +256,31 @@ impl<'r> Runner<'r> {
         }
         match self.batch.update(status) {
             Transition::None => {}
-            Transition::Running(at) => self.show_output(at),
-            Transition::Waiting if self.ending_with.is_some() => self.batch.abandon_waiting(),
+            Transition::Running(index) => self.show_output(index),
+            Transition::Waiting if self.stop_code.is_some() => self.batch.abandon_waiting(),
             Transition::Waiting => {
                 self.explain_at = Instant::now() + self.arguments.patience;
                 let _ = self.calls.revive(Vec::new()).await;
             }
-            Transition::Unreachable(at) => warn(&format!(
+            Transition::Unreachable(index) => warn(&format!(
                 "the agent of {} is unreachable; waiting for it",
-                self.batch.task(at).id()
+                self.batch.task(index).id()
             )),
-            Transition::Over(at) => {
+            Transition::Ended(index) => {
                 // A task can end without a TASK_RUNNING update, which normally starts the output streaming. It may
                 // still have written output, so start the streaming here too.
-                self.show_output(at);
+                self.show_output(index);
             }
         }
     }
 
     /// Starts to stream the output, unless the run is detached or has several instances.
-    fn show_output(&mut self, at: usize) {
+    fn show_output(&mut self, index: usize) {
         if self.batch.len() > 1 || self.arguments.detach || self.output.is_some() {
             return;
         }
-        if let Some(agent_id) = self.batch.sandbox(at).cloned() {
-            let task_id = self.batch.task_id(at);
+        if let Some(agent_id) = self.batch.sandbox(index).cloned() {
+            let task_id = self.batch.task_id(index);
             let framework_id = self.calls.framework_id().clone();
             let global = self.global.clone();
             self.output = Some(Output::start(global, agent_id, framework_id, task_id));
@@ -288,7 +288,7 @@ impl<'r> Runner<'r> {
     }
 
     async fn end_tasks(&mut self, code: u8) {
-        self.ending_with = Some(code);
+        self.stop_code = Some(code);
         self.batch.abandon_waiting();
         self.kill_all().await;
     }
@@ -298,7 +298,7 @@ impl<'r> Runner<'r> {
             // The kill is repeated until the task ends, so errors can be ignored.
             let _ = self.calls.kill(task_id, agent_id, None).await;
         }
-        self.kill_at = Some(Instant::now() + KILL_AGAIN);
+        self.kill_at = Some(Instant::now() + KILL_RETRY_INTERVAL);
     }
 
     /// Reports the results of the ended tasks and returns the exit code.
@@ -310,13 +310,13 @@ impl<'r> Runner<'r> {
         };
         let mut failures = self
             .batch
-            .endings()
+            .ended_tasks()
             .filter_map(|(task, status)| failure_message(task.id(), status))
             .peekable();
         // Do not print a failure message for a single task that `mezzo run` itself killed.
-        if self.ending_with.is_none() || self.batch.len() > 1 {
-            for sentence in failures.by_ref().take(FAILURES_SHOWN) {
-                note(&sentence);
+        if self.stop_code.is_none() || self.batch.len() > 1 {
+            for message in failures.by_ref().take(FAILURES_SHOWN) {
+                note(&message);
             }
             let more = failures.count();
             if more > 0 {
@@ -324,23 +324,23 @@ impl<'r> Runner<'r> {
             }
         }
         if self.batch.len() > 1 {
-            let endings = self.batch.endings().map(|(_, status)| status);
-            let summary = Summary::new(self.batch.len(), endings, elapsed);
+            let statuses = self.batch.ended_tasks().map(|(_, status)| status);
+            let summary = Summary::new(self.batch.len(), statuses, elapsed);
             match self.global.output {
                 Format::Table => print_text(&summary.line())?,
                 Format::Json => print_text(&output::json(&[summary])?)?,
             }
         }
         let first_failure =
-            self.batch.endings().map(|(_, status)| exit_code(status)).find(|code| *code != 0);
-        let code = self.ending_with.or(first_failure).unwrap_or(0);
+            self.batch.ended_tasks().map(|(_, status)| exit_code(status)).find(|code| *code != 0);
+        let code = self.stop_code.or(first_failure).unwrap_or(0);
         // Fail if some output is missing, so that scripts do not treat partial output as complete.
         Ok(if code == 0 && !is_complete { FAILED } else { code })
     }
 
     /// Detaches, leaving the tasks running and the framework registered. Removes the framework if all tasks
     /// have already ended.
-    async fn leave(&mut self) -> Result<u8, Failure> {
+    async fn detach(&mut self) -> Result<u8, Failure> {
         let unattended = self.framework.clone().unattended();
         if let Err(error) = self.calls.update_framework(unattended, Vec::new(), None).await {
             warn(&format!(
@@ -354,10 +354,10 @@ impl<'r> Runner<'r> {
             warn(&format!("could not acknowledge the last status update: {error}"));
         }
         let rows: Vec<DetachedTask> = (0..self.batch.len())
-            .map(|at| DetachedTask {
-                task_id: self.batch.task(at).id().to_owned(),
+            .map(|index| DetachedTask {
+                task_id: self.batch.task(index).id().to_owned(),
                 framework_id: self.calls.framework_id().value.clone(),
-                agent_id: self.batch.agent_id(at).map(|id| id.value.clone()),
+                agent_id: self.batch.agent_id(index).map(|id| id.value.clone()),
             })
             .collect();
         match self.global.output {
@@ -368,9 +368,9 @@ impl<'r> Runner<'r> {
             }
         }
         let mut code = 0;
-        for (task, status) in self.batch.endings() {
-            if let Some(sentence) = failure_message(task.id(), status) {
-                note(&sentence);
+        for (task, status) in self.batch.ended_tasks() {
+            if let Some(message) = failure_message(task.id(), status) {
+                note(&message);
             }
             if code == 0 {
                 code = exit_code(status);

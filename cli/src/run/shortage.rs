@@ -6,56 +6,56 @@ use mezzo_sdk::v1::Offer;
 use mezzo_sdk::{Demand, OfferCapacity};
 
 /// Maximum number of agents listed by name; the rest are counted.
-const LISTED: usize = 8;
+const LISTED_AGENTS_MAX: usize = 8;
 
 /// For each agent, the latest offer that was too small for a task.
 #[derive(Debug, Default)]
 pub(crate) struct Shortage {
-    seen: BTreeMap<String, String>,
+    offers_by_host: BTreeMap<String, String>,
 }
 
 impl Shortage {
     /// Records a declined offer.
-    pub(crate) fn note(&mut self, offer: &Offer) {
-        let room = OfferCapacity::of(offer);
+    pub(crate) fn record(&mut self, offer: &Offer) {
+        let capacity = OfferCapacity::of(offer);
         let mut text = amounts(
-            room.scalar("cpus"),
-            room.scalar("mem"),
-            room.scalar("disk"),
-            usize::try_from(room.ports()).unwrap_or(usize::MAX),
-            room.scalar("gpus"),
+            capacity.scalar("cpus"),
+            capacity.scalar("mem"),
+            capacity.scalar("disk"),
+            usize::try_from(capacity.ports()).unwrap_or(usize::MAX),
+            capacity.scalar("gpus"),
         );
         if text.is_empty() {
             text = "nothing usable".to_owned();
         }
-        self.seen.insert(offer.hostname.clone(), text);
+        self.offers_by_host.insert(offer.hostname.clone(), text);
     }
 
     pub(crate) fn clear(&mut self) {
-        self.seen.clear();
+        self.offers_by_host.clear();
     }
 
     /// Returns the warning text.
     pub(crate) fn explain(&self, waiting: usize, demand: Demand) -> String {
         let Demand { cpus, mem_mb, disk_mb, ports, gpus } = demand;
-        let asked = amounts(cpus, mem_mb, disk_mb, ports, f64::from(gpus));
+        let requested = amounts(cpus, mem_mb, disk_mb, ports, f64::from(gpus));
         let tasks = match waiting {
             1 => "a task waits".to_owned(),
             count => format!("{count} tasks wait"),
         };
-        let mut text = format!("{tasks} for an offer with {asked}; ");
-        if self.seen.is_empty() {
+        let mut text = format!("{tasks} for an offer with {requested}; ");
+        if self.offers_by_host.is_empty() {
             text.push_str("no offers so far: `mezzo agents` shows the free resources");
             return text;
         }
         text.push_str("offers so far:");
-        for (hostname, amounts) in self.seen.iter().take(LISTED) {
+        for (hostname, amounts) in self.offers_by_host.iter().take(LISTED_AGENTS_MAX) {
             text.push_str(&format!("\n  {hostname}: {amounts}"));
         }
-        if self.seen.len() > LISTED {
+        if self.offers_by_host.len() > LISTED_AGENTS_MAX {
             text.push_str(&format!(
                 "\n  and insufficient offers from {} more agents",
-                self.seen.len() - LISTED
+                self.offers_by_host.len() - LISTED_AGENTS_MAX
             ));
         }
         text
@@ -104,9 +104,9 @@ mod tests {
             "a task waits for an offer with cpus:8; mem:64; ports:1; no offers so far: `mezzo \
              agents` shows the free resources"
         );
-        shortage.note(&offer("node2", 2.0));
-        shortage.note(&offer("node1", 1.0));
-        shortage.note(&offer("node2", 0.5));
+        shortage.record(&offer("node2", 2.0));
+        shortage.record(&offer("node1", 1.0));
+        shortage.record(&offer("node2", 0.5));
         assert_eq!(
             shortage.explain(3, DEMAND),
             "3 tasks wait for an offer with cpus:8; mem:64; ports:1; offers so far:\n  node1: \
@@ -118,7 +118,7 @@ mod tests {
     fn truncates_long_agent_list() {
         let mut shortage = Shortage::default();
         for n in 0..20 {
-            shortage.note(&offer(&format!("node{n:02}"), 1.0));
+            shortage.record(&offer(&format!("node{n:02}"), 1.0));
         }
         assert!(
             shortage.explain(1, DEMAND).ends_with("and insufficient offers from 12 more agents")

@@ -25,11 +25,11 @@ pub(crate) struct Summary {
 impl Summary {
     pub(crate) fn new<'s>(
         tasks: usize,
-        endings: impl Iterator<Item = &'s TaskStatus>,
+        statuses: impl Iterator<Item = &'s TaskStatus>,
         elapsed: Duration,
     ) -> Self {
         let (mut finished, mut failed, mut killed, mut ended) = (0, 0, 0, 0);
-        for status in endings {
+        for status in statuses {
             ended += 1;
             match status.state() {
                 TaskState::TaskFinished => finished += 1,

@@ -40,7 +40,7 @@ fn digits(value: f64, power: usize) -> String {
 }
 
 /// Formats a short duration, given in nanoseconds: `8us`, `1.0ms`, `524ms`, `2.1s`.
-pub(crate) fn wait(ns: u64) -> String {
+pub(crate) fn short_duration(ns: u64) -> String {
     let (value, unit) = match ns {
         0..1_000_000 => return format!("{:.0}us", ns as f64 / 1e3),
         1_000_000..1_000_000_000 => (ns as f64 / 1e6, "ms"),
@@ -73,7 +73,7 @@ mod tests {
         for (ns, text) in
             [(1024, "1us"), (131_072, "131us"), (1_048_576, "1.0ms"), (8_589_934_592, "8.6s")]
         {
-            assert_eq!(wait(ns), text);
+            assert_eq!(short_duration(ns), text);
         }
     }
 }

@@ -33,7 +33,7 @@ pub(crate) struct DenialJson {
 impl DenialJson {
     /// Converts a denial. Returns `None` for a kind that this version does not know.
     pub(crate) fn new(denial: &Denial) -> Option<Self> {
-        let refusal = DenialJson {
+        let base = DenialJson {
             timestamp: denial.timestamp,
             process: denial.process,
             command: denial.command.clone(),
@@ -46,12 +46,12 @@ impl DenialJson {
             access: None,
         };
         Some(match denial.what.as_ref()? {
-            What::Port(port) => refusal.of_port(port),
-            What::Device(device) => refusal.of_device(device),
+            What::Port(port) => base.with_port(port),
+            What::Device(device) => base.with_device(device),
         })
     }
 
-    fn of_port(self, denial: &PortDenial) -> Self {
+    fn with_port(self, denial: &PortDenial) -> Self {
         let protocol = match denial.protocol {
             6 => "tcp".to_owned(),
             17 => "udp".to_owned(),
@@ -75,7 +75,7 @@ impl DenialJson {
         }
     }
 
-    fn of_device(self, denial: &DeviceDenial) -> Self {
+    fn with_device(self, denial: &DeviceDenial) -> Self {
         let kind = if denial.block { 'b' } else { 'c' };
         let asked = [(denial.read, 'r'), (denial.write, 'w'), (denial.mknod, 'm')];
         DenialJson {
@@ -88,7 +88,7 @@ impl DenialJson {
 
     /// Formats the denial as a line. `now` is in seconds since 1970, by the agent's clock.
     pub(crate) fn line(&self, now: f64) -> Figure {
-        let what = match (&self.device, &self.protocol, self.port) {
+        let action = match (&self.device, &self.protocol, self.port) {
             (Some(device), ..) => {
                 let access = self.access.as_deref().unwrap_or_default();
                 format!("{} device {device} ({access})", self.call)
@@ -111,7 +111,7 @@ impl DenialJson {
             (false, _) => "allowed because the policy is not enforced",
         };
         let value = format!(
-            "{} ago: {what} by {} (pid {}): {outcome}",
+            "{} ago: {action} by {} (pid {}): {outcome}",
             age(now - self.timestamp),
             self.command,
             self.process

@@ -55,7 +55,7 @@ impl Figures {
     pub(crate) fn new(
         now: &TaskStatistics,
         before: Option<&TaskStatistics>,
-        place: &AgentRef,
+        agent: &AgentRef,
     ) -> Self {
         let statistics = now.statistics.clone().unwrap_or_default();
         // Rates are computed from two measurements of the same container. Ignore `before` if it is from an earlier
@@ -68,11 +68,11 @@ impl Figures {
             Some(((cpu_seconds(&statistics)? - cpu_seconds(before)?) / elapsed).max(0.0))
         });
         let throttled = before.and_then(|before| {
-            let grown = |now: Option<u32>, before: Option<u32>| {
+            let delta = |now: Option<u32>, before: Option<u32>| {
                 now.unwrap_or_default().saturating_sub(before.unwrap_or_default())
             };
-            let periods = grown(statistics.cpus_nr_periods, before.cpus_nr_periods);
-            let throttled = grown(statistics.cpus_nr_throttled, before.cpus_nr_throttled);
+            let periods = delta(statistics.cpus_nr_periods, before.cpus_nr_periods);
+            let throttled = delta(statistics.cpus_nr_throttled, before.cpus_nr_throttled);
             (periods > 0).then(|| f64::from(throttled) / f64::from(periods))
         });
         let kernel = now.kernel.as_ref().map_or_else(Kernel::default, |kernel| {
@@ -85,8 +85,8 @@ impl Figures {
             name: now.name.clone(),
             framework_id: id(now.framework_id.as_ref().map(|id| id.value.as_str())),
             role: now.role.clone(),
-            agent_id: place.agent_id.clone(),
-            agent: place.hostname.clone(),
+            agent_id: agent.agent_id.clone(),
+            agent: agent.hostname.clone(),
             container_id: id(now.container_id.as_ref().map(|id| id.value.as_str())),
             cpus,
             cpus_requested: statistics.cpus_soft_limit,
@@ -256,9 +256,9 @@ mod tests {
 
     use super::*;
 
-    fn measured(
+    fn measurement(
         container: &str,
-        at: f64,
+        timestamp: f64,
         cpu: f64,
         periods: u32,
         throttled: u32,
@@ -270,7 +270,7 @@ mod tests {
                 ..Default::default()
             }),
             statistics: Some(ResourceStatistics {
-                timestamp: at,
+                timestamp,
                 cpus_user_time_secs: Some(cpu),
                 cpus_system_time_secs: Some(0.0),
                 cpus_limit: Some(0.5),
@@ -286,14 +286,14 @@ mod tests {
     }
 
     fn cells(now: &TaskStatistics, before: Option<&TaskStatistics>) -> Vec<String> {
-        let place = AgentRef { agent_id: "S0".to_owned(), hostname: "node1".to_owned() };
-        Figures::new(now, before, &place).cells()
+        let agent = AgentRef { agent_id: "S0".to_owned(), hostname: "node1".to_owned() };
+        Figures::new(now, before, &agent).cells()
     }
 
     #[test]
     fn rates_compare_only_same_container() {
-        let before = measured("c1", 10.0, 1.0, 100, 10);
-        let now = measured("c1", 12.0, 2.0, 120, 15);
+        let before = measurement("c1", 10.0, 1.0, 100, 10);
+        let now = measurement("c1", 12.0, 2.0, 120, 15);
         let memory = "12.0M/32.0M";
         let first = |cells: Vec<String>| Vec::from_iter(cells.into_iter().take(7));
         assert_eq!(
@@ -301,13 +301,13 @@ mod tests {
             ["web.1", "0.50", "0.50", "25%", "-", memory, "3"]
         );
         assert_eq!(first(cells(&now, None)), ["web.1", "-", "0.50", "-", "-", memory, "3"]);
-        let again = measured("c2", 12.0, 0.1, 1, 0);
-        assert_eq!(cells(&again, Some(&before))[1], "-");
+        let restarted = measurement("c2", 12.0, 0.1, 1, 0);
+        assert_eq!(cells(&restarted, Some(&before))[1], "-");
     }
 
     #[test]
     fn row_includes_kernel_counters() {
-        let counting = |at, bytes_in| {
+        let with_traffic = |timestamp, bytes_in| {
             let udp = Traffic { bytes_in, packets_in: 1, ..Traffic::default() };
             let ipv6 = FamilyTraffic { udp: Some(udp), ..FamilyTraffic::default() };
             let network = NetworkStatistics { ipv6: Some(ipv6), ..NetworkStatistics::default() };
@@ -316,15 +316,15 @@ mod tests {
                 device_denials: Some(2),
                 ..KernelStatistics::default()
             };
-            TaskStatistics { kernel: Some(kernel), ..measured("c1", at, 1.0, 1, 0) }
+            TaskStatistics { kernel: Some(kernel), ..measurement("c1", timestamp, 1.0, 1, 0) }
         };
-        let cells = cells(&counting(12.0, 4096), Some(&counting(10.0, 0)));
+        let cells = cells(&with_traffic(12.0, 4096), Some(&with_traffic(10.0, 0)));
         assert_eq!(cells[7..], ["2.0K", "0", "-", "-", "2", "node1"]);
     }
 
     #[test]
     fn row_fits_100_columns() {
-        let at = |timestamp, amount: u64| {
+        let sample = |timestamp, amount: u64| {
             let traffic = Traffic { bytes_in: amount, bytes_out: amount, ..Traffic::default() };
             let ipv4 = FamilyTraffic { tcp: Some(traffic), ..FamilyTraffic::default() };
             let network = NetworkStatistics { ipv4: Some(ipv4), ..NetworkStatistics::default() };
@@ -340,7 +340,7 @@ mod tests {
                 device_denials: Some(123_456),
                 ..KernelStatistics::default()
             };
-            let mut measured = measured("c1", timestamp, timestamp, 100, 0);
+            let mut measured = measurement("c1", timestamp, timestamp, 100, 0);
             let statistics = measured.statistics.as_mut().expect("the fixture has statistics");
             (statistics.mem_total_bytes, statistics.mem_limit_bytes) =
                 (Some(1023 << 20), Some(1023 << 20));
@@ -348,8 +348,8 @@ mod tests {
             let task_id = Some(v1::TaskId { value: "a-long-name.of.the.task-0001".to_owned() });
             TaskStatistics { task_id, kernel: Some(kernel), ..measured }
         };
-        let place = AgentRef { agent_id: "S0".to_owned(), hostname: "node1".to_owned() };
-        let figures = Figures::new(&at(12.0, 2046 << 20), Some(&at(10.0, 0)), &place);
+        let agent = AgentRef { agent_id: "S0".to_owned(), hostname: "node1".to_owned() };
+        let figures = Figures::new(&sample(12.0, 2046 << 20), Some(&sample(10.0, 0)), &agent);
         let table = crate::output::table(&[figures]);
         let line = table.lines().last().expect("a line");
         assert!(

@@ -7,7 +7,7 @@ use mezzo_sdk::v1::agent::{
 };
 use serde::Serialize;
 
-use crate::usage::amount::{absent, bytes, short_bytes, wait};
+use crate::usage::amount::{absent, bytes, short_bytes, short_duration};
 use crate::usage::figures::Figure;
 
 /// The JSON form of the counters. Totals count from the task's start. Rates cover the time since the earlier
@@ -57,49 +57,53 @@ pub(crate) struct Kernel {
 impl Kernel {
     /// Computes totals and rates. `before` is the earlier measurement and its age in seconds.
     pub(crate) fn new(now: &KernelStatistics, before: Option<(&KernelStatistics, f64)>) -> Self {
-        let rate = |of: fn(&KernelStatistics) -> Option<u64>| {
+        let rate = |counter: fn(&KernelStatistics) -> Option<u64>| {
             let (before, seconds) = before?;
-            Some(of(now)?.saturating_sub(of(before)?) as f64 / seconds)
+            Some(counter(now)?.saturating_sub(counter(before)?) as f64 / seconds)
         };
         let network = now.network.as_ref();
         let scheduler = now.scheduler.as_ref();
         let (block, processes, ports) =
             (now.block.as_ref(), now.processes.as_ref(), now.ports.as_ref());
-        let delays = scheduler.map_or_else(Vec::new, |of| of.run_delays.clone());
+        let delays = scheduler.map_or_else(Vec::new, |scheduler| scheduler.run_delays.clone());
         let latest = before
             .and_then(|(before, _)| before.scheduler.as_ref())
             .and_then(|before| histogram_delta(&delays, &before.run_delays))
             .and_then(|delays| quantile_ns(&delays, 0.99));
         Kernel {
             net_in_bytes: received(now),
-            net_in_packets: network.map(|of| sum(of, |traffic| traffic.packets_in)),
+            net_in_packets: network.map(|network| sum(network, |traffic| traffic.packets_in)),
             net_out_bytes: sent(now),
-            net_out_packets: network.map(|of| sum(of, |traffic| traffic.packets_out)),
+            net_out_packets: network.map(|network| sum(network, |traffic| traffic.packets_out)),
             net_in_bytes_per_second: rate(received),
             net_out_bytes_per_second: rate(sent),
             flows: flows(network),
             tcp_retransmits: now.tcp_retransmits,
-            tcp_rtt_mean_us: network.and_then(|of| of.tcp_rtt_mean_us),
-            on_cpu_seconds: scheduler.map(|of| of.on_cpu_ns as f64 / 1e9),
-            run_queue_delay_seconds: scheduler.map(|of| of.run_delay_ns as f64 / 1e9),
-            run_queue_delay_p50_ns: scheduler.and_then(|of| of.run_delay_p50_ns),
-            run_queue_delay_p99_ns: scheduler.and_then(|of| of.run_delay_p99_ns),
+            tcp_rtt_mean_us: network.and_then(|network| network.tcp_rtt_mean_us),
+            on_cpu_seconds: scheduler.map(|scheduler| scheduler.on_cpu_ns as f64 / 1e9),
+            run_queue_delay_seconds: scheduler.map(|scheduler| scheduler.run_delay_ns as f64 / 1e9),
+            run_queue_delay_p50_ns: scheduler.and_then(|scheduler| scheduler.run_delay_p50_ns),
+            run_queue_delay_p99_ns: scheduler.and_then(|scheduler| scheduler.run_delay_p99_ns),
             latest_run_queue_delay_p99_ns: latest,
-            voluntary_switches: scheduler.map(|of| of.voluntary_switches),
-            involuntary_switches: scheduler.map(|of| of.involuntary_switches),
-            block_read_bytes: block.map(|of| of.read_bytes),
-            block_read_operations: block.map(|of| of.read_operations),
-            block_written_bytes: block.map(|of| of.written_bytes),
-            block_write_operations: block.map(|of| of.write_operations),
-            block_read_bytes_per_second: rate(|of| Some(of.block.as_ref()?.read_bytes)),
-            block_written_bytes_per_second: rate(|of| Some(of.block.as_ref()?.written_bytes)),
-            forks: processes.map(|of| of.forks),
-            execs: processes.map(|of| of.execs),
-            exits: processes.map(|of| of.exits),
+            voluntary_switches: scheduler.map(|scheduler| scheduler.voluntary_switches),
+            involuntary_switches: scheduler.map(|scheduler| scheduler.involuntary_switches),
+            block_read_bytes: block.map(|block| block.read_bytes),
+            block_read_operations: block.map(|block| block.read_operations),
+            block_written_bytes: block.map(|block| block.written_bytes),
+            block_write_operations: block.map(|block| block.write_operations),
+            block_read_bytes_per_second: rate(|statistics| {
+                Some(statistics.block.as_ref()?.read_bytes)
+            }),
+            block_written_bytes_per_second: rate(|statistics| {
+                Some(statistics.block.as_ref()?.written_bytes)
+            }),
+            forks: processes.map(|processes| processes.forks),
+            execs: processes.map(|processes| processes.execs),
+            exits: processes.map(|processes| processes.exits),
             oom_kills: now.oom_kills,
-            port_denials: ports.map(|of| of.denials),
-            listen_drops: ports.map(|of| of.listen_drops),
-            udp_unassigned: ports.map(|of| of.udp_unassigned),
+            port_denials: ports.map(|ports| ports.denials),
+            listen_drops: ports.map(|ports| ports.listen_drops),
+            udp_unassigned: ports.map(|ports| ports.udp_unassigned),
             device_denials: now.device_denials,
             unreported_denials: now.unreported_denials,
             delays,
@@ -129,7 +133,7 @@ impl Kernel {
     pub(crate) fn cells(&self) -> [String; 5] {
         let rate = |rate: Option<f64>| rate.map_or_else(absent, short_bytes);
         [
-            self.latest_run_queue_delay_p99_ns.map_or_else(absent, wait),
+            self.latest_run_queue_delay_p99_ns.map_or_else(absent, short_duration),
             rate(self.net_in_bytes_per_second),
             rate(self.net_out_bytes_per_second),
             rate(self.block_read_bytes_per_second),
@@ -143,9 +147,9 @@ impl Kernel {
         let rate = |rate: Option<f64>| {
             rate.map_or_else(String::new, |rate| format!(", {}/s", bytes(rate as u64)))
         };
-        let amount = |amount: Option<u64>, of: Option<u64>, what: &str, per_second| {
-            let (amount, of) = (amount?, of?);
-            Some(format!("{} in {of} {what}{}", bytes(amount), rate(per_second)))
+        let amount = |amount: Option<u64>, count: Option<u64>, unit: &str, per_second| {
+            let (amount, count) = (amount?, count?);
+            Some(format!("{} in {count} {unit}{}", bytes(amount), rate(per_second)))
         };
         let mut add = |name: &str, value: Option<String>| {
             lines.extend(value.map(|value| Figure::new(name, value)));
@@ -169,14 +173,14 @@ impl Kernel {
             let Some(flow) = name.strip_suffix("_packets").filter(|_| *packets > Some(0)) else {
                 continue;
             };
-            let of = self.flows.get(&format!("{flow}_bytes")).copied().flatten();
+            let flow_bytes = self.flows.get(&format!("{flow}_bytes")).copied().flatten();
             let name = flow.trim_start_matches("net_").replace('_', " ");
-            add(&format!("network, {name}"), amount(of, *packets, "packets", None));
+            add(&format!("network, {name}"), amount(flow_bytes, *packets, "packets", None));
         }
         add("tcp retransmits", count(self.tcp_retransmits));
         add(
             "tcp round-trip time, mean",
-            self.tcp_rtt_mean_us.map(|us| wait(us.saturating_mul(1000))),
+            self.tcp_rtt_mean_us.map(|us| short_duration(us.saturating_mul(1000))),
         );
         add(
             "block read",
@@ -201,7 +205,7 @@ impl Kernel {
             "run-queue delay",
             self.run_queue_delay_seconds.map(|seconds| {
                 let bound = |name: &str, ns: Option<u64>| {
-                    ns.map_or_else(String::new, |ns| format!(", {name} {}", wait(ns)))
+                    ns.map_or_else(String::new, |ns| format!(", {name} {}", short_duration(ns)))
                 };
                 let (p50, p99) = (self.run_queue_delay_p50_ns, self.run_queue_delay_p99_ns);
                 let latest = bound("latest p99", self.latest_run_queue_delay_p99_ns);
@@ -211,16 +215,20 @@ impl Kernel {
         for (index, bucket) in self.delays.iter().enumerate() {
             let before = index.checked_sub(1).and_then(|index| self.delays[index].below_ns);
             let name = match bucket.below_ns {
-                Some(bound) => format!("run-queue delays below {}", wait(bound)),
-                None => format!("run-queue delays above {}", wait(before.unwrap_or_default())),
+                Some(bound) => format!("run-queue delays below {}", short_duration(bound)),
+                None => {
+                    format!("run-queue delays above {}", short_duration(before.unwrap_or_default()))
+                }
             };
             add(&name, (bucket.count > 0).then(|| bucket.count.to_string()));
         }
         add(
             "context switches",
-            self.voluntary_switches
-                .zip(self.involuntary_switches)
-                .map(|(voluntary, not)| format!("{voluntary} voluntary, {not} involuntary")),
+            self.voluntary_switches.zip(self.involuntary_switches).map(
+                |(voluntary, involuntary)| {
+                    format!("{voluntary} voluntary, {involuntary} involuntary")
+                },
+            ),
         );
         add(
             "processes",
@@ -238,39 +246,42 @@ impl Kernel {
     }
 }
 
-fn received(of: &KernelStatistics) -> Option<u64> {
-    Some(sum(of.network.as_ref()?, |traffic| traffic.bytes_in))
+fn received(statistics: &KernelStatistics) -> Option<u64> {
+    Some(sum(statistics.network.as_ref()?, |traffic| traffic.bytes_in))
 }
 
-fn sent(of: &KernelStatistics) -> Option<u64> {
-    Some(sum(of.network.as_ref()?, |traffic| traffic.bytes_out))
+fn sent(statistics: &KernelStatistics) -> Option<u64> {
+    Some(sum(statistics.network.as_ref()?, |traffic| traffic.bytes_out))
 }
 
-fn sum(of: &NetworkStatistics, amount: fn(&Traffic) -> u64) -> u64 {
-    let families = [&of.ipv4, &of.ipv6].into_iter().flatten();
+fn sum(network: &NetworkStatistics, amount: fn(&Traffic) -> u64) -> u64 {
+    let families = [&network.ipv4, &network.ipv6].into_iter().flatten();
     let protocols = families.flat_map(|family| [&family.tcp, &family.udp, &family.other]);
     protocols.flatten().map(amount).fold(0, u64::saturating_add)
 }
 
-fn flows(of: Option<&NetworkStatistics>) -> BTreeMap<String, Option<u64>> {
+fn flows(network: Option<&NetworkStatistics>) -> BTreeMap<String, Option<u64>> {
     type Protocol = fn(&FamilyTraffic) -> &Option<Traffic>;
-    const PROTOCOLS: [(&str, Protocol); 3] =
-        [("tcp", |of| &of.tcp), ("udp", |of| &of.udp), ("other", |of| &of.other)];
+    const PROTOCOLS: [(&str, Protocol); 3] = [
+        ("tcp", |family| &family.tcp),
+        ("udp", |family| &family.udp),
+        ("other", |family| &family.other),
+    ];
     type Amount = fn(&Traffic) -> u64;
     const AMOUNTS: [(&str, Amount); 4] = [
-        ("in_bytes", |of| of.bytes_in),
-        ("in_packets", |of| of.packets_in),
-        ("out_bytes", |of| of.bytes_out),
-        ("out_packets", |of| of.packets_out),
+        ("in_bytes", |traffic| traffic.bytes_in),
+        ("in_packets", |traffic| traffic.packets_in),
+        ("out_bytes", |traffic| traffic.bytes_out),
+        ("out_packets", |traffic| traffic.packets_out),
     ];
     let families = [
-        ("ipv4", of.and_then(|of| of.ipv4.as_ref())),
-        ("ipv6", of.and_then(|of| of.ipv6.as_ref())),
+        ("ipv4", network.and_then(|network| network.ipv4.as_ref())),
+        ("ipv6", network.and_then(|network| network.ipv6.as_ref())),
     ];
     let mut flows = BTreeMap::new();
-    for (family, of) in families {
+    for (family, family_traffic) in families {
         for (protocol, select) in PROTOCOLS {
-            let traffic = of.and_then(|of| select(of).as_ref());
+            let traffic = family_traffic.and_then(|family_traffic| select(family_traffic).as_ref());
             for (name, amount) in AMOUNTS {
                 flows.insert(format!("net_{family}_{protocol}_{name}"), traffic.map(amount));
             }
@@ -291,18 +302,18 @@ fn histogram_delta(now: &[DelayBucket], before: &[DelayBucket]) -> Option<Vec<De
 }
 
 /// Returns the upper bound of the bucket that contains the quantile, or `None` for an empty histogram.
-fn quantile_ns(buckets: &[DelayBucket], share: f64) -> Option<u64> {
+fn quantile_ns(buckets: &[DelayBucket], quantile: f64) -> Option<u64> {
     let total: u64 = buckets.iter().map(|bucket| bucket.count).sum();
     if total == 0 {
         return None;
     }
-    let wanted = (total as f64 * share).ceil().max(1.0) as u64;
-    let (mut seen, mut bound) = (0, 0);
+    let rank = (total as f64 * quantile).ceil().max(1.0) as u64;
+    let (mut cumulative, mut bound) = (0, 0);
     for bucket in buckets {
         // The last bucket has no upper bound, so use twice the previous bucket's bound.
         bound = bucket.below_ns.unwrap_or(bound * 2);
-        seen += bucket.count;
-        if seen >= wanted {
+        cumulative += bucket.count;
+        if cumulative >= rank {
             break;
         }
     }
@@ -316,7 +327,7 @@ mod tests {
     use super::*;
     use crate::output::Row;
 
-    fn counted(received: u64, read: u64, counts: [u64; 3]) -> KernelStatistics {
+    fn statistics(received: u64, read: u64, counts: [u64; 3]) -> KernelStatistics {
         let udp = Traffic { bytes_in: received, packets_in: 2, ..Traffic::default() };
         let family = FamilyTraffic { udp: Some(udp), ..FamilyTraffic::default() };
         let bounds = [Some(1024), Some(2048), None];
@@ -336,8 +347,8 @@ mod tests {
 
     #[test]
     fn rates_and_quantiles_cover_interval() {
-        let before = counted(1000, 0, [100, 0, 0]);
-        let now = counted(5096, 8192, [100, 99, 1]);
+        let before = statistics(1000, 0, [100, 0, 0]);
+        let now = statistics(5096, 8192, [100, 99, 1]);
         let kernel = Kernel::new(&now, Some((&before, 2.0)));
         assert_eq!(kernel.cells(), ["2us", "2.0K", "0", "4.0K", "0"]);
         assert_eq!(kernel.denials(), Some(3));
@@ -359,7 +370,7 @@ mod tests {
 
     #[test]
     fn lines_show_measured_values() {
-        let kernel = Kernel::new(&counted(5096, 8192, [100, 0, 1]), None);
+        let kernel = Kernel::new(&statistics(5096, 8192, [100, 0, 1]), None);
         let lines = Vec::from_iter(kernel.lines().iter().map(|line| line.cells().join(": ")));
         for line in [
             "network in: 5.0 KiB in 2 packets",
@@ -369,7 +380,7 @@ mod tests {
             "run-queue delays above 2us: 1",
             "ports refused: 3",
         ] {
-            assert!(lines.iter().any(|held| held == line), "{line} is not in {lines:#?}");
+            assert!(lines.iter().any(|actual| actual == line), "{line} is not in {lines:#?}");
         }
     }
 }

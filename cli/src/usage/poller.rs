@@ -14,7 +14,7 @@ use crate::usage::figures::{AgentRef, Figures};
 /// Timeout after which an agent is left out of the current poll.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of agents queried concurrently.
-const AT_ONCE: usize = 64;
+const CONCURRENCY: usize = 64;
 
 /// Framework id and task id.
 type Key = (String, String);
@@ -26,8 +26,8 @@ type PollResult = Result<(Agent, StatisticsResponse), OperatorError>;
 #[derive(Debug, Default)]
 pub(crate) struct Poller {
     connections: HashMap<String, Agent>,
-    before: HashMap<Key, TaskStatistics>,
-    asked: bool,
+    previous: HashMap<Key, TaskStatistics>,
+    has_polled: bool,
 }
 
 /// Result of one poll.
@@ -36,13 +36,13 @@ pub(crate) struct Sample {
     pub(crate) tasks: Vec<Figures>,
     pub(crate) agents: usize,
     /// Host names of agents that did not answer.
-    pub(crate) silent: Vec<String>,
+    pub(crate) unresponsive: Vec<String>,
     /// First error that an agent returned, if any.
-    refusal: Option<String>,
+    first_error: Option<String>,
     /// Number of agents whose statistics are incomplete, because at least one of their eBPF features is off.
     pub(crate) partial: usize,
     /// True from the second poll on, when rates are known.
-    pub(crate) compared: bool,
+    pub(crate) has_rates: bool,
 }
 
 impl Poller {
@@ -53,9 +53,9 @@ impl Poller {
         only: Option<&str>,
     ) -> Result<Sample, Failure> {
         let agents = master.agents().await?.agents;
-        let mut seen = Sample { compared: self.asked, ..Sample::default() };
-        let mut before = std::mem::take(&mut self.before);
-        let mut asking = JoinSet::new();
+        let mut sample = Sample { has_rates: self.has_polled, ..Sample::default() };
+        let mut before = std::mem::take(&mut self.previous);
+        let mut requests = JoinSet::new();
         let mut connections = std::mem::take(&mut self.connections);
         for agent in agents {
             let hostname = agent.agent_info.hostname.clone();
@@ -64,77 +64,83 @@ impl Poller {
             if only.is_some_and(|only| only != agent_id && only != hostname) {
                 continue;
             }
-            seen.agents += 1;
-            let place = AgentRef { agent_id, hostname };
-            let known = connections.remove(&place.agent_id);
-            if asking.len() >= AT_ONCE
-                && let Some(Ok(answer)) = asking.join_next().await
+            sample.agents += 1;
+            let agent_ref = AgentRef { agent_id, hostname };
+            let connection = connections.remove(&agent_ref.agent_id);
+            if requests.len() >= CONCURRENCY
+                && let Some(Ok(answer)) = requests.join_next().await
             {
-                self.take(answer, &mut before, &mut seen);
+                self.record_response(answer, &mut before, &mut sample);
             }
             let master = master.clone();
-            asking.spawn(async move {
-                let answer = tokio::time::timeout(TIMEOUT, ask(known, &master, &agent)).await;
-                (place, answer.ok())
+            requests.spawn(async move {
+                let answer =
+                    tokio::time::timeout(TIMEOUT, fetch_statistics(connection, &master, &agent))
+                        .await;
+                (agent_ref, answer.ok())
             });
         }
-        while let Some(answer) = asking.join_next().await {
+        while let Some(answer) = requests.join_next().await {
             if let Ok(answer) = answer {
-                self.take(answer, &mut before, &mut seen);
+                self.record_response(answer, &mut before, &mut sample);
             }
         }
-        if let (Some(agent), 0) = (only, seen.agents) {
+        if let (Some(agent), 0) = (only, sample.agents) {
             return Err(Failure::new(format!("no agent {agent:?} is connected to the master"))
                 .hint("`mezzo agents` lists the agents and their states"));
         }
         // Fail only if no agent answers the very first poll. Errors in later polls may be temporary: a restarted agent
         // rejects all callers until it has registered.
-        if let (false, Some(refusal)) = (self.asked, &seen.refusal)
-            && seen.silent.len() == seen.agents
+        if let (false, Some(refusal)) = (self.has_polled, &sample.first_error)
+            && sample.unresponsive.len() == sample.agents
         {
             return Err(Failure::new(refusal));
         }
-        self.asked = true;
-        Ok(seen)
+        self.has_polled = true;
+        Ok(sample)
     }
 
-    fn take(
+    fn record_response(
         &mut self,
-        (place, answer): (AgentRef, Option<PollResult>),
+        (agent_ref, answer): (AgentRef, Option<PollResult>),
         before: &mut HashMap<Key, TaskStatistics>,
-        seen: &mut Sample,
+        sample: &mut Sample,
     ) {
-        let (agent, told) = match answer {
+        let (agent, response) = match answer {
             Some(Ok(answer)) => answer,
             Some(Err(error)) if !error.is_lost() => {
-                seen.refusal.get_or_insert(error.to_string());
-                return seen.silent.push(place.hostname);
+                sample.first_error.get_or_insert(error.to_string());
+                return sample.unresponsive.push(agent_ref.hostname);
             }
-            _ => return seen.silent.push(place.hostname),
+            _ => return sample.unresponsive.push(agent_ref.hostname),
         };
-        seen.partial += usize::from(!told.features_off.is_empty());
-        for task in told.tasks {
+        sample.partial += usize::from(!response.features_off.is_empty());
+        for task in response.tasks {
             let id = |id: Option<&String>| id.cloned().unwrap_or_default();
             let key = (
                 id(task.framework_id.as_ref().map(|id| &id.value)),
                 id(task.task_id.as_ref().map(|id| &id.value)),
             );
-            seen.tasks.push(Figures::new(&task, before.remove(&key).as_ref(), &place));
-            self.before.insert(key, task);
+            sample.tasks.push(Figures::new(&task, before.remove(&key).as_ref(), &agent_ref));
+            self.previous.insert(key, task);
         }
-        self.connections.insert(place.agent_id, agent);
+        self.connections.insert(agent_ref.agent_id, agent);
     }
 }
 
-/// Fetches an agent's task statistics over the existing connection `known`. If there is no such connection or the call
-/// fails, gets a new access token from the master and reconnects.
-async fn ask(known: Option<Agent>, master: &Master, agent: &get_agents::Agent) -> PollResult {
-    if let Some(agent) = known
-        && let Ok(told) = agent.statistics(None).await
+/// Fetches an agent's task statistics over an existing `connection`. If there is none or the call fails,
+/// gets a new access token from the master and reconnects.
+async fn fetch_statistics(
+    connection: Option<Agent>,
+    master: &Master,
+    agent: &get_agents::Agent,
+) -> PollResult {
+    if let Some(agent) = connection
+        && let Ok(response) = agent.statistics(None).await
     {
-        return Ok((agent, told));
+        return Ok((agent, response));
     }
     let agent = master.agent(agent).await?;
-    let told = agent.statistics(None).await?;
-    Ok((agent, told))
+    let response = agent.statistics(None).await?;
+    Ok((agent, response))
 }

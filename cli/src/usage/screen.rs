@@ -38,9 +38,9 @@ impl Screen {
 /// Renders at most `height` lines of `width` characters. The last line counts the rows that did not fit.
 fn frame(heading: &str, table: &str, width: usize, height: usize) -> String {
     let lines = Vec::from_iter(std::iter::once(heading).chain([""]).chain(table.lines()));
-    let room = height.saturating_sub(1).max(4);
+    let lines_max = height.saturating_sub(1).max(4);
     let mut text = HOME.to_owned();
-    let shown = if lines.len() > room { room - 1 } else { lines.len() };
+    let shown = if lines.len() > lines_max { lines_max - 1 } else { lines.len() };
     for line in &lines[..shown] {
         // Truncate, because a wrapped line would shift the lines below.
         text.extend(line.chars().take(width));

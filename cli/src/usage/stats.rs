@@ -42,13 +42,13 @@ pub(crate) async fn stats(global: &Global, arguments: &StatsArguments) -> Result
     }
     let found = find::agent(&master, &task.agent_id).await?;
     let agent = master.agent(&found).await?;
-    let only = || Some((task.framework_id.clone(), task.task_id.clone()));
-    let before = agent.statistics(only()).await?;
+    let task_filter = || Some((task.framework_id.clone(), task.task_id.clone()));
+    let before = agent.statistics(task_filter()).await?;
     tokio::time::sleep(arguments.interval).await;
-    let now = agent.statistics(only()).await?;
-    let place =
+    let now = agent.statistics(task_filter()).await?;
+    let agent_ref =
         AgentRef { agent_id: task.agent_id.value.clone(), hostname: found.agent_info.hostname };
-    let report = Report::new(&now, before.tasks.first(), &place);
+    let report = Report::new(&now, before.tasks.first(), &agent_ref);
     let Some(report) = report else {
         return Err(Failure::new(format!("task {} ended during the measurement", arguments.task)));
     };
@@ -81,7 +81,7 @@ impl Report {
     fn new(
         now: &StatisticsResponse,
         before: Option<&TaskStatistics>,
-        place: &AgentRef,
+        agent: &AgentRef,
     ) -> Option<Self> {
         let task = now.tasks.first()?;
         let off = |off: &FeatureOff| DisabledFeature {
@@ -90,7 +90,7 @@ impl Report {
             instead: off.instead.clone(),
         };
         Some(Report {
-            figures: Figures::new(task, before, place),
+            figures: Figures::new(task, before, agent),
             recent_denials: task.denials.iter().filter_map(DenialJson::new).collect(),
             features_off: now.features_off.iter().map(off).collect(),
         })
@@ -135,8 +135,8 @@ mod tests {
             instead: "block I/O is not counted".to_owned(),
         };
         let now = StatisticsResponse { tasks: vec![task], features_off: vec![off] };
-        let place = AgentRef { agent_id: "S0".to_owned(), hostname: "node1".to_owned() };
-        let report = Report::new(&now, None, &place).expect("the report should be built");
+        let agent = AgentRef { agent_id: "S0".to_owned(), hostname: "node1".to_owned() };
+        let report = Report::new(&now, None, &agent).expect("the report should be built");
         let json = serde_json::to_value(&report).expect("json");
         assert_eq!(json["recent_denials"][0]["port"], 53);
         assert_eq!(json["features_off"][0]["name"], "block");

@@ -50,22 +50,22 @@ pub(crate) async fn top(global: &Global, arguments: &TopArguments) -> Result<(),
     let mut interrupts = Interrupts::listen()?;
     let mut screen = Screen::open();
     let mut poller = Poller::default();
-    let mut left = arguments.count;
+    let mut remaining = arguments.count;
     loop {
-        let mut seen = tokio::select! {
+        let mut sample = tokio::select! {
             // Both arms are cancel-safe. An interrupt cancels the poll, which is harmless because the command then
             // exits.
-            seen = poller.poll(&master, arguments.agent.as_deref()) => seen?,
+            sample = poller.poll(&master, arguments.agent.as_deref()) => sample?,
             _ = interrupts.next() => return Ok(()),
         };
-        if seen.compared {
-            arguments.sort.order(&mut seen.tasks);
+        if sample.has_rates {
+            arguments.sort.apply(&mut sample.tasks);
             match global.output {
-                Format::Json => output::print(Format::Json, &seen.tasks)?,
-                Format::Table => screen.show(&heading(&seen), &seen.tasks)?,
+                Format::Json => output::print(Format::Json, &sample.tasks)?,
+                Format::Table => screen.show(&heading(&sample), &sample.tasks)?,
             }
-            left = left.map(|left| left - 1);
-            if left == Some(0) {
+            remaining = remaining.map(|left| left - 1);
+            if remaining == Some(0) {
                 return Ok(());
             }
         }
@@ -77,7 +77,7 @@ pub(crate) async fn top(global: &Global, arguments: &TopArguments) -> Result<(),
 }
 
 impl Sort {
-    fn order(self, tasks: &mut [Figures]) {
+    fn apply(self, tasks: &mut [Figures]) {
         match self {
             Sort::Cpus => sort_descending(tasks, Figures::cpus),
             Sort::Mem => tasks.sort_by_key(|task| Reverse(task.mem_bytes())),
@@ -94,20 +94,20 @@ fn sort_descending(tasks: &mut [Figures], amount: impl Fn(&Figures) -> f64) {
         .sort_by(|a, b| amount(b).total_cmp(&amount(a)).then_with(|| a.task_id().cmp(b.task_id())));
 }
 
-fn heading(seen: &Sample) -> String {
-    let cpus: f64 = seen.tasks.iter().map(Figures::cpus).sum();
-    let (tasks, agents) = (seen.tasks.len(), seen.agents);
+fn heading(sample: &Sample) -> String {
+    let cpus: f64 = sample.tasks.iter().map(Figures::cpus).sum();
+    let (tasks, agents) = (sample.tasks.len(), sample.agents);
     let plural = |count: usize| if count == 1 { "" } else { "s" };
     let mut text = format!(
         "{tasks} task{} on {agents} agent{}, {cpus:.2} cpus used",
         plural(tasks),
         plural(agents)
     );
-    if !seen.silent.is_empty() {
-        text.push_str(&format!("; no answer from {}", seen.silent.join(", ")));
+    if !sample.unresponsive.is_empty() {
+        text.push_str(&format!("; no answer from {}", sample.unresponsive.join(", ")));
     }
-    if seen.partial > 0 {
-        let agents = seen.partial;
+    if sample.partial > 0 {
+        let agents = sample.partial;
         text.push_str(&format!("; {agents} agent{} cannot measure all values", plural(agents)));
     }
     text

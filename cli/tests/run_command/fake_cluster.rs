@@ -33,7 +33,7 @@ pub enum MasterObservation {
 
 pub struct FakeCluster {
     pub master: String,
-    pub seen: mpsc::UnboundedReceiver<MasterObservation>,
+    pub observations: mpsc::UnboundedReceiver<MasterObservation>,
 }
 
 impl FakeCluster {
@@ -43,8 +43,8 @@ impl FakeCluster {
             server.add_service(agent::operator_server::OperatorServer::new(FakeAgent::default()))
         })
         .await;
-        let (sender, seen) = mpsc::unbounded_channel();
-        let scheduler = FakeScheduler { cpus, seen: sender };
+        let (sender, observations) = mpsc::unbounded_channel();
+        let scheduler = FakeScheduler { cpus, observations: sender };
         let operator = FakeOperator { agent_address };
         let master = serve(|mut server| {
             server
@@ -52,7 +52,7 @@ impl FakeCluster {
                 .add_service(master::operator_server::OperatorServer::new(operator))
         })
         .await;
-        FakeCluster { master, seen }
+        FakeCluster { master, observations }
     }
 
     /// Waits for the next event that `pick` accepts.
@@ -61,8 +61,8 @@ impl FakeCluster {
         mut pick: impl FnMut(&MasterObservation) -> Option<T>,
     ) -> T {
         loop {
-            let seen = self.seen.recv().await.expect("the cluster runs");
-            if let Some(picked) = pick(&seen) {
+            let observation = self.observations.recv().await.expect("the cluster runs");
+            if let Some(picked) = pick(&observation) {
                 return picked;
             }
         }
@@ -81,7 +81,7 @@ async fn serve(
 
 struct FakeScheduler {
     cpus: f64,
-    seen: mpsc::UnboundedSender<MasterObservation>,
+    observations: mpsc::UnboundedSender<MasterObservation>,
 }
 
 type ResponseSender = mpsc::Sender<Result<ConnectResponse, Status>>;
@@ -94,12 +94,12 @@ impl Scheduler for FakeScheduler {
         &self,
         request: Request<Streaming<ConnectRequest>>,
     ) -> Result<Response<Self::ConnectStream>, Status> {
-        let (answers, stream) = mpsc::channel(1024);
+        let (responses, stream) = mpsc::channel(1024);
         let mut calls = request.into_inner();
         let mut subscription = Subscription {
             cpus: self.cpus,
-            seen: self.seen.clone(),
-            answers,
+            observations: self.observations.clone(),
+            responses,
             tasks: HashMap::new(),
         };
         tokio::spawn(async move {
@@ -114,7 +114,7 @@ impl Scheduler for FakeScheduler {
                     .await;
                 subscription.handle(call).await;
             }
-            subscription.saw(MasterObservation::Left);
+            subscription.record(MasterObservation::Left);
         });
         Ok(Response::new(ReceiverStream::new(stream)))
     }
@@ -122,20 +122,20 @@ impl Scheduler for FakeScheduler {
 
 struct Subscription {
     cpus: f64,
-    seen: mpsc::UnboundedSender<MasterObservation>,
-    answers: ResponseSender,
+    observations: mpsc::UnboundedSender<MasterObservation>,
+    responses: ResponseSender,
     /// Tasks that run until they are killed.
     tasks: HashMap<String, TaskInfo>,
 }
 
 impl Subscription {
-    fn saw(&self, seen: MasterObservation) {
+    fn record(&self, observation: MasterObservation) {
         // Ignore the error: the test may have finished and dropped the receiver.
-        let _ = self.seen.send(seen);
+        let _ = self.observations.send(observation);
     }
 
     async fn send(&self, message: Message) {
-        let _ = self.answers.send(Ok(ConnectResponse { message: Some(message) })).await;
+        let _ = self.responses.send(Ok(ConnectResponse { message: Some(message) })).await;
     }
 
     async fn event(&self, kind: event::Type, event: Event) {
@@ -146,7 +146,7 @@ impl Subscription {
         match call.r#type() {
             call::Type::Subscribe => {
                 let subscribe = call.subscribe.expect("body");
-                self.saw(MasterObservation::Subscribed(subscribe.framework_info));
+                self.record(MasterObservation::Subscribed(subscribe.framework_info));
                 let subscribed = event::Subscribed {
                     framework_id: v1::FrameworkId { value: "framework-1".to_owned() },
                     ..Default::default()
@@ -163,16 +163,16 @@ impl Subscription {
                 }
                 self.offer().await;
             }
-            call::Type::Decline => self.saw(MasterObservation::Declined),
+            call::Type::Decline => self.record(MasterObservation::Declined),
             call::Type::Kill => {
                 let id = call.kill.expect("body").task_id.value;
-                self.saw(MasterObservation::Killed(id.clone()));
+                self.record(MasterObservation::Killed(id.clone()));
                 if let Some(task) = self.tasks.remove(&id) {
-                    let ending = Termination { signal: Some(15), ..Default::default() };
-                    self.update(&task, TaskState::TaskKilled, Some(ending), None).await;
+                    let termination = Termination { signal: Some(15), ..Default::default() };
+                    self.update(&task, TaskState::TaskKilled, Some(termination), None).await;
                 }
             }
-            call::Type::Teardown => self.saw(MasterObservation::TornDown),
+            call::Type::Teardown => self.record(MasterObservation::TornDown),
             _ => {}
         }
     }
@@ -196,23 +196,23 @@ impl Subscription {
     }
 
     async fn launch(&mut self, task: TaskInfo) {
-        self.saw(MasterObservation::Launched(Box::new(task.clone())));
+        self.record(MasterObservation::Launched(Box::new(task.clone())));
         let arguments = task.command.clone().expect("command").arguments;
         let number = arguments.get(1).map(|number| number.parse().expect("a number"));
         self.update(&task, TaskState::TaskRunning, None, None).await;
         match arguments[0].as_str() {
             "exit" => {
-                let ending = Termination { exit_code: number, ..Default::default() };
+                let termination = Termination { exit_code: number, ..Default::default() };
                 let state = match number {
                     Some(0) => TaskState::TaskFinished,
                     _ => TaskState::TaskFailed,
                 };
                 let message = format!("Command exited with status {}", number.unwrap_or(0));
-                self.update(&task, state, Some(ending), Some(message)).await;
+                self.update(&task, state, Some(termination), Some(message)).await;
             }
             "signal" => {
-                let ending = Termination { signal: number, ..Default::default() };
-                self.update(&task, TaskState::TaskFailed, Some(ending), None).await;
+                let termination = Termination { signal: number, ..Default::default() };
+                self.update(&task, TaskState::TaskFailed, Some(termination), None).await;
             }
             _ => {
                 self.tasks.insert(task.task_id.value.clone(), task);
@@ -310,7 +310,7 @@ impl master::operator_server::Operator for FakeOperator {
 /// Aborts the first read of `stdout` halfway, like an agent that restarts.
 #[derive(Default)]
 struct FakeAgent {
-    has_broken: AtomicBool,
+    has_aborted_read: AtomicBool,
 }
 
 #[tonic::async_trait]
@@ -336,17 +336,17 @@ impl agent::operator_server::Operator for FakeAgent {
         let task = request.task_id.expect("task id").value;
         let content = format!("{} of {task}\n", request.path);
         let offset = usize::try_from(request.offset).expect("offset");
-        let mut pieces: Vec<Result<agent::FileChunk, Status>> = content.as_bytes()[offset..]
+        let mut chunks: Vec<Result<agent::FileChunk, Status>> = content.as_bytes()[offset..]
             .chunks(5)
             .enumerate()
             .map(|(n, data)| {
                 Ok(agent::FileChunk { offset: (offset + 5 * n) as u64, data: data.to_vec().into() })
             })
             .collect();
-        if request.path == "stdout" && !self.has_broken.swap(true, Ordering::Relaxed) {
-            pieces.truncate(1);
-            pieces.push(Err(Status::unavailable("the agent restarts")));
+        if request.path == "stdout" && !self.has_aborted_read.swap(true, Ordering::Relaxed) {
+            chunks.truncate(1);
+            chunks.push(Err(Status::unavailable("the agent restarts")));
         }
-        Ok(Response::new(Box::pin(tokio_stream::iter(pieces))))
+        Ok(Response::new(Box::pin(tokio_stream::iter(chunks))))
     }
 }

@@ -36,20 +36,20 @@ fn interrupt(child: &Child) {
         .expect("the process should accept the signal");
 }
 
-fn launched(seen: &MasterObservation) -> Option<TaskInfo> {
-    match seen {
+fn launched(observation: &MasterObservation) -> Option<TaskInfo> {
+    match observation {
         MasterObservation::Launched(task) => Some(task.as_ref().clone()),
         _ => None,
     }
 }
 
-fn torn_down(seen: &MasterObservation) -> Option<()> {
-    (*seen == MasterObservation::TornDown).then_some(())
+fn torn_down(observation: &MasterObservation) -> Option<()> {
+    (*observation == MasterObservation::TornDown).then_some(())
 }
 
 #[tokio::test]
 async fn streams_output_across_agent_restart_and_returns_exit_code() {
-    for (command, code, complaint) in [
+    for (command, code, failure_message) in [
         (["exit", "0"], 0, ""),
         (
             ["exit", "7"],
@@ -63,7 +63,7 @@ async fn streams_output_across_agent_restart_and_returns_exit_code() {
         let (status, stdout, stderr) = finish(child).await;
         assert_eq!((status, stdout.as_str()), (Some(code), "stdout of t\n"), "{stderr}");
         // Both the task's stderr and the failure message go to stderr.
-        assert!(stderr.contains("stderr of t\n") && stderr.contains(complaint), "{stderr}");
+        assert!(stderr.contains("stderr of t\n") && stderr.contains(failure_message), "{stderr}");
         cluster.wait_for(torn_down).await;
     }
 }
@@ -94,7 +94,7 @@ async fn sends_requested_settings_to_master() {
         ["--role", "ads", "--cpus", "1.5", "--env", "A=b", "--name", "web", "--", "exit", "0"];
     let child = start(&cluster, &arguments);
     let framework = cluster
-        .wait_for(|seen| match seen {
+        .wait_for(|observation| match observation {
             MasterObservation::Subscribed(info) => Some(info.clone()),
             _ => None,
         })
@@ -135,7 +135,7 @@ async fn an_interrupt_kills_the_task_and_waits_for_its_end() {
     cluster.wait_for(launched).await;
     interrupt(&child);
     let killed = cluster
-        .wait_for(|seen| match seen {
+        .wait_for(|observation| match observation {
             MasterObservation::Killed(id) => Some(id.clone()),
             _ => None,
         })
@@ -161,9 +161,9 @@ async fn a_detached_run_prints_the_id_and_leaves_the_framework_in_place() {
     let (status, stdout, stderr) = finish(child).await;
     assert_eq!((status, stdout.as_str()), (Some(0), "t\n"), "{stderr}");
     cluster
-        .wait_for(|seen| {
-            assert_ne!(*seen, MasterObservation::TornDown);
-            (*seen == MasterObservation::Left).then_some(())
+        .wait_for(|observation| {
+            assert_ne!(*observation, MasterObservation::TornDown);
+            (*observation == MasterObservation::Left).then_some(())
         })
         .await;
 }
@@ -175,17 +175,20 @@ async fn explains_oversized_task_and_exits_on_interrupt() {
         start(&cluster, &["--cpus", "64", "--patience", "10ms", "--name", "t", "--", "sleep"]);
     let stderr = child.stderr.take().expect("piped");
     let mut lines = BufReader::new(stderr).lines();
-    let mut said = String::new();
+    let mut warnings = String::new();
     // Check only the start of the warning. The rest lists the offers received so far, and offers may arrive after the
     // first warning.
     while let Some(line) = lines.next_line().await.expect("readable") {
-        said.push_str(&line);
-        said.push('\n');
-        if said.contains("for an offer with") {
+        warnings.push_str(&line);
+        warnings.push('\n');
+        if warnings.contains("for an offer with") {
             break;
         }
     }
-    assert!(said.contains("warning: a task waits for an offer with cpus:64; mem:32; "), "{said}");
+    assert!(
+        warnings.contains("warning: a task waits for an offer with cpus:64; mem:32; "),
+        "{warnings}"
+    );
     interrupt(&child);
     assert_eq!(finish(child).await.0, Some(130));
 }

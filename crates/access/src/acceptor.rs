@@ -20,7 +20,7 @@ use crate::{Credential, Identity};
 const HANDSHAKE: u8 = 22;
 
 /// Response to a client that does not use TLS.
-const PLAIN: &[u8] = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\
+const PLAINTEXT_REJECTION: &[u8] = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\
     Content-Type: text/plain; charset=utf-8\r\nContent-Length: 55\r\n\r\n\
     this port is encrypted: use https://, or --tls-ca FILE\n";
 
@@ -92,18 +92,19 @@ impl Acceptor {
                 return Ok((Either::Left(wrap(stream)), CertificateIdentity::default()));
             }
             // Best effort: send the response only if the socket accepts it without waiting.
-            let _ = stream.try_write(PLAIN);
+            let _ = stream.try_write(PLAINTEXT_REJECTION);
             return Err(io::Error::other("the client does not use TLS"));
         }
         let material = self.tls.current();
         let server = material.server.clone().ok_or(io::ErrorKind::NotFound)?;
         let stream = TlsAcceptor::from(server).accept(wrap(stream)).await?;
-        let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-        let principal = shown.and_then(common_name);
-        let is_master = shown.is_some_and(|shown| self.tls.has_master_name(shown));
-        let certified =
+        let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
+        let principal = certificate.and_then(common_name);
+        let is_master =
+            certificate.is_some_and(|certificate| self.tls.has_master_name(certificate));
+        let identity =
             CertificateIdentity { principal, master: is_master.then_some(MasterCertificate) };
-        Ok((Either::Right(Box::new(stream)), certified))
+        Ok((Either::Right(Box::new(stream)), identity))
     }
 }
 
@@ -112,7 +113,7 @@ impl Identity {
     /// credential, if it has one and the server checks credentials (`knows_credentials`). Otherwise it is the common
     /// name of this process's certificate.
     pub fn principal(&self, knows_credentials: bool) -> Option<Principal> {
-        let credential = self.auth_header().header().as_ref().and_then(Credential::shown);
+        let credential = self.auth_header().header().as_ref().and_then(Credential::from_header);
         if let Some(credential) = credential.filter(|_| knows_credentials) {
             return Some(Principal(credential.principal.into()));
         }

@@ -24,8 +24,8 @@ impl From<Arc<Acls>> for CurrentAcls {
 }
 
 impl From<watch::Receiver<Arc<Acls>>> for CurrentAcls {
-    fn from(told: watch::Receiver<Arc<Acls>>) -> Self {
-        Self(told)
+    fn from(receiver: watch::Receiver<Arc<Acls>>) -> Self {
+        Self(receiver)
     }
 }
 

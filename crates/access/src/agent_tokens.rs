@@ -55,9 +55,9 @@ impl AgentKey {
             aud: self.agent_id.clone(),
             exp: get_current_timestamp() + LIFETIME_S,
         };
-        let signs = EncodingKey::from_secret(&self.secret);
+        let encoding_key = EncodingKey::from_secret(&self.secret);
         // Encoding cannot fail: these claims always serialize to JSON, and HMAC accepts a key of any length.
-        encode(&Header::new(Algorithm::HS256), &claims, &signs).unwrap_or_default()
+        encode(&Header::new(Algorithm::HS256), &claims, &encoding_key).unwrap_or_default()
     }
 
     fn principal(&self, authorization: &HeaderValue) -> Option<Principal> {
@@ -66,11 +66,11 @@ impl AgentKey {
         if token.len() > 2 * TOKEN_BYTES_MAX {
             return None;
         }
-        let mut rules = Validation::new(Algorithm::HS256);
-        rules.set_audience(&[&self.agent_id]);
-        rules.set_required_spec_claims(&["exp", "aud"]);
-        let checks = DecodingKey::from_secret(&self.secret);
-        let Claims { sub, .. } = decode(token, &checks, &rules).ok()?.claims;
+        let mut validation = Validation::new(Algorithm::HS256);
+        validation.set_audience(&[&self.agent_id]);
+        validation.set_required_spec_claims(&["exp", "aud"]);
+        let decoding_key = DecodingKey::from_secret(&self.secret);
+        let Claims { sub, .. } = decode(token, &decoding_key, &validation).ok()?.claims;
         Some(Principal(sub.into()))
     }
 }
@@ -96,23 +96,23 @@ impl OwnAgentKey {
 mod tests {
     use super::*;
 
-    fn shown(token: &str) -> HeaderValue {
+    fn bearer_header(token: &str) -> HeaderValue {
         HeaderValue::from_str(&format!("Bearer {token}")).expect("a header")
     }
 
     #[test]
     fn accepts_tokens_for_this_agent_with_this_key_only() {
         let key = |agent: &str, byte| AgentKey::new(agent, &[byte; KEY_BYTES]).expect("a key");
-        let own = OwnAgentKey::default();
-        let token = shown(&key("a", 1).issue("ops"));
-        assert_eq!(own.principal(&token), None, "not registered yet");
-        own.replace(Some(key("a", 1)));
-        assert_eq!(own.principal(&token), Some(Principal("ops".into())));
+        let own_key = OwnAgentKey::default();
+        let token = bearer_header(&key("a", 1).issue("ops"));
+        assert_eq!(own_key.principal(&token), None, "not registered yet");
+        own_key.replace(Some(key("a", 1)));
+        assert_eq!(own_key.principal(&token), Some(Principal("ops".into())));
         for other in [key("b", 1), key("a", 2)] {
-            assert_eq!(own.principal(&shown(&other.issue("ops"))), None, "{other:?}");
+            assert_eq!(own_key.principal(&bearer_header(&other.issue("ops"))), None, "{other:?}");
         }
-        own.replace(Some(key("a", 2)));
-        assert_eq!(own.principal(&token), None, "a new registration has a new key");
+        own_key.replace(Some(key("a", 2)));
+        assert_eq!(own_key.principal(&token), None, "a new registration has a new key");
     }
 
     #[test]
@@ -120,8 +120,10 @@ mod tests {
         let key = AgentKey::new("a", &[1; KEY_BYTES]).expect("a key");
         let sign = |exp| {
             let claims = Claims { sub: "ops".to_owned(), aud: "a".to_owned(), exp };
-            let signs = EncodingKey::from_secret(&key.secret);
-            shown(&encode(&Header::new(Algorithm::HS256), &claims, &signs).expect("a token"))
+            let encoding_key = EncodingKey::from_secret(&key.secret);
+            bearer_header(
+                &encode(&Header::new(Algorithm::HS256), &claims, &encoding_key).expect("a token"),
+            )
         };
         assert!(key.principal(&sign(get_current_timestamp() + 60)).is_some());
         assert_eq!(key.principal(&sign(get_current_timestamp() - LIFETIME_S)), None);
@@ -132,7 +134,8 @@ mod tests {
     #[test]
     fn rejects_oversized_tokens_but_accepts_the_longest_principal() {
         let key = AgentKey::new("a", &[1; KEY_BYTES]).expect("a key");
-        let accepts = |length| key.principal(&shown(&key.issue(&"p".repeat(length)))).is_some();
+        let accepts =
+            |length| key.principal(&bearer_header(&key.issue(&"p".repeat(length)))).is_some();
         assert!(accepts(TOKEN_BYTES_MAX));
         assert!(!accepts(2 * TOKEN_BYTES_MAX));
     }

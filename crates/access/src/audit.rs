@@ -9,7 +9,7 @@ const CHARACTERS_MAX: usize = 1000;
 
 /// Truncates a text to [`CHARACTERS_MAX`] characters.
 pub(crate) fn truncated(text: &str) -> &str {
-    let end = text.char_indices().nth(CHARACTERS_MAX).map_or(text.len(), |(at, _)| at);
+    let end = text.char_indices().nth(CHARACTERS_MAX).map_or(text.len(), |(index, _)| index);
     &text[..end]
 }
 
@@ -19,32 +19,32 @@ pub(crate) fn truncated(text: &str) -> &str {
 #[must_use = "dropping this logs the request with an unknown outcome"]
 pub struct AuditGuard {
     principal: String,
-    order: String,
-    is_noted: bool,
+    request: String,
+    is_logged: bool,
 }
 
 impl AuditGuard {
-    /// Starts auditing a request. `order` is its description for the log, and is truncated if too long.
-    pub fn new(caller: &Caller, order: String) -> Self {
-        Self::by(caller.name(), order)
+    /// Starts auditing a request. `request` is its description for the log, and is truncated if too long.
+    pub fn new(caller: &Caller, request: String) -> Self {
+        Self::for_principal(caller.name(), request)
     }
 
     /// Like [`new`](Self::new), but takes the principal's name, for code that has no `Caller`.
-    pub fn by(principal: Option<&str>, mut order: String) -> Self {
-        order.truncate(truncated(&order).len());
-        order.shrink_to_fit();
+    pub fn for_principal(principal: Option<&str>, mut request: String) -> Self {
+        request.truncate(truncated(&request).len());
+        request.shrink_to_fit();
         let principal = truncated(principal.unwrap_or("-")).to_owned();
-        Self { principal, order, is_noted: false }
+        Self { principal, request, is_logged: false }
     }
 
     /// Logs the outcome of the request. Log lines about refused requests are rate-limited by [`may_log_refusal`].
-    pub fn ended<T, E: Display>(mut self, outcome: &Result<T, E>) {
-        self.is_noted = true;
-        let Self { principal, order, .. } = &self;
+    pub fn log_outcome<T, E: Display>(mut self, outcome: &Result<T, E>) {
+        self.is_logged = true;
+        let Self { principal, request, .. } = &self;
         match outcome {
             Ok(_) => {
                 tracing::info!(
-                    target: "mezzo::audit", principal, request = order,
+                    target: "mezzo::audit", principal, request = request,
                     "request carried out"
                 )
             }
@@ -53,9 +53,10 @@ impl AuditGuard {
                 // escapes strings. A newline in the reason then cannot forge a log line.
                 let reason = reason.to_string();
                 let reason = truncated(&reason).to_owned();
-                if may_log_refusal(Some(principal), principal.len() + order.len() + reason.len()) {
+                if may_log_refusal(Some(principal), principal.len() + request.len() + reason.len())
+                {
                     tracing::warn!(
-                        target: "mezzo::audit", principal, request = order, reason,
+                        target: "mezzo::audit", principal, request = request, reason,
                         "request refused"
                     );
                 }
@@ -66,10 +67,10 @@ impl AuditGuard {
 
 impl Drop for AuditGuard {
     fn drop(&mut self) {
-        let Self { principal, order, is_noted } = self;
-        if !*is_noted {
+        let Self { principal, request, is_logged } = self;
+        if !*is_logged {
             tracing::info!(
-                target: "mezzo::audit", principal, request = order,
+                target: "mezzo::audit", principal, request = request,
                 "request interrupted; its outcome is unknown"
             );
         }

@@ -19,7 +19,7 @@ pub type AuthChannel = InterceptedService<Channel, AuthHeader>;
 /// The source of a caller's `Authorization` header. The default sends no header.
 #[derive(Debug, Clone, Default)]
 pub struct AuthHeader {
-    shown: Option<HeaderValue>,
+    fixed: Option<HeaderValue>,
     token: Option<Arc<Token>>,
 }
 
@@ -34,7 +34,7 @@ struct Token {
 /// Uses a fixed header, such as an executor's token.
 impl From<Option<HeaderValue>> for AuthHeader {
     fn from(header: Option<HeaderValue>) -> Self {
-        Self { shown: header, token: None }
+        Self { fixed: header, token: None }
     }
 }
 
@@ -46,17 +46,17 @@ impl AuthHeader {
     /// Uses the token in this file, which is read again for each call.
     pub(crate) fn token(path: &Path) -> Result<Self, SecretFileError> {
         let latest = Mutex::new(secret_file::read_token(path)?);
-        Ok(Self { shown: None, token: Some(Arc::new(Token { file: path.to_owned(), latest })) })
+        Ok(Self { fixed: None, token: Some(Arc::new(Token { file: path.to_owned(), latest })) })
     }
 
     /// Returns whether the caller is anonymous.
     pub(crate) fn is_empty(&self) -> bool {
-        self.shown.is_none() && self.token.is_none()
+        self.fixed.is_none() && self.token.is_none()
     }
 
     /// Returns the current value of the `Authorization` header.
     pub fn header(&self) -> Option<HeaderValue> {
-        let Some(token) = &self.token else { return self.shown.clone() };
+        let Some(token) = &self.token else { return self.fixed.clone() };
         let newer = secret_file::newer_token(&token.file);
         let mut latest = token.latest.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(newer) = newer {
@@ -66,7 +66,7 @@ impl AuthHeader {
     }
 
     /// Wraps a channel so that every call carries the header.
-    pub(crate) fn on(&self, channel: Channel) -> AuthChannel {
+    pub(crate) fn wrap(&self, channel: Channel) -> AuthChannel {
         InterceptedService::new(channel, self.clone())
     }
 }
@@ -90,12 +90,12 @@ mod tests {
         let file = directory.path().join("token");
         std::fs::write(&file, "first\n").expect("written");
         let auth_header = AuthHeader::token(&file).expect("a token");
-        let shown = || auth_header.header().expect("a token");
-        assert_eq!(shown(), "Bearer first");
+        let header = || auth_header.header().expect("a token");
+        assert_eq!(header(), "Bearer first");
         std::fs::write(&file, "second\n").expect("written");
-        assert_eq!(shown(), "Bearer second");
+        assert_eq!(header(), "Bearer second");
         // Simulate a token file that is briefly empty while it is rewritten. The previous token must stay in use.
         std::fs::write(&file, "").expect("written");
-        assert_eq!(shown(), "Bearer second");
+        assert_eq!(header(), "Bearer second");
     }
 }

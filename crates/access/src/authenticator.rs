@@ -43,7 +43,7 @@ impl fmt::Display for Principal {
 pub enum Realm {
     Open,
     /// The middleware requires no authentication, because the endpoint's handler authenticates callers itself.
-    Elsewhere,
+    CheckedByHandler,
     /// Requires authentication. Holds the realm's name, which clients may show to their users.
     Closed(&'static str),
     /// Only for the other masters: the caller must authenticate with this server's own principal, which all masters
@@ -78,15 +78,17 @@ impl Verifiers {
     async fn verify(
         &self,
         path: &str,
-        shown: &HeaderValue,
+        header: &HeaderValue,
         address: Option<IpAddr>,
     ) -> Option<Result<Principal, AuthFailure>> {
-        if let Some(principal) = self.agent_key.principal(shown) {
+        if let Some(principal) = self.agent_key.principal(header) {
             return self.accepts(&principal).then_some(Ok(principal));
         }
-        match (is_token(shown), &self.credentials, &self.keys) {
-            (true, _, Some(keys)) => Some(keys.principal(shown).ok_or(AuthFailure::Wrong)),
-            (false, Some(known), _) => Some(confirm(path, shown, known, address).await),
+        match (is_token(header), &self.credentials, &self.keys) {
+            (true, _, Some(keys)) => Some(keys.principal(header).ok_or(AuthFailure::Wrong)),
+            (false, Some(credentials), _) => {
+                Some(verify_basic_auth(path, header, credentials, address).await)
+            }
             _ => None,
         }
     }
@@ -96,42 +98,47 @@ impl Verifiers {
     /// issuer (`keys` is `None`), it accepts only the principals in that file. Otherwise it accepts all principals.
     fn accepts(&self, principal: &Principal) -> bool {
         match (&self.credentials, &self.keys) {
-            (Some(known), None) => known.has(principal),
+            (Some(credentials), None) => credentials.has(principal),
             _ => true,
         }
     }
 }
 
-fn is_token(shown: &HeaderValue) -> bool {
-    shown.as_bytes().starts_with(b"Bearer ")
+fn is_token(header: &HeaderValue) -> bool {
+    header.as_bytes().starts_with(b"Bearer ")
 }
 
 /// Middleware that authenticates requests. Each URL path has a `Realm`, which says what authentication it requires.
 #[derive(Clone)]
 pub struct Authenticator {
-    known: Verifiers,
+    verifiers: Verifiers,
     /// The server's own principal.
-    own: Option<Principal>,
+    own_principal: Option<Principal>,
     requires_master_certificate: bool,
     realm_of: Arc<dyn Fn(&str) -> Realm + Send + Sync>,
 }
 
 impl fmt::Debug for Authenticator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Authenticator").field("known", &self.known).finish_non_exhaustive()
+        f.debug_struct("Authenticator").field("known", &self.verifiers).finish_non_exhaustive()
     }
 }
 
 impl Authenticator {
-    /// Creates an authenticator that accepts client certificates, and the credentials and tokens that `known` can
-    /// verify. `own` is the principal with which this master authenticates to other masters. `realm_of` returns the
-    /// authentication requirement of a URL path.
+    /// Creates an authenticator that accepts client certificates, and the credentials and tokens that
+    /// `verifiers` can verify. `own_principal` is the principal with which this master authenticates to other
+    /// masters. `realm_of` returns the authentication requirement of a URL path.
     pub fn new(
-        known: Verifiers,
-        own: Option<Principal>,
+        verifiers: Verifiers,
+        own_principal: Option<Principal>,
         realm_of: impl Fn(&str) -> Realm + Send + Sync + 'static,
     ) -> Self {
-        Self { known, own, requires_master_certificate: false, realm_of: Arc::new(realm_of) }
+        Self {
+            verifiers,
+            own_principal,
+            requires_master_certificate: false,
+            realm_of: Arc::new(realm_of),
+        }
     }
 
     /// Sets whether callers in [`Realm::Peers`] also need a certificate with the masters' DNS name.
@@ -140,45 +147,45 @@ impl Authenticator {
     }
 
     /// Adds authentication to all routes of `router`.
-    pub fn before(self, router: Router) -> Router {
-        router.layer(from_fn_with_state(self, pass))
+    pub fn wrap(self, router: Router) -> Router {
+        router.layer(from_fn_with_state(self, middleware))
     }
 
     /// Authenticates a request from `address`. Returns `None` for an anonymous caller in a realm that allows it.
-    async fn admit(
+    async fn authenticate(
         &self,
         path: &str,
         headers: &HeaderMap,
-        certified: CertificateIdentity,
+        identity: CertificateIdentity,
         address: Option<IpAddr>,
     ) -> Result<Option<Principal>, AuthRejection> {
         let realm = (self.realm_of)(path);
-        if realm == Realm::Elsewhere {
-            return Ok(certified.principal);
+        if realm == Realm::CheckedByHandler {
+            return Ok(identity.principal);
         }
-        let shown = headers.get(AUTHORIZATION);
+        let header = headers.get(AUTHORIZATION);
         // Reject bearer tokens on the endpoints that only other masters may call. Masters never send tokens to each
         // other. Accepting tokens would let a user pose as a master, if the token issuer lets users choose their own
         // name.
-        if realm == Realm::Peers && shown.is_some_and(is_token) {
-            return Err(AuthRejection::NoPeer);
+        if realm == Realm::Peers && header.is_some_and(is_token) {
+            return Err(AuthRejection::NotPeer);
         }
-        let proof = match shown {
-            Some(shown) => self.known.verify(path, shown, address).await,
+        let verified = match header {
+            Some(header) => self.verifiers.verify(path, header, address).await,
             None => None,
         };
-        let principal = match proof {
+        let principal = match verified {
             Some(Ok(principal)) => Some(principal),
             // Wrong credentials fail even in a realm that allows anonymous callers: this caller did not intend to be
             // anonymous.
-            Some(Err(AuthFailure::Wrong)) => return Err(AuthRejection::Unknown(realm)),
+            Some(Err(AuthFailure::Wrong)) => return Err(AuthRejection::Unauthenticated(realm)),
             Some(Err(AuthFailure::QueueFull)) => return Err(AuthRejection::QueueFull),
-            None => certified.principal,
+            None => identity.principal,
         };
-        let lacks_certificate = self.requires_master_certificate && certified.master.is_none();
+        let lacks_certificate = self.requires_master_certificate && identity.master.is_none();
         match (realm, &principal) {
-            (Realm::Closed(_) | Realm::Peers, None) => Err(AuthRejection::Unknown(realm)),
-            (Realm::Peers, caller) if *caller != self.own || lacks_certificate => {
+            (Realm::Closed(_) | Realm::Peers, None) => Err(AuthRejection::Unauthenticated(realm)),
+            (Realm::Peers, caller) if *caller != self.own_principal || lacks_certificate => {
                 let path = truncated(path);
                 if crate::may_log_refusal(caller.as_ref().map(|caller| &*caller.0), path.len()) {
                     tracing::warn!(
@@ -188,42 +195,46 @@ impl Authenticator {
                          the masters' principal or certificate"
                     );
                 }
-                Err(AuthRejection::NoPeer)
+                Err(AuthRejection::NotPeer)
             }
             _ => Ok(principal),
         }
     }
 }
 
-async fn confirm(
+async fn verify_basic_auth(
     path: &str,
-    shown: &HeaderValue,
-    known: &Credentials,
+    header: &HeaderValue,
+    credentials: &Credentials,
     address: Option<IpAddr>,
 ) -> Result<Principal, AuthFailure> {
-    let shown = Credential::shown(shown).ok_or(AuthFailure::Wrong)?;
-    let confirmed = known.confirm(&shown, address).await;
+    let credential = Credential::from_header(header).ok_or(AuthFailure::Wrong)?;
+    let confirmed = credentials.verify(&credential, address).await;
     if confirmed == Err(AuthFailure::Wrong) {
         // Truncate both values: unauthenticated callers choose them, and must not be able to fill the disk with logs.
-        let (principal, path) = (truncated(&shown.principal), truncated(path));
+        let (principal, path) = (truncated(&credential.principal), truncated(path));
         if crate::may_log_refusal(None, principal.len() + path.len()) {
             tracing::warn!(principal, path, "authentication of a request failed");
         }
     }
-    confirmed.map(|()| Principal(shown.principal.into()))
+    confirmed.map(|()| Principal(credential.principal.into()))
 }
 
-async fn pass(
+async fn middleware(
     State(authenticator): State<Authenticator>,
     mut request: Request,
     next: Next,
 ) -> Response {
-    let certified = CertificateIdentity {
+    let identity = CertificateIdentity {
         principal: request.extensions_mut().remove::<Principal>(),
         master: request.extensions_mut().remove::<MasterCertificate>(),
     };
-    let address = request.extensions().get::<SocketAddresses>().map(|ends| ends.peer.ip());
-    match authenticator.admit(request.uri().path(), request.headers(), certified, address).await {
+    let address =
+        request.extensions().get::<SocketAddresses>().map(|addresses| addresses.peer.ip());
+    match authenticator
+        .authenticate(request.uri().path(), request.headers(), identity, address)
+        .await
+    {
         Ok(principal) => {
             if let Some(principal) = principal {
                 ConnectionPrincipal::record(request.extensions(), &principal.0);
@@ -231,69 +242,72 @@ async fn pass(
             }
             next.run(request).await
         }
-        Err(refusal) => {
-            let answer = refusal.answer(request.headers());
+        Err(rejection) => {
+            let response = rejection.into_response_for(request.headers());
             discard(request.into_body()).await;
-            answer
+            response
         }
     }
 }
 
 /// Size and time limits for draining the body of a rejected request.
-const DISCARDED: u64 = 64 << 10;
-const DISCARDING: Duration = Duration::from_secs(1);
+const DISCARD_BYTES_MAX: u64 = 64 << 10;
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Reads and discards the body of a rejected request, if the body is short. Call this before responding: a client that
 /// gets the response while it is still sending may report a broken connection, as curl 7.88 does over HTTP/2.
 pub async fn discard(mut body: Body) {
-    if body.size_hint().upper().is_none_or(|length| length > DISCARDED) {
+    if body.size_hint().upper().is_none_or(|length| length > DISCARD_BYTES_MAX) {
         return;
     }
-    let read = async { while let Some(Ok(_)) = body.frame().await {} };
+    let drain = async { while let Some(Ok(_)) = body.frame().await {} };
     // If the body does not arrive in time, respond without waiting for the rest.
-    let _ = tokio::time::timeout(DISCARDING, read).await;
+    let _ = tokio::time::timeout(DISCARD_TIMEOUT, drain).await;
 }
 
 /// Returns whether a request uses gRPC, and therefore needs a gRPC response.
-pub fn is_grpc(asked: &HeaderMap) -> bool {
-    asked.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+pub fn is_grpc(headers: &HeaderMap) -> bool {
+    headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
 /// Reason why a request was rejected.
 #[derive(Debug, PartialEq, Eq)]
 enum AuthRejection {
-    Unknown(Realm),
-    NoPeer,
+    Unauthenticated(Realm),
+    NotPeer,
     /// The verification queue is full: too many different secrets for the same principal are waiting to be checked.
     QueueFull,
 }
 
 impl AuthRejection {
-    fn answer(self, asked: &HeaderMap) -> Response {
-        const NO_PEER: &str = "only the other masters of the cluster may call this endpoint; all masters must use \
+    fn into_response_for(self, headers: &HeaderMap) -> Response {
+        const NOT_PEER: &str = "only the other masters of the cluster may call this endpoint; all masters must use \
              the same principal and, with TLS, a certificate with the masters' DNS name";
-        const CROWDED: &str = "too many login attempts with different secrets are waiting for this principal; try \
+        const QUEUE_FULL: &str = "too many login attempts with different secrets are waiting for this principal; try \
              again in a second, or use a token or a certificate";
-        match (self, is_grpc(asked)) {
-            (Self::Unknown(_), true) => Status::unauthenticated(failure_message(asked)).into_http(),
-            (Self::NoPeer, true) => Status::permission_denied(NO_PEER).into_http(),
+        match (self, is_grpc(headers)) {
+            (Self::Unauthenticated(_), true) => {
+                Status::unauthenticated(failure_message(headers)).into_http()
+            }
+            (Self::NotPeer, true) => Status::permission_denied(NOT_PEER).into_http(),
             // Use `UNAVAILABLE`, because gRPC clients retry after that status code.
-            (Self::QueueFull, true) => Status::unavailable(CROWDED).into_http(),
-            (Self::Unknown(realm), false) => {
+            (Self::QueueFull, true) => Status::unavailable(QUEUE_FULL).into_http(),
+            (Self::Unauthenticated(realm), false) => {
                 let name = match realm {
                     Realm::Closed(name) => name,
-                    Realm::Open | Realm::Elsewhere | Realm::Peers => "mezzo",
+                    Realm::Open | Realm::CheckedByHandler | Realm::Peers => "mezzo",
                 };
                 let challenge = [(WWW_AUTHENTICATE, format!("Basic realm=\"{name}\""))];
-                let message = format!("{}\n", failure_message(asked));
+                let message = format!("{}\n", failure_message(headers));
                 (StatusCode::UNAUTHORIZED, challenge, message).into_response()
             }
-            (Self::NoPeer, false) => {
-                (StatusCode::FORBIDDEN, format!("{NO_PEER}\n")).into_response()
+            (Self::NotPeer, false) => {
+                (StatusCode::FORBIDDEN, format!("{NOT_PEER}\n")).into_response()
             }
             (Self::QueueFull, false) => {
-                let later = [(RETRY_AFTER, "1")];
-                (StatusCode::TOO_MANY_REQUESTS, later, format!("{CROWDED}\n")).into_response()
+                let retry_after = [(RETRY_AFTER, "1")];
+                (StatusCode::TOO_MANY_REQUESTS, retry_after, format!("{QUEUE_FULL}\n"))
+                    .into_response()
             }
         }
     }
@@ -340,27 +354,31 @@ mod tests {
 
     fn authenticator() -> Authenticator {
         let own = Principal("m".into());
-        let known = Verifiers { credentials: Some(credentials()), ..Verifiers::default() };
-        Authenticator::new(known, Some(own), |path| match path {
+        let verifiers = Verifiers { credentials: Some(credentials()), ..Verifiers::default() };
+        Authenticator::new(verifiers, Some(own), |path| match path {
             "/open" => Realm::Open,
-            "/elsewhere" => Realm::Elsewhere,
+            "/elsewhere" => Realm::CheckedByHandler,
             "/peers" => Realm::Peers,
             _ => Realm::Closed("here"),
         })
     }
 
-    async fn ask(path: &str, kind: &str, shown: Option<(&str, &str)>) -> Response {
-        let who = async |principal: Option<Extension<Principal>>| {
+    async fn send_request(
+        path: &str,
+        content_type: &str,
+        credential: Option<(&str, &str)>,
+    ) -> Response {
+        let echo_principal = async |principal: Option<Extension<Principal>>| {
             principal.map_or("nobody".to_owned(), |principal| principal.to_string())
         };
-        let router = Router::new().fallback(get(who));
-        let mut request = Request::builder().uri(path).header(CONTENT_TYPE, kind);
-        if let Some((principal, secret)) = shown {
+        let router = Router::new().fallback(get(echo_principal));
+        let mut request = Request::builder().uri(path).header(CONTENT_TYPE, content_type);
+        if let Some((principal, secret)) = credential {
             request =
                 request.header(AUTHORIZATION, Credential::new(principal, secret).authorization());
         }
         let request = request.body(Body::empty()).expect("a request");
-        authenticator().before(router).oneshot(request).await.expect("answered")
+        authenticator().wrap(router).oneshot(request).await.expect("answered")
     }
 
     #[tokio::test]
@@ -370,21 +388,21 @@ mod tests {
             Verifiers::default(),
             Verifiers { credentials: Some(credentials()), ..Verifiers::default() },
         );
-        for (known, principal, is_let_in) in
+        for (verifiers, principal, is_accepted) in
             [(&open, "a", true), (&open, "b", true), (&listed, "a", true), (&listed, "b", false)]
         {
-            known.agent_key.replace(Some(key.clone()));
+            verifiers.agent_key.replace(Some(key.clone()));
             let token = format!("Bearer {}", key.issue(principal));
-            let proof =
-                known.verify("/", &HeaderValue::try_from(token).expect("a header"), None).await;
-            assert_eq!(matches!(proof, Some(Ok(_))), is_let_in, "{principal}");
+            let verified =
+                verifiers.verify("/", &HeaderValue::try_from(token).expect("a header"), None).await;
+            assert_eq!(matches!(verified, Some(Ok(_))), is_accepted, "{principal}");
         }
     }
 
     #[tokio::test]
     async fn enforces_realm_of_each_path() {
         let (a, m, wrong) = (Some(("a", "x")), Some(("m", "y")), Some(("a", "y")));
-        for (path, shown, expected) in [
+        for (path, credential, expected) in [
             ("/open", None, "200 nobody"),
             ("/open", a, "200 a"),
             ("/open", wrong, "401"),
@@ -396,21 +414,21 @@ mod tests {
             ("/peers", a, "403"),
             ("/peers", m, "200 m"),
         ] {
-            let response = ask(path, "text/plain", shown).await;
+            let response = send_request(path, "text/plain", credential).await;
             let code = response.status().as_u16();
             let body = axum::body::to_bytes(response.into_body(), 1024).await.expect("a body");
-            let said = match code {
+            let actual = match code {
                 200 => format!("200 {}", String::from_utf8_lossy(&body)),
                 _ => code.to_string(),
             };
-            assert_eq!(said, expected, "{path} {shown:?}");
+            assert_eq!(actual, expected, "{path} {credential:?}");
         }
     }
 
     #[tokio::test]
     async fn distinguishes_missing_from_wrong_credentials_without_revealing_principals() {
         let message = async |credential: Option<(&str, &str)>| {
-            let body = ask("/closed", "text/plain", credential).await.into_body();
+            let body = send_request("/closed", "text/plain", credential).await.into_body();
             let body = axum::body::to_bytes(body, 1024).await.expect("a body");
             String::from_utf8_lossy(&body).into_owned()
         };
@@ -438,8 +456,8 @@ mod tests {
             (&password, None, None, false),
         ] {
             let principal = common_name.map(|name| Principal(name.into()));
-            let certified = CertificateIdentity { principal, master };
-            let result = authenticator.admit("/peers", headers, certified, None).await;
+            let identity = CertificateIdentity { principal, master };
+            let result = authenticator.authenticate("/peers", headers, identity, None).await;
             assert_eq!(result.is_ok(), is_admitted, "{common_name:?} {master:?}");
         }
     }
@@ -449,14 +467,14 @@ mod tests {
     async fn rejects_tokens_in_peer_realm() {
         let request = Request::builder().uri("/peers").header(AUTHORIZATION, "Bearer x.y.z");
         let request = request.body(Body::empty()).expect("a request");
-        let router = authenticator().before(Router::new().fallback(get(|| async {})));
+        let router = authenticator().wrap(Router::new().fallback(get(|| async {})));
         let response = router.oneshot(request).await.expect("answered");
         assert_eq!(response.status(), StatusCode::FORBIDDEN);
     }
 
     #[tokio::test]
     async fn drains_only_short_bodies_of_rejected_requests() {
-        for (length, expected) in [(10, true), (DISCARDED + 1, false)] {
+        for (length, expected) in [(10, true), (DISCARD_BYTES_MAX + 1, false)] {
             let is_read = Arc::new(AtomicBool::new(false));
             let reader = Arc::clone(&is_read);
             let body = Full::new(Bytes::from(vec![7; length as usize])).with_trailers(async move {
@@ -465,27 +483,27 @@ mod tests {
                 None
             });
             let request = Request::builder().uri("/closed").body(Body::new(body));
-            let router = authenticator().before(Router::new());
-            let answer = router.oneshot(request.expect("a request")).await.expect("answered");
-            assert_eq!(answer.status(), StatusCode::UNAUTHORIZED);
+            let router = authenticator().wrap(Router::new());
+            let response = router.oneshot(request.expect("a request")).await.expect("answered");
+            assert_eq!(response.status(), StatusCode::UNAUTHORIZED);
             assert_eq!(is_read.load(Ordering::Relaxed), expected, "{length} bytes");
         }
     }
 
     #[tokio::test]
     async fn refusals_are_in_the_callers_protocol() {
-        let response = ask("/closed", "application/json", None).await;
+        let response = send_request("/closed", "application/json", None).await;
         assert_eq!(response.headers()[WWW_AUTHENTICATE], "Basic realm=\"here\"");
-        let response = ask("/closed", "application/grpc", None).await;
+        let response = send_request("/closed", "application/grpc", None).await;
         assert_eq!(
             (response.status(), &response.headers()["grpc-status"]),
             (StatusCode::OK, &"16".parse().unwrap())
         );
-        let response = ask("/peers", "application/grpc+proto", Some(("a", "x"))).await;
+        let response = send_request("/peers", "application/grpc+proto", Some(("a", "x"))).await;
         assert_eq!(response.headers()["grpc-status"], "7");
-        let later = AuthRejection::QueueFull.answer(&HeaderMap::new());
+        let queue_full = AuthRejection::QueueFull.into_response_for(&HeaderMap::new());
         assert_eq!(
-            (later.status().as_u16(), &later.headers()[RETRY_AFTER]),
+            (queue_full.status().as_u16(), &queue_full.headers()[RETRY_AFTER]),
             (429, &"1".parse().unwrap())
         );
     }

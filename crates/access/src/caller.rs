@@ -17,26 +17,28 @@ pub struct Caller {
     principal: Option<Principal>,
     acls: Arc<Acls>,
     /// Handle from which `refreshed` gets the latest ACLs. `None` if this caller's ACLs are fixed.
-    lists: Option<CurrentAcls>,
+    current_acls: Option<CurrentAcls>,
 }
 
 impl Caller {
     /// Creates a caller that is authorized against `acls`.
     pub fn new(principal: Option<Principal>, acls: Arc<Acls>) -> Caller {
-        Caller { principal, acls, lists: None }
+        Caller { principal, acls, current_acls: None }
     }
 
-    /// Creates a caller that is authorized against the ACLs that are in `lists` now.
-    pub fn with_current(principal: Option<Principal>, lists: CurrentAcls) -> Caller {
-        Caller { principal, acls: lists.now(), lists: Some(lists) }
+    /// Creates a caller that is authorized against the ACLs that are in `current_acls` now.
+    pub fn with_current(principal: Option<Principal>, current_acls: CurrentAcls) -> Caller {
+        Caller { principal, acls: current_acls.now(), current_acls: Some(current_acls) }
     }
 
     /// Returns this caller with the ACLs that are in effect now. Call this after waiting for the client, for example
     /// for a request body. Otherwise a client could keep revoked permissions by stalling its request.
     #[must_use]
     pub fn refreshed(&self) -> Caller {
-        match &self.lists {
-            Some(lists) => Caller::with_current(self.principal.clone(), lists.clone()),
+        match &self.current_acls {
+            Some(current_acls) => {
+                Caller::with_current(self.principal.clone(), current_acls.clone())
+            }
             None => self.clone(),
         }
     }
@@ -45,15 +47,15 @@ impl Caller {
     ///
     /// The middleware also requires the `get_endpoints` permission for the endpoints listed in `guarded`. `endpoint`
     /// converts a request's path, without its trailing slash, to the endpoint name that is looked up in `guarded`.
-    pub fn before(
+    pub fn add_middleware(
         router: Router,
-        lists: CurrentAcls,
+        current_acls: CurrentAcls,
         endpoint: fn(&str) -> &str,
         guarded: &'static [&'static str],
     ) -> Router {
-        let introduce = move |mut request: Request| {
+        let attach_caller = move |mut request: Request| {
             let principal = request.extensions_mut().remove::<Principal>();
-            let caller = Caller::with_current(principal, lists.clone());
+            let caller = Caller::with_current(principal, current_acls.clone());
             let path = endpoint(request.uri().path().trim_end_matches('/'));
             let checked = match guarded.contains(&path) {
                 true => caller.check(Action::GetEndpoints, Some(path)),
@@ -62,7 +64,7 @@ impl Caller {
             request.extensions_mut().insert(caller);
             std::future::ready(checked.map(|()| request).map_err(forbidden))
         };
-        router.layer(map_request(introduce))
+        router.layer(map_request(attach_caller))
     }
 
     /// Returns the caller that the middleware attached, with the ACLs that are in effect now. Without the middleware,
@@ -129,9 +131,9 @@ mod tests {
     /// The attack: a client sends the headers of a request, and the body only after it has lost its permissions.
     #[test]
     fn slow_request_does_not_keep_revoked_permissions() {
-        let (acls, lists) = watch::channel(Arc::<Acls>::default());
+        let (acls, receiver) = watch::channel(Arc::<Acls>::default());
         let mut extensions = http::Extensions::new();
-        extensions.insert(Caller::with_current(None, lists.into()));
+        extensions.insert(Caller::with_current(None, receiver.into()));
         assert!(Caller::of(&extensions).may(Action::ViewFlags, None));
         acls.send_replace(Arc::new(Acls::closed()));
         assert!(!Caller::of(&extensions).may(Action::ViewFlags, None));

@@ -68,16 +68,16 @@ impl Credential {
     /// Returns the value of the `Authorization` header (RFC 7617).
     pub fn authorization(&self) -> HeaderValue {
         let Self { principal, secret } = self;
-        let shown = format!("Basic {}", BASE64_STANDARD.encode(format!("{principal}:{secret}")));
+        let header = format!("Basic {}", BASE64_STANDARD.encode(format!("{principal}:{secret}")));
         // Base64 is always a valid header value.
-        let mut value = HeaderValue::try_from(shown).unwrap_or(HeaderValue::from_static("Basic"));
+        let mut value = HeaderValue::try_from(header).unwrap_or(HeaderValue::from_static("Basic"));
         value.set_sensitive(true);
         value
     }
 
     /// Parses an `Authorization` header. Returns `None` unless it is valid basic authentication.
     #[cfg(feature = "server")]
-    pub(crate) fn shown(value: &HeaderValue) -> Option<Self> {
+    pub(crate) fn from_header(value: &HeaderValue) -> Option<Self> {
         // Base64 adds a third. Check the length first, because anonymous callers choose it.
         if value.len() > 2 * CREDENTIAL_BYTES_MAX {
             return None;
@@ -104,10 +104,10 @@ mod tests {
 
     #[test]
     fn reads_file_without_leaking_secret() {
-        let read_well = read(r#"{"principal":"ops","secret":"hunter2"}"#).expect("valid");
-        assert_eq!(read_well, Credential::new("ops", "hunter2"));
+        let credential = read(r#"{"principal":"ops","secret":"hunter2"}"#).expect("valid");
+        assert_eq!(credential, Credential::new("ops", "hunter2"));
         assert_eq!(
-            format!("{read_well:?} {:?}", read_well.authorization()),
+            format!("{credential:?} {:?}", credential.authorization()),
             "Credential(ops) Sensitive"
         );
         for (bad, part) in [
@@ -117,8 +117,8 @@ mod tests {
             (r#"{"principal":"","secret":"hunter2"}"#, "is empty"),
             (r#"{"principal":"ops","secret":""}"#, "secret is empty"),
         ] {
-            let said = read(bad).expect_err(bad);
-            assert!(said.contains(part) && !said.contains("hunter2"), "{said}");
+            let error = read(bad).expect_err(bad);
+            assert!(error.contains(part) && !error.contains("hunter2"), "{error}");
         }
     }
 
@@ -133,9 +133,9 @@ mod tests {
     #[test]
     fn parses_only_valid_authorization_headers() {
         let credential = Credential::new("ops", "a:b");
-        assert_eq!(Credential::shown(&credential.authorization()), Some(credential));
+        assert_eq!(Credential::from_header(&credential.authorization()), Some(credential));
         for bad in ["", "Basic", "Basic !", "Bearer b3BzOmE=", "Basic b3Bz", "Basic /w=="] {
-            assert_eq!(Credential::shown(&HeaderValue::from_static(bad)), None, "{bad}");
+            assert_eq!(Credential::from_header(&HeaderValue::from_static(bad)), None, "{bad}");
         }
     }
 
@@ -146,8 +146,8 @@ mod tests {
         let with_secret = |bytes| Credential::new("ops", "x".repeat(bytes));
         let longest = with_secret(CREDENTIAL_BYTES_MAX - "ops".len());
         assert_eq!(longest.problem(), None);
-        assert_eq!(Credential::shown(&longest.authorization()), Some(longest));
+        assert_eq!(Credential::from_header(&longest.authorization()), Some(longest));
         assert!(with_secret(CREDENTIAL_BYTES_MAX).problem().is_some());
-        assert_eq!(Credential::shown(&with_secret(100_000).authorization()), None);
+        assert_eq!(Credential::from_header(&with_secret(100_000).authorization()), None);
     }
 }

@@ -32,8 +32,8 @@ pub struct Credentials {
 }
 
 struct Shared {
-    known: HashMap<String, StoredSecret>,
-    checks: Mutex<VerifierPool>,
+    secrets: HashMap<String, StoredSecret>,
+    pool: Mutex<VerifierPool>,
 }
 
 /// The queue of unverified secrets and the number of threads that check them.
@@ -41,7 +41,7 @@ struct Shared {
 struct VerifierPool {
     /// The queued secrets, each with the reply channels of its callers. Dropping a channel rejects that caller with
     /// [`AuthFailure::QueueFull`].
-    guesses: VerificationQueue<oneshot::Sender<bool>>,
+    queue: VerificationQueue<oneshot::Sender<bool>>,
     threads: usize,
 }
 
@@ -55,7 +55,7 @@ pub(crate) enum AuthFailure {
 
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.shared.known.keys()).finish()
+        f.debug_set().entries(self.shared.secrets.keys()).finish()
     }
 }
 
@@ -87,7 +87,7 @@ impl Credentials {
             principal,
             problem,
         };
-        let mut known = HashMap::new();
+        let mut secrets = HashMap::new();
         for credential in credentials {
             let problem = credential.problem();
             let Credential { principal, secret } = credential;
@@ -101,15 +101,15 @@ impl Credentials {
                     "the secret begins with $argon2 but is not a valid hash",
                 ));
             };
-            if known.insert(principal.clone(), secret).is_some() {
+            if secrets.insert(principal.clone(), secret).is_some() {
                 return Err(entry(principal, "the principal is listed twice"));
             }
         }
-        Ok(Self { shared: Arc::new(Shared { known, checks: Mutex::default() }) })
+        Ok(Self { shared: Arc::new(Shared { secrets, pool: Mutex::default() }) })
     }
 
     pub(crate) fn has(&self, principal: &Principal) -> bool {
-        self.shared.known.contains_key(&*principal.0)
+        self.shared.secrets.contains_key(&*principal.0)
     }
 
     /// Verifies a secret from a caller at `address`. A previously verified secret is accepted immediately. Any other
@@ -117,25 +117,25 @@ impl Credentials {
     ///
     /// # Errors
     /// The principal is unknown, the secret is wrong, or the queue is full.
-    pub(crate) async fn confirm(
+    pub(crate) async fn verify(
         &self,
-        shown: &Credential,
+        credential: &Credential,
         address: Option<IpAddr>,
     ) -> Result<(), AuthFailure> {
-        let Credential { principal, secret } = shown;
-        let known = self.shared.known.get(principal);
-        if known.is_some_and(|known| known.was_confirmed(secret)) {
+        let Credential { principal, secret } = credential;
+        let stored = self.shared.secrets.get(principal);
+        if stored.is_some_and(|stored| stored.was_confirmed(secret)) {
             return Ok(());
         }
-        let (answer, checked) = oneshot::channel();
+        let (reply, checked) = oneshot::channel();
         {
-            let mut checks = self.shared.checks();
+            let mut pool = self.shared.lock_pool();
             // If the queue overflows, `push` evicts a secret and returns it. Dropping the evicted secret closes the
             // reply channels of the requests that wait for it, so those requests fail with `QueueFull`.
-            drop(checks.guesses.push(known.map(|_| &**principal), secret, address, answer));
+            drop(pool.queue.push(stored.map(|_| &**principal), secret, address, reply));
             let processors = available_parallelism().map_or(1, usize::from);
-            if checks.threads < (processors / 2).clamp(1, THREADS_MAX) {
-                checks.threads += 1;
+            if pool.threads < (processors / 2).clamp(1, THREADS_MAX) {
+                pool.threads += 1;
                 let shared = Arc::clone(&self.shared);
                 tokio::task::spawn_blocking(move || shared.check_all());
             }
@@ -154,9 +154,9 @@ impl Shared {
     fn check_all(&self) {
         loop {
             let (principal, guess) = {
-                let mut checks = self.checks();
-                let Some(next) = checks.guesses.pop() else {
-                    checks.threads -= 1;
+                let mut pool = self.lock_pool();
+                let Some(next) = pool.queue.pop() else {
+                    pool.threads -= 1;
                     return;
                 };
                 next
@@ -164,9 +164,9 @@ impl Shared {
             if guess.callers.iter().all(oneshot::Sender::is_closed) {
                 continue;
             }
-            let known = principal.and_then(|principal| self.known.get(&principal));
-            let is_right = match known {
-                Some(known) => known.check(&guess.secret),
+            let stored = principal.and_then(|principal| self.secrets.get(&principal));
+            let is_right = match stored {
+                Some(stored) => stored.check(&guess.secret),
                 None => dummy_hash(&guess.secret),
             };
             for caller in guess.callers {
@@ -176,9 +176,9 @@ impl Shared {
         }
     }
 
-    fn checks(&self) -> MutexGuard<'_, VerifierPool> {
+    fn lock_pool(&self) -> MutexGuard<'_, VerifierPool> {
         // A panic under this lock cannot leave the state inconsistent.
-        self.checks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pool.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -193,7 +193,7 @@ impl StoredSecret {
     }
 
     fn was_confirmed(&self, secret: &str) -> bool {
-        self.digest.get().is_some_and(|right| right.ct_eq(&digest(secret)).into())
+        self.digest.get().is_some_and(|expected| expected.ct_eq(&digest(secret)).into())
     }
 
     fn check(&self, secret: &str) -> bool {
@@ -262,12 +262,12 @@ mod tests {
                 ("b", "", false),
                 ("c", "plain", false),
             ] {
-                let shown = Credential::new(principal, secret);
-                let confirmed = credentials.confirm(&shown, None).await;
+                let credential = Credential::new(principal, secret);
+                let confirmed = credentials.verify(&credential, None).await;
                 assert_eq!(confirmed.is_ok(), is_right, "{principal} {secret}");
             }
         }
-        assert!(credentials.shared.known["b"].digest.get().is_some());
+        assert!(credentials.shared.secrets["b"].digest.get().is_some());
         assert!(!format!("{credentials:?}").contains("plain"));
     }
 
@@ -285,9 +285,9 @@ mod tests {
             let credentials = credentials.clone();
             guesses.spawn(async move {
                 begun.fetch_add(1, Ordering::Relaxed);
-                let shown = Credential::new("a", number.to_string());
+                let credential = Credential::new("a", number.to_string());
                 let refused = credentials
-                    .confirm(&shown, None)
+                    .verify(&credential, None)
                     .await
                     .expect_err("a wrong secret should be refused");
                 checked.fetch_add(usize::from(refused == AuthFailure::Wrong), Ordering::Relaxed);
@@ -298,8 +298,8 @@ mod tests {
         while begun.load(Ordering::Relaxed) < 300 {
             tokio::task::yield_now().await;
         }
-        let shown = Credential::new("b", "right");
-        assert_eq!(credentials.confirm(&shown, None).await, Ok(()));
+        let credential = Credential::new("b", "right");
+        assert_eq!(credentials.verify(&credential, None).await, Ok(()));
         let checked = checked.load(Ordering::Relaxed);
         assert!(
             checked <= WAITING_MAX + THREADS_MAX,
@@ -309,13 +309,16 @@ mod tests {
 
     #[test]
     fn rejects_invalid_files() {
-        let of = |entries: &str| {
+        let error_for = |entries: &str| {
             read(&format!(r#"{{"credentials":[{entries}]}}"#)).expect_err(entries).to_string()
         };
         let twice = r#"{"principal":"a","secret":"x"},{"principal":"a","secret":"y"}"#;
-        assert!(of(twice).contains("invalid entry for 'a': the principal is listed twice"));
-        assert!(of(r#"{"principal":"a:b","secret":"x"}"#).contains("contain a colon"));
-        assert!(of(r#"{"principal":"a","secret":"$argon2id$v=19$"}"#).contains("not a valid hash"));
-        assert!(of(r#"{"principal":"a"}"#).contains("expected JSON such as"));
+        assert!(error_for(twice).contains("invalid entry for 'a': the principal is listed twice"));
+        assert!(error_for(r#"{"principal":"a:b","secret":"x"}"#).contains("contain a colon"));
+        assert!(
+            error_for(r#"{"principal":"a","secret":"$argon2id$v=19$"}"#)
+                .contains("not a valid hash")
+        );
+        assert!(error_for(r#"{"principal":"a"}"#).contains("expected JSON such as"));
     }
 }

@@ -27,9 +27,9 @@ pub async fn dial(server: &str) -> io::Result<TcpStream> {
     dial_for(server, EncryptionPolicy::Needless).await
 }
 
-/// Like [`dial`], but skips an address if the server there is not trusted to receive the client's credentials
-/// unencrypted. `secrecy` says which servers are refused; see [`EncryptionPolicy`].
-pub(crate) async fn dial_for(server: &str, secrecy: EncryptionPolicy) -> io::Result<TcpStream> {
+/// Like [`dial`], but skips an address if the server there is not trusted to receive the client's
+/// credentials unencrypted. `policy` says which servers are refused; see [`EncryptionPolicy`].
+pub(crate) async fn dial_for(server: &str, policy: EncryptionPolicy) -> io::Result<TcpStream> {
     let mut addresses: Vec<SocketAddr> = lookup_host(server).await?.collect();
     if addresses.len() > 1 {
         // Choose a random first address. Each `RandomState` has a different seed, so its hash serves as a random
@@ -52,7 +52,7 @@ pub(crate) async fn dial_for(server: &str, secrecy: EncryptionPolicy) -> io::Res
             false => timeout(ADDRESS_TIMEOUT, connecting).await.unwrap_or_else(|e| Err(e.into())),
         };
         let checked = match connected {
-            Ok(stream) => check(&stream, secrecy).await.map(|()| stream),
+            Ok(stream) => check(&stream, policy).await.map(|()| stream),
             Err(error) => Err(error),
         };
         match checked {
@@ -63,12 +63,12 @@ pub(crate) async fn dial_for(server: &str, secrecy: EncryptionPolicy) -> io::Res
     Err(problem)
 }
 
-async fn check(stream: &TcpStream, secrecy: EncryptionPolicy) -> io::Result<()> {
-    if secrecy == EncryptionPolicy::Needless {
+async fn check(stream: &TcpStream, policy: EncryptionPolicy) -> io::Result<()> {
+    if policy == EncryptionPolicy::Needless {
         return Ok(());
     }
-    let (own, peer) = (stream.local_addr()?.ip(), stream.peer_addr()?.ip());
-    if secrecy == EncryptionPolicy::Everywhere && own != peer {
+    let (local, peer) = (stream.local_addr()?.ip(), stream.peer_addr()?.ip());
+    if policy == EncryptionPolicy::Everywhere && local != peer {
         return Err(io::Error::new(
             io::ErrorKind::PermissionDenied,
             "refusing an unencrypted connection to a master on another machine; give the masters \
@@ -99,7 +99,7 @@ mod tests {
         let mut found = 0;
         for _ in 0..64 {
             found += usize::from(
-                dial(&name).await.expect("connects").peer_addr().is_ok_and(|at| at.is_ipv4()),
+                dial(&name).await.expect("connects").peer_addr().is_ok_and(|peer| peer.is_ipv4()),
             );
         }
         assert!((1..64).contains(&found), "{found} of 64 attempts began with the server");

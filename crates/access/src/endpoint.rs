@@ -4,12 +4,12 @@
 /// clients. One is further path segments, as in `/slaves/ID`, which Mesos' HTTP server ignores. The other is `.json`,
 /// which old tools append.
 pub fn known_endpoint(endpoints: &[&'static str], path: &str) -> Option<&'static str> {
-    let is_asked = |endpoint: &&&str| {
+    let is_match = |endpoint: &&&str| {
         let rest = path.strip_prefix(**endpoint);
         let rest = rest.map(|rest| rest.strip_prefix(".json").unwrap_or(rest));
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
-    endpoints.iter().find(is_asked).copied()
+    endpoints.iter().find(is_match).copied()
 }
 
 #[cfg(test)]

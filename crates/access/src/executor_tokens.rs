@@ -22,8 +22,8 @@ pub struct ExecutorClaims {
 /// same. An executor keeps running while its agent restarts, and must then be able to reconnect with its old token.
 #[derive(Clone)]
 pub struct ExecutorTokens {
-    signs: EncodingKey,
-    checks: DecodingKey,
+    encoding_key: EncodingKey,
+    decoding_key: DecodingKey,
 }
 
 impl fmt::Debug for ExecutorTokens {
@@ -34,25 +34,28 @@ impl fmt::Debug for ExecutorTokens {
 
 impl ExecutorTokens {
     pub fn new(secret: &[u8]) -> Self {
-        Self { signs: EncodingKey::from_secret(secret), checks: DecodingKey::from_secret(secret) }
+        Self {
+            encoding_key: EncodingKey::from_secret(secret),
+            decoding_key: DecodingKey::from_secret(secret),
+        }
     }
 
     /// Issues a token for an executor.
     pub fn mint(&self, claims: &ExecutorClaims) -> String {
         // Encoding cannot fail: the claims are three strings, which always serialize to JSON, and HMAC accepts a key of
         // any length.
-        encode(&Header::new(Algorithm::HS256), claims, &self.signs).unwrap_or_default()
+        encode(&Header::new(Algorithm::HS256), claims, &self.encoding_key).unwrap_or_default()
     }
 
     /// Returns the claims of the token in an `Authorization` header, or `None` unless it is signed with this
     /// secret.
-    pub fn shown(&self, authorization: &HeaderValue) -> Option<ExecutorClaims> {
+    pub fn verify(&self, authorization: &HeaderValue) -> Option<ExecutorClaims> {
         let token = authorization.to_str().ok()?.strip_prefix("Bearer ")?;
-        let mut rules = Validation::new(Algorithm::HS256);
+        let mut validation = Validation::new(Algorithm::HS256);
         // Tokens have no expiry time: they last as long as the executor.
-        rules.required_spec_claims.clear();
-        rules.validate_exp = false;
-        Some(decode(token, &self.checks, &rules).ok()?.claims)
+        validation.required_spec_claims.clear();
+        validation.validate_exp = false;
+        Some(decode(token, &self.decoding_key, &validation).ok()?.claims)
     }
 }
 
@@ -65,18 +68,18 @@ mod tests {
         let tokens = ExecutorTokens::new(b"secret");
         let claims = ExecutorClaims { fid: "f".into(), eid: "e".into(), cid: "c".into() };
         let token = tokens.mint(&claims);
-        let shown = |tokens: &ExecutorTokens, text: &str| {
-            tokens.shown(&HeaderValue::from_str(text).expect("a header"))
+        let verify = |tokens: &ExecutorTokens, text: &str| {
+            tokens.verify(&HeaderValue::from_str(text).expect("a header"))
         };
-        assert_eq!(shown(&tokens, &format!("Bearer {token}")), Some(claims));
-        assert_eq!(shown(&ExecutorTokens::new(b"other"), &format!("Bearer {token}")), None);
+        assert_eq!(verify(&tokens, &format!("Bearer {token}")), Some(claims));
+        assert_eq!(verify(&ExecutorTokens::new(b"other"), &format!("Bearer {token}")), None);
         let (signed, _) = token.rsplit_once('.').expect("three parts");
         // An unsigned token (`{"alg":"none"}`) with forged claims.
         let unsigned = "eyJhbGciOiJub25lIn0.eyJmaWQiOiJmIiwiZWlkIjoiZSIsImNpZCI6ImMifQ.";
         for bad in
             [token.as_str(), &format!("Bearer {signed}."), &format!("Bearer {unsigned}"), "Bearer "]
         {
-            assert_eq!(shown(&tokens, bad), None, "{bad}");
+            assert_eq!(verify(&tokens, bad), None, "{bad}");
         }
     }
 }

@@ -18,8 +18,8 @@ pub fn json_or_file<T>(
         return parse(text);
     }
     let path = text.strip_prefix("file://").unwrap_or(text);
-    let read = std::fs::read_to_string(path);
-    let text = read.map_err(|error| format!("cannot read the file '{path}': {error}"))?;
+    let content = std::fs::read_to_string(path);
+    let text = content.map_err(|error| format!("cannot read the file '{path}': {error}"))?;
     parse(&text).map_err(|error| format!("in the file '{path}': {error}"))
 }
 
@@ -35,17 +35,17 @@ impl fmt::Display for AclsFlag {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Given(acls) => acls.fmt(f),
-            Self::Authorizer(socket) => write!(f, "{SOCKET}{}", socket.display()),
+            Self::Authorizer(socket) => write!(f, "{SOCKET_SCHEME}{}", socket.display()),
         }
     }
 }
 
 /// Prefix of a plugin's address.
-const SOCKET: &str = "unix://";
+const SOCKET_SCHEME: &str = "unix://";
 
 /// Returns the socket path if a flag value names a plugin (`unix:///path`).
 pub fn plugin_socket(value: &Path) -> Option<PathBuf> {
-    value.to_str()?.strip_prefix(SOCKET).map(PathBuf::from)
+    value.to_str()?.strip_prefix(SOCKET_SCHEME).map(PathBuf::from)
 }
 
 /// Parses a flag that names a file, a directory or a plugin's socket.
@@ -54,14 +54,14 @@ pub fn plugin_socket(value: &Path) -> Option<PathBuf> {
 /// The socket's path is relative, or is not in a dedicated directory such as `/run/plugins`. To keep tasks from
 /// reaching the plugin, Mezzo hides the socket's whole directory from them, so tasks must not need any other file in
 /// it.
-pub fn place_flag(text: &str) -> Result<PathBuf, String> {
-    let place = PathBuf::from(text);
-    match plugin_socket(&place) {
+pub fn path_flag(text: &str) -> Result<PathBuf, String> {
+    let path = PathBuf::from(text);
+    match plugin_socket(&path) {
         Some(socket) if !socket.is_absolute() || socket.components().count() < 4 => Err(format!(
             "invalid plugin socket '{text}': the path must be absolute and in a dedicated \
              directory, such as unix:///run/plugins/socket"
         )),
-        _ => Ok(place),
+        _ => Ok(path),
     }
 }
 
@@ -70,7 +70,7 @@ pub fn place_flag(text: &str) -> Result<PathBuf, String> {
 /// # Errors
 /// The value is not valid ACLs, a file with valid ACLs, or a plugin socket.
 pub fn acls_flag(text: &str) -> Result<AclsFlag, String> {
-    if let Some(socket) = plugin_socket(&place_flag(text)?) {
+    if let Some(socket) = plugin_socket(&path_flag(text)?) {
         return Ok(AclsFlag::Authorizer(socket));
     }
     json_or_file(text, |text| {
@@ -103,8 +103,8 @@ mod tests {
         assert_eq!(acls_flag("unix:///run/plugins/acls"), Ok(AclsFlag::Authorizer(socket)));
         for bad in ["unix:///run/acls", "unix://run/plugins/acls", "unix://"] {
             assert!(acls_flag(bad).expect_err(bad).contains("dedicated directory"));
-            place_flag(bad).expect_err(bad);
+            path_flag(bad).expect_err(bad);
         }
-        assert_eq!(place_flag("/run/secrets"), Ok("/run/secrets".into()));
+        assert_eq!(path_flag("/run/secrets"), Ok("/run/secrets".into()));
     }
 }

@@ -66,18 +66,18 @@ pub struct IdentityFlags {
 impl IdentityFlags {
     /// Returns the names and values of the flags that are set.
     pub fn flag_values(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let set = [
+        let paths = [
             ("credential", &self.credential),
             ("token", &self.token),
             ("tls_ca", &self.tls_ca),
             ("tls_cert", &self.tls_cert),
             ("tls_key", &self.tls_key),
         ];
-        let told = |(name, path): (_, &Option<PathBuf>)| {
+        let to_flag = |(name, path): (_, &Option<PathBuf>)| {
             Some((name, path.as_ref()?.display().to_string()))
         };
         let name = self.tls_master_name.clone().map(|name| ("tls_master_name", name));
-        set.into_iter().filter_map(told).chain(name)
+        paths.into_iter().filter_map(to_flag).chain(name)
     }
 }
 
@@ -215,17 +215,17 @@ impl Identity {
     /// # Errors
     /// The server is unreachable or not trusted.
     pub async fn connect(&self, endpoint: Endpoint) -> Result<Channel, tonic::transport::Error> {
-        let is_silent = self.auth_header.is_empty();
+        let is_anonymous = self.auth_header.is_empty();
         connect(
             endpoint,
-            if is_silent { EncryptionPolicy::Needless } else { EncryptionPolicy::Local },
+            if is_anonymous { EncryptionPolicy::Needless } else { EncryptionPolicy::Local },
         )
         .await
     }
 
     /// Wraps a channel so that every call carries the credential or token.
-    pub fn on(&self, channel: Channel) -> AuthChannel {
-        self.auth_header.on(channel)
+    pub fn wrap(&self, channel: Channel) -> AuthChannel {
+        self.auth_header.wrap(channel)
     }
 
     /// Prepares an HTTP/1.1 connection to `host:port` for sending credentials: performs the TLS handshake, or
@@ -259,9 +259,9 @@ pub async fn connect_to_peer(
     endpoint: Endpoint,
     trusts_network: bool,
 ) -> Result<Channel, tonic::transport::Error> {
-    let secrecy =
+    let policy =
         if trusts_network { EncryptionPolicy::Local } else { EncryptionPolicy::Everywhere };
-    connect(endpoint, secrecy).await
+    connect(endpoint, policy).await
 }
 
 /// Decides which servers a client refuses on an unencrypted connection, so that they do not receive its secrets.
@@ -277,14 +277,14 @@ pub(crate) enum EncryptionPolicy {
 
 async fn connect(
     endpoint: Endpoint,
-    secrecy: EncryptionPolicy,
+    policy: EncryptionPolicy,
 ) -> Result<Channel, tonic::transport::Error> {
     let is_encrypted = endpoint.uri().scheme() == Some(&Scheme::HTTPS);
     let dial = move |server: Uri| async move {
         let port = server.port_u16().unwrap_or(if is_encrypted { 443 } else { 80 });
         let host = server.host().unwrap_or_default();
-        let secrecy = if is_encrypted { EncryptionPolicy::Needless } else { secrecy };
-        dial_for(&format!("{host}:{port}"), secrecy).await.map(TokioIo::new)
+        let policy = if is_encrypted { EncryptionPolicy::Needless } else { policy };
+        dial_for(&format!("{host}:{port}"), policy).await.map(TokioIo::new)
     };
     endpoint.connect_with_connector(service_fn(dial)).await
 }

@@ -97,7 +97,7 @@ pub use endpoint::known_endpoint;
 #[cfg(feature = "server")]
 pub use executor_tokens::{ExecutorClaims, ExecutorTokens};
 #[cfg(feature = "server")]
-pub use flag::{AclsFlag, acls_flag, json_or_file, place_flag, plugin_socket};
+pub use flag::{AclsFlag, acls_flag, json_or_file, path_flag, plugin_socket};
 pub use identity::{
     Identity, IdentityError, IdentityFlags, MASTER_NAME, ServerKind, connect_to_peer,
 };

@@ -17,7 +17,7 @@ pub enum SecretFileError {
         source: io::Error,
     },
     #[error("{path} is invalid at line {line}, column {column}; expected JSON such as {example}")]
-    Form { path: PathBuf, example: &'static str, line: usize, column: usize },
+    Format { path: PathBuf, example: &'static str, line: usize, column: usize },
     #[error(
         "invalid token in {path}: it is empty or contains characters not allowed in an HTTP header"
     )]
@@ -75,7 +75,7 @@ pub(crate) fn read<T: DeserializeOwned>(
     example: &'static str,
 ) -> Result<T, SecretFileError> {
     let (path, text) = open(path)?;
-    serde_json::from_slice(&text).map_err(|error| SecretFileError::Form {
+    serde_json::from_slice(&text).map_err(|error| SecretFileError::Format {
         path: path.to_owned(),
         example,
         line: error.line(),

@@ -20,12 +20,12 @@ use crate::local_address::is_local_address;
 use crate::socket_table;
 
 /// Initial delay between checks while the server has not accepted the connection. Doubles after each check.
-const PAUSE: Duration = Duration::from_millis(1);
+const INITIAL_DELAY: Duration = Duration::from_millis(1);
 
 /// Addresses of both ends of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SocketAddresses {
-    pub own: SocketAddr,
+    pub local: SocketAddr,
     pub peer: SocketAddr,
     /// The inode of this end's socket. It tells this connection from a later one with the same addresses.
     inode: u64,
@@ -56,7 +56,7 @@ impl SocketAddresses {
     /// The connection is closed.
     pub fn of(stream: &TcpStream) -> io::Result<Self> {
         Ok(Self {
-            own: stream.local_addr()?,
+            local: stream.local_addr()?,
             peer: stream.peer_addr()?,
             inode: fstat(stream)?.st_ino,
         })
@@ -72,10 +72,10 @@ impl SocketAddresses {
 
     async fn peer_owner(self, kind: Peer, max_wait: Duration) -> io::Result<SocketOwner> {
         let deadline = Instant::now() + max_wait;
-        let mut pause = PAUSE;
+        let mut pause = INITIAL_DELAY;
         loop {
-            let look = tokio::task::spawn_blocking(move || self.find_owner(kind));
-            match look.await.map_err(io::Error::other)?? {
+            let lookup = tokio::task::spawn_blocking(move || self.find_owner(kind));
+            match lookup.await.map_err(io::Error::other)?? {
                 SocketOwner::Nobody if Instant::now() + pause < deadline => sleep(pause).await,
                 owner => return Ok(owner),
             }
@@ -106,10 +106,10 @@ impl SocketAddresses {
     }
 
     fn find_owner(self, kind: Peer) -> io::Result<SocketOwner> {
-        let Some(socket) = socket_table::find(self.peer, self.own)? else {
-            let is_here =
-                self.own.ip().to_canonical().is_loopback() || is_local_address(self.peer.ip())?;
-            return Ok(if is_here { SocketOwner::Nobody } else { SocketOwner::Remote });
+        let Some(socket) = socket_table::find(self.peer, self.local)? else {
+            let is_local =
+                self.local.ip().to_canonical().is_loopback() || is_local_address(self.peer.ip())?;
+            return Ok(if is_local { SocketOwner::Nobody } else { SocketOwner::Remote });
         };
         if socket.inode == 0 || socket.is_connecting {
             return Ok(SocketOwner::Nobody);
@@ -125,7 +125,7 @@ impl SocketAddresses {
             Peer::Server => Ok(SocketOwner::User(socket.user)),
             // A client can reset its connection and then make a trusted program connect from the same port. Check
             // afterwards that the socket that was found still belongs to this connection.
-            Peer::Client => Ok(match socket_table::find(self.own, self.peer)? {
+            Peer::Client => Ok(match socket_table::find(self.local, self.peer)? {
                 Some(own) if own.inode == self.inode => SocketOwner::User(socket.user),
                 _ => SocketOwner::Nobody,
             }),
@@ -138,16 +138,16 @@ impl SocketAddresses {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TrustedUsers {
     own: u32,
-    named: Option<u32>,
+    configured: Option<u32>,
 }
 
 impl TrustedUsers {
-    pub fn new(named: Option<u32>) -> Self {
-        Self { own: geteuid().as_raw(), named }
+    pub fn new(configured: Option<u32>) -> Self {
+        Self { own: geteuid().as_raw(), configured }
     }
 
     pub fn contains(self, user: u32) -> bool {
-        user == 0 || user == self.own || Some(user) == self.named
+        user == 0 || user == self.own || Some(user) == self.configured
     }
 }
 
@@ -161,14 +161,15 @@ mod tests {
 
     /// Opens a connection, and returns the owner of the server's socket as the client sees it before and after the
     /// server calls `accept`.
-    async fn looked_up(listen: &str, dial: &str) -> (SocketOwner, SocketOwner) {
+    async fn owners_around_accept(listen: &str, dial: &str) -> (SocketOwner, SocketOwner) {
         let listener = TcpListener::bind((listen, 0)).await.expect("listens");
         let port = listener.local_addr().expect("an address").port();
         let client = TcpStream::connect((dial, port)).await.expect("connects");
-        let ends = SocketAddresses::of(&client).expect("connected");
-        let before = ends.find_owner(Peer::Server).expect("reads");
+        let addresses = SocketAddresses::of(&client).expect("connected");
+        let before = addresses.find_owner(Peer::Server).expect("reads");
         let (server, _) = listener.accept().await.expect("accepts");
-        let after = ends.peer_owner(Peer::Server, Duration::from_secs(60)).await.expect("reads");
+        let after =
+            addresses.peer_owner(Peer::Server, Duration::from_secs(60)).await.expect("reads");
         let seen_by_server = SocketAddresses::of(&server).expect("connected").client_owner().await;
         assert_eq!(seen_by_server.expect("reads"), after, "{listen} {dial}");
         (before, after)
@@ -180,7 +181,7 @@ mod tests {
         for (listen, dial) in [("127.0.0.1", "127.0.0.1"), ("::1", "::1"), ("::", "127.0.0.1")] {
             // Until the server accepts the connection, the kernel lists the server's socket with user 0 and no inode.
             assert_eq!(
-                looked_up(listen, dial).await,
+                owners_around_accept(listen, dial).await,
                 (SocketOwner::Nobody, own),
                 "{listen} {dial}"
             );
@@ -229,10 +230,10 @@ mod tests {
         };
         // Use an address that no other test uses, so that the port stays free.
         let (attacker, server) = connect("127.0.7.7:0".parse().unwrap()).await;
-        let ends = SocketAddresses::of(&server).unwrap();
+        let addresses = SocketAddresses::of(&server).unwrap();
         drop(attacker);
-        let _trusted = connect(ends.peer).await;
-        assert_eq!(ends.client_owner().await.unwrap(), SocketOwner::Nobody);
+        let _trusted = connect(addresses.peer).await;
+        assert_eq!(addresses.client_owner().await.unwrap(), SocketOwner::Nobody);
     }
 
     #[tokio::test]
@@ -241,9 +242,9 @@ mod tests {
         let address = listener.local_addr().expect("an address");
         let client = TcpStream::connect(address).await.expect("connects");
         let (server, _) = listener.accept().await.expect("accepts");
-        let ends = SocketAddresses::of(&server).expect("connected");
+        let addresses = SocketAddresses::of(&server).expect("connected");
         drop(client);
-        assert_eq!(ends.find_owner(Peer::Client).expect("reads"), SocketOwner::Nobody);
+        assert_eq!(addresses.find_owner(Peer::Client).expect("reads"), SocketOwner::Nobody);
     }
 
     /// The attack: a local program uses a secondary address, and keeps its socket out of the kernel's table while it is
@@ -265,7 +266,9 @@ mod tests {
                 attacker.set_linger(Some(Duration::ZERO)).unwrap();
                 drop(attacker);
                 assert_eq!(
-                    SocketAddresses { own, peer, inode: 0 }.find_owner(Peer::Client).unwrap(),
+                    SocketAddresses { local: own, peer, inode: 0 }
+                        .find_owner(Peer::Client)
+                        .unwrap(),
                     SocketOwner::Nobody
                 );
             }
@@ -291,20 +294,20 @@ mod tests {
     #[test]
     fn sockets_of_other_machines_are_not_found() {
         with_secondary_addresses(|| {
-            let ends = SocketAddresses {
-                own: "192.0.2.1:5050".parse().expect("an address"),
+            let addresses = SocketAddresses {
+                local: "192.0.2.1:5050".parse().expect("an address"),
                 peer: "198.51.100.1:40000".parse().expect("an address"),
                 inode: 0,
             };
-            assert_eq!(ends.find_owner(Peer::Client).expect("reads"), SocketOwner::Remote);
+            assert_eq!(addresses.find_owner(Peer::Client).expect("reads"), SocketOwner::Remote);
         });
     }
 
     #[test]
     fn trusts_root_itself_and_the_named_user() {
-        let trusted = TrustedUsers { own: 1000, named: Some(990) };
+        let trusted = TrustedUsers { own: 1000, configured: Some(990) };
         assert!([0, 1000, 990].into_iter().all(|user| trusted.contains(user)));
         assert!(!trusted.contains(65534));
-        assert!(!TrustedUsers { own: 0, named: None }.contains(990));
+        assert!(!TrustedUsers { own: 0, configured: None }.contains(990));
     }
 }

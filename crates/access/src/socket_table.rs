@@ -48,10 +48,15 @@ fn find_in(path: &str, local: SocketAddr, remote: SocketAddr) -> io::Result<Opti
     };
     let any =
         if local.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let listening_at =
-        |address| format!(" {} {} {LISTEN} ", shown(address), shown(SocketAddr::new(any, 0)));
+    let listening_at = |address| {
+        format!(
+            " {} {} {LISTEN} ",
+            format_address(address),
+            format_address(SocketAddr::new(any, 0))
+        )
+    };
     let (exact, wildcard) = (listening_at(local), listening_at(SocketAddr::new(any, local.port())));
-    let wanted = format!(" {} {} ", shown(local), shown(remote));
+    let wanted = format!(" {} {} ", format_address(local), format_address(remote));
     let (mut exact_listener, mut wildcard_listener) = (None, None);
     // The table lists the listening sockets first.
     for line in table.lines() {
@@ -86,7 +91,7 @@ fn parse(line: &str) -> io::Result<Socket> {
 }
 
 /// Formats an address as in `/proc/net/tcp`: 32-bit words in native byte order.
-fn shown(address: SocketAddr) -> String {
+fn format_address(address: SocketAddr) -> String {
     let word = |bytes: [u8; 4]| format!("{:08X}", u32::from_ne_bytes(bytes));
     let ip = match address.ip() {
         IpAddr::V4(ip) => word(ip.octets()),

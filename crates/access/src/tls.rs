@@ -63,7 +63,7 @@ struct Files {
     /// Name that the certificates of masters must have.
     master_name: String,
     /// Paths of this process's certificate and private key, if it has them.
-    own: Option<(PathBuf, PathBuf)>,
+    cert_and_key: Option<(PathBuf, PathBuf)>,
 }
 
 /// Modification times of the files, used to detect changes.
@@ -90,30 +90,30 @@ impl Tls {
         key: Option<&Path>,
         master_name: &str,
     ) -> Result<Option<Self>, TlsError> {
-        let own = match (cert, key) {
+        let cert_and_key = match (cert, key) {
             (None, None) => None,
             (Some(cert), Some(key)) => Some((cert.to_owned(), key.to_owned())),
             _ => return Err(TlsError::Incomplete),
         };
         let Some(ca) = ca else {
-            return if own.is_none() { Ok(None) } else { Err(TlsError::Incomplete) };
+            return if cert_and_key.is_none() { Ok(None) } else { Err(TlsError::Incomplete) };
         };
-        let files = Files { ca: ca.to_owned(), master_name: master_name.to_owned(), own };
+        let files = Files { ca: ca.to_owned(), master_name: master_name.to_owned(), cert_and_key };
         // Read the modification times before the contents, so that a concurrent change of the files triggers a
         // reload.
-        let (stamps, material) = (files.stamps(), Arc::new(files.material()?));
-        Ok(Some(Self { files: Arc::new(files), current: Arc::new(Mutex::new((stamps, material))) }))
+        let (times, material) = (files.modification_times(), Arc::new(files.load()?));
+        Ok(Some(Self { files: Arc::new(files), current: Arc::new(Mutex::new((times, material))) }))
     }
 
     /// Returns the current certificates and keys. Keeps the previous contents while the files are invalid.
     pub(crate) fn current(&self) -> Arc<TlsMaterial> {
-        let stamps = self.files.stamps();
+        let times = self.files.modification_times();
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        if current.0 != stamps {
-            match self.files.material() {
+        if current.0 != times {
+            match self.files.load() {
                 Ok(material) => {
                     tracing::info!(files = ?self.files, "reloaded the TLS certificates");
-                    *current = (stamps, Arc::new(material));
+                    *current = (times, Arc::new(material));
                 }
                 Err(error) => {
                     let source = std::error::Error::source(&error).map(ToString::to_string);
@@ -123,7 +123,7 @@ impl Tls {
                          use"
                     );
                     // Remember the modification times of the invalid files, so that the error is logged only once.
-                    current.0 = stamps;
+                    current.0 = times;
                 }
             }
         }
@@ -180,14 +180,14 @@ fn host(address: &str) -> &str {
 }
 
 impl Files {
-    fn stamps(&self) -> ModificationTimes {
-        let own = self.own.iter().flat_map(|(cert, key)| [cert, key]);
-        let written =
-            |path: &PathBuf| std::fs::metadata(path).and_then(|about| about.modified()).ok();
-        [&self.ca].into_iter().chain(own).map(written).collect()
+    fn modification_times(&self) -> ModificationTimes {
+        let own_paths = self.cert_and_key.iter().flat_map(|(cert, key)| [cert, key]);
+        let modified_time =
+            |path: &PathBuf| std::fs::metadata(path).and_then(|metadata| metadata.modified()).ok();
+        [&self.ca].into_iter().chain(own_paths).map(modified_time).collect()
     }
 
-    fn material(&self) -> Result<TlsMaterial, TlsError> {
+    fn load(&self) -> Result<TlsMaterial, TlsError> {
         let ca_pem = read(&self.ca)?;
         let mut authorities = RootCertStore::empty();
         for authority in certificates(&ca_pem, &self.ca)? {
@@ -203,7 +203,7 @@ impl Files {
             .map_err(unusable)?
             .dangerous()
             .with_custom_certificate_verifier(server_verifier.clone());
-        let Some((cert, key)) = &self.own else {
+        let Some((cert, key)) = &self.cert_and_key else {
             let client = Arc::new(client.with_no_client_auth());
             return Ok(TlsMaterial { server_verifier, own_pem: None, client, server: None });
         };
@@ -211,11 +211,12 @@ impl Files {
         let key_pem =
             read_secret(key).map_err(|source| TlsError::Read { path: key.clone(), source })?;
         let chain = certificates(&cert_pem, cert)?;
-        let private = PrivateKeyDer::from_pem_slice(&key_pem)
+        let private_key = PrivateKeyDer::from_pem_slice(&key_pem)
             .map_err(|_| TlsError::Empty { pem_item: "private key", path: key.clone() })?;
         let unusable = |source| TlsError::Unusable { path: cert.clone(), source };
-        let client =
-            client.with_client_auth_cert(chain.clone(), private.clone_key()).map_err(unusable)?;
+        let client = client
+            .with_client_auth_cert(chain.clone(), private_key.clone_key())
+            .map_err(unusable)?;
         // Make client certificates optional, because a client can also authenticate with a credential or a token.
         let verifier = BoundedClientVerifier::optional(authorities, Arc::clone(&provider))
             .map_err(|error| unusable(rustls::Error::General(error.to_string())))?;
@@ -223,7 +224,7 @@ impl Files {
             .with_safe_default_protocol_versions()
             .map_err(unusable)?
             .with_client_cert_verifier(Arc::new(verifier))
-            .with_single_cert(chain, private)
+            .with_single_cert(chain, private_key)
             .map_err(unusable)?;
         server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         // Do not resume sessions. A resumed session skips the check of the client's certificate, which may have expired.

@@ -52,28 +52,29 @@ impl TokenKeys {
         if !ALGORITHMS.contains(&header.alg) || has_critical_extensions(token)? {
             return None;
         }
-        let mut rules = Validation::new(header.alg);
-        rules.set_audience(&[AUDIENCE]);
-        let is_named = |kid: &Option<String>| header.kid.is_none() || *kid == header.kid;
-        let keys = self.0.keys.iter().filter(|key| is_named(&key.common.key_id) && may_verify(key));
+        let mut validation = Validation::new(header.alg);
+        validation.set_audience(&[AUDIENCE]);
+        let matches_kid = |kid: &Option<String>| header.kid.is_none() || *kid == header.kid;
+        let keys =
+            self.0.keys.iter().filter(|key| matches_kid(&key.common.key_id) && may_verify(key));
         // Try each key. The key's type needs no check here, because the JWT library rejects a key that does not match
         // the token's algorithm.
         let mut claims = keys.filter_map(|key| {
             let key = DecodingKey::from_jwk(key).ok()?;
-            Some(decode::<Map<String, Value>>(token, &key, &rules).ok()?.claims)
+            Some(decode::<Map<String, Value>>(token, &key, &validation).ok()?.claims)
         });
         let claims = claims.next()?;
         let sub = claims.get("sub")?.as_str().filter(|sub| !sub.is_empty())?;
-        let now = (get_current_timestamp() + rules.leeway) as f64;
+        let now = (get_current_timestamp() + validation.leeway) as f64;
         // Check `nbf` and `aud` here, because the JWT library ignores them if they have the wrong JSON type.
         let has_begun = |nbf: &Value| nbf.as_f64().is_some_and(|nbf| nbf <= now);
         let is_audience = |aud: &Value| match aud {
-            Value::Array(several) => several.iter().all(Value::is_string),
-            one => one.is_string(),
+            Value::Array(audiences) => audiences.iter().all(Value::is_string),
+            single => single.is_string(),
         };
-        let is_good =
+        let is_valid =
             claims.get("nbf").is_none_or(has_begun) && claims.get("aud").is_none_or(is_audience);
-        is_good.then(|| Principal(sub.into()))
+        is_valid.then(|| Principal(sub.into()))
     }
 }
 
@@ -103,9 +104,10 @@ mod tests {
     #[test]
     fn ignores_keys_that_are_not_for_verifying() {
         let claims = json!({ "sub": "ops", "exp": get_current_timestamp() + 3600 });
-        let signs = EncodingKey::from_secret(b"secret");
-        let token = encode(&Header::new(Algorithm::HS256), &claims, &signs).expect("a token");
-        let shown = HeaderValue::from_str(&format!("Bearer {token}")).expect("a header");
+        let encoding_key = EncodingKey::from_secret(b"secret");
+        let token =
+            encode(&Header::new(Algorithm::HS256), &claims, &encoding_key).expect("a token");
+        let header = HeaderValue::from_str(&format!("Bearer {token}")).expect("a header");
         for (mut key, is_used) in [
             (json!({ "use": "sig" }), true),
             (json!({ "use": "enc" }), false),
@@ -117,7 +119,7 @@ mod tests {
             key["kty"] = json!("oct");
             key["k"] = json!("c2VjcmV0");
             let set = serde_json::from_value(json!({ "keys": [key] })).expect("a key set");
-            assert_eq!(TokenKeys(Arc::new(set)).principal(&shown).is_some(), is_used, "{key}");
+            assert_eq!(TokenKeys(Arc::new(set)).principal(&header).is_some(), is_used, "{key}");
         }
     }
 
@@ -143,11 +145,12 @@ mod tests {
             (json!({ "exp": now + hour, "aud": { "shop": true } }), false),
         ] {
             claims["sub"] = json!("ops");
-            let signs = EncodingKey::from_secret(b"secret");
-            let token = encode(&Header::new(Algorithm::HS256), &claims, &signs).expect("a token");
-            let shown = HeaderValue::from_str(&format!("Bearer {token}")).expect("a header");
+            let encoding_key = EncodingKey::from_secret(b"secret");
+            let token =
+                encode(&Header::new(Algorithm::HS256), &claims, &encoding_key).expect("a token");
+            let header = HeaderValue::from_str(&format!("Bearer {token}")).expect("a header");
             let expected = is_good.then(|| Principal("ops".into()));
-            assert_eq!(keys.principal(&shown), expected, "{claims}");
+            assert_eq!(keys.principal(&header), expected, "{claims}");
         }
     }
 }

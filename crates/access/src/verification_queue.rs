@@ -78,8 +78,8 @@ impl<C> VerificationQueue<C> {
             return None;
         }
         guess.rank = waiting.iter().filter(|other| other.network == network).count();
-        let place = waiting.partition_point(|other| other.rank <= guess.rank);
-        waiting.insert(place, guess);
+        let index = waiting.partition_point(|other| other.rank <= guess.rank);
+        waiting.insert(index, guess);
         if waiting.len() > WAITING_MAX { waiting.pop() } else { None }
     }
 
@@ -116,11 +116,11 @@ fn network(address: IpAddr) -> IpAddr {
 mod tests {
     use super::*;
 
-    const NEAR: Option<IpAddr> = Some(IpAddr::V4(Ipv4Addr::LOCALHOST));
-    const FAR: Option<IpAddr> = Some(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)));
+    const LOCAL: Option<IpAddr> = Some(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    const REMOTE: Option<IpAddr> = Some(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)));
 
     /// Pops up to `count` secrets.
-    fn taken(guesses: &mut VerificationQueue<()>, count: usize) -> Vec<String> {
+    fn pop_secrets(guesses: &mut VerificationQueue<()>, count: usize) -> Vec<String> {
         let mut next = || guesses.pop().map(|(_, guess)| guess.secret);
         (0..count).filter_map(|_| next()).collect()
     }
@@ -129,13 +129,13 @@ mod tests {
     fn wrong_secrets_delay_other_principals_by_one_check() {
         let mut guesses = VerificationQueue::default();
         for number in 0..300 {
-            guesses.push(Some("a"), &number.to_string(), NEAR, ());
+            guesses.push(Some("a"), &number.to_string(), LOCAL, ());
         }
-        guesses.push(Some("b"), "of b", NEAR, ());
-        guesses.push(Some("c"), "of c", NEAR, ());
-        assert_eq!(taken(&mut guesses, 4), ["0", "of b", "of c", "1"]);
+        guesses.push(Some("b"), "of b", LOCAL, ());
+        guesses.push(Some("c"), "of c", LOCAL, ());
+        assert_eq!(pop_secrets(&mut guesses, 4), ["0", "of b", "of c", "1"]);
         assert_eq!(
-            taken(&mut guesses, 300).len(),
+            pop_secrets(&mut guesses, 300).len(),
             WAITING_MAX - 2,
             "the other secrets were evicted"
         );
@@ -150,16 +150,16 @@ mod tests {
             let address = Ipv4Addr::from_bits(Ipv4Addr::LOCALHOST.to_bits() + number);
             guesses.push(Some("a"), &number.to_string(), Some(address.into()), ());
         }
-        let refused = guesses.push(Some("a"), "right", FAR, ()).expect("the queue overflows");
+        let refused = guesses.push(Some("a"), "right", REMOTE, ()).expect("the queue overflows");
         assert_eq!(refused.secret, (WAITING_MAX - 1).to_string());
-        assert_eq!(taken(&mut guesses, 3), ["0", "right", "1"]);
+        assert_eq!(pop_secrets(&mut guesses, 3), ["0", "right", "1"]);
     }
 
     #[test]
     fn callers_with_the_same_secret_share_its_check() {
         let mut guesses = VerificationQueue::default();
         for caller in 0..1000 {
-            assert!(guesses.push(Some("agent"), "right", FAR, caller).is_none());
+            assert!(guesses.push(Some("agent"), "right", REMOTE, caller).is_none());
         }
         let (principal, guess) = guesses.pop().expect("a secret is queued");
         assert_eq!((principal.as_deref(), guess.callers.len()), (Some("agent"), 1000));
@@ -168,10 +168,10 @@ mod tests {
 
     #[test]
     fn an_ipv6_network_counts_as_one_address() {
-        let of = |address: &str| network(address.parse().expect("an address"));
-        assert_eq!(of("2001:db8::1"), of("2001:db8::2:3:4:5"));
-        assert_ne!(of("2001:db8::1"), of("2001:db8:0:1::1"));
-        assert_eq!(of("::ffff:192.0.2.1"), of("192.0.2.1"));
-        assert_eq!(of("::1"), of("127.1.2.3"));
+        let network_of = |address: &str| network(address.parse().expect("an address"));
+        assert_eq!(network_of("2001:db8::1"), network_of("2001:db8::2:3:4:5"));
+        assert_ne!(network_of("2001:db8::1"), network_of("2001:db8:0:1::1"));
+        assert_eq!(network_of("::ffff:192.0.2.1"), network_of("192.0.2.1"));
+        assert_eq!(network_of("::1"), network_of("127.1.2.3"));
     }
 }

@@ -23,14 +23,14 @@ struct Authority {
 impl Authority {
     fn new(name: &str) -> Self {
         let key = KeyPair::generate().expect("a key");
-        let mut about =
+        let mut params =
             CertificateParams::new(Vec::new()).expect("the TLS settings should be valid");
-        about.distinguished_name.push(DnType::CommonName, name);
-        about.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let directory = TempDir::new().expect("a directory");
-        let certificate = about.self_signed(&key).expect("signs");
+        let certificate = params.self_signed(&key).expect("signs");
         std::fs::write(directory.path().join("ca.pem"), certificate.pem()).expect("written");
-        Self { issuer: Issuer::new(about, key), directory }
+        Self { issuer: Issuer::new(params, key), directory }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -38,13 +38,13 @@ impl Authority {
     }
 
     /// Issues or replaces the certificate of `principal` for `host`.
-    fn certify(&self, principal: &str, host: &str, last_year: i32) -> IdentityFlags {
+    fn certify(&self, principal: &str, host: &str, expiry_year: i32) -> IdentityFlags {
         let key = KeyPair::generate().expect("a key");
-        let mut about = CertificateParams::new(vec![host.to_owned()])
+        let mut params = CertificateParams::new(vec![host.to_owned()])
             .expect("the TLS settings should be valid");
-        about.distinguished_name.push(DnType::CommonName, principal);
-        about.not_after = rcgen::date_time_ymd(last_year, 1, 1);
-        let certificate = about.signed_by(&key, &self.issuer).expect("signs");
+        params.distinguished_name.push(DnType::CommonName, principal);
+        params.not_after = rcgen::date_time_ymd(expiry_year, 1, 1);
+        let certificate = params.signed_by(&key, &self.issuer).expect("signs");
         let (cert, own_key) = (self.path(principal), self.path(&format!("{principal}-key")));
         std::fs::write(&own_key, key.serialize_pem()).expect("written");
         std::fs::write(&cert, certificate.pem()).expect("written");
@@ -57,7 +57,7 @@ impl Authority {
     }
 
     /// Returns the flags of a client that trusts this CA and has no certificate.
-    fn nobody(&self) -> IdentityFlags {
+    fn anonymous(&self) -> IdentityFlags {
         IdentityFlags { tls_ca: Some(self.path("ca.pem")), ..IdentityFlags::default() }
     }
 }
@@ -67,12 +67,12 @@ fn identity(flags: &IdentityFlags) -> Identity {
 }
 
 /// Connects the client to the server. Returns the principal that the server sees, or the error.
-async fn meet(server: &Acceptor, client: &Identity) -> Result<Option<Principal>, String> {
-    meet_as(ServerKind::Agent, server, client).await.map(|certified| certified.principal)
+async fn handshake(server: &Acceptor, client: &Identity) -> Result<Option<Principal>, String> {
+    handshake_as(ServerKind::Agent, server, client).await.map(|certified| certified.principal)
 }
 
-/// Like `meet`, with a client that expects a server of this kind. Returns the whole identity of the client.
-async fn meet_as(
+/// Like `handshake`, with a client that expects a server of this kind. Returns the client's whole identity.
+async fn handshake_as(
     kind: ServerKind,
     server: &Acceptor,
     client: &Identity,
@@ -94,111 +94,112 @@ async fn meet_as(
         let stream = TcpStream::connect(&address).await.expect("connects");
         let secured =
             client.secure(kind, &address, stream).await.map_err(|error| error.to_string());
-        let mut said = String::new();
-        secured?.read_to_string(&mut said).await.map_err(|error| error.to_string())?;
-        Ok::<_, String>(said)
+        let mut received = String::new();
+        secured?.read_to_string(&mut received).await.map_err(|error| error.to_string())?;
+        Ok::<_, String>(received)
     };
-    let (served, said) = tokio::join!(serving, calling);
-    assert_eq!(said?, "hello");
+    let (served, received) = tokio::join!(serving, calling);
+    assert_eq!(received?, "hello");
     served
 }
 
 /// Regression test: a client kept the principal of an expired certificate by resuming its TLS session.
 #[tokio::test]
 async fn server_checks_the_certificate_of_every_connection() {
-    let ours = Authority::new("ours");
-    let client = identity(&ours.certify("ops", "127.0.0.1", 4000));
-    let server = identity(&ours.certify("agent", "127.0.0.1", 4000));
+    let ca = Authority::new("ours");
+    let client = identity(&ca.certify("ops", "127.0.0.1", 4000));
+    let server = identity(&ca.certify("agent", "127.0.0.1", 4000));
     let server = Acceptor::new(&server).expect("the identity should have a certificate");
-    // `meet` panics if the second connection resumes the session of the first.
+    // `handshake` panics if the second connection resumes the session of the first.
     for _ in 0..2 {
-        assert!(meet(&server, &client).await.expect("connects").is_some());
+        assert!(handshake(&server, &client).await.expect("connects").is_some());
     }
 }
 
 #[tokio::test]
 async fn an_agent_cannot_pretend_to_be_a_master() {
-    let ours = Authority::new("ours");
-    let client = identity(&ours.certify("agent-1", "127.0.0.1", 4000));
-    let impostor = identity(&ours.certify("agent-2", "127.0.0.1", 4000));
+    let ca = Authority::new("ours");
+    let client = identity(&ca.certify("agent-1", "127.0.0.1", 4000));
+    let impostor = identity(&ca.certify("agent-2", "127.0.0.1", 4000));
     let impostor = Acceptor::new(&impostor).expect("the identity should have a certificate");
-    meet_as(ServerKind::Agent, &impostor, &client)
+    handshake_as(ServerKind::Agent, &impostor, &client)
         .await
         .expect("the server should be accepted as an agent");
-    let said = meet_as(ServerKind::Master, &impostor, &client)
+    let error = handshake_as(ServerKind::Master, &impostor, &client)
         .await
         .expect_err("an agent should not be accepted as a master");
-    assert!(said.contains(MASTER_NAME), "{said}");
+    assert!(error.contains(MASTER_NAME), "{error}");
 
     // A master's certificate is valid at any address.
-    let master = identity(&ours.certify("master", MASTER_NAME, 4000));
+    let master = identity(&ca.certify("master", MASTER_NAME, 4000));
     let master = Acceptor::new(&master).expect("the identity should have a certificate");
-    meet_as(ServerKind::Master, &master, &client)
+    handshake_as(ServerKind::Master, &master, &client)
         .await
         .expect("the server should be accepted as a master");
-    let mut flags = ours.certify("agent-1", "127.0.0.1", 4000);
+    let mut flags = ca.certify("agent-1", "127.0.0.1", 4000);
     flags.tls_master_name = Some("masters.example.org".into());
-    meet_as(ServerKind::Master, &master, &identity(&flags))
+    handshake_as(ServerKind::Master, &master, &identity(&flags))
         .await
         .expect_err("a master with another name should be refused");
 }
 
 #[tokio::test]
 async fn server_recognizes_master_by_dns_name_only() {
-    let ours = Authority::new("ours");
-    let server = identity(&ours.certify("server", MASTER_NAME, 4000));
+    let ca = Authority::new("ours");
+    let server = identity(&ca.certify("server", MASTER_NAME, 4000));
     let server = Acceptor::new(&server).expect("the identity should have a certificate");
     for (principal, host, is_master) in [("m", MASTER_NAME, true), ("master", "m1.test", false)] {
-        let client = identity(&ours.certify(principal, host, 4000));
-        let certified = meet_as(ServerKind::Master, &server, &client).await.expect("connects");
+        let client = identity(&ca.certify(principal, host, 4000));
+        let certified = handshake_as(ServerKind::Master, &server, &client).await.expect("connects");
         assert_eq!(certified.master.is_some(), is_master, "{principal}");
     }
 }
 
 #[tokio::test]
 async fn mutual_authentication_succeeds_or_reports_reason() {
-    let (ours, others) = (Authority::new("ours"), Authority::new("others"));
-    let server = identity(&ours.certify("master", "127.0.0.1", 4000));
+    let (ca, other_ca) = (Authority::new("ours"), Authority::new("others"));
+    let server = identity(&ca.certify("master", "127.0.0.1", 4000));
     assert_eq!(server.principal(true), Some(Principal("master".into())));
     let server = Acceptor::new(&server).expect("the identity should have a certificate");
-    let agent = identity(&ours.certify("agent", "127.0.0.1", 4000));
-    assert_eq!(meet(&server, &agent).await, Ok(Some(Principal("agent".into()))));
-    assert_eq!(meet(&server, &identity(&ours.nobody())).await, Ok(None));
+    let agent = identity(&ca.certify("agent", "127.0.0.1", 4000));
+    assert_eq!(handshake(&server, &agent).await, Ok(Some(Principal("agent".into()))));
+    assert_eq!(handshake(&server, &identity(&ca.anonymous())).await, Ok(None));
 
-    let stranger = identity(&others.nobody());
-    let said = meet(&server, &stranger).await.expect_err("another authority");
-    assert!(said.contains("UnknownIssuer"), "{said}");
-    let named = Acceptor::new(&identity(&ours.certify("far", "m9.test", 4000))).expect("a server");
-    let said = meet(&named, &agent).await.expect_err("another name");
-    assert!(said.contains("not valid for name") && said.contains("m9.test"), "{said}");
-    let old = Acceptor::new(&identity(&ours.certify("old", "127.0.0.1", 2001))).expect("a server");
-    let said = meet(&old, &agent).await.expect_err("too old");
-    assert!(said.contains("expired"), "{said}");
+    let untrusting_client = identity(&other_ca.anonymous());
+    let error = handshake(&server, &untrusting_client).await.expect_err("another authority");
+    assert!(error.contains("UnknownIssuer"), "{error}");
+    let wrong_name =
+        Acceptor::new(&identity(&ca.certify("far", "m9.test", 4000))).expect("a server");
+    let error = handshake(&wrong_name, &agent).await.expect_err("another name");
+    assert!(error.contains("not valid for name") && error.contains("m9.test"), "{error}");
+    let old = Acceptor::new(&identity(&ca.certify("old", "127.0.0.1", 2001))).expect("a server");
+    let error = handshake(&old, &agent).await.expect_err("too old");
+    assert!(error.contains("expired"), "{error}");
     // The server rejects the client certificate. In TLS 1.3 the client learns this after the handshake.
-    let mut forged = others.certify("agent", "127.0.0.1", 4000);
-    forged.tls_ca = Some(ours.path("ca.pem"));
-    meet(&server, &identity(&forged))
+    let mut forged = other_ca.certify("agent", "127.0.0.1", 4000);
+    forged.tls_ca = Some(ca.path("ca.pem"));
+    handshake(&server, &identity(&forged))
         .await
         .expect_err("a certificate from another CA should be refused");
 }
 
 #[tokio::test]
 async fn clients_and_servers_reject_certificates_that_form_too_many_paths() {
-    let ours = Authority::new("ours");
-    let honest = identity(&ours.certify("honest", "127.0.0.1", 4000));
-    let flags = ours.certify("attacker", "127.0.0.1", 4000);
+    let ca = Authority::new("ours");
+    let honest = identity(&ca.certify("honest", "127.0.0.1", 4000));
+    let flags = ca.certify("attacker", "127.0.0.1", 4000);
     let read = |path: PathBuf| std::fs::read_to_string(path).expect("readable");
-    let mut chain = read(ours.path("attacker"));
+    let mut chain = read(ca.path("attacker"));
     chain.extend((0..8).map(|_| read(Authority::new("ours").path("ca.pem"))));
-    std::fs::write(ours.path("attacker"), chain).expect("written");
+    std::fs::write(ca.path("attacker"), chain).expect("written");
     let attacker = identity(&flags);
 
     let server = Acceptor::new(&honest).expect("a server");
-    meet(&server, &attacker).await.expect_err("the server should reject the chain");
+    handshake(&server, &attacker).await.expect_err("the server should reject the chain");
 
     let server = Acceptor::new(&attacker).expect("a server");
-    let said = meet(&server, &honest).await.expect_err("the client should reject the chain");
-    assert!(said.contains("too many paths"), "{said}");
+    let error = handshake(&server, &honest).await.expect_err("the client should reject the chain");
+    assert!(error.contains("too many paths"), "{error}");
 
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
     let address = listener.local_addr().expect("known");
@@ -216,13 +217,13 @@ async fn clients_and_servers_reject_certificates_that_form_too_many_paths() {
 async fn reloads_valid_certificates_and_ignores_invalid_ones() {
     let authority = Authority::new("ours");
     let server = Acceptor::new(&identity(&authority.certify("master", "old.test", 4000)));
-    let (server, client) = (server.expect("a server"), identity(&authority.nobody()));
-    let refused = |said: Result<_, String>| said.expect_err("another name");
-    assert!(refused(meet(&server, &client).await).contains("old.test"));
+    let (server, client) = (server.expect("a server"), identity(&authority.anonymous()));
+    let refused = |result: Result<_, String>| result.expect_err("another name");
+    assert!(refused(handshake(&server, &client).await).contains("old.test"));
     authority.certify("master", "127.0.0.1", 4000);
-    assert_eq!(meet(&server, &client).await, Ok(None));
+    assert_eq!(handshake(&server, &client).await, Ok(None));
     std::fs::write(authority.path("master"), "no certificate").expect("written");
-    assert_eq!(meet(&server, &client).await, Ok(None));
+    assert_eq!(handshake(&server, &client).await, Ok(None));
 }
 
 #[tokio::test]
@@ -240,12 +241,12 @@ async fn plaintext_client_gets_http_error() {
         .await
         .map(drop)
         .expect_err("not encrypted");
-    let mut answer = vec![0; 4096];
-    let length = client.read(&mut answer).await.expect("an answer");
-    let answer = String::from_utf8_lossy(&answer[..length]).into_owned();
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a body");
-    assert!(head.starts_with("HTTP/1.1 400") && body.contains("https://"), "{answer}");
-    assert!(head.ends_with(&format!("Content-Length: {}", body.len())), "{answer}");
+    let mut response = vec![0; 4096];
+    let length = client.read(&mut response).await.expect("an answer");
+    let response = String::from_utf8_lossy(&response[..length]).into_owned();
+    let (head, body) = response.split_once("\r\n\r\n").expect("a body");
+    assert!(head.starts_with("HTTP/1.1 400") && body.contains("https://"), "{response}");
+    assert!(head.ends_with(&format!("Content-Length: {}", body.len())), "{response}");
 }
 
 #[test]

@@ -82,44 +82,44 @@ fn issuers() -> Issuers {
 #[test]
 fn accepts_only_valid_tokens_signed_by_known_key() {
     let Issuers { keys, rsa, ec, _directory } = issuers();
-    let shown = |token: &str| {
+    let verify = |token: &str| {
         let header = HeaderValue::from_str(&format!("Bearer {token}")).expect("a header");
         keys.principal(&header).map(|principal| principal.to_string())
     };
     let claims = json!({ "sub": "ops", "exp": in_an_hour() });
     let ops = Some("ops".to_owned());
-    assert_eq!(shown(&hs256(&claims)), ops);
+    assert_eq!(verify(&hs256(&claims)), ops);
     let text = unsigned("RS256", &claims);
     let signature =
         openssl(&["dgst", "-sha256", "-sign", &rsa.display().to_string()], text.as_bytes());
-    assert_eq!(shown(&format!("{text}.{}", BASE64.encode(signature))), ops);
-    assert_eq!(shown(&encode(&Header::new(Algorithm::ES256), &claims, &ec).expect("signed")), ops);
+    assert_eq!(verify(&format!("{text}.{}", BASE64.encode(signature))), ops);
+    assert_eq!(verify(&encode(&Header::new(Algorithm::ES256), &claims, &ec).expect("signed")), ops);
 
     let for_us = json!({ "sub": "ops", "exp": in_an_hour(), "aud": "mezzo" });
-    assert_eq!(shown(&hs256(&for_us)), ops);
-    for (what, claims) in [
+    assert_eq!(verify(&hs256(&for_us)), ops);
+    for (case, claims) in [
         ("an expired token", json!({ "sub": "ops", "exp": 1_000_000_000 })),
         ("a token without expiry", json!({ "sub": "ops" })),
         ("an empty subject", json!({ "sub": "", "exp": in_an_hour() })),
         ("another audience", json!({ "sub": "ops", "exp": in_an_hour(), "aud": "shop" })),
     ] {
-        assert_eq!(shown(&hs256(&claims)), None, "{what}");
+        assert_eq!(verify(&hs256(&claims)), None, "{case}");
     }
     let header = json!({ "alg": "HS256", "crit": ["device"], "device": "phone" }).to_string();
     let with_extension = format!("{}.{}", BASE64.encode(header), BASE64.encode(claims.to_string()));
     assert_eq!(
-        shown(&sign(&with_extension)),
+        verify(&sign(&with_extension)),
         None,
         "a token with an unknown critical extension should be rejected"
     );
     let good = hs256(&claims);
     let (signed, _) = good.rsplit_once('.').expect("three parts");
-    assert_eq!(shown(signed), None);
-    assert_eq!(shown(&format!("{signed}.{}", BASE64.encode([0; 32]))), None);
-    assert_eq!(shown(&format!("{}.", unsigned("none", &claims))), None);
+    assert_eq!(verify(signed), None);
+    assert_eq!(verify(&format!("{signed}.{}", BASE64.encode([0; 32]))), None);
+    assert_eq!(verify(&format!("{}.", unsigned("none", &claims))), None);
     // Algorithm confusion: the public RSA key is used as an HMAC secret.
     let public = openssl(&["rsa", "-in", &rsa.display().to_string(), "-pubout"], b"");
     let forged =
         encode(&Header::new(Algorithm::HS256), &claims, &EncodingKey::from_secret(&public));
-    assert_eq!(shown(&forged.expect("signed")), None);
+    assert_eq!(verify(&forged.expect("signed")), None);
 }

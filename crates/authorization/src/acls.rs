@@ -19,7 +19,7 @@ pub struct Acls {
     administrators: Names,
     lists: BTreeMap<Action, Vec<Rule>>,
     /// The original JSON.
-    given: Value,
+    json: Value,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl Default for Acls {
             permissive: true,
             administrators: Names::Some(Vec::new()),
             lists: BTreeMap::new(),
-            given: Value::Object(Map::new()),
+            json: Value::Object(Map::new()),
         }
     }
 }
@@ -72,7 +72,7 @@ impl FromStr for Acls {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         serde_json::from_str::<UniqueKeys>(text).map_err(AclsError::Json)?;
         let fields: Map<String, Value> = serde_json::from_str(text).map_err(AclsError::Json)?;
-        let mut acls = Acls { given: Value::Object(fields.clone()), ..Acls::default() };
+        let mut acls = Acls { json: Value::Object(fields.clone()), ..Acls::default() };
         for (name, value) in fields {
             if name == "permissive" {
                 acls.permissive = value.as_bool().ok_or(AclsError::Permissive(value))?;
@@ -92,20 +92,20 @@ impl FromStr for Acls {
 
 impl fmt::Display for Acls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.given.fmt(f)
+        self.json.fmt(f)
     }
 }
 
 fn rules(action: Action, list: Value) -> Result<Vec<Rule>, AclsError> {
     let rules = Vec::<BTreeMap<String, Names>>::deserialize(list);
     let rules = rules.map_err(|reason| AclsError::Rules { action, reason })?;
-    let rule = |(at, mut sides): (usize, BTreeMap<String, Names>)| {
-        let (principals, objects) = (sides.remove("principals"), sides.remove(action.objects()));
+    let rule = |(index, mut fields): (usize, BTreeMap<String, Names>)| {
+        let (principals, objects) = (fields.remove("principals"), fields.remove(action.objects()));
         match (principals, objects) {
-            (Some(principals), Some(objects)) if sides.is_empty() => {
+            (Some(principals), Some(objects)) if fields.is_empty() => {
                 Ok(Rule { principals, objects })
             }
-            _ => Err(AclsError::Fields { action, number: at + 1 }),
+            _ => Err(AclsError::Fields { action, number: index + 1 }),
         }
     };
     rules.into_iter().enumerate().map(rule).collect()
@@ -181,8 +181,8 @@ impl fmt::Display for AccessDenied {
 impl Acls {
     /// Returns ACLs that deny everything.
     pub fn closed() -> Self {
-        let given = serde_json::json!({ "permissive": false });
-        Acls { permissive: false, given, ..Acls::default() }
+        let json = serde_json::json!({ "permissive": false });
+        Acls { permissive: false, json, ..Acls::default() }
     }
 
     /// Like [`allow`](Self::allow), but explains a denial.
@@ -226,8 +226,8 @@ impl Acls {
             |rule: &&Rule| rule.principals.matches(principal) && rule.objects.matches(object);
         let found = self.rules(action).iter().enumerate().find(|(_, rule)| is_match(rule));
         match found {
-            Some((at, rule)) => {
-                AclDecision { is_allowed: rule.allows(), action, reason: Reason::Rule(at + 1) }
+            Some((index, rule)) => {
+                AclDecision { is_allowed: rule.allows(), action, reason: Reason::Rule(index + 1) }
             }
             None => AclDecision { is_allowed: self.permissive, action, reason: Reason::Default },
         }
@@ -250,10 +250,10 @@ impl Acls {
             .find(|(_, rule)| rule.objects.matches(None) || !rule.allows())
             .filter(|(_, rule)| !rule.allows());
         match denial {
-            Some((at, _)) if !self.is_administrator(principal) => Err(AccessDenied {
+            Some((index, _)) if !self.is_administrator(principal) => Err(AccessDenied {
                 principal: principal.map(str::to_owned),
                 object: None,
-                verdict: AclDecision { is_allowed: false, action, reason: Reason::Rule(at + 1) },
+                verdict: AclDecision { is_allowed: false, action, reason: Reason::Rule(index + 1) },
             }),
             _ => self.check(principal, action, None),
         }
@@ -418,7 +418,7 @@ mod tests {
 
     #[test]
     fn rejects_malformed_acls_with_reason() {
-        for (text, said) in [
+        for (text, expected) in [
             ("[]", "expected a map"),
             (r#"{"run_tasks": [], "run_tasks": []}"#, "duplicate key 'run_tasks'"),
             (r#"{"permissive": "no"}"#, "true or false"),
@@ -436,7 +436,7 @@ mod tests {
             ),
         ] {
             let error = text.parse::<Acls>().expect_err(text).to_string();
-            assert!(error.contains(said), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
     }
 

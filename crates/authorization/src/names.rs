@@ -31,8 +31,8 @@ enum Kind {
 }
 
 impl<'de> Deserialize<'de> for Names {
-    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let Entity { r#type, values } = Entity::deserialize(from)?;
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let Entity { r#type, values } = Entity::deserialize(deserializer)?;
         Ok(match r#type {
             Kind::Any => Names::Any,
             Kind::None => Names::None,
@@ -47,7 +47,7 @@ impl Names {
         match self {
             Names::Any | Names::None => true,
             Names::Some(names) => {
-                name.is_some_and(|name| names.iter().any(|one| is_covered(one, name)))
+                name.is_some_and(|name| names.iter().any(|pattern| is_covered(pattern, name)))
             }
         }
     }
@@ -69,7 +69,7 @@ impl Names {
 /// Matches a name against a pattern. `a/%` matches every role below `a`, but not `a`. Only roles use this suffix.
 fn is_covered(pattern: &str, name: &str) -> bool {
     match pattern.strip_suffix('%') {
-        Some(above) if above.ends_with('/') => name.starts_with(above),
+        Some(prefix) if prefix.ends_with('/') => name.starts_with(prefix),
         _ => pattern == name,
     }
 }

@@ -12,12 +12,12 @@ use nix::sys::signal::{Signal, raise};
 
 use crate::points::POINTS;
 
-const ACTIONS: &str = "MEZZO_FAULT_POINTS";
-const ONCE: &str = "MEZZO_FAULT_POINTS_ONCE";
-const SEEN: &str = "MEZZO_FAULT_POINTS_SEEN";
+const ACTIONS_VAR: &str = "MEZZO_FAULT_POINTS";
+const ONCE_VAR: &str = "MEZZO_FAULT_POINTS_ONCE";
+const SEEN_VAR: &str = "MEZZO_FAULT_POINTS_SEEN";
 
 static ARMED: AtomicBool = AtomicBool::new(false);
-static PLAN: OnceLock<FaultConfig> = OnceLock::new();
+static CONFIG: OnceLock<FaultConfig> = OnceLock::new();
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Action {
@@ -29,19 +29,19 @@ enum Action {
 struct Trigger {
     action: Action,
     /// The action runs the n-th time that the fault point is reached, counted from 1. `None` means every time.
-    at: Option<u32>,
+    nth_hit: Option<u32>,
 }
 
 #[derive(Debug)]
 struct FaultConfig {
     /// The triggers of each point, indexed like [`POINTS`].
     triggers: Vec<Vec<Trigger>>,
-    passed: Vec<AtomicU32>,
-    once: Option<PathBuf>,
+    hits: Vec<AtomicU32>,
+    once_file: Option<PathBuf>,
     /// File to which the name of each fault point is appended when the point is first reached. The file is reopened for
     /// each write: a forked child closes all inherited descriptors, so a descriptor that was kept open would be invalid
     /// there.
-    seen: Option<PathBuf>,
+    seen_file: Option<PathBuf>,
 }
 
 /// Reads the environment variables. Call this once at startup.
@@ -49,21 +49,21 @@ struct FaultConfig {
 /// # Errors
 /// A variable is invalid.
 pub fn arm() -> Result<(), String> {
-    let text = std::env::var(ACTIONS).unwrap_or_default();
-    let seen = std::env::var_os(SEEN).map(PathBuf::from);
-    if text.is_empty() && seen.is_none() {
+    let text = std::env::var(ACTIONS_VAR).unwrap_or_default();
+    let seen_file = std::env::var_os(SEEN_VAR).map(PathBuf::from);
+    if text.is_empty() && seen_file.is_none() {
         return Ok(());
     }
-    if let Some(path) = &seen {
-        append(path, "").map_err(|error| format!("could not open {SEEN}={path:?}: {error}"))?;
+    if let Some(path) = &seen_file {
+        append(path, "").map_err(|error| format!("could not open {SEEN_VAR}={path:?}: {error}"))?;
     }
-    let plan = FaultConfig {
-        triggers: parse(&text).map_err(|problem| format!("{ACTIONS}={text:?}: {problem}"))?,
-        passed: POINTS.iter().map(|_| AtomicU32::new(0)).collect(),
-        once: std::env::var_os(ONCE).map(PathBuf::from),
-        seen,
+    let config = FaultConfig {
+        triggers: parse(&text).map_err(|problem| format!("{ACTIONS_VAR}={text:?}: {problem}"))?,
+        hits: POINTS.iter().map(|_| AtomicU32::new(0)).collect(),
+        once_file: std::env::var_os(ONCE_VAR).map(PathBuf::from),
+        seen_file,
     };
-    if PLAN.set(plan).is_ok() {
+    if CONFIG.set(config).is_ok() {
         ARMED.store(true, Ordering::Release);
     }
     Ok(())
@@ -72,37 +72,41 @@ pub fn arm() -> Result<(), String> {
 /// Returns the environment variables that configure fault points. Pass them to a child daemon that starts with an empty
 /// environment.
 pub fn variables() -> impl Iterator<Item = (&'static str, OsString)> {
-    [ACTIONS, ONCE, SEEN].into_iter().filter_map(|name| Some((name, std::env::var_os(name)?)))
+    [ACTIONS_VAR, ONCE_VAR, SEEN_VAR]
+        .into_iter()
+        .filter_map(|name| Some((name, std::env::var_os(name)?)))
 }
 
 /// Runs the actions of a point. Called by `hit!`.
 #[inline]
 pub fn reached(point: usize) {
     if ARMED.load(Ordering::Relaxed) {
-        act(point);
+        run_triggers(point);
     }
 }
 
 #[cold]
-fn act(point: usize) {
-    let Some(plan) = PLAN.get() else { return };
-    let (Some(passed), Some(triggers)) = (plan.passed.get(point), plan.triggers.get(point)) else {
+fn run_triggers(point: usize) {
+    let Some(config) = CONFIG.get() else { return };
+    let (Some(hits), Some(triggers)) = (config.hits.get(point), config.triggers.get(point)) else {
         return;
     };
-    let time = passed.fetch_add(1, Ordering::Relaxed) + 1;
-    if time == 1
-        && let (Some(seen), Some(point)) = (&plan.seen, POINTS.get(point))
+    let hit = hits.fetch_add(1, Ordering::Relaxed) + 1;
+    if hit == 1
+        && let (Some(seen_file), Some(point)) = (&config.seen_file, POINTS.get(point))
     {
         // Ignore a write error. The test that reads this file will miss the point's name and fail.
-        let _ = append(seen, &format!("{}\n", point.name));
+        let _ = append(seen_file, &format!("{}\n", point.name));
     }
-    for trigger in triggers.iter().filter(|trigger| trigger.at.is_none_or(|at| at == time)) {
+    for trigger in
+        triggers.iter().filter(|trigger| trigger.nth_hit.is_none_or(|nth_hit| nth_hit == hit))
+    {
         match trigger.action {
-            Action::Sleep(time) => std::thread::sleep(time),
+            Action::Sleep(duration) => std::thread::sleep(duration),
             Action::Kill => {
-                let chosen =
-                    plan.once.as_ref().is_none_or(|once| std::fs::remove_file(once).is_ok());
-                if chosen {
+                let should_kill =
+                    config.once_file.as_ref().is_none_or(|once| std::fs::remove_file(once).is_ok());
+                if should_kill {
                     // SIGKILL cannot be blocked and ends the whole process.
                     let _ = raise(Signal::SIGKILL);
                 }
@@ -125,10 +129,13 @@ fn parse(text: &str) -> Result<Vec<Vec<Trigger>>, String> {
         let found = POINTS.iter().position(|point| point.name == name);
         let found = found.and_then(|found| triggers.get_mut(found));
         let triggers = found.ok_or_else(|| format!("unknown fault point '{name}'"))?;
-        let (action, at) = match trigger.split_once('@') {
-            Some((action, at)) => {
-                let at = at.parse().ok().filter(|at| *at > 0);
-                (action, Some(at.ok_or_else(|| format!("'{part}': the count must be at least 1"))?))
+        let (action, nth_hit) = match trigger.split_once('@') {
+            Some((action, count)) => {
+                let count = count.parse().ok().filter(|at| *at > 0);
+                (
+                    action,
+                    Some(count.ok_or_else(|| format!("'{part}': the count must be at least 1"))?),
+                )
             }
             None => (trigger, None),
         };
@@ -142,7 +149,7 @@ fn parse(text: &str) -> Result<Vec<Vec<Trigger>>, String> {
                 ));
             }
         };
-        triggers.push(Trigger { action, at });
+        triggers.push(Trigger { action, nth_hit });
     }
     Ok(triggers)
 }
@@ -158,11 +165,11 @@ mod tests {
             parse(&format!("{first}=kill@3; {second}=sleep(50);{first}=sleep(1)@1")).unwrap();
         let sleep = |ms| Action::Sleep(Duration::from_millis(ms));
         let expected = [
-            Trigger { action: Action::Kill, at: Some(3) },
-            Trigger { action: sleep(1), at: Some(1) },
+            Trigger { action: Action::Kill, nth_hit: Some(3) },
+            Trigger { action: sleep(1), nth_hit: Some(1) },
         ];
         assert_eq!(triggers[0], expected);
-        assert_eq!(triggers[1], [Trigger { action: sleep(50), at: None }]);
+        assert_eq!(triggers[1], [Trigger { action: sleep(50), nth_hit: None }]);
         assert!(triggers[2..].iter().all(Vec::is_empty));
         for wrong in ["x", "x=kill", "=kill"] {
             assert!(parse(wrong).is_err(), "{wrong}");

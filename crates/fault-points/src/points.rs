@@ -134,26 +134,26 @@ pub const POINTS: &[Point] = &[
 /// # Panics
 /// The name is unknown.
 pub const fn index(name: &str) -> usize {
-    let mut at = 0;
-    while at < POINTS.len() {
-        if same(POINTS[at].name.as_bytes(), name.as_bytes()) {
-            return at;
+    let mut position = 0;
+    while position < POINTS.len() {
+        if bytes_equal(POINTS[position].name.as_bytes(), name.as_bytes()) {
+            return position;
         }
-        at += 1;
+        position += 1;
     }
     panic!("there is no such fault point: add it to the table in crates/fault-points")
 }
 
-const fn same(left: &[u8], right: &[u8]) -> bool {
+const fn bytes_equal(left: &[u8], right: &[u8]) -> bool {
     if left.len() != right.len() {
         return false;
     }
-    let mut at = 0;
-    while at < left.len() {
-        if left[at] != right[at] {
+    let mut position = 0;
+    while position < left.len() {
+        if left[position] != right[position] {
             return false;
         }
-        at += 1;
+        position += 1;
     }
     true
 }
@@ -168,8 +168,8 @@ mod tests {
     fn names_are_unique_and_indexed() {
         let names: BTreeSet<&str> = POINTS.iter().map(|point| point.name).collect();
         assert_eq!(names.len(), POINTS.len());
-        for (at, point) in POINTS.iter().enumerate() {
-            assert_eq!(index(point.name), at);
+        for (position, point) in POINTS.iter().enumerate() {
+            assert_eq!(index(point.name), position);
             let part = point.name.split('.').next().unwrap();
             assert!(["master", "agent", "launcher", "raft", "store"].contains(&part), "{part}");
             assert!(!point.when.is_empty());

@@ -86,14 +86,14 @@ pub async fn read_body(
         return Err(BodyError::TooLong { limit });
     }
     let mut partial = PartialBody::new(limits.body, budget.clone());
-    let given_up = |why, received| match why {
+    let abort_error = |reason, received| match reason {
         AbortReason::Slow => BodyError::TooSlow { received, time: limits.body },
         AbortReason::Displaced => BodyError::Displaced { received },
     };
     let mut first: Option<Bytes> = None;
-    let mut whole = BytesMut::new();
+    let mut buffer = BytesMut::new();
     loop {
-        let received = first.as_ref().map_or(whole.len(), Bytes::len);
+        let received = first.as_ref().map_or(buffer.len(), Bytes::len);
         let frame = match body.is_end_stream() {
             // The whole body has arrived, so apply no timeout. This read may still wait, because the connection limits
             // how many responses are prepared at once; see `response_slots`.
@@ -102,8 +102,8 @@ pub async fn read_body(
             false => tokio::select! {
                 biased;
                 frame = body.frame() => frame,
-                why = poll_fn(|context| partial.poll_given_up(context)) => {
-                    return Err(given_up(why, received));
+                reason = poll_fn(|context| partial.poll_aborted(context)) => {
+                    return Err(abort_error(reason, received));
                 }
             },
         };
@@ -111,7 +111,7 @@ pub async fn read_body(
             Some(Ok(frame)) => frame.data_ref().map_or(0, Bytes::len),
             _ => 0,
         };
-        partial.received(length).map_err(|why| given_up(why, received))?;
+        partial.received(length).map_err(|reason| abort_error(reason, received))?;
         let Some(frame) = frame else { break };
         let Ok(data) = frame.map_err(BodyError::Broken)?.into_data() else { continue };
         if data.is_empty() {
@@ -124,14 +124,14 @@ pub async fn read_body(
         partial.grow(length).await?;
         // Most bodies arrive as a single chunk, which need not be copied.
         match first.take() {
-            None if whole.is_empty() => first = Some(data),
+            None if buffer.is_empty() => first = Some(data),
             before => {
-                whole.extend_from_slice(&before.unwrap_or_default());
-                whole.extend_from_slice(&data);
+                buffer.extend_from_slice(&before.unwrap_or_default());
+                buffer.extend_from_slice(&data);
             }
         }
     }
-    let bytes = first.unwrap_or_else(|| whole.freeze());
+    let bytes = first.unwrap_or_else(|| buffer.freeze());
     Ok(BufferedBody { bytes, charge: Arc::new(partial.into_charge()) })
 }
 
@@ -146,13 +146,13 @@ mod tests {
 
     async fn read(body: Body, limit: usize) -> Result<Bytes, BodyError> {
         let budget = Budget::new(256 * 1024);
-        let read = read_body(&HeaderMap::new(), body, limit, &LIMITS, &budget).await;
-        read.map(|received| received.bytes)
+        let result = read_body(&HeaderMap::new(), body, limit, &LIMITS, &budget).await;
+        result.map(|received| received.bytes)
     }
 
-    fn pieces(count: usize) -> Body {
-        let piece = || Ok::<_, std::io::Error>(Frame::data(Bytes::from(vec![b'x'; 1000])));
-        let frames = (0..count).map(move |_| piece());
+    fn chunked_body(count: usize) -> Body {
+        let chunk = || Ok::<_, std::io::Error>(Frame::data(Bytes::from(vec![b'x'; 1000])));
+        let frames = (0..count).map(move |_| chunk());
         Body::new(http_body_util::StreamBody::new(tokio_stream_of(frames)))
     }
 
@@ -166,11 +166,11 @@ mod tests {
     async fn bodies_are_read_up_to_the_limit() {
         assert_eq!(read(Body::empty(), 0).await.unwrap(), "");
         assert_eq!(read(Body::from("hello"), 5).await.unwrap(), "hello");
-        assert_eq!(read(pieces(3), 3000).await.unwrap().len(), 3000);
-        let error = read(pieces(3), 2999).await.unwrap_err();
+        assert_eq!(read(chunked_body(3), 3000).await.unwrap().len(), 3000);
+        let error = read(chunked_body(3), 2999).await.unwrap_err();
         assert_eq!(error.status(), StatusCode::PAYLOAD_TOO_LARGE);
         assert!(error.to_string().contains("2999 bytes"), "{error}");
-        let error = read(pieces(1000), 2_000_000).await.unwrap_err();
+        let error = read(chunked_body(1000), 2_000_000).await.unwrap_err();
         assert_eq!(error.status(), StatusCode::SERVICE_UNAVAILABLE, "{error}");
     }
 
@@ -178,8 +178,8 @@ mod tests {
     async fn rejects_excessive_content_length_without_reading() {
         let headers = HeaderMap::from_iter([(header::CONTENT_LENGTH, "101".parse().unwrap())]);
         let body = Body::from("never looked at");
-        let read = read_body(&headers, body, 100, &LIMITS, &Budget::new(0)).await;
-        assert!(matches!(read, Err(BodyError::TooLong { limit: 100 })), "{read:?}");
+        let result = read_body(&headers, body, 100, &LIMITS, &Budget::new(0)).await;
+        assert!(matches!(result, Err(BodyError::TooLong { limit: 100 })), "{result:?}");
     }
 
     #[tokio::test]

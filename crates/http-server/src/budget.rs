@@ -21,15 +21,15 @@ const PAGE: usize = 4096;
 
 /// Maximum time to wait for memory, and the interval between attempts. During the wait, other bodies may finish, or
 /// stall for long enough to be aborted.
-const WAIT: Duration = Duration::from_secs(1);
-const LOOK: Duration = Duration::from_millis(25);
+const MAX_WAIT: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_millis(25);
 
 /// A memory budget for all large requests, shared by its clones.
 #[derive(Debug, Clone)]
 pub struct Budget {
     pages: Arc<Semaphore>,
     bytes: usize,
-    lent: Loans,
+    loans: Loans,
 }
 
 /// A reservation of memory in a [`Budget`]. Dropping the charge returns the memory to the budget.
@@ -57,7 +57,7 @@ impl From<BudgetExhausted> for Status {
 
 impl Budget {
     pub fn new(bytes: usize) -> Budget {
-        Budget { pages: Arc::new(Semaphore::new(bytes / PAGE)), bytes, lent: Loans::default() }
+        Budget { pages: Arc::new(Semaphore::new(bytes / PAGE)), bytes, loans: Loans::default() }
     }
 
     /// Reserves `bytes` without waiting. Aborts stalled bodies if that frees enough memory.
@@ -68,19 +68,19 @@ impl Budget {
         if bytes <= FREE_BYTES {
             return Ok(Charge { bytes, pages: None });
         }
-        let busy = BudgetExhausted { limit: self.bytes };
-        let pages = u32::try_from(bytes.div_ceil(PAGE)).map_err(|_| busy)?;
+        let exhausted = BudgetExhausted { limit: self.bytes };
+        let pages = u32::try_from(bytes.div_ceil(PAGE)).map_err(|_| exhausted)?;
         let take = || Arc::clone(&self.pages).try_acquire_many_owned(pages);
         let missing = || (pages as usize).saturating_sub(self.pages.available_permits()) * PAGE;
         let taken =
-            take().or_else(|full| if self.lent.take(missing()) { take() } else { Err(full) });
-        Ok(Charge { bytes, pages: Some(taken.map_err(|_| busy)?) })
+            take().or_else(|full| if self.loans.reclaim(missing()) { take() } else { Err(full) });
+        Ok(Charge { bytes, pages: Some(taken.map_err(|_| exhausted)?) })
     }
 
     /// Lets other requests reclaim the memory of a body that has been waiting for data since `since`. Wakes
     /// `reader` if a request takes the memory.
     pub(crate) fn lend(&self, charge: Charge, since: Instant, reader: &Waker) -> Loan {
-        self.lent.lend(charge, since, reader)
+        self.loans.lend(charge, since, reader)
     }
 }
 
@@ -107,11 +107,11 @@ impl Charge {
         if bytes > self.bytes {
             // Double the charge, so that a body with many small chunks is charged only a few times.
             let larger = bytes.max(2 * self.bytes);
-            let end = Instant::now() + WAIT;
+            let deadline = Instant::now() + MAX_WAIT;
             *self = loop {
-                let may_wait = larger <= budget.bytes && Instant::now() < end;
+                let may_wait = larger <= budget.bytes && Instant::now() < deadline;
                 match budget.charge(larger) {
-                    Err(_) if may_wait => sleep(LOOK).await,
+                    Err(_) if may_wait => sleep(RETRY_INTERVAL).await,
                     charge => break charge?,
                 }
             };

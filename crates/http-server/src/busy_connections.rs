@@ -30,7 +30,7 @@ const BURST: Duration = Duration::from_millis(25);
 
 static BURSTS: LazyLock<Bursts> = LazyLock::new(Bursts::new);
 
-static PLACES: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
+static PERMITS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
     let threads = available_parallelism().map_or(1, usize::from);
     Arc::new(Semaphore::new((threads / 2).max(1)))
 });
@@ -88,33 +88,33 @@ pub(crate) async fn share_threads<F: Future + Unpin>(
     mut serving: F,
     priority: Priority,
 ) -> F::Output {
-    let mut places = PollSemaphore::new(Arc::clone(&PLACES));
-    let (mut needs_place, mut held) = (false, None);
+    let mut permits = PollSemaphore::new(Arc::clone(&PERMITS));
+    let (mut needs_permit, mut held_permit) = (false, None);
     let output = poll_fn(|context| {
-        drop(held.take());
+        drop(held_permit.take());
         // Use `|=`, so that a connection that has queued for a permit keeps asking even after the burst has ended.
         // Otherwise the semaphore would assign the connection a permit that is never used or returned, and other
         // connections would wait for that permit.
-        needs_place |= !priority.is_raised() && BURSTS.is_full(Instant::now());
-        let place = if needs_place { ready!(places.poll_acquire(context)) } else { None };
+        needs_permit |= !priority.is_raised() && BURSTS.is_full(Instant::now());
+        let permit = if needs_permit { ready!(permits.poll_acquire(context)) } else { None };
         let began = Instant::now();
         let polled = Pin::new(&mut serving).poll(context);
         let ended = Instant::now();
         let was_long = ended - began >= LONG_TURN;
-        needs_place = was_long && !priority.is_raised();
-        if needs_place && place.is_none() {
+        needs_permit = was_long && !priority.is_raised();
+        if needs_permit && permit.is_none() {
             BURSTS.record(ended, ended - began);
         }
-        if was_long && place.is_some() {
+        if was_long && permit.is_some() {
             // Yield to the runtime, but keep the permit until this connection's next poll. All other ready tasks thus
             // get to run before the permit passes to another busy connection.
-            held = place;
+            held_permit = permit;
             context.waker().wake_by_ref();
         }
         polled
     })
     .await;
-    if held.is_some() {
+    if held_permit.is_some() {
         // The last poll was long too, so the other ready tasks must also run before this permit is returned.
         tokio::task::yield_now().await;
     }
@@ -159,8 +159,8 @@ mod tests {
             });
             other.await.expect("ends")
         });
-        let places = available_parallelism().map_or(1, usize::from);
-        assert!(turns <= TURNS * (places + 1), "{turns} turns of busy connections");
+        let threads = available_parallelism().map_or(1, usize::from);
+        assert!(turns <= TURNS * (threads + 1), "{turns} turns of busy connections");
     }
 
     /// Regression test: 1500 simultaneous TLS handshakes kept a leader from its heartbeats until it was deposed.

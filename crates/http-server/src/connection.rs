@@ -63,10 +63,10 @@ pub(crate) struct Connection {
 struct ReadState {
     /// Bytes received since the connection opened or last became idle. On HTTP/1.1, these are the start of the next
     /// request's headers.
-    head: usize,
+    head_bytes: usize,
     /// The first bytes of the connection, used to detect the protocol.
-    first: [u8; HTTP2.len()],
-    length: usize,
+    prefix: [u8; HTTP2.len()],
+    prefix_length: usize,
     /// The connection's request count when the idle timeout was last started. If the count has grown and no request is
     /// in progress, the connection has become idle again, and the idle timeout restarts.
     requests: u64,
@@ -76,25 +76,25 @@ struct ReadState {
 #[derive(Debug, Default)]
 struct Deadline {
     sleep: Option<Pin<Box<Sleep>>>,
-    runs: bool,
+    is_running: bool,
 }
 
 impl Deadline {
-    fn start(&mut self, at: Instant) {
+    fn start(&mut self, deadline: Instant) {
         match &mut self.sleep {
-            Some(sleep) => sleep.as_mut().reset(at),
-            None => self.sleep = Some(Box::pin(sleep_until(at))),
+            Some(sleep) => sleep.as_mut().reset(deadline),
+            None => self.sleep = Some(Box::pin(sleep_until(deadline))),
         }
-        self.runs = true;
+        self.is_running = true;
     }
 
     fn stop(&mut self) {
-        self.runs = false;
+        self.is_running = false;
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         match &mut self.sleep {
-            Some(sleep) if self.runs => sleep.as_mut().poll(context),
+            Some(sleep) if self.is_running => sleep.as_mut().poll(context),
             _ => Poll::Pending,
         }
     }
@@ -108,7 +108,8 @@ impl Connection {
         memory: Arc<ConnectionMemory>,
         unread_data: Arc<UnreadData>,
     ) -> Connection {
-        let reading = ReadState { head: 0, first: [0; HTTP2.len()], length: 0, requests: 0 };
+        let reading =
+            ReadState { head_bytes: 0, prefix: [0; HTTP2.len()], prefix_length: 0, requests: 0 };
         let mut read_deadline = Deadline::default();
         let now = Instant::now();
         read_deadline.start(now + limits.head);
@@ -128,12 +129,12 @@ impl Connection {
         }
     }
 
-    /// Counts the buffer of an incomplete request against the connection's memory. hyper holds the bytes received so
-    /// far plus `room` bytes of free space. Without this count, peers could exhaust memory with large requests that
-    /// they never finish.
-    fn count_incomplete(&self, room: usize) {
+    /// Counts the buffer of an incomplete request against the connection's memory. hyper holds the bytes
+    /// received so far plus `spare_bytes` of free space. Without this count, peers could exhaust memory with
+    /// large requests that they never finish.
+    fn count_incomplete(&self, spare_bytes: usize) {
         let is_head = !self.permit.is_busy() && !self.is_http2();
-        self.incomplete.set(room + if is_head { self.reading.head } else { 0 });
+        self.incomplete.set(spare_bytes + if is_head { self.reading.head_bytes } else { 0 });
     }
 
     /// Counts what the HPACK table of an unauthenticated peer may keep in memory. The estimate is far too high for
@@ -144,33 +145,33 @@ impl Connection {
     }
 
     fn is_http2(&self) -> bool {
-        self.reading.length == HTTP2.len() && self.may_be_http2()
+        self.reading.prefix_length == HTTP2.len() && self.may_be_http2()
     }
 
     fn may_be_http2(&self) -> bool {
-        HTTP2.starts_with(&self.reading.first[..self.reading.length])
+        HTTP2.starts_with(&self.reading.prefix[..self.reading.prefix_length])
     }
 
     /// Updates the read timeout: stops it while a request is in progress, and starts the idle timeout once all requests
     /// are answered.
-    fn watch(&mut self) {
+    fn update_read_deadline(&mut self) {
         let requests = self.permit.requests();
         if self.permit.is_busy() {
             self.read_deadline.stop();
         } else if self.reading.requests != requests {
             self.reading.requests = requests;
-            self.reading.head = 0;
+            self.reading.head_bytes = 0;
             self.read_deadline.start(Instant::now() + self.limits.idle);
         }
     }
 
-    fn overdue(&mut self, context: &mut Context<'_>, what: &'static str) -> io::Error {
+    fn time_out(&mut self, context: &mut Context<'_>, message: &'static str) -> io::Error {
         self.permit.limiter().count_overdue();
-        if self.reading.head > 0 && !self.is_http2() && !self.permit.is_busy() {
+        if self.reading.head_bytes > 0 && !self.is_http2() && !self.permit.is_busy() {
             // Best effort. No response is in progress, so this write cannot corrupt a response.
             let _ = Pin::new(&mut self.stream).poll_write(context, TIMEOUT);
         }
-        io::Error::new(io::ErrorKind::TimedOut, what)
+        io::Error::new(io::ErrorKind::TimedOut, message)
     }
 }
 
@@ -181,10 +182,10 @@ impl AsyncRead for Connection {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        this.watch();
+        this.update_read_deadline();
         if this.read_deadline.poll(context).is_ready() {
             return Poll::Ready(Err(
-                this.overdue(context, "the peer did not send a request in time")
+                this.time_out(context, "the peer did not send a request in time")
             ));
         }
         ready!(this.permit.poll_may_read(context));
@@ -202,15 +203,16 @@ impl AsyncRead for Connection {
             return read;
         }
         let reading = &mut this.reading;
-        let part = new.len().min(HTTP2.len() - reading.length);
-        reading.first[reading.length..][..part].copy_from_slice(&new[..part]);
-        reading.length += part;
+        let prefix_bytes = new.len().min(HTTP2.len() - reading.prefix_length);
+        reading.prefix[reading.prefix_length..][..prefix_bytes]
+            .copy_from_slice(&new[..prefix_bytes]);
+        reading.prefix_length += prefix_bytes;
         if this.may_be_http2() {
             this.pacer.limit(buffer, before);
         }
         let (new, reading) = (&buffer.filled()[before..], &mut this.reading);
-        let first = reading.head == 0;
-        reading.head = reading.head.saturating_add(new.len());
+        let is_first_read = reading.head_bytes == 0;
+        reading.head_bytes = reading.head_bytes.saturating_add(new.len());
         if this.may_be_http2() && this.control_frames.received(Instant::now(), new) {
             this.permit.limiter().count_overdue();
             return Poll::Ready(Err(io::Error::other(
@@ -223,8 +225,8 @@ impl AsyncRead for Connection {
         }
         // Start the header timeout when the next HTTP/1.1 request begins to arrive. On HTTP/2, new bytes need not
         // belong to a request: they may acknowledge a ping, for example.
-        let begins = first && this.permit.requests() > 0 && !this.is_http2();
-        if begins && !this.permit.is_busy() {
+        let starts_request = is_first_read && this.permit.requests() > 0 && !this.is_http2();
+        if starts_request && !this.permit.is_busy() {
             this.read_deadline.start(Instant::now() + this.limits.head);
         }
         read
@@ -239,7 +241,7 @@ impl Connection {
     }
 
     /// Applies the write timeout to the result of a write.
-    fn wrote<T>(
+    fn apply_write_timeout<T>(
         &mut self,
         context: &mut Context<'_>,
         result: Poll<io::Result<T>>,
@@ -248,7 +250,7 @@ impl Connection {
             self.write_deadline.stop();
             return result;
         }
-        if !self.write_deadline.runs {
+        if !self.write_deadline.is_running {
             self.write_deadline.start(Instant::now() + self.limits.peer);
         }
         if self.write_deadline.poll(context).is_ready() {
@@ -271,7 +273,7 @@ impl AsyncWrite for Connection {
     ) -> Poll<io::Result<usize>> {
         let result = Pin::new(&mut self.stream).poll_write(context, bytes);
         self.count_sent(&result);
-        self.wrote(context, result)
+        self.apply_write_timeout(context, result)
     }
 
     fn poll_write_vectored(
@@ -281,7 +283,7 @@ impl AsyncWrite for Connection {
     ) -> Poll<io::Result<usize>> {
         let result = Pin::new(&mut self.stream).poll_write_vectored(context, parts);
         self.count_sent(&result);
-        self.wrote(context, result)
+        self.apply_write_timeout(context, result)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -32,15 +32,15 @@ struct Shared {
     table: Mutex<Table>,
     open: AtomicUsize,
     refused: AtomicU64,
-    displaced: AtomicU64,
-    overdue: AtomicU64,
+    evicted: AtomicU64,
+    timed_out: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct Table {
     eviction_queue: EvictionQueue,
     shares: Shares,
-    reported: Option<Instant>,
+    reported_limit: Option<Instant>,
     reported_failure: Option<Instant>,
     reported_refusal: Option<Instant>,
 }
@@ -58,8 +58,8 @@ impl ConnectionLimiter {
             table: Mutex::default(),
             open: AtomicUsize::new(0),
             refused: AtomicU64::new(0),
-            displaced: AtomicU64::new(0),
-            overdue: AtomicU64::new(0),
+            evicted: AtomicU64::new(0),
+            timed_out: AtomicU64::new(0),
         };
         ConnectionLimiter { shared: Arc::new(shared) }
     }
@@ -76,12 +76,12 @@ impl ConnectionLimiter {
 
     /// Returns the number of evicted connections.
     pub fn displaced(&self) -> u64 {
-        self.shared.displaced.load(Ordering::Relaxed)
+        self.shared.evicted.load(Ordering::Relaxed)
     }
 
     /// Returns the number of connections closed for a timeout or a flood of control frames.
     pub fn overdue(&self) -> u64 {
-        self.shared.overdue.load(Ordering::Relaxed)
+        self.shared.timed_out.load(Ordering::Relaxed)
     }
 
     /// Admits a new connection. At the connection limit, evicts (closes) the first of these that exists:
@@ -98,10 +98,10 @@ impl ConnectionLimiter {
         // A connection that was chosen for eviction stays open if it receives a request just then. The number of
         // connections can therefore exceed the limit. Refuse new connections once the excess is more than about a
         // sixteenth of the limit.
-        let crowded = self.open() > limit + limit / 16 + 1;
-        if self.open() >= limit && (crowded || !self.displace()) {
+        let is_far_over_limit = self.open() > limit + limit / 16 + 1;
+        if self.open() >= limit && (is_far_over_limit || !self.evict()) {
             self.shared.refused.fetch_add(1, Ordering::Relaxed);
-            self.report();
+            self.report_limit();
             return None;
         }
         self.shared.open.fetch_add(1, Ordering::Relaxed);
@@ -124,20 +124,20 @@ impl ConnectionLimiter {
 
     /// Tells one connection to close, to make room for a new connection. Returns `false` if no connection may be
     /// closed.
-    pub(crate) fn displace(&self) -> bool {
-        let first = self.choose_victim();
-        let first = first.or_else(|| self.eviction_queue(EvictionQueue::take_first));
+    pub(crate) fn evict(&self) -> bool {
+        let victim = self.choose_victim();
+        let victim = victim.or_else(|| self.eviction_queue(EvictionQueue::take_first));
         let protected = (self.shared.limit / PROTECTED_SHARE).max(1);
-        let first = first.or_else(|| self.shares(|shares| shares.take_from_largest(protected)));
-        let Some(leave) = first else { return false };
-        leave.notify_one();
-        self.shared.displaced.fetch_add(1, Ordering::Relaxed);
-        self.report();
+        let victim = victim.or_else(|| self.shares(|shares| shares.take_from_largest(protected)));
+        let Some(eviction) = victim else { return false };
+        eviction.notify_one();
+        self.shared.evicted.fetch_add(1, Ordering::Relaxed);
+        self.report_limit();
         true
     }
 
     pub(crate) fn count_overdue(&self) {
-        self.shared.overdue.fetch_add(1, Ordering::Relaxed);
+        self.shared.timed_out.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Logs, with a rate limit, that `accept` failed for lack of file descriptors or memory.
@@ -171,11 +171,11 @@ impl ConnectionLimiter {
     }
 
     /// Logs that the limit was reached. Rate-limited, so that a flood cannot fill the log.
-    fn report(&self) {
+    fn report_limit(&self) {
         let now = Instant::now();
         let mut table = self.table();
-        if is_due(table.reported, now) {
-            table.reported = Some(now);
+        if is_due(table.reported_limit, now) {
+            table.reported_limit = Some(now);
             tracing::warn!(
                 limit = self.shared.limit,
                 refused = self.refused(),
@@ -202,7 +202,7 @@ impl ConnectionLimiter {
     }
 
     /// Counts a connection as closed.
-    pub(crate) fn left(&self) {
+    pub(crate) fn count_closed(&self) {
         self.shared.open.fetch_sub(1, Ordering::Relaxed);
     }
 
@@ -227,7 +227,7 @@ mod tests {
 
     use super::*;
 
-    fn told(permit: &ConnectionPermit) -> bool {
+    fn is_evicted(permit: &ConnectionPermit) -> bool {
         let mut future = std::pin::pin!(permit.evicted());
         let waker = std::task::Waker::noop();
         future.as_mut().poll(&mut std::task::Context::from_waker(waker)).is_ready()
@@ -241,7 +241,7 @@ mod tests {
         let busy = a.request();
         drop(b.request());
         let d = limiter.admit().expect("admitted by evicting c");
-        assert_eq!([&a, &b, &c].map(|one| told(one)), [false, false, true]);
+        assert_eq!([&a, &b, &c].map(|permit| is_evicted(permit)), [false, false, true]);
         drop(c);
         assert_eq!((limiter.open(), limiter.displaced(), limiter.refused()), (3, 1, 0));
         let others = [b.request(), d.request()];
@@ -249,7 +249,7 @@ mod tests {
         assert_eq!((limiter.open(), limiter.displaced(), limiter.refused()), (3, 1, 1));
         drop(busy);
         let e = limiter.admit().expect("admitted by evicting a");
-        assert!(told(&a));
+        assert!(is_evicted(&a));
         drop((others, a, b, d, e));
         assert_eq!(limiter.open(), 0);
         assert!(limiter.eviction_queue(|eviction_queue| eviction_queue.is_empty()));
@@ -258,14 +258,14 @@ mod tests {
     #[test]
     fn a_connection_is_idle_when_its_last_request_is_over() {
         let limiter = ConnectionLimiter::new(1, false);
-        let one = limiter.admit().expect("room");
-        assert_eq!(one.requests(), 0);
-        let (first, second) = (one.request(), one.request());
+        let permit = limiter.admit().expect("room");
+        assert_eq!(permit.requests(), 0);
+        let (first, second) = (permit.request(), permit.request());
         drop(first);
-        assert!(one.is_busy());
+        assert!(permit.is_busy());
         assert!(limiter.admit().is_none());
         drop(second);
-        assert_eq!((one.is_busy(), one.requests()), (false, 2));
+        assert_eq!((permit.is_busy(), permit.requests()), (false, 2));
     }
 
     /// Regression test: one principal held all connections. Each new connection then evicted the previous new
@@ -281,35 +281,35 @@ mod tests {
             permit.request()
         });
         let newcomers = [(); 4].map(|()| limiter.admit().expect("admitted by eviction"));
-        assert!(!newcomers.iter().any(|newcomer| told(newcomer)));
+        assert!(!newcomers.iter().any(|newcomer| is_evicted(newcomer)));
         let _fifth = limiter.admit().expect("admitted by evicting the oldest newcomer");
-        assert!(told(&newcomers[0]));
+        assert!(is_evicted(&newcomers[0]));
     }
 
     #[test]
     fn evicts_unauthenticated_connections_first() {
         let limiter = ConnectionLimiter::new(3, true);
-        let [idle, stranger, streaming] = [(); 3].map(|()| limiter.admit().expect("room"));
+        let [idle, anonymous, streaming] = [(); 3].map(|()| limiter.admit().expect("room"));
         let authenticate = |permit: &ConnectionPermit| {
             let mut extensions = http::Extensions::new();
             extensions.insert(permit.authenticated());
             ConnectionPrincipal::record(&extensions, "ann");
         };
-        let requests = [&idle, &stranger, &streaming].map(ConnectionPermit::request);
+        let requests = [&idle, &anonymous, &streaming].map(ConnectionPermit::request);
         authenticate(&idle);
         authenticate(&streaming);
         let [request, endless, stream] = requests;
         drop(request);
         let newcomer =
             limiter.admit().expect("admitted by evicting the unauthenticated connection");
-        let all = [&idle, &stranger, &streaming, &newcomer];
-        assert_eq!(all.map(|one| told(one)), [false, true, false, false]);
-        assert!(stranger.is_evictable() && !streaming.is_evictable());
-        drop((endless, stranger));
+        let all = [&idle, &anonymous, &streaming, &newcomer];
+        assert_eq!(all.map(|permit| is_evicted(permit)), [false, true, false, false]);
+        assert!(anonymous.is_evictable() && !streaming.is_evictable());
+        drop((endless, anonymous));
         authenticate(&newcomer);
         let busy = newcomer.request();
         let last = limiter.admit().expect("admitted by evicting the idle connection");
-        assert!(told(&idle) && idle.is_evictable());
+        assert!(is_evicted(&idle) && idle.is_evictable());
         drop((stream, busy, idle, streaming, newcomer, last));
         assert_eq!(limiter.open(), 0);
         assert!(limiter.eviction_queue(|eviction_queue| eviction_queue.is_empty()));

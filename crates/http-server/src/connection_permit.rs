@@ -15,7 +15,7 @@ const UNAUTHENTICATED_OPEN_MAX: usize = 32;
 #[derive(Debug)]
 pub(crate) struct ConnectionPermit {
     limiter: ConnectionLimiter,
-    leave: Arc<Notify>,
+    eviction: Arc<Notify>,
     /// Notified when this connection must close, even if it has requests in progress, because its principal has too
     /// many connections.
     close: Arc<Notify>,
@@ -42,11 +42,11 @@ struct Activity {
 
 impl ConnectionPermit {
     pub(crate) fn new(limiter: ConnectionLimiter) -> Arc<ConnectionPermit> {
-        let (leave, authenticated) = (Arc::new(Notify::new()), ConnectionPrincipal::default());
+        let (eviction, authenticated) = (Arc::new(Notify::new()), ConnectionPrincipal::default());
         let eviction_key =
             limiter.eviction_queue(|eviction_queue| match limiter.needs_authentication() {
-                true => eviction_queue.add_unauthenticated(&authenticated, &leave),
-                false => eviction_queue.add_idle(&leave),
+                true => eviction_queue.add_unauthenticated(&authenticated, &eviction),
+                false => eviction_queue.add_idle(&eviction),
             });
         let activity = Mutex::new(Activity {
             busy: 0,
@@ -58,12 +58,12 @@ impl ConnectionPermit {
         let share_key = limiter
             .needs_authentication()
             .then(|| limiter.shares(|shares| shares.add(&authenticated, &close)));
-        Arc::new(ConnectionPermit { limiter, leave, close, share_key, authenticated, activity })
+        Arc::new(ConnectionPermit { limiter, eviction, close, share_key, authenticated, activity })
     }
 
     /// Resolves when this connection is evicted.
     pub(crate) async fn evicted(&self) {
-        self.leave.notified().await;
+        self.eviction.notified().await;
     }
 
     /// Resolves when this connection must close, because its principal has too many connections.
@@ -133,10 +133,10 @@ impl ConnectionPermit {
 
     /// Marks this connection as idle by moving it to the end of the idle connections in the eviction queue. The server
     /// closes idle connections when it reaches its connection limit.
-    fn settle(&self, activity: &mut Activity) {
+    fn mark_idle(&self, activity: &mut Activity) {
         self.leave_eviction_queue(activity);
         let eviction_key =
-            self.limiter.eviction_queue(|eviction_queue| eviction_queue.add_idle(&self.leave));
+            self.limiter.eviction_queue(|eviction_queue| eviction_queue.add_idle(&self.eviction));
         activity.eviction_key = Some(eviction_key);
     }
 
@@ -151,7 +151,7 @@ impl Drop for ConnectionPermit {
         if let Some(key) = self.share_key {
             self.limiter.shares(|shares| shares.remove(key, &self.authenticated));
         }
-        self.limiter.left();
+        self.limiter.count_closed();
     }
 }
 
@@ -169,7 +169,7 @@ impl Drop for BusyGuard {
             reader.wake();
         }
         if activity.busy == 0 && !self.permit.is_unauthenticated() {
-            self.permit.settle(&mut activity);
+            self.permit.mark_idle(&mut activity);
         }
     }
 }

@@ -45,9 +45,9 @@ pub(crate) struct ControlFrames {
     /// Bytes sent to the peer that have not raised `allowed` yet. The peer earns one more control frame for every
     /// [`BYTES_PER_FRAME`] bytes.
     sent: u64,
-    /// The time of the last refill of `allowed`. The next refill adds [`PER_SECOND`] control frames for each full
-    /// second since then.
-    since: Instant,
+    /// The time of the last refill of `allowed`. The next refill adds [`EVENTS_PER_SECOND_MAX`] control frames for each
+    /// full second since then.
+    refilled_at: Instant,
 }
 
 impl ControlFrames {
@@ -57,7 +57,7 @@ impl ControlFrames {
             allowed: BURST,
             allowed_updates: 0,
             sent: 0,
-            since: now,
+            refilled_at: now,
         }
     }
 
@@ -81,7 +81,7 @@ impl ControlFrames {
                     self.allowed_updates -= 1;
                     true
                 }
-                _ => self.take(now),
+                _ => self.try_consume(now),
             };
             if !is_allowed {
                 return true;
@@ -95,10 +95,10 @@ impl ControlFrames {
     }
 
     /// Counts one control frame against the peer's rate limit. Returns `false` if the peer has exceeded the limit.
-    fn take(&mut self, now: Instant) -> bool {
+    fn try_consume(&mut self, now: Instant) -> bool {
         if self.allowed == 0 {
-            let seconds = now.duration_since(self.since).as_secs();
-            self.since += Duration::from_secs(seconds);
+            let seconds = now.duration_since(self.refilled_at).as_secs();
+            self.refilled_at += Duration::from_secs(seconds);
             let earned = self.sent / BYTES_PER_FRAME;
             self.sent %= BYTES_PER_FRAME;
             self.allowed = seconds.saturating_mul(PER_SECOND).saturating_add(earned).min(SAVED_MAX);

@@ -14,7 +14,7 @@ pub(crate) struct EvictionQueue {
     unauthenticated: BTreeMap<u64, (ConnectionPrincipal, Arc<Notify>)>,
     /// Idle connections, longest idle first.
     idle: BTreeMap<u64, Arc<Notify>>,
-    next: u64,
+    last_key: u64,
 }
 
 impl EvictionQueue {
@@ -22,18 +22,18 @@ impl EvictionQueue {
     pub(crate) fn add_unauthenticated(
         &mut self,
         authenticated: &ConnectionPrincipal,
-        leave: &Arc<Notify>,
+        eviction: &Arc<Notify>,
     ) -> u64 {
-        self.next += 1;
-        self.unauthenticated.insert(self.next, (authenticated.clone(), Arc::clone(leave)));
-        self.next
+        self.last_key += 1;
+        self.unauthenticated.insert(self.last_key, (authenticated.clone(), Arc::clone(eviction)));
+        self.last_key
     }
 
     /// Adds a connection that has no request, and returns its key.
-    pub(crate) fn add_idle(&mut self, leave: &Arc<Notify>) -> u64 {
-        self.next += 1;
-        self.idle.insert(self.next, Arc::clone(leave));
-        self.next
+    pub(crate) fn add_idle(&mut self, eviction: &Arc<Notify>) -> u64 {
+        self.last_key += 1;
+        self.idle.insert(self.last_key, Arc::clone(eviction));
+        self.last_key
     }
 
     pub(crate) fn remove(&mut self, key: u64) {
@@ -43,9 +43,9 @@ impl EvictionQueue {
 
     /// Removes the next connection to evict, and returns its notifier.
     pub(crate) fn take_first(&mut self) -> Option<Arc<Notify>> {
-        while let Some((_, (authenticated, leave))) = self.unauthenticated.pop_first() {
+        while let Some((_, (authenticated, eviction))) = self.unauthenticated.pop_first() {
             if !authenticated.is_recorded() {
-                return Some(leave);
+                return Some(eviction);
             }
         }
         self.take_idle()
@@ -53,7 +53,7 @@ impl EvictionQueue {
 
     /// Removes the connection that has been idle longest, and returns its notifier.
     pub(crate) fn take_idle(&mut self) -> Option<Arc<Notify>> {
-        self.idle.pop_first().map(|(_, leave)| leave)
+        self.idle.pop_first().map(|(_, eviction)| eviction)
     }
 
     /// Returns whether at least `count` connections are unauthenticated. May overcount, because connections that have

@@ -36,12 +36,12 @@ pub(crate) struct Frames<B> {
     partial: Option<PartialBody>,
     /// Counts the arriving message against the connection's memory, if the message is exempt from the budget.
     small_message: Arc<MemoryGauge>,
-    arrived: MessageCharge,
+    last_charge: MessageCharge,
     /// True if the gRPC method takes exactly one message. tonic keeps the decoded message in memory while it waits for
     /// the end of the body. The message's timeout and memory reservation therefore apply until the body ends.
     is_single: bool,
     /// The frame that completes the single message, held back until the body ends.
-    last: Option<Frame<Bytes>>,
+    held_frame: Option<Frame<Bytes>>,
     has_ended: bool,
 }
 
@@ -87,7 +87,7 @@ impl<B> Frames<B> {
         small_message: Arc<MemoryGauge>,
     ) -> Frames<B> {
         let partial = Some(PartialBody::new(limits.body, budget.clone()));
-        let (progress, arrived) = (Progress::default(), MessageCharge::default());
+        let (progress, last_charge) = (Progress::default(), MessageCharge::default());
         let is_single = takes_one_message(path);
         Frames {
             body,
@@ -96,15 +96,15 @@ impl<B> Frames<B> {
             progress,
             partial,
             small_message,
-            arrived,
+            last_charge,
             is_single,
-            last: None,
+            held_frame: None,
             has_ended: false,
         }
     }
 
-    pub(crate) fn arrived(&self) -> MessageCharge {
-        self.arrived.clone()
+    pub(crate) fn message_charge(&self) -> MessageCharge {
+        self.last_charge.clone()
     }
 
     /// Returns whether the single message has arrived, so that only the end of the body may follow.
@@ -113,16 +113,16 @@ impl<B> Frames<B> {
     }
 
     /// Tracks message boundaries in the received bytes.
-    fn follow(&mut self, mut bytes: &[u8]) -> Result<(), Status> {
+    fn track(&mut self, mut bytes: &[u8]) -> Result<(), Status> {
         if let Some(partial) = &mut self.partial {
-            partial.received(bytes.len()).map_err(given_up)?;
+            partial.received(bytes.len()).map_err(abort_status)?;
         }
         while !bytes.is_empty() {
             if self.is_complete() {
                 return Err(Status::invalid_argument("this gRPC method takes only one message"));
             }
-            let new = || PartialBody::new(self.limits.body, self.budget.clone());
-            let partial = self.partial.get_or_insert_with(new);
+            let new_partial = || PartialBody::new(self.limits.body, self.budget.clone());
+            let partial = self.partial.get_or_insert_with(new_partial);
             let progress = &mut self.progress;
             if progress.filled < PREFIX_BYTES {
                 let part = bytes.len().min(PREFIX_BYTES - progress.filled);
@@ -147,7 +147,7 @@ impl<B> Frames<B> {
                 progress.filled = 0;
                 progress.messages += 1;
                 if !self.is_single {
-                    self.arrived.hold(
+                    self.last_charge.hold(
                         self.partial.take().map(PartialBody::into_charge).unwrap_or_default(),
                     );
                 }
@@ -158,8 +158,8 @@ impl<B> Frames<B> {
     }
 }
 
-fn given_up(why: AbortReason) -> Status {
-    Status::deadline_exceeded(match why {
+fn abort_status(reason: AbortReason) -> Status {
+    Status::deadline_exceeded(match reason {
         AbortReason::Slow => "the gRPC request message took too long to arrive",
         AbortReason::Displaced => {
             "the gRPC request message stalled and was dropped to free memory for other requests; \
@@ -182,7 +182,7 @@ where
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let this = &mut *self;
         // Release the memory of the previous message: the reader is polling again, so it has consumed that message.
-        this.arrived.release();
+        this.last_charge.release();
         while !this.has_ended {
             let frame = match Pin::new(&mut this.body).poll_frame(context) {
                 Poll::Ready(Some(Ok(frame))) => frame,
@@ -193,41 +193,41 @@ where
                 }
                 Poll::Pending => {
                     let Some(partial) = &mut this.partial else { return Poll::Pending };
-                    let why = ready!(partial.poll_given_up(context));
+                    let reason = ready!(partial.poll_aborted(context));
                     this.partial = None;
-                    return Poll::Ready(Some(Err(given_up(why).into())));
+                    return Poll::Ready(Some(Err(abort_status(reason).into())));
                 }
             };
             let messages = this.progress.messages;
             if let Some(data) = frame.data_ref()
-                && let Err(status) = this.follow(data)
+                && let Err(status) = this.track(data)
             {
                 return Poll::Ready(Some(Err(status.into())));
             }
             // This frame completed one message and began the next, for which memory is already reserved. The handler
-            // may not poll again for a long time, so call `poll_given_up` now to let other requests reclaim that
+            // may not poll again for a long time, so call `poll_aborted` now to let other requests reclaim that
             // memory. Ignore the result: if the memory is reclaimed, a later poll reports the error.
             if this.progress.messages > messages
                 && let Some(partial) = &mut this.partial
             {
-                let _ = partial.poll_given_up(context);
+                let _ = partial.poll_aborted(context);
             }
             if !this.is_complete() {
                 return Poll::Ready(Some(Ok(frame)));
             }
             // Hold back the frame that completed the only message until the body ends. Drop later frames: they are
             // empty or contain trailers, and no gRPC handler reads request trailers.
-            this.last.get_or_insert(frame);
+            this.held_frame.get_or_insert(frame);
         }
-        let Some(last) = this.last.take() else { return Poll::Ready(None) };
-        // The body has ended, so pass on the held-back frame. Another request may have reclaimed the message's memory
-        // during the wait. In that case `follow(&[])` fails; otherwise it stops other requests from reclaiming the
-        // memory.
-        Poll::Ready(Some(this.follow(&[]).map(|()| last).map_err(Into::into)))
+        let Some(last) = this.held_frame.take() else { return Poll::Ready(None) };
+        // The body has ended, so pass on the held-back frame. Another request may have reclaimed the message's
+        // memory during the wait. In that case `track(&[])` fails; otherwise it stops other requests from
+        // reclaiming the memory.
+        Poll::Ready(Some(this.track(&[]).map(|()| last).map_err(Into::into)))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.last.is_none() && (self.has_ended || self.body.is_end_stream())
+        self.held_frame.is_none() && (self.has_ended || self.body.is_end_stream())
     }
 
     fn size_hint(&self) -> SizeHint {
@@ -273,7 +273,9 @@ mod tests {
         [&[0], &header[..], &vec![7; length]].concat()
     }
 
-    async fn code<B: Body<Error = axum::BoxError> + Unpin>(mut frames: B) -> Option<tonic::Code> {
+    async fn error_code<B: Body<Error = axum::BoxError> + Unpin>(
+        mut frames: B,
+    ) -> Option<tonic::Code> {
         loop {
             match frames.frame().await? {
                 Ok(_) => {}
@@ -304,12 +306,15 @@ mod tests {
 
     #[tokio::test]
     async fn first_and_partial_messages_time_out() {
-        let late = Some(tonic::Code::DeadlineExceeded);
-        assert_eq!(code(frames(vec![], true)).await, late);
-        assert_eq!(code(frames(vec![message(3), vec![0, 0]], true)).await, late);
-        assert_eq!(code(frames(vec![message(3), message(3)[..6].to_vec()], true)).await, late);
+        let timed_out = Some(tonic::Code::DeadlineExceeded);
+        assert_eq!(error_code(frames(vec![], true)).await, timed_out);
+        assert_eq!(error_code(frames(vec![message(3), vec![0, 0]], true)).await, timed_out);
+        assert_eq!(
+            error_code(frames(vec![message(3), message(3)[..6].to_vec()], true)).await,
+            timed_out
+        );
         // No timeout applies between messages.
-        let waiting = code(frames(vec![message(3)], true));
+        let waiting = error_code(frames(vec![message(3)], true));
         tokio::time::timeout(Duration::from_millis(200), waiting).await.expect_err("waits");
     }
 
@@ -318,7 +323,7 @@ mod tests {
         // Another request needs memory while a stream waits for data. A stream that waits between messages holds no
         // memory and must survive. A stream that has sent only a length prefix has memory reserved and must be aborted.
         let announced = [&[0][..], &900_000_u32.to_be_bytes()].concat();
-        for (parts, is_given_up) in [(vec![message(900_000)], false), (vec![announced], true)] {
+        for (parts, is_aborted) in [(vec![message(900_000)], false), (vec![announced], true)] {
             let mut frames = frames(parts, true);
             frames.limits.body = Duration::from_secs(600);
             frames.partial = Some(PartialBody::new(frames.limits.body, frames.budget.clone()));
@@ -327,12 +332,12 @@ mod tests {
             let mut other = Charge::default();
             other.grow(&frames.budget, 900_000).await.expect("room");
             match futures::poll!(frames.frame()) {
-                Poll::Pending => assert!(!is_given_up),
+                Poll::Pending => assert!(!is_aborted),
                 Poll::Ready(frame) => {
                     let error = frame
                         .expect("an error")
                         .expect_err("the stalled message should be evicted");
-                    assert!(is_given_up && error.to_string().contains("stalled"), "{error}");
+                    assert!(is_aborted && error.to_string().contains("stalled"), "{error}");
                 }
             }
         }
@@ -341,7 +346,7 @@ mod tests {
     #[tokio::test]
     async fn memory_is_charged_when_it_is_announced() {
         let announced = vec![[&[0][..], &2_000_000_u32.to_be_bytes()].concat()];
-        assert_eq!(code(frames(announced, true)).await, Some(tonic::Code::ResourceExhausted));
+        assert_eq!(error_code(frames(announced, true)).await, Some(tonic::Code::ResourceExhausted));
     }
 
     #[tokio::test]
@@ -357,7 +362,7 @@ mod tests {
         let error = unfinished.frame().await.expect("an error").expect_err("times out");
         assert!(error.to_string().contains("took too long"), "{error}");
         let twice = single(vec![message(3), message(3)], false);
-        assert_eq!(code(twice).await, Some(tonic::Code::InvalidArgument));
+        assert_eq!(error_code(twice).await, Some(tonic::Code::InvalidArgument));
     }
 
     #[tokio::test]
@@ -366,7 +371,7 @@ mod tests {
         for part in [announced, message(900_000)] {
             let mut frames = frames(vec![part], true);
             frames.frame().await.expect("a frame").expect("passes");
-            frames.arrived().release();
+            frames.message_charge().release();
             Charge::default().grow(&frames.budget, 900_000).await.expect("room");
         }
     }

@@ -24,12 +24,12 @@ tokio::task_local! {
 
 /// Semaphores of the principals that have heavy work queued or running.
 static PRINCIPALS: LazyLock<ClientSemaphores<Arc<str>>> =
-    LazyLock::new(|| ClientSemaphores::new(part_of_processors(4)));
+    LazyLock::new(|| ClientSemaphores::new(cpus_divided_by(4)));
 
 /// The state that limits the CPU-intensive work of one connection. All requests of the connection share it.
 #[derive(Debug, Clone)]
 pub(crate) struct Connection {
-    turn: Arc<Semaphore>,
+    semaphore: Arc<Semaphore>,
     authenticated: ConnectionPrincipal,
 }
 
@@ -38,7 +38,7 @@ pub(crate) struct Connection {
 /// client could otherwise take all slots by opening more connections.
 #[derive(Debug)]
 pub struct HeavyWork {
-    places: LazyLock<Semaphore>,
+    slots: LazyLock<Semaphore>,
 }
 
 impl HeavyWork {
@@ -47,7 +47,7 @@ impl HeavyWork {
         reason = "`new` initializes statics, which cannot use `Default`"
     )]
     pub const fn new() -> Self {
-        Self { places: LazyLock::new(|| Semaphore::new(part_of_processors(2))) }
+        Self { slots: LazyLock::new(|| Semaphore::new(cpus_divided_by(2))) }
     }
 
     /// Waits for a slot and runs `work` on a blocking thread. Started work finishes even if the client disconnects.
@@ -60,33 +60,33 @@ impl HeavyWork {
     ) -> Result<T, JoinError> {
         // Wait for the per-connection and per-principal limits before waiting for a slot. Each connection then has at
         // most one job in the queue for slots, which all connections share.
-        let turn = wait_for_turn().await;
+        let permits = wait_for_turn().await;
         // `acquire` cannot fail, because the semaphore is never closed.
-        let place = self.places.acquire().await.ok();
+        let slot = self.slots.acquire().await.ok();
         let work = move || {
-            let done = work();
-            drop((place, turn));
-            done
+            let result = work();
+            drop((slot, permits));
+            result
         };
         spawn_blocking(work).await
     }
 }
 
-/// Returns the number of CPUs divided by `part`, but at least 1.
-fn part_of_processors(part: usize) -> usize {
+/// Returns the number of CPUs divided by `divisor`, but at least 1.
+fn cpus_divided_by(divisor: usize) -> usize {
     let processors = available_parallelism().map_or(1, usize::from);
-    (processors / part).max(1)
+    (processors / divisor).max(1)
 }
 
 impl Connection {
     pub(crate) fn new(authenticated: ConnectionPrincipal) -> Self {
-        Self { turn: Arc::new(Semaphore::new(1)), authenticated }
+        Self { semaphore: Arc::new(Semaphore::new(1)), authenticated }
     }
 
-    /// Runs `answer`, the handler of a request. Any [`HeavyWork`] job that the handler starts counts against the
+    /// Runs `handler`, the future of a request. Any [`HeavyWork`] job that the handler starts counts against the
     /// concurrency limits of this connection and its principal.
-    pub(crate) async fn answering<F: Future>(self, answer: F) -> F::Output {
-        CONNECTION.scope(self, answer).await
+    pub(crate) async fn scope<F: Future>(self, handler: F) -> F::Output {
+        CONNECTION.scope(self, handler).await
     }
 }
 
@@ -96,7 +96,7 @@ pub fn for_same_connection<F: Future>(work: F) -> impl Future<Output = F::Output
     let connection = CONNECTION.try_with(Connection::clone).ok();
     async move {
         match connection {
-            Some(connection) => connection.answering(work).await,
+            Some(connection) => connection.scope(work).await,
             None => work.await,
         }
     }
@@ -106,8 +106,8 @@ pub fn for_same_connection<F: Future>(work: F) -> impl Future<Output = F::Output
 /// principal.
 #[derive(Debug)]
 struct WorkPermits {
-    _of_connection: Option<OwnedSemaphorePermit>,
-    _of_principal: Option<OwnedSemaphorePermit>,
+    _connection: Option<OwnedSemaphorePermit>,
+    _principal: Option<OwnedSemaphorePermit>,
 }
 
 /// Waits until the current request's connection and principal may start another CPU-intensive job, and returns their
@@ -115,12 +115,12 @@ struct WorkPermits {
 async fn wait_for_turn() -> Option<WorkPermits> {
     let connection = CONNECTION.try_with(Connection::clone).ok()?;
     // Acquiring cannot fail, because the semaphores are never closed.
-    let of_connection = connection.turn.acquire_owned().await.ok();
-    let of_principal = match connection.authenticated.principal() {
+    let connection_permit = connection.semaphore.acquire_owned().await.ok();
+    let principal_permit = match connection.authenticated.principal() {
         Some(principal) => PRINCIPALS.of(Arc::clone(principal)).acquire_owned().await.ok(),
         None => None,
     };
-    Some(WorkPermits { _of_connection: of_connection, _of_principal: of_principal })
+    Some(WorkPermits { _connection: connection_permit, _principal: principal_permit })
 }
 
 /// Parses a request body. Large bodies are parsed on blocking threads, a few at a time. `held` is the guard that
@@ -162,7 +162,7 @@ mod tests {
     #[tokio::test]
     async fn requests_of_one_connection_take_turns() {
         let (one, other) = [(); 2].map(|()| Connection::new(ConnectionPrincipal::default())).into();
-        let begin = |connection: &Connection| connection.clone().answering(wait_for_turn());
+        let begin = |connection: &Connection| connection.clone().scope(wait_for_turn());
         let first = begin(&one).await;
         assert!(first.is_some() && begin(&other).await.is_some());
         let second = tokio::time::timeout(Duration::from_millis(50), begin(&one));
@@ -180,11 +180,11 @@ mod tests {
                 (http::Extensions::new(), ConnectionPrincipal::default());
             extensions.insert(authenticated.clone());
             ConnectionPrincipal::record(&extensions, principal);
-            let turn = Connection::new(authenticated).answering(wait_for_turn());
+            let turn = Connection::new(authenticated).scope(wait_for_turn());
             tokio::time::timeout(Duration::from_millis(50), turn).await
         };
         let mut held = Vec::new();
-        for _ in 0..part_of_processors(4) {
+        for _ in 0..cpus_divided_by(4) {
             held.push(begin("greedy").await.expect("a slot is free"));
         }
         assert!(begin("greedy").await.is_err());
@@ -193,10 +193,13 @@ mod tests {
 
     #[tokio::test]
     async fn large_bodies_are_parsed_on_other_threads() {
-        let own = thread::current().id();
-        assert_eq!(parse(vec![0_u8; LARGE_BODY - 1], (), |_| thread::current().id()).await, own);
+        let test_thread = thread::current().id();
+        assert_eq!(
+            parse(vec![0_u8; LARGE_BODY - 1], (), |_| thread::current().id()).await,
+            test_thread
+        );
         let (length, thread) =
             parse(vec![0_u8; LARGE_BODY], (), |body| (body.len(), thread::current().id())).await;
-        assert!(length == LARGE_BODY && thread != own);
+        assert!(length == LARGE_BODY && thread != test_thread);
     }
 }

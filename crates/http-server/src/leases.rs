@@ -19,15 +19,16 @@ use crate::unread_responses::{MemoryGuard, ResponseMemory};
 
 /// A response that is still being sent after this time counts as slow. Slow responses are aborted if they hold too much
 /// memory.
-const FAST: Duration = Duration::from_secs(10);
+const SLOW_AFTER: Duration = Duration::from_secs(10);
 
 /// Tracks the responses that are being sent from shared chunks of memory, so that slow responses can be aborted to free
 /// their chunks. Clones share the list.
 #[derive(Debug, Clone)]
 pub struct Leases {
     alive: Arc<Mutex<Vec<Weak<Lease>>>>,
-    /// Maximum total memory, in bytes, of the responses that have been in progress for longer than [`FAST`].
-    bytes: usize,
+    /// Maximum total memory, in bytes, of the responses that have been in progress for longer than
+    /// [`SLOW_AFTER`].
+    limit_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -35,8 +36,8 @@ struct Lease {
     /// The chunks of the response that are not sent yet. `None` after the server has aborted the response to free its
     /// memory.
     parts: Mutex<Option<VecDeque<Bytes>>>,
-    left: AtomicUsize,
-    begun: Instant,
+    unsent_bytes: AtomicUsize,
+    started_at: Instant,
 }
 
 /// The error that aborts a response because the peer reads too slowly and the server needs the response's memory.
@@ -45,8 +46,8 @@ struct Lease {
 struct LeaseRevoked;
 
 impl Leases {
-    pub fn new(bytes: usize) -> Leases {
-        Leases { alive: Arc::default(), bytes }
+    pub fn new(limit_bytes: usize) -> Leases {
+        Leases { alive: Arc::default(), limit_bytes }
     }
 
     /// Returns a response body of known length made of `parts`. If slow responses hold too much memory, aborts the
@@ -57,32 +58,32 @@ impl Leases {
         let bytes = parts.iter().map(Bytes::len).sum();
         let lease = Arc::new(Lease {
             parts: Mutex::new(Some(parts.into())),
-            left: AtomicUsize::new(bytes),
-            begun: Instant::now(),
+            unsent_bytes: AtomicUsize::new(bytes),
+            started_at: Instant::now(),
         });
         let mut alive = self.alive.lock().unwrap_or_else(PoisonError::into_inner);
         alive.retain(|lease| lease.strong_count() > 0);
-        take_back(&alive, self.bytes, FAST);
+        revoke_slow(&alive, self.limit_bytes, SLOW_AFTER);
         alive.push(Arc::downgrade(&lease));
         drop(alive);
         Body::new(LeaseGuard { lease, _list: list })
     }
 }
 
-/// Aborts slow responses, oldest first, until the remaining slow responses hold at most `bytes` of memory. A response
-/// is slow once it has been in progress for the duration `fast`. `alive` is ordered by start time.
-fn take_back(alive: &[Weak<Lease>], bytes: usize, fast: Duration) {
+/// Aborts slow responses, oldest first, until the remaining slow responses hold at most `limit_bytes` of
+/// memory. A response is slow once it has been in progress for `slow_after`. `alive` is sorted by start time.
+fn revoke_slow(alive: &[Weak<Lease>], limit_bytes: usize, slow_after: Duration) {
     let slow: Vec<Arc<Lease>> = alive
         .iter()
         .filter_map(Weak::upgrade)
-        .filter(|lease| lease.begun.elapsed() >= fast)
+        .filter(|lease| lease.started_at.elapsed() >= slow_after)
         .collect();
-    let mut held: usize = slow.iter().map(|lease| lease.left.load(Ordering::Relaxed)).sum();
+    let mut held: usize = slow.iter().map(|lease| lease.unsent_bytes.load(Ordering::Relaxed)).sum();
     for lease in slow {
-        if held <= bytes {
+        if held <= limit_bytes {
             return;
         }
-        held -= lease.left.swap(0, Ordering::Relaxed).min(held);
+        held -= lease.unsent_bytes.swap(0, Ordering::Relaxed).min(held);
         *lease.parts.lock().unwrap_or_else(PoisonError::into_inner) = None;
         tracing::warn!(
             "aborted an HTTP response to free memory, because the client read it too slowly"
@@ -114,7 +115,7 @@ impl HttpBody for LeaseGuard {
             }
         };
         if let Some(part) = &next {
-            self.lease.left.fetch_sub(part.len(), Ordering::Relaxed);
+            self.lease.unsent_bytes.fetch_sub(part.len(), Ordering::Relaxed);
         }
         Poll::Ready(next.map(|part| Ok(Frame::data(part))))
     }
@@ -125,7 +126,7 @@ impl HttpBody for LeaseGuard {
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.lease.left.load(Ordering::Relaxed) as u64)
+        SizeHint::with_exact(self.lease.unsent_bytes.load(Ordering::Relaxed) as u64)
     }
 }
 
@@ -138,7 +139,9 @@ mod tests {
     use crate::unread_responses::UnreadResponses;
 
     fn parts(count: usize) -> Vec<Bytes> {
-        (0..count).map(|at| Bytes::from(vec![u8::try_from(at % 251).unwrap(); 1000])).collect()
+        (0..count)
+            .map(|index| Bytes::from(vec![u8::try_from(index % 251).unwrap(); 1000]))
+            .collect()
     }
 
     #[tokio::test]
@@ -157,7 +160,7 @@ mod tests {
         extensions.insert(ResponseMemory(Arc::clone(&connection)));
         let leases = Leases::new(usize::MAX);
         let _bodies = [(); 10].map(|()| leases.body(parts(100), &extensions));
-        assert!(connection.too_much().now_or_never().is_some());
+        assert!(connection.over_limit().now_or_never().is_some());
     }
 
     #[tokio::test]
@@ -168,10 +171,10 @@ mod tests {
         let second = leases.body(parts(4), &extensions);
         {
             let alive = leases.alive.lock().unwrap();
-            take_back(&alive, 7000, FAST);
-            take_back(&alive, 8000, Duration::ZERO);
+            revoke_slow(&alive, 7000, SLOW_AFTER);
+            revoke_slow(&alive, 8000, Duration::ZERO);
             assert!(alive[0].upgrade().unwrap().parts.lock().unwrap().is_some());
-            take_back(&alive, 7000, Duration::ZERO);
+            revoke_slow(&alive, 7000, Duration::ZERO);
         }
         let error = first.frame().await.unwrap().unwrap_err();
         assert!(error.to_string().contains("aborted to free memory"), "{error}");

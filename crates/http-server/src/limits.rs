@@ -14,7 +14,7 @@ pub(crate) const HEADERS: usize = 100;
 pub(crate) const STREAMS: u32 = 1024;
 /// Maximum number of responses being prepared per connection; each takes about 30 KB. Further requests wait,
 /// but their bodies are still read: see `response_slots`.
-pub(crate) const ANSWERS: usize = 64;
+pub(crate) const RESPONSE_SLOTS: usize = 64;
 /// HTTP/2 flow control windows of a stream and of a connection, in bytes.
 pub(crate) const STREAM_WINDOW: u32 = 256 * 1024;
 pub(crate) const CONNECTION_WINDOW: u32 = 1024 * 1024;
@@ -28,7 +28,7 @@ pub(crate) const ERROR_RESETS: usize = 64;
 /// Default timeout for an unresponsive peer. It must exceed the 75 s after which the master marks an agent that answers
 /// no pings as unreachable. With a shorter timeout, the connection would close first, and the master would handle a
 /// dead agent as merely disconnected.
-const PEER: Duration = Duration::from_secs(120);
+const PEER_TIMEOUT: Duration = Duration::from_secs(120);
 /// Minimum peer timeout. A lower value would mistake a busy machine for a dead machine.
 pub const PEER_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
@@ -79,7 +79,7 @@ impl Limits {
             head: Duration::from_secs(10),
             idle: Duration::from_secs(600),
             body: Duration::from_secs(30),
-            peer: PEER,
+            peer: PEER_TIMEOUT,
             unread: UNREAD_BYTES,
         }
     }

@@ -45,7 +45,7 @@ mod tests {
         assert_eq!(parse_log_toggle(Some("jsonp=x")), Ok(None));
         let expected = (2, Duration::from_secs(5));
         assert_eq!(parse_log_toggle(Some("level=2&duration=5secs")), Ok(Some(expected)));
-        for (query, sentence) in [
+        for (query, expected) in [
             (
                 "level=1&duration=1secs&jsonp=f",
                 "A JSONP request cannot change the log level: remove 'jsonp' from the query.\n",
@@ -58,9 +58,9 @@ mod tests {
                 "Invalid level '-1': must be 0 (the log level at startup) or higher.\n",
             ),
         ] {
-            assert_eq!(parse_log_toggle(Some(query)), Err(sentence.to_owned()), "{query}");
+            assert_eq!(parse_log_toggle(Some(query)), Err(expected.to_owned()), "{query}");
         }
-        let unit = parse_log_toggle(Some("level=1&duration=5")).expect_err("no unit");
-        assert!(unit.contains("has no unit"), "{unit}");
+        let error = parse_log_toggle(Some("level=1&duration=5")).expect_err("no unit");
+        assert!(error.contains("has no unit"), "{error}");
     }
 }

@@ -46,7 +46,7 @@ pub struct Messages {
     part: Vec<u8>,
     /// Length of the message that is arriving; `None` while its prefix is arriving.
     length: Option<usize>,
-    arrived: MessageCharge,
+    last_charge: MessageCharge,
 }
 
 impl Messages {
@@ -58,14 +58,14 @@ impl Messages {
         let DetachedBody(body) =
             extensions.get().ok_or_else(|| Status::internal("the gRPC stream has no body"))?;
         let mut messages = Messages::new(take(&mut *lock(body)), limit_bytes);
-        messages.arrived = extensions.get::<MessageCharge>().cloned().unwrap_or_default();
+        messages.last_charge = extensions.get::<MessageCharge>().cloned().unwrap_or_default();
         Ok(messages)
     }
 
     /// Releases the memory budget that is reserved for the last message. Reading the next message does this too. Call
     /// this before waiting for something that the client can delay, so that the client cannot keep the memory reserved.
     pub fn release(&self) {
-        self.arrived.release();
+        self.last_charge.release();
     }
 
     fn new(body: Body, limit_bytes: usize) -> Messages {
@@ -75,7 +75,7 @@ impl Messages {
             received: Bytes::new(),
             part: Vec::new(),
             length: None,
-            arrived: MessageCharge::default(),
+            last_charge: MessageCharge::default(),
         }
     }
 

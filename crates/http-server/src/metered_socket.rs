@@ -29,7 +29,7 @@ pub(crate) struct MeteredSocket {
     /// The connection's request count when `received` was last reset. If the count has grown and no request is in
     /// progress, the connection has become idle again, and `received` is reset.
     requests: u64,
-    counted: MemoryGauge,
+    gauge: MemoryGauge,
 }
 
 impl MeteredSocket {
@@ -38,19 +38,19 @@ impl MeteredSocket {
         permit: Arc<ConnectionPermit>,
         memory: Arc<ConnectionMemory>,
     ) -> Self {
-        Self { stream, permit, received: 0, requests: 0, counted: MemoryGauge::new(memory, 0) }
+        Self { stream, permit, received: 0, requests: 0, gauge: MemoryGauge::new(memory, 0) }
     }
 
-    fn count(&mut self, new: usize) {
+    fn count(&mut self, new_bytes: usize) {
         if !self.permit.is_unauthenticated() {
-            return self.counted.set(0);
+            return self.gauge.set(0);
         }
         let requests = self.permit.requests();
         if requests != self.requests && !self.permit.is_busy() {
             (self.requests, self.received) = (requests, 0);
         }
-        self.received = self.received.saturating_add(new);
-        self.counted.set(self.received - self.received % STEP);
+        self.received = self.received.saturating_add(new_bytes);
+        self.gauge.set(self.received - self.received % STEP);
     }
 }
 
@@ -62,10 +62,10 @@ impl AsyncRead for MeteredSocket {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(context, buffer);
-        let new = buffer.filled().len() - before;
-        if new > 0 {
-            self.count(new);
-            if self.counted.adds_to_overload() {
+        let new_bytes = buffer.filled().len() - before;
+        if new_bytes > 0 {
+            self.count(new_bytes);
+            if self.gauge.adds_to_overload() {
                 return Poll::Ready(Err(io::ErrorKind::OutOfMemory.into()));
             }
         }

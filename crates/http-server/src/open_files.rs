@@ -4,13 +4,13 @@ use std::sync::OnceLock;
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-static AT_START: OnceLock<(u64, u64)> = OnceLock::new();
+static LIMITS_AT_START: OnceLock<(u64, u64)> = OnceLock::new();
 
 /// Raises the soft limit of open files to the hard limit, if possible. Returns the limit in effect, or the
 /// POSIX minimum if the limit cannot be read.
 pub fn raise_open_files() -> u64 {
-    let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else { return SMALLEST };
-    AT_START.get_or_init(|| (soft, hard));
+    let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else { return OPEN_FILES_MIN };
+    LIMITS_AT_START.get_or_init(|| (soft, hard));
     if soft >= hard {
         return soft;
     }
@@ -26,15 +26,15 @@ pub fn raise_open_files() -> u64 {
 /// Returns the soft and hard limits from before [`raise_open_files`]. Child processes should get these, because
 /// programs that use select(2) break with a soft limit above 1024.
 pub fn open_files_at_start() -> Option<(u64, u64)> {
-    AT_START.get().copied()
+    LIMITS_AT_START.get().copied()
 }
 
 /// The minimum open file limit that POSIX guarantees.
-const SMALLEST: u64 = 20;
+const OPEN_FILES_MIN: u64 = 20;
 /// Upper bound of the connection limit.
-const MOST: u64 = 65_536;
+const CONNECTIONS_MAX: u64 = 65_536;
 /// Lower bound of the connection limit.
-const FEWEST: u64 = 8;
+const CONNECTIONS_MIN: u64 = 8;
 
 /// The share of a daemon's open file limit that connections may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub fn connection_limit_for(open_files: u64, share: Share) -> usize {
         Share::Most => open_files / 4 * 3,
         Share::Half => open_files / 2,
     };
-    usize::try_from(connections.clamp(FEWEST, MOST)).unwrap_or(usize::MAX)
+    usize::try_from(connections.clamp(CONNECTIONS_MIN, CONNECTIONS_MAX)).unwrap_or(usize::MAX)
 }
 
 #[cfg(test)]
@@ -65,7 +65,7 @@ mod tests {
         for open_files in [64, 1024, 20_000, 1_048_576] {
             for share in [Share::Most, Share::Half] {
                 let connections = connection_limit_for(open_files, share) as u64;
-                assert!((FEWEST..=MOST).contains(&connections));
+                assert!((CONNECTIONS_MIN..=CONNECTIONS_MAX).contains(&connections));
                 assert!(connections <= open_files * 3 / 4, "{open_files}");
             }
         }

@@ -28,17 +28,17 @@ pub struct PageFlags {
 }
 
 impl PageFlags {
-    /// Returns the rules for a server that listens on `ip`. `own` lists the server's host names, each with or without
-    /// a port.
-    pub fn rules<'a>(&self, ip: IpAddr, own: impl IntoIterator<Item = &'a str>) -> PageRules {
-        let own = own.into_iter().map(|name| match name.parse::<Authority>() {
+    /// Returns the rules for a server that listens on `ip`. `own_names` lists the server's host names, each with
+    /// or without a port.
+    pub fn rules<'a>(&self, ip: IpAddr, own_names: impl IntoIterator<Item = &'a str>) -> PageRules {
+        let own_names = own_names.into_iter().map(|name| match name.parse::<Authority>() {
             Ok(authority) => authority.host().to_owned(),
             Err(_) => name.to_owned(),
         });
         // Accept this machine's host names too, unless the server listens on loopback. Clients do not use those names
         // to reach a loopback address.
         let machine = if ip.is_loopback() { Vec::new() } else { machine_names() };
-        let names = own.chain(machine).chain(self.allowed_hosts.iter().cloned());
+        let names = own_names.chain(machine).chain(self.allowed_hosts.iter().cloned());
         PageRules::new(names, self.jsonp)
     }
 
@@ -72,7 +72,7 @@ fn machine_names() -> Vec<String> {
 fn names_in(hostname: &str, hosts: &str, resolver: &str) -> Vec<String> {
     let hostname = hostname.trim();
     let lines = hosts.lines().filter_map(|line| line.split('#').next());
-    let beside = lines
+    let aliases = lines
         .map(|line| line.split_whitespace().skip(1).collect::<Vec<_>>())
         .filter(|names| names.contains(&hostname))
         .flatten();
@@ -83,7 +83,7 @@ fn names_in(hostname: &str, hosts: &str, resolver: &str) -> Vec<String> {
     let searches = searches.filter(|line| matches!(line.first(), Some(&("search" | "domain"))));
     let domains = searches.flat_map(|line| line.into_iter().skip(1));
     let in_domains = domains.map(|domain| format!("{hostname}.{}", domain.trim_end_matches('.')));
-    let names = [hostname].into_iter().chain(beside).map(str::to_owned);
+    let names = [hostname].into_iter().chain(aliases).map(str::to_owned);
     names.chain(in_domains).collect()
 }
 

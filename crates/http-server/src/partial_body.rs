@@ -17,7 +17,7 @@ pub(crate) const PART: usize = 256 * 1024;
 #[derive(Debug)]
 pub(crate) struct PartialBody {
     budget: Budget,
-    time: Duration,
+    timeout: Duration,
     charge: Charge,
     /// Holds the body's memory reservation (`charge`) while the reader waits for more bytes, so that another
     /// request can reclaim the memory.
@@ -39,13 +39,13 @@ pub(crate) enum AbortReason {
 }
 
 impl PartialBody {
-    /// Starts the timer for a body. Each [`PART`] bytes of the body must arrive within `time`.
-    pub(crate) fn new(time: Duration, budget: Budget) -> PartialBody {
+    /// Starts the timer for a body. Each [`PART`] bytes of the body must arrive within `timeout`.
+    pub(crate) fn new(timeout: Duration, budget: Budget) -> PartialBody {
         let since = Instant::now();
-        let deadline = Box::pin(sleep_until(since + time));
+        let deadline = Box::pin(sleep_until(since + timeout));
         PartialBody {
             budget,
-            time,
+            timeout,
             charge: Charge::default(),
             loan: None,
             since,
@@ -57,7 +57,7 @@ impl PartialBody {
     /// Resolves when reading the body must be aborted, because the body has timed out or another request has reclaimed
     /// its memory. Poll this only while waiting for more bytes, because polling lets other requests reclaim that
     /// memory.
-    pub(crate) fn poll_given_up(&mut self, context: &mut Context<'_>) -> Poll<AbortReason> {
+    pub(crate) fn poll_aborted(&mut self, context: &mut Context<'_>) -> Poll<AbortReason> {
         match &self.loan {
             Some(loan) if loan.poll_taken(context).is_ready() => {
                 return Poll::Ready(AbortReason::Displaced);
@@ -80,7 +80,7 @@ impl PartialBody {
         self.part += bytes;
         if self.part >= PART {
             (self.part, self.since) = (0, Instant::now());
-            self.deadline.as_mut().reset(self.since + self.time);
+            self.deadline.as_mut().reset(self.since + self.timeout);
         }
         Ok(())
     }

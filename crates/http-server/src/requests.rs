@@ -20,7 +20,7 @@ use hyper::rt::Executor;
 const UNAUTHENTICATED_REQUESTS: usize = 8;
 
 /// Maximum number of requests started per poll of the connection.
-const BEGIN_PER_TURN: usize = 16;
+const STARTS_PER_POLL: usize = 16;
 
 type Request = Pin<Box<dyn Future<Output = ()> + Send>>;
 
@@ -31,7 +31,7 @@ pub(crate) struct NewRequests(Arc<Mutex<VecDeque<Request>>>);
 
 impl<F: Future<Output = ()> + Send + 'static> Executor<F> for NewRequests {
     fn execute(&self, request: F) {
-        self.with(|new| new.push_back(Box::pin(request)));
+        self.with(|queue| queue.push_back(Box::pin(request)));
     }
 }
 
@@ -43,14 +43,14 @@ impl NewRequests {
 
 /// The requests of one connection.
 struct Requests<S> {
-    new: NewRequests,
+    queue: NewRequests,
     running: FuturesUnordered<Request>,
     is_unauthenticated: S,
 }
 
 impl<S: Fn() -> bool> Requests<S> {
     fn is_empty(&self) -> bool {
-        self.running.is_empty() && self.new.with(|new| new.is_empty())
+        self.running.is_empty() && self.queue.with(|new| new.is_empty())
     }
 
     /// Polls the running requests and starts up to `allowed` new requests, decrementing `allowed`.
@@ -63,12 +63,12 @@ impl<S: Fn() -> bool> Requests<S> {
                 return;
             }
             if *allowed == 0 {
-                if self.new.with(|new| !new.is_empty()) {
+                if self.queue.with(|new| !new.is_empty()) {
                     context.waker().wake_by_ref();
                 }
                 return;
             }
-            let Some(request) = self.new.with(VecDeque::pop_front) else { return };
+            let Some(request) = self.queue.with(VecDeque::pop_front) else { return };
             self.running.push(request);
             *allowed -= 1;
         }
@@ -79,22 +79,22 @@ impl<S> Drop for Requests<S> {
     /// Clears the queue of new requests to break a reference cycle. Each queued request holds a clone of the
     /// `NewRequests` executor, which owns the queue.
     fn drop(&mut self) {
-        drop(self.new.with(std::mem::take));
+        drop(self.queue.with(std::mem::take));
     }
 }
 
-/// Serves a connection and the requests that hyper queues in `new`. After the connection ends, its requests
-/// still process the data already received, unless the connection is unauthenticated. `is_unauthenticated` returns
-/// whether required authentication is still missing.
+/// Serves a connection and the requests that hyper puts into `queue`. After the connection ends, its requests
+/// still process the data already received, unless the connection is unauthenticated. `is_unauthenticated`
+/// returns whether required authentication is still missing.
 pub(crate) async fn with_requests<F: Future + Unpin>(
     serving: F,
-    new: NewRequests,
+    queue: NewRequests,
     is_unauthenticated: impl Fn() -> bool,
 ) -> F::Output {
-    let mut requests = Requests { new, running: FuturesUnordered::new(), is_unauthenticated };
+    let mut requests = Requests { queue, running: FuturesUnordered::new(), is_unauthenticated };
     let (mut serving, mut ended) = (Some(serving), None);
     poll_fn(move |context| {
-        let mut allowed = BEGIN_PER_TURN;
+        let mut allowed = STARTS_PER_POLL;
         // Poll the requests first, so that the connection sends their output in this poll.
         requests.poll(context, &mut allowed);
         if let Some(connection) = &mut serving {
@@ -110,8 +110,8 @@ pub(crate) async fn with_requests<F: Future + Unpin>(
                 context.waker().wake_by_ref();
             }
         }
-        let is_over = (requests.is_unauthenticated)() || requests.is_empty();
-        match ended.take_if(|_| is_over) {
+        let is_done = (requests.is_unauthenticated)() || requests.is_empty();
+        match ended.take_if(|_| is_done) {
             Some(output) => Poll::Ready(output),
             None => Poll::Pending,
         }
@@ -130,13 +130,13 @@ mod tests {
         count: usize,
         begun: &Arc<AtomicUsize>,
     ) -> (impl Future<Output = ()> + Unpin + use<>, NewRequests) {
-        let new = NewRequests::default();
-        let (to, begun, mut is_first) = (new.clone(), Arc::clone(begun), true);
+        let queue = NewRequests::default();
+        let (executor, begun, mut is_first) = (queue.clone(), Arc::clone(begun), true);
         let serving = poll_fn(move |_| {
             if std::mem::take(&mut is_first) {
                 for _ in 0..count {
                     let begun = Arc::clone(&begun);
-                    to.execute(async move {
+                    executor.execute(async move {
                         begun.fetch_add(1, Ordering::Relaxed);
                         std::future::pending().await
                     });
@@ -144,7 +144,7 @@ mod tests {
             }
             Poll::Pending
         });
-        (serving, new)
+        (serving, queue)
     }
 
     /// Regression test: a leader lost leadership while its messages waited behind 130,000 unfinished health checks.
@@ -155,8 +155,8 @@ mod tests {
         runtime.block_on(async {
             let begun = Arc::new(AtomicUsize::new(0));
             for _ in 0..CONNECTIONS {
-                let (serving, new) = connection(1000, &begun);
-                tokio::spawn(with_requests(serving, new, || false));
+                let (serving, queue) = connection(1000, &begun);
+                tokio::spawn(with_requests(serving, queue, || false));
             }
             let (mut longest, mut before) = (0, 0);
             let other = tokio::spawn(poll_fn(move |context| {
@@ -167,10 +167,10 @@ mod tests {
                 if now == CONNECTIONS * 1000 { Poll::Ready(longest) } else { Poll::Pending }
             }));
             let longest = other.await.expect("all requests begin");
-            // Each connection may start `BEGIN_PER_TURN` requests between two polls of the other task. Allow twice
+            // Each connection may start `STARTS_PER_POLL` requests between two polls of the other task. Allow twice
             // that, because the runtime may run newly spawned tasks first.
             assert!(
-                longest <= 2 * CONNECTIONS * BEGIN_PER_TURN,
+                longest <= 2 * CONNECTIONS * STARTS_PER_POLL,
                 "{longest} requests began between two polls"
             );
         });
@@ -179,59 +179,59 @@ mod tests {
     /// Regression test: each connection that closed with queued requests leaked 3 MB.
     #[test]
     fn requests_that_wait_are_dropped_with_the_connection() {
-        let waits = Arc::new(());
-        let (serving, new) = connection(0, &Arc::default());
-        let mut serving = Box::pin(with_requests(serving, new.clone(), || true));
+        let tracker = Arc::new(());
+        let (serving, queue) = connection(0, &Arc::default());
+        let mut serving = Box::pin(with_requests(serving, queue.clone(), || true));
         let mut context = Context::from_waker(std::task::Waker::noop());
         for _ in 0..2 * UNAUTHENTICATED_REQUESTS {
-            let held = (new.clone(), Arc::clone(&waits));
-            new.execute(async move {
+            let held = (queue.clone(), Arc::clone(&tracker));
+            queue.execute(async move {
                 std::future::pending::<()>().await;
                 drop(held);
             });
         }
         assert!(serving.as_mut().poll(&mut context).is_pending());
-        drop((serving, new));
-        assert_eq!(Arc::strong_count(&waits), 1);
+        drop((serving, queue));
+        assert_eq!(Arc::strong_count(&tracker), 1);
     }
 
     /// Regression test: a request was dropped unprocessed if its sender disconnected right after sending it. A master
     /// thus missed the leader's message that it had been removed from the cluster.
     #[tokio::test]
     async fn processes_received_requests_after_disconnect() {
-        let (new, read) = (NewRequests::default(), Arc::new(AtomicUsize::new(0)));
-        for _ in 0..3 * BEGIN_PER_TURN {
-            let read = Arc::clone(&read);
-            new.execute(async move {
+        let (queue, processed) = (NewRequests::default(), Arc::new(AtomicUsize::new(0)));
+        for _ in 0..3 * STARTS_PER_POLL {
+            let processed = Arc::clone(&processed);
+            queue.execute(async move {
                 tokio::task::yield_now().await;
-                read.fetch_add(1, Ordering::Relaxed);
+                processed.fetch_add(1, Ordering::Relaxed);
             });
         }
         let serving = std::future::ready("the peer hung up");
-        assert_eq!(with_requests(serving, new, || false).await, "the peer hung up");
-        assert_eq!(read.load(Ordering::Relaxed), 3 * BEGIN_PER_TURN);
+        assert_eq!(with_requests(serving, queue, || false).await, "the peer hung up");
+        assert_eq!(processed.load(Ordering::Relaxed), 3 * STARTS_PER_POLL);
     }
 
     /// Regression test: a master kept the subscription and the offers of a framework whose connection had failed.
     #[test]
     fn drops_an_ended_connection_that_a_request_waits_for() {
-        let (new, (alive, dropped)) =
+        let (queue, (alive, dropped)) =
             (NewRequests::default(), tokio::sync::oneshot::channel::<()>());
-        new.execute(async move { _ = dropped.await });
+        queue.execute(async move { _ = dropped.await });
         let serving = poll_fn(move |_| {
             let _held = &alive;
             Poll::Ready(())
         });
-        let served = std::pin::pin!(with_requests(serving, new, || false));
+        let served = std::pin::pin!(with_requests(serving, queue, || false));
         assert!(served.poll(&mut Context::from_waker(std::task::Waker::noop())).is_ready());
     }
 
     #[test]
     fn limits_concurrent_requests_until_authenticated() {
         let (begun, is_unauthenticated) = (Arc::new(AtomicUsize::new(0)), AtomicBool::new(true));
-        let (serving, new) = connection(100, &begun);
+        let (serving, queue) = connection(100, &begun);
         let mut serving = std::pin::pin!(
-            with_requests(serving, new, || is_unauthenticated.load(Ordering::Relaxed))
+            with_requests(serving, queue, || is_unauthenticated.load(Ordering::Relaxed))
         );
         let mut context = Context::from_waker(std::task::Waker::noop());
         let mut turns = || {

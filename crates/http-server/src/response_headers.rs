@@ -48,9 +48,9 @@ fn truncated(text: &[u8]) -> &[u8] {
     if text.len() <= GRPC_MESSAGE_BYTES_MAX {
         return text;
     }
-    let is_boundary = |&at: &usize| {
-        let is_in_escape = text[at - 2..at].contains(&b'%');
-        let is_continuation = matches!(text[at..], [b'%', b'8' | b'9' | b'A' | b'B', ..]);
+    let is_boundary = |&index: &usize| {
+        let is_in_escape = text[index - 2..index].contains(&b'%');
+        let is_continuation = matches!(text[index..], [b'%', b'8' | b'9' | b'A' | b'B', ..]);
         !is_in_escape && !is_continuation
     };
     &text[..(2..=GRPC_MESSAGE_BYTES_MAX).rfind(is_boundary).unwrap_or(0)]
@@ -92,8 +92,8 @@ mod tests {
             headers
         };
         (0..20).for_each(|_| drop(limited()));
-        assert!(memory.too_much().now_or_never().is_none());
+        assert!(memory.over_limit().now_or_never().is_none());
         let _unsent = Vec::from_iter((0..20).map(|_| limited()));
-        assert!(memory.too_much().now_or_never().is_some());
+        assert!(memory.over_limit().now_or_never().is_some());
     }
 }

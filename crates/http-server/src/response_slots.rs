@@ -17,7 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::PollSemaphore;
 
 use crate::frames::takes_one_message;
-use crate::limits::ANSWERS;
+use crate::limits::RESPONSE_SLOTS;
 
 /// A semaphore that limits how many responses one connection prepares at once. Each permit is called a *slot*. Clones
 /// share the semaphore.
@@ -29,37 +29,37 @@ type Slot = OnceLock<Option<OwnedSemaphorePermit>>;
 
 impl ResponseSlots {
     pub(crate) fn new() -> ResponseSlots {
-        ResponseSlots(Arc::new(Semaphore::new(ANSWERS)))
+        ResponseSlots(Arc::new(Semaphore::new(RESPONSE_SLOTS)))
     }
 
-    /// Runs the handler `answer` on `request`, and limits how many responses the connection prepares at once. The
-    /// request holds a semaphore permit (a slot) from the end of its body until its response starts.
-    pub(crate) async fn answering<F: Future>(
+    /// Runs `handler` on `request`, and limits how many responses the connection prepares at once. The request
+    /// holds a semaphore permit (a slot) from the end of its body until its response starts.
+    pub(crate) async fn run<F: Future>(
         self,
         request: Request<Body>,
-        answer: impl FnOnce(Request<Body>) -> F,
+        handler: impl FnOnce(Request<Body>) -> F,
     ) -> F::Output {
         // Handlers of GET and HEAD requests do not read a body, so these requests take their slot at once.
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
         if is_read || request.body().is_end_stream() {
             // `acquire` cannot fail, because the semaphore is never closed.
             let _slot = self.0.acquire().await;
-            return answer(request).await;
+            return handler(request).await;
         }
         let (slots, slot) = (PollSemaphore::new(self.0), Arc::new(Slot::new()));
-        let of_body = Arc::downgrade(&slot);
+        let weak_slot = Arc::downgrade(&slot);
         let is_single = takes_one_message(request.uri().path());
-        let arriving = |body| SlotGatedBody {
+        let gate = |body| SlotGatedBody {
             body,
             has_ended: false,
             is_single,
-            last: None,
+            held_frame: None,
             slots,
-            slot: of_body,
+            slot: weak_slot,
         };
-        let answer = answer(request.map(|body| Body::new(arriving(body)))).await;
+        let response = handler(request.map(|body| Body::new(gate(body)))).await;
         drop(slot);
-        answer
+        response
     }
 }
 
@@ -72,7 +72,7 @@ struct SlotGatedBody {
     /// prepare its response. Otherwise tonic would decode the message first, and every waiting request would hold a
     /// decoded message that no memory limit counts.
     is_single: bool,
-    last: Option<Frame<Bytes>>,
+    held_frame: Option<Frame<Bytes>>,
     slots: PollSemaphore,
     /// A weak reference to the cell that stores the request's permit to prepare a response. The cell is dropped when
     /// the response starts. If the request body ends after that, as in a streaming call, it does not wait for a permit.
@@ -92,7 +92,7 @@ impl HttpBody for SlotGatedBody {
             match frame {
                 Some(Ok(last)) if self.is_single && self.body.is_end_stream() => {
                     self.has_ended = true;
-                    self.last = Some(last);
+                    self.held_frame = Some(last);
                 }
                 frame => {
                     self.has_ended = frame.is_none();
@@ -106,14 +106,14 @@ impl HttpBody for SlotGatedBody {
         if let Some(slot) = self.slot.upgrade()
             && slot.get().is_none()
         {
-            let taken = ready!(self.slots.poll_acquire(context));
-            slot.get_or_init(|| taken);
+            let permit = ready!(self.slots.poll_acquire(context));
+            slot.get_or_init(|| permit);
         }
-        Poll::Ready(self.last.take().map(Ok))
+        Poll::Ready(self.held_frame.take().map(Ok))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.has_ended && self.last.is_none()
+        self.has_ended && self.held_frame.is_none()
     }
 
     fn size_hint(&self) -> SizeHint {
@@ -132,7 +132,7 @@ mod tests {
     #[tokio::test]
     async fn grpc_message_is_incomplete_until_request_has_slot() {
         let slots = ResponseSlots::new();
-        let all = u32::try_from(ANSWERS).unwrap();
+        let all = u32::try_from(RESPONSE_SLOTS).unwrap();
         let taken = Arc::clone(&slots.0).acquire_many_owned(all).await.unwrap();
         let request = Request::post("/mezzo.v1.agent.Operator/Invoke");
         let request = request.body(Body::from("message")).unwrap();
@@ -140,9 +140,9 @@ mod tests {
             let mut body = request.into_body();
             body.frame().await.unwrap().unwrap().into_data().unwrap()
         };
-        let mut answer = std::pin::pin!(slots.answering(request, read));
-        assert!(futures::poll!(answer.as_mut()).is_pending());
+        let mut response = std::pin::pin!(slots.run(request, read));
+        assert!(futures::poll!(response.as_mut()).is_pending());
         drop(taken);
-        assert_eq!(answer.await, "message");
+        assert_eq!(response.await, "message");
     }
 }

@@ -49,7 +49,7 @@ use crate::web_pages::PageRules;
 const TONIC_BUFFER_BYTES: usize = 2 * 8 * 1024;
 
 /// Response to a peer that is refused at the connection limit.
-const FULL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\n\
+const AT_LIMIT_RESPONSE: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\n\
     Content-Type: text/plain; charset=utf-8\r\nRetry-After: 1\r\nContent-Length: 44\r\n\r\n\
     too many connections are open; try it later\n";
 
@@ -90,7 +90,7 @@ pub async fn serve(
                 // last descriptor is taken, even if no client is waiting. The connection that just took that descriptor
                 // still looks idle, so it could be closed before its request is read.
                 if std::mem::replace(&mut has_failed, true) {
-                    limiter.displace();
+                    limiter.evict();
                 }
                 limiter.report_failure(&error);
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -101,55 +101,59 @@ pub async fn serve(
         let Some(permit) = limiter.admit() else {
             // Tell the peer that the connection limit is reached (503). This is best effort: the response is dropped if
             // the socket cannot take it without waiting.
-            let _ = stream.try_write(FULL);
+            let _ = stream.try_write(AT_LIMIT_RESPONSE);
             continue;
         };
-        if let Err(error) = prepare(&stream, limits.peer) {
+        if let Err(error) = set_tcp_options(&stream, limits.peer) {
             tracing::debug!(%error, "could not set the TCP options of an accepted connection");
         }
-        let (unread, priority) =
+        let (connection_memory, priority) =
             (unread.connection_of(permit.authenticated()), Priority::default());
-        let mut served = ConnectionService {
+        let mut connection_service = ConnectionService {
             router: router.clone(),
             limits,
             permit: Arc::clone(&permit),
             budget: budget.clone(),
-            unread: Arc::clone(&unread),
+            memory: Arc::clone(&connection_memory),
             heavy: heavy_work::Connection::new(permit.authenticated()),
             slots: ResponseSlots::new(),
             priority: priority.clone(),
-            certified: CertificateIdentity::default(),
-            ends: SocketAddresses::of(&stream).ok(),
+            identity: CertificateIdentity::default(),
+            addresses: SocketAddresses::of(&stream).ok(),
             pages: pages.clone(),
             is_encrypted: false,
         };
         let acceptor = acceptor.clone();
         connections.spawn(async move {
-            let metered =
-                |stream| MeteredSocket::new(stream, Arc::clone(&permit), Arc::clone(&unread));
+            let metered = |stream| {
+                MeteredSocket::new(stream, Arc::clone(&permit), Arc::clone(&connection_memory))
+            };
             // Box the handshake, so that its memory is freed when it ends.
-            let handshake = Box::pin(encrypted(acceptor, stream, metered, limits));
+            let handshake = Box::pin(negotiate_tls(acceptor, stream, metered, limits));
             // No request has arrived yet, so cancelling the handshake loses nothing.
-            let encrypted = tokio::select! {
+            let negotiated = tokio::select! {
                 encrypted = share_threads(handshake, priority.clone()) => encrypted,
                 () = permit.evicted() => return,
-                () = unread.too_much() => return,
+                () = connection_memory.over_limit() => return,
             };
-            let stream = match encrypted {
-                Ok((stream, certified)) => {
-                    served.certified = certified;
-                    served.is_encrypted = matches!(stream, ClientStream::Right(_));
+            let stream = match negotiated {
+                Ok((stream, identity)) => {
+                    connection_service.identity = identity;
+                    connection_service.is_encrypted = matches!(stream, ClientStream::Right(_));
                     stream
                 }
                 Err(error) => return tracing::debug!(%error, "TLS handshake failed"),
             };
-            let (memory, data) = (Arc::clone(&unread), UnreadData::new(Arc::clone(&unread)));
+            let (memory, data) =
+                (Arc::clone(&connection_memory), UnreadData::new(Arc::clone(&connection_memory)));
             let connection =
                 Connection::new(stream, limits, Arc::clone(&permit), memory, Arc::clone(&data));
-            let (served, polled_data) = (Arc::new(served), Arc::clone(&data));
+            let (connection_service, polled_data) =
+                (Arc::new(connection_service), Arc::clone(&data));
             let service = hyper::service::service_fn(move |request| {
-                let (served, underway) = (Arc::clone(&served), served.underway(&request));
-                let request_memory = served.gauge();
+                let (connection_service, guard) =
+                    (Arc::clone(&connection_service), connection_service.request_guard(&request));
+                let request_memory = connection_service.gauge();
                 request_memory.set(request_bytes(&request));
                 let request = data.track(request);
                 // Allocate the handler's large future only at the first poll. A request that is still queued then holds
@@ -157,7 +161,8 @@ pub async fn serve(
                 async move {
                     // The request is freed when the handler returns, even if the response is a long-lived stream.
                     let _request_memory = request_memory;
-                    Box::pin(ConnectionService::clone(&served).answer(request, underway)).await
+                    Box::pin(ConnectionService::clone(&connection_service).handle(request, guard))
+                        .await
                 }
             });
             let requests = NewRequests::default();
@@ -181,7 +186,7 @@ pub async fn serve(
                         }
                         return;
                     }
-                    () = unread.too_much() => return,
+                    () = connection_memory.over_limit() => return,
                     () = permit.over_share() => return,
                     () = permit.evicted() => {
                         if permit.is_evictable() {
@@ -199,7 +204,7 @@ pub async fn serve(
 }
 
 /// Performs the TLS handshake, if configured. Returns the stream and the identity in the client certificate.
-async fn encrypted(
+async fn negotiate_tls(
     acceptor: Option<Acceptor>,
     stream: TcpStream,
     metered: impl FnOnce(TcpStream) -> MeteredSocket,
@@ -222,18 +227,19 @@ fn is_peer_error(error: &io::Error) -> bool {
 
 /// Sets `TCP_NODELAY`, because events are small and latency-sensitive, and makes the kernel drop unresponsive
 /// peers.
-fn prepare(stream: &TcpStream, peer: Duration) -> io::Result<()> {
+fn set_tcp_options(stream: &TcpStream, peer_timeout: Duration) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
-    socket.set_tcp_user_timeout(Some(peer))?;
+    socket.set_tcp_user_timeout(Some(peer_timeout))?;
     // The kernel checks `TCP_USER_TIMEOUT` on an idle connection only when a keepalive probe is due. Use a short probe
     // interval, so that a dead peer is dropped soon after the timeout. The kernel's minimum is one second.
-    let interval = (peer / 3).max(Duration::from_secs(1));
-    let probes = TcpKeepalive::new().with_time(peer).with_interval(interval).with_retries(3);
+    let interval = (peer_timeout / 3).max(Duration::from_secs(1));
+    let probes =
+        TcpKeepalive::new().with_time(peer_timeout).with_interval(interval).with_retries(3);
     socket.set_tcp_keepalive(&probes)
 }
 
-fn builder(peer: Duration, requests: NewRequests) -> Builder<NewRequests> {
+fn builder(peer_timeout: Duration, requests: NewRequests) -> Builder<NewRequests> {
     let mut builder = Builder::new(requests);
     builder
         .http1()
@@ -253,8 +259,8 @@ fn builder(peer: Duration, requests: NewRequests) -> Builder<NewRequests> {
         .max_send_buf_size(SEND_BUFFER)
         .max_pending_accept_reset_streams(PENDING_RESETS)
         .max_local_error_reset_streams(ERROR_RESETS)
-        .keep_alive_interval(peer / 2)
-        .keep_alive_timeout(peer / 2);
+        .keep_alive_interval(peer_timeout / 2)
+        .keep_alive_timeout(peer_timeout / 2);
     builder
 }
 
@@ -265,12 +271,12 @@ struct ConnectionService {
     limits: Limits,
     permit: Arc<ConnectionPermit>,
     budget: Budget,
-    unread: Arc<ConnectionMemory>,
+    memory: Arc<ConnectionMemory>,
     heavy: heavy_work::Connection,
     slots: ResponseSlots,
     priority: Priority,
-    certified: CertificateIdentity,
-    ends: Option<SocketAddresses>,
+    identity: CertificateIdentity,
+    addresses: Option<SocketAddresses>,
     pages: PageRules,
     is_encrypted: bool,
 }
@@ -284,42 +290,42 @@ struct RequestGuard {
 }
 
 impl ConnectionService {
-    fn underway(&self, request: &Request<Incoming>) -> RequestGuard {
+    fn request_guard(&self, request: &Request<Incoming>) -> RequestGuard {
         let is_standard_service = request.uri().path().starts_with("/grpc.");
         let bytes = STREAM_BYTES + if is_standard_service { TONIC_BUFFER_BYTES } else { 0 };
-        RequestGuard { _busy: self.permit.request(), _stream: self.unread.count_stream(bytes) }
+        RequestGuard { _busy: self.permit.request(), _stream: self.memory.count_stream(bytes) }
     }
 
     fn gauge(&self) -> MemoryGauge {
-        MemoryGauge::new(Arc::clone(&self.unread), TYPICAL_BYTES)
+        MemoryGauge::new(Arc::clone(&self.memory), TYPICAL_BYTES)
     }
 
-    async fn answer(
+    async fn handle(
         self,
         mut request: Request<TrackedBody>,
-        underway: RequestGuard,
+        guard: RequestGuard,
     ) -> Result<Response<ResponseBody>, Infallible> {
-        let _answering = self.unread.count(ANSWERING_BYTES);
+        let _answering = self.memory.count(ANSWERING_BYTES);
         let grpc = is_grpc_path(request.uri().path()) && is_grpc(request.headers());
         // Keep this gauge until the handler returns, because the handler holds the message longer than the body.
         let small_message = grpc.then(|| Arc::new(self.gauge()));
         request.extensions_mut().insert(self.permit.authenticated());
         request.extensions_mut().insert(self.priority);
-        request.extensions_mut().insert(ResponseMemory(Arc::clone(&self.unread)));
-        if let Some(principal) = self.certified.principal {
+        request.extensions_mut().insert(ResponseMemory(Arc::clone(&self.memory)));
+        if let Some(principal) = self.identity.principal {
             request.extensions_mut().insert(principal);
         }
-        if let Some(master) = self.certified.master {
+        if let Some(master) = self.identity.master {
             request.extensions_mut().insert(master);
         }
-        if let Some(ends) = self.ends {
-            request.extensions_mut().insert(ends);
+        if let Some(addresses) = self.addresses {
+            request.extensions_mut().insert(addresses);
         }
         let (mut parts, body) = request.into_parts();
         let body = match small_message.clone() {
             Some(gauge) => {
                 let frames = Frames::new(parts.uri.path(), body, self.limits, self.budget, gauge);
-                parts.extensions.insert(frames.arrived());
+                parts.extensions.insert(frames.message_charge());
                 Body::new(frames)
             }
             None => Body::new(body),
@@ -329,30 +335,30 @@ impl ConnectionService {
             Ok(()) => grpc_refusal(&request),
             Err(refusal) => {
                 self.permit.limiter().report_refusal(&refusal);
-                Some(refusal.answer(request.headers()))
+                Some(refusal.response(request.headers()))
             }
         };
         let mut response = match refusal {
             None => {
-                let answer = self.slots.answering(request, |request| self.router.oneshot(request));
-                self.heavy.answering(answer).await?
+                let handler = self.slots.run(request, |request| self.router.oneshot(request));
+                self.heavy.scope(handler).await?
             }
-            Some(answer) => {
+            Some(response) => {
                 discard(request.into_body()).await;
-                answer
+                response
             }
         };
-        let unread = self.unread;
-        limit_headers(response.headers_mut(), &unread);
-        Ok(response.map(|body| ResponseBody { body, is_grpc: grpc, unread, _underway: underway }))
+        let memory = self.memory;
+        limit_headers(response.headers_mut(), &memory);
+        Ok(response.map(|body| ResponseBody { body, is_grpc: grpc, memory, _guard: guard }))
     }
 }
 
 struct ResponseBody {
     body: Body,
     is_grpc: bool,
-    unread: Arc<ConnectionMemory>,
-    _underway: RequestGuard,
+    memory: Arc<ConnectionMemory>,
+    _guard: RequestGuard,
 }
 
 impl HttpBody for ResponseBody {
@@ -369,11 +375,11 @@ impl HttpBody for ResponseBody {
         let is_own = |bytes: &Bytes| self.is_grpc || bytes.is_unique();
         frame.map_ok(|mut frame| {
             if let Some(trailers) = frame.trailers_mut() {
-                limit_headers(trailers, &self.unread);
+                limit_headers(trailers, &self.memory);
             }
             frame.map_data(|bytes| {
                 let is_own = is_own(&bytes);
-                self.unread.piece(bytes, is_own)
+                self.memory.track_chunk(bytes, is_own)
             })
         })
     }

@@ -14,15 +14,15 @@ pub(crate) struct Shares {
     /// must choose a connection to close.
     unsorted: BTreeMap<u64, (ConnectionPrincipal, Arc<Notify>)>,
     by_principal: HashMap<Arc<str>, BTreeMap<u64, Arc<Notify>>>,
-    next: u64,
+    last_key: u64,
 }
 
 impl Shares {
     /// Adds a connection, and returns its key.
     pub(crate) fn add(&mut self, authenticated: &ConnectionPrincipal, close: &Arc<Notify>) -> u64 {
-        self.next += 1;
-        self.unsorted.insert(self.next, (authenticated.clone(), Arc::clone(close)));
-        self.next
+        self.last_key += 1;
+        self.unsorted.insert(self.last_key, (authenticated.clone(), Arc::clone(close)));
+        self.last_key
     }
 
     pub(crate) fn remove(&mut self, key: u64, authenticated: &ConnectionPrincipal) {

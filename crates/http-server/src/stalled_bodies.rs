@@ -13,7 +13,7 @@ use crate::connection_limiter::lock;
 
 /// Time after which a body that has not delivered its next [`PART`](crate::partial_body::PART) counts as stalled and
 /// can be aborted. A body that arrives at 1 MiB per second or faster never stalls.
-const STALLED: Duration = Duration::from_millis(250);
+const STALL_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The memory reservations of all request bodies that are waiting for data. Other requests may reclaim this memory.
 /// Shared by all clones.
@@ -27,7 +27,7 @@ struct Table {
     /// The memory reservation of each body that waits for data, with the waker of the task that reads the body. The
     /// body that has waited longest comes first.
     charges: BTreeMap<Key, (Charge, Waker)>,
-    next: u64,
+    last_sequence: u64,
 }
 
 /// Sort key of a waiting body: the time since which the body has waited for data, and a sequence number that breaks
@@ -38,18 +38,19 @@ impl Loans {
     /// Lets other requests reclaim the memory of a body that has been waiting for data since `since`.
     pub(crate) fn lend(&self, charge: Charge, since: Instant, reader: &Waker) -> Loan {
         let mut table = self.table();
-        table.next += 1;
-        let key = (since, table.next);
+        table.last_sequence += 1;
+        let key = (since, table.last_sequence);
         table.charges.insert(key, (charge, reader.clone()));
-        Loan { lent: self.clone(), key }
+        Loan { loans: self.clone(), key }
     }
 
     /// Aborts stalled request bodies to free `bytes` bytes of memory. If all stalled bodies together hold less than
     /// that, aborts nothing and returns `false`.
-    pub(crate) fn take(&self, bytes: usize) -> bool {
+    pub(crate) fn reclaim(&self, bytes: usize) -> bool {
         let now = Instant::now();
         let mut table = self.table();
-        let stalled = table.charges.iter().take_while(|((since, _), _)| now - *since >= STALLED);
+        let stalled =
+            table.charges.iter().take_while(|((since, _), _)| now - *since >= STALL_TIMEOUT);
         let (mut free, mut keys) = (0, Vec::new());
         for (key, (charge, _)) in stalled {
             if free >= bytes {
@@ -86,14 +87,14 @@ impl Loans {
 /// A handle to the memory reservation of a body that is waiting for data. Other requests can reclaim that memory.
 #[derive(Debug)]
 pub(crate) struct Loan {
-    lent: Loans,
+    loans: Loans,
     key: Key,
 }
 
 impl Loan {
     /// Resolves when another request has reclaimed the body's memory.
     pub(crate) fn poll_taken(&self, context: &Context<'_>) -> Poll<()> {
-        match self.lent.table().charges.get_mut(&self.key) {
+        match self.loans.table().charges.get_mut(&self.key) {
             Some((_, reader)) => {
                 reader.clone_from(context.waker());
                 Poll::Pending
@@ -104,7 +105,7 @@ impl Loan {
 
     /// Takes the memory reservation back, or returns `None` if another request has reclaimed the memory.
     pub(crate) fn recover(&self) -> Option<Charge> {
-        self.lent.table().charges.remove(&self.key).map(|(charge, _)| charge)
+        self.loans.table().charges.remove(&self.key).map(|(charge, _)| charge)
     }
 }
 

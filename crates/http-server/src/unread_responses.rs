@@ -36,7 +36,7 @@ const FREE_TABLE_ENTRIES: usize = 16;
 /// Maximum number of memory-accounting guards (`MemoryGuard`) that a single response holds at once: one for its stream,
 /// one for the whole response, and one per chunk being sent. A connection with at most this many guards is assumed to
 /// hold only one response, and may exceed the memory limit.
-const PIECES_OF_ONE: usize = 4;
+const SINGLE_RESPONSE_GUARDS_MAX: usize = 4;
 
 /// Maximum memory for requests of a connection that may exceed the memory limit with a single response.
 const SINGLE_REQUEST_BYTES: usize = 1 << 20;
@@ -56,13 +56,13 @@ struct Shared {
     /// When `total` exceeds this threshold, the server scans all connections for those to close. The threshold is
     /// normally `limit`. It is raised while `total` stays above `limit`, as it may with a single large response, so
     /// that the costly scan does not run for every chunk.
-    next_look: AtomicUsize,
+    next_scan_bytes: AtomicUsize,
     connections: Mutex<Connections>,
 }
 
 impl Shared {
     fn is_scan_due(&self) -> bool {
-        self.total.load(Ordering::Relaxed) > self.next_look.load(Ordering::Relaxed)
+        self.total.load(Ordering::Relaxed) > self.next_scan_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns the threshold of total unread bytes at which the server next scans for connections to close. The
@@ -102,7 +102,7 @@ impl Connections {
 #[derive(Debug, Default)]
 struct Backlog {
     principal: ConnectionPrincipal,
-    pieces: AtomicUsize,
+    guards: AtomicUsize,
     bytes: AtomicUsize,
     /// The part of `bytes` that stands for the connection's stream tables; see [`TABLE_ENTRY_BYTES`].
     table_bytes: AtomicUsize,
@@ -114,16 +114,21 @@ struct Backlog {
 
 impl Backlog {
     fn is_single_response(&self) -> bool {
-        self.pieces.load(Ordering::Relaxed) <= PIECES_OF_ONE
+        self.guards.load(Ordering::Relaxed) <= SINGLE_RESPONSE_GUARDS_MAX
             && self.request_bytes.load(Ordering::Relaxed) <= SINGLE_REQUEST_BYTES
     }
 }
 
 impl UnreadResponses {
     pub(crate) fn new(limit: usize) -> UnreadResponses {
-        let (total, next_look) = (AtomicUsize::new(0), AtomicUsize::new(limit));
+        let (total, next_scan_bytes) = (AtomicUsize::new(0), AtomicUsize::new(limit));
         UnreadResponses {
-            shared: Arc::new(Shared { limit, total, next_look, connections: Mutex::default() }),
+            shared: Arc::new(Shared {
+                limit,
+                total,
+                next_scan_bytes,
+                connections: Mutex::default(),
+            }),
         }
     }
 
@@ -153,7 +158,7 @@ impl UnreadResponses {
         if !self.shared.is_scan_due() {
             return;
         }
-        self.shared.next_look.store(self.shared.scan_threshold(), Ordering::Relaxed);
+        self.shared.next_scan_bytes.store(self.shared.scan_threshold(), Ordering::Relaxed);
         let held = |backlog: &Arc<Backlog>| backlog.bytes.load(Ordering::Relaxed);
         let is_open = |backlog: &&Arc<Backlog>| !backlog.is_closing.load(Ordering::Relaxed);
         let mut open = Vec::from_iter(connections.all.values().filter(is_open));
@@ -165,11 +170,11 @@ impl UnreadResponses {
         for backlog in open {
             let bytes = held(backlog);
             total += bytes;
-            let own = by_principal.entry(backlog.principal.principal()).or_default();
+            let group = by_principal.entry(backlog.principal.principal()).or_default();
             // When ranking principals by memory, leave out one idle stream per authenticated connection. Otherwise a
             // principal that thousands of agents share would rank first.
             let allowance = if backlog.principal.is_recorded() { STREAM_BYTES } else { 0 };
-            own.push((backlog, bytes, bytes.saturating_sub(allowance)));
+            group.push((backlog, bytes, bytes.saturating_sub(allowance)));
         }
         let mut groups = Vec::from_iter(by_principal.into_values());
         let blame =
@@ -203,7 +208,7 @@ pub(crate) struct ConnectionMemory {
 
 impl ConnectionMemory {
     /// Resolves when the connection must be closed because it holds too much memory.
-    pub(crate) async fn too_much(&self) {
+    pub(crate) async fn over_limit(&self) {
         self.backlog.close.notified().await;
     }
 
@@ -216,7 +221,7 @@ impl ConnectionMemory {
 
     /// Wraps a chunk of a response, so that it counts against this connection's memory until it is dropped. If `is_own`
     /// is false, the chunk is shared or already counted elsewhere, and counts as zero bytes.
-    pub(crate) fn piece(self: &Arc<Self>, bytes: Bytes, is_own: bool) -> UnsentChunk {
+    pub(crate) fn track_chunk(self: &Arc<Self>, bytes: Bytes, is_own: bool) -> UnsentChunk {
         let counted = if is_own { bytes.len() } else { 0 };
         UnsentChunk { bytes, _memory: self.count(counted) }
     }
@@ -225,7 +230,7 @@ impl ConnectionMemory {
     /// its stream tables, until the connection closes.
     pub(crate) fn count_stream(self: &Arc<Self>, counted: usize) -> MemoryGuard {
         // Every open stream holds at least one guard, so the number of guards is an upper bound.
-        let streams = self.backlog.pieces.load(Ordering::Relaxed);
+        let streams = self.backlog.guards.load(Ordering::Relaxed);
         let needed = streams.saturating_sub(FREE_TABLE_ENTRIES) * TABLE_ENTRY_BYTES;
         let before = self.backlog.table_bytes.fetch_max(needed, Ordering::Relaxed);
         self.add(needed.saturating_sub(before));
@@ -233,9 +238,9 @@ impl ConnectionMemory {
     }
 
     pub(crate) fn count(self: &Arc<Self>, counted: usize) -> MemoryGuard {
-        self.backlog.pieces.fetch_add(1, Ordering::Relaxed);
+        self.backlog.guards.fetch_add(1, Ordering::Relaxed);
         self.add(counted);
-        MemoryGuard { bytes: counted, of: Arc::clone(self) }
+        MemoryGuard { bytes: counted, connection: Arc::clone(self) }
     }
 
     fn add(&self, counted: usize) {
@@ -254,8 +259,8 @@ impl ConnectionMemory {
             self.backlog.bytes.fetch_sub(counted, Ordering::Relaxed);
             let shared = &self.unread.shared;
             shared.total.fetch_sub(counted, Ordering::Relaxed);
-            if shared.next_look.load(Ordering::Relaxed) > shared.limit {
-                shared.next_look.fetch_min(shared.scan_threshold(), Ordering::Relaxed);
+            if shared.next_scan_bytes.load(Ordering::Relaxed) > shared.limit {
+                shared.next_scan_bytes.fetch_min(shared.scan_threshold(), Ordering::Relaxed);
             }
         }
     }
@@ -301,47 +306,47 @@ impl QueuedErrors {
 #[derive(Debug)]
 pub struct MemoryGuard {
     bytes: usize,
-    of: Arc<ConnectionMemory>,
+    connection: Arc<ConnectionMemory>,
 }
 
 impl Drop for MemoryGuard {
     fn drop(&mut self) {
-        self.of.backlog.pieces.fetch_sub(1, Ordering::Relaxed);
-        self.of.subtract(self.bytes);
+        self.connection.backlog.guards.fetch_sub(1, Ordering::Relaxed);
+        self.connection.subtract(self.bytes);
     }
 }
 
 /// The varying memory of a connection's requests, which counts towards the connection until this value is dropped.
 #[derive(Debug)]
 pub(crate) struct MemoryGauge {
-    of: Arc<ConnectionMemory>,
+    connection: Arc<ConnectionMemory>,
     /// Values up to this size count as zero, so that ordinary requests do not touch the shared counters.
     free_bytes: usize,
     counted: AtomicUsize,
 }
 
 impl MemoryGauge {
-    pub(crate) fn new(of: Arc<ConnectionMemory>, free_bytes: usize) -> Self {
-        Self { of, free_bytes, counted: AtomicUsize::new(0) }
+    pub(crate) fn new(connection: Arc<ConnectionMemory>, free_bytes: usize) -> Self {
+        Self { connection, free_bytes, counted: AtomicUsize::new(0) }
     }
 
     /// Counts `bytes` instead of the previous value. Calls must not overlap.
     pub(crate) fn set(&self, bytes: usize) {
         let bytes = if bytes > self.free_bytes { bytes } else { 0 };
         let before = self.counted.swap(bytes, Ordering::Relaxed);
-        let request_bytes = &self.of.backlog.request_bytes;
+        let request_bytes = &self.connection.backlog.request_bytes;
         if bytes > before {
             request_bytes.fetch_add(bytes - before, Ordering::Relaxed);
-            self.of.add(bytes - before);
+            self.connection.add(bytes - before);
         } else if bytes < before {
             request_bytes.fetch_sub(before - bytes, Ordering::Relaxed);
-            self.of.subtract(before - bytes);
+            self.connection.subtract(before - bytes);
         }
     }
 
     /// Returns whether the gauge counts any bytes while all connections together are far above the memory limit.
     pub(crate) fn adds_to_overload(&self) -> bool {
-        self.counted.load(Ordering::Relaxed) > 0 && self.of.is_far_over_limit()
+        self.counted.load(Ordering::Relaxed) > 0 && self.connection.is_far_over_limit()
     }
 }
 
@@ -396,29 +401,30 @@ mod tests {
     fn closes_the_connection_with_the_most_unread_bytes() {
         let unread = UnreadResponses::new(3 * FREE_BYTES);
         let [polite, greedy, single] = [(); 3].map(|()| unread.connection());
-        let kept = [polite.piece(bytes(1000), true), polite.piece(bytes(1000), true)];
-        let large = single.piece(bytes(100 * FREE_BYTES), true);
+        let kept = [polite.track_chunk(bytes(1000), true), polite.track_chunk(bytes(1000), true)];
+        let large = single.track_chunk(bytes(100 * FREE_BYTES), true);
         assert!(
             !is_closed(&single) && !is_closed(&polite),
             "a single response may exceed the limit"
         );
-        let crowd = [(); 60].map(|()| unread.connection());
-        let small = crowd.each_ref().map(|one| one.piece(bytes(10_000), true));
+        let many = [(); 60].map(|()| unread.connection());
+        let small = many.each_ref().map(|connection| connection.track_chunk(bytes(10_000), true));
         assert!(
-            !is_closed(&single) && crowd.iter().any(|one| is_closed(one)),
+            !is_closed(&single) && many.iter().any(|connection| is_closed(connection)),
             "many responses together may not exceed the limit"
         );
-        drop((large, small, crowd));
-        let piece = || greedy.piece(bytes(5000), true);
+        drop((large, small, many));
+        let piece = || greedy.track_chunk(bytes(5000), true);
         let pieces = Vec::from_iter((0..60).map(|_| piece()));
         assert!(is_closed(&greedy) && !is_closed(&polite) && !is_closed(&single));
-        let answers = [(); 4].map(|()| unread.connection());
-        let large = answers.each_ref().map(|answer| answer.piece(bytes(FREE_BYTES), true));
+        let responders = [(); 4].map(|()| unread.connection());
+        let large =
+            responders.each_ref().map(|connection| connection.track_chunk(bytes(FREE_BYTES), true));
         assert!(
-            answers.iter().any(|answer| is_closed(answer)),
+            responders.iter().any(|connection| is_closed(connection)),
             "many responses together may not exceed the limit"
         );
-        drop((pieces, large, kept, answers));
+        drop((pieces, large, kept, responders));
         assert_eq!(unread.shared.total.load(Ordering::Relaxed), 0);
         drop((polite, greedy, single));
         assert!(unread.connections().all.is_empty());
@@ -430,14 +436,14 @@ mod tests {
     fn counts_responses_not_yet_passed_to_the_connection() {
         let unread = UnreadResponses::new(FREE_BYTES);
         let [greedy, single] = [(); 2].map(|()| unread.connection());
-        let of = |connection: &Arc<ConnectionMemory>| {
+        let count_response = |connection: &Arc<ConnectionMemory>| {
             let mut extensions = Extensions::new();
             extensions.insert(ResponseMemory(Arc::clone(connection)));
             ResponseMemory::count(&extensions, FREE_BYTES / 8)
         };
-        let large = single.piece(bytes(2 * FREE_BYTES), true);
+        let large = single.track_chunk(bytes(2 * FREE_BYTES), true);
         assert!(!is_closed(&single), "a single response may exceed the limit");
-        let lists = Vec::from_iter((0..10).map(|_| of(&greedy)));
+        let lists = Vec::from_iter((0..10).map(|_| count_response(&greedy)));
         assert!(is_closed(&greedy) && !is_closed(&single));
         drop((large, lists));
         assert_eq!(unread.shared.total.load(Ordering::Relaxed), 0);
@@ -490,7 +496,10 @@ mod tests {
     fn does_not_count_shared_chunks() {
         let unread = UnreadResponses::new(100);
         let connection = unread.connection();
-        let pieces = [connection.piece(bytes(1000), false), connection.piece(bytes(1000), false)];
+        let pieces = [
+            connection.track_chunk(bytes(1000), false),
+            connection.track_chunk(bytes(1000), false),
+        ];
         assert!(!is_closed(&connection));
         assert_eq!(pieces[0].remaining(), 1000);
     }

@@ -76,8 +76,10 @@ impl PageRules {
         let host = host(headers)?;
         // HTTP/2 sends the host name in `:authority`, which becomes part of the request's URI. HTTP/1.1 may send the
         // name both in the URI and in `Host`, so check both places.
-        let named = || request.uri().authority().into_iter().chain(&host);
-        if let Some(unknown) = named().find(|name| !is_encrypted && !self.knows(name.host())) {
+        let authorities = || request.uri().authority().into_iter().chain(&host);
+        if let Some(unknown) =
+            authorities().find(|name| !is_encrypted && !self.is_known_host(name.host()))
+        {
             // Truncate the host name to the maximum DNS name length, because the error response repeats it. A 60 KB
             // name would make the response too large for the socket buffers. A peer that does not read could then keep
             // that response, and its next request, in the server's memory.
@@ -88,14 +90,14 @@ impl PageRules {
         if is_script && !self.jsonp {
             return Err(PageError::Jsonp);
         }
-        let is_own = match (headers.get("sec-fetch-site"), headers.get(header::ORIGIN)) {
+        let is_trusted_origin = match (headers.get("sec-fetch-site"), headers.get(header::ORIGIN)) {
             // `none` means that the user entered the URL, or that the browser prefetches it. The user may also have
             // opened an attacker's link from an email and been redirected, so refuse a GET with side effects.
-            (Some(site), _) if site == "none" => !changes_by_get(request),
+            (Some(site), _) if site == "none" => !changes_log_level(request),
             // Refuse `same-site`, which includes pages on other ports of this host, because a task may serve those.
             (Some(site), _) => site == "same-origin",
             // Browsers omit `Sec-Fetch-Site` on unencrypted requests to other machines, so compare `Origin` instead.
-            (None, Some(origin)) => named().next().is_some_and(|name| {
+            (None, Some(origin)) => authorities().next().is_some_and(|name| {
                 origin.to_str().is_ok_and(|origin| is_same_origin(origin, name))
             }),
             // Neither `Sec-Fetch-Site` nor `Origin` is present. The request comes from a client that is not a browser,
@@ -104,17 +106,17 @@ impl PageRules {
             // - It names an alias of loopback such as 0.0.0.0. A page can use such an alias to reach this machine
             //   without the browser adding `Sec-Fetch-Site`.
             (None, None) => {
-                let is_disguised = || named().any(|name| is_loopback_alias(name.host()));
-                !(is_browser(headers) && (changes_by_get(request) || is_disguised()))
+                let is_disguised = || authorities().any(|name| is_loopback_alias(name.host()));
+                !(is_browser(headers) && (changes_log_level(request) || is_disguised()))
             }
         };
-        let is_read = request.method() == Method::GET && !changes_by_get(request);
+        let is_read = request.method() == Method::GET && !changes_log_level(request);
         // Allow a user to follow a link: the browser shows the response to the user, and the page with the link
         // cannot read it.
         let has = |name: &str, value: &str| headers.get(name).is_some_and(|found| found == value);
         let is_link = has("sec-fetch-mode", "navigate") && has("sec-fetch-dest", "document");
         // Any site may read with JSONP, because that is the purpose of `--jsonp`.
-        if is_own || (is_read && (is_link || is_script)) {
+        if is_trusted_origin || (is_read && (is_link || is_script)) {
             Ok(())
         } else {
             Err(PageError::OtherSite)
@@ -123,7 +125,7 @@ impl PageRules {
 
     /// Returns whether `host` is an IP address or a name of this server, and so cannot be the name of an attacker's
     /// site.
-    fn knows(&self, host: &str) -> bool {
+    fn is_known_host(&self, host: &str) -> bool {
         let host = host.strip_suffix('.').unwrap_or(host);
         let address = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         address.unwrap_or(host).parse::<IpAddr>().is_ok()
@@ -133,7 +135,7 @@ impl PageRules {
 }
 
 /// Returns whether the request sets the log level. As in Mesos, this is the only GET request with side effects.
-fn changes_by_get<B>(request: &Request<B>) -> bool {
+fn changes_log_level<B>(request: &Request<B>) -> bool {
     let uri = request.uri();
     uri.path().trim_end_matches('/').ends_with("/logging/toggle")
         && query_value(uri.query(), "level").is_some()
@@ -167,25 +169,25 @@ fn host(headers: &HeaderMap) -> Result<Option<Authority>, PageError> {
 }
 
 /// Returns whether `Origin`, such as `http://localhost:5050`, names the host and port that the request was sent to.
-fn is_same_origin(origin: &str, asked: &Authority) -> bool {
+fn is_same_origin(origin: &str, target: &Authority) -> bool {
     // Browsers send `Origin: null` for a page that hides its origin; such a page counts as another site.
     let Ok(origin) = origin.parse::<Uri>() else { return false };
-    let (Some(scheme), Some(from)) = (origin.scheme_str(), origin.authority()) else {
+    let (Some(scheme), Some(authority)) = (origin.scheme_str(), origin.authority()) else {
         return false;
     };
-    let usual = if scheme == "https" { 443 } else { 80 };
-    let port = |authority: &Authority| authority.port_u16().unwrap_or(usual);
-    from.host().eq_ignore_ascii_case(asked.host()) && port(from) == port(asked)
+    let default_port = if scheme == "https" { 443 } else { 80 };
+    let port = |authority: &Authority| authority.port_u16().unwrap_or(default_port);
+    authority.host().eq_ignore_ascii_case(target.host()) && port(authority) == port(target)
 }
 
 impl PageError {
-    /// Returns the error response for this refusal. `asked` holds the request's headers.
-    pub(crate) fn answer(&self, asked: &HeaderMap) -> Response {
+    /// Returns the error response for this refusal. `headers` are the request's headers.
+    pub(crate) fn response(&self, headers: &HeaderMap) -> Response {
         let code = match self {
             PageError::SeveralHosts | PageError::MalformedHost => StatusCode::BAD_REQUEST,
             _ => StatusCode::FORBIDDEN,
         };
-        match is_grpc(asked) {
+        match is_grpc(headers) {
             true => Status::permission_denied(self.to_string()).into_http(),
             false => (code, format!("{self}\n")).into_response(),
         }
@@ -200,12 +202,12 @@ mod tests {
     fn decide(request: &str, jsonp: bool, is_encrypted: bool) -> Result<(), PageError> {
         let mut lines = request.lines();
         let (method, uri) = lines.next().and_then(|line| line.split_once(' ')).expect("a request");
-        let mut built = Request::builder().method(method).uri(uri);
+        let mut builder = Request::builder().method(method).uri(uri);
         for (name, value) in lines.filter_map(|line| line.split_once(": ")) {
-            built = built.header(name, value);
+            builder = builder.header(name, value);
         }
         let rules = PageRules::new(["m1.example.org".to_owned()], jsonp);
-        rules.check(&built.body(()).expect("a request"), is_encrypted)
+        rules.check(&builder.body(()).expect("a request"), is_encrypted)
     }
 
     fn unknown(host: &str) -> Result<(), PageError> {
@@ -332,9 +334,9 @@ mod tests {
     fn names_the_flag_that_allows_a_host() {
         let refusal = PageError::UnknownHost("mesos.example".to_owned());
         assert!(refusal.to_string().contains("--allowed-hosts=mesos.example"), "{refusal}");
-        let asked =
+        let grpc_headers =
             HeaderMap::from_iter([(header::CONTENT_TYPE, "application/grpc".parse().unwrap())]);
-        assert_eq!(refusal.answer(&HeaderMap::new()).status(), StatusCode::FORBIDDEN);
-        assert_eq!(refusal.answer(&asked).headers()["grpc-status"], "7");
+        assert_eq!(refusal.response(&HeaderMap::new()).status(), StatusCode::FORBIDDEN);
+        assert_eq!(refusal.response(&grpc_headers).headers()["grpc-status"], "7");
     }
 }

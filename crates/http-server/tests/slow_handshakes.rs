@@ -17,16 +17,16 @@ const BEGINNING: &[u8] = &[22, 3, 1, 2, 0, 1];
 #[tokio::test]
 async fn stalled_handshake_times_out() {
     let files = tempfile::tempdir().unwrap();
-    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    let generated = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let write = |name: &str, text: String| {
         let path = files.path().join(name);
         std::fs::write(&path, text).unwrap();
         Some(path)
     };
     let flags = IdentityFlags {
-        tls_ca: write("ca", made.cert.pem()),
-        tls_cert: write("cert", made.cert.pem()),
-        tls_key: write("key", made.signing_key.serialize_pem()),
+        tls_ca: write("ca", generated.cert.pem()),
+        tls_cert: write("cert", generated.cert.pem()),
+        tls_key: write("key", generated.signing_key.serialize_pem()),
         ..IdentityFlags::default()
     };
     let acceptor = Acceptor::new(&Identity::read(&flags).unwrap());
@@ -38,9 +38,9 @@ async fn stalled_handshake_times_out() {
     let limits = Limits { head: Duration::from_millis(50), ..Limits::new(8) };
     let (budget, pages) = (Budget::new(1 << 20), PageRules::default());
     tokio::spawn(serve(listener, router, limits, limiter.clone(), budget, acceptor, pages));
-    for said in [BEGINNING, b""] {
+    for sent in [BEGINNING, b""] {
         let mut stream = TcpStream::connect(address).await.unwrap();
-        stream.write_all(said).await.unwrap();
+        stream.write_all(sent).await.unwrap();
         let ended = timeout(TEST_TIMEOUT, stream.read(&mut [0; 64]))
             .await
             .expect("the server should close the connection");

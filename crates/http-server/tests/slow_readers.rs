@@ -17,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep, timeout};
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
-const PIECE: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 /// Maximum bytes in the server's buffers and both socket buffers (`tcp_wmem` and `tcp_rmem`: 4 and 6 MiB).
 const BUFFERED_BYTES_MAX: usize = 12 * 1024 * 1024;
 
@@ -29,7 +29,7 @@ const UNREAD: usize = 3 * 1024 * 1024;
 /// timeout.
 struct Server {
     address: SocketAddr,
-    made: Arc<AtomicUsize>,
+    produced: Arc<AtomicUsize>,
     limiter: ConnectionLimiter,
 }
 
@@ -37,12 +37,12 @@ impl Server {
     async fn start(peer: Duration) -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let made = Arc::new(AtomicUsize::new(0));
-        let count = Arc::clone(&made);
+        let produced = Arc::new(AtomicUsize::new(0));
+        let count = Arc::clone(&produced);
         let endless = move || async move {
             let pieces = futures::stream::repeat_with(move || {
-                count.fetch_add(PIECE, Ordering::Relaxed);
-                Ok::<_, std::convert::Infallible>(Bytes::from(vec![b'x'; PIECE]))
+                count.fetch_add(CHUNK_BYTES, Ordering::Relaxed);
+                Ok::<_, std::convert::Infallible>(Bytes::from(vec![b'x'; CHUNK_BYTES]))
             });
             Body::from_stream(pieces)
         };
@@ -57,32 +57,32 @@ impl Server {
         let limits = Limits { peer, unread: UNREAD, head: 10 * TEST_TIMEOUT, ..Limits::new(32) };
         let (budget, pages) = (Budget::new(1 << 20), PageRules::new(["x".to_owned()], false));
         tokio::spawn(serve(listener, router, limits, limiter.clone(), budget, None, pages));
-        Server { address, made, limiter }
+        Server { address, produced, limiter }
     }
 
-    async fn ask(&self, request: &[u8]) -> TcpStream {
+    async fn send(&self, request: &[u8]) -> TcpStream {
         let mut stream = TcpStream::connect(self.address).await.unwrap();
         stream.write_all(request).await.unwrap();
         stream
     }
 
-    fn made(&self) -> usize {
-        self.made.load(Ordering::Relaxed)
+    fn produced(&self) -> usize {
+        self.produced.load(Ordering::Relaxed)
     }
 
-    async fn await_end_of_all(&self) {
-        let end = Instant::now() + TEST_TIMEOUT;
+    async fn wait_until_all_closed(&self) {
+        let deadline = Instant::now() + TEST_TIMEOUT;
         while self.limiter.open() > 0 {
-            assert!(Instant::now() < end, "{} connections are open", self.limiter.open());
+            assert!(Instant::now() < deadline, "{} connections are open", self.limiter.open());
             sleep(Duration::from_millis(5)).await;
         }
     }
 
-    async fn check_others(&self) {
-        let mut other = self.ask(b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
-        let mut said = String::new();
-        timeout(TEST_TIMEOUT, other.read_to_string(&mut said)).await.unwrap().unwrap();
-        assert!(said.ends_with("here"), "{said}");
+    async fn assert_serves_others(&self) {
+        let mut other = self.send(b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
+        let mut response = String::new();
+        timeout(TEST_TIMEOUT, other.read_to_string(&mut response)).await.unwrap().unwrap();
+        assert!(response.ends_with("here"), "{response}");
     }
 }
 
@@ -90,13 +90,16 @@ impl Server {
 async fn disconnects_non_reading_peer_after_bounded_output() {
     let server = Server::start(Duration::from_millis(300)).await;
     let request = b"GET /endless HTTP/1.1\r\nHost: x\r\n\r\n";
-    let lazy = [server.ask(request).await, server.ask(request).await];
-    server.check_others().await;
-    server.await_end_of_all().await;
-    let made = server.made();
-    assert!((PIECE..2 * BUFFERED_BYTES_MAX).contains(&made), "{made} bytes were produced");
-    server.check_others().await;
-    assert_eq!(server.made(), made, "nothing is produced for disconnected peers");
+    let lazy = [server.send(request).await, server.send(request).await];
+    server.assert_serves_others().await;
+    server.wait_until_all_closed().await;
+    let produced = server.produced();
+    assert!(
+        (CHUNK_BYTES..2 * BUFFERED_BYTES_MAX).contains(&produced),
+        "{produced} bytes were produced"
+    );
+    server.assert_serves_others().await;
+    assert_eq!(server.produced(), produced, "nothing is produced for disconnected peers");
     drop(lazy);
 }
 
@@ -117,23 +120,23 @@ fn http2_get(stream: u32, path: &str) -> Vec<u8> {
 async fn a_peer_with_many_unread_answers_loses_its_connection() {
     // Use a very long peer timeout, so that only the limit on unread responses can close the connection.
     let server = Server::start(10 * TEST_TIMEOUT).await;
-    let ask = |count: u32| {
+    let encode_requests = |count: u32| {
         let requests = (0..count).flat_map(|number| http2_get(2 * number + 1, "/short"));
         [CLOSED_WINDOW, &requests.collect::<Vec<u8>>()].concat()
     };
-    let mut modest = server.ask(&ask(10)).await;
-    let mut greedy = server.ask(&ask(500)).await;
+    let mut modest = server.send(&encode_requests(10)).await;
+    let mut greedy = server.send(&encode_requests(500)).await;
     let read = async {
-        let mut buffer = vec![0; PIECE];
+        let mut buffer = vec![0; CHUNK_BYTES];
         while greedy.read(&mut buffer).await.is_ok_and(|length| length > 0) {}
     };
     timeout(TEST_TIMEOUT, read).await.expect("the connection is closed");
-    server.check_others().await;
+    server.assert_serves_others().await;
     // The connection with few unread responses is still open and answers a ping.
     modest.write_all(b"\0\0\x08\x06\0\0\0\0\0unread!!").await.unwrap();
-    let mut answers = Vec::new();
-    while !answers.windows(8).any(|window| window == b"unread!!") {
-        let length = timeout(TEST_TIMEOUT, modest.read_buf(&mut answers)).await.unwrap().unwrap();
+    let mut received = Vec::new();
+    while !received.windows(8).any(|window| window == b"unread!!") {
+        let length = timeout(TEST_TIMEOUT, modest.read_buf(&mut received)).await.unwrap().unwrap();
         assert!(length > 0, "closed");
     }
 }
@@ -142,11 +145,11 @@ async fn a_peer_with_many_unread_answers_loses_its_connection() {
 #[tokio::test]
 async fn peers_with_large_incomplete_requests_lose_their_connections() {
     let server = Server::start(10 * TEST_TIMEOUT).await;
-    let mut modest = server.ask(b"GET / HTTP/1.1\r\nHost: x\r\n").await;
+    let mut modest = server.send(b"GET / HTTP/1.1\r\nHost: x\r\n").await;
     let head = format!("GET / HTTP/1.1\r\nHost: x\r\nLarge: {}", "x".repeat(200_000));
     let mut greedy = Vec::new();
     for _ in 0..24 {
-        greedy.push(server.ask(head.as_bytes()).await);
+        greedy.push(server.send(head.as_bytes()).await);
     }
     let mut buffers = [[0; 8]; 24];
     let mut ends: FuturesUnordered<_> =
@@ -156,9 +159,9 @@ async fn peers_with_large_incomplete_requests_lose_their_connections() {
         assert!(matches!(end, Some(Ok(0) | Err(_))), "{end:?}");
     }
     modest.write_all(b"Connection: close\r\n\r\n").await.unwrap();
-    let mut answer = String::new();
-    timeout(TEST_TIMEOUT, modest.read_to_string(&mut answer)).await.unwrap().unwrap();
-    assert!(answer.ends_with("here"), "{answer}");
+    let mut response = String::new();
+    timeout(TEST_TIMEOUT, modest.read_to_string(&mut response)).await.unwrap().unwrap();
+    assert!(response.ends_with("here"), "{response}");
 }
 
 /// Regression test: peers sent 9 MB of requests and read none of the responses. The open streams took 1 GB of a
@@ -167,13 +170,13 @@ async fn peers_with_large_incomplete_requests_lose_their_connections() {
 async fn a_peer_with_many_unanswered_streams_loses_its_connection() {
     let server = Server::start(10 * TEST_TIMEOUT).await;
     let requests = (0..1000).flat_map(|number| http2_get(2 * number + 1, "/"));
-    let mut greedy = server.ask(&[CLOSED_WINDOW, &requests.collect::<Vec<u8>>()].concat()).await;
+    let mut greedy = server.send(&[CLOSED_WINDOW, &requests.collect::<Vec<u8>>()].concat()).await;
     let read = async {
-        let mut buffer = vec![0; PIECE];
+        let mut buffer = vec![0; CHUNK_BYTES];
         while greedy.read(&mut buffer).await.is_ok_and(|length| length > 0) {}
     };
     timeout(TEST_TIMEOUT, read).await.expect("the connection is closed");
-    server.check_others().await;
+    server.assert_serves_others().await;
 }
 
 /// Regression test: stalled uploads blocked all other requests of the connection.
@@ -194,10 +197,10 @@ async fn stalled_uploads_do_not_block_other_requests() {
     requests.extend((0..80).flat_map(|number| upload(2 * number + 1)));
     requests.extend(upload(201));
     requests.extend([&b"\0\0\x05\0\x01"[..], &201_u32.to_be_bytes(), b"whole"].concat());
-    let mut stream = server.ask(&requests).await;
-    let mut answers = Vec::new();
-    while !answers.windows(15).any(|window| window == b"5 bytes arrived") {
-        let length = timeout(TEST_TIMEOUT, stream.read_buf(&mut answers)).await.unwrap().unwrap();
+    let mut stream = server.send(&requests).await;
+    let mut received = Vec::new();
+    while !received.windows(15).any(|window| window == b"5 bytes arrived") {
+        let length = timeout(TEST_TIMEOUT, stream.read_buf(&mut received)).await.unwrap().unwrap();
         assert!(length > 0, "closed");
     }
 }
@@ -209,21 +212,25 @@ async fn an_http2_stream_without_a_window_costs_one_buffer() {
     let server = Server::start(TEST_TIMEOUT).await;
     let mut request = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();
     request.extend(http2_get(1, "/endless"));
-    let mut peer = server.ask(&request).await;
+    let mut peer = server.send(&request).await;
     // Read as many bytes as HTTP/2's default flow control window allows the server to send. The count includes frame
     // headers, so the loop ends slightly before the window is used up.
-    let mut taken = 0;
-    let mut buffer = vec![0; PIECE];
-    while taken < 65_535 {
+    let mut received = 0;
+    let mut buffer = vec![0; CHUNK_BYTES];
+    while received < 65_535 {
         let length = timeout(TEST_TIMEOUT, peer.read(&mut buffer)).await.unwrap().unwrap();
-        assert!(length > 0, "closed after {taken} bytes");
-        taken += length;
+        assert!(length > 0, "closed after {received} bytes");
+        received += length;
     }
-    server.check_others().await;
-    assert!(server.made() <= 65_535 + 3 * PIECE, "{} bytes were produced", server.made());
+    server.assert_serves_others().await;
+    assert!(
+        server.produced() <= 65_535 + 3 * CHUNK_BYTES,
+        "{} bytes were produced",
+        server.produced()
+    );
     assert_eq!(server.limiter.open(), 1);
     drop(peer);
-    server.await_end_of_all().await;
+    server.wait_until_all_closed().await;
 }
 
 /// The time limit and the memory budget of gRPC messages apply only with the `Content-Type` of gRPC, so no other
@@ -231,7 +238,7 @@ async fn an_http2_stream_without_a_window_costs_one_buffer() {
 #[tokio::test]
 async fn serves_grpc_methods_only_for_post_with_grpc_content_type() {
     let server = Server::start(TEST_TIMEOUT).await;
-    for (target, kind, expected) in [
+    for (target, content_type, expected) in [
         ("POST /mezzo.v1.Test/Upload", "application/grpc", "the server is busy"),
         ("POST /mezzo.v1.Test/Upload", "application/grpc+proto", "the server is busy"),
         ("POST /mezzo.v1.Test/Upload", "text/plain", "HTTP/1.1 415 "),
@@ -240,11 +247,11 @@ async fn serves_grpc_methods_only_for_post_with_grpc_content_type() {
         // The body announces a message of 16 MiB, which exceeds the budget.
         let request = format!(
             "{target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\
-             Content-Type: {kind}\r\nContent-Length: 5\r\n\r\n\0\x01\0\0\0"
+             Content-Type: {content_type}\r\nContent-Length: 5\r\n\r\n\0\x01\0\0\0"
         );
-        let mut client = server.ask(request.as_bytes()).await;
-        let mut answer = String::new();
-        timeout(TEST_TIMEOUT, client.read_to_string(&mut answer)).await.unwrap().unwrap();
-        assert!(answer.contains(expected), "{target} {kind}: {answer}");
+        let mut client = server.send(request.as_bytes()).await;
+        let mut response = String::new();
+        timeout(TEST_TIMEOUT, client.read_to_string(&mut response)).await.unwrap().unwrap();
+        assert!(response.contains(expected), "{target} {content_type}: {response}");
     }
 }

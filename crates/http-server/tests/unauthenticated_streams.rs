@@ -18,18 +18,22 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 const CONNECTIONS: usize = 8;
 
 /// Requests a path and returns the connection once the first bytes of the body have arrived.
-async fn ask(address: SocketAddr, path: &str, credential: Option<&Credential>) -> TcpStream {
+async fn open_stream(
+    address: SocketAddr,
+    path: &str,
+    credential: Option<&Credential>,
+) -> TcpStream {
     let mut stream = TcpStream::connect(address).await.unwrap();
-    let shown = credential.map_or_else(String::new, |credential| {
+    let authorization = credential.map_or_else(String::new, |credential| {
         let value = credential.authorization();
         format!("Authorization: {}\r\n", value.to_str().unwrap())
     });
-    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n{shown}\r\n");
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n{authorization}\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = Vec::new();
-    while !String::from_utf8_lossy(&answer).contains("begun") {
-        let length = timeout(TEST_TIMEOUT, stream.read_buf(&mut answer)).await.unwrap().unwrap();
-        assert!(length > 0, "closed: {}", String::from_utf8_lossy(&answer));
+    let mut response = Vec::new();
+    while !String::from_utf8_lossy(&response).contains("begun") {
+        let length = timeout(TEST_TIMEOUT, stream.read_buf(&mut response)).await.unwrap().unwrap();
+        assert!(length > 0, "closed: {}", String::from_utf8_lossy(&response));
     }
     stream
 }
@@ -62,19 +66,19 @@ async fn limits_memory_of_unauthenticated_peers() {
     let address = listener.local_addr().unwrap();
     let limiter = ConnectionLimiter::new(2 * UNAUTHENTICATED_PEERS, true);
     let limits = Limits { unread: 1 << 20, ..Limits::new(2 * UNAUTHENTICATED_PEERS) };
-    let (router, budget) = (authenticator().before(router), Budget::new(1 << 30));
+    let (router, budget) = (authenticator().wrap(router), Budget::new(1 << 30));
     let pages = PageRules::default();
     tokio::spawn(serve(listener, router, limits, limiter.clone(), budget, None, pages));
 
-    let events = ask(address, "/events", Some(&Credential::new("ops", "x"))).await;
+    let events = open_stream(address, "/events", Some(&Credential::new("ops", "x"))).await;
     let head = "POST /upload HTTP/1.1\r\nHost: localhost\r\nContent-Length: 60000\r\n\r\n";
     let unfinished = [head.as_bytes(), &[b'x'; 59_999]].concat();
-    let mut strangers = Vec::new();
+    let mut anonymous_peers = Vec::new();
     for _ in 0..UNAUTHENTICATED_PEERS {
-        let mut stranger = TcpStream::connect(address).await.unwrap();
+        let mut peer = TcpStream::connect(address).await.unwrap();
         // The connection may already be closed.
-        let _ = stranger.write_all(&unfinished).await;
-        strangers.push(stranger);
+        let _ = peer.write_all(&unfinished).await;
+        anonymous_peers.push(peer);
     }
     let closed = async {
         while limiter.open() > UNAUTHENTICATED_PEERS / 2 {
@@ -82,31 +86,32 @@ async fn limits_memory_of_unauthenticated_peers() {
         }
     };
     timeout(TEST_TIMEOUT, closed).await.expect("excess connections are closed");
-    let open = events.try_read(&mut [0; 64]).expect_err("an authenticated stream should stay open");
-    assert_eq!(open.kind(), std::io::ErrorKind::WouldBlock);
+    let error =
+        events.try_read(&mut [0; 64]).expect_err("an authenticated stream should stay open");
+    assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock);
 }
 
 /// The attack: the HPACK table of an idle connection keeps the read buffers of its earlier requests in memory.
 #[tokio::test]
 async fn counts_earlier_requests_of_idle_unauthenticated_peers() {
-    let router = authenticator().before(Router::new().route("/watch", get(async || "begun")));
+    let router = authenticator().wrap(Router::new().route("/watch", get(async || "begun")));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let limits = Limits { unread: 1 << 20, ..Limits::new(CONNECTIONS) };
     let (limiter, budget) = (ConnectionLimiter::new(CONNECTIONS, true), Budget::new(1 << 20));
     tokio::spawn(serve(listener, router, limits, limiter, budget, None, PageRules::default()));
 
-    let mut stranger = burst(address, "/watch", b"", 1, 1).await;
+    let mut peer = burst(address, "/watch", b"", 1, 1).await;
     for id in (3_u32..).step_by(2).take(300) {
         // Send a frame of an unknown type with 8192 bytes, and then `GET /watch`.
         let filler = [&b"\0\x20\0\xf0\0\0\0\0\0"[..], &[0; 8192]].concat();
         let headers = b"\x82\x86\x44\x06/watch\x01\x09localhost";
         let request = [&[0, 0, headers.len() as u8, 1, 5], &id.to_be_bytes()[..], headers].concat();
-        let _ = stranger.write_all(&[filler, request].concat()).await;
+        let _ = peer.write_all(&[filler, request].concat()).await;
         let mut received = Vec::new();
         while !String::from_utf8_lossy(&received).contains("begun") {
             if !matches!(
-                timeout(TEST_TIMEOUT, stranger.read_buf(&mut received)).await.unwrap(),
+                timeout(TEST_TIMEOUT, peer.read_buf(&mut received)).await.unwrap(),
                 Ok(1..)
             ) {
                 assert!(id > 100, "the connection was closed after only {} requests", id / 2);
@@ -124,23 +129,24 @@ async fn unauthenticated_streams_do_not_lock_out_authenticated_callers() {
     let address = listener.local_addr().unwrap();
     let limiter = ConnectionLimiter::new(CONNECTIONS, true);
     let (limits, budget) = (Limits::new(CONNECTIONS), Budget::new(1 << 20));
-    let (router, pages) = (authenticator().before(router), PageRules::default());
+    let (router, pages) = (authenticator().wrap(router), PageRules::default());
     tokio::spawn(serve(listener, router, limits, limiter.clone(), budget, None, pages));
 
     let ops = Credential::new("ops", "x");
-    let events = ask(address, "/events", Some(&ops)).await;
-    let mut strangers = Vec::new();
+    let events = open_stream(address, "/events", Some(&ops)).await;
+    let mut anonymous_peers = Vec::new();
     for _ in 0..3 * CONNECTIONS {
-        strangers.push(ask(address, "/watch", None).await);
+        anonymous_peers.push(open_stream(address, "/watch", None).await);
     }
-    let later = ask(address, "/events", Some(&ops)).await;
+    let later = open_stream(address, "/events", Some(&ops)).await;
     assert_eq!(limiter.refused(), 0);
-    let ended = timeout(TEST_TIMEOUT, strangers[0].read(&mut [0; 64]))
+    let ended = timeout(TEST_TIMEOUT, anonymous_peers[0].read(&mut [0; 64]))
         .await
         .expect("the server should close the connection");
     assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
-    let open = events.try_read(&mut [0; 64]).expect_err("an authenticated stream should stay open");
-    assert_eq!(open.kind(), std::io::ErrorKind::WouldBlock);
+    let error =
+        events.try_read(&mut [0; 64]).expect_err("an authenticated stream should stay open");
+    assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock);
     drop((later, events));
 }
 
@@ -152,19 +158,19 @@ async fn streams_of_one_principal_do_not_lock_out_other_principals() {
     let address = listener.local_addr().unwrap();
     let limiter = ConnectionLimiter::new(CONNECTIONS, true);
     let (limits, budget) = (Limits::new(CONNECTIONS), Budget::new(1 << 20));
-    let (router, pages) = (authenticator().before(router), PageRules::default());
+    let (router, pages) = (authenticator().wrap(router), PageRules::default());
     tokio::spawn(serve(listener, router, limits, limiter.clone(), budget, None, pages));
 
     let (ops, guest) = (Credential::new("ops", "x"), Credential::new("guest", "x"));
-    let earlier = ask(address, "/events", Some(&ops)).await;
+    let earlier = open_stream(address, "/events", Some(&ops)).await;
     let mut guests = Vec::new();
     for _ in 0..3 * CONNECTIONS {
-        guests.push(ask(address, "/events", Some(&guest)).await);
+        guests.push(open_stream(address, "/events", Some(&guest)).await);
     }
-    let _later = ask(address, "/events", Some(&ops)).await;
+    let _later = open_stream(address, "/events", Some(&ops)).await;
     assert!(limiter.refused() == 0 && limiter.open() <= CONNECTIONS + 1, "{limiter:?}");
-    let open = earlier.try_read(&mut [0; 64]).expect_err("the operator's stream should stay");
-    assert_eq!(open.kind(), std::io::ErrorKind::WouldBlock);
+    let error = earlier.try_read(&mut [0; 64]).expect_err("the operator's stream should stay");
+    assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock);
 }
 
 /// Opens an HTTP/2 connection and sends `requests` GET requests in one write. Waits until `answers` response bodies
@@ -209,7 +215,7 @@ async fn accepts_few_streams_until_the_peer_is_authenticated() {
     // Use a low memory limit. If the server accepted a thousand streams from one peer, they would exceed the limit, and
     // the server would close that connection.
     let limits = Limits { unread: 3 << 20, ..Limits::new(CONNECTIONS) };
-    let (router, budget) = (authenticator().before(router), Budget::new(1 << 20));
+    let (router, budget) = (authenticator().wrap(router), Budget::new(1 << 20));
     tokio::spawn(serve(
         listener,
         router,
@@ -220,7 +226,7 @@ async fn accepts_few_streams_until_the_peer_is_authenticated() {
         PageRules::default(),
     ));
 
-    let _stranger = burst(address, "/watch", b"", 1000, 8).await;
+    let _anonymous = burst(address, "/watch", b"", 1000, 8).await;
     let ops = Credential::new("ops", "x").authorization();
     let _operator = burst(address, "/events", ops.as_bytes(), 100, 100).await;
     assert_eq!(limiter.open(), 2);

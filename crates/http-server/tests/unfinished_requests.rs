@@ -90,7 +90,7 @@ async fn send(address: SocketAddr, bytes: &[u8]) -> TcpStream {
 }
 
 /// Reads until `count` responses to `GET /` have arrived. Returns false if the server closes the connection first.
-async fn read_answers(stream: &mut TcpStream, count: usize) -> bool {
+async fn read_responses(stream: &mut TcpStream, count: usize) -> bool {
     let mut received = Vec::new();
     while received.windows(6).filter(|window| window == b"answer").count() < count {
         let read = timeout(TEST_TIMEOUT, stream.read_buf(&mut received)).await;
@@ -108,7 +108,7 @@ async fn survives(memory_limit: usize, batches: &[Vec<u8>]) -> bool {
     // Add an empty batch, because the server may answer a request just before it closes the connection.
     for (index, batch) in batches.iter().chain([&Vec::new()]).enumerate() {
         let _ = peer.write_all(&[batch, &get_root(1000 * index + 999)[..]].concat()).await;
-        if !read_answers(&mut peer, 1).await {
+        if !read_responses(&mut peer, 1).await {
             return false;
         }
     }
@@ -236,7 +236,7 @@ async fn closes_idle_connections_with_large_stream_tables() {
     let mut peers = Vec::new();
     for number in 0..CONNECTIONS {
         let mut peer = send(address, &burst).await;
-        let is_answered = read_answers(&mut peer, BURST).await;
+        let is_answered = read_responses(&mut peer, BURST).await;
         assert!(is_answered || number > 0, "a single burst should be answered");
         peers.push(peer);
     }

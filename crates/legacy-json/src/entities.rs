@@ -6,7 +6,7 @@ use mezzo_proto::v1::framework_info::capability::Type as Capability;
 
 use crate::labels;
 use crate::object::{Object, number, object, text};
-use crate::resources::{attributes, of_messages};
+use crate::resources::{attributes, proto_resources};
 use crate::task::allocation_role;
 
 /// The capabilities of every agent that uses this release's protocol.
@@ -27,7 +27,7 @@ pub fn executor(out: &mut Vec<u8>, info: &v1::ExecutorInfo, agent: &v1::AgentId)
         object.text("name", info.name.as_deref().unwrap_or_default());
         object.text("framework_id", info.framework_id.as_ref().map_or("", |id| &id.value));
         object.field("command", |out| command(out, &info.command.clone().unwrap_or_default()));
-        object.field("resources", |out| of_messages(out, &info.resources));
+        object.field("resources", |out| proto_resources(out, &info.resources));
         // The role is taken from the resources. Command executors have no resources, so they get no `role` field.
         if !info.resources.is_empty() {
             object.text("role", allocation_role(&info.resources));
@@ -69,7 +69,7 @@ pub fn offer(out: &mut Vec<u8>, offer: &v1::Offer) {
         object.text("framework_id", &offer.framework_id.value);
         object.message("allocation_info", &offer.allocation_info.clone().unwrap_or_default());
         object.text("slave_id", &offer.agent_id.value);
-        object.field("resources", |out| of_messages(out, &offer.resources));
+        object.field("resources", |out| proto_resources(out, &offer.resources));
     });
 }
 

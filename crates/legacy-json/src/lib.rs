@@ -24,7 +24,7 @@ pub use entities::{
 };
 pub use object::{Object, list, number, object, text};
 pub use resources::{
-    amounts, attributes, by_role, endpoint, endpoint_resource, full, of_messages, quantities,
+    amounts, attributes, by_role, endpoint, endpoint_resource, full, proto_resources, quantities,
     resources, scalars,
 };
 pub use task::{task, task_info};

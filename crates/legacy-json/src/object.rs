@@ -82,8 +82,8 @@ pub fn list<T>(
     mut write: impl FnMut(&mut Vec<u8>, T),
 ) {
     out.push(b'[');
-    for (at, item) in items.into_iter().enumerate() {
-        if at > 0 {
+    for (index, item) in items.into_iter().enumerate() {
+        if index > 0 {
             out.push(b',');
         }
         write(out, item);

@@ -8,14 +8,14 @@ use mezzo_types::{Attributes, Quantities, Ranges, Resource, Resources, UNRESERVE
 use crate::object::{Object, list, object};
 
 /// Resources that Mesos shows even if their amount is zero.
-const USUAL: [&str; 4] = ["cpus", "disk", "gpus", "mem"];
+const STANDARD_RESOURCES: [&str; 4] = ["cpus", "disk", "gpus", "mem"];
 
 /// Writes flat resources: `{"disk":0.0,"mem":32.0,"gpus":0.0,"cpus":1.0,"ports":"[31000-31001]"}`.
 pub fn resources(out: &mut Vec<u8>, resources: &Resources) {
     let mut scalars: BTreeMap<String, f64> = BTreeMap::new();
     let mut ranges: BTreeMap<String, Ranges> = BTreeMap::new();
     let mut sets: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    for name in USUAL {
+    for name in STANDARD_RESOURCES {
         scalars.insert(name.to_owned(), 0.0);
     }
     for resource in resources.iter() {
@@ -48,7 +48,7 @@ fn ranges_text(ranges: &Ranges) -> String {
     format!("[{}]", ranges.join(", "))
 }
 
-pub fn of_messages(out: &mut Vec<u8>, messages: &[v1::Resource]) {
+pub fn proto_resources(out: &mut Vec<u8>, messages: &[v1::Resource]) {
     resources(out, &Resources::from_proto(messages).unwrap_or_default());
 }
 
@@ -63,7 +63,7 @@ pub fn quantities(out: &mut Vec<u8>, quantities: &Quantities) {
 
 /// Writes quantities, with zeros for missing standard resources: `{"cpus":1.0,"disk":0.0,"gpus":0.0,"mem":0.0}`.
 pub fn amounts(out: &mut Vec<u8>, quantities: &Quantities) {
-    let mut all: BTreeMap<&str, f64> = USUAL.iter().map(|name| (*name, 0.0)).collect();
+    let mut all: BTreeMap<&str, f64> = STANDARD_RESOURCES.iter().map(|name| (*name, 0.0)).collect();
     all.extend(quantities.iter().map(|(name, amount)| (name.as_str(), amount.to_f64())));
     object(out, |object| {
         for (name, amount) in all {

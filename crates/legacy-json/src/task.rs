@@ -5,7 +5,7 @@ use mezzo_proto::{json, v1};
 use crate::entities::command;
 use crate::labels;
 use crate::object::{object, text};
-use crate::resources::{of_messages, scalars};
+use crate::resources::{proto_resources, scalars};
 
 /// Writes a task as it appears in `/state` and `/tasks`.
 pub fn task(out: &mut Vec<u8>, task: &v1::Task) {
@@ -16,7 +16,7 @@ pub fn task(out: &mut Vec<u8>, task: &v1::Task) {
         object.text("executor_id", task.executor_id.as_ref().map_or("", |id| &id.value));
         object.text("slave_id", &task.agent_id.value);
         object.text("state", task.state().as_str_name());
-        object.field("resources", |out| of_messages(out, &task.resources));
+        object.field("resources", |out| proto_resources(out, &task.resources));
         if !task.limits.is_empty() {
             object.field("limits", |out| scalars(out, &task.limits));
         }
@@ -44,10 +44,10 @@ pub fn task_info(out: &mut Vec<u8>, info: &v1::TaskInfo, executor: &str) {
         object.text("id", &info.task_id.value);
         object.text("name", &info.name);
         object.text("slave_id", &info.agent_id.value);
-        object.field("resources", |out| of_messages(out, &info.resources));
+        object.field("resources", |out| proto_resources(out, &info.resources));
         object.text("role", allocation_role(&info.resources));
-        if let Some(of_task) = &info.command {
-            object.field("command", |out| command(out, of_task));
+        if let Some(command_info) = &info.command {
+            object.field("command", |out| command(out, command_info));
         }
         object.text("executor_id", executor);
         if let Some(discovery) = &info.discovery {

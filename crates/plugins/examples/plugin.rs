@@ -69,11 +69,11 @@ pub async fn serve(
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let socket = std::env::args().nth(1).ok_or("usage: plugin SOCKET")?;
-    let (told, policy) = watch::channel("{}".to_owned());
-    let telling = told.clone();
+    let (sender, policy) = watch::channel("{}".to_owned());
+    let stdin_sender = sender.clone();
     std::thread::spawn(move || {
         for line in std::io::stdin().lines().map_while(Result::ok) {
-            telling.send_replace(line);
+            stdin_sender.send_replace(line);
         }
     });
     serve(Path::new(&socket), policy).await

@@ -16,18 +16,18 @@ use crate::socket;
 
 /// Initial and maximum delay between attempts to reach the plugin. The delay doubles each time.
 const RETRY_FIRST: Duration = Duration::from_millis(50);
-const RETRY_LAST: Duration = Duration::from_secs(5);
+const RETRY_MAX: Duration = Duration::from_secs(5);
 
 /// Returns the ACLs that `--acls` specifies; without the flag, everything is allowed. An authorizer plugin is
 /// watched until all clones of the result are dropped. Requires a tokio runtime.
-pub fn lists(flag: Option<&AclsFlag>) -> CurrentAcls {
+pub fn current_acls(flag: Option<&AclsFlag>) -> CurrentAcls {
     match flag {
         None => CurrentAcls::default(),
         Some(AclsFlag::Given(acls)) => CurrentAcls::from(Arc::clone(acls)),
         Some(AclsFlag::Authorizer(socket)) => {
-            let (sender, lists) = watch::channel(Arc::new(Acls::closed()));
+            let (sender, receiver) = watch::channel(Arc::new(Acls::closed()));
             tokio::spawn(follow(socket.clone(), sender));
-            CurrentAcls::from(lists)
+            CurrentAcls::from(receiver)
         }
     }
 }
@@ -35,7 +35,7 @@ pub fn lists(flag: Option<&AclsFlag>) -> CurrentAcls {
 async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>) {
     let channel = socket::channel(&socket);
     let mut retry = RETRY_FIRST;
-    let mut is_away = false;
+    let mut is_unreachable = false;
     let mut is_first = true;
     loop {
         let begun = Instant::now();
@@ -46,11 +46,11 @@ async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>) {
         };
         // Reset the backoff only if the connection lasted for a while. A plugin that keeps disconnecting thus counts as
         // one outage, with growing delays and a single warning.
-        if begun.elapsed() > RETRY_LAST {
+        if begun.elapsed() > RETRY_MAX {
             retry = RETRY_FIRST;
-            is_away = false;
+            is_unreachable = false;
         }
-        if !std::mem::replace(&mut is_away, true) {
+        if !std::mem::replace(&mut is_unreachable, true) {
             let reason = ended.err().map_or(
                 "the authorizer plugin closed the stream of ACL updates".to_owned(),
                 |status| status.to_string(),
@@ -63,7 +63,7 @@ async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>) {
             );
         }
         tokio::time::sleep(retry).await;
-        retry = RETRY_LAST.min(2 * retry);
+        retry = RETRY_MAX.min(2 * retry);
     }
 }
 
@@ -80,12 +80,12 @@ async fn listen(
         match policy.acls.parse::<Acls>() {
             Ok(acls) => {
                 let is_first = std::mem::take(is_first);
-                let is_news = sender.send_if_modified(|known| {
-                    let is_news = is_first || **known != acls;
-                    *known = Arc::new(acls);
-                    is_news
+                let has_changed = sender.send_if_modified(|current| {
+                    let has_changed = is_first || **current != acls;
+                    *current = Arc::new(acls);
+                    has_changed
                 });
-                if is_news {
+                if has_changed {
                     tracing::info!("received new ACLs from the authorizer plugin");
                 }
             }

@@ -1,6 +1,6 @@
 //! Clients for operator-provided plugins, which serve `mezzo.plugin.v1` on Unix sockets.
 //!
-//! - [`lists`]: the ACLs, from `--acls` or from an authorizer plugin.
+//! - [`current_acls`]: the ACLs, from `--acls` or from an authorizer plugin.
 //! - [`Resolver`]: the secrets that tasks refer to.
 //!
 //! A socket is protected by the permissions of its directory. The plugin must run as root or as the daemon's user.
@@ -12,5 +12,5 @@ mod socket;
 #[cfg(test)]
 mod tests;
 
-pub use authorizer::lists;
+pub use authorizer::current_acls;
 pub use resolver::{ResolveError, Resolver};

@@ -14,7 +14,7 @@ use crate::socket;
 /// Timeout for resolving a secret. The task's launch waits for the result.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay between attempts to reach the plugin.
-const RETRY: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum length of a secret's name, and of its key. Paths in secret stores are far shorter.
 const NAME_BYTES_MAX: usize = 1024;
 
@@ -29,7 +29,7 @@ pub enum ResolveError {
     #[error("{}", .0.message())]
     Refused(Box<Status>),
     #[error("the secret resolver at {} does not answer", .0.display())]
-    Silent(PathBuf),
+    Timeout(PathBuf),
 }
 
 /// A client of a secret resolver plugin. Cheap to clone.
@@ -55,22 +55,22 @@ impl Resolver {
         if !request.key.is_empty() {
             validate("key", &request.key)?;
         }
-        let asking = async {
+        let attempts = async {
             loop {
                 let mut client = SecretResolverClient::new(self.channel.clone());
                 match client.resolve(request.clone()).await {
                     // The plugin may be restarting.
                     Err(status) if status.code() == Code::Unavailable => {
-                        tokio::time::sleep(RETRY).await;
+                        tokio::time::sleep(RETRY_INTERVAL).await;
                     }
-                    answer => return answer,
+                    result => return result,
                 }
             }
         };
-        match tokio::time::timeout(TIMEOUT, asking).await {
+        match tokio::time::timeout(TIMEOUT, attempts).await {
             Ok(Ok(response)) => Ok(response.into_inner().value),
             Ok(Err(status)) => Err(ResolveError::Refused(Box::new(status))),
-            Err(_) => Err(ResolveError::Silent(self.socket.clone())),
+            Err(_) => Err(ResolveError::Timeout(self.socket.clone())),
         }
     }
 }

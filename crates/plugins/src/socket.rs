@@ -10,7 +10,7 @@ use tokio::net::UnixStream;
 use tonic::transport::{Channel, Endpoint};
 
 /// Connect timeout. It is short because plugins are local.
-const CONNECT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Keepalive interval and timeout. A hung plugin is detected within twice this time.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
@@ -24,7 +24,7 @@ pub(crate) fn channel(socket: &Path) -> Channel {
     // tonic requires a URI, but `dial` ignores it and connects to the Unix socket. The URI only fills the `:scheme` and
     // `:authority` headers.
     Endpoint::from_static("http://plugin")
-        .connect_timeout(CONNECT)
+        .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(KEEP_ALIVE)
         .keep_alive_while_idle(true)
@@ -33,11 +33,11 @@ pub(crate) fn channel(socket: &Path) -> Channel {
 
 async fn connect(socket: &Path) -> io::Result<UnixStream> {
     let stream = UnixStream::connect(socket).await?;
-    let (peer, own) = (stream.peer_cred()?.uid(), geteuid().as_raw());
-    if peer != 0 && peer != own {
+    let (peer, own_uid) = (stream.peer_cred()?.uid(), geteuid().as_raw());
+    if peer != 0 && peer != own_uid {
         return Err(io::Error::new(
             io::ErrorKind::PermissionDenied,
-            format!("the plugin runs as user {peer}, but must run as root or user {own}"),
+            format!("the plugin runs as user {peer}, but must run as root or user {own_uid}"),
         ));
     }
     Ok(stream)

@@ -13,7 +13,7 @@ use mezzo_proto::plugin::v1::secret_resolver_client::SecretResolverClient;
 use tempfile::TempDir;
 use tokio::sync::watch;
 
-use crate::{Resolver, lists, socket};
+use crate::{Resolver, current_acls, socket};
 
 #[path = "../examples/plugin.rs"]
 #[allow(dead_code, unreachable_pub, reason = "a program of its own")]
@@ -23,9 +23,9 @@ fn policy(permissive: bool) -> String {
     format!(r#"{{"permissive": {permissive}}}"#)
 }
 
-async fn until(lists: &mut CurrentAcls, allowed: bool) {
-    while lists.now().allow(Some("ann"), Action::RunTasks, Some("www")) != allowed {
-        lists.changed().await;
+async fn wait_for_decision(acls: &mut CurrentAcls, allowed: bool) {
+    while acls.now().allow(Some("ann"), Action::RunTasks, Some("www")) != allowed {
+        acls.changed().await;
     }
 }
 
@@ -33,8 +33,8 @@ async fn until(lists: &mut CurrentAcls, allowed: bool) {
 async fn applies_latest_valid_policy_from_authorizer() {
     let directory = TempDir::new().expect("a directory");
     let socket = directory.path().join("authorizer");
-    let mut lists = lists(Some(&AclsFlag::Authorizer(socket.clone())));
-    assert_eq!(*lists.now(), Acls::closed(), "no policy has arrived yet");
+    let mut current = current_acls(Some(&AclsFlag::Authorizer(socket.clone())));
+    assert_eq!(*current.now(), Acls::closed(), "no policy has arrived yet");
     let (sender, policies) = watch::channel(policy(true));
     // Use a separate runtime, so that shutting it down closes all of the plugin's connections.
     let serve = || {
@@ -45,25 +45,25 @@ async fn applies_latest_valid_policy_from_authorizer() {
         runtime
     };
     let serving = serve();
-    until(&mut lists, true).await;
+    wait_for_decision(&mut current, true).await;
     sender.send_replace("no list".to_owned());
     sender.send_replace(policy(false));
-    until(&mut lists, false).await;
+    wait_for_decision(&mut current, false).await;
     sender.send_replace(policy(true));
-    until(&mut lists, true).await;
+    wait_for_decision(&mut current, true).await;
     serving.shutdown_background();
-    assert!(lists.now().allow(None, Action::RunTasks, None), "the last policy still applies");
+    assert!(current.now().allow(None, Action::RunTasks, None), "the last policy still applies");
     sender.send_replace(policy(false));
     let serving = serve();
-    until(&mut lists, false).await;
+    wait_for_decision(&mut current, false).await;
     serving.shutdown_background();
 }
 
 #[tokio::test]
 async fn uses_fixed_acls_from_flag() {
     let acls = Arc::new(Acls::closed());
-    assert_eq!(lists(Some(&AclsFlag::Given(Arc::clone(&acls)))).now(), acls);
-    assert_eq!(*lists(None).now(), Acls::default());
+    assert_eq!(current_acls(Some(&AclsFlag::Given(Arc::clone(&acls)))).now(), acls);
+    assert_eq!(*current_acls(None).now(), Acls::default());
 }
 
 #[tokio::test]
@@ -71,21 +71,21 @@ async fn resolver_returns_secret_or_error() {
     let directory = TempDir::new().expect("a directory");
     let socket = directory.path().join("resolver");
     let resolver = Resolver::new(&socket);
-    let ask = |name: &str| {
+    let resolve = |name: &str| {
         resolver.resolve(ResolveRequest {
             name: name.into(),
             role: "web".into(),
             ..ResolveRequest::default()
         })
     };
-    let (_told, policies) = watch::channel(String::new());
+    let (_sender, policies) = watch::channel(String::new());
     // Send the request before the plugin listens.
-    let (known, ()) = tokio::join!(ask("greeting"), async {
+    let (resolved, ()) = tokio::join!(resolve("greeting"), async {
         tokio::task::yield_now().await;
         tokio::spawn(async move { plugin::serve(&socket, policies).await });
     });
-    assert_eq!(known.expect("the secret should be resolved"), "hello");
-    let refused = ask("other").await.expect_err("refused");
+    assert_eq!(resolved.expect("the secret should be resolved"), "hello");
+    let refused = resolve("other").await.expect_err("refused");
     assert_eq!(refused.to_string(), "role 'web' has no secret 'other'");
 }
 

@@ -42,7 +42,8 @@ async fn main() -> Result<(), Failure> {
     let (root, mut nodes, mut done) = (tempfile::tempdir()?, Vec::new(), Vec::new());
     let mut stores = Vec::new();
     let sockets = [(); 3].map(|()| TcpIncoming::bind(([127, 0, 0, 1], 0).into()).expect("a port"));
-    let urls = sockets.each_ref().map(|at| format!("http://{}", at.local_addr().expect("bound")));
+    let urls =
+        sockets.each_ref().map(|socket| format!("http://{}", socket.local_addr().expect("bound")));
     for (id, socket) in (1..).zip(sockets) {
         let layout = Layout::new("counter", 1, FAMILIES.into_iter().chain([STATE]));
         let store = Store::open(root.path().join(id.to_string()), &layout)?;

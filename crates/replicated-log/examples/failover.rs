@@ -21,7 +21,7 @@ const STATE: &str = "state";
 const IDS: [u64; 3] = [1, 2, 3];
 
 /// Time for which the group commits proposals before the benchmark stops the leader.
-const IN_USE: Duration = Duration::from_millis(300);
+const WARM_UP: Duration = Duration::from_millis(300);
 
 struct Node {
     runtime: Runtime,
@@ -95,14 +95,14 @@ fn round(root: &Path) -> Result<Duration, Failure> {
         nodes.insert(id, start(id, root, &addresses, listener)?);
     }
     let leader = first_commit(&mut nodes)?;
-    let all = |node: &Node| node.log.status().leader == Some(leader);
-    while !nodes.values().all(all) {
+    let knows_leader = |node: &Node| node.log.status().leader == Some(leader);
+    while !nodes.values().all(knows_leader) {
         std::thread::sleep(Duration::from_millis(1));
     }
     // Commit proposals for a while before stopping the leader. If a connection breaks right after it was opened, the
     // transport waits before reconnecting, and that wait would inflate the measured failover time.
-    let used = Instant::now();
-    while used.elapsed() < IN_USE {
+    let warm_up_start = Instant::now();
+    while warm_up_start.elapsed() < WARM_UP {
         first_commit(&mut nodes)?;
     }
     let dead = nodes.remove(&leader).ok_or("the leader is missing")?;

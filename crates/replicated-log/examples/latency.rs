@@ -15,22 +15,26 @@ use mezzo_store::{Batch, Layout, Store};
 type Failure = Box<dyn std::error::Error>;
 
 const PAYLOAD: usize = 256;
-const ONE_BY_ONE: usize = 2000;
-const MANY: u64 = 200_000;
+const SEQUENTIAL_COUNT: usize = 2000;
+const PIPELINED_COUNT: u64 = 200_000;
 const WINDOW: u64 = 1024;
 
 fn report(name: &str, mut samples: Vec<Duration>, total: Duration) {
     samples.sort_unstable();
-    let at = |part: usize| samples[(samples.len() - 1) * part / 100];
+    let percentile = |percent: usize| samples[(samples.len() - 1) * percent / 100];
     let rate = samples.len() as f64 / total.as_secs_f64();
-    println!("{name:<44} p50 {:>9.1?}  p99 {:>9.1?}  {rate:>10.0}/s", at(50), at(99));
+    println!(
+        "{name:<44} p50 {:>9.1?}  p99 {:>9.1?}  {rate:>10.0}/s",
+        percentile(50),
+        percentile(99)
+    );
 }
 
 /// Calls `step` many times and reports how long each call took.
 fn measure(name: &str, mut step: impl FnMut() -> Result<(), Failure>) -> Result<(), Failure> {
-    let mut samples = Vec::with_capacity(ONE_BY_ONE);
+    let mut samples = Vec::with_capacity(SEQUENTIAL_COUNT);
     let start = Instant::now();
-    for _ in 0..ONE_BY_ONE {
+    for _ in 0..SEQUENTIAL_COUNT {
         let begin = Instant::now();
         step()?;
         samples.push(begin.elapsed());
@@ -43,22 +47,22 @@ fn measure(name: &str, mut step: impl FnMut() -> Result<(), Failure>) -> Result<
 fn propose(name: &str, dir: &Path, window: u64, count: u64) -> Result<(), Failure> {
     let store = Store::open(dir, &Layout::new("latency", 1, FAMILIES))?;
     let (log, mut events) = Log::start(store.clone(), &Config::new(1), 0)?;
-    let mut begun = vec![Instant::now(); count as usize];
+    let mut proposed_at = vec![Instant::now(); count as usize];
     let mut samples = Vec::with_capacity(count as usize);
     let start = Instant::now();
     let syncs = store.counts().syncs;
     for token in 0..window.min(count) {
-        begun[token as usize] = Instant::now();
+        proposed_at[token as usize] = Instant::now();
         log.propose(token, vec![7; PAYLOAD])?;
     }
     while samples.len() < count as usize {
         match events.blocking_recv() {
             Some(LogEvent::Committed { index, token: Some(token), .. }) => {
-                samples.push(begun[token as usize].elapsed());
+                samples.push(proposed_at[token as usize].elapsed());
                 log.applied(index);
                 let next = token + window;
                 if next < count {
-                    begun[next as usize] = Instant::now();
+                    proposed_at[next as usize] = Instant::now();
                     log.propose(next, vec![7; PAYLOAD])?;
                 }
             }
@@ -103,6 +107,6 @@ fn run(root: &Path) -> Result<(), Failure> {
         Ok(store.write_synced(batch())?.wait()?)
     })?;
 
-    propose("log: propose to commit, 1 under way", &root.join("one"), 1, ONE_BY_ONE as u64)?;
-    propose("log: propose to commit, 1024 under way", &root.join("many"), WINDOW, MANY)
+    propose("log: propose to commit, 1 under way", &root.join("one"), 1, SEQUENTIAL_COUNT as u64)?;
+    propose("log: propose to commit, 1024 under way", &root.join("many"), WINDOW, PIPELINED_COUNT)
 }

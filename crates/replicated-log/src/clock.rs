@@ -17,7 +17,7 @@ impl Clock {
 
     /// Returns the number of ticks since the last call, at most `limit`. Excess ticks are dropped, so that this node
     /// does not mistake a stall of its own thread for unresponsive peers.
-    pub fn passed(&mut self, limit: usize) -> usize {
+    pub fn take_ticks(&mut self, limit: usize) -> usize {
         let now = Instant::now();
         let passed = now.saturating_duration_since(self.last).as_nanos() / self.tick.as_nanos();
         if passed > limit.max(1) as u128 {

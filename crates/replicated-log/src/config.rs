@@ -13,8 +13,8 @@ use crate::records::FAMILIES;
 /// Maximum number of nodes in a group: five voters and two joining learners.
 pub const MAX_MEMBERS: usize = 7;
 
-/// Maximum size of the metadata ([`Config::about`]) that is accepted from another node.
-pub const MAX_ABOUT_BYTES: usize = 1024;
+/// Maximum size of the metadata ([`Config::metadata`]) that is accepted from another node.
+pub const MAX_METADATA_BYTES: usize = 1024;
 
 /// The permanent id of a raft group, created when the group is founded. Nodes compare it on every connection,
 /// so that logs of different clusters never mix.
@@ -60,10 +60,10 @@ pub struct StateFamilies {
 pub enum Campaigns {
     /// Campaign automatically when the leader is lost.
     #[default]
-    OnItsOwn,
+    Automatic,
     /// Start an election only when the application calls [`Log::campaign`](crate::Log::campaign). The node still starts
     /// an election by itself if it is the only voter, or if the leader transfers the leadership to it.
-    WhenAsked,
+    OnRequest,
 }
 
 /// Configuration of one node of a replicated log.
@@ -79,7 +79,7 @@ pub struct Config {
     /// Optional bootstrap data, such as the initial members' addresses in id order. It must be identical on all initial
     /// members. Until the group has an id, initial members with different data reject each other, so that two new
     /// groups with mixed-up addresses cannot merge. The data can be changed while the log is empty.
-    pub founding: Vec<u8>,
+    pub bootstrap_data: Vec<u8>,
     /// Log size above which applied entries are compacted; capped at 256 KiB in a single-node group. Unapplied
     /// entries are always kept.
     pub retain_bytes: u64,
@@ -99,9 +99,10 @@ pub struct Config {
     /// the same ticks, a node behaves identically.
     pub seed: u64,
     pub campaigns: Campaigns,
-    /// Metadata for the applications on other nodes, such as the version. It is sent on every connection and read with
-    /// [`Log::peer_metadata`](crate::Log::peer_metadata). Ignored if larger than [`MAX_ABOUT_BYTES`].
-    pub about: Vec<u8>,
+    /// Metadata for the applications on other nodes, such as the version. It is sent on every connection and
+    /// read with [`Log::peer_metadata`](crate::Log::peer_metadata). Ignored if larger than
+    /// [`MAX_METADATA_BYTES`].
+    pub metadata: Vec<u8>,
     /// The `Authorization` header for calls to other nodes, whose servers may authenticate callers before
     /// [`service`](crate::grpc::service) runs.
     pub authorization: Option<HeaderValue>,
@@ -121,7 +122,7 @@ impl Config {
         Self {
             node_id,
             founders: vec![node_id],
-            founding: Vec::new(),
+            bootstrap_data: Vec::new(),
             retain_bytes: 16 << 20,
             state: None,
             max_snapshot_bytes: 1 << 30,
@@ -129,15 +130,15 @@ impl Config {
             heartbeat_ticks: 100,
             election_ticks: 1000,
             seed: uuid::Uuid::new_v4().as_u64_pair().0,
-            campaigns: Campaigns::OnItsOwn,
-            about: Vec::new(),
+            campaigns: Campaigns::Automatic,
+            metadata: Vec::new(),
             authorization: None,
             group_if_founded: GroupId::random(),
         }
     }
 
-    /// Returns a hash of the initial members (`founders`) and the bootstrap data (`founding`). Returns `None` if this
-    /// node is the only initial member or joins an existing group.
+    /// Returns a hash of the initial members (`founders`) and `bootstrap_data`. Returns `None` if this node is
+    /// the only initial member or joins an existing group.
     pub(crate) fn founding_tag(&self) -> Option<FoundingTag> {
         if self.founders.len() < 2 {
             return None;
@@ -147,7 +148,7 @@ impl Config {
         let mut hash = Sha256::new();
         hash.update((founders.len() as u64).to_be_bytes());
         founders.iter().for_each(|founder| hash.update(founder.to_be_bytes()));
-        hash.update(&self.founding);
+        hash.update(&self.bootstrap_data);
         Some(FoundingTag(hash.finalize().into()))
     }
 
@@ -157,10 +158,10 @@ impl Config {
             return Err(StartError::NodeIdZero);
         }
         if founders.iter().collect::<BTreeSet<_>>().len() != founders.len() {
-            return Err(StartError::FounderTwice { founders: founders.clone() });
+            return Err(StartError::DuplicateFounder { founders: founders.clone() });
         }
         if !founders.is_empty() && !founders.contains(node_id) {
-            return Err(StartError::NoFounder { node_id: *node_id, founders: founders.clone() });
+            return Err(StartError::NotAFounder { node_id: *node_id, founders: founders.clone() });
         }
         if founders.len() > MAX_MEMBERS {
             return Err(StartError::TooManyFounders {
@@ -172,12 +173,12 @@ impl Config {
             return Err(StartError::StateUnknown);
         }
         if let Some(state) = &self.state {
-            let own = state.families.iter().find(|family| FAMILIES.contains(family));
-            if let Some(family) = own {
-                return Err(StartError::FamilyOfTheLog { family });
+            let reserved = state.families.iter().find(|family| FAMILIES.contains(family));
+            if let Some(family) = reserved {
+                return Err(StartError::ReservedFamily { family });
             }
             if !state.families.contains(&state.applied.0) {
-                return Err(StartError::AppliedElsewhere { family: state.applied.0 });
+                return Err(StartError::AppliedOutsideState { family: state.applied.0 });
             }
         }
         Ok(())

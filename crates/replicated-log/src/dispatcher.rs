@@ -20,8 +20,8 @@ const BUFFERED_BYTES_MAX: usize = 1 << 20;
 pub(crate) struct Dispatcher {
     pub events: EventSender,
     /// Events that were not sent to the application yet; see `flush`.
-    told: Vec<LogEvent>,
-    told_bytes: usize,
+    buffer: Vec<LogEvent>,
+    buffered_bytes: usize,
     transport: Box<dyn Transport>,
     inbox: Inbox,
     /// Threads that send snapshots.
@@ -30,20 +30,27 @@ pub(crate) struct Dispatcher {
 
 impl Dispatcher {
     pub fn new(events: EventSender, transport: Box<dyn Transport>, inbox: Inbox) -> Self {
-        Self { events, told: Vec::new(), told_bytes: 0, transport, inbox, senders: Vec::new() }
+        Self {
+            events,
+            buffer: Vec::new(),
+            buffered_bytes: 0,
+            transport,
+            inbox,
+            senders: Vec::new(),
+        }
     }
 
     pub fn dispatch(&mut self, effect: Effect) {
         match effect {
-            Effect::Tell(event) => {
+            Effect::Event(event) => {
                 // Send `Restoring` to the application immediately instead of buffering it. The raft node blocks until
                 // the application has handled that event.
-                let is_question = matches!(event, LogEvent::Restoring { .. });
-                self.told_bytes += bytes_of(&event);
-                self.told.push(event);
-                let is_much =
-                    self.told.len() >= BUFFERED_EVENTS_MAX || self.told_bytes >= BUFFERED_BYTES_MAX;
-                if is_question || is_much {
+                let is_blocking = matches!(event, LogEvent::Restoring { .. });
+                self.buffered_bytes += bytes_of(&event);
+                self.buffer.push(event);
+                let is_full = self.buffer.len() >= BUFFERED_EVENTS_MAX
+                    || self.buffered_bytes >= BUFFERED_BYTES_MAX;
+                if is_blocking || is_full {
                     self.flush();
                 }
             }
@@ -54,9 +61,9 @@ impl Dispatcher {
 
     /// Sends the buffered events to the application. Call this after each batch of inputs has been processed.
     pub fn flush(&mut self) {
-        if !self.told.is_empty() {
-            self.events.send(self.told.drain(..));
-            self.told_bytes = 0;
+        if !self.buffer.is_empty() {
+            self.events.send(self.buffer.drain(..));
+            self.buffered_bytes = 0;
         }
     }
 
@@ -101,9 +108,9 @@ impl Dispatcher {
 
     /// Shuts down the dispatcher: drops the transport, joins the threads that send snapshots, and returns the event
     /// sender. Those threads stop before their next frame, because the log's input queue is already closed.
-    pub fn end(self) -> EventSender {
-        let Self { events, mut told, transport, senders, .. } = self;
-        events.send(told.drain(..));
+    pub fn shut_down(self) -> EventSender {
+        let Self { events, mut buffer, transport, senders, .. } = self;
+        events.send(buffer.drain(..));
         drop(transport);
         for sender in senders {
             // Ignore a panic in a snapshot thread: it has aborted only that thread's transfer.

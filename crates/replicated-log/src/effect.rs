@@ -5,7 +5,7 @@ use crate::event::LogEvent;
 /// An action for the driver of a [`Node`](crate::node::Node). Effects must be executed in order.
 #[derive(Debug)]
 pub enum Effect {
-    Tell(LogEvent),
+    Event(LogEvent),
 
     /// Send an encoded raft message to node `to`. The state that it depends on is already durable. Raft
     /// tolerates lost, duplicated and delayed messages.

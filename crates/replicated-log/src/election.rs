@@ -22,7 +22,7 @@ pub(crate) struct Election {
     term: u64,
     /// Ticks until this node starts an election without waiting for the full election timeout, if such an early
     /// election is scheduled. The election starts only if the node still has no leader by then.
-    hurried_ticks: Option<usize>,
+    early_campaign_ticks: Option<usize>,
     timeouts_without_leader: u32,
 }
 
@@ -33,7 +33,7 @@ impl Election {
             base_ticks,
             timeout_ticks: 0,
             term: 0,
-            hurried_ticks: None,
+            early_campaign_ticks: None,
             timeouts_without_leader: 0,
         };
         election.draw();
@@ -50,7 +50,7 @@ impl Election {
     }
 
     pub fn campaigns_early(&self) -> bool {
-        self.hurried_ticks.is_some()
+        self.early_campaign_ticks.is_some()
     }
 
     /// Draws a new timeout if the term has changed, so that two nodes are unlikely to tie again.
@@ -78,22 +78,22 @@ impl Election {
     }
 
     pub fn campaign_early(&mut self, ticks: usize) {
-        self.hurried_ticks = Some(ticks);
+        self.early_campaign_ticks = Some(ticks);
     }
 
     /// Advances the timer by one tick on a node that is not the leader and has not heard from a leader for
     /// `elapsed_ticks`. Returns whether the node should campaign.
     pub fn tick(&mut self, elapsed_ticks: usize, has_leader: bool) -> bool {
         if has_leader {
-            self.hurried_ticks = None;
+            self.early_campaign_ticks = None;
         }
-        match self.hurried_ticks {
+        match self.early_campaign_ticks {
             Some(0 | 1) => {
-                self.hurried_ticks = None;
+                self.early_campaign_ticks = None;
                 true
             }
             Some(ticks) => {
-                self.hurried_ticks = Some(ticks - 1);
+                self.early_campaign_ticks = Some(ticks - 1);
                 elapsed_ticks >= self.timeout_ticks
             }
             None => elapsed_ticks >= self.timeout_ticks,
@@ -102,8 +102,8 @@ impl Election {
 
     /// Returns the number of ticks until the next campaign, if no message arrives.
     pub fn due_ticks(&self, elapsed_ticks: usize) -> usize {
-        let silent = self.timeout_ticks.saturating_sub(elapsed_ticks);
-        self.hurried_ticks.unwrap_or(silent).min(silent).max(1)
+        let remaining = self.timeout_ticks.saturating_sub(elapsed_ticks);
+        self.early_campaign_ticks.unwrap_or(remaining).min(remaining).max(1)
     }
 }
 

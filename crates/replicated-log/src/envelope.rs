@@ -13,7 +13,7 @@ const MAX_ENTRIES: usize = 1 << 20;
 
 /// Scans an encoded raft message without decoding it. Returns the reason for rejecting the message, or `None` if it may
 /// be decoded.
-pub(crate) fn fault_of(message: &[u8]) -> Option<&'static str> {
+pub(crate) fn rejection_reason(message: &[u8]) -> Option<&'static str> {
     let mut rest = message;
     let mut entries = 0;
     while !rest.is_empty() {
@@ -56,10 +56,10 @@ fn take_field(bytes: &[u8]) -> Option<(u64, &[u8])> {
 
 fn take_varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let mut value = 0;
-    for (place, byte) in bytes.iter().take(10).enumerate() {
-        value |= u64::from(byte & 0x7f) << (7 * place);
+    for (index, byte) in bytes.iter().take(10).enumerate() {
+        value |= u64::from(byte & 0x7f) << (7 * index);
         if byte & 0x80 == 0 {
-            return Some((value, &bytes[place + 1..]));
+            return Some((value, &bytes[index + 1..]));
         }
     }
     None
@@ -75,18 +75,20 @@ mod tests {
     fn rejects_excess_entries_and_snapshots_before_decoding() {
         let entry = Entry { index: 300, term: 2, data: vec![1; 200], ..Entry::default() };
         let message = Message { to: 300, entries: vec![entry; 3], commit: 9, ..Message::default() };
-        assert_eq!(fault_of(&message.encode_to_vec()), None);
+        assert_eq!(rejection_reason(&message.encode_to_vec()), None);
         let empty = [(ENTRIES as u8) << 3 | 2, 0];
-        assert_eq!(fault_of(&empty.repeat(MAX_ENTRIES)), None);
-        assert!(fault_of(&empty.repeat(MAX_ENTRIES + 1)).expect("refused").contains("entries"));
+        assert_eq!(rejection_reason(&empty.repeat(MAX_ENTRIES)), None);
+        assert!(
+            rejection_reason(&empty.repeat(MAX_ENTRIES + 1)).expect("refused").contains("entries")
+        );
         let message = Message { snapshot: Some(Snapshot::default()), ..Message::default() };
-        assert!(fault_of(&message.encode_to_vec()).expect("refused").contains("snapshot"));
+        assert!(rejection_reason(&message.encode_to_vec()).expect("refused").contains("snapshot"));
     }
 
     #[test]
     fn leaves_malformed_messages_to_decoder() {
         for bytes in [&[0xff; 20][..], &[0x3a, 0x7f, 1], &[0x3f], &[0x09, 1], &[0x3d, 1], &[0x80]] {
-            assert_eq!(fault_of(bytes), None, "{bytes:?}");
+            assert_eq!(rejection_reason(bytes), None, "{bytes:?}");
         }
     }
 }

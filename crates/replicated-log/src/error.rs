@@ -33,13 +33,13 @@ pub enum StartError {
     OtherFounders { node_id: u64, founders: Vec<u64> },
 
     #[error("the list of initial members {founders:?} contains a node twice; list each node once")]
-    FounderTwice { founders: Vec<u64> },
+    DuplicateFounder { founders: Vec<u64> },
 
     #[error(
         "node {node_id} is not among the initial members {founders:?}; add the node to the list, \
          or leave the list empty to join an existing group"
     )]
-    NoFounder { node_id: u64, founders: Vec<u64> },
+    NotAFounder { node_id: u64, founders: Vec<u64> },
 
     #[error("too many initial members {founders:?}: a group may have at most {limit} nodes")]
     TooManyFounders { founders: Vec<u64>, limit: usize },
@@ -54,14 +54,14 @@ pub enum StartError {
     #[error(
         "column family {family} is reserved for the log and must not be listed in Config::state"
     )]
-    FamilyOfTheLog { family: &'static str },
+    ReservedFamily { family: &'static str },
 
     #[error(
         "the applied index is stored in column family {family}, which is not part of the state; \
          add that family to Config::state, because a snapshot must replace the state and its \
          applied index together"
     )]
-    AppliedElsewhere { family: &'static str },
+    AppliedOutsideState { family: &'static str },
 
     /// The file of an interrupted snapshot transfer could not be removed.
     #[error(
@@ -155,7 +155,7 @@ pub enum MessageError {
 
     /// A healthy member would never send this message, and processing it would crash the log.
     #[error("rejected a raft message from node {from}: {reason}")]
-    Unsound { from: u64, reason: &'static str },
+    Invalid { from: u64, reason: &'static str },
 
     /// The message is a raft response from a node that is not, or is no longer, a member of the group.
     #[error("rejected a raft message from node {from}, which is not a member of the group")]
@@ -211,7 +211,7 @@ pub enum StateError {
         "could not build a snapshot, because the log and the stored state are inconsistent: \
          {reason}"
     )]
-    Unfit { reason: String },
+    Inconsistent { reason: String },
 
     /// The sender has a key that does not fit in a frame.
     #[error(

@@ -101,15 +101,15 @@ pub enum DropReason {
     #[error("the node is already a member of the group")]
     AlreadyMember,
     #[error("the node cannot be promoted to a voter: it is not a member, or is already a voter")]
-    NoLearner,
+    NotLearner,
     #[error("the node is not a member of the group")]
-    NoMember,
+    NotMember,
     #[error("the new member cannot vote yet, because it has not caught up with the leader's log")]
     NotCaughtUp,
     /// The request would remove the current leader. That is not allowed, because raft requires the leader to be a
     /// member of the group.
     #[error("the leader cannot be removed; hand over the leadership first")]
-    Leads,
+    IsLeader,
     #[error("the only voting member cannot be removed")]
     LastVoter,
     #[error("the group already has the maximum of {} members", crate::config::MAX_MEMBERS)]

@@ -11,8 +11,8 @@ use crate::event::LogEvent;
 
 /// Maximum number of queued events, and of their payload bytes. At the limit the log's thread blocks, so a slow
 /// application throttles its own proposals instead of filling memory.
-const EVENTS: usize = 4096;
-const EVENT_BYTES: usize = 64 << 20;
+const EVENTS_MAX: usize = 4096;
+const EVENT_BYTES_MAX: usize = 64 << 20;
 
 pub(crate) fn channel() -> (EventSender, Events) {
     let channel = Arc::new(Channel::default());
@@ -46,7 +46,8 @@ impl State {
     /// Returns whether the queue is too full for an event of `bytes` bytes. An empty queue accepts any event, even an
     /// event that exceeds the byte limit.
     fn is_full_for(&self, bytes: usize) -> bool {
-        !self.events.is_empty() && (self.events.len() >= EVENTS || self.bytes + bytes > EVENT_BYTES)
+        !self.events.is_empty()
+            && (self.events.len() >= EVENTS_MAX || self.bytes + bytes > EVENT_BYTES_MAX)
     }
 
     fn pop(&mut self) -> Option<LogEvent> {
@@ -72,7 +73,7 @@ impl Channel {
     }
 
     /// Wakes the log's thread if it is waiting for space in the channel. Call this after removing events.
-    fn free(&self, mut state: MutexGuard<'_, State>) {
+    fn notify_freed(&self, mut state: MutexGuard<'_, State>) {
         let is_awaited = std::mem::take(&mut state.is_full);
         drop(state);
         if is_awaited {
@@ -106,11 +107,11 @@ impl EventSender {
                 state.is_full = true;
                 // Wake the application so that it frees space.
                 self.channel.notify(state);
-                let full = self.channel.state();
+                let guard = self.channel.state();
                 state = self
                     .channel
                     .freed
-                    .wait_while(full, |state| state.is_full && !state.is_abandoned)
+                    .wait_while(guard, |state| state.is_full && !state.is_abandoned)
                     .unwrap_or_else(PoisonError::into_inner);
             }
             if state.is_abandoned {
@@ -165,7 +166,7 @@ impl Events {
         let state = self.channel.filled.wait_while(self.channel.state(), is_idle);
         let mut state = state.unwrap_or_else(PoisonError::into_inner);
         let event = state.pop();
-        self.channel.free(state);
+        self.channel.notify_freed(state);
         event
     }
 
@@ -181,7 +182,7 @@ impl Events {
             state.waker = Some(context.waker().clone());
             return Poll::Pending;
         }
-        self.channel.free(state);
+        self.channel.notify_freed(state);
         Poll::Ready(taken)
     }
 }
@@ -231,16 +232,16 @@ mod tests {
 
     #[test]
     fn sender_blocks_while_channel_is_full() {
-        check_bound(6, EVENT_BYTES / 2, 2);
-        check_bound(EVENTS + 100, 1, EVENTS);
+        check_bound(6, EVENT_BYTES_MAX / 2, 2);
+        check_bound(EVENTS_MAX + 100, 1, EVENTS_MAX);
         // An oversized event is queued alone.
-        check_bound(3, EVENT_BYTES + 1, 1);
+        check_bound(3, EVENT_BYTES_MAX + 1, 1);
     }
 
     #[test]
     fn dropping_receiver_unblocks_sender() {
         let (sender, events) = channel();
-        sender.send([event(EVENT_BYTES)]);
+        sender.send([event(EVENT_BYTES_MAX)]);
         std::thread::scope(|scope| {
             let blocked = scope.spawn(|| sender.send([event(1)]));
             drop(events);

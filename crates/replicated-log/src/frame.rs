@@ -73,9 +73,9 @@ impl<'a> Iterator for FrameRecords<'a> {
         }
         let mut read = || {
             let [family] = take_array(&mut self.rest)?;
-            let key = u32::from_be_bytes(take_array(&mut self.rest)?) as usize;
-            let value = u32::from_be_bytes(take_array(&mut self.rest)?) as usize;
-            Ok((family, take(&mut self.rest, key)?, take(&mut self.rest, value)?))
+            let key_length = u32::from_be_bytes(take_array(&mut self.rest)?) as usize;
+            let value_length = u32::from_be_bytes(take_array(&mut self.rest)?) as usize;
+            Ok((family, take(&mut self.rest, key_length)?, take(&mut self.rest, value_length)?))
         };
         let record = read();
         if record.is_err() {
@@ -228,9 +228,10 @@ mod tests {
         let mut frame = records();
         put_record(&mut frame, 0, b"key", b"value");
         put_record(&mut frame, 1, b"", b"");
-        let Ok(Frame::Records(read)) = decode(&frame) else { panic!("the frame should decode") };
-        let read: Vec<_> = read.map(|record| record.expect("the frame should decode")).collect();
-        assert_eq!(read, [(0, &b"key"[..], &b"value"[..]), (1, b"", b"")]);
+        let Ok(Frame::Records(decoded)) = decode(&frame) else { panic!("the frame should decode") };
+        let decoded: Vec<_> =
+            decoded.map(|record| record.expect("the frame should decode")).collect();
+        assert_eq!(decoded, [(0, &b"key"[..], &b"value"[..]), (1, b"", b"")]);
         assert_eq!(
             decode(&rest(b"piece")).expect("the frame should decode"),
             Frame::Rest(b"piece")
@@ -254,8 +255,8 @@ mod tests {
                     // Some truncated frames still decode: a records frame that is cut before its first record, and a
                     // header that is cut between two column family names. In a real transfer, the snapshot's checksum
                     // detects these truncations.
-                    Ok(Frame::Records(mut read)) => {
-                        assert!(length == 1 || read.any(|record| record.is_err()), "{length}");
+                    Ok(Frame::Records(mut decoded)) => {
+                        assert!(length == 1 || decoded.any(|record| record.is_err()), "{length}");
                     }
                     Ok(Frame::Header(header)) => assert!(header.families.len() < 2),
                     Ok(Frame::Rest(_)) => panic!("{length} bytes decoded as a Rest frame"),

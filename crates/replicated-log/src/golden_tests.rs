@@ -30,21 +30,24 @@ fn hex(bytes: &[u8]) -> String {
 /// Compares (name, bytes) pairs with the golden file.
 fn check(found: &[(String, String)]) {
     let mut text = std::fs::read_to_string(FILE).unwrap_or_default();
-    let known = text.lines().filter_map(|line| line.rsplit_once(' '));
-    let known: BTreeMap<String, String> =
-        known.map(|(name, bytes)| (name.to_owned(), bytes.to_owned())).collect();
-    let mut news = String::new();
+    let golden = text.lines().filter_map(|line| line.rsplit_once(' '));
+    let golden: BTreeMap<String, String> =
+        golden.map(|(name, bytes)| (name.to_owned(), bytes.to_owned())).collect();
+    let mut new_lines = String::new();
     for (name, bytes) in found {
-        match known.get(name) {
-            Some(known) => assert_eq!(bytes, known, "the encoding of {name} has changed"),
-            None => writeln!(news, "{name} {bytes}").expect("a string"),
+        match golden.get(name) {
+            Some(expected) => assert_eq!(bytes, expected, "the encoding of {name} has changed"),
+            None => writeln!(new_lines, "{name} {bytes}").expect("a string"),
         }
     }
-    if std::env::var_os("MEZZO_RECORD").is_some() && !news.is_empty() {
-        text.push_str(&news);
+    if std::env::var_os("MEZZO_RECORD").is_some() && !new_lines.is_empty() {
+        text.push_str(&new_lines);
         return std::fs::write(FILE, text).expect("written");
     }
-    assert!(news.is_empty(), "not in {FILE}; with MEZZO_RECORD=1 this test adds it:\n{news}");
+    assert!(
+        new_lines.is_empty(),
+        "not in {FILE}; with MEZZO_RECORD=1 this test adds it:\n{new_lines}"
+    );
 }
 
 fn members() -> ConfState {
@@ -54,9 +57,13 @@ fn members() -> ConfState {
 fn entries() -> [Entry; 3] {
     let entry = |index, data, context| Entry { term: 6, index, data, context, ..Entry::default() };
     let change = MembershipChange::Promote(4).to_raft().encode_to_vec();
-    let mut changing = entry(43, change, Vec::new());
-    changing.set_entry_type(EntryType::EntryConfChange);
-    [entry(41, b"payload".to_vec(), Vec::new()), entry(42, Vec::new(), GROUP.0.to_vec()), changing]
+    let mut change_entry = entry(43, change, Vec::new());
+    change_entry.set_entry_type(EntryType::EntryConfChange);
+    [
+        entry(41, b"payload".to_vec(), Vec::new()),
+        entry(42, Vec::new(), GROUP.0.to_vec()),
+        change_entry,
+    ]
 }
 
 #[test]

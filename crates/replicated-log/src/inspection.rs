@@ -22,7 +22,7 @@ pub struct Inspection {
     /// The stored commit index. The true commit index may be higher.
     pub commit: u64,
     /// Index and term of the last compacted entry.
-    pub dropped: (u64, u64),
+    pub compacted: (u64, u64),
     /// The retained entries, in order.
     pub entries: Vec<RetainedEntry>,
     /// Total size of the retained entries, in bytes.
@@ -48,7 +48,7 @@ pub enum Content {
     /// The group id, proposed by the first leader.
     Group(GroupId),
     /// The empty entry that a new leader appends at the start of its term.
-    Nothing,
+    Empty,
 }
 
 impl Inspection {
@@ -58,7 +58,7 @@ impl Inspection {
         let node_id = state.get(NODE).and_then(|value| value.as_slice().try_into().ok());
         let hard_state = decoded::<HardState>(state, HARD_STATE);
         let base = decoded::<SnapshotMetadata>(state, BASE);
-        let mut survey = Self {
+        let mut inspection = Self {
             node_id: node_id.map(u64::from_be_bytes).or(conf_state.voters.first().copied()),
             group: state.get(GROUP).and_then(|id| id.as_slice().try_into().ok()).map(GroupId),
             voters: conf_state.voters,
@@ -66,46 +66,46 @@ impl Inspection {
             term: hard_state.term,
             vote: Some(hard_state.vote).filter(|vote| *vote != raft::INVALID_ID),
             commit: hard_state.commit,
-            dropped: (base.index, base.term),
+            compacted: (base.index, base.term),
             ..Self::default()
         };
         match records::load_state(&state) {
             Ok(None) if !entries.is_empty() || applied > 0 => {
-                survey.faults.push("the log's metadata is missing".to_owned());
+                inspection.faults.push("the log's metadata is missing".to_owned());
             }
             Ok(_) => {}
-            Err(RecordError::Damaged(what)) => survey.faults.push(what),
-            Err(RecordError::Read(error)) => survey.faults.push(error.to_string()),
+            Err(RecordError::Damaged(reason)) => inspection.faults.push(reason),
+            Err(RecordError::Read(error)) => inspection.faults.push(error.to_string()),
         }
         for (key, value) in entries {
-            survey.take(key, value);
+            inspection.add_entry(key, value);
         }
-        survey.check_ends(applied);
-        survey
+        inspection.check_ends(applied);
+        inspection
     }
 
     /// Returns the index of the last entry, even if it is compacted.
     pub fn last(&self) -> u64 {
-        self.entries.last().map_or(self.dropped.0, |entry| entry.index)
+        self.entries.last().map_or(self.compacted.0, |entry| entry.index)
     }
 
     /// Returns the term of the entry at `index`. The term is known only for retained entries and for the last compacted
     /// entry.
     pub fn term_of(&self, index: u64) -> Option<u64> {
-        if index == self.dropped.0 {
-            return Some(self.dropped.1);
+        if index == self.compacted.0 {
+            return Some(self.compacted.1);
         }
-        let place = self.entries.binary_search_by_key(&index, |entry| entry.index).ok()?;
-        Some(self.entries[place].term)
+        let position = self.entries.binary_search_by_key(&index, |entry| entry.index).ok()?;
+        Some(self.entries[position].term)
     }
 
-    fn take(&mut self, key: &[u8], value: &[u8]) {
+    fn add_entry(&mut self, key: &[u8], value: &[u8]) {
         let entry = match Entry::decode(value) {
             Ok(entry) if *key == entry_key(entry.index) => entry,
             Ok(entry) => {
-                let what =
+                let fault =
                     format!("log entry {} is stored under the wrong key {key:02x?}", entry.index);
-                return self.faults.push(what);
+                return self.faults.push(fault);
             }
             Err(error) => {
                 return self
@@ -113,7 +113,7 @@ impl Inspection {
                     .push(format!("the log entry with key {key:02x?} cannot be decoded: {error}"));
             }
         };
-        let (last, term) = (self.last(), self.entries.last().map_or(self.dropped.1, |e| e.term));
+        let (last, term) = (self.last(), self.entries.last().map_or(self.compacted.1, |e| e.term));
         if entry.index != last + 1 {
             self.faults
                 .push(format!("the log has a gap: entry {} follows entry {last}", entry.index));
@@ -128,10 +128,10 @@ impl Inspection {
             EntryType::EntryNormal => match records::group_of(&entry) {
                 _ if !entry.data.is_empty() => Content::Payload(entry.data),
                 Some(group) => Content::Group(group),
-                None => Content::Nothing,
+                None => Content::Empty,
             },
             _ => match ConfChange::decode(entry.data.as_slice())
-                .map(|c| MembershipChange::of_raft(&c))
+                .map(|c| MembershipChange::from_raft(&c))
             {
                 Ok(Some(change)) => Content::Change(change),
                 _ => {
@@ -139,7 +139,7 @@ impl Inspection {
                         "log entry {} is not a valid membership change",
                         entry.index
                     ));
-                    Content::Nothing
+                    Content::Empty
                 }
             },
         };
@@ -150,27 +150,27 @@ impl Inspection {
     /// Checks that the log, the commit index and the applied index are consistent.
     fn check_ends(&mut self, applied: u64) {
         let last = self.last();
-        let of_last = self.entries.last().map_or(self.dropped.1, |entry| entry.term);
+        let last_term = self.entries.last().map_or(self.compacted.1, |entry| entry.term);
         // The first log entry (index 1) never holds an application payload, so it counts as applied even if the
         // application has applied nothing.
-        let in_state = applied.max(records::FOUNDING.0.min(last));
-        if in_state < self.dropped.0 {
+        let effective_applied = applied.max(records::FOUNDING.0.min(last));
+        if effective_applied < self.compacted.0 {
             self.faults.push(format!(
                 "the state was applied up to entry {applied}, but the log begins after entry {}, \
                  so the entries in between are missing",
-                self.dropped.0
+                self.compacted.0
             ));
         }
-        for (what, index) in [("applied", applied), ("committed", self.commit)] {
+        for (kind, index) in [("applied", applied), ("committed", self.commit)] {
             if index > last {
                 self.faults
-                    .push(format!("entry {index} is {what}, but the log ends at entry {last}"));
+                    .push(format!("entry {index} is {kind}, but the log ends at entry {last}"));
             }
         }
-        if self.term < of_last {
+        if self.term < last_term {
             let term = self.term;
             self.faults.push(format!(
-                "the last log entry has term {of_last}, but the node is in term {term}, which \
+                "the last log entry has term {last_term}, but the node is in term {term}, which \
                      is lower"
             ));
         }
@@ -216,14 +216,17 @@ mod tests {
     #[test]
     fn reports_log_contents() {
         let [state, entries] = log();
-        let survey = Inspection::of(&state, &entries, 2);
-        assert_eq!(survey.faults, Vec::<String>::new());
-        assert_eq!((survey.node_id, survey.group), (Some(5), Some(GroupId([7; 16]))));
-        assert_eq!((survey.voters.as_slice(), survey.term, survey.vote), (&[5][..], 1, Some(5)));
-        assert_eq!((survey.dropped, survey.last()), ((0, 0), 4));
-        assert_eq!(survey.entries[0].content, Content::Nothing);
-        assert_eq!(survey.entries[3].content, Content::Payload(b"three".to_vec()));
-        assert_eq!((survey.term_of(4), survey.term_of(5)), (Some(1), None));
+        let inspection = Inspection::of(&state, &entries, 2);
+        assert_eq!(inspection.faults, Vec::<String>::new());
+        assert_eq!((inspection.node_id, inspection.group), (Some(5), Some(GroupId([7; 16]))));
+        assert_eq!(
+            (inspection.voters.as_slice(), inspection.term, inspection.vote),
+            (&[5][..], 1, Some(5))
+        );
+        assert_eq!((inspection.compacted, inspection.last()), ((0, 0), 4));
+        assert_eq!(inspection.entries[0].content, Content::Empty);
+        assert_eq!(inspection.entries[3].content, Content::Payload(b"three".to_vec()));
+        assert_eq!((inspection.term_of(4), inspection.term_of(5)), (Some(1), None));
         let nothing = Inspection::of(&FamilyContents::new(), &FamilyContents::new(), 0);
         assert_eq!(nothing, Inspection::default());
     }
@@ -231,12 +234,12 @@ mod tests {
     #[test]
     fn reports_faults_exactly_when_log_cannot_start() {
         let check =
-            |what: &str,
+            |expected: &str,
              applied: u64,
              damage: &dyn Fn(&mut FamilyContents, &mut FamilyContents)| {
                 let [mut state, mut entries] = log();
                 damage(&mut state, &mut entries);
-                let survey = Inspection::of(&state, &entries, applied);
+                let inspection = Inspection::of(&state, &entries, applied);
                 let dir = TempDir::new().expect("a directory");
                 let store = store(&dir);
                 let mut batch = Batch::new();
@@ -245,9 +248,16 @@ mod tests {
                 }
                 store.write_and_sync(batch).expect("writes");
                 let refused = LogStorage::open(store, &Config::new(5), applied).map(drop).err();
-                assert_eq!(refused.is_none(), survey.faults.is_empty(), "{refused:?} {survey:?}");
-                let told = survey.faults.join("; ");
-                assert!(told.contains(what) && told.is_empty() == what.is_empty(), "{told}");
+                assert_eq!(
+                    refused.is_none(),
+                    inspection.faults.is_empty(),
+                    "{refused:?} {inspection:?}"
+                );
+                let faults = inspection.faults.join("; ");
+                assert!(
+                    faults.contains(expected) && faults.is_empty() == expected.is_empty(),
+                    "{faults}"
+                );
             };
         check("", 0, &|_, _| {});
         check("", 4, &|_, _| {});

@@ -58,7 +58,7 @@ pub mod simulation;
 #[cfg(test)]
 mod tests;
 
-pub use config::{Campaigns, Config, GroupId, MAX_ABOUT_BYTES, MAX_MEMBERS, StateFamilies};
+pub use config::{Campaigns, Config, GroupId, MAX_MEMBERS, MAX_METADATA_BYTES, StateFamilies};
 pub use error::{LogError, MessageError, ProposeError, StartError, StateError};
 pub use event::{DropReason, LogEvent, StateHold};
 pub use events::Events;

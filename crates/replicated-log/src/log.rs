@@ -69,7 +69,7 @@ impl Log {
             queue: Arc::new(Queue::default()),
             status: Arc::new(Mutex::new(node.status())),
             config: Arc::new(config.clone()),
-            founding: node.founding(),
+            founding: node.founding_tag(),
             incarnation: *uuid::Uuid::new_v4().as_bytes(),
             group: Arc::new(watch::Sender::new(node.group())),
             membership: Arc::new(watch::Sender::new(node.membership())),
@@ -126,7 +126,7 @@ impl Log {
     /// # Errors
     /// The log has stopped, or its queue is full. No event follows.
     pub fn read_index(&self, token: u64) -> Result<(), ProposeError> {
-        self.queue().ask(Command::Read { token })
+        self.queue().request(Command::Read { token })
     }
 
     /// Requests a membership change. The outcome is [`LogEvent::Members`](crate::LogEvent::Members) or
@@ -135,7 +135,7 @@ impl Log {
     /// # Errors
     /// The log has stopped, or its queue is full. No event follows.
     pub fn change_members(&self, token: u64, change: MembershipChange) -> Result<(), ProposeError> {
-        self.queue().ask(Command::Change { token, change })
+        self.queue().request(Command::Change { token, change })
     }
 
     /// Requests a leadership transfer to `node_id`. [`LogEvent::NotLeader`](crate::LogEvent::NotLeader) follows
@@ -145,7 +145,7 @@ impl Log {
     /// # Errors
     /// The log has stopped, or its queue is full. No event follows.
     pub fn transfer_leader(&self, token: u64, node_id: u64) -> Result<(), ProposeError> {
-        self.queue().ask(Command::Transfer { token, node_id })
+        self.queue().request(Command::Transfer { token, node_id })
     }
 
     /// Starts an election. Needed only if [`Config::campaigns`] disables automatic elections. Nodes with a
@@ -154,7 +154,7 @@ impl Log {
     /// # Errors
     /// The log has stopped, or its queue is full.
     pub fn campaign(&self) -> Result<(), ProposeError> {
-        self.queue().ask(Command::Campaign)
+        self.queue().request(Command::Campaign)
     }
 
     /// Returns a watch on this node's role and the known leader.
@@ -168,7 +168,8 @@ impl Log {
         self.queue().applied(index);
     }
 
-    /// Returns a watch on the latest [`Config::about`] of each node that has connected since this node started.
+    /// Returns a watch on the latest [`Config::metadata`] of each node that has connected since this node
+    /// started.
     pub fn peer_metadata(&self) -> watch::Receiver<BTreeMap<u64, Bytes>> {
         self.handle.inbox.peer_metadata.subscribe()
     }

@@ -21,7 +21,7 @@ impl MembershipChange {
     }
 
     /// Converts from raft's type. Returns `None` for an unknown kind of change.
-    pub(crate) fn of_raft(change: &ConfChange) -> Option<Self> {
+    pub(crate) fn from_raft(change: &ConfChange) -> Option<Self> {
         Some(match ConfChangeType::from_i32(change.change_type)? {
             ConfChangeType::AddLearnerNode => Self::AddLearner(change.node_id),
             ConfChangeType::AddNode => Self::Promote(change.node_id),

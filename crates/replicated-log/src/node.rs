@@ -48,14 +48,14 @@ use crate::storage::LogStorage;
 
 /// Maximum total size of the committed entries in one raft `Ready`. Limits the memory that the replay of a long log
 /// takes.
-const STEP_BYTES: u64 = 4 << 20;
+const READY_BYTES_MAX: u64 = 4 << 20;
 
 /// Maximum total size of the entries in one raft message. A single larger entry is sent in a message of its own. The
 /// limit equals the size of one batch of proposals (`ROUND_BYTES`), so that a batch usually fits in one message.
 const MESSAGE_BYTES: u64 = 4 << 20;
 
 /// Maximum number of in-flight append messages per follower.
-const MESSAGES_UNDER_WAY: usize = 64;
+const INFLIGHT_MESSAGES_MAX: usize = 64;
 
 pub struct Node {
     pub(crate) raw: RawNode<LogStorage>,
@@ -63,7 +63,7 @@ pub struct Node {
     election: Election,
     /// A pre-vote request that raft ignored because this node still had a leader. It is processed again if that leader
     /// is lost.
-    ignored: Option<Message>,
+    ignored_pre_vote: Option<Message>,
     /// This node's proposals that are appended to the log but not committed yet.
     pub(crate) pending: PendingProposals,
     writes: VecDeque<Write>,
@@ -74,20 +74,20 @@ pub struct Node {
     leading: Option<u64>,
     /// The `leader` field of the last `NotLeader` event sent to the application. Used to detect that the leader has
     /// changed and a new event is due.
-    told_leader: Option<u64>,
-    told_removed: bool,
+    reported_leader: Option<u64>,
+    has_reported_removal: bool,
     /// Other nodes report when their membership does not include this node. This is the highest log index of such a
     /// membership, or 0 if there was no report; see `removal`.
     absent_at: u64,
     /// The term in which this node, as the first leader of a new group, has proposed the group's id. It prevents a
     /// second proposal in the same term.
-    founding: Option<u64>,
+    group_proposed_term: Option<u64>,
     /// Index of the last entry that was delivered to the application or is already part of the application's state.
     delivered: u64,
     /// Index of the last entry that the application has applied to the store.
     applied: u64,
     /// A received snapshot that is being passed to raft.
-    arrived: Option<Spool>,
+    received_snapshot: Option<Spool>,
 }
 
 impl Node {
@@ -106,9 +106,9 @@ impl Node {
             min_election_tick: NEVER,
             max_election_tick: NEVER + 1,
             applied,
-            max_committed_size_per_ready: STEP_BYTES,
+            max_committed_size_per_ready: READY_BYTES_MAX,
             max_size_per_msg: MESSAGE_BYTES,
-            max_inflight_msgs: MESSAGES_UNDER_WAY,
+            max_inflight_msgs: INFLIGHT_MESSAGES_MAX,
             max_uncommitted_size: UNCOMMITTED_BYTES,
             check_quorum: true,
             pre_vote: true,
@@ -123,20 +123,20 @@ impl Node {
         Ok(Self {
             raw,
             election: Election::new(config.seed, config.node_id, config.election_ticks),
-            ignored: None,
+            ignored_pre_vote: None,
             config: config.clone(),
             pending: PendingProposals::default(),
             writes: VecDeque::new(),
             reads: Reads::default(),
             reads_term: 0,
             leading: None,
-            told_leader: None,
-            told_removed: false,
+            reported_leader: None,
+            has_reported_removal: false,
             absent_at: 0,
-            founding: None,
+            group_proposed_term: None,
             delivered: applied,
             applied,
-            arrived: None,
+            received_snapshot: None,
         })
     }
 
@@ -144,8 +144,8 @@ impl Node {
         self.raw.store().group()
     }
 
-    pub(crate) fn founding(&self) -> Option<FoundingTag> {
-        self.raw.store().founding()
+    pub(crate) fn founding_tag(&self) -> Option<FoundingTag> {
+        self.raw.store().founding_tag()
     }
 
     pub fn config(&self) -> &Config {
@@ -177,8 +177,8 @@ impl Node {
     pub fn drive_ahead(&mut self, emit: Emit<'_>) -> Result<(), LogError> {
         self.notify_removed(emit);
         loop {
-            self.found_group();
-            self.ask_reads();
+            self.propose_group_id();
+            self.request_reads();
             if !self.raw.has_ready() {
                 break;
             }
@@ -193,9 +193,9 @@ impl Node {
 
     fn round(&mut self, emit: Emit<'_>) -> Result<(), LogError> {
         let mut ready = self.raw.ready();
-        let known = self.raw.store().hard_state();
+        let stored = self.raw.store().hard_state();
         let is_vote_new =
-            ready.hs().is_some_and(|new| (new.term, new.vote) != (known.term, known.vote));
+            ready.hs().is_some_and(|new| (new.term, new.vote) != (stored.term, stored.vote));
         let mut messages = ready.take_messages();
         let mut synced_messages = ready.take_persisted_messages();
         if is_vote_new {
@@ -205,7 +205,7 @@ impl Node {
             // term.
             synced_messages.append(&mut messages);
         }
-        self.post(messages, emit);
+        self.send_messages(messages, emit);
         self.notify_leader(emit);
         for state in ready.take_read_states() {
             self.reads.confirm(&state.request_ctx, state.index);
@@ -214,25 +214,25 @@ impl Node {
         // entries after it, until the rest of this `Ready` is processed.
         let mut committed = ready.take_committed_entries();
         let is_change = |entry: &Entry| entry.entry_type() != EntryType::EntryNormal;
-        let mut later = committed
+        let mut deferred = committed
             .iter()
             .position(is_change)
             .map_or_else(Vec::new, |change| committed.split_off(change));
         self.deliver(committed, emit)?;
         // Decide whether the write may be synced in the background. That is allowed only on a leader, and only if this
         // `Ready` has no new term or vote, no membership change and no snapshot.
-        let is_plain = self.is_leader()
+        let may_defer_sync = self.is_leader()
             && !is_vote_new
-            && later.is_empty()
+            && deferred.is_empty()
             && ready.snapshot().is_empty()
             && !ready.entries().iter().any(is_change);
-        if !is_plain {
+        if !may_defer_sync {
             // Wait for the earlier background syncs first: advancing this `Ready` tells raft that all earlier writes
             // are durable too.
             self.await_writes()?;
         }
         if ready.snapshot().is_empty() {
-            self.persist(&mut ready, is_plain)?;
+            self.persist(&mut ready, may_defer_sync)?;
         } else {
             self.install(&ready, emit)?;
         }
@@ -240,28 +240,28 @@ impl Node {
             // The disk sync is still pending, so advance raft without marking this `Ready`'s entries as durable;
             // `finish_write` does that later. No messages or membership changes wait for the sync, because a `Ready`
             // that has any is synced above and takes the `else` branch.
-            debug_assert!(synced_messages.is_empty() && later.is_empty());
+            debug_assert!(synced_messages.is_empty() && deferred.is_empty());
             self.raw.advance_append_async(ready);
         } else {
-            self.post(synced_messages, emit);
+            self.send_messages(synced_messages, emit);
             let mut light = self.raw.advance_append(ready);
             if let Some(commit) = light.commit_index() {
                 self.raw.mut_store().set_commit(commit);
             }
-            self.post(light.take_messages(), emit);
-            later.append(&mut light.take_committed_entries());
-            self.deliver(later, emit)?;
+            self.send_messages(light.take_messages(), emit);
+            deferred.append(&mut light.take_committed_entries());
+            self.deliver(deferred, emit)?;
         }
         self.raw.advance_apply();
         Ok(())
     }
 
-    /// Writes the entries and the hard state of `ready` to the store. If `is_plain` is set, leaves the disk sync
-    /// pending instead of waiting for it. The caller sets `is_plain` if this node is the leader and `ready` has no new
-    /// vote, membership change or snapshot.
-    fn persist(&mut self, ready: &mut Ready, is_plain: bool) -> Result<(), LogError> {
+    /// Writes the entries and the hard state of `ready` to the store. If `may_defer_sync` is set, leaves the disk
+    /// sync pending instead of waiting for it. The caller sets the flag if this node is the leader and `ready`
+    /// has no new vote, membership change or snapshot.
+    fn persist(&mut self, ready: &mut Ready, may_defer_sync: bool) -> Result<(), LogError> {
         let (mut sync, entries) = (ready.must_sync(), ready.take_entries());
-        if is_plain && !sync {
+        if may_defer_sync && !sync {
             // Only the commit index has changed. Keep it in memory; it is written with the next entries.
             let commit = ready.hs().map_or(0, |hard_state| hard_state.commit);
             self.raw.mut_store().set_commit(commit);
@@ -281,8 +281,8 @@ impl Node {
         let unsynced = written.map_err(LogError::Write)?;
         // If raft requires no sync, then only the commit index has changed, and raft can recover that index after a
         // crash.
-        if sync && is_plain {
-            self.writes.push_back(Write { number: ready.number(), unsynced, is_begun: false });
+        if sync && may_defer_sync {
+            self.writes.push_back(Write { number: ready.number(), unsynced, is_syncing: false });
         } else if sync {
             unsynced.wait().map_err(LogError::Write)?;
             mezzo_fault_points::hit!("raft.persisted");
@@ -290,7 +290,7 @@ impl Node {
         Ok(())
     }
 
-    fn post(&mut self, messages: Vec<Message>, emit: Emit<'_>) {
+    fn send_messages(&mut self, messages: Vec<Message>, emit: Emit<'_>) {
         for message in messages {
             let to = message.to;
             if message.msg_type == MessageType::MsgSnapshot as i32 {

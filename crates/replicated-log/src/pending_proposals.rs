@@ -44,10 +44,10 @@ impl PendingProposals {
     /// Removes the proposals with a log index up to `index`, and returns their tokens. Use this when their outcome
     /// cannot be known, for example because a snapshot has replaced those log entries.
     pub fn forget_to(&mut self, index: u64) -> Vec<u64> {
-        let (gone, kept) =
+        let (removed, kept) =
             self.proposals.drain(..).partition::<Vec<_>, _>(|proposed| proposed.index <= index);
         self.proposals = kept.into();
-        gone.into_iter().map(|proposed| proposed.token).collect()
+        removed.into_iter().map(|proposed| proposed.token).collect()
     }
 }
 

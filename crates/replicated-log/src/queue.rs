@@ -80,7 +80,7 @@ pub(crate) enum Command {
 #[derive(Debug)]
 pub(crate) struct StateSent {
     pub recipient: Recipient,
-    pub is_whole: bool,
+    pub is_complete: bool,
 }
 
 /// The inputs that the log's thread takes from the queue at once and processes as one round.
@@ -184,7 +184,7 @@ impl Queue {
 
     /// Queues a request that was made through a [`Log`](crate::Log) method, such as a read or a membership change.
     /// Fails if [`MAX_COMMANDS`] commands are already queued.
-    pub fn ask(&self, command: Command) -> Result<(), ProposeError> {
+    pub fn request(&self, command: Command) -> Result<(), ProposeError> {
         if self.state().commands.len() >= MAX_COMMANDS {
             return Err(ProposeError::Full);
         }
@@ -204,14 +204,14 @@ impl Queue {
         Ok(())
     }
 
-    /// Queues the outcome of a snapshot transfer for the log's thread. `is_whole` is true if the whole snapshot was
-    /// sent. Does nothing if the log has stopped. These outcomes need no queue limit, because each node has at most one
-    /// transfer at a time.
-    pub fn state_sent(&self, recipient: Recipient, is_whole: bool) {
+    /// Queues the outcome of a snapshot transfer for the log's thread. `is_complete` is true if the whole
+    /// snapshot was sent. Does nothing if the log has stopped. These outcomes need no queue limit, because each
+    /// node has at most one transfer at a time.
+    pub fn state_sent(&self, recipient: Recipient, is_complete: bool) {
         let mut state = self.state();
         if !state.closed {
             let was_idle = state.is_idle();
-            state.sent.push(StateSent { recipient, is_whole });
+            state.sent.push(StateSent { recipient, is_complete });
             self.wake(state, was_idle);
         }
     }

@@ -29,13 +29,13 @@ pub fn repair(
     applied: Option<u64>,
 ) -> (u64, Vec<String>) {
     let mut lost = Vec::new();
-    let hard_state = take::<HardState>(state, HARD_STATE);
-    let base = take::<SnapshotMetadata>(state, BASE);
-    let sound = decode(entries, &mut lost);
+    let hard_state = decode_record::<HardState>(state, HARD_STATE);
+    let base = decode_record::<SnapshotMetadata>(state, BASE);
+    let intact = decode_entries(entries, &mut lost);
     if applied.is_none() {
         lost.push("the index of the last applied log entry".to_owned());
     }
-    let first = sound.keys().next().copied();
+    let first = intact.keys().next().copied();
     let applied = applied
         .or(base.as_ref().map(|base| base.index))
         .or(first.map(|first| first.saturating_sub(1)))
@@ -43,22 +43,23 @@ pub fn repair(
     // Keep only an unbroken run of entries: the log must deliver entries without gaps, so the entries after a missing
     // entry are unusable.
     let start = base.as_ref().map_or(applied, |base| base.index.min(applied));
-    let mut kept: BTreeMap<u64, Entry> = run(&sound, start);
+    let mut kept: BTreeMap<u64, Entry> = contiguous_after(&intact, start);
     let mut base_index = start;
     if kept.keys().next_back().copied().unwrap_or(start) < applied {
-        kept = run(&sound, applied);
+        kept = contiguous_after(&intact, applied);
         base_index = applied;
     }
-    let left_out = sound.len() - kept.len();
-    let behind = sound.range(applied + 1..).filter(|(index, _)| !kept.contains_key(index)).count();
-    if behind > 0 {
-        lost.push(format!("{behind} entries of the log that follow a lost entry"));
+    let left_out = intact.len() - kept.len();
+    let after_gap =
+        intact.range(applied + 1..).filter(|(index, _)| !kept.contains_key(index)).count();
+    if after_gap > 0 {
+        lost.push(format!("{after_gap} entries of the log that follow a lost entry"));
     }
     let base_term = base
         .as_ref()
         .filter(|base| base.index == base_index)
         .map(|base| base.term)
-        .or(sound.get(&base_index).map(|entry| entry.term))
+        .or(intact.get(&base_index).map(|entry| entry.term))
         .or(kept.values().next().map(|entry| entry.term))
         .or(hard_state.as_ref().map(|hard_state| hard_state.term))
         .unwrap_or(0);
@@ -87,7 +88,7 @@ pub fn repair(
         return (applied, lost);
     }
     let base = SnapshotMetadata { index: base_index, term: base_term, ..Default::default() };
-    put_alone(state, node_id, hard_state, base, last);
+    put_single_node_group(state, node_id, hard_state, base, last);
     entries.retain(|key, _| {
         key.as_slice().try_into().is_ok_and(|key| kept.contains_key(&u64::from_be_bytes(key)))
     });
@@ -103,13 +104,13 @@ pub fn force_new_group(
     node_id: u64,
     term: u64,
 ) {
-    let mut hard_state = take::<HardState>(state, HARD_STATE).unwrap_or_default();
-    let base = take::<SnapshotMetadata>(state, BASE).unwrap_or_default();
+    let mut hard_state = decode_record::<HardState>(state, HARD_STATE).unwrap_or_default();
+    let base = decode_record::<SnapshotMetadata>(state, BASE).unwrap_or_default();
     // Clear the vote, because it was cast in the old group.
     (hard_state.term, hard_state.vote) = (term.max(hard_state.term + 1), raft::INVALID_ID);
     let last = entries.keys().next_back().and_then(|key| key.as_slice().try_into().ok());
     let last = last.map_or(base.index, u64::from_be_bytes);
-    put_alone(state, node_id, hard_state, base, last);
+    put_single_node_group(state, node_id, hard_state, base, last);
 }
 
 /// Returns the records of a new single-node log without entries, which continues after entry `index` of term
@@ -127,13 +128,13 @@ pub fn begin_after(index: u64, index_term: u64, node_id: u64, term: u64) -> Fami
     let term = term.max(base.term + 1);
     let hard_state = HardState { term, vote: raft::INVALID_ID, commit: base.index };
     let last = base.index;
-    put_alone(&mut state, node_id, hard_state, base, last);
+    put_single_node_group(&mut state, node_id, hard_state, base, last);
     state
 }
 
 /// Writes the records that make `node_id` the only member of a new group. The membership changes in log entries up to
 /// index `last` will be ignored when those entries are replayed.
-fn put_alone(
+fn put_single_node_group(
     state: &mut FamilyContents,
     node_id: u64,
     hard_state: HardState,
@@ -157,25 +158,25 @@ fn put_alone(
     state.insert(BASE.to_owned(), base.encode_to_vec());
 }
 
-fn take<M: Message + Default>(state: &FamilyContents, key: &[u8]) -> Option<M> {
+fn decode_record<M: Message + Default>(state: &FamilyContents, key: &[u8]) -> Option<M> {
     M::decode(state.get(key)?.as_slice()).ok()
 }
 
-fn decode(entries: &FamilyContents, lost: &mut Vec<String>) -> BTreeMap<u64, Entry> {
-    let mut sound = BTreeMap::new();
+fn decode_entries(entries: &FamilyContents, lost: &mut Vec<String>) -> BTreeMap<u64, Entry> {
+    let mut intact = BTreeMap::new();
     for (key, value) in entries {
         match Entry::decode(value.as_slice()) {
             Ok(entry) if *key == entry_key(entry.index) => {
-                sound.insert(entry.index, entry);
+                intact.insert(entry.index, entry);
             }
             _ => lost.push(format!("the log entry with key {key:02x?}")),
         }
     }
-    sound
+    intact
 }
 
 /// Returns the entries from `after + 1` up to the first gap.
-fn run(sound: &BTreeMap<u64, Entry>, after: u64) -> BTreeMap<u64, Entry> {
+fn contiguous_after(intact: &BTreeMap<u64, Entry>, after: u64) -> BTreeMap<u64, Entry> {
     let mut next = after + 1;
     let mut term = 0;
     let follows = |(index, entry): &(&u64, &Entry)| {
@@ -184,7 +185,7 @@ fn run(sound: &BTreeMap<u64, Entry>, after: u64) -> BTreeMap<u64, Entry> {
         term = entry.term;
         follows
     };
-    let run = sound.range(after + 1..).take_while(follows);
+    let run = intact.range(after + 1..).take_while(follows);
     run.map(|(index, entry)| (*index, entry.clone())).collect()
 }
 
@@ -224,12 +225,12 @@ mod tests {
         let config = Config { founders: vec![1, 2, 3], state: Some(state), ..Config::new(2) };
         let store = open(&dir);
         let mut node = Node::open(store.clone(), &config, 0).expect("the node should start");
-        let mut coming = entry(3, "");
-        coming.data = MembershipChange::AddLearner(4).to_raft().encode_to_vec();
-        coming.set_entry_type(EntryType::EntryConfChange);
+        let mut add_learner = entry(3, "");
+        add_learner.data = MembershipChange::AddLearner(4).to_raft().encode_to_vec();
+        add_learner.set_entry_type(EntryType::EntryConfChange);
         let mut append = RaftMessage { to: 2, from: 1, term: 2, ..RaftMessage::default() };
         (append.index, append.log_term, append.commit) = (1, 1, 4);
-        append.entries = vec![entry(2, "one"), coming, entry(4, "two")];
+        append.entries = vec![entry(2, "one"), add_learner, entry(4, "two")];
         append.set_msg_type(MessageType::MsgAppend);
         node.step(None, &append.encode_to_vec(), &mut |_| {}).expect("taken");
         node.drive(&mut |_| {}).expect("the node should keep running");
@@ -274,9 +275,9 @@ mod tests {
         let mut node = Node::open(store, &Config::new(2), applied).expect("starts");
         let (mut payloads, mut term) = (Vec::new(), 0);
         let mut emit = |effect| match effect {
-            Effect::Tell(LogEvent::Committed { payload, .. }) => payloads.push(payload),
-            Effect::Tell(LogEvent::Leader { term: new }) => term = new,
-            Effect::Tell(LogEvent::Members { .. }) => {
+            Effect::Event(LogEvent::Committed { payload, .. }) => payloads.push(payload),
+            Effect::Event(LogEvent::Leader { term: new }) => term = new,
+            Effect::Event(LogEvent::Members { .. }) => {
                 panic!("an old membership change was applied")
             }
             _ => {}

@@ -22,8 +22,8 @@ pub fn describe(message: &[u8]) -> String {
     let Ok(message) = Message::decode(message) else { return "undecodable message".to_owned() };
     let (kind, entries) = (message.get_msg_type(), message.entries.len());
     let Message { term, index, commit, reject, .. } = message;
-    let answer = if reject { ", no" } else { "" };
-    format!("{kind:?}{answer}, term {term}, index {index}, {entries} entries, commit {commit}")
+    let rejection = if reject { ", no" } else { "" };
+    format!("{kind:?}{rejection}, term {term}, index {index}, {entries} entries, commit {commit}")
 }
 
 /// Checks that the sender has persisted the state that a raft message claims: its term, its vote and the entries that
@@ -33,15 +33,15 @@ pub fn describe(message: &[u8]) -> String {
 /// The store lacks the term, the vote or the entries, or cannot be read.
 pub fn check_promises(store: &Store, message: &[u8]) -> Result<(), String> {
     let message = Message::decode(message).map_err(|error| error.to_string())?;
-    let is_kept = is_kept(store, &message).map_err(|error| format!("{error:?}"))?;
-    is_kept.then_some(()).ok_or_else(|| {
+    let is_persisted = is_persisted(store, &message).map_err(|error| format!("{error:?}"))?;
+    is_persisted.then_some(()).ok_or_else(|| {
         format!("the sender's store lacks the term, vote or entries that it claims in {message:?}")
     })
 }
 
 /// Returns whether the sender's `store` contains the term, vote and entries that `message` claims. Reads only the
 /// records that this message needs, because simulations check millions of messages.
-fn is_kept(store: &Store, message: &Message) -> Result<bool, RecordError> {
+fn is_persisted(store: &Store, message: &Message) -> Result<bool, RecordError> {
     let kind = message.get_msg_type();
     if matches!(kind, MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse) {
         // Nothing to check: a pre-vote message carries the term of a future election, which is never persisted.

@@ -21,18 +21,21 @@ pub fn send_state(
     sink: &mut dyn FnMut(Vec<u8>) -> Result<(), StateError>,
 ) -> Result<(), StateError> {
     let view = store.snapshot();
-    let found = records::load_state(&view)?.ok_or_else(|| unfit("the store has no log"))?;
-    let group = found.group.ok_or_else(|| unfit("the raft group has no id yet"))?;
+    let log_state =
+        records::load_state(&view)?.ok_or_else(|| inconsistent("the store has no log"))?;
+    let group = log_state.group.ok_or_else(|| inconsistent("the raft group has no id yet"))?;
     let (family, key) = state.applied;
     let applied = records::number(&view, family, key)?.unwrap_or(0);
     // The first log entry (index 1) never holds an application payload, so it always counts as applied.
     let index = applied.max(FOUNDING.0);
-    let term = if index == found.base.index {
-        found.base.term
+    let term = if index == log_state.base.index {
+        log_state.base.term
     } else {
         let entry = records::entry(&view, index)?;
         entry
-            .ok_or_else(|| unfit(&format!("entry {index} is applied but missing from the log")))?
+            .ok_or_else(|| {
+                inconsistent(&format!("entry {index} is applied but missing from the log"))
+            })?
             .term
     };
     // Omit empty column families from the end of the list. A node of an older release may not know the newest families,
@@ -46,14 +49,14 @@ pub fn send_state(
     let header = Header {
         recipient,
         group,
-        metadata: SnapshotMetadata { index, term, conf_state: Some(found.conf_state) },
-        conf_index: found.conf_index,
+        metadata: SnapshotMetadata { index, term, conf_state: Some(log_state.conf_state) },
+        conf_index: log_state.conf_index,
         families: families.iter().map(|family| (*family).to_owned()).collect(),
     };
-    let mut sealed = ChecksumSink { checksum: Checksum::default(), sink };
-    sealed.send(header.encode())?;
+    let mut writer = ChecksumSink { checksum: Checksum::default(), sink };
+    writer.send(header.encode())?;
     let mut frame = frame::records();
-    for (place, family) in (0_u8..).zip(families) {
+    for (family_index, family) in (0_u8..).zip(families) {
         for record in view.scan(family, b"") {
             let (key, value) = record.map_err(StateError::Read)?;
             if key.len() > MAX_KEY_BYTES {
@@ -61,19 +64,19 @@ pub fn send_state(
                 return Err(StateError::KeyTooLong { family, bytes, limit: MAX_KEY_BYTES });
             }
             let (first, rest) = value.split_at(value.len().min(FRAME_BYTES));
-            frame::put_record(&mut frame, place, &key, first);
-            sealed.checksum.records += 1;
+            frame::put_record(&mut frame, family_index, &key, first);
+            writer.checksum.records += 1;
             if frame.len() >= FRAME_BYTES {
-                sealed.send(std::mem::replace(&mut frame, frame::records()))?;
+                writer.send(std::mem::replace(&mut frame, frame::records()))?;
             }
             for piece in rest.chunks(FRAME_BYTES) {
-                sealed.send(frame::rest(piece))?;
+                writer.send(frame::rest(piece))?;
             }
         }
     }
-    sealed.send(frame)?;
-    let end = frame::end(&sealed.checksum);
-    (sealed.sink)(end)
+    writer.send(frame)?;
+    let end = frame::end(&writer.checksum);
+    (writer.sink)(end)
 }
 
 struct ChecksumSink<'a> {
@@ -88,15 +91,15 @@ impl ChecksumSink<'_> {
     }
 }
 
-fn unfit(reason: &str) -> StateError {
-    StateError::Unfit { reason: reason.to_owned() }
+fn inconsistent(reason: &str) -> StateError {
+    StateError::Inconsistent { reason: reason.to_owned() }
 }
 
 impl From<RecordError> for StateError {
     fn from(error: RecordError) -> Self {
         match error {
             RecordError::Read(error) => Self::Read(error),
-            RecordError::Damaged(reason) => Self::Unfit { reason },
+            RecordError::Damaged(reason) => Self::Inconsistent { reason },
         }
     }
 }

@@ -32,13 +32,13 @@ pub struct Spool {
     families: Vec<&'static str>,
     /// The running checksum as it was after the snapshot's header frame. When the file is read back, the checksum of
     /// the remaining frames is computed again from this value.
-    head: Checksum,
+    header_checksum: Checksum,
     checksum: Checksum,
     bytes: u64,
     limit: u64,
-    whole: bool,
+    is_complete: bool,
     /// A guard that makes this node reject other incoming snapshots while this snapshot exists.
-    pub(crate) turn: Option<Arc<()>>,
+    pub(crate) exclusive_guard: Option<Arc<()>>,
 }
 
 impl Spool {
@@ -55,9 +55,9 @@ impl Spool {
         let StateFamilies { families, .. } = config.state.clone().ok_or(StateError::NoFamilies)?;
         // The sender's column families must be a prefix of this node's families. A sender of an older release may lack
         // the newest families, which then count as empty.
-        let is_ours = families.len() >= header.families.len()
+        let is_compatible = families.len() >= header.families.len()
             && header.families.iter().zip(&families).all(|(theirs, ours)| theirs == ours);
-        if !is_ours {
+        if !is_compatible {
             return Err(StateError::OtherFamilies { found: header.families });
         }
         if let Some(expected) = group.filter(|group| *group != header.group) {
@@ -66,8 +66,8 @@ impl Spool {
         if header.recipient.to != config.node_id {
             return Err(damaged("the snapshot is addressed to another node"));
         }
-        if let Some(what) = fault_of(&header) {
-            return Err(damaged(what));
+        if let Some(reason) = rejection_reason(&header) {
+            return Err(damaged(reason));
         }
         store.check_disk_space().map_err(|shortage| StateError::NoSpace { shortage })?;
         let path = store.dir().join(FILE);
@@ -78,43 +78,43 @@ impl Spool {
             .open(&path)
             .and_then(|file| fs::remove_file(&path).map(|()| file))
             .map_err(|source| StateError::Spool { path: path.clone(), source })?;
-        let mut head = Checksum::default();
-        head.add(first);
+        let mut header_checksum = Checksum::default();
+        header_checksum.add(first);
         Ok(Self {
             path,
             file: BufWriter::new(file),
             header,
             families,
-            checksum: head.clone(),
-            head,
+            checksum: header_checksum.clone(),
+            header_checksum,
             bytes: 0,
             limit: config.max_snapshot_bytes,
-            whole: false,
-            turn: None,
+            is_complete: false,
+            exclusive_guard: None,
         })
     }
 
     /// Adds the next frame. Returns whether the snapshot is complete.
     pub fn add(&mut self, frame: &[u8]) -> Result<bool, StateError> {
-        if self.whole || frame.len() > MAX_FRAME_BYTES {
+        if self.is_complete || frame.len() > MAX_FRAME_BYTES {
             return Err(damaged("the frame exceeds the maximum size"));
         }
         match frame::decode(frame)? {
             Frame::Header(_) => Err(damaged("the snapshot has a second header")),
             Frame::Records(records) => {
                 for record in records {
-                    let (place, ..) = record?;
-                    if usize::from(place) >= self.header.families.len() {
+                    let (family_index, ..) = record?;
+                    if usize::from(family_index) >= self.header.families.len() {
                         return Err(damaged("a record belongs to an unknown column family"));
                     }
                     self.checksum.records += 1;
                 }
-                self.keep(frame)
+                self.append(frame)
             }
             Frame::Rest(_) if self.checksum.records == 0 => {
                 Err(damaged("a continuation frame arrived before any record"))
             }
-            Frame::Rest(_) => self.keep(frame),
+            Frame::Rest(_) => self.append(frame),
             Frame::End { records, digest } => {
                 if (records, digest) != (self.checksum.records, self.checksum.digest()) {
                     return Err(damaged("the snapshot's checksum or record count is wrong"));
@@ -122,14 +122,14 @@ impl Spool {
                 self.file
                     .flush()
                     .map_err(|source| StateError::Spool { path: self.path.clone(), source })?;
-                self.whole = true;
+                self.is_complete = true;
                 step("state.spooled");
                 Ok(true)
             }
         }
     }
 
-    fn keep(&mut self, frame: &[u8]) -> Result<bool, StateError> {
+    fn append(&mut self, frame: &[u8]) -> Result<bool, StateError> {
         self.bytes += frame.len() as u64;
         if self.bytes > self.limit {
             return Err(StateError::TooLarge { limit: self.limit });
@@ -151,42 +151,42 @@ impl Spool {
     /// Returns a batch that replaces the application's column families with the snapshot, and verifies the checksum
     /// again. The application must have stopped writing.
     pub fn read(&self, store: &Store) -> Result<Batch, StateError> {
-        if !self.whole {
+        if !self.is_complete {
             return Err(damaged("the snapshot's end frame is missing"));
         }
         let mut batch = Batch::new();
         for family in &self.families {
             if let Some(last) = store.last_key(family).map_err(StateError::Read)? {
-                let beyond = [&*last, &[0]].concat();
-                batch.add_delete_range(family, [], beyond);
+                let end_key = [&*last, &[0]].concat();
+                batch.add_delete_range(family, [], end_key);
             }
         }
-        let spool = |source| StateError::Spool { path: self.path.clone(), source };
+        let spool_error = |source| StateError::Spool { path: self.path.clone(), source };
         let mut file = self.file.get_ref();
-        file.rewind().map_err(spool)?;
+        file.rewind().map_err(spool_error)?;
         let mut file = BufReader::new(file);
-        let mut checksum = self.head.clone();
+        let mut checksum = self.header_checksum.clone();
         let mut frame = Vec::new();
         let mut length = [0; 4];
         let mut left = self.bytes;
         // The last record's value may continue in the next frame.
         let mut last: Option<(&'static str, Vec<u8>, Vec<u8>)> = None;
         while left > 0 {
-            file.read_exact(&mut length).map_err(spool)?;
+            file.read_exact(&mut length).map_err(spool_error)?;
             let length = u32::from_be_bytes(length);
             left = left
                 .checked_sub(u64::from(length))
                 .ok_or(damaged("the temporary snapshot file changed after it was written"))?;
             frame.resize(length as usize, 0);
-            file.read_exact(&mut frame).map_err(spool)?;
+            file.read_exact(&mut frame).map_err(spool_error)?;
             checksum.add(&frame);
             match (frame::decode(&frame)?, &mut last) {
                 (Frame::Records(records), last) => {
                     for record in records {
-                        let (place, key, value) = record?;
+                        let (family_index, key, value) = record?;
                         let family = *self
                             .families
-                            .get(usize::from(place))
+                            .get(usize::from(family_index))
                             .ok_or(damaged("a record belongs to an unknown column family"))?;
                         let record = (family, key.to_vec(), value.to_vec());
                         if let Some((family, key, value)) = last.replace(record) {
@@ -214,14 +214,14 @@ impl Spool {
 
 /// Returns the reason why a snapshot's metadata is invalid, if any. Raft 0.7 does not validate it, and
 /// installed metadata persists across restarts.
-fn fault_of(header: &Header) -> Option<&'static str> {
+fn rejection_reason(header: &Header) -> Option<&'static str> {
     let Header { recipient, metadata, conf_index, .. } = header;
     let Some(members) = &metadata.conf_state else {
         return Some("the snapshot does not name the members of the group");
     };
     let all: Vec<u64> = members.voters.iter().chain(&members.learners).copied().collect();
-    let different: BTreeSet<u64> = all.iter().copied().collect();
-    if members.voters.is_empty() || different.contains(&0) || different.len() != all.len() {
+    let distinct: BTreeSet<u64> = all.iter().copied().collect();
+    if members.voters.is_empty() || distinct.contains(&0) || distinct.len() != all.len() {
         return Some("the snapshot has invalid members: no voter, an id of 0, or a duplicate id");
     }
     if all.len() > MAX_MEMBERS {
@@ -300,7 +300,7 @@ mod tests {
     fn transfers_large_values_and_rejects_oversized_keys() {
         let (_dir, store, config) = founded();
         // The value is larger than the maximum message size, so it must be split across frames.
-        let large: Vec<u8> = (0..65 << 20).map(|at: u32| (at % 251) as u8).collect();
+        let large: Vec<u8> = (0..65 << 20).map(|index: u32| (index % 251) as u8).collect();
         let records = [("a", vec![1; FRAME_BYTES]), ("b", large), ("c", Vec::new())];
         let batch = records
             .iter()
@@ -364,32 +364,32 @@ mod tests {
     fn rejects_invalid_snapshot_metadata() {
         let (_dir, store, config) = founded();
         let frames = frames(&store, &config).expect("reads");
-        let Ok(Frame::Header(sound)) = frame::decode(&frames[0]) else { panic!("a header") };
+        let Ok(Frame::Header(valid)) = frame::decode(&frames[0]) else { panic!("a header") };
         let members = ConfState { voters: vec![1, 2, 3], learners: vec![4], ..Default::default() };
         let metadata = SnapshotMetadata { index: 9, term: 6, conf_state: Some(members.clone()) };
-        let sound = Header { metadata, conf_index: 12, ..sound };
+        let valid = Header { metadata, conf_index: 12, ..valid };
         let begin =
             |header: &Header| Spool::begin(&store, &config, None, &header.encode()).map(drop).err();
-        assert!(begin(&sound).is_none());
+        assert!(begin(&valid).is_none());
         let check = |change: &dyn Fn(&mut Header), part: &str| {
-            let mut header = sound.clone();
+            let mut header = valid.clone();
             change(&mut header);
             let refused = begin(&header).expect("refused").to_string();
             assert!(refused.contains(part), "{refused}");
         };
-        let with = |change: &dyn Fn(&mut ConfState)| {
+        let with_members = |change: &dyn Fn(&mut ConfState)| {
             let mut members = members.clone();
             change(&mut members);
             move |header: &mut Header| header.metadata.conf_state = Some(members.clone())
         };
         check(&|header| header.metadata.conf_state = None, "does not name the members");
-        check(&with(&|members| members.voters.clear()), "invalid members");
-        check(&with(&|members| members.voters.push(0)), "invalid members");
-        check(&with(&|members| members.learners.push(2)), "invalid members");
-        check(&with(&|members| members.learners.extend(5..9)), "more members");
-        check(&with(&|members| members.voters_outgoing.push(1)), "joint consensus");
-        check(&with(&|members| members.learners_next.push(9)), "joint consensus");
-        check(&with(&|members| members.auto_leave = true), "joint consensus");
+        check(&with_members(&|members| members.voters.clear()), "invalid members");
+        check(&with_members(&|members| members.voters.push(0)), "invalid members");
+        check(&with_members(&|members| members.learners.push(2)), "invalid members");
+        check(&with_members(&|members| members.learners.extend(5..9)), "more members");
+        check(&with_members(&|members| members.voters_outgoing.push(1)), "joint consensus");
+        check(&with_members(&|members| members.learners_next.push(9)), "joint consensus");
+        check(&with_members(&|members| members.auto_leave = true), "joint consensus");
         check(&|header| header.metadata.index = 0, "no entry");
         check(&|header| header.metadata.term = 0, "no entry");
         check(&|header| header.metadata.term = 8, "later term");

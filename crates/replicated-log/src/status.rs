@@ -38,7 +38,7 @@ pub struct Peer {
     /// True if the member responded within the last election timeout.
     pub is_active: bool,
     /// True while a snapshot is being sent to the member.
-    pub is_sent_state: bool,
+    pub is_receiving_snapshot: bool,
 }
 
 /// The status of a log.

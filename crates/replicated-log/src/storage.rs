@@ -84,7 +84,7 @@ impl LogStorage {
                     entry.index
                 )));
             }
-            storage.note(&entry, bytes);
+            storage.index_entry(&entry, bytes);
         }
         let last = storage.last();
         if storage.effective_applied(applied) < storage.base.index {
@@ -146,7 +146,7 @@ impl LogStorage {
         self.group
     }
 
-    pub fn founding(&self) -> Option<FoundingTag> {
+    pub fn founding_tag(&self) -> Option<FoundingTag> {
         self.founding
     }
 
@@ -184,7 +184,7 @@ impl LogStorage {
     }
 
     /// Adds a stored entry, or an entry of the current batch, to the in-memory index.
-    fn note(&mut self, entry: &Entry, bytes: u32) {
+    fn index_entry(&mut self, entry: &Entry, bytes: u32) {
         if self.terms.back().is_none_or(|(_, term)| *term != entry.term) {
             self.terms.push_back((entry.index, entry.term));
         }
@@ -211,7 +211,7 @@ impl LogStorage {
             self.forget_from(&mut batch, first.index);
             for entry in entries {
                 let bytes = records::put_entry(&mut batch, &entry);
-                self.note(&entry, bytes);
+                self.index_entry(&entry, bytes);
                 self.tail.push(entry, bytes);
             }
         }
@@ -377,7 +377,7 @@ impl LogStorage {
             assert_eq!(*first, self.first());
         }
         let runs = self.terms.iter().zip(self.terms.iter().skip(1));
-        runs.for_each(|(one, next)| assert!(one.0 < next.0 && one.1 < next.1, "{:?}", self.terms));
+        runs.for_each(|(run, next)| assert!(run.0 < next.0 && run.1 < next.1, "{:?}", self.terms));
         let found: Vec<_> = records::entries(&self.store, 0, u64::MAX)
             .map(|item| item.expect("readable"))
             .collect();
@@ -488,7 +488,7 @@ impl From<RecordError> for raft::Error {
     fn from(error: RecordError) -> Self {
         let source: Box<dyn std::error::Error + Send + Sync> = match error {
             RecordError::Read(error) => Box::new(error),
-            RecordError::Damaged(what) => what.into(),
+            RecordError::Damaged(reason) => reason.into(),
         };
         raft::Error::Store(StorageError::Other(source))
     }
@@ -561,20 +561,20 @@ impl Storage for LogStorage {
     /// Called by raft for a peer that needs compacted entries. Returns only the snapshot's metadata. The snapshot's
     /// data is read later and sent separately (see [`crate::source`]), so the data may be newer than this metadata.
     fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<Snapshot> {
-        let later = raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable);
+        let unavailable = raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable);
         if !self.transfers.is_due(to, self.hard_state.term) {
-            return Err(later);
+            return Err(unavailable);
         }
         let Some((family, key)) = self.state.as_ref().map(|state| state.applied) else {
-            return Err(later);
+            return Err(unavailable);
         };
         let index = self.effective_applied(records::number(&self.store, family, key)?.unwrap_or(0));
         // The applied index that was just read can be lower than the start of the log. That happens if the entries were
         // compacted while the application's last write is still buffered in memory. Report the snapshot as unavailable,
         // so that raft retries later.
-        let is_there = (self.base.index..=self.hard_state.commit).contains(&index);
-        if index < request_index || index == 0 || !is_there {
-            return Err(later);
+        let is_in_log = (self.base.index..=self.hard_state.commit).contains(&index);
+        if index < request_index || index == 0 || !is_in_log {
+            return Err(unavailable);
         }
         let conf_state = Some(self.conf_state.clone());
         let metadata = SnapshotMetadata { index, term: self.term(index)?, conf_state };

@@ -50,20 +50,20 @@ impl Machine {
         let mut events = Vec::new();
         let payload = format!("payload {token}").into_bytes();
         self.node.propose(Proposal { token, payload }, &mut |effect| events.push(effect));
-        self.take(events);
+        self.apply_effects(events);
     }
 
     fn drive(&mut self) {
         let mut events = Vec::new();
         self.node.drive(&mut |effect| events.push(effect)).expect("the node should keep running");
-        self.take(events);
+        self.apply_effects(events);
         self.node.check_invariants();
     }
 
-    fn take(&mut self, effects: Vec<Effect>) {
+    fn apply_effects(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             // A single-node group sends no messages.
-            let Effect::Tell(event) = effect else { continue };
+            let Effect::Event(event) = effect else { continue };
             self.events.push(match event {
                 LogEvent::Leader { term } => format!("leader in {term}"),
                 LogEvent::NotLeader { leader } => format!("not leader but {leader:?}"),
@@ -264,12 +264,12 @@ fn a_crash_after_any_step_loses_nothing_that_was_delivered() {
         for (copy, least) in
             [(proposed, delivered), (committed, delivered + 1), (compacted, delivered + 1)]
         {
-            let mut again = Machine::start(copy.path(), 150);
-            assert_eq!(again.payloads(), expected(0..least));
-            again.propose(least);
-            again.drive();
-            again.compact();
-            drop(again);
+            let mut restarted = Machine::start(copy.path(), 150);
+            assert_eq!(restarted.payloads(), expected(0..least));
+            restarted.propose(least);
+            restarted.drive();
+            restarted.compact();
+            drop(restarted);
             assert_eq!(Machine::start(copy.path(), 150).payloads(), expected(0..least + 1));
         }
     }
@@ -381,8 +381,8 @@ fn rejects_invalid_founder_configuration() {
     check(&[1, 0], Some(state.clone()), "number the masters from 1");
     check(&[1, 2, 3, 4, 5, 6, 7, 8], Some(state.clone()), "too many initial members");
     check(&[1, 2, 3], None, "requires Config::state");
-    let own = crate::StateFamilies { families: vec![FAMILIES[0]], ..state.clone() };
-    check(&[1, 2, 3], Some(own), "reserved for the log");
+    let reserved = crate::StateFamilies { families: vec![FAMILIES[0]], ..state.clone() };
+    check(&[1, 2, 3], Some(reserved), "reserved for the log");
     check(
         &[1],
         Some(crate::StateFamilies { families: vec![], ..state.clone() }),
@@ -445,9 +445,9 @@ fn rejects_messages_that_would_panic_raft() {
         }),
         (MessageType::MsgAppendResponse, &|message| message.index = u64::MAX),
     ];
-    for (at, (kind, change)) in refused.into_iter().enumerate() {
+    for (index, (kind, change)) in refused.into_iter().enumerate() {
         let error = step(kind, change).expect_err("the message should be rejected");
-        assert!(matches!(error, crate::MessageError::Unsound { from: 2, .. }), "{at}: {error}");
+        assert!(matches!(error, crate::MessageError::Invalid { from: 2, .. }), "{index}: {error}");
     }
     step(MessageType::MsgAppend, &|message| {
         (message.index, message.log_term) = (1, 1);
@@ -480,24 +480,24 @@ fn joining_node_tells_a_former_leader_of_the_term() {
     let mut step = |kind: MessageType, term: u64| {
         let mut message = Message { to: 4, from: 1, term, ..Message::default() };
         message.set_msg_type(kind);
-        let mut answer = None;
+        let mut response = None;
         let mut emit = |effect: Effect| {
             if let Effect::Send { message, .. } = effect {
-                answer = Some(
+                response = Some(
                     Message::decode(message.as_slice()).expect("raft's message should decode"),
                 );
             }
         };
         node.step(Some(1), &message.encode_to_vec(), &mut emit).expect("taken");
         node.drive(&mut emit).expect("the node should keep running");
-        answer.expect("an answer")
+        response.expect("an answer")
     };
     step(MessageType::MsgHeartbeat, 9);
-    let answer = step(MessageType::MsgAppend, 8);
-    assert_eq!((answer.term, answer.request_snapshot), (9, 0), "{answer:?}");
-    let answer = step(MessageType::MsgAppend, 9);
-    assert_eq!(answer.term, 9);
-    assert!(answer.reject && answer.request_snapshot > 0, "{answer:?}");
+    let response = step(MessageType::MsgAppend, 8);
+    assert_eq!((response.term, response.request_snapshot), (9, 0), "{response:?}");
+    let response = step(MessageType::MsgAppend, 9);
+    assert_eq!(response.term, 9);
+    assert!(response.reject && response.request_snapshot > 0, "{response:?}");
 }
 
 #[test]
@@ -528,7 +528,7 @@ fn rejects_leadership_transfer_while_entries_are_unsynced() {
 }
 
 /// Reads events until `token` is committed. Returns all committed tokens.
-fn until(events: &mut crate::Events, token: u64) -> Vec<Option<u64>> {
+fn read_until_committed(events: &mut crate::Events, token: u64) -> Vec<Option<u64>> {
     let mut tokens = Vec::new();
     loop {
         match events.blocking_recv().expect("the log should keep running") {
@@ -561,7 +561,7 @@ fn thread_batches_queued_proposals() {
     for token in 0..6000 {
         log.propose(token, vec![1; 10]).expect("the queue should have room");
     }
-    assert_eq!(until(&mut events, 5999).len(), 6000);
+    assert_eq!(read_until_committed(&mut events, 5999).len(), 6000);
     finish(log, events);
 
     // Restart the log. It delivers the 6000 entries again, which overfills the event channel and blocks the log's
@@ -571,7 +571,7 @@ fn thread_batches_queued_proposals() {
     for token in 0..10_000 {
         log.propose(token, vec![1; 10]).expect("the queue should have room");
     }
-    let tokens = until(&mut events, 9999);
+    let tokens = read_until_committed(&mut events, 9999);
     let replayed = std::iter::repeat_n(None, 6000);
     assert!(
         tokens.into_iter().eq(replayed.chain((0..10_000).map(Some))),
@@ -588,11 +588,11 @@ fn log_stops_when_last_handle_or_receiver_is_dropped() {
     let dir = TempDir::new().expect("a directory");
     let (log, mut events) = Log::start(open(dir.path()), &Config::new(1), 0).expect("starts");
     log.propose(1, b"x".to_vec()).expect("the queue should have room");
-    assert_eq!(until(&mut events, 1), [Some(1)]);
+    assert_eq!(read_until_committed(&mut events, 1), [Some(1)]);
     let other = log.clone();
     drop(log);
     other.propose(2, b"y".to_vec()).expect("a cloned handle should keep the log running");
-    assert_eq!(until(&mut events, 2), [Some(2)]);
+    assert_eq!(read_until_committed(&mut events, 2), [Some(2)]);
     finish(other, events);
     drop(open(dir.path()));
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use mezzo_store::Store;
 use tokio::sync::watch;
 
-use crate::config::{Config, FoundingTag, GroupId, MAX_ABOUT_BYTES, MAX_MEMBERS};
+use crate::config::{Config, FoundingTag, GroupId, MAX_MEMBERS, MAX_METADATA_BYTES};
 use crate::error::StateError;
 use crate::membership::Membership;
 use crate::queue::{Command, PeerMessage, Queue};
@@ -15,8 +15,8 @@ use crate::records;
 use crate::spool::Spool;
 use crate::status::{Leadership, Status};
 
-/// Maximum number of nodes whose metadata ([`Config::about`]) is kept. At the limit, the metadata of nodes that are not
-/// members is dropped.
+/// Maximum number of nodes whose metadata ([`Config::metadata`]) is kept. At the limit, the metadata of nodes that are
+/// not members is dropped.
 const MAX_PEER_METADATA: usize = 8 * MAX_MEMBERS;
 
 /// Carries messages to other nodes. The methods run on the log's thread and must not block.
@@ -69,7 +69,7 @@ pub struct Inbox {
     /// For each node id, the process that last sent this group's id in a handshake. A process is identified by the
     /// random id (`incarnation`) that it chooses at startup.
     pub(crate) known_members: Arc<Mutex<BTreeMap<u64, Bytes>>>,
-    /// The latest [`Config::about`] of each other node.
+    /// The latest [`Config::metadata`] of each other node.
     pub(crate) peer_metadata: Arc<watch::Sender<BTreeMap<u64, Bytes>>>,
 }
 
@@ -89,14 +89,14 @@ impl Inbox {
         let _ = self.group.subscribe().wait_for(Option::is_some).await;
     }
 
-    /// Records the application metadata ([`Config::about`]) that node `node_id` sent in its handshake. Ignores metadata
-    /// that is too large.
-    pub fn record_metadata(&self, node_id: u64, about: Bytes) {
-        if about.len() > MAX_ABOUT_BYTES {
+    /// Records the application metadata ([`Config::metadata`]) that node `node_id` sent in its handshake. Ignores
+    /// metadata that is too large.
+    pub fn record_metadata(&self, node_id: u64, metadata: Bytes) {
+        if metadata.len() > MAX_METADATA_BYTES {
             return;
         }
         self.peer_metadata.send_if_modified(|peer_metadata| {
-            if peer_metadata.get(&node_id) == Some(&about) {
+            if peer_metadata.get(&node_id) == Some(&metadata) {
                 return false;
             }
             if peer_metadata.len() >= MAX_PEER_METADATA {
@@ -104,7 +104,7 @@ impl Inbox {
                 peer_metadata
                     .retain(|id, _| status.voters.contains(id) || status.learners.contains(id));
             }
-            peer_metadata.insert(node_id, about);
+            peer_metadata.insert(node_id, metadata);
             true
         });
     }
@@ -191,9 +191,9 @@ impl Inbox {
             return Err(StateError::Busy);
         }
         let mut spool = Spool::begin(&store, &self.config, self.group(), first)?;
-        let turn = Arc::new(());
-        *arriving = Arc::downgrade(&turn);
-        spool.turn = Some(turn);
+        let guard = Arc::new(());
+        *arriving = Arc::downgrade(&guard);
+        spool.exclusive_guard = Some(guard);
         Ok(StateInbox { inbox: self.clone(), spool: Some(spool) })
     }
 }
@@ -212,10 +212,10 @@ impl StateInbox {
     /// The frame is damaged or out of order, or could not be written.
     pub fn add(&mut self, frame: &[u8]) -> Result<bool, StateError> {
         let spool = self.spool.as_mut().ok_or(StateError::Ended)?;
-        let is_whole = spool.add(frame)?;
-        if is_whole && let Some(spool) = self.spool.take() {
+        let is_complete = spool.add(frame)?;
+        if is_complete && let Some(spool) = self.spool.take() {
             self.inbox.queue.command(Command::State(spool)).map_err(|_| StateError::Ended)?;
         }
-        Ok(is_whole)
+        Ok(is_complete)
     }
 }

@@ -18,7 +18,7 @@ use crate::transport::{Inbox, Transport};
 
 /// When the leader is lost, the followers start elections one after another, with this delay between them. The delay is
 /// long enough for one election, including its two disk syncs.
-const TURN: Duration = Duration::from_millis(10);
+const ELECTION_STAGGER: Duration = Duration::from_millis(10);
 /// Maximum random delay before a node starts its first election after startup. Retries of a failed election use
 /// multiples of this delay.
 const JITTER: Duration = Duration::from_millis(20);
@@ -50,7 +50,7 @@ impl Worker {
 
     pub fn run(mut self) {
         // Raft panics on errors such as a failed read. Stop only the log, not the process.
-        let outcome = catch_unwind(AssertUnwindSafe(|| self.rounds()))
+        let outcome = catch_unwind(AssertUnwindSafe(|| self.run_loop()))
             .unwrap_or_else(|panic| Err(LogError::Raft { reason: panic_text(&*panic) }));
         self.inbox.queue.close();
         if let Ok(status) = self.inbox.status.lock().as_deref_mut() {
@@ -59,7 +59,7 @@ impl Worker {
         self.inbox.store.lock().unwrap_or_else(PoisonError::into_inner).take();
         // Release the store before closing the channel, so that the application can reopen it after the last event.
         let Self { node, dispatcher, .. } = self;
-        let events = dispatcher.end();
+        let events = dispatcher.shut_down();
         drop(node);
         if let Err(error) = outcome {
             tracing::error!(
@@ -74,7 +74,7 @@ impl Worker {
     /// The main loop of the log's thread. Each iteration (a round) takes the queued inputs, appends the new entries,
     /// syncs them to disk once, and delivers the committed entries. Inputs that arrive during a sync form the next
     /// round.
-    fn rounds(&mut self) -> Result<(), LogError> {
+    fn run_loop(&mut self) -> Result<(), LogError> {
         self.drive()?;
         if self.node.is_alone() {
             self.node.campaign()?;
@@ -88,10 +88,10 @@ impl Worker {
         }
         self.publish();
         loop {
-            if self.node.is_far_ahead() {
+            if self.node.is_at_write_limit() {
                 self.finish_write()?;
             }
-            let due = self.node.due_ticks().map(|ticks| ticks.min(self.ticks_at_once()));
+            let due = self.node.due_ticks().map(|ticks| ticks.min(self.max_ticks_per_wakeup()));
             let max_wait = due.map(|ticks| self.clock.until(ticks));
             let Some(work) = self.inbox.queue.take(max_wait) else { return self.drive() };
             if self.dispatcher.events.is_closed() {
@@ -112,11 +112,11 @@ impl Worker {
     }
 
     fn round(&mut self, work: Work) -> Result<(), LogError> {
-        let at_once = self.ticks_at_once();
+        let max_ticks = self.max_ticks_per_wakeup();
         let Self { node, dispatcher, .. } = self;
         let mut emit = |effect| dispatcher.dispatch(effect);
-        for StateSent { recipient, is_whole } in work.sent {
-            node.state_sent(recipient, is_whole);
+        for StateSent { recipient, is_complete } in work.sent {
+            node.state_sent(recipient, is_complete);
         }
         for incoming in work.messages {
             if let Err(error) = node.step(incoming.from, &incoming.message, &mut emit) {
@@ -139,7 +139,7 @@ impl Worker {
                 }
                 Command::Transfer { token, node_id } => {
                     if let Err(reason) = node.transfer_leader(node_id) {
-                        emit(Effect::Tell(LogEvent::Dropped { token, reason }));
+                        emit(Effect::Event(LogEvent::Dropped { token, reason }));
                     }
                 }
                 Command::Campaign => {
@@ -158,7 +158,7 @@ impl Worker {
         node.propose_all(work.proposals, &mut emit);
         // Advance the clock only after processing the messages. After a stall, this node then sees the leader's
         // heartbeats before its election timeout expires.
-        let ticks = self.clock.passed(at_once);
+        let ticks = self.clock.take_ticks(max_ticks);
         if node.is_writing() && node.due_ticks().is_some_and(|due| due <= ticks) {
             // A heartbeat or timeout is due, so wait for the pending disk sync first. This deliberately blocks a leader
             // whose disk hangs: it stops sending heartbeats, and the other nodes elect a new leader.
@@ -170,7 +170,7 @@ impl Worker {
         node.drive_ahead(&mut emit)?;
         if lost.into_iter().any(|node_id| self.node.leader() == Some(node_id)) {
             self.retries = RETRIES;
-            self.campaign_early(TURN * self.node.turn(), TURN / 4);
+            self.campaign_early(ELECTION_STAGGER * self.node.campaign_rank(), ELECTION_STAGGER / 4);
             // While this node still had a leader, it may have ignored another node's pre-vote request. `campaign_early`
             // has passed that request to raft again, so run raft now to send the response.
             self.drive()?;
@@ -186,16 +186,16 @@ impl Worker {
     /// Returns the maximum number of ticks by which Raft's clock advances when this thread wakes up. The thread can
     /// stall on a slow disk, a slow application or a paused machine, and then processes no heartbeats. Without this
     /// limit, a long stall would look like a silent leader and start an election.
-    fn ticks_at_once(&self) -> usize {
+    fn max_ticks_per_wakeup(&self) -> usize {
         (self.node.config().election_ticks / 4).max(1)
     }
 
-    /// Makes this node start an election after the delay `begin` plus a random delay of up to `limit`.
-    fn campaign_early(&mut self, begin: Duration, limit: Duration) {
+    /// Makes this node start an election after `delay` plus a random delay of up to `max_jitter`.
+    fn campaign_early(&mut self, delay: Duration, max_jitter: Duration) {
         let tick = self.node.config().tick.max(Duration::from_micros(1));
         let ticks = |time: Duration| (time.as_nanos() / tick.as_nanos()) as usize;
-        let drawn = self.node.draw(ticks(limit).max(1));
-        self.node.forget_leader(ticks(begin) + drawn);
+        let jitter_ticks = self.node.random_ticks(ticks(max_jitter).max(1));
+        self.node.forget_leader(ticks(delay) + jitter_ticks);
     }
 
     fn drive(&mut self) -> Result<(), LogError> {
@@ -206,13 +206,13 @@ impl Worker {
     /// Syncs the newest write of log entries to disk: in the background if more work is waiting, otherwise on this
     /// thread.
     fn sync(&mut self) -> Result<(), LogError> {
-        if !self.node.is_to_be_synced() {
+        if !self.node.needs_sync() {
             return Ok(());
         }
         let queue = &self.inbox.queue;
-        let is_more = self.node.is_far_ahead() || !queue.is_idle();
+        let has_more_work = self.node.is_at_write_limit() || !queue.is_idle();
         let queue = Arc::clone(queue);
-        if is_more && self.node.begin_write(move |number| queue.written(number)) {
+        if has_more_work && self.node.begin_write(move |number| queue.written(number)) {
             return Ok(());
         }
         self.drive()?;
@@ -233,7 +233,7 @@ impl Worker {
     fn publish(&mut self) {
         self.dispatcher.flush();
         if let Some(group) = self.node.group() {
-            self.inbox.group.send_if_modified(|known| known.replace(group) != Some(group));
+            self.inbox.group.send_if_modified(|current| current.replace(group) != Some(group));
         }
         if self.inbox.membership.borrow().index != self.node.raw.store().conf_index() {
             self.inbox.membership.send_replace(self.node.membership());
@@ -242,7 +242,7 @@ impl Worker {
         let leadership = Leadership { role: status.role, leader: status.leader };
         self.inbox
             .leadership
-            .send_if_modified(|known| std::mem::replace(known, leadership) != leadership);
+            .send_if_modified(|current| std::mem::replace(current, leadership) != leadership);
         *self.inbox.status.lock().unwrap_or_else(PoisonError::into_inner) = status;
     }
 }

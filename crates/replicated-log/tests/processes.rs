@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 const MACHINE: &str = "machine";
 const DIRECTORY: &str = "MEZZO_LOG_CHILD";
-const MARK: &str = "child: ";
+const OUTPUT_PREFIX: &str = "child: ";
 
 /// Number of proposals in flight.
 const WINDOW: u64 = 32;
@@ -52,7 +52,7 @@ fn child() {
                 let text = String::from_utf8(payload.clone()).expect("text");
                 apply(&store, index, payload);
                 log.applied(index);
-                println!("{MARK}{text}");
+                println!("{OUTPUT_PREFIX}{text}");
                 if let Some(number) = token {
                     propose(number + WINDOW);
                 }
@@ -75,10 +75,10 @@ fn delivered_entries_survive_kill_9() {
             .spawn()
             .expect("starts");
         let lines = BufReader::new(child.stdout.take().expect("piped")).lines();
-        let said =
-            lines.filter_map(|line| Some(line.expect("text").split_once(MARK)?.1.to_owned()));
-        for (count, said) in said.enumerate() {
-            delivered.push(said);
+        let payloads = lines
+            .filter_map(|line| Some(line.expect("text").split_once(OUTPUT_PREFIX)?.1.to_owned()));
+        for (count, payload) in payloads.enumerate() {
+            delivered.push(payload);
             if count == 1 + round * 150 {
                 child.kill().expect("SIGKILL");
             }

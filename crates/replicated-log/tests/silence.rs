@@ -15,22 +15,22 @@ use tempfile::TempDir;
 const STATE: &str = "state";
 
 #[derive(Default)]
-struct Wires {
+struct Network {
     inboxes: Mutex<BTreeMap<u64, Inbox>>,
     /// The node whose incoming and outgoing messages are dropped.
     silent: AtomicU64,
 }
 
-struct Wire {
+struct MemoryTransport {
     from: u64,
-    wires: Arc<Wires>,
+    network: Arc<Network>,
 }
 
-impl Transport for Wire {
+impl Transport for MemoryTransport {
     fn send(&self, to: u64, message: Vec<u8>) {
-        let silent = self.wires.silent.load(Ordering::SeqCst);
+        let silent = self.network.silent.load(Ordering::SeqCst);
         if let Some(inbox) =
-            self.wires.inboxes.lock().expect("the mutex should not be poisoned").get(&to)
+            self.network.inboxes.lock().expect("the mutex should not be poisoned").get(&to)
             && silent != to
             && silent != self.from
         {
@@ -43,23 +43,23 @@ impl Transport for Wire {
     }
 }
 
-fn start(id: u64, dir: &TempDir, wires: &Arc<Wires>) -> (Log, Events) {
+fn start(id: u64, dir: &TempDir, network: &Arc<Network>) -> (Log, Events) {
     let layout = Layout::new("test", 1, FAMILIES.into_iter().chain([STATE]));
     let store = Store::open(dir.path(), &layout).expect("opens");
     let state = StateFamilies { families: vec![STATE], applied: (STATE, b"applied") };
     let config = Config { founders: vec![1, 2, 3], state: Some(state), ..Config::new(id) };
     Log::start_with(store, &config, 0, |inbox| {
-        wires.inboxes.lock().expect("the mutex should not be poisoned").insert(id, inbox);
-        Box::new(Wire { from: id, wires: Arc::clone(wires) })
+        network.inboxes.lock().expect("the mutex should not be poisoned").insert(id, inbox);
+        Box::new(MemoryTransport { from: id, network: Arc::clone(network) })
     })
     .expect("starts")
 }
 
-fn leader(logs: &BTreeMap<u64, (Log, Events)>, not: u64) -> u64 {
+fn leader(logs: &BTreeMap<u64, (Log, Events)>, excluded: u64) -> u64 {
     let deadline = Instant::now() + Duration::from_secs(60);
     loop {
         let leads = |(id, (log, _)): (&u64, &(Log, Events))| {
-            (*id != not && log.status().leading.is_some()).then_some(*id)
+            (*id != excluded && log.status().leading.is_some()).then_some(*id)
         };
         if let Some(leader) = logs.iter().find_map(leads) {
             return leader;
@@ -71,14 +71,14 @@ fn leader(logs: &BTreeMap<u64, (Log, Events)>, not: u64) -> u64 {
 
 #[test]
 fn silent_leader_is_replaced_and_steps_down() {
-    let wires = Arc::new(Wires::default());
+    let network = Arc::new(Network::default());
     let dirs = [1, 2, 3].map(|id| (id, TempDir::new().expect("a directory")));
     let mut logs = BTreeMap::new();
     for (id, dir) in &dirs {
-        logs.insert(*id, start(*id, dir, &wires));
+        logs.insert(*id, start(*id, dir, &network));
     }
     let first = leader(&logs, 0);
-    wires.silent.store(first, Ordering::SeqCst);
+    network.silent.store(first, Ordering::SeqCst);
     let second = leader(&logs, first);
     let (log, events) = logs.get_mut(&second).expect("leads");
     log.propose(7, b"x".to_vec()).expect("runs");
@@ -91,11 +91,11 @@ fn silent_leader_is_replaced_and_steps_down() {
     }
     // The old leader steps down by itself, because it has no majority.
     let (_, events) = logs.get_mut(&first).expect("runs");
-    let mut led = false;
+    let mut was_leader = false;
     loop {
         match events.blocking_recv().expect("the log should keep running") {
-            LogEvent::Leader { .. } => led = true,
-            LogEvent::NotLeader { .. } if led => break,
+            LogEvent::Leader { .. } => was_leader = true,
+            LogEvent::NotLeader { .. } if was_leader => break,
             LogEvent::Failed { error } => panic!("{error:?}"),
             _ => {}
         }

@@ -20,7 +20,7 @@ pub enum Violation {
     #[error(
         "status update stream {stream}: an unacknowledged update was sent but has no retry timer"
     )]
-    NoBackstop { stream: String },
+    MissingTimer { stream: String },
     #[error(
         "the retry timer list has {timers} entries, but {armed} status update streams have a \
          retry timer"
@@ -38,7 +38,12 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         for (key, stream) in &self.streams {
             let name = || format!("{key:?}");
             let last = stream.queue.len().wrapping_sub(1);
-            if stream.queue.iter().enumerate().any(|(at, update)| update.terminal && at != last) {
+            if stream
+                .queue
+                .iter()
+                .enumerate()
+                .any(|(index, update)| update.terminal && index != last)
+            {
                 return Err(Violation::AfterTerminal { stream: name() });
             }
             let mut seen = BTreeSet::new();
@@ -55,7 +60,7 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
                 }
             }
             if self.connected && !stream.queue.is_empty() && stream.due_ns.is_none() {
-                return Err(Violation::NoBackstop { stream: name() });
+                return Err(Violation::MissingTimer { stream: name() });
             }
         }
         if armed != self.timers.len() {
@@ -72,15 +77,15 @@ mod tests {
     use super::*;
     use crate::{Backoff, Update};
 
-    /// Corrupts two valid streams with `ruin` and checks the invariants.
-    fn check(ruin: impl FnOnce(&mut UpdateStreams<u8, ()>)) -> Result<(), Violation> {
+    /// Corrupts two valid streams with `corrupt` and checks the invariants.
+    fn check(corrupt: impl FnOnce(&mut UpdateStreams<u8, ()>)) -> Result<(), Violation> {
         let mut streams = UpdateStreams::new(Backoff::default());
         streams.connected(Now::default());
         for (key, uuid, terminal) in [(1, 1, false), (1, 2, true), (2, 3, false)] {
             let update = Update { uuid: Uuid16([uuid; 16]), terminal, body: () };
             streams.push(Now::default(), key, update).unwrap();
         }
-        ruin(&mut streams);
+        corrupt(&mut streams);
         streams.check_invariants()
     }
 
@@ -109,7 +114,7 @@ mod tests {
         );
         assert_eq!(
             check(|streams| streams.streams.get_mut(&1).unwrap().due_ns = None),
-            Err(Violation::NoBackstop { stream: stream() })
+            Err(Violation::MissingTimer { stream: stream() })
         );
         assert_eq!(
             check(|streams| {

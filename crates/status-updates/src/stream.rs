@@ -27,7 +27,7 @@ pub(crate) struct Stream<B> {
     /// Recently acknowledged uuids, oldest first.
     pub(crate) acknowledged: VecDeque<Uuid16>,
     /// True once a terminal update was pushed.
-    pub(crate) ending: bool,
+    pub(crate) has_terminal: bool,
     /// The retry delay to use after the next send.
     pub(crate) wait: Duration,
     /// Monotonic time of the next retry; set while an update is in flight on a connection.
@@ -40,7 +40,7 @@ impl<B> Stream<B> {
             queue: VecDeque::new(),
             queued: BTreeSet::new(),
             acknowledged: VecDeque::new(),
-            ending: false,
+            has_terminal: false,
             wait,
             due_ns: None,
         }

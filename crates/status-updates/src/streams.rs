@@ -94,15 +94,15 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         if stream.knows(update.uuid) {
             return Ok(PushOutcome::Duplicate);
         }
-        if stream.ending {
+        if stream.has_terminal {
             return Err(PushError::AfterTerminal);
         }
-        stream.ending = update.terminal;
+        stream.has_terminal = update.terminal;
         stream.queued.insert(update.uuid);
         stream.queue.push_back(update);
         if stream.queue.len() == 1 {
             self.send_first(now, &key);
-        } else if stream.ending {
+        } else if stream.has_terminal {
             self.retry_soon(now, key);
         }
         Ok(PushOutcome::Queued)
@@ -239,8 +239,8 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
             return;
         }
         let Some(stream) = self.streams.get_mut(key) else { return };
-        let newest = is_on(Bug::UpdatesOutOfOrder);
-        let next = if newest { stream.queue.back() } else { stream.queue.front() };
+        let sends_newest = is_on(Bug::UpdatesOutOfOrder);
+        let next = if sends_newest { stream.queue.back() } else { stream.queue.front() };
         let Some(update) = next else { return };
         self.effects.push_back(Effect::Send { stream: key.clone(), update: update.clone() });
         let due = now.plus(stream.wait);

@@ -20,7 +20,7 @@ fn update(n: u8) -> Update<u32> {
     Update { uuid: uuid(n), terminal: false, body: n.into() }
 }
 
-fn ending(n: u8) -> Update<u32> {
+fn terminal_update(n: u8) -> Update<u32> {
     Update { terminal: true, ..update(n) }
 }
 
@@ -86,7 +86,7 @@ fn terminal_update_brings_the_next_retry_forward() {
         now = Now { mono_ns: streams.poll_timeout().unwrap(), ..now };
         streams.handle_timeout(now);
     }
-    streams.push(now, "a", ending(2)).unwrap();
+    streams.push(now, "a", terminal_update(2)).unwrap();
     assert_eq!(sent(&mut streams), [1; 6]);
     assert_eq!(streams.poll_timeout(), Some(now.plus(Duration::from_secs(10))));
 }
@@ -110,7 +110,7 @@ fn sends_nothing_while_disconnected_and_resends_on_reconnect() {
 #[test]
 fn the_acknowledged_terminal_update_closes_the_stream() {
     let mut streams = connected();
-    streams.push(START, "a", ending(1)).unwrap();
+    streams.push(START, "a", terminal_update(1)).unwrap();
     assert_eq!(streams.push(START, "a", update(2)), Err(PushError::AfterTerminal));
     assert_eq!(streams.acknowledge(START, &"a", uuid(1)), Ok(AcknowledgeOutcome::Closed));
     assert!(streams.is_empty());

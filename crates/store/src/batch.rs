@@ -108,12 +108,12 @@ impl Batch {
 
     /// Returns the total size of the keys and values.
     pub(crate) fn bytes(&self) -> usize {
-        let of = |change: &BatchOp| match change {
+        let size = |change: &BatchOp| match change {
             BatchOp::Put { key, value, .. } => key.len() + value.len(),
             BatchOp::Delete { key, .. } => key.len(),
             BatchOp::DeleteRange { from, to, .. } => from.len() + to.len(),
         };
-        self.changes.iter().map(of).sum()
+        self.changes.iter().map(size).sum()
     }
 
     pub fn is_empty(&self) -> bool {

@@ -26,7 +26,7 @@ impl DirectoryIdentity {
 }
 
 fn identity(dir: &Path) -> Option<(u64, u64)> {
-    fs::metadata(dir).ok().map(|facts| (facts.dev(), facts.ino()))
+    fs::metadata(dir).ok().map(|metadata| (metadata.dev(), metadata.ino()))
 }
 
 #[cfg(test)]

@@ -21,21 +21,21 @@ const MIB: u64 = 1 << 20;
 /// enough for the records of several hundred thousand task exits and for RocksDB's compactions. On a small file system,
 /// the headroom is an eighth of the file system instead.
 const HEADROOM_BYTES: u64 = 64 * MIB;
-const HEADROOM_SHARE: u64 = 8;
+const HEADROOM_DIVISOR: u64 = 8;
 
 /// Size of the reserve file, a preallocated file that is deleted to free space when the disk is full. To recover from a
 /// full disk, RocksDB needs space for one memtable (4 MiB), its manifest and a new log file. On a small file system,
 /// the size is a sixteenth of the file system instead.
 const RESERVE_BYTES: u64 = 16 * MIB;
-const RESERVE_SHARE: u64 = 16;
+const RESERVE_DIVISOR: u64 = 16;
 
 /// Number of free inodes below which the store rejects new work. RocksDB needs an inode for each new SST file and log
 /// file. On a small file system, the threshold is a sixteenth of all inodes instead.
 const HEADROOM_INODES: u64 = 1024;
-const HEADROOM_INODES_SHARE: u64 = 16;
+const HEADROOM_INODES_DIVISOR: u64 = 16;
 
 /// Free disk space below which the store deletes its preallocated reserve file, to make room for further writes.
-const LAST_BYTES: u64 = MIB;
+const RELEASE_RESERVE_BYTES: u64 = MIB;
 
 /// Name of the reserve file, which holds disk space that the store can free when the disk is full. The file can be in
 /// the store's directory, because RocksDB ignores unknown files.
@@ -58,22 +58,22 @@ pub(crate) struct DiskSpace {
 impl DiskSpace {
     /// Queries the file system. Returns `None` if `statvfs` fails.
     pub fn of(dir: &Path) -> Option<Self> {
-        let facts = statvfs(dir).ok()?;
-        let unit = facts.fragment_size();
+        let stats = statvfs(dir).ok()?;
+        let unit = stats.fragment_size();
         Some(Self {
-            free: facts.blocks_available().saturating_mul(unit),
-            total: facts.blocks().saturating_mul(unit),
-            lacks_inodes: facts.files_available()
-                < HEADROOM_INODES.min(facts.files() / HEADROOM_INODES_SHARE),
+            free: stats.blocks_available().saturating_mul(unit),
+            total: stats.blocks().saturating_mul(unit),
+            lacks_inodes: stats.files_available()
+                < HEADROOM_INODES.min(stats.files() / HEADROOM_INODES_DIVISOR),
         })
     }
 
     pub fn headroom(self) -> u64 {
-        HEADROOM_BYTES.min(self.total / HEADROOM_SHARE)
+        HEADROOM_BYTES.min(self.total / HEADROOM_DIVISOR)
     }
 
     fn reserve(self) -> u64 {
-        RESERVE_BYTES.min(self.total / RESERVE_SHARE)
+        RESERVE_BYTES.min(self.total / RESERVE_DIVISOR)
     }
 
     /// Returns whether there is enough free space to resume accepting new work: 25 % more than the threshold at which
@@ -85,7 +85,7 @@ impl DiskSpace {
 
 /// Returns whether the file system of `dir` has less free space than a store needs to resume accepting new work.
 pub fn is_low_on_space(dir: &Path) -> bool {
-    DiskSpace::of(dir).is_some_and(|room| !room.is_above_resume_threshold())
+    DiskSpace::of(dir).is_some_and(|space| !space.is_above_resume_threshold())
 }
 
 /// The error for new work that is rejected for lack of disk space.
@@ -156,27 +156,27 @@ impl SpaceMonitor {
     /// Checks whether the disk has enough free space and inodes to accept new work, such as a task launch.
     /// `out_of_space` is set if RocksDB currently cannot write for lack of space.
     pub fn check(&self, out_of_space: Option<OutOfSpace>) -> Result<(), Shortage> {
-        let Some(room) = DiskSpace::of(&self.dir) else { return Ok(()) };
+        let Some(space) = DiskSpace::of(&self.dir) else { return Ok(()) };
         let full = out_of_space.is_some();
         let was_low = self.low.load(Ordering::Relaxed);
         let low = full
-            || room.lacks_inodes
-            || room.free < room.headroom()
-            || was_low && !room.is_above_resume_threshold();
+            || space.lacks_inodes
+            || space.free < space.headroom()
+            || was_low && !space.is_above_resume_threshold();
         let shortage = Shortage {
             dir: self.dir.clone(),
-            free: room.free,
-            headroom: room.headroom(),
+            free: space.free,
+            headroom: space.headroom(),
             full,
             quota: out_of_space == Some(OutOfSpace::Quota),
-            inodes: room.lacks_inodes,
+            inodes: space.lacks_inodes,
         };
         if low != was_low && self.low.swap(low, Ordering::Relaxed) != low {
             if low {
                 tracing::warn!("{shortage}");
             } else {
                 tracing::info!(
-                    store = %self.dir.display(), free_bytes = room.free,
+                    store = %self.dir.display(), free_bytes = space.free,
                     "the store's disk has free space again; accepting new work"
                 );
             }
@@ -187,13 +187,13 @@ impl SpaceMonitor {
     /// Deletes the preallocated reserve file if the disk is nearly full, and recreates the file once there is enough
     /// space. Call this periodically while writing.
     pub fn maintain_reserve(&self) {
-        let Some(room) = DiskSpace::of(&self.dir) else { return };
+        let Some(space) = DiskSpace::of(&self.dir) else { return };
         if self.has_reserve.load(Ordering::Relaxed) {
-            if room.free < LAST_BYTES {
+            if space.free < RELEASE_RESERVE_BYTES {
                 self.release_reserve();
             }
-        } else if room.free >= room.headroom() + room.headroom() / 4 + room.reserve() {
-            match allocate(&self.dir.join(RESERVE_NAME), room.reserve()) {
+        } else if space.free >= space.headroom() + space.headroom() / 4 + space.reserve() {
+            match allocate(&self.dir.join(RESERVE_NAME), space.reserve()) {
                 Ok(()) => self.has_reserve.store(true, Ordering::Relaxed),
                 // A missing reserve file is not an error. The store only recovers less well from a full disk.
                 Err(error) => {
@@ -210,12 +210,12 @@ impl SpaceMonitor {
     /// Returns whether the disk quota has space again, by allocating a temporary file as large as the reserve file.
     /// There is no other way to test a quota.
     pub fn has_quota(&self) -> bool {
-        let Some(room) = DiskSpace::of(&self.dir) else { return false };
+        let Some(space) = DiskSpace::of(&self.dir) else { return false };
         let probe = self.dir.join(PROBE_NAME);
-        let had = allocate(&probe, room.reserve());
+        let allocation = allocate(&probe, space.reserve());
         // Remove the temporary file even if its allocation failed halfway.
         let removed = fs::remove_file(&probe);
-        had.is_ok() && removed.is_ok()
+        allocation.is_ok() && removed.is_ok()
     }
 
     /// Deletes the preallocated reserve file, to free disk space for the next writes.

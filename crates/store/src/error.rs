@@ -124,7 +124,7 @@ pub enum WriteError {
          its disk is too slow; free some space there or repair the disk, and start this process \
          again"
     )]
-    TooMuchHeld { dir: PathBuf },
+    QueueOverflow { dir: PathBuf },
 
     #[error(
         "store directory {dir} was removed, replaced or unmounted while this process was using \
@@ -253,11 +253,11 @@ pub(crate) enum OutOfSpace {
 impl OutOfSpace {
     fn of(text: &str) -> Option<Self> {
         // The texts that `strerror` returns for ENOSPC and EDQUOT.
-        let lacks =
+        let messages =
             [("No space left on device", Self::Space), ("Disk quota exceeded", Self::Quota)];
-        lacks
+        messages
             .into_iter()
-            .find_map(|(words, out_of_space)| text.contains(words).then_some(out_of_space))
+            .find_map(|(message, out_of_space)| text.contains(message).then_some(out_of_space))
     }
 }
 
@@ -304,15 +304,15 @@ mod tests {
 
     #[test]
     fn only_full_disk_and_exceeded_quota_are_temporary() {
-        let of = |errno: nix::errno::Errno| {
+        let classify = |errno: nix::errno::Errno| {
             let error = std::io::Error::from(errno);
             OutOfSpace::of(&format!("IO error: While appending to file: /data/000004.log: {error}"))
         };
         use nix::errno::Errno;
-        assert_eq!(of(Errno::ENOSPC), Some(OutOfSpace::Space));
-        assert_eq!(of(Errno::EDQUOT), Some(OutOfSpace::Quota));
+        assert_eq!(classify(Errno::ENOSPC), Some(OutOfSpace::Space));
+        assert_eq!(classify(Errno::EDQUOT), Some(OutOfSpace::Quota));
         for errno in [Errno::EIO, Errno::EROFS, Errno::ESTALE, Errno::EACCES] {
-            assert_eq!(of(errno), None, "{errno}");
+            assert_eq!(classify(errno), None, "{errno}");
         }
     }
 }

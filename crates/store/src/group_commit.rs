@@ -48,7 +48,7 @@ const RESUME_TIMEOUT: Duration = Duration::from_secs(20);
 const CHANGE_BYTES: usize = 16;
 
 /// Minimum interval between checks of the free space and the directory.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) type Callback = Box<dyn FnOnce(Result<(), WriteError>) + Send>;
 type Observer = Box<dyn Fn(Duration) + Send + Sync>;
@@ -84,8 +84,8 @@ pub(crate) struct GroupCommit {
 /// The outcome of a sync.
 enum SyncOutcome {
     /// The sync succeeded. Holds the sequence number of the last durable write.
-    To(u64),
-    Lacks(OutOfSpace),
+    SyncedTo(u64),
+    NoSpace(OutOfSpace),
 }
 
 #[derive(Default)]
@@ -109,7 +109,7 @@ struct State {
     /// of `synced_sequence` that was recorded in the WAL as a sync marker (see [`SYNCED_KEY`]).
     synced_sequence: u64,
     marked_sequence: u64,
-    looked: Option<Instant>,
+    last_check: Option<Instant>,
     /// The error that stopped all writes, if any.
     failure: Option<WriteError>,
     stopping: bool,
@@ -118,13 +118,13 @@ struct State {
 impl State {
     /// Returns whether a new batch must be queued in memory instead of being written now. That is the case if the disk
     /// is full or slow, or if earlier batches are still queued.
-    fn holds(&self) -> bool {
+    fn must_hold(&self) -> bool {
         self.draining
             || self.full_since.is_some()
             || !self.held.is_empty()
             || self
                 .latency
-                .waiting(Instant::now())
+                .longest_running(Instant::now())
                 .is_some_and(|waiting| waiting > SYNC_STALL_THRESHOLD)
     }
 }
@@ -185,8 +185,8 @@ impl GroupCommit {
 
     fn note_slowness(&self, state: &mut State) -> Option<Slowness> {
         let now = Instant::now();
-        let (sync, under_way) = state.latency.slowness(now)?;
-        let slow = Slowness { dir: self.dir.clone(), sync, under_way };
+        let (sync, is_running) = state.latency.slowness(now)?;
+        let slow = Slowness { dir: self.dir.clone(), sync, is_running };
         if state.latency.should_warn(now) {
             tracing::warn!("{slow}");
         }
@@ -197,7 +197,7 @@ impl GroupCommit {
         self.state().failure.clone()
     }
 
-    fn refusing(&self, first: &WriteError) -> WriteError {
+    fn refusing_error(&self, first: &WriteError) -> WriteError {
         WriteError::Refusing { dir: self.dir.clone(), first: Box::new(first.clone()) }
     }
 
@@ -210,9 +210,9 @@ impl GroupCommit {
     ) -> Result<Option<WriteNotification>, WriteError> {
         let mut state = self.state();
         if let Some(first) = &state.failure {
-            return Err(self.refusing(first));
+            return Err(self.refusing_error(first));
         }
-        if state.holds() {
+        if state.must_hold() {
             return self.hold(state, batch, notification);
         }
         let mark = state.take_mark();
@@ -254,8 +254,8 @@ impl GroupCommit {
                 Ok(None)
             }
             Err(_) => {
-                let error = WriteError::TooMuchHeld { dir: self.dir.clone() };
-                Err(self.remember(&mut state, error))
+                let error = WriteError::QueueOverflow { dir: self.dir.clone() };
+                Err(self.record_failure(&mut state, error))
             }
         }
     }
@@ -268,26 +268,26 @@ impl GroupCommit {
         mark: Option<u64>,
         options: &WriteOptions,
     ) -> Result<(), rocksdb::Error> {
-        let room = batch.bytes() + CHANGE_BYTES * batch.len();
-        let mut compiled = WriteBatch::with_capacity_bytes(room);
+        let capacity = batch.bytes() + CHANGE_BYTES * batch.len();
+        let mut write_batch = WriteBatch::with_capacity_bytes(capacity);
         // Put the sync marker first, so that the `wal` module finds it without parsing the rest of the batch.
         if let Some(sequence) = mark {
-            compiled.put(SYNCED_KEY, synced_value(sequence));
+            write_batch.put(SYNCED_KEY, synced_value(sequence));
         }
         for change in &batch.changes {
             match change {
                 BatchOp::Put { family, key, value } => {
-                    compiled.put_cf(view::handle(&self.db, family), key, value);
+                    write_batch.put_cf(view::handle(&self.db, family), key, value);
                 }
                 BatchOp::Delete { family, key } => {
-                    compiled.delete_cf(view::handle(&self.db, family), key);
+                    write_batch.delete_cf(view::handle(&self.db, family), key);
                 }
                 BatchOp::DeleteRange { family, from, to } => {
-                    compiled.delete_range_cf(view::handle(&self.db, family), from, to);
+                    write_batch.delete_range_cf(view::handle(&self.db, family), from, to);
                 }
             }
         }
-        self.db.write_opt(compiled, options)
+        self.db.write_opt(write_batch, options)
     }
 
     /// Classifies a temporary out-of-space error. Any other error is recorded as fatal and returned.
@@ -303,7 +303,7 @@ impl GroupCommit {
             return Ok(out_of_space);
         }
         let error = WriteError::from_engine(self.dir.clone(), error);
-        Err(self.remember(&mut self.state(), error))
+        Err(self.record_failure(&mut self.state(), error))
     }
 
     fn enter_full(&self, state: &mut State, out_of_space: OutOfSpace) {
@@ -331,7 +331,7 @@ impl GroupCommit {
     }
 
     /// Records the first failure. Every later write is rejected with that failure.
-    fn remember(&self, state: &mut State, error: WriteError) -> WriteError {
+    fn record_failure(&self, state: &mut State, error: WriteError) -> WriteError {
         if state.failure.is_none() {
             tracing::error!(store = %self.dir.display(), error = %error, source = ?std::error::Error::source(&error),
                 "the store failed and rejects all further writes");
@@ -343,7 +343,7 @@ impl GroupCommit {
 
     /// Schedules a sync within [`FLUSH_INTERVAL`] for a batch that is in the WAL and whose writer does not wait for
     /// the sync.
-    pub fn joined_without_waiting(&self) {
+    pub fn schedule_flush(&self) {
         let mut state = self.state();
         if state.dirty_since.is_none() {
             state.dirty_since = Some(Instant::now());
@@ -357,7 +357,7 @@ impl GroupCommit {
     }
 
     /// Schedules a sync for a batch that is in the WAL, and calls `callback` after the sync.
-    pub fn joined(&self, callback: Callback) {
+    pub fn schedule_sync(&self, callback: Callback) {
         self.synced_writes.fetch_add(1, Ordering::Relaxed);
         let mut state = self.state();
         state.dirty_since.get_or_insert_with(Instant::now);
@@ -371,7 +371,7 @@ impl GroupCommit {
 
     /// Syncs the WAL on the calling thread, and then calls `callback` and the callbacks of all other waiting writers.
     /// The caller must have written its batch to the WAL. If the disk is full, only queues `callback` for a later sync.
-    pub fn joined_as_syncer(&self, callback: Callback) {
+    pub fn sync_on_this_thread(&self, callback: Callback) {
         self.synced_writes.fetch_add(1, Ordering::Relaxed);
         let mut state = self.state();
         state.waiting.push(callback);
@@ -379,33 +379,33 @@ impl GroupCommit {
             state.dirty_since.get_or_insert_with(Instant::now);
             return;
         }
-        self.round(state);
+        self.sync_round(state);
     }
 
     /// Syncs the WAL once and notifies all waiting writers. One sync covers them all, because each writer appends
     /// its batch before it starts to wait.
-    fn round<'a>(&'a self, mut state: MutexGuard<'a, State>) {
+    fn sync_round<'a>(&'a self, mut state: MutexGuard<'a, State>) {
         state.dirty_since = None;
         let waiting = std::mem::take(&mut state.waiting);
         let outcome = match &state.failure {
-            Some(first) => Err(self.refusing(first)),
+            Some(first) => Err(self.refusing_error(first)),
             None => {
                 let began = Instant::now();
                 state.latency.begin(began);
-                let looks = state.looked.is_none_or(|at| at.elapsed() >= LOOK_INTERVAL);
-                if looks {
-                    state.looked = Some(began);
+                let is_check_due = state.last_check.is_none_or(|at| at.elapsed() >= CHECK_INTERVAL);
+                if is_check_due {
+                    state.last_check = Some(began);
                 }
                 drop(state);
-                let outcome = self.sync(looks);
+                let outcome = self.sync(is_check_due);
                 state = self.state();
-                self.took(&mut state, began);
+                self.record_sync_duration(&mut state, began);
                 match outcome {
-                    Ok(SyncOutcome::To(sequence)) => {
+                    Ok(SyncOutcome::SyncedTo(sequence)) => {
                         state.synced_sequence = state.synced_sequence.max(sequence);
                         Ok(())
                     }
-                    Ok(SyncOutcome::Lacks(out_of_space)) => {
+                    Ok(SyncOutcome::NoSpace(out_of_space)) => {
                         // The disk is full, so this sync must be repeated. Put the callbacks of the writers that waited
                         // for this sync back at the front of the queue, so that writers are still notified in order.
                         self.enter_full(&mut state, out_of_space);
@@ -417,7 +417,7 @@ impl GroupCommit {
                         self.wake.notify_one();
                         return;
                     }
-                    Err(error) => Err(self.remember(&mut state, error)),
+                    Err(error) => Err(self.record_failure(&mut state, error)),
                 }
             }
         };
@@ -427,9 +427,10 @@ impl GroupCommit {
         }
     }
 
-    /// Syncs the WAL. If `looks` is true, also checks that the store's directory still exists, deletes or recreates the
-    /// reserve file (space kept for a full disk), and extends the WAL file to its preallocated size.
-    fn sync(&self, looks: bool) -> Result<SyncOutcome, WriteError> {
+    /// Syncs the WAL. If `is_check_due`, also checks that the store's directory still exists, deletes or
+    /// recreates the reserve file (space kept for a full disk), and extends the WAL file to its preallocated
+    /// size.
+    fn sync(&self, is_check_due: bool) -> Result<SyncOutcome, WriteError> {
         self.syncs.fetch_add(1, Ordering::Relaxed);
         let sequence = self.db.latest_sequence_number();
         mezzo_fault_points::hit!("store.syncing");
@@ -441,9 +442,9 @@ impl GroupCommit {
             if WriteError::out_of_space(&error) == Some(OutOfSpace::Quota) {
                 return Err(WriteError::from_engine(self.dir.clone(), error));
             }
-            return Ok(SyncOutcome::Lacks(self.out_of_space(error)?));
+            return Ok(SyncOutcome::NoSpace(self.out_of_space(error)?));
         }
-        if looks {
+        if is_check_due {
             // A sync succeeds even if the files were deleted or unmounted, so check that the store's directory still
             // exists.
             if self.directory.is_gone() {
@@ -459,10 +460,10 @@ impl GroupCommit {
                 );
             }
         }
-        Ok(SyncOutcome::To(sequence))
+        Ok(SyncOutcome::SyncedTo(sequence))
     }
 
-    fn took(&self, state: &mut State, began: Instant) {
+    fn record_sync_duration(&self, state: &mut State, began: Instant) {
         if let Some(observer) = self.observer.get() {
             observer(began.elapsed());
         }
@@ -483,18 +484,18 @@ impl GroupCommit {
                 state.full_since = None;
                 drop(state);
                 for callback in waiting {
-                    callback(Err(self.refusing(&first)));
+                    callback(Err(self.refusing_error(&first)));
                 }
                 state = self.state();
             } else if state.full_since.is_some() {
                 if state.stopping {
-                    let error = WriteError::TooMuchHeld { dir: self.dir.clone() };
-                    self.remember(&mut state, error);
+                    let error = WriteError::QueueOverflow { dir: self.dir.clone() };
+                    self.record_failure(&mut state, error);
                     continue;
                 }
                 state = self.wait(state, RETRY_INTERVAL);
                 drop(state);
-                self.try_again();
+                self.try_resume();
                 state = self.state();
                 continue;
             } else if !state.held.is_empty() {
@@ -516,7 +517,7 @@ impl GroupCommit {
             if state.stopping && state.waiting.is_empty() && state.dirty_since.is_none() {
                 return;
             }
-            self.round(state);
+            self.sync_round(state);
             state = self.state();
         }
     }
@@ -529,11 +530,14 @@ impl GroupCommit {
     ///
     /// Fails the store with [`WriteError::Reopen`] if RocksDB cannot recover by itself. That happens in two cases: an
     /// exceeded quota has space again, or RocksDB still cannot write [`RESUME_TIMEOUT`] after the disk got free space.
-    fn try_again(&self) {
+    fn try_resume(&self) {
         if self.read_only_lock.is_some() {
             // Reopening at once would let a task that frees and refills the disk keep the daemon restarting.
             if self.has_had_space_for_long() && self.space_monitor.has_quota() {
-                self.remember(&mut self.state(), WriteError::Reopen { dir: self.dir.clone() });
+                self.record_failure(
+                    &mut self.state(),
+                    WriteError::Reopen { dir: self.dir.clone() },
+                );
             }
             return;
         }
@@ -543,7 +547,7 @@ impl GroupCommit {
         if out_of_space == Some(OutOfSpace::Quota) {
             if self.space_monitor.has_quota() {
                 let error = WriteError::Reopen { dir: self.dir.clone() };
-                self.remember(&mut self.state(), error);
+                self.record_failure(&mut self.state(), error);
             }
             return;
         }
@@ -569,12 +573,15 @@ impl GroupCommit {
                 let mut state = self.state();
                 match WriteError::out_of_space(&error) {
                     Some(OutOfSpace::Space) if is_stuck => {
-                        self.remember(&mut state, WriteError::Reopen { dir: self.dir.clone() });
+                        self.record_failure(
+                            &mut state,
+                            WriteError::Reopen { dir: self.dir.clone() },
+                        );
                     }
                     Some(out_of_space) => state.out_of_space = Some(out_of_space),
                     None => {
                         let error = WriteError::from_engine(self.dir.clone(), error);
-                        self.remember(&mut state, error);
+                        self.record_failure(&mut state, error);
                     }
                 }
             }
@@ -603,7 +610,7 @@ impl GroupCommit {
             // Use the default write options, with which RocksDB may block until a memtable is flushed. Writers' threads
             // must not block, but this code runs on the sync thread.
             match self.put(&batch, mark, &WriteOptions::default()) {
-                Ok(()) => self.logged(notification),
+                Ok(()) => self.on_logged(notification),
                 Err(error) => {
                     let outcome = self.out_of_space(error);
                     let mut state = self.state();
@@ -618,7 +625,7 @@ impl GroupCommit {
         }
     }
 
-    fn logged(&self, notification: WriteNotification) {
+    fn on_logged(&self, notification: WriteNotification) {
         self.writes.fetch_add(1, Ordering::Relaxed);
         let mut state = self.state();
         state.dirty_since.get_or_insert_with(Instant::now);
@@ -659,8 +666,8 @@ impl State {
     /// Returns the sync marker (the sequence number of the last durable write) to store with the next write, if that
     /// number has advanced since the last marker.
     fn take_mark(&mut self) -> Option<u64> {
-        let news = self.synced_sequence > self.marked_sequence;
-        news.then(|| {
+        let has_advanced = self.synced_sequence > self.marked_sequence;
+        has_advanced.then(|| {
             self.marked_sequence = self.synced_sequence;
             self.synced_sequence
         })

@@ -86,7 +86,9 @@ mod tests {
                 BatchOp::Put { family, key, value } => drop(records.insert((family, key), value)),
                 BatchOp::Delete { family, key } => drop(records.remove(&(family, key))),
                 BatchOp::DeleteRange { family, from, to } => {
-                    records.retain(|(of, key), _| *of != family || !(&from..&to).contains(&key));
+                    records.retain(|(record_family, key), _| {
+                        *record_family != family || !(&from..&to).contains(&key)
+                    });
                 }
             }
         }

@@ -31,10 +31,11 @@ pub(crate) fn open(dir: &Path, layout: &Layout) -> Result<DB, OpenError> {
 /// other processes out, because RocksDB takes no lock in this mode.
 pub(crate) fn open_read_only(dir: &Path, layout: &Layout) -> Result<(DB, File), OpenError> {
     let lock = lock(dir)?;
-    let engine = |error| OpenError::from_engine(dir.to_owned(), layout.kind, error);
+    let engine_error = |error| OpenError::from_engine(dir.to_owned(), layout.kind, error);
     let options = tuning::database();
-    let families = families(DB::list_cf(&options, dir).map_err(engine)?, layout);
-    let db = DB::open_cf_descriptors_read_only(&options, dir, families, false).map_err(engine)?;
+    let families = families(DB::list_cf(&options, dir).map_err(engine_error)?, layout);
+    let db =
+        DB::open_cf_descriptors_read_only(&options, dir, families, false).map_err(engine_error)?;
     check_marker(&db, dir, layout)?;
     Ok((db, lock))
 }
@@ -137,8 +138,8 @@ fn is_left_by_creation(name: &str) -> bool {
 }
 
 fn check_marker(db: &DB, dir: &Path, layout: &Layout) -> Result<(), OpenError> {
-    let engine = |error| OpenError::from_engine(dir.to_owned(), layout.kind, error);
-    let Some(value) = db.get(FORMAT_KEY).map_err(engine)? else {
+    let engine_error = |error| OpenError::from_engine(dir.to_owned(), layout.kind, error);
+    let Some(value) = db.get(FORMAT_KEY).map_err(engine_error)? else {
         // A database without a format marker is accepted only if it is empty, as after an interrupted creation.
         if db.latest_sequence_number() != 0 {
             return Err(OpenError::NotAStore {
@@ -148,18 +149,22 @@ fn check_marker(db: &DB, dir: &Path, layout: &Layout) -> Result<(), OpenError> {
         }
         let mut synced = WriteOptions::default();
         synced.set_sync(true);
-        return db.put_opt(FORMAT_KEY, Marker::of(layout).encode(), &synced).map_err(engine);
+        return db.put_opt(FORMAT_KEY, Marker::of(layout).encode(), &synced).map_err(engine_error);
     };
     let Some(marker) = Marker::decode(&value) else {
         let found = String::from_utf8_lossy(&value).into_owned();
         return Err(OpenError::NotAStore { dir: dir.to_owned(), found });
     };
-    check_fit(marker, dir, layout)
+    check_compatible(marker, dir, layout)
 }
 
 /// Checks the store's format marker against `layout`. Fails if the store belongs to another kind of daemon, or has a
 /// newer format than this binary supports.
-pub(crate) fn check_fit(marker: Marker, dir: &Path, layout: &Layout) -> Result<(), OpenError> {
+pub(crate) fn check_compatible(
+    marker: Marker,
+    dir: &Path,
+    layout: &Layout,
+) -> Result<(), OpenError> {
     if marker.kind != layout.kind {
         return Err(OpenError::OtherKind {
             dir: dir.to_owned(),

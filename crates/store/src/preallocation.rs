@@ -19,7 +19,7 @@ const BLOCK: u64 = 512;
 
 /// The log file is extended only if at least this many bytes are preallocated beyond its end. The minimum is needed
 /// because every file has a few unused bytes in its last block.
-const WORTHWHILE: u64 = 64 << 10;
+const MIN_EXTENSION_BYTES: u64 = 64 << 10;
 
 /// Sets the length of the newest write-ahead log file to the size that RocksDB has preallocated for it. This is safe
 /// while RocksDB writes to the file. If RocksDB closes the file at the same moment, the only harm is that the unused
@@ -27,10 +27,10 @@ const WORTHWHILE: u64 = 64 << 10;
 pub(crate) fn extend(dir: &Path) -> io::Result<()> {
     let Some(path) = wal::files(dir)?.pop() else { return Ok(()) };
     let log = File::options().write(true).open(path)?;
-    let facts = log.metadata()?;
-    let room = facts.blocks() * BLOCK;
-    if room >= facts.len() + WORTHWHILE {
-        fallocate(&log, FallocateFlags::empty(), 0, room as i64)?;
+    let metadata = log.metadata()?;
+    let allocated = metadata.blocks() * BLOCK;
+    if allocated >= metadata.len() + MIN_EXTENSION_BYTES {
+        fallocate(&log, FallocateFlags::empty(), 0, allocated as i64)?;
     }
     Ok(())
 }

@@ -23,12 +23,12 @@ pub struct RepairReport {
     pub replaced: Option<PathBuf>,
     /// Advice on what the operator should do instead of repairing the store. Set if using a repaired store would be
     /// unsafe.
-    pub instead: Option<String>,
+    pub alternative: Option<String>,
 }
 
 impl RepairReport {
     /// Returns whether nothing is damaged or lost.
-    pub fn is_sound(&self) -> bool {
+    pub fn is_intact(&self) -> bool {
         self.damage.is_empty() && self.lost.is_empty()
     }
 }
@@ -37,23 +37,25 @@ impl fmt::Display for RepairReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let dir = self.dir.display();
         let kept: Vec<_> = self.kept.iter().map(|(kind, n)| format!("{n} {kind}")).collect();
-        if self.is_sound() {
+        if self.is_intact() {
             return writeln!(f, "store {dir} is intact: {}", kept.join(", "));
         }
         writeln!(f, "store {dir} is damaged")?;
-        for (mark, lines) in
+        for (label, lines) in
             [("damage", &self.damage), ("lost", &self.lost), ("so", &self.consequences)]
         {
             for line in lines.iter().take(LINES_MAX) {
-                writeln!(f, "  {mark}: {line}")?;
+                writeln!(f, "  {label}: {line}")?;
             }
             if lines.len() > LINES_MAX {
-                writeln!(f, "  {mark}: and {} more", lines.len() - LINES_MAX)?;
+                writeln!(f, "  {label}: and {} more", lines.len() - LINES_MAX)?;
             }
         }
         writeln!(f, "  saved: {}", kept.join(", "))?;
         match &self.replaced {
-            Some(kept) => writeln!(f, "repaired; the damaged store is kept as {}", kept.display()),
+            Some(old_path) => {
+                writeln!(f, "repaired; the damaged store is kept as {}", old_path.display())
+            }
             None => Ok(()),
         }
     }

@@ -33,14 +33,14 @@ pub enum SalvageError {
     #[error(
         "there is no store in {dir}; check the directory's name and whether its file system is mounted"
     )]
-    Nothing { dir: PathBuf },
+    NoStore { dir: PathBuf },
 
     #[error("store {dir} is in use by {holder}; stop that process first")]
     Locked { dir: PathBuf, holder: String },
 
     /// The store is not damaged, but has another kind or a newer format.
     #[error(transparent)]
-    NotOurs(OpenError),
+    Incompatible(OpenError),
 
     #[error("the repair could not access {path}")]
     File {
@@ -74,7 +74,7 @@ impl Salvage {
     /// The store is missing, in use or of another kind, or it could not be copied.
     pub fn read(dir: &Path, layout: &Layout) -> Result<Self, SalvageError> {
         if !dir.is_dir() || !looks_like_a_store(dir) {
-            return Err(SalvageError::Nothing { dir: dir.to_owned() });
+            return Err(SalvageError::NoStore { dir: dir.to_owned() });
         }
         let mut salvage = Self { _lock: Some(lock(dir)?), ..Self::default() };
         for family in &layout.families {
@@ -92,9 +92,9 @@ impl Salvage {
                 salvage.damage.push(format!("the write-ahead log cannot be read: {error}"))
             }
         }
-        let sound = salvage.read_in_place(dir, layout)?;
-        if !sound {
-            salvage.read_pieces(dir, layout)?;
+        let is_complete = salvage.read_in_place(dir, layout)?;
+        if !is_complete {
+            salvage.recover_from_files(dir, layout)?;
         }
         Ok(salvage)
     }
@@ -119,7 +119,7 @@ impl Salvage {
     }
 
     /// Like [`Salvage::replace`], but the caller chooses the name under which the old store is kept:
-    /// `<dir>.<was>-<number>` instead of `<dir>.damaged-<number>`.
+    /// `<dir>.<suffix>-<number>` instead of `<dir>.damaged-<number>`.
     ///
     /// # Errors
     /// See [`Salvage::replace`].
@@ -127,10 +127,10 @@ impl Salvage {
         self,
         dir: &Path,
         layout: &Layout,
-        was: &str,
+        suffix: &str,
     ) -> Result<PathBuf, SalvageError> {
-        let fresh = beside(dir, "repaired");
-        let file = |path: &Path| {
+        let fresh = sibling_path(dir, "repaired");
+        let file_error = |path: &Path| {
             let path = path.to_owned();
             move |source| SalvageError::File { path, source }
         };
@@ -150,23 +150,23 @@ impl Salvage {
         }
         store.write_and_sync(batch).map_err(SalvageError::Write)?;
         drop(store);
-        let facts = fs::metadata(dir).map_err(file(dir))?;
-        fs::set_permissions(&fresh, facts.permissions()).map_err(file(&fresh))?;
+        let metadata = fs::metadata(dir).map_err(file_error(dir))?;
+        fs::set_permissions(&fresh, metadata.permissions()).map_err(file_error(&fresh))?;
         // Swap the old and the new directory atomically. If a crash left no store at `dir`, the daemon would assume
         // that it is starting for the first time.
         renameat2(AT_FDCWD, &fresh, AT_FDCWD, dir, RenameFlags::RENAME_EXCHANGE)
-            .map_err(|errno| file(dir)(errno.into()))?;
+            .map_err(|errno| file_error(dir)(errno.into()))?;
         let mut number = 1;
         let kept = loop {
-            let kept = beside(dir, &format!("{was}-{number}"));
+            let kept = sibling_path(dir, &format!("{suffix}-{number}"));
             if !kept.exists() {
                 break kept;
             }
             number += 1;
         };
-        fs::rename(&fresh, &kept).map_err(file(&fresh))?;
+        fs::rename(&fresh, &kept).map_err(file_error(&fresh))?;
         if let Some(parent) = dir.parent() {
-            File::open(parent).and_then(|parent| parent.sync_all()).map_err(file(parent))?;
+            File::open(parent).and_then(|parent| parent.sync_all()).map_err(file_error(parent))?;
         }
         Ok(kept)
     }
@@ -182,23 +182,23 @@ impl Salvage {
         };
         check_marker(&db, dir, layout)?;
         let before = self.damage.len();
-        self.take(&db, layout);
+        self.read_records(&db, layout);
         Ok(self.damage.len() == before)
     }
 
     /// Recovers records by running RocksDB's repair on a copy of the SST files, and by replaying the write-ahead logs.
     /// Does not overwrite records that were recovered earlier.
-    fn read_pieces(&mut self, dir: &Path, layout: &Layout) -> Result<(), SalvageError> {
-        let copy = beside(dir, "salvage");
+    fn recover_from_files(&mut self, dir: &Path, layout: &Layout) -> Result<(), SalvageError> {
+        let copy = sibling_path(dir, "salvage");
         remove_leftover(&copy)?;
         copy_tables(dir, &copy)
             .map_err(|source| SalvageError::File { path: copy.clone(), source })?;
-        let mut pieces = Self::default();
+        let mut recovered = Self::default();
         let repaired = DB::repair(&options(), &copy).and_then(|()| open_for_reading(&copy));
         match repaired {
             Ok(db) => {
                 check_marker(&db, dir, layout)?;
-                pieces.take(&db, layout);
+                recovered.read_records(&db, layout);
             }
             Err(error) => self
                 .damage
@@ -206,19 +206,19 @@ impl Salvage {
         }
         // Ignore a failure to remove the copy; a leftover copy only wastes space.
         let _ = fs::remove_dir_all(&copy);
-        pieces.replay(dir, layout);
-        self.damage.append(&mut pieces.damage);
-        self.owner = self.owner.take().or(pieces.owner);
-        for (family, records) in pieces.families {
-            let known = self.families.entry(family).or_default();
+        recovered.replay(dir, layout);
+        self.damage.append(&mut recovered.damage);
+        self.owner = self.owner.take().or(recovered.owner);
+        for (family, records) in recovered.families {
+            let existing = self.families.entry(family).or_default();
             for (key, value) in records {
-                known.entry(key).or_insert(value);
+                existing.entry(key).or_insert(value);
             }
         }
         Ok(())
     }
 
-    fn take(&mut self, db: &DB, layout: &Layout) {
+    fn read_records(&mut self, db: &DB, layout: &Layout) {
         if let Ok(Some(owner)) = db.get(OWNER_KEY) {
             self.owner = Some(owner);
         }
@@ -311,7 +311,9 @@ fn open_for_reading(dir: &Path) -> Result<DB, rocksdb::Error> {
 fn check_marker(db: &DB, dir: &Path, layout: &Layout) -> Result<(), SalvageError> {
     let marker = db.get(FORMAT_KEY).ok().flatten().and_then(|value| Marker::decode(&value));
     match marker {
-        Some(marker) => open::check_fit(marker, dir, layout).map_err(SalvageError::NotOurs),
+        Some(marker) => {
+            open::check_compatible(marker, dir, layout).map_err(SalvageError::Incompatible)
+        }
         None => Ok(()),
     }
 }
@@ -333,14 +335,14 @@ fn lock(dir: &Path) -> Result<File, SalvageError> {
     let file = File::options().write(true).create(true).truncate(false).open(&path);
     let file = file.map_err(failed)?;
     // A length of 0 locks the whole file.
-    let whole = nix::libc::flock {
+    let whole_file = nix::libc::flock {
         l_type: nix::libc::F_WRLCK as nix::libc::c_short,
         l_whence: nix::libc::SEEK_SET as nix::libc::c_short,
         l_start: 0,
         l_len: 0,
         l_pid: 0,
     };
-    match fcntl(&file, FcntlArg::F_SETLK(&whole)) {
+    match fcntl(&file, FcntlArg::F_SETLK(&whole_file)) {
         Ok(_) => Ok(file),
         Err(nix::errno::Errno::EAGAIN | nix::errno::Errno::EACCES) => {
             Err(SalvageError::Locked { dir: dir.to_owned(), holder: open::lock_holder(dir) })
@@ -349,11 +351,11 @@ fn lock(dir: &Path) -> Result<File, SalvageError> {
     }
 }
 
-/// Returns the sibling path `<dir>.<what>`.
-fn beside(dir: &Path, what: &str) -> PathBuf {
+/// Returns the sibling path `<dir>.<suffix>`.
+fn sibling_path(dir: &Path, suffix: &str) -> PathBuf {
     let mut name = dir.file_name().unwrap_or_default().to_owned();
     name.push(".");
-    name.push(what);
+    name.push(suffix);
     dir.with_file_name(name)
 }
 

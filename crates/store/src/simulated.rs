@@ -34,14 +34,14 @@ pub struct Disk {
 #[derive(Debug, Default)]
 struct State {
     /// The data visible to readers.
-    present: Arc<Tables>,
+    visible: Arc<Tables>,
     /// The durable data.
     synced: Tables,
     /// Batches written since the last sync, oldest first.
     unsynced: Vec<Batch>,
     full: bool,
     failing: bool,
-    death: Option<u32>,
+    steps_until_crash: Option<u32>,
     steps: u64,
 }
 
@@ -62,9 +62,9 @@ impl Disk {
 
     /// Simulates a power loss. The oldest `kept` unsynced batches survive, and the newer batches are lost.
     pub fn lose_power(&self, kept: usize) {
-        let State { present, synced, unsynced, .. } = &mut *self.state();
+        let State { visible, synced, unsynced, .. } = &mut *self.state();
         unsynced.drain(..).take(kept).for_each(|batch| synced.apply(batch));
-        *present = Arc::new(synced.clone());
+        *visible = Arc::new(synced.clone());
     }
 
     /// Sets whether the disk is reported as too full for new work. Writes still succeed. On a full disk the real store
@@ -86,13 +86,13 @@ impl Disk {
     /// Clears all injected faults.
     pub fn clear_faults(&self) {
         let mut state = self.state();
-        (state.full, state.failing, state.death) = (false, false, None);
+        (state.full, state.failing, state.steps_until_crash) = (false, false, None);
     }
 
     /// Simulates a crash by unwinding with [`SimulatedCrash`] after `steps` more steps. There is a step before each
     /// write, after each write, and after each sync. `None` cancels the crash.
     pub fn die_after(&self, steps: Option<u32>) {
-        self.state().death = steps;
+        self.state().steps_until_crash = steps;
     }
 
     /// Returns the total number of steps, as counted by [`Disk::die_after`].
@@ -111,20 +111,20 @@ impl Disk {
     pub(crate) fn open(&self, families: &[&'static str]) {
         let mut state = self.state();
         state.failing = false;
-        Arc::make_mut(&mut state.present).add(families);
-        state.synced = (*state.present).clone();
+        Arc::make_mut(&mut state.visible).add(families);
+        state.synced = (*state.visible).clone();
         state.unsynced.clear();
     }
 
     pub(crate) fn tables(&self) -> Arc<Tables> {
-        Arc::clone(&self.state().present)
+        Arc::clone(&self.state().visible)
     }
 
     pub(crate) fn write(&self, batch: Batch) -> Result<(), WriteError> {
         self.step();
         let mut state = self.state();
         self.check(&state)?;
-        Arc::make_mut(&mut state.present).apply(batch.clone());
+        Arc::make_mut(&mut state.visible).apply(batch.clone());
         state.unsynced.push(batch);
         drop(state);
         self.step();
@@ -155,10 +155,11 @@ impl Disk {
     fn step(&self) {
         let mut state = self.state();
         state.steps += 1;
-        let dies = state.death == Some(0);
-        state.death = if dies { None } else { state.death.map(|steps| steps - 1) };
+        let crashes = state.steps_until_crash == Some(0);
+        state.steps_until_crash =
+            if crashes { None } else { state.steps_until_crash.map(|steps| steps - 1) };
         drop(state);
-        if dies {
+        if crashes {
             resume_unwind(Box::new(SimulatedCrash));
         }
     }

@@ -152,7 +152,7 @@ impl Store {
     pub fn write(&self, batch: Batch) -> Result<(), WriteError> {
         simulated!(self, disk => disk.write(batch));
         if self.group().log(batch, WriteNotification::Nobody)?.is_some() {
-            self.group().joined_without_waiting();
+            self.group().schedule_flush();
         }
         Ok(())
     }
@@ -176,7 +176,7 @@ impl Store {
         if self.group().log(batch, WriteNotification::Logged(Box::new(callback)))?.is_none() {
             return Ok(Progress::Held);
         }
-        self.group().joined_without_waiting();
+        self.group().schedule_flush();
         Ok(Progress::Logged)
     }
 
@@ -199,7 +199,7 @@ impl Store {
     ) -> Result<(), WriteError> {
         let logged = self.group().log(batch, WriteNotification::Synced(Box::new(callback)))?;
         if let Some(callback) = logged.and_then(WriteNotification::into_callback) {
-            self.group().joined(callback);
+            self.group().schedule_sync(callback);
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ const SLOW_SYNC: Duration = Duration::from_secs(1);
 
 /// Time for which the disk still counts as slow after a slow sync has ended, unless a fast sync follows sooner. This is
 /// also the minimum interval between warnings about a slow disk.
-const MEMORY: Duration = Duration::from_secs(60);
+const SLOWNESS_WINDOW: Duration = Duration::from_secs(60);
 
 /// Details of a slow disk, displayed as a message for operators.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,13 +18,13 @@ pub struct Slowness {
     /// Duration of the sync, or its elapsed time if it is still running.
     pub sync: Duration,
     /// True if the sync is still running.
-    pub under_way: bool,
+    pub is_running: bool,
 }
 
 impl fmt::Display for Slowness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (dir, seconds) = (self.dir.display(), self.sync.as_secs_f64());
-        match self.under_way {
+        match self.is_running {
             true => write!(
                 f,
                 "the disk of {dir} is slow: a sync has been under way for {seconds:.1} s"
@@ -39,55 +39,57 @@ impl fmt::Display for Slowness {
 #[derive(Debug, Default)]
 pub(crate) struct SyncLatency {
     /// Start times of the running syncs, at most one per thread.
-    under_way: Vec<Instant>,
+    running: Vec<Instant>,
     /// End time and duration of the latest sync.
     latest: Option<(Instant, Duration)>,
     warned: Option<Instant>,
     /// True if a slow-disk warning was logged and the disk's recovery has not been logged yet.
-    told: bool,
+    recovery_unreported: bool,
 }
 
 impl SyncLatency {
     pub fn begin(&mut self, now: Instant) {
-        self.under_way.push(now);
+        self.running.push(now);
     }
 
     /// Records the end of the sync that started at `began`. Returns whether to log that the disk has recovered.
     pub fn end(&mut self, began: Instant, now: Instant) -> bool {
-        if let Some(at) = self.under_way.iter().position(|other| *other == began) {
-            self.under_way.swap_remove(at);
+        if let Some(index) = self.running.iter().position(|other| *other == began) {
+            self.running.swap_remove(index);
         }
         self.latest = Some((now, now.saturating_duration_since(began)));
-        let recovered = self.told && self.slowness(now).is_none();
-        self.told &= !recovered;
+        let recovered = self.recovery_unreported && self.slowness(now).is_none();
+        self.recovery_unreported &= !recovered;
         recovered
     }
 
     /// Returns the elapsed time of the oldest running sync, if any.
-    pub fn waiting(&self, now: Instant) -> Option<Duration> {
-        self.under_way.iter().min().map(|began| now.saturating_duration_since(*began))
+    pub fn longest_running(&self, now: Instant) -> Option<Duration> {
+        self.running.iter().min().map(|began| now.saturating_duration_since(*began))
     }
 
     /// Returns the duration of a current or recent slow sync, and whether it is still running.
     pub fn slowness(&self, now: Instant) -> Option<(Duration, bool)> {
         let slow = |sync: &Duration| *sync >= SLOW_SYNC;
-        if let Some(sync) = self.waiting(now).filter(slow) {
+        if let Some(sync) = self.longest_running(now).filter(slow) {
             return Some((sync, true));
         }
         let (ended, sync) = self.latest?;
-        let speaks = slow(&sync) && now.saturating_duration_since(ended) < MEMORY;
-        speaks.then_some((sync, false))
+        let is_recently_slow =
+            slow(&sync) && now.saturating_duration_since(ended) < SLOWNESS_WINDOW;
+        is_recently_slow.then_some((sync, false))
     }
 
     /// Returns whether to log a slow-disk warning now.
     pub fn should_warn(&mut self, now: Instant) -> bool {
-        let lately =
-            self.warned.is_some_and(|warned| now.saturating_duration_since(warned) < MEMORY);
-        if lately || self.slowness(now).is_none() {
+        let warned_recently = self
+            .warned
+            .is_some_and(|warned| now.saturating_duration_since(warned) < SLOWNESS_WINDOW);
+        if warned_recently || self.slowness(now).is_none() {
             return false;
         }
         self.warned = Some(now);
-        self.told = true;
+        self.recovery_unreported = true;
         true
     }
 }
@@ -135,9 +137,9 @@ mod tests {
         let (mut latency, zero) = (SyncLatency::default(), Instant::now());
         latency.begin(zero);
         latency.begin(at(zero, 1.0));
-        assert_eq!(latency.waiting(at(zero, 2.0)), Some(Duration::from_secs(2)));
+        assert_eq!(latency.longest_running(at(zero, 2.0)), Some(Duration::from_secs(2)));
         latency.end(zero, at(zero, 2.0));
-        assert_eq!(latency.waiting(at(zero, 2.0)), Some(Duration::from_secs(1)));
+        assert_eq!(latency.longest_running(at(zero, 2.0)), Some(Duration::from_secs(1)));
     }
 
     #[test]
@@ -145,14 +147,14 @@ mod tests {
         let slow = Slowness {
             dir: "/data/store".into(),
             sync: Duration::from_millis(3240),
-            under_way: true,
+            is_running: true,
         };
         assert_eq!(
             slow.to_string(),
             "the disk of /data/store is slow: a sync has been under way for 3.2 s; writes are \
              delayed, nothing is lost, no restart is needed"
         );
-        let ended = Slowness { under_way: false, ..slow };
+        let ended = Slowness { is_running: false, ..slow };
         assert!(
             ended.to_string().contains("is slow: its latest sync took 3.2 s; writes"),
             "{ended}"

@@ -112,16 +112,16 @@ fn writers_that_wait_together_share_one_sync() {
     let dir = TempDir::new().expect("a directory");
     let store = open(dir.path());
     // The first callback blocks the sync thread, so the following writes form one group.
-    let (held, holds) = mpsc::channel();
+    let (blocked_sender, blocked_receiver) = mpsc::channel();
     let (release, released) = mpsc::channel::<()>();
     store
         .write_synced_then(Batch::new().put(NUMBERS, "first", ""), move |outcome| {
             outcome.expect("syncs");
-            held.send(()).expect("the test should be waiting");
+            blocked_sender.send(()).expect("the test should be waiting");
             released.recv().expect("the test should release the callback");
         })
         .expect("writes");
-    holds.recv().expect("the first round is over");
+    blocked_receiver.recv().expect("the first round is over");
     let tickets: Vec<_> = (0..100)
         .map(|number: u32| {
             store
@@ -142,9 +142,9 @@ fn derived_writes_cause_no_sync() {
     let dir = TempDir::new().expect("a directory");
     let store = open(dir.path());
     let syncs = Arc::new(AtomicU32::new(0));
-    let seen = Arc::clone(&syncs);
+    let counter = Arc::clone(&syncs);
     store.observe_syncs(move |_| {
-        seen.fetch_add(1, Ordering::Relaxed);
+        counter.fetch_add(1, Ordering::Relaxed);
     });
     store.write_and_sync(Batch::new().put(NUMBERS, "a", "1")).expect("syncs");
     store.write_derived(Batch::new().put(NUMBERS, "b", "2")).expect("writes");
@@ -160,15 +160,15 @@ fn derived_writes_cause_no_sync() {
 fn synchronous_write_also_syncs_waiting_writers() {
     let dir = TempDir::new().expect("a directory");
     let store = open(dir.path());
-    let (held, holds) = mpsc::channel();
+    let (blocked_sender, blocked_receiver) = mpsc::channel();
     let (release, released) = mpsc::channel::<()>();
     store
         .write_synced_then(Batch::new().put(NUMBERS, "first", ""), move |_| {
-            held.send(()).expect("the test should be waiting");
+            blocked_sender.send(()).expect("the test should be waiting");
             released.recv().expect("the test should release the callback");
         })
         .expect("writes");
-    holds.recv().expect("the first round is over");
+    blocked_receiver.recv().expect("the first round is over");
     let ticket = store.write_synced(Batch::new().put(NUMBERS, "second", "")).expect("writes");
     store.write_and_sync(Batch::new().put(NUMBERS, "third", "")).expect("syncs");
     // The sync thread is still blocked, so this ticket resolves only if `write_and_sync` above synced its write too.
@@ -181,14 +181,14 @@ fn synchronous_write_also_syncs_waiting_writers() {
 fn unsynced_write_syncs_in_background_or_on_wait() {
     let dir = TempDir::new().expect("a directory");
     let store = open(dir.path());
-    let mut begun = store.write_unsynced(Batch::new().put(NUMBERS, "1", "x")).expect("writes");
+    let mut write = store.write_unsynced(Batch::new().put(NUMBERS, "1", "x")).expect("writes");
     assert!(store.get(NUMBERS, "1").expect("reads").is_some());
     assert_eq!(store.counts().syncs, 0);
-    let (tell, told) = mpsc::channel();
-    assert!(begun.begin(move || tell.send(()).expect("the test should be waiting")));
-    told.recv().expect("the store's thread has synced it");
+    let (sender, receiver) = mpsc::channel();
+    assert!(write.begin(move || sender.send(()).expect("the test should be waiting")));
+    receiver.recv().expect("the store's thread has synced it");
     assert_eq!(store.counts().syncs, 1);
-    begun.wait().expect("the write should be synced");
+    write.wait().expect("the write should be synced");
 
     // The calling thread syncs this write.
     store
@@ -252,7 +252,7 @@ fn rejects_claim_by_another_owner() {
     );
 }
 
-fn refusal(dir: &Path, layout: &Layout) -> String {
+fn open_error(dir: &Path, layout: &Layout) -> String {
     let error = Store::open(dir, layout).expect_err("must be refused");
     let text = error.to_string();
     assert!(
@@ -266,20 +266,20 @@ fn refusal(dir: &Path, layout: &Layout) -> String {
 fn a_foreign_directory_is_refused_and_left_alone() {
     let dir = TempDir::new().expect("a directory");
     fs::write(dir.path().join("thesis.tex"), "years of work").expect("writes");
-    let text = refusal(dir.path(), &layout());
+    let text = open_error(dir.path(), &layout());
     assert!(text.contains("contains \"thesis.tex\" but no Mezzo store"), "{text}");
     assert_eq!(fs::read_dir(dir.path()).expect("lists").count(), 1);
 
     let file = dir.path().join("thesis.tex");
-    assert!(refusal(&file, &layout()).contains("is a file, not a directory"));
-    assert!(refusal(&file.join("below"), &layout()).contains("is a file, not a directory"));
+    assert!(open_error(&file, &layout()).contains("is a file, not a directory"));
+    assert!(open_error(&file.join("below"), &layout()).contains("is a file, not a directory"));
 
     let other = TempDir::new().expect("a directory");
     let db = rocksdb::DB::open_default(other.path()).expect("opens");
     db.put("some", "thing").expect("writes");
     drop(db);
     assert!(
-        refusal(other.path(), &layout())
+        open_error(other.path(), &layout())
             .contains("contains \"a RocksDB database\" but no Mezzo store")
     );
 }
@@ -296,9 +296,9 @@ fn treats_empty_database_as_interrupted_creation() {
 fn kind_and_format_are_checked() {
     let dir = TempDir::new().expect("a directory");
     drop(open(dir.path()));
-    let text = refusal(dir.path(), &Layout::new("other", 2, [NUMBERS]));
+    let text = open_error(dir.path(), &Layout::new("other", 2, [NUMBERS]));
     assert!(text.contains("belongs to a Mezzo test, not to a Mezzo other"), "{text}");
-    let text = refusal(dir.path(), &Layout::new("test", 1, [NUMBERS]));
+    let text = open_error(dir.path(), &Layout::new("test", 1, [NUMBERS]));
     assert!(
         text.contains("has format 2, written by a newer Mezzo; this version reads formats up to 1"),
         "{text}"
@@ -324,7 +324,7 @@ fn batch_raises_format_version() {
         batch.add_format("test", 3);
         store.write_and_sync(batch).expect("syncs");
     }
-    let text = refusal(dir.path(), &layout());
+    let text = open_error(dir.path(), &layout());
     assert!(text.contains("has format 3, written by a newer Mezzo"), "{text}");
     let store = Store::open(dir.path(), &newer()).expect("opens");
     assert_eq!(store.get(NAMES, "a").expect("reads"), Some(b"2".to_vec()));
@@ -342,7 +342,7 @@ fn damaged_store_error_suggests_repair() {
             fs::write(&path, bytes).expect("writes");
         }
     }
-    let text = refusal(dir.path(), &layout());
+    let text = open_error(dir.path(), &layout());
     assert!(text.contains("is damaged; run `mezzo test repair`"), "{text}");
 }
 
@@ -351,7 +351,7 @@ fn a_second_open_in_the_same_process_is_refused_and_does_not_drop_the_lock() {
     let dir = TempDir::new().expect("a directory");
     let store = open(dir.path());
     for _ in 0..2 {
-        let text = refusal(dir.path(), &layout());
+        let text = open_error(dir.path(), &layout());
         assert!(
             text.contains(&format!("in use by this process (pid {})", std::process::id())),
             "{text}"
@@ -399,18 +399,18 @@ fn a_log_torn_anywhere_yields_a_prefix_of_the_writes() {
     let end = log_length(dir.path());
     let cuts = (before..=end).step_by(13).chain(lengths.iter().copied());
     // Test each cut twice: with the file ending at the cut, and with preallocated zeros after the cut.
-    for (length, room) in cuts.flat_map(|length| [(length, 0), (length, 1 << 16)]) {
+    for (length, padding) in cuts.flat_map(|length| [(length, 0), (length, 1 << 16)]) {
         let torn = TempDir::new().expect("a directory");
         copy_with_log_cut(dir.path(), torn.path(), length);
         for log in wal::files(torn.path()).expect("lists") {
             let log = fs::File::options().write(true).open(log).expect("opens");
-            log.set_len(log.metadata().expect("exists").len() + room).expect("lengthens");
+            log.set_len(log.metadata().expect("exists").len() + padding).expect("lengthens");
         }
         let store = open(torn.path());
         let found = store.scan(NUMBERS, "").count();
         assert_eq!(
             found,
-            lengths.iter().filter(|whole| **whole <= length).count(),
+            lengths.iter().filter(|batch_end| **batch_end <= length).count(),
             "cut to {length}"
         );
         assert_eq!(store.scan(NAMES, "").count(), found, "a batch is atomic across families");
@@ -418,7 +418,7 @@ fn a_log_torn_anywhere_yields_a_prefix_of_the_writes() {
 }
 
 /// Copies a store and corrupts one byte in each file whose name starts or ends with `name`.
-fn copy_with_byte_turned(from: &Path, to: &Path, name: &str, offset: u64) {
+fn copy_with_corrupt_byte(from: &Path, to: &Path, name: &str, offset: u64) {
     copy_with_log_cut(from, to, u64::MAX);
     for entry in fs::read_dir(to).expect("lists") {
         let path = entry.expect("lists").path();
@@ -453,9 +453,9 @@ fn distinguishes_corrupt_synced_records_from_torn_tail() {
             continue;
         }
         for (number, end) in ends[1..].iter().enumerate() {
-            let turned = TempDir::new().expect("a directory");
-            copy_with_byte_turned(dir.path(), turned.path(), ".log", end - 10);
-            match Store::open(turned.path(), &layout()) {
+            let corrupted = TempDir::new().expect("a directory");
+            copy_with_corrupt_byte(dir.path(), corrupted.path(), ".log", end - 10);
+            match Store::open(corrupted.path(), &layout()) {
                 Ok(store) => {
                     // Opening may succeed only if the store cannot know that the damaged record was synced. That is the
                     // case for the last records, which no later sync marker covers.
@@ -545,7 +545,7 @@ fn extended_log_file_keeps_all_writes() {
 
 /// Creates a store in which `NUMBERS` has records in SST files and in the write-ahead log, and `NAMES` only in the
 /// log.
-fn filled(dir: &Path) {
+fn create_filled_store(dir: &Path) {
     let store = open(dir);
     store.claim("cluster-1").expect("claims");
     for number in 0..500_u32 {
@@ -564,7 +564,7 @@ fn filled(dir: &Path) {
 }
 
 /// Repairs `dir`, verifies the recovered `NUMBERS` records, and returns their count.
-fn saved(dir: &Path) -> usize {
+fn repair_and_count(dir: &Path) -> usize {
     let salvage = Salvage::read(dir, &layout()).expect("reads");
     assert!(!salvage.damage().is_empty());
     let kept = salvage.replace(dir, &layout()).expect("replaces");
@@ -583,14 +583,14 @@ fn saved(dir: &Path) -> usize {
 #[test]
 fn salvage_recovers_everything_without_manifest() {
     let dir = TempDir::new().expect("a directory");
-    filled(dir.path());
-    let turned = TempDir::new().expect("a directory");
-    let turned = turned.path().join("store");
-    fs::create_dir(&turned).expect("creates");
-    copy_with_byte_turned(dir.path(), &turned, "MANIFEST-", 20);
-    assert!(matches!(Store::open(&turned, &layout()), Err(OpenError::Damaged { .. })));
-    assert_eq!(saved(&turned), 500);
-    let store = open(&turned);
+    create_filled_store(dir.path());
+    let corrupted = TempDir::new().expect("a directory");
+    let corrupted = corrupted.path().join("store");
+    fs::create_dir(&corrupted).expect("creates");
+    copy_with_corrupt_byte(dir.path(), &corrupted, "MANIFEST-", 20);
+    assert!(matches!(Store::open(&corrupted, &layout()), Err(OpenError::Damaged { .. })));
+    assert_eq!(repair_and_count(&corrupted), 500);
+    let store = open(&corrupted);
     assert_eq!(store.get(NAMES, "a").expect("reads").as_deref(), Some(&b"1"[..]));
     assert_eq!(store.owner().expect("reads").as_deref(), Some("cluster-1"));
 }
@@ -598,13 +598,13 @@ fn salvage_recovers_everything_without_manifest() {
 #[test]
 fn salvage_recovers_only_valid_records_of_damaged_table() {
     let dir = TempDir::new().expect("a directory");
-    filled(dir.path());
+    create_filled_store(dir.path());
     for offset in [1000, 9000] {
         let parent = TempDir::new().expect("a directory");
-        let turned = parent.path().join("store");
-        fs::create_dir(&turned).expect("creates");
-        copy_with_byte_turned(dir.path(), &turned, ".sst", offset);
-        let numbers = saved(&turned);
+        let corrupted = parent.path().join("store");
+        fs::create_dir(&corrupted).expect("creates");
+        copy_with_corrupt_byte(dir.path(), &corrupted, ".sst", offset);
+        let numbers = repair_and_count(&corrupted);
         assert!((250..500).contains(&numbers), "byte {offset}: {numbers} of 500 records are left");
     }
 }
@@ -612,15 +612,15 @@ fn salvage_recovers_only_valid_records_of_damaged_table() {
 #[test]
 fn salvage_reads_intact_store_and_rejects_other_directories() {
     let dir = TempDir::new().expect("a directory");
-    filled(dir.path());
+    create_filled_store(dir.path());
     let mut salvage = Salvage::read(dir.path(), &layout()).expect("reads");
     assert_eq!(salvage.damage(), &[] as &[String]);
     assert_eq!(salvage.family(NUMBERS).map(|records| records.len()), Some(500));
     drop(salvage);
     let other = Layout::new("other", 2, [NUMBERS]);
-    assert!(matches!(Salvage::read(dir.path(), &other), Err(SalvageError::NotOurs(_))));
+    assert!(matches!(Salvage::read(dir.path(), &other), Err(SalvageError::Incompatible(_))));
     let nothing = TempDir::new().expect("a directory");
-    assert!(matches!(Salvage::read(nothing.path(), &layout()), Err(SalvageError::Nothing { .. })));
+    assert!(matches!(Salvage::read(nothing.path(), &layout()), Err(SalvageError::NoStore { .. })));
 }
 
 #[derive(Debug, Clone)]

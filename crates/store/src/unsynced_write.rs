@@ -35,16 +35,16 @@ impl UnsyncedWrite {
         Self { backend: Backend::Simulated(disk) }
     }
 
-    /// Starts syncing the batch on the store's sync thread and returns `true`. That thread calls `then` after the sync;
-    /// `then` must not block or panic. Returns `false` and does nothing if the batch is still queued in memory because
-    /// the disk is full or slow.
-    pub fn begin(&mut self, then: impl FnOnce() + Send + 'static) -> bool {
+    /// Starts syncing the batch on the store's sync thread and returns `true`. That thread calls `on_synced`
+    /// after the sync; `on_synced` must not block or panic. Returns `false` and does nothing if the batch is
+    /// still queued in memory because the disk is full or slow.
+    pub fn begin(&mut self, on_synced: impl FnOnce() + Send + 'static) -> bool {
         match &mut self.backend {
             Backend::Rocks { store, callback, .. } => {
                 let Some(callback) = callback.take() else { return false };
-                store.group().joined(Box::new(move |outcome| {
+                store.group().schedule_sync(Box::new(move |outcome| {
                     callback(outcome);
-                    then();
+                    on_synced();
                 }));
                 true
             }
@@ -59,7 +59,7 @@ impl UnsyncedWrite {
         match self.backend {
             Backend::Rocks { store, ticket, callback } => {
                 if let Some(callback) = callback {
-                    store.group().joined_as_syncer(callback);
+                    store.group().sync_on_this_thread(callback);
                 }
                 ticket.wait()
             }

@@ -37,7 +37,7 @@ impl Iterator for Scan<'_> {
 
 /// A consistent point-in-time view. It prevents compaction of old versions, so drop it promptly.
 pub struct Snapshot<'a> {
-    frozen: SnapshotBackend<'a>,
+    backend: SnapshotBackend<'a>,
 }
 
 enum SnapshotBackend<'a> {
@@ -52,12 +52,12 @@ enum SnapshotBackend<'a> {
 
 impl<'a> Snapshot<'a> {
     pub(crate) fn of(db: &'a DB, dir: &'a Path) -> Self {
-        Self { frozen: SnapshotBackend::Rocks { inner: db.snapshot(), db, dir } }
+        Self { backend: SnapshotBackend::Rocks { inner: db.snapshot(), db, dir } }
     }
 
     /// Like [`Store::get`](crate::Store::get), at the time of the snapshot.
     pub fn get(&self, family: &str, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, ReadError> {
-        match &self.frozen {
+        match &self.backend {
             SnapshotBackend::Rocks { inner, db, dir } => {
                 inner.get_cf(handle(db, family), key).map_err(|error| read_error(dir, error))
             }
@@ -68,7 +68,7 @@ impl<'a> Snapshot<'a> {
 
     /// Like [`Store::scan`](crate::Store::scan), at the time of the snapshot.
     pub fn scan(&self, family: &str, prefix: impl AsRef<[u8]>) -> Scan<'_> {
-        match &self.frozen {
+        match &self.backend {
             SnapshotBackend::Rocks { inner, db, dir } => {
                 let mut options = bounds_of_prefix(prefix.as_ref());
                 options.set_snapshot(inner);
@@ -90,7 +90,7 @@ impl From<Vec<crate::simulated::Record>> for Scan<'_> {
 #[cfg(any(test, feature = "simulated"))]
 impl From<std::sync::Arc<crate::simulated::Tables>> for Snapshot<'_> {
     fn from(tables: std::sync::Arc<crate::simulated::Tables>) -> Self {
-        Self { frozen: SnapshotBackend::Simulated(tables) }
+        Self { backend: SnapshotBackend::Simulated(tables) }
     }
 }
 

@@ -23,7 +23,7 @@ const BATCH_HEADER: usize = 12;
 
 /// The header of an empty record with an invalid checksum. It is written into a damaged log to make RocksDB stop its
 /// replay at that point.
-const UNSOUND: [u8; RECORD_HEADER] = [0xff, 0xff, 0xff, 0xff, 0, 0, FULL];
+const INVALID_RECORD: [u8; RECORD_HEADER] = [0xff, 0xff, 0xff, 0xff, 0, 0, FULL];
 
 const FULL: u8 = 1;
 const FIRST: u8 = 2;
@@ -50,7 +50,7 @@ impl Damage {
     /// batches although earlier batches are missing.
     pub fn end_log(&self) -> io::Result<()> {
         let log = fs::File::options().write(true).open(&self.path)?;
-        log.write_all_at(&UNSOUND, self.offset)
+        log.write_all_at(&INVALID_RECORD, self.offset)
     }
 }
 
@@ -80,7 +80,8 @@ pub(crate) fn files(dir: &Path) -> io::Result<Vec<PathBuf>> {
 /// that simulate a power loss.
 #[cfg(any(test, feature = "simulated"))]
 pub fn written_logs(dir: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
-    let with_length = |path: PathBuf| fs::read(&path).map(|bytes| (path, written(&bytes) as u64));
+    let with_length =
+        |path: PathBuf| fs::read(&path).map(|bytes| (path, written_length(&bytes) as u64));
     files(dir)?.into_iter().map(with_length).collect()
 }
 
@@ -101,17 +102,17 @@ pub fn crashed_copy(from: &Path, to: &Path, lost: u64) -> io::Result<()> {
 /// Returns the number of bytes that were written to a write-ahead log file, without the preallocated zeros at its end.
 /// Records with an invalid checksum count as written.
 #[cfg(any(test, feature = "simulated"))]
-fn written(bytes: &[u8]) -> usize {
-    let (mut at, mut end) = (0, 0);
+fn written_length(bytes: &[u8]) -> usize {
+    let (mut offset, mut end) = (0, 0);
     loop {
-        let left = BLOCK - at % BLOCK;
+        let left = BLOCK - offset % BLOCK;
         if left < RECORD_HEADER {
-            at += left;
+            offset += left;
         }
-        match bytes.get(at..at + RECORD_HEADER) {
+        match bytes.get(offset..offset + RECORD_HEADER) {
             Some(&[_, _, _, _, low, high, kind]) if kind != 0 => {
-                at += RECORD_HEADER + usize::from(u16::from_le_bytes([low, high]));
-                end = at.min(bytes.len());
+                offset += RECORD_HEADER + usize::from(u16::from_le_bytes([low, high]));
+                end = offset.min(bytes.len());
             }
             _ => return end,
         }
@@ -205,7 +206,7 @@ impl Changes<'_> {
     }
 
     /// Reads a varint.
-    fn number(&mut self) -> Option<u32> {
+    fn varint(&mut self) -> Option<u32> {
         let mut number = 0_u32;
         for shift in (0..32).step_by(7) {
             let byte = self.byte()?;
@@ -217,8 +218,8 @@ impl Changes<'_> {
         None
     }
 
-    fn text(&mut self) -> Option<Vec<u8>> {
-        let length = self.number()? as usize;
+    fn length_prefixed(&mut self) -> Option<Vec<u8>> {
+        let length = self.varint()? as usize;
         let (text, rest) = self.rest.split_at_checked(length)?;
         self.rest = rest;
         Some(text.to_owned())
@@ -231,13 +232,19 @@ impl Iterator for Changes<'_> {
     fn next(&mut self) -> Option<Operation> {
         // The tag is RocksDB's `ValueType`. A column family number follows, except for the default family.
         let tag = self.byte()?;
-        let family = if matches!(tag, 0x04 | 0x05 | 0x0e) { self.number()? } else { 0 };
+        let family = if matches!(tag, 0x04 | 0x05 | 0x0e) { self.varint()? } else { 0 };
         match tag {
-            0x00 | 0x04 => Some(Operation::Delete { family, key: self.text()? }),
-            0x01 | 0x05 => Some(Operation::Put { family, key: self.text()?, value: self.text()? }),
-            0x0e | 0x0f => {
-                Some(Operation::DeleteRange { family, from: self.text()?, to: self.text()? })
-            }
+            0x00 | 0x04 => Some(Operation::Delete { family, key: self.length_prefixed()? }),
+            0x01 | 0x05 => Some(Operation::Put {
+                family,
+                key: self.length_prefixed()?,
+                value: self.length_prefixed()?,
+            }),
+            0x0e | 0x0f => Some(Operation::DeleteRange {
+                family,
+                from: self.length_prefixed()?,
+                to: self.length_prefixed()?,
+            }),
             _ => None,
         }
     }
@@ -248,23 +255,24 @@ pub(crate) fn batches(bytes: &[u8]) -> Vec<Result<Vec<u8>, usize>> {
     let mut found = Vec::new();
     // The start offset and data of the batch being reassembled.
     let mut partial: Option<(usize, Vec<u8>)> = None;
-    let mut at = 0;
-    while at < bytes.len() {
-        let left = BLOCK - at % BLOCK;
+    let mut position = 0;
+    while position < bytes.len() {
+        let left = BLOCK - position % BLOCK;
         if left < RECORD_HEADER {
-            at += left;
+            position += left;
             continue;
         }
-        let Some((kind, data)) = record(bytes, at) else {
-            found.push(Err(partial.take().map_or(at, |(began, _)| began)));
+        let Some((kind, data)) = record(bytes, position) else {
+            found.push(Err(partial.take().map_or(position, |(began, _)| began)));
             // Most files end with preallocated zeros.
-            if bytes[at..].iter().all(|byte| *byte == 0) {
+            if bytes[position..].iter().all(|byte| *byte == 0) {
                 return found;
             }
-            let next = (at + 1..bytes.len())
-                .find(|at| record(bytes, *at).is_some_and(|(kind, _)| matches!(kind, FULL..=LAST)));
+            let next = (position + 1..bytes.len()).find(|offset| {
+                record(bytes, *offset).is_some_and(|(kind, _)| matches!(kind, FULL..=LAST))
+            });
             match next {
-                Some(next) => at = next,
+                Some(next) => position = next,
                 None => return found,
             }
             continue;
@@ -277,7 +285,7 @@ pub(crate) fn batches(bytes: &[u8]) -> Vec<Result<Vec<u8>, usize>> {
                 continue;
             }
             (FULL, None) => found.push(Ok(data.to_owned())),
-            (FIRST, None) => partial = Some((at, data.to_owned())),
+            (FIRST, None) => partial = Some((position, data.to_owned())),
             (MIDDLE, Some((began, mut batch))) => {
                 batch.extend_from_slice(data);
                 partial = Some((began, batch));
@@ -286,11 +294,11 @@ pub(crate) fn batches(bytes: &[u8]) -> Vec<Result<Vec<u8>, usize>> {
                 batch.extend_from_slice(data);
                 found.push(Ok(batch));
             }
-            (MIDDLE | LAST, None) => found.push(Err(at)),
+            (MIDDLE | LAST, None) => found.push(Err(position)),
             // Other record types hold file metadata.
             (_, kept) => partial = kept,
         }
-        at += RECORD_HEADER + data.len();
+        position += RECORD_HEADER + data.len();
     }
     if let Some((began, _)) = partial {
         found.push(Err(began));
@@ -298,16 +306,16 @@ pub(crate) fn batches(bytes: &[u8]) -> Vec<Result<Vec<u8>, usize>> {
     found
 }
 
-/// Returns the type and data of the record at `at`, if it is valid.
-fn record(bytes: &[u8], at: usize) -> Option<(u8, &[u8])> {
-    let left = BLOCK - at % BLOCK;
-    let header = bytes.get(at..at + RECORD_HEADER)?;
+/// Returns the type and data of the record at `offset`, if it is valid.
+fn record(bytes: &[u8], offset: usize) -> Option<(u8, &[u8])> {
+    let left = BLOCK - offset % BLOCK;
+    let header = bytes.get(offset..offset + RECORD_HEADER)?;
     let length = usize::from(u16::from_le_bytes([header[4], header[5]]));
     let kind = header[6];
     if kind == 0 || RECORD_HEADER + length > left {
         return None;
     }
-    let data = bytes.get(at + RECORD_HEADER..at + RECORD_HEADER + length)?;
+    let data = bytes.get(offset + RECORD_HEADER..offset + RECORD_HEADER + length)?;
     let checksum = u32::from_le_bytes([header[0], header[1], header[2], header[3]]);
     (masked(crc32c(crc32c(0, &[kind]), data)) == checksum).then_some((kind, data))
 }

@@ -17,7 +17,7 @@ const PLAIN: &str = "plain";
 const DIRECTORY: &str = "MEZZO_STORE_CHILD";
 
 /// Prefix of lines for the parent, to separate them from the test harness's output.
-const MARK: &str = "child: ";
+const OUTPUT_PREFIX: &str = "child: ";
 
 fn layout() -> Layout {
     Layout::new("test", 1, [SYNCED, PLAIN])
@@ -31,8 +31,8 @@ mod child {
         Store::open(std::env::var(DIRECTORY).expect("started by its parent"), &layout())
     }
 
-    fn say(what: impl std::fmt::Display) {
-        println!("{MARK}{what}");
+    fn report(message: impl std::fmt::Display) {
+        println!("{OUTPUT_PREFIX}{message}");
     }
 
     #[test]
@@ -46,7 +46,7 @@ mod child {
                 .expect("writes")
                 .wait()
                 .expect("syncs");
-            say(number);
+            report(number);
         }
     }
 
@@ -54,7 +54,7 @@ mod child {
     #[ignore = "the other half of the_lock_names_its_holder"]
     fn holds_the_store_until_told() {
         let store = store().expect("opens");
-        say("open");
+        report("open");
         std::io::stdin().lines().next();
         drop(store);
     }
@@ -67,21 +67,21 @@ mod child {
         }
     }
 
-    fn number_of(found: &(Box<[u8]>, Box<[u8]>)) -> u64 {
-        u64::from_be_bytes((*found.0).try_into().expect("a number"))
+    fn number_of(record: &(Box<[u8]>, Box<[u8]>)) -> u64 {
+        u64::from_be_bytes((*record.0).try_into().expect("a number"))
     }
 
     /// Writes batches to a full disk until the store has to hold a batch in memory. Returns the number of batches that
     /// reached the write-ahead log before that.
-    fn write_until_held(store: &Store, tell: &std::sync::mpsc::Sender<u64>) -> u64 {
+    fn write_until_held(store: &Store, sender: &std::sync::mpsc::Sender<u64>) -> u64 {
         for number in 0_u64.. {
-            let tell = tell.clone();
+            let sender = sender.clone();
             let batch = Batch::new().put(PLAIN, number.to_be_bytes(), vec![7; 1 << 14]);
-            let told = move |outcome: Result<(), WriteError>| {
+            let callback = move |outcome: Result<(), WriteError>| {
                 outcome.expect("the write succeeds eventually");
-                tell.send(number).expect("the test listens");
+                sender.send(number).expect("the test listens");
             };
-            if store.write_or_hold(batch, told).expect("never fails") == Progress::Held {
+            if store.write_or_hold(batch, callback).expect("never fails") == Progress::Held {
                 return number;
             }
         }
@@ -98,9 +98,9 @@ mod child {
             .expect("the disk should have free space");
         store.check_disk_space().expect("the disk should have free space");
         fill(&filler);
-        say(store.check_disk_space().expect_err("the disk space check should fail"));
-        let (tell, told) = std::sync::mpsc::channel();
-        let held = write_until_held(&store, &tell);
+        report(store.check_disk_space().expect_err("the disk space check should fail"));
+        let (sender, receiver) = std::sync::mpsc::channel();
+        let held = write_until_held(&store, &sender);
         // The disk is full, so the store queues all further writes in memory, in order, without blocking the caller.
         let ticket = store
             .write_synced(Batch::new().put(PLAIN, (held + 1).to_be_bytes(), "y"))
@@ -112,11 +112,11 @@ mod child {
         assert!(store.get(SYNCED, "kept").expect("reads should still work").is_some());
         assert_eq!(store.get(SYNCED, "late").expect("reads should still work"), None);
         assert_eq!(store.counts().held, 4);
-        say(store.check_disk_space().expect_err("full"));
+        report(store.check_disk_space().expect_err("full"));
         fs::remove_file(&filler).expect("removes");
         ticket.wait().expect("the write should succeed without a restart");
         unsynced.wait().expect("the unsynced write should succeed too");
-        assert_eq!(told.recv(), Ok(held));
+        assert_eq!(receiver.recv(), Ok(held));
         store.write_and_sync(Batch::new().put(SYNCED, "last", "x")).expect("writes work again");
         assert!(store.get(SYNCED, "late").expect("reads").is_some());
         store.check_disk_space().expect("the disk should have free space again");
@@ -130,7 +130,7 @@ mod child {
             (0..=held + 1).collect::<Vec<_>>(),
             "all batches are present, complete and in order"
         );
-        say("done");
+        report("done");
     }
 
     #[test]
@@ -142,31 +142,31 @@ mod child {
             .write_and_sync(Batch::new().put(SYNCED, "kept", "x"))
             .expect("the disk should have free space");
         fill(&filler);
-        let (tell, told) = std::sync::mpsc::channel();
-        let tell_reopen = tell.clone();
+        let (sender, receiver) = std::sync::mpsc::channel();
+        let synced_sender = sender.clone();
         let held = (0_u64..)
             .find(|number| {
                 let batch = Batch::new().put(PLAIN, number.to_be_bytes(), vec![7; 1 << 14]);
-                let tell = tell.clone();
-                let told = move |outcome| tell.send(outcome).expect("the test listens");
-                store.write_or_hold(batch, told).expect("never fails") == Progress::Held
+                let sender = sender.clone();
+                let callback = move |outcome| sender.send(outcome).expect("the test listens");
+                store.write_or_hold(batch, callback).expect("never fails") == Progress::Held
             })
             .expect("the quota is small");
         // The quota is used up, so the store queues all further writes in memory and rejects new work.
         store
             .write_synced_then(Batch::new().put(SYNCED, "late", "x"), move |outcome| {
-                tell_reopen.send(outcome).expect("the test listens");
+                synced_sender.send(outcome).expect("the test listens");
             })
             .expect("waits");
         assert!(store.get(SYNCED, "kept").expect("reads should still work").is_some());
         assert_eq!(store.counts().held, 2);
-        say(store.check_disk_space().expect_err("the quota should be exhausted"));
+        report(store.check_disk_space().expect_err("the quota should be exhausted"));
         fs::remove_file(&filler).expect("removes");
         for _ in 0..2 {
-            let outcome = told.recv().expect("the writer is notified");
+            let outcome = receiver.recv().expect("the writer is notified");
             assert!(matches!(outcome, Err(WriteError::Refusing { .. })), "{outcome:?}");
         }
-        say(store.failure().expect("the store must be reopened"));
+        report(store.failure().expect("the store must be reopened"));
         let dir = store.dir().to_owned();
         drop(store);
         let store = Store::open(dir, &layout()).expect("the store should reopen");
@@ -179,7 +179,7 @@ mod child {
         assert!(store.get(SYNCED, "kept").expect("reads").is_some());
         store.write_and_sync(Batch::new().put(SYNCED, "last", "x")).expect("writes work again");
         store.check_disk_space().expect("the disk should have free space again");
-        say("done");
+        report("done");
     }
 
     #[test]
@@ -189,17 +189,17 @@ mod child {
         let filler = store.dir().with_file_name("filler");
         fs::create_dir(&filler).expect("the directory should be created");
         (0..).find(|number| fs::write(filler.join(number.to_string()), "").is_err());
-        let (tell, told) = std::sync::mpsc::channel();
+        let (sender, receiver) = std::sync::mpsc::channel();
         (0_u64..).find(|number| {
             let batch = Batch::new().put(PLAIN, number.to_be_bytes(), vec![7; 1 << 14]);
-            let tell = tell.clone();
-            let told = move |outcome| tell.send(outcome).expect("the test should listen");
-            store.write_or_hold(batch, told).expect("the write should wait") == Progress::Held
+            let sender = sender.clone();
+            let callback = move |outcome| sender.send(outcome).expect("the test should listen");
+            store.write_or_hold(batch, callback).expect("the write should wait") == Progress::Held
         });
-        say(store.check_disk_space().expect_err("the store should reject new work"));
+        report(store.check_disk_space().expect_err("the store should reject new work"));
         fs::remove_dir_all(&filler).expect("the files should be removed");
-        told.recv().expect("the writer should be notified").expect_err("RocksDB cannot resume");
-        say(store.failure().expect("the store should ask to be reopened"));
+        receiver.recv().expect("the writer should be notified").expect_err("RocksDB cannot resume");
+        report(store.failure().expect("the store should ask to be reopened"));
     }
 
     #[test]
@@ -207,8 +207,8 @@ mod child {
     fn waits_on_a_full_disk_until_killed() {
         let store = store().expect("opens");
         fill(&store.dir().with_file_name("filler"));
-        let (tell, _told) = std::sync::mpsc::channel();
-        say(write_until_held(&store, &tell));
+        let (sender, _receiver) = std::sync::mpsc::channel();
+        report(write_until_held(&store, &sender));
         std::io::stdin().lines().next();
     }
 
@@ -217,12 +217,12 @@ mod child {
     fn opens_on_a_full_disk() {
         // Opening must fail: the previous child process left the file system full, and the space of the reserve file is
         // used up too.
-        say(store().expect_err("full"));
+        report(store().expect_err("full"));
         let dir = PathBuf::from(std::env::var(DIRECTORY).expect("started by its parent"));
         let waiting = Store::open_or_wait_for_space(&dir, &layout()).expect("opens for reading");
         assert!(waiting.is_full());
         let readable = waiting.scan(PLAIN, []).count();
-        say("waiting");
+        report("waiting");
         std::io::stdin().lines().next();
         drop(waiting);
         fs::remove_file(dir.with_file_name("filler")).expect("removes");
@@ -237,7 +237,7 @@ mod child {
             .collect();
         assert_eq!(found, (0..found.len() as u64).collect::<Vec<_>>(), "no batch is missing");
         assert_eq!(readable, found.len(), "all batches were readable on the full disk");
-        say(found.len());
+        report(found.len());
     }
 
     #[test]
@@ -247,7 +247,7 @@ mod child {
         store
             .write_and_sync(Batch::new().put(SYNCED, "kept", "x"))
             .expect("the write should succeed");
-        say("open");
+        report("open");
         std::io::stdin().lines().next();
         let error = (0..1000)
             .find_map(|_| {
@@ -257,13 +257,13 @@ mod child {
                 written.err()
             })
             .expect("the store detects the missing directory");
-        say(error);
+        report(error);
     }
 
     #[test]
     #[ignore = "the other half of a_read_only_file_system_is_named"]
     fn opens_read_only() {
-        say(store().expect_err("the store should not open"));
+        report(store().expect_err("the store should not open"));
     }
 }
 
@@ -305,13 +305,13 @@ impl ChildProcess {
     }
 
     /// Returns the child's next line, or `None` after it has exited.
-    fn next(&mut self) -> Option<String> {
+    fn next_line(&mut self) -> Option<String> {
         // Search for the mark anywhere in a line: the harness prints `test … ... ` without a newline before the
         // child's first line.
         self.lines
             .by_ref()
             .map(|line| line.expect("text"))
-            .find_map(|line| line.split_once(MARK).map(|(_, said)| said.to_owned()))
+            .find_map(|line| line.split_once(OUTPUT_PREFIX).map(|(_, message)| message.to_owned()))
     }
 }
 
@@ -329,22 +329,22 @@ fn acknowledged_writes_survive_kill_9() {
     let dir = TempDir::new().expect("a directory");
     let mut acknowledged = None;
     for round in 0..3_u64 {
-        let mut other = ChildProcess::start("writes_until_killed", dir.path(), None);
+        let mut process = ChildProcess::start("writes_until_killed", dir.path(), None);
         for _ in 0..=(round * 40) {
             acknowledged = acknowledged.max(Some(
-                other
-                    .next()
+                process
+                    .next_line()
                     .expect("the child continues to write")
                     .parse::<u64>()
                     .expect("a number"),
             ));
         }
-        other.child.kill().expect("SIGKILL");
+        process.child.kill().expect("SIGKILL");
         // Include acknowledgements that the child printed just before it died.
-        while let Some(said) = other.next() {
-            acknowledged = acknowledged.max(Some(said.parse().expect("a number")));
+        while let Some(line) = process.next_line() {
+            acknowledged = acknowledged.max(Some(line.parse().expect("a number")));
         }
-        other.child.wait().expect("the child should exit");
+        process.child.wait().expect("the child should exit");
         let store = Store::open(dir.path(), &layout()).expect("opens");
         let last = acknowledged.expect("something was written");
         for family in [SYNCED, PLAIN] {
@@ -361,15 +361,15 @@ fn acknowledged_writes_survive_kill_9() {
 #[test]
 fn the_lock_names_its_holder() {
     let dir = TempDir::new().expect("a directory");
-    let mut other = ChildProcess::start("holds_the_store_until_told", dir.path(), None);
-    assert_eq!(other.next().as_deref(), Some("open"));
+    let mut process = ChildProcess::start("holds_the_store_until_told", dir.path(), None);
+    assert_eq!(process.next_line().as_deref(), Some("open"));
     let error = Store::open(dir.path(), &layout()).expect_err("locked");
     assert!(matches!(error, OpenError::Locked { .. }), "{error:?}");
     let text = error.to_string();
-    assert!(text.contains(&format!("is in use by process {} (", other.child.id())), "{text}");
+    assert!(text.contains(&format!("is in use by process {} (", process.child.id())), "{text}");
     assert!(text.contains("stop that process or use another directory"), "{text}");
-    drop(other.child.stdin.take());
-    assert!(other.child.wait().expect("ends").success());
+    drop(process.child.stdin.take());
+    assert!(process.child.wait().expect("ends").success());
     Store::open(dir.path(), &layout()).expect("the store should be unlocked");
 }
 
@@ -378,14 +378,14 @@ fn ext4(dir: &Path) -> String {
     let image = dir.with_extension("image");
     if !image.exists() {
         fs::File::create(&image).expect("creates").set_len(64 << 20).expect("sparse");
-        let made = Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&image).status();
-        assert!(made.expect("mkfs.ext4 is installed (e2fsprogs)").success());
+        let status = Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&image).status();
+        assert!(status.expect("mkfs.ext4 is installed (e2fsprogs)").success());
     }
     format!("mount -o loop '{}' '{}'", image.display(), dir.display())
 }
 
 /// Returns a temporary directory, a mount point in it, and a store path below that.
-fn mountable() -> (TempDir, PathBuf, PathBuf) {
+fn temp_mount_point() -> (TempDir, PathBuf, PathBuf) {
     let dir = TempDir::new().expect("a directory");
     let mounted = dir.path().join("disk");
     fs::create_dir(&mounted).expect("creates");
@@ -395,25 +395,25 @@ fn mountable() -> (TempDir, PathBuf, PathBuf) {
 
 #[test]
 fn writes_wait_for_space_on_full_disk() {
-    let (_dir, mounted, store) = mountable();
-    let mut other = ChildProcess::start("outlives_a_full_disk", &store, Some(&ext4(&mounted)));
-    let low = other.next().expect("the child fills the file system");
+    let (_dir, mounted, store) = temp_mount_point();
+    let mut process = ChildProcess::start("outlives_a_full_disk", &store, Some(&ext4(&mounted)));
+    let low = process.next_line().expect("the child fills the file system");
     assert!(low.contains("are reserved for running work: new work is rejected"), "{low}");
-    let full = other.next().expect("the child continues to write");
+    let full = process.next_line().expect("the child continues to write");
     assert!(full.contains("is full (") && full.contains("no restart is needed"), "{full}");
-    assert_eq!(other.next().as_deref(), Some("done"));
-    assert!(other.child.wait().expect("ends").success());
+    assert_eq!(process.next_line().as_deref(), Some("done"));
+    assert!(process.child.wait().expect("ends").success());
 }
 
 /// Regression test: after RocksDB had failed to create a file, the store waited forever although the disk had space again.
 #[test]
 fn lack_of_inodes_holds_writes_and_requires_reopen() {
-    let (_dir, mounted, store) = mountable();
+    let (_dir, mounted, store) = temp_mount_point();
     let setup = format!("mount -t tmpfs -o size=64m,nr_inodes=256 tmpfs '{}'", mounted.display());
-    let mut other = ChildProcess::start("outlives_a_lack_of_inodes", &store, Some(&setup));
-    let full = other.next().expect("the child should use up the inodes");
+    let mut process = ChildProcess::start("outlives_a_lack_of_inodes", &store, Some(&setup));
+    let full = process.next_line().expect("the child should use up the inodes");
     assert!(full.contains("has too many files"), "{full}");
-    let reopen = other.next().expect("the child should free the inodes");
+    let reopen = process.next_line().expect("the child should free the inodes");
     assert!(reopen.contains("ran out of disk space or quota"), "{reopen}");
 }
 
@@ -421,42 +421,46 @@ fn lack_of_inodes_holds_writes_and_requires_reopen() {
 /// space again, and then fails them with an error that asks to reopen the store.
 #[test]
 fn exceeded_quota_holds_writes_and_requires_reopen() {
-    let (_dir, mounted, store) = mountable();
+    let (_dir, mounted, store) = temp_mount_point();
     let image = mounted.with_extension("image");
     fs::File::create(&image).expect("creates").set_len(256 << 20).expect("sparse");
-    let made = Command::new("mkfs.btrfs").args(["-q", "-f"]).arg(&image).output();
-    assert!(made.expect("mkfs.btrfs is installed (btrfs-progs)").status.success());
-    let (image, at) = (image.display(), mounted.display());
+    let output = Command::new("mkfs.btrfs").args(["-q", "-f"]).arg(&image).output();
+    assert!(output.expect("mkfs.btrfs is installed (btrfs-progs)").status.success());
+    let (image, mount_point) = (image.display(), mounted.display());
     let setup = format!(
-        "mount -o loop '{image}' '{at}'; btrfs quota enable '{at}'; btrfs qgroup limit 48M '{at}'"
+        "mount -o loop '{image}' '{mount_point}'; btrfs quota enable '{mount_point}'; btrfs qgroup limit 48M '{mount_point}'"
     );
-    let mut other = ChildProcess::start("outlives_a_used_up_quota", &store, Some(&setup));
-    let used = other.next().expect("the child fills the file system");
-    assert!(used.contains("the disk quota of ") && used.contains("is used up: new work"), "{used}");
-    let reopen = other.next().expect("waits");
+    let mut process = ChildProcess::start("outlives_a_used_up_quota", &store, Some(&setup));
+    let shortage = process.next_line().expect("the child fills the file system");
+    assert!(
+        shortage.contains("the disk quota of ") && shortage.contains("is used up: new work"),
+        "{shortage}"
+    );
+    let reopen = process.next_line().expect("waits");
     assert!(reopen.contains("ran out of disk space or quota"), "{reopen}");
-    assert_eq!(other.next().as_deref(), Some("done"));
-    assert!(other.child.wait().expect("ends").success());
+    assert_eq!(process.next_line().as_deref(), Some("done"));
+    assert!(process.child.wait().expect("ends").success());
 }
 
 #[test]
 fn kill_9_on_full_disk_keeps_logged_batches_intact() {
-    let (_dir, mounted, store) = mountable();
+    let (_dir, mounted, store) = temp_mount_point();
     let mount = ext4(&mounted);
-    let mut other = ChildProcess::start("waits_on_a_full_disk_until_killed", &store, Some(&mount));
+    let mut process =
+        ChildProcess::start("waits_on_a_full_disk_until_killed", &store, Some(&mount));
     let logged: usize =
-        other.next().expect("the child fills the file system").parse().expect("a number");
-    drop(other);
-    let mut other = ChildProcess::start("opens_on_a_full_disk", &store, Some(&mount));
-    let full = other.next().expect("the child should report the full disk");
+        process.next_line().expect("the child fills the file system").parse().expect("a number");
+    drop(process);
+    let mut process = ChildProcess::start("opens_on_a_full_disk", &store, Some(&mount));
+    let full = process.next_line().expect("the child should report the full disk");
     assert!(full.contains("no space left on the file system of store directory"), "{full}");
-    assert_eq!(other.next().as_deref(), Some("waiting"));
-    let inside = Path::new("/proc").join(other.child.id().to_string()).join("root");
-    let store = inside.join(store.strip_prefix("/").expect("an absolute path"));
+    assert_eq!(process.next_line().as_deref(), Some("waiting"));
+    let child_root = Path::new("/proc").join(process.child.id().to_string()).join("root");
+    let store = child_root.join(store.strip_prefix("/").expect("an absolute path"));
     let second = Store::open_or_wait_for_space(store, &layout()).expect_err("locked");
     assert!(matches!(second, OpenError::Locked { .. }), "{second:?}");
-    drop(other.child.stdin.take());
-    let found: usize = other.next().expect("opens").parse().expect("a number");
+    drop(process.child.stdin.take());
+    let found: usize = process.next_line().expect("opens").parse().expect("a number");
     assert!(found >= logged, "{logged} records were written, {found} were found");
 }
 
@@ -464,11 +468,11 @@ fn kill_9_on_full_disk_keeps_logged_batches_intact() {
 fn a_directory_that_vanishes_is_noticed() {
     let dir = TempDir::new().expect("a directory");
     let store = dir.path().join("store");
-    let mut other = ChildProcess::start("loses_its_directory", &store, None);
-    assert_eq!(other.next().as_deref(), Some("open"));
+    let mut process = ChildProcess::start("loses_its_directory", &store, None);
+    assert_eq!(process.next_line().as_deref(), Some("open"));
     fs::remove_dir_all(&store).expect("removes");
-    drop(other.child.stdin.take());
-    let text = other.next().expect("the child should report the missing directory");
+    drop(process.child.stdin.take());
+    let text = process.next_line().expect("the child should report the missing directory");
     assert!(text.contains("was removed, replaced or unmounted while this process"), "{text}");
 }
 
@@ -476,12 +480,13 @@ fn a_directory_that_vanishes_is_noticed() {
 fn a_read_only_file_system_is_named() {
     let dir = TempDir::new().expect("a directory");
     let mount = format!("mount -t tmpfs -o ro tmpfs '{}'", dir.path().display());
-    let text =
-        ChildProcess::start("opens_read_only", dir.path(), Some(&mount)).next().expect("answers");
+    let text = ChildProcess::start("opens_read_only", dir.path(), Some(&mount))
+        .next_line()
+        .expect("answers");
     assert!(text.contains("is on a file system that is mounted read-only"), "{text}");
 
     let below = dir.path().join("new");
     let text =
-        ChildProcess::start("opens_read_only", &below, Some(&mount)).next().expect("answers");
+        ChildProcess::start("opens_read_only", &below, Some(&mount)).next_line().expect("answers");
     assert!(text.contains("is on a file system that is mounted read-only"), "{text}");
 }

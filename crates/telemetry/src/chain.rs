@@ -14,18 +14,18 @@ pub fn chain<'a>(error: &'a (dyn Error + 'static)) -> Chain<'a> {
 
 impl fmt::Display for Chain<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut said = self.0.to_string();
-        f.write_str(&said)?;
-        let mut at = self.0;
-        while let Some(source) = at.source() {
+        let mut previous = self.0.to_string();
+        f.write_str(&previous)?;
+        let mut current = self.0;
+        while let Some(source) = current.source() {
             let text = source.to_string();
             // Skip a source whose text was just printed. Errors of other crates often include their source in their
             // own message.
-            if !said.ends_with(&text) {
+            if !previous.ends_with(&text) {
                 write!(f, ": {text}")?;
             }
-            said = text;
-            at = source;
+            previous = text;
+            current = source;
         }
         Ok(())
     }

@@ -12,29 +12,29 @@ use prometheus_client::metrics::MetricType;
 /// The labels of a time series. Cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Labels {
-    of: Arc<Vec<(&'static str, String)>>,
+    common: Arc<Vec<(&'static str, String)>>,
     /// Additional labels that split the metric of one object, such as a task, into several time series. An example is
     /// the direction of network traffic.
-    part: Vec<(&'static str, &'static str)>,
+    extra: Vec<(&'static str, &'static str)>,
 }
 
 impl Labels {
     pub fn new<'v>(labels: impl IntoIterator<Item = (&'static str, &'v str)>) -> Self {
         let owned =
             labels.into_iter().map(|(name, value)| (name, without_control_characters(value)));
-        Labels { of: Arc::new(owned.collect()), part: Vec::new() }
+        Labels { common: Arc::new(owned.collect()), extra: Vec::new() }
     }
 
     /// Returns a copy with additional labels.
     #[must_use]
-    pub fn with(&self, part: impl IntoIterator<Item = (&'static str, &'static str)>) -> Self {
+    pub fn with(&self, extra: impl IntoIterator<Item = (&'static str, &'static str)>) -> Self {
         let mut labels = self.clone();
-        labels.part.extend(part);
+        labels.extra.extend(extra);
         labels
     }
 
     fn is_empty(&self) -> bool {
-        self.of.is_empty() && self.part.is_empty()
+        self.common.is_empty() && self.extra.is_empty()
     }
 }
 
@@ -46,10 +46,10 @@ fn without_control_characters(value: &str) -> String {
 
 impl EncodeLabelSet for Labels {
     fn encode(&self, encoder: &mut LabelSetEncoder<'_>) -> fmt::Result {
-        for (name, value) in &*self.of {
+        for (name, value) in &*self.common {
             (*name, value.as_str()).encode(encoder.encode_label())?;
         }
-        for label in &self.part {
+        for label in &self.extra {
             label.encode(encoder.encode_label())?;
         }
         Ok(())
@@ -156,8 +156,8 @@ mod tests {
         let metrics = Metrics::new();
         metrics.family_source(|families| {
             let task = Labels::new([("task", "a")]);
-            let part = task.with([("family", "ipv4"), ("direction", "in")]);
-            families.counter("task_network_bytes", &part, 7.0);
+            let labels = task.with([("family", "ipv4"), ("direction", "in")]);
+            families.counter("task_network_bytes", &labels, 7.0);
             let waits = vec![(0.25, 2), (1.0, 0), (f64::INFINITY, 1)];
             families.histogram("task_wait_seconds", &task, 9.5, waits);
             families.histogram("task_other_seconds", &task, 0.5, vec![(1.0, 1)]);
@@ -175,7 +175,7 @@ mod tests {
             r#"mezzo_task_other_seconds_bucket{le="+Inf",task="a"} 1"#,
             "mezzo_entries 3.0",
         ] {
-            assert!(text.lines().any(|held| held == line), "{line} is not in:\n{text}");
+            assert!(text.lines().any(|rendered| rendered == line), "{line} is not in:\n{text}");
         }
     }
 }

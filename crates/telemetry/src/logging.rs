@@ -32,7 +32,7 @@ pub enum LogError {
         source: ParseError,
     },
     #[error("could not set up logging: a logger is already installed in this process")]
-    Twice(#[source] TryInitError),
+    AlreadyInstalled(#[source] TryInitError),
 }
 
 /// Writes `tracing` events to stderr, one per line. The filter is `level` (from `--log-level`), otherwise
@@ -50,7 +50,7 @@ pub fn init_logging(level: Option<&str>) -> Result<(), LogError> {
         .with_writer(move || SingleLine { output: io::stderr(), has_colors })
         .with_ansi(has_colors)
         .with_filter(filter);
-    tracing_subscriber::registry().with(lines).try_init().map_err(LogError::Twice)?;
+    tracing_subscriber::registry().with(lines).try_init().map_err(LogError::AlreadyInstalled)?;
     Verbosity::install(handle, original);
     Ok(())
 }
@@ -93,9 +93,9 @@ impl<W: Write> Write for SingleLine<W> {
 }
 
 fn choose_filter(flag: Option<&str>, environment: Option<&str>) -> Result<EnvFilter, LogError> {
-    let given =
+    let non_empty =
         |text: Option<&str>| text.map(str::trim).filter(|text| !text.is_empty()).map(str::to_owned);
-    let (filter, origin) = match (given(flag), given(environment)) {
+    let (filter, origin) = match (non_empty(flag), non_empty(environment)) {
         (Some(filter), _) => (filter, "--log-level"),
         (None, Some(filter)) => (filter, "RUST_LOG"),
         (None, None) => (DEFAULT_FILTER.to_owned(), "the default"),
@@ -103,7 +103,7 @@ fn choose_filter(flag: Option<&str>, environment: Option<&str>) -> Result<EnvFil
     // Reject a single word that is not a level. `EnvFilter` would treat a misspelled level as a crate name and
     // silence everything else.
     let is_word = filter.bytes().all(|byte| byte.is_ascii_alphanumeric());
-    let read = match is_word.then(|| filter.parse::<LevelFilter>()) {
+    let parsed = match is_word.then(|| filter.parse::<LevelFilter>()) {
         Some(Ok(level @ (LevelFilter::INFO | LevelFilter::WARN))) => {
             EnvFilter::try_new(format!("{QUIET},{level}"))
         }
@@ -112,7 +112,7 @@ fn choose_filter(flag: Option<&str>, environment: Option<&str>) -> Result<EnvFil
         // Put the user's filter last, so that it overrides `QUIET`, the default filter for noisy libraries.
         None => EnvFilter::try_new(format!("{QUIET},{filter}")),
     };
-    read.map_err(|source| LogError::Filter { filter, origin, source })
+    parsed.map_err(|source| LogError::Filter { filter, origin, source })
 }
 
 #[cfg(test)]

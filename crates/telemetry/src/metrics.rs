@@ -27,7 +27,7 @@ pub struct Metrics {
 
 #[derive(Default)]
 struct Shared {
-    held: Mutex<BTreeMap<String, Instrument>>,
+    instruments: Mutex<BTreeMap<String, Instrument>>,
     sources: Mutex<Vec<Source>>,
     snapshot_sources: Mutex<Vec<Source>>,
     family_sources: Mutex<Vec<FamilySource>>,
@@ -93,7 +93,7 @@ impl Metrics {
     /// # Panics
     /// The name belongs to a metric of another kind.
     pub fn counter(&self, name: &str) -> Counter {
-        match self.hold(name, || Instrument::Counter(Counter::default())) {
+        match self.get_or_register(name, || Instrument::Counter(Counter::default())) {
             Instrument::Counter(counter) => counter,
             _ => panic!("the metric {name} is already registered, but not as a counter"),
         }
@@ -104,7 +104,7 @@ impl Metrics {
     /// # Panics
     /// The name belongs to a metric of another kind.
     pub fn gauge(&self, name: &str) -> Gauge {
-        match self.hold(name, || Instrument::Gauge(Gauge::default())) {
+        match self.get_or_register(name, || Instrument::Gauge(Gauge::default())) {
             Instrument::Gauge(gauge) => gauge,
             _ => panic!("the metric {name} is already registered, but not as a gauge"),
         }
@@ -115,15 +115,15 @@ impl Metrics {
     /// # Panics
     /// The name belongs to a metric of another kind.
     pub fn timer(&self, name: &str) -> Timer {
-        match self.hold(name, || Instrument::Timer(Timer::new())) {
+        match self.get_or_register(name, || Instrument::Timer(Timer::new())) {
             Instrument::Timer(timer) => timer,
             _ => panic!("the metric {name} is already registered, but not as a timer"),
         }
     }
 
     /// Registers an existing timer under `name`.
-    pub fn show_timer(&self, name: &str, timer: &Timer) {
-        self.hold(name, || Instrument::Timer(timer.clone()));
+    pub fn register_timer(&self, name: &str, timer: &Timer) {
+        self.get_or_register(name, || Instrument::Timer(timer.clone()));
     }
 
     /// Registers a gauge that is computed whenever metrics are read.
@@ -170,8 +170,8 @@ impl Metrics {
             let (Reading::Counter(value) | Reading::Gauge(value)) = reading;
             all.insert(name, value);
         }
-        for (name, held) in self.held() {
-            match held {
+        for (name, instrument) in self.instruments() {
+            match instrument {
                 Instrument::Counter(counter) => drop(all.insert(name, counter.get() as f64)),
                 Instrument::Gauge(gauge) => drop(all.insert(name, gauge.get())),
                 Instrument::Timer(timer) => all.extend(timer.statistics(&name)),
@@ -184,8 +184,8 @@ impl Metrics {
     /// Renders the response of Mesos' `/metrics/snapshot`: one flat JSON object, sorted by name.
     pub fn render_snapshot(&self) -> String {
         let mut json = String::from("{");
-        for (at, (name, value)) in self.snapshot().into_iter().enumerate() {
-            if at > 0 {
+        for (index, (name, value)) in self.snapshot().into_iter().enumerate() {
+            if index > 0 {
                 json.push(',');
             }
             write_json_string(&mut json, &name);
@@ -210,15 +210,15 @@ impl Metrics {
         out
     }
 
-    fn hold(&self, name: &str, make: impl FnOnce() -> Instrument) -> Instrument {
-        lock(&self.shared.held).entry(name.to_owned()).or_insert_with(make).clone()
+    fn get_or_register(&self, name: &str, make: impl FnOnce() -> Instrument) -> Instrument {
+        lock(&self.shared.instruments).entry(name.to_owned()).or_insert_with(make).clone()
     }
 
     /// Returns a copy of the registered metrics with their names, so that the caller can read their values without
     /// holding the registry's lock.
-    fn held(&self) -> Vec<(String, Instrument)> {
-        let held = lock(&self.shared.held);
-        held.iter().map(|(name, held)| (name.clone(), held.clone())).collect()
+    fn instruments(&self) -> Vec<(String, Instrument)> {
+        let instruments = lock(&self.shared.instruments);
+        instruments.iter().map(|(name, instrument)| (name.clone(), instrument.clone())).collect()
     }
 
     fn read_family_sources(&self) -> Families {
@@ -258,13 +258,13 @@ impl Collector for Rendering {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
         let mut all: BTreeMap<String, Instrument> = BTreeMap::new();
         let mut readings = read(&self.0.shared.sources).values;
-        for (name, held) in self.0.held() {
+        for (name, instrument) in self.0.instruments() {
             readings.remove(&name);
-            all.insert(name, held);
+            all.insert(name, instrument);
         }
         // Two Mesos names can map to the same Prometheus name, which must appear only once.
         let mut written = BTreeSet::new();
-        let mut one = |mesos_name: &str, metric: &dyn Encodable| {
+        let mut encode_metric = |mesos_name: &str, metric: &dyn Encodable| {
             let name = prometheus_name(mesos_name, metric.kind());
             if !written.insert(name.clone()) {
                 return Ok(());
@@ -272,17 +272,19 @@ impl Collector for Rendering {
             let encoder = encoder.encode_descriptor(&name, mesos_name, None, metric.kind())?;
             metric.encode(encoder)
         };
-        for (name, held) in &all {
-            match held {
-                Instrument::Counter(counter) => one(name, &ConstCounter::new(counter.get()))?,
-                Instrument::Gauge(gauge) => one(name, &ConstGauge::new(gauge.get()))?,
-                Instrument::Timer(timer) => one(name, &timer.histogram)?,
+        for (name, instrument) in &all {
+            match instrument {
+                Instrument::Counter(counter) => {
+                    encode_metric(name, &ConstCounter::new(counter.get()))?
+                }
+                Instrument::Gauge(gauge) => encode_metric(name, &ConstGauge::new(gauge.get()))?,
+                Instrument::Timer(timer) => encode_metric(name, &timer.histogram)?,
             }
         }
         for (name, reading) in &readings {
             match *reading {
-                Reading::Counter(value) => one(name, &ConstCounter::new(value))?,
-                Reading::Gauge(value) => one(name, &ConstGauge::new(value))?,
+                Reading::Counter(value) => encode_metric(name, &ConstCounter::new(value))?,
+                Reading::Gauge(value) => encode_metric(name, &ConstGauge::new(value))?,
             }
         }
         self.0.read_family_sources().encode(&mut encoder)
@@ -430,7 +432,7 @@ mod tests {
             "mezzo_task_memory_bytes{task=\"a\",role=\"*\"} 4096.0",
             "# EOF",
         ] {
-            assert!(text.lines().any(|held| held == line), "{line} is not in:\n{text}");
+            assert!(text.lines().any(|rendered| rendered == line), "{line} is not in:\n{text}");
         }
         assert_eq!(text.matches("# TYPE mezzo_master_tasks_running ").count(), 1);
         assert!(!text.contains("framework"), "{text}");

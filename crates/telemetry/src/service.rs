@@ -54,12 +54,14 @@ impl ServiceManager {
         let peer = Peer::new(&name).map_err(|error| ServiceError::Socket(name, error))?;
         let number = |name: &'static str| {
             let Some(value) = variable(name) else { return Ok(None) };
-            let read = value.to_str().and_then(|value| value.parse::<u64>().ok());
-            read.map(Some).ok_or(ServiceError::Number { name, value })
+            let parsed = value.to_str().and_then(|value| value.parse::<u64>().ok());
+            parsed.map(Some).ok_or(ServiceError::Number { name, value })
         };
         // The watchdog may be meant for another process, such as a wrapper shell.
-        let meant = number("WATCHDOG_PID")?.is_none_or(|pid| pid == u64::from(own_pid));
-        let watchdog = number("WATCHDOG_USEC")?.filter(|_| meant).filter(|limit| *limit > 0);
+        let is_for_this_process =
+            number("WATCHDOG_PID")?.is_none_or(|pid| pid == u64::from(own_pid));
+        let watchdog =
+            number("WATCHDOG_USEC")?.filter(|_| is_for_this_process).filter(|limit| *limit > 0);
         Ok(Self { peer: Some(Arc::new(peer)), watchdog: watchdog.map(Duration::from_micros) })
     }
 
@@ -158,12 +160,12 @@ mod tests {
         ) -> Result<ServiceManager, ServiceError> {
             let variable = |name| match name {
                 "NOTIFY_SOCKET" => Some(self.path.clone()),
-                _ => watchdog.iter().find(|(set, _)| *set == name).map(|(_, value)| value.into()),
+                _ => watchdog.iter().find(|(key, _)| *key == name).map(|(_, value)| value.into()),
             };
             ServiceManager::from_variables(variable, 42)
         }
 
-        fn heard(&self) -> String {
+        fn receive(&self) -> String {
             let mut buffer = [0; 256];
             let length = self.socket.recv(&mut buffer).unwrap();
             String::from_utf8_lossy(&buffer[..length]).into_owned()
@@ -175,9 +177,9 @@ mod tests {
         let manager = Manager::new();
         let service = manager.service(&[]).unwrap();
         service.ready("serving at 127.0.0.1:1");
-        assert_eq!(manager.heard(), "READY=1\nSTATUS=serving at 127.0.0.1:1");
+        assert_eq!(manager.receive(), "READY=1\nSTATUS=serving at 127.0.0.1:1");
         service.stopping();
-        assert_eq!(manager.heard(), "STOPPING=1\nSTATUS=ending");
+        assert_eq!(manager.receive(), "STOPPING=1\nSTATUS=ending");
         drop(manager);
         service.stopping();
         ServiceManager::default().ready("nobody listens");
@@ -199,7 +201,7 @@ mod tests {
         let mut heartbeat = watched.unwrap().heartbeat();
         for _ in 0..3 {
             heartbeat.due().await;
-            assert_eq!(manager.heard(), "WATCHDOG=1");
+            assert_eq!(manager.receive(), "WATCHDOG=1");
         }
         for unwatched in [
             &[("WATCHDOG_USEC", "2000"), ("WATCHDOG_PID", "41")][..],

@@ -29,7 +29,7 @@ pub struct Timing<'a> {
 }
 
 impl Timer {
-    /// Creates a timer that is in no registry yet. `Metrics::show_timer` registers it for export.
+    /// Creates a timer that is in no registry yet. `Metrics::register_timer` registers it for export.
     pub fn new() -> Timer {
         // The buckets double from 0.1 ms to 1.6 s, and then grow by a factor of four up to 105 s.
         let buckets =
@@ -92,10 +92,10 @@ impl Drop for Timing<'_> {
 
 /// Returns a percentile, interpolated between the two nearest values as in Mesos.
 fn percentile(sorted: &[f64], share: f64) -> f64 {
-    let place = share * (sorted.len() - 1) as f64;
-    let below = place as usize;
+    let rank = share * (sorted.len() - 1) as f64;
+    let below = rank as usize;
     let above = (below + 1).min(sorted.len() - 1);
-    sorted[below] + (place - below as f64) * (sorted[above] - sorted[below])
+    sorted[below] + (rank - below as f64) * (sorted[above] - sorted[below])
 }
 
 #[cfg(test)]
@@ -111,7 +111,7 @@ mod tests {
             timer.observe(Duration::from_millis(ms));
         }
         let statistics = timer.statistics("x_ms");
-        let get = |name: &str| statistics.iter().find(|(held, _)| held == name).unwrap().1;
+        let get = |name: &str| statistics.iter().find(|(key, _)| key == name).unwrap().1;
         assert_eq!(get("x_ms"), 999.0);
         assert_eq!(get("x_ms/count"), 1000.0);
         assert_eq!(get("x_ms/min"), 0.0);

@@ -30,7 +30,7 @@ struct State {
     level: u32,
     /// Sequence number of the latest request to change the log level. Each request starts a timer that resets the
     /// level, and only the timer of the latest request may do so.
-    order: u64,
+    sequence: u64,
 }
 
 impl Verbosity {
@@ -53,33 +53,33 @@ impl Verbosity {
     /// Sets the level for `duration`, then resets it to 0. A newer call overrides this call. Requires a tokio
     /// runtime.
     pub fn set(&self, level: u32, duration: Duration) {
-        let order = self.apply(level, None);
+        let sequence = self.apply(level, None);
         if level == 0 {
             return;
         }
         let control = self.clone();
         tokio::spawn(async move {
             tokio::time::sleep(duration).await;
-            control.apply(0, Some(order));
+            control.apply(0, Some(sequence));
         });
     }
 
-    /// Sets the log level, and returns the sequence number of the latest level change. `follows` is `None` for a new
-    /// request. When a request expires, its timer calls this function with the request's sequence number in `follows`,
-    /// to reset the level. That reset is skipped if a newer request has set the level since.
-    fn apply(&self, level: u32, follows: Option<u64>) -> u64 {
+    /// Sets the log level, and returns the sequence number of the latest level change. `expired_request` is
+    /// `None` for a new request. When a request expires, its timer passes the request's sequence number in
+    /// `expired_request`, to reset the level. That reset is skipped if a newer request has set the level since.
+    fn apply(&self, level: u32, expired_request: Option<u64>) -> u64 {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        if follows.is_some_and(|order| order != state.order) {
-            return state.order;
+        if expired_request.is_some_and(|sequence| sequence != state.sequence) {
+            return state.sequence;
         }
-        state.order += 1;
+        state.sequence += 1;
         if state.level != level {
             state.level = level;
             // This fails only if the subscriber is gone, at process exit.
             self.filter.reload(filter(&self.original, level)).ok();
             tracing::info!(level, "changed the log verbosity");
         }
-        state.order
+        state.sequence
     }
 }
 
@@ -101,11 +101,11 @@ mod tests {
 
     #[test]
     fn higher_levels_log_more() {
-        let shown = |level| filter("warn", level).to_string();
-        assert_eq!(shown(0), "warn");
-        assert_eq!(shown(1), "mezzo=debug,warn");
-        assert_eq!(shown(2), "mezzo=trace,debug");
-        assert_eq!(shown(9), "trace");
+        let directives = |level| filter("warn", level).to_string();
+        assert_eq!(directives(0), "warn");
+        assert_eq!(directives(1), "mezzo=debug,warn");
+        assert_eq!(directives(2), "mezzo=trace,debug");
+        assert_eq!(directives(9), "trace");
         assert_eq!(filter("warn", 1).max_level_hint(), Some(LevelFilter::DEBUG));
     }
 

@@ -150,7 +150,7 @@ fn parse_entry(entry: Span<'_>) -> Result<Attribute, SyntaxError> {
 fn literal_or_text(value: Span<'_>) -> Result<Literal<'_>, SyntaxError> {
     match literal(value) {
         Err(_) if !value.text().starts_with(['[', '{']) => Ok(Literal::Text(value)),
-        read => read,
+        result => result,
     }
 }
 
@@ -228,8 +228,8 @@ impl fmt::Display for AttributeValue {
 /// Formats as `rack:r1; slots:[1-4]`.
 impl fmt::Display for Attributes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (at, attribute) in self.0.iter().enumerate() {
-            let separator = if at == 0 { "" } else { "; " };
+        for (index, attribute) in self.0.iter().enumerate() {
+            let separator = if index == 0 { "" } else { "; " };
             write!(f, "{separator}{}:{}", attribute.name, attribute.value)?;
         }
         Ok(())
@@ -272,20 +272,23 @@ mod tests {
 
     #[test]
     fn parse_errors_give_position_and_reason() {
-        let say = |text: &str| Attributes::parse(text).unwrap_err().to_string();
-        assert_eq!(say("rack"), "column 5: expected `:` and a value after `rack`, found nothing");
+        let error_text = |text: &str| Attributes::parse(text).unwrap_err().to_string();
         assert_eq!(
-            say("a:1;rack:"),
+            error_text("rack"),
+            "column 5: expected `:` and a value after `rack`, found nothing"
+        );
+        assert_eq!(
+            error_text("a:1;rack:"),
             "column 10: expected a value of `rack` after the `:`, found nothing"
         );
-        assert_eq!(say(":1"), "column 1: expected a name before the `:`, found `:1`");
+        assert_eq!(error_text(":1"), "column 1: expected a name before the `:`, found `:1`");
         assert_eq!(
-            say("a:{x}"),
+            error_text("a:{x}"),
             "column 3: expected a number, ranges or a text; attributes cannot be sets, found `{x}`"
         );
-        assert_eq!(say("a:[1-x]"), "column 6: expected a whole number, found `x`");
+        assert_eq!(error_text("a:[1-x]"), "column 6: expected a whole number, found `x`");
         assert_eq!(
-            say(r#"[{"name":"a","type":"SET","set":{"item":["x"]}}]"#),
+            error_text(r#"[{"name":"a","type":"SET","set":{"item":["x"]}}]"#),
             "attribute 1 (`a`): the attribute's type is SET; an attribute's type must be SCALAR, RANGES or TEXT"
         );
     }

@@ -133,7 +133,7 @@ impl ContainerRequest {
         for volume in &info.volumes {
             request.add_volume(VolumeRequest::parse(volume)?)?;
         }
-        for limit in info.rlimit_info.iter().flat_map(|all| &all.rlimits) {
+        for limit in info.rlimit_info.iter().flat_map(|rlimit_info| &rlimit_info.rlimits) {
             request.add_rlimit(Rlimit::parse(limit)?)?;
         }
         if let Some(linux) = &info.linux_info {

@@ -43,10 +43,10 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     if trimmed.starts_with('-') {
         return Err(DurationError::Negative(owned()));
     }
-    let unit_at = trimmed
+    let unit_start = trimmed
         .find(|character: char| !character.is_ascii_digit() && character != '.')
         .unwrap_or(trimmed.len());
-    let (number, unit) = trimmed.split_at(unit_at);
+    let (number, unit) = trimmed.split_at(unit_start);
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     if whole.is_empty() && fraction.is_empty() || fraction.contains('.') {
         return Err(DurationError::NoNumber(owned()));
@@ -115,23 +115,23 @@ mod tests {
 
     #[test]
     fn parse_errors_give_reason() {
-        let say = |text: &str| parse_duration(text).unwrap_err().to_string();
+        let error_text = |text: &str| parse_duration(text).unwrap_err().to_string();
         assert_eq!(
-            say("5"),
+            error_text("5"),
             "`5` has no unit; write e.g. 5secs (units: ns, us, ms, secs, mins, hrs, days, weeks)"
         );
         assert_eq!(
-            say("5s"),
+            error_text("5s"),
             "`5s` has the unknown unit `s`; units are ns, us, ms, secs, mins, hrs, days and weeks"
         );
-        assert_eq!(say(""), "`` does not begin with a number; write e.g. 5secs or 1.5mins");
+        assert_eq!(error_text(""), "`` does not begin with a number; write e.g. 5secs or 1.5mins");
         assert_eq!(
-            say("1.2.3secs"),
+            error_text("1.2.3secs"),
             "`1.2.3secs` does not begin with a number; write e.g. 5secs or 1.5mins"
         );
-        assert_eq!(say("-1secs"), "`-1secs` is negative; a duration must be at least 0");
+        assert_eq!(error_text("-1secs"), "`-1secs` is negative; a duration must be at least 0");
         assert_eq!(
-            say("40000weeks"),
+            error_text("40000weeks"),
             "`40000weeks` is too long; the longest duration is about 584 years"
         );
     }

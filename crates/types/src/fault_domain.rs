@@ -28,8 +28,8 @@ pub fn parse_domain(text: &str) -> Result<DomainInfo, DomainError> {
     };
     let is_name = |name: &str| !name.is_empty() && !name.contains('/');
     match fault_domain {
-        Some(at) if is_name(&at.region.name) && is_name(&at.zone.name) => {
-            Ok(DomainInfo { fault_domain: Some(at) })
+        Some(domain) if is_name(&domain.region.name) && is_name(&domain.zone.name) => {
+            Ok(DomainInfo { fault_domain: Some(domain) })
         }
         _ => Err(DomainError(text.to_owned())),
     }
@@ -37,8 +37,10 @@ pub fn parse_domain(text: &str) -> Result<DomainInfo, DomainError> {
 
 /// Returns `REGION/ZONE`, or an empty string if `fault_domain` is not set.
 pub fn format_domain(domain: &DomainInfo) -> String {
-    let at = domain.fault_domain.as_ref();
-    at.map(|at| format!("{}/{}", at.region.name, at.zone.name)).unwrap_or_default()
+    let fault_domain = domain.fault_domain.as_ref();
+    fault_domain
+        .map(|fault_domain| format!("{}/{}", fault_domain.region.name, fault_domain.zone.name))
+        .unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ impl Uuid16 {
     /// Reads the hyphenated text form (either case).
     pub fn parse(text: &str) -> Option<Uuid16> {
         let text = text.as_bytes();
-        if text.len() != 36 || [8, 13, 18, 23].iter().any(|&at| text[at] != b'-') {
+        if text.len() != 36 || [8, 13, 18, 23].iter().any(|&index| text[index] != b'-') {
             return None;
         }
         let mut digits = text.iter().filter(|&&byte| byte != b'-');
@@ -35,8 +35,8 @@ impl Uuid16 {
 
 impl fmt::Display for Uuid16 {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (at, byte) in self.0.iter().enumerate() {
-            if matches!(at, 4 | 6 | 8 | 10) {
+        for (index, byte) in self.0.iter().enumerate() {
+            if matches!(index, 4 | 6 | 8 | 10) {
                 f.write_str("-")?;
             }
             write!(f, "{byte:02x}")?;
@@ -67,10 +67,10 @@ pub struct IdSource {
 impl IdSource {
     /// Creates a generator. Any seed works, including zero, because SplitMix64 mixes it first.
     pub fn new(seed: [u64; 2]) -> Self {
-        let mut stir = seed[0];
-        let first = split_mix(&mut stir);
-        let mut stir = seed[1] ^ first;
-        let second = split_mix(&mut stir);
+        let mut mix_state = seed[0];
+        let first = split_mix(&mut mix_state);
+        let mut mix_state = seed[1] ^ first;
+        let second = split_mix(&mut mix_state);
         // Avoid the all-zero state, which the generator can never leave.
         let state = if (first, second) == (0, 0) { [1, 0] } else { [first, second] };
         IdSource { state }

@@ -160,10 +160,10 @@ impl ContainerId {
 impl From<&v1::ContainerId> for ContainerId {
     fn from(id: &v1::ContainerId) -> Self {
         let mut parts = vec![id.value.as_str()];
-        let mut at = id;
-        while let Some(parent) = &at.parent {
+        let mut current = id;
+        while let Some(parent) = &current.parent {
             parts.push(&parent.value);
-            at = parent;
+            current = parent;
         }
         parts.reverse();
         ContainerId(parts.join(".").into())
@@ -219,8 +219,8 @@ pub fn validate_id(id: &str) -> Result<(), IdError> {
     }
     let bad = |character: char| matches!(character, '/' | '\\') || character.is_control();
     match id.chars().enumerate().find(|&(_, character)| bad(character)) {
-        Some((at, character)) => {
-            Err(IdError::Character { id: id.to_owned(), character, position: at + 1 })
+        Some((index, character)) => {
+            Err(IdError::Character { id: id.to_owned(), character, position: index + 1 })
         }
         None => Ok(()),
     }
@@ -252,17 +252,17 @@ mod tests {
     #[test]
     fn ids_that_cannot_be_file_names_are_refused() {
         assert_eq!(validate_id("job.1_x-é"), Ok(()));
-        let say = |id: &str| validate_id(id).unwrap_err().to_string();
-        assert_eq!(say(""), "must not be empty");
+        let error_text = |id: &str| validate_id(id).unwrap_err().to_string();
+        assert_eq!(error_text(""), "must not be empty");
         assert_eq!(
-            say(".."),
+            error_text(".."),
             "`..` is not allowed, because ids are used as directory names; choose another id"
         );
         assert_eq!(
-            say("a/b"),
+            error_text("a/b"),
             "`a/b` has the character '/' at position 2; slashes, backslashes and control characters are not allowed"
         );
-        assert!(say("x\n").contains(r"'\n' at position 2"));
-        assert_eq!(say(&"y".repeat(256)), "is 256 bytes long; at most 255 are allowed");
+        assert!(error_text("x\n").contains(r"'\n' at position 2"));
+        assert_eq!(error_text(&"y".repeat(256)), "is 256 bytes long; at most 255 are allowed");
     }
 }

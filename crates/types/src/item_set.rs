@@ -47,7 +47,7 @@ impl ItemSet {
     }
 
     pub fn contains_item(&self, item: &str) -> bool {
-        self.0.binary_search_by(|held| (**held).cmp(item)).is_ok()
+        self.0.binary_search_by(|element| (**element).cmp(item)).is_ok()
     }
 
     pub fn contains(&self, other: &ItemSet) -> bool {
@@ -71,8 +71,8 @@ impl ItemSet {
 impl fmt::Display for ItemSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("{")?;
-        for (at, item) in self.iter().enumerate() {
-            let comma = if at == 0 { "" } else { "," };
+        for (index, item) in self.iter().enumerate() {
+            let comma = if index == 0 { "" } else { "," };
             write!(f, "{comma}{item}")?;
         }
         f.write_str("}")

@@ -73,7 +73,7 @@ pub enum ResourceFault {
         "resources cannot be reserved for role `*`, which means unreserved; set `role` to a named \
          role"
     )]
-    ReservedForNobody,
+    ReservedForDefaultRole,
     #[error(
         "`{0}` must not be set in the deprecated field `reservation`; describe the reservation as \
          an entry of the list `reservations` instead"
@@ -87,7 +87,7 @@ pub enum ResourceFault {
         "role `{role}` in entry {level} of `reservations` must be a subrole of `{above}`, the \
          role in the previous entry"
     )]
-    NotBelow { level: usize, role: String, above: String },
+    NotSubrole { level: usize, role: String, above: String },
     #[error(
         "the resource sets the field `disk`, which is allowed only for the resource named `disk`"
     )]
@@ -288,7 +288,7 @@ fn read_value(message: &v1::Resource) -> Result<Value, ResourceFault> {
     let kind = wire_value::Type::try_from(message.r#type)
         .map_err(|unknown| ResourceFault::Type(unknown.0.to_string()))?;
     let kind_name = kind.as_str_name();
-    let only = |wanted: &'static str| {
+    let require_only = |wanted: &'static str| {
         let present = [
             ("scalar", message.scalar.is_some()),
             ("ranges", message.ranges.is_some()),
@@ -302,17 +302,17 @@ fn read_value(message: &v1::Resource) -> Result<Value, ResourceFault> {
     let missing = |field| ResourceFault::NoValue { kind: kind_name, field };
     match kind {
         wire_value::Type::Scalar => {
-            only("scalar")?;
+            require_only("scalar")?;
             let value = message.scalar.as_ref().ok_or(missing("scalar"))?.value;
             read_amount(value).map(Value::Scalar)
         }
         wire_value::Type::Ranges => {
-            only("ranges")?;
+            require_only("ranges")?;
             let ranges = message.ranges.as_ref().ok_or(missing("ranges"))?;
             read_ranges(ranges).map(Value::Ranges)
         }
         wire_value::Type::Set => {
-            only("set")?;
+            require_only("set")?;
             let set = message.set.as_ref().ok_or(missing("set"))?;
             ItemSet::from_items(set.item.iter().map(String::as_str))
                 .map(Value::Set)
@@ -340,8 +340,8 @@ pub(crate) fn read_ranges(ranges: &wire_value::Ranges) -> Result<Ranges, Resourc
         return Err(ResourceFault::Range(RangeError { begin, end }));
     }
     pairs.sort_unstable();
-    if let Some(two) = pairs.windows(2).find(|two| two[1].0 <= two[0].1) {
-        return Err(ResourceFault::Overlap(two[0].0, two[0].1, two[1].0, two[1].1));
+    if let Some(pair) = pairs.windows(2).find(|pair| pair[1].0 <= pair[0].1) {
+        return Err(ResourceFault::Overlap(pair[0].0, pair[0].1, pair[1].0, pair[1].1));
     }
     Ranges::from_pairs(pairs).map_err(ResourceFault::Range)
 }
@@ -358,15 +358,15 @@ fn read_reservations(message: &v1::Resource) -> Result<Reservations, ResourceFau
         return read_old_reservation(old_role, message.reservation.as_ref());
     }
     let mut stack: Vec<Reservation> = Vec::with_capacity(message.reservations.len());
-    for (at, info) in message.reservations.iter().enumerate() {
-        stack.push(read_level(at + 1, info, stack.last())?);
+    for (index, info) in message.reservations.iter().enumerate() {
+        stack.push(read_level(index + 1, info, stack.last())?);
     }
     let stack = Reservations::from(stack);
     // Some clients set both the `reservations` list and the older `role` and `reservation` fields. Accept that if both
     // describe the same reservation.
-    let says_old =
+    let has_old_format =
         message.role.is_some() && old_role != UNRESERVED_ROLE || message.reservation.is_some();
-    if says_old {
+    if has_old_format {
         let old = read_old_reservation(old_role, message.reservation.as_ref())?;
         if old != stack {
             return Err(ResourceFault::BothFormats);
@@ -381,10 +381,10 @@ fn read_old_reservation(
 ) -> Result<Reservations, ResourceFault> {
     validate_role_syntax(role).map_err(ResourceFault::Role)?;
     let Some(info) = dynamic else {
-        return Ok(Reservations::fixed(role));
+        return Ok(Reservations::static_for(role));
     };
     if role == UNRESERVED_ROLE {
-        return Err(ResourceFault::ReservedForNobody);
+        return Err(ResourceFault::ReservedForDefaultRole);
     }
     if info.r#type.is_some() {
         return Err(ResourceFault::NewerField("type"));
@@ -403,7 +403,7 @@ fn read_old_reservation(
 fn read_level(
     level: usize,
     info: &wire::ReservationInfo,
-    above: Option<&Reservation>,
+    parent: Option<&Reservation>,
 ) -> Result<Reservation, ResourceFault> {
     let missing = |field| ResourceFault::NoReservationField { level, field };
     let kind = match info.r#type() {
@@ -417,13 +417,13 @@ fn read_level(
     let role = info.role.as_deref().ok_or(missing("role"))?;
     validate_role_syntax(role).map_err(ResourceFault::Role)?;
     if role == UNRESERVED_ROLE {
-        return Err(ResourceFault::ReservedForNobody);
+        return Err(ResourceFault::ReservedForDefaultRole);
     }
-    if let Some(above) = above
-        && !is_strict_subrole(role, &above.role)
+    if let Some(parent) = parent
+        && !is_strict_subrole(role, &parent.role)
     {
-        let (role, above) = (role.to_owned(), above.role.to_string());
-        return Err(ResourceFault::NotBelow { level, role, above });
+        let (role, above) = (role.to_owned(), parent.role.to_string());
+        return Err(ResourceFault::NotSubrole { level, role, above });
     }
     Ok(Reservation {
         role: role.into(),

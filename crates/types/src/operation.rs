@@ -103,7 +103,9 @@ impl ResourceOperation {
             Self::Reserve { source, resources } => {
                 vec![Conversion::new(source.clone(), resources.clone())]
             }
-            Self::Unreserve { resources } => each(resources, |one| one.pop_reservation()),
+            Self::Unreserve { resources } => {
+                convert_each(resources, |resource| resource.pop_reservation())
+            }
             Self::Create { volumes } => volumes
                 .iter()
                 .map(|volume| Conversion::new(without_volume(volume).into(), volume.clone().into()))
@@ -152,24 +154,24 @@ impl ResourceOperation {
 
     /// Applies `change` to each resource, for example to set or clear the allocation role.
     pub fn map(&self, change: impl FnMut(&mut Resource) + Clone) -> ResourceOperation {
-        let all = |resources: &Resources| resources.map(change.clone());
-        let one = |resource: &Resource| {
+        let map_all = |resources: &Resources| resources.map(change.clone());
+        let map_one = |resource: &Resource| {
             let mut resource = resource.clone();
             change.clone()(&mut resource);
             resource
         };
         match self {
             Self::Reserve { source, resources } => {
-                Self::Reserve { source: all(source), resources: all(resources) }
+                Self::Reserve { source: map_all(source), resources: map_all(resources) }
             }
-            Self::Unreserve { resources } => Self::Unreserve { resources: all(resources) },
-            Self::Create { volumes } => Self::Create { volumes: all(volumes) },
-            Self::Destroy { volumes } => Self::Destroy { volumes: all(volumes) },
+            Self::Unreserve { resources } => Self::Unreserve { resources: map_all(resources) },
+            Self::Create { volumes } => Self::Create { volumes: map_all(volumes) },
+            Self::Destroy { volumes } => Self::Destroy { volumes: map_all(volumes) },
             Self::Grow { volume, addition } => {
-                Self::Grow { volume: one(volume), addition: one(addition) }
+                Self::Grow { volume: map_one(volume), addition: map_one(addition) }
             }
             Self::Shrink { volume, subtract } => {
-                Self::Shrink { volume: one(volume), subtract: *subtract }
+                Self::Shrink { volume: map_one(volume), subtract: *subtract }
             }
         }
     }
@@ -181,9 +183,9 @@ impl ResourceOperation {
             return self.clone();
         }
         self.map(|resource| {
-            let named = Resource { allocation_role: None, ..resource.clone() };
-            if let Some(own) = total.iter().find(|own| own.is_alike(&named)) {
-                resource.disk.clone_from(&own.disk);
+            let unallocated = Resource { allocation_role: None, ..resource.clone() };
+            if let Some(existing) = total.iter().find(|existing| existing.is_alike(&unallocated)) {
+                resource.disk.clone_from(&existing.disk);
             }
         })
     }
@@ -276,16 +278,20 @@ impl Resource {
 
     /// Returns the conversion from this resource's original form to its current form. The original form is the resource
     /// as the agent's configuration declares it: without dynamic reservations and without a volume.
-    pub fn made_of_configured(&self) -> Conversion {
+    pub fn conversion_from_configured(&self) -> Conversion {
         let mut configured = without_volume(self);
-        let fixed = self.reservations.iter().take(1);
-        let fixed = fixed.filter(|level| level.kind == ReservationKind::Static).cloned();
-        configured.reservations = Reservations::from(Vec::from_iter(fixed));
+        let static_levels = self.reservations.iter().take(1);
+        let static_levels =
+            static_levels.filter(|level| level.kind == ReservationKind::Static).cloned();
+        configured.reservations = Reservations::from(Vec::from_iter(static_levels));
         Conversion::new(configured.into(), self.clone().into())
     }
 }
 
-fn each(resources: &Resources, change: impl Fn(&Resources) -> Resources) -> Vec<Conversion> {
+fn convert_each(
+    resources: &Resources,
+    change: impl Fn(&Resources) -> Resources,
+) -> Vec<Conversion> {
     let step = |resource: &Resource| {
         let consumed = Resources::from(resource.clone());
         let converted = change(&consumed);

@@ -24,7 +24,7 @@ impl Quantities {
     }
 
     pub fn get(&self, name: &ResourceName) -> Scalar {
-        self.position(name).map(|at| self.0[at].1).unwrap_or_default()
+        self.position(name).map(|index| self.0[index].1).unwrap_or_default()
     }
 
     pub fn add(&mut self, name: &ResourceName, amount: Scalar) {
@@ -32,8 +32,8 @@ impl Quantities {
             return;
         }
         match self.position(name) {
-            Ok(at) => self.0[at].1 = self.0[at].1.saturating_add(amount),
-            Err(at) => self.0.insert(at, (name.clone(), amount)),
+            Ok(index) => self.0[index].1 = self.0[index].1.saturating_add(amount),
+            Err(index) => self.0.insert(index, (name.clone(), amount)),
         }
     }
 
@@ -45,10 +45,10 @@ impl Quantities {
 
     /// Subtracts `amount`, saturating at zero.
     pub fn subtract(&mut self, name: &ResourceName, amount: Scalar) {
-        let Ok(at) = self.position(name) else { return };
-        self.0[at].1 = self.0[at].1.saturating_sub(amount);
-        if self.0[at].1.is_zero() {
-            self.0.remove(at);
+        let Ok(index) = self.position(name) else { return };
+        self.0[index].1 = self.0[index].1.saturating_sub(amount);
+        if self.0[index].1.is_zero() {
+            self.0.remove(index);
         }
     }
 
@@ -63,7 +63,7 @@ impl Quantities {
     }
 
     fn position(&self, name: &ResourceName) -> Result<usize, usize> {
-        self.0.binary_search_by(|(held, _)| held.cmp(name))
+        self.0.binary_search_by(|(entry_name, _)| entry_name.cmp(name))
     }
 }
 
@@ -79,8 +79,8 @@ impl FromIterator<(ResourceName, Scalar)> for Quantities {
 
 impl fmt::Display for Quantities {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (at, (name, amount)) in self.iter().enumerate() {
-            let separator = if at == 0 { "" } else { "; " };
+        for (index, (name, amount)) in self.iter().enumerate() {
+            let separator = if index == 0 { "" } else { "; " };
             write!(f, "{separator}{name}:{amount}")?;
         }
         Ok(())

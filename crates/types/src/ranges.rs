@@ -57,14 +57,14 @@ impl Ranges {
     }
 
     pub fn contains_value(&self, value: u64) -> bool {
-        let at = self.0.partition_point(|&(_, end)| end < value);
-        self.0.get(at).is_some_and(|&(begin, _)| begin <= value)
+        let index = self.0.partition_point(|&(_, end)| end < value);
+        self.0.get(index).is_some_and(|&(begin, _)| begin <= value)
     }
 
     pub fn contains(&self, other: &Ranges) -> bool {
         other.0.iter().all(|&(begin, end)| {
-            let at = self.0.partition_point(|&(_, held_end)| held_end < end);
-            self.0.get(at).is_some_and(|&(held_begin, _)| held_begin <= begin)
+            let index = self.0.partition_point(|&(_, held_end)| held_end < end);
+            self.0.get(index).is_some_and(|&(held_begin, _)| held_begin <= begin)
         })
     }
 
@@ -96,30 +96,30 @@ impl Ranges {
 
     /// Removes the numbers in `other`. Ignores those that are not in this set.
     pub fn subtract(&mut self, other: &Ranges) {
-        let mut taken = other.0.iter().copied().peekable();
-        let mut left = Vec::with_capacity(self.0.len() + other.0.len());
+        let mut removed = other.0.iter().copied().peekable();
+        let mut remaining = Vec::with_capacity(self.0.len() + other.0.len());
         for &(mut begin, end) in &self.0 {
-            while taken.next_if(|&(_, taken_end)| taken_end < begin).is_some() {}
+            while removed.next_if(|&(_, taken_end)| taken_end < begin).is_some() {}
             let mut exhausted = false;
-            while let Some(&(taken_begin, taken_end)) = taken.peek() {
+            while let Some(&(taken_begin, taken_end)) = removed.peek() {
                 if taken_begin > end {
                     break;
                 }
                 if taken_begin > begin {
-                    left.push((begin, taken_begin - 1));
+                    remaining.push((begin, taken_begin - 1));
                 }
                 if taken_end >= end {
                     exhausted = true;
                     break;
                 }
                 begin = taken_end + 1;
-                taken.next();
+                removed.next();
             }
             if !exhausted {
-                left.push((begin, end));
+                remaining.push((begin, end));
             }
         }
-        self.0 = left;
+        self.0 = remaining;
     }
 }
 
@@ -141,8 +141,8 @@ fn coalesce(pairs: Vec<(u64, u64)>) -> Vec<(u64, u64)> {
 impl fmt::Display for Ranges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("[")?;
-        for (at, (begin, end)) in self.0.iter().enumerate() {
-            let comma = if at == 0 { "" } else { "," };
+        for (index, (begin, end)) in self.0.iter().enumerate() {
+            let comma = if index == 0 { "" } else { "," };
             write!(f, "{comma}{begin}-{end}")?;
         }
         f.write_str("]")

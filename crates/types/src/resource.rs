@@ -170,7 +170,7 @@ impl Reservations {
     pub const NONE: Reservations = Reservations(None);
 
     /// Returns a static reservation for `role`, or an empty stack for `*`.
-    pub fn fixed(role: &str) -> Reservations {
+    pub fn static_for(role: &str) -> Reservations {
         if role == UNRESERVED_ROLE {
             return Reservations::NONE;
         }
@@ -266,7 +266,7 @@ impl DiskInfo {
 
     /// Returns whether the resource is indivisible: a persistent volume, or a disk that cannot be
     /// split.
-    fn is_whole(&self) -> bool {
+    fn is_indivisible(&self) -> bool {
         self.persistence.is_some()
             || self.source.as_ref().is_some_and(|source| match source.kind {
                 DiskKind::Path => false,
@@ -334,7 +334,7 @@ impl Resource {
     /// counts its copies instead of adding the amounts. True for shared volumes, persistent volumes and indivisible
     /// disks.
     pub(crate) fn is_counted(&self) -> bool {
-        self.shared || self.disk.as_ref().is_some_and(|disk| disk.is_whole())
+        self.shared || self.disk.as_ref().is_some_and(|disk| disk.is_indivisible())
     }
 
     /// Compares resources for sorting. `Equal` means that the resources can be merged, or are copies of the same

@@ -72,7 +72,7 @@ impl Resources {
     /// Returns whether both lists share their storage; a fast path for equality.
     fn is_same_list(&self, other: &Resources) -> bool {
         match (&self.0, &other.0) {
-            (Some(own), Some(other)) => Arc::ptr_eq(own, other),
+            (Some(this), Some(other)) => Arc::ptr_eq(this, other),
             (None, None) => true,
             _ => false,
         }
@@ -101,14 +101,16 @@ impl Resources {
     /// volume.
     pub fn copies(&self, resource: &Resource) -> u32 {
         match self.position(resource) {
-            Ok(at) if self.list()[at].resource.value == resource.value => self.list()[at].copies,
+            Ok(index) if self.list()[index].resource.value == resource.value => {
+                self.list()[index].copies
+            }
             _ => 0,
         }
     }
 
     /// Returns the entry that [is like](Resource::is_alike) `resource`.
     pub fn find_alike(&self, resource: &Resource) -> Option<&Resource> {
-        self.position(resource).ok().map(|at| &self.list()[at].resource)
+        self.position(resource).ok().map(|index| &self.list()[index].resource)
     }
 
     /// Adds one resource. Does nothing if the resource is empty.
@@ -122,8 +124,8 @@ impl Resources {
     /// Fails with the merged amount if that amount exceeds [`Scalar::MAX`]. A list with such an amount could be written
     /// to the log or sent to an agent, but not parsed again.
     pub(crate) fn try_insert(&mut self, resource: Resource) -> Result<(), Scalar> {
-        if let (Ok(at), Value::Scalar(added)) = (self.position(&resource), &resource.value)
-            && let Value::Scalar(held) = &self.list()[at].resource.value
+        if let (Ok(index), Value::Scalar(added)) = (self.position(&resource), &resource.value)
+            && let Value::Scalar(held) = &self.list()[index].resource.value
             && !resource.is_counted()
             && held.saturating_add(*added) > Scalar::MAX
         {
@@ -138,7 +140,7 @@ impl Resources {
         resource.is_counted()
             && self
                 .position(resource)
-                .is_ok_and(|at| self.list()[at].resource.disk != resource.disk)
+                .is_ok_and(|index| self.list()[index].resource.disk != resource.disk)
     }
 
     fn insert_copies(&mut self, resource: Resource, copies: u32) {
@@ -146,12 +148,12 @@ impl Resources {
             return;
         }
         match self.position(&resource) {
-            Ok(at) if resource.is_counted() => {
-                let entry = &mut self.list_mut()[at];
+            Ok(index) if resource.is_counted() => {
+                let entry = &mut self.list_mut()[index];
                 entry.copies = entry.copies.saturating_add(copies);
             }
-            Ok(at) => self.list_mut()[at].resource.value.add(&resource.value),
-            Err(at) => self.list_mut().insert(at, Entry { resource, copies }),
+            Ok(index) => self.list_mut()[index].resource.value.add(&resource.value),
+            Err(index) => self.list_mut().insert(index, Entry { resource, copies }),
         }
     }
 
@@ -163,7 +165,7 @@ impl Resources {
     /// CPUs do not count as reserved CPUs.
     pub fn contains(&self, other: &Resources) -> bool {
         self.is_same_list(other)
-            || other.list().iter().all(|asked| self.contains_entry(asked).is_some())
+            || other.list().iter().all(|wanted| self.index_containing(wanted).is_some())
     }
 
     /// Returns whether this list contains at least `resource`.
@@ -171,15 +173,15 @@ impl Resources {
         resource.value.is_empty()
             || self
                 .position(resource)
-                .is_ok_and(|at| self.list()[at].resource.value.contains(&resource.value))
+                .is_ok_and(|index| self.list()[index].resource.value.contains(&resource.value))
     }
 
-    fn contains_entry(&self, asked: &Entry) -> Option<usize> {
-        let at = self.position(&asked.resource).ok()?;
-        let held = &self.list()[at];
+    fn index_containing(&self, wanted: &Entry) -> Option<usize> {
+        let index = self.position(&wanted.resource).ok()?;
+        let held = &self.list()[index];
         let enough =
-            held.copies >= asked.copies && held.resource.value.contains(&asked.resource.value);
-        enough.then_some(at)
+            held.copies >= wanted.copies && held.resource.value.contains(&wanted.resource.value);
+        enough.then_some(index)
     }
 
     /// Subtracts `other`. Returns `None` unless this list contains all of `other`.
@@ -189,9 +191,9 @@ impl Resources {
         }
         let mut left = self.clone();
         let mut emptied = false;
-        for asked in other.list() {
-            let at = left.contains_entry(asked)?;
-            emptied |= left.list_mut()[at].subtract(asked);
+        for wanted in other.list() {
+            let index = left.index_containing(wanted)?;
+            emptied |= left.list_mut()[index].subtract(wanted);
         }
         if emptied {
             left.list_mut().retain(|entry| !entry.is_empty());
@@ -203,9 +205,9 @@ impl Resources {
     pub fn without(&self, other: &Resources) -> Resources {
         let mut left = self.clone();
         let mut emptied = false;
-        for asked in other.list() {
-            let Ok(at) = left.position(&asked.resource) else { continue };
-            emptied |= left.list_mut()[at].subtract(asked);
+        for wanted in other.list() {
+            let Ok(index) = left.position(&wanted.resource) else { continue };
+            emptied |= left.list_mut()[index].subtract(wanted);
         }
         if emptied {
             left.list_mut().retain(|entry| !entry.is_empty());
@@ -464,8 +466,8 @@ struct List<'a>(&'a [Entry]);
 
 impl fmt::Display for List<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (at, Entry { resource, copies }) in self.0.iter().enumerate() {
-            let separator = if at == 0 { "" } else { "; " };
+        for (index, Entry { resource, copies }) in self.0.iter().enumerate() {
+            let separator = if index == 0 { "" } else { "; " };
             write!(f, "{separator}{resource}")?;
             if *copies > 1 {
                 write!(f, " x{copies}")?;

@@ -57,7 +57,7 @@ impl Resources {
     pub fn parse_json(text: &str, default_role: &str) -> Result<Resources, ParseResourcesError> {
         let mut messages: Vec<v1::Resource> = read_json_array(text)?;
         for message in &mut messages {
-            give_role(message, default_role);
+            set_default_role(message, default_role);
         }
         Resources::from_proto(&messages).map_err(ParseResourcesError::Resource)
     }
@@ -72,7 +72,7 @@ impl std::str::FromStr for Resources {
 }
 
 #[expect(deprecated, reason = "operators still write the older format")]
-fn give_role(message: &mut v1::Resource, default_role: &str) {
+fn set_default_role(message: &mut v1::Resource, default_role: &str) {
     if message.reservations.is_empty() && message.role.is_none() {
         message.role = Some(default_role.to_owned());
     }
@@ -128,7 +128,7 @@ fn parse_entry(entry: Span<'_>, default_role: &str) -> Result<Resource, SyntaxEr
     }
     let value = parse_value(name.text(), right.trim())?;
     let mut resource = Resource::new(ResourceName::from(name.text()), value);
-    resource.reservations = Reservations::fixed(role.unwrap_or(default_role));
+    resource.reservations = Reservations::static_for(role.unwrap_or(default_role));
     Ok(resource)
 }
 
@@ -151,12 +151,12 @@ fn parse_value(name: &str, span: Span<'_>) -> Result<Value, SyntaxError> {
         Literal::Ranges(ranges) => Value::Ranges(ranges),
         Literal::Set(set) => Value::Set(set),
         Literal::Text(text) => {
-            let forgotten = match text.text().contains(':') {
+            let hint = match text.text().contains(':') {
                 true => " (are two resources missing a `;` between them?)",
                 false => "",
             };
             return Err(text.expected(format!(
-                "a number, ranges such as [31000-32000] or a set such as {{a,b}} as the value of `{name}`{forgotten}"
+                "a number, ranges such as [31000-32000] or a set such as {{a,b}} as the value of `{name}`{hint}"
             )));
         }
     };
@@ -182,7 +182,7 @@ mod tests {
             .unwrap_or_else(|error| panic!("{text}: {error}"))
     }
 
-    fn refuse(text: &str) -> String {
+    fn error_text(text: &str) -> String {
         match Resources::parse(text, "*") {
             Ok(resources) => panic!("{text} was read as {resources}"),
             Err(error) => error.to_string(),
@@ -242,8 +242,8 @@ mod tests {
             ("s:{a,b,a}", "column 8: expected no duplicate items in the set, found `a`".into()),
             ("s:{a", "column 5: expected `}` at the end of the set, found nothing".into()),
         ];
-        for (text, sentence) in cases {
-            assert_eq!(refuse(text), sentence, "for {text}");
+        for (text, expected) in cases {
+            assert_eq!(error_text(text), expected, "for {text}");
         }
     }
 
@@ -267,24 +267,24 @@ mod tests {
     #[test]
     fn json_errors_give_reason() {
         assert_eq!(
-            refuse("[}"),
+            error_text("[}"),
             "the resources are not valid JSON: expected value at line 1 column 2"
         );
         assert_eq!(
-            refuse("{}"),
+            error_text("{}"),
             "expected a JSON array of Resource messages, found an object; put it in [ ]"
         );
         assert_eq!(
-            refuse(
+            error_text(
                 r#"[{"name":"cpus","type":"SCALAR","scalar":{"value":1}},{"name":"x","type":"SCALAR","scalar":{"value":"y"}}]"#
             ),
             "resource 2 is not a valid Resource message: field 'scalar.value': expected a number, \
              got the string \"y\""
         );
         assert_eq!(
-            refuse(r#"[{"name":"cpus","type":"SCALAR","scalar":{"value":-1}}]"#),
+            error_text(r#"[{"name":"cpus","type":"SCALAR","scalar":{"value":-1}}]"#),
             "resource 1 (`cpus`): the resource's amount is -1; amounts must not be negative"
         );
-        assert!(refuse(r#"[{"type":"SCALAR"}]"#).contains("Missing required fields: name"));
+        assert!(error_text(r#"[{"type":"SCALAR"}]"#).contains("Missing required fields: name"));
     }
 }

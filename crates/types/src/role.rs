@@ -64,10 +64,10 @@ pub(crate) fn validate_role_syntax(role: &str) -> Result<(), RoleError> {
         return Err(RoleError::TrailingSlash { role: owned() });
     }
     let refused = |character: char| character.is_whitespace() || character.is_control();
-    if let Some((at, character)) =
+    if let Some((index, character)) =
         role.chars().enumerate().find(|&(_, character)| refused(character))
     {
-        return Err(RoleError::Character { role: owned(), character, position: at + 1 });
+        return Err(RoleError::Character { role: owned(), character, position: index + 1 });
     }
     for component in role.split('/') {
         if component.is_empty() {
@@ -103,7 +103,7 @@ pub fn top_level_role(role: &str) -> &str {
 
 /// Iterates over `role` and its ancestors, nearest first: `a/b/c`, `a/b`, `a`.
 pub fn role_and_ancestors(role: &str) -> impl Iterator<Item = &str> {
-    std::iter::once(role).chain(role.rmatch_indices('/').map(move |(at, _)| &role[..at]))
+    std::iter::once(role).chain(role.rmatch_indices('/').map(move |(index, _)| &role[..index]))
 }
 
 #[cfg(test)]
@@ -134,8 +134,8 @@ mod tests {
                 "role `a\u{8}` has the character '\\u{8}' at position 2; white space and control characters are not allowed",
             ),
         ];
-        for (role, sentence) in refused {
-            assert_eq!(validate_role(role).unwrap_err().to_string(), sentence);
+        for (role, expected) in refused {
+            assert_eq!(validate_role(role).unwrap_err().to_string(), expected);
         }
         assert_eq!(validate_role(&"r".repeat(1024)), Ok(()));
         let long = validate_role(&"r".repeat(1025)).unwrap_err().to_string();

@@ -145,8 +145,8 @@ mod tests {
         fn every_amount_round_trips_through_f64(thousandths in -Scalar::MAX.0..=Scalar::MAX.0) {
             let scalar = Scalar::from_thousandths(thousandths);
             prop_assert_eq!(Scalar::from_f64(scalar.to_f64()), Ok(scalar));
-            let read: f64 = scalar.to_string().parse().unwrap();
-            prop_assert_eq!(Scalar::from_f64(read), Ok(scalar));
+            let parsed: f64 = scalar.to_string().parse().unwrap();
+            prop_assert_eq!(Scalar::from_f64(parsed), Ok(scalar));
         }
     }
 }

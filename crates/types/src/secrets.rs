@@ -40,21 +40,22 @@ fn is_withheld(secret: &v1::Secret) -> bool {
 
 impl HasSecrets for v1::CommandInfo {
     fn each_secret(&mut self, visit: &mut dyn FnMut(&mut v1::Secret)) {
-        let variables = self.environment.iter_mut().flat_map(|all| &mut all.variables);
+        let variables =
+            self.environment.iter_mut().flat_map(|environment| &mut environment.variables);
         variables.filter_map(|variable| variable.secret.as_mut()).for_each(visit);
     }
 }
 
 impl HasSecrets for v1::ContainerInfo {
     fn each_secret(&mut self, visit: &mut dyn FnMut(&mut v1::Secret)) {
-        let mut of_image = |image: &mut Option<v1::Image>| {
+        let mut visit_image = |image: &mut Option<v1::Image>| {
             let docker = image.as_mut().and_then(|image| image.docker.as_mut());
             docker.and_then(|docker| docker.config.as_mut()).into_iter().for_each(&mut *visit);
         };
         if let Some(mesos) = &mut self.mesos {
-            of_image(&mut mesos.image);
+            visit_image(&mut mesos.image);
         }
-        self.volumes.iter_mut().for_each(|volume| of_image(&mut volume.image));
+        self.volumes.iter_mut().for_each(|volume| visit_image(&mut volume.image));
         self.docker.iter_mut().filter_map(|docker| docker.config.as_mut()).for_each(&mut *visit);
         for source in self.volumes.iter_mut().filter_map(|volume| volume.source.as_mut()) {
             source.secret.iter_mut().for_each(&mut *visit);
@@ -114,7 +115,10 @@ mod tests {
         use prost::Message;
         let secret = command(b"hunter2");
         let source = v1::volume::Source {
-            secret: secret.environment.as_ref().and_then(|all| all.variables[0].secret.clone()),
+            secret: secret
+                .environment
+                .as_ref()
+                .and_then(|environment| environment.variables[0].secret.clone()),
             ..v1::volume::Source::default()
         };
         let volume = v1::Volume { source: Some(source), ..v1::Volume::default() };
@@ -138,11 +142,11 @@ mod tests {
             }),
             ..v1::TaskInfo::default()
         };
-        let mut shown = task.without_secrets().expect("the task should have secrets");
-        let bytes = shown.encode_to_vec();
+        let mut redacted = task.without_secrets().expect("the task should have secrets");
+        let bytes = redacted.encode_to_vec();
         assert!(!bytes.windows(7).any(|part| part == b"hunter2"));
-        assert!(shown.lacks_secrets() && !task.lacks_secrets());
-        assert_eq!(shown.without_secrets(), None);
+        assert!(redacted.lacks_secrets() && !task.lacks_secrets());
+        assert_eq!(redacted.without_secrets(), None);
         assert_eq!(v1::TaskInfo::default().without_secrets(), None);
     }
 }

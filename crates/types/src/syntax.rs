@@ -64,11 +64,11 @@ impl<'a> Span<'a> {
     pub(crate) fn split(self, separator: impl Fn(char) -> bool) -> Vec<Span<'a>> {
         let mut parts = Vec::new();
         let mut from = 0;
-        for (at, character) in
+        for (offset, character) in
             self.text().char_indices().filter(|&(_, character)| separator(character))
         {
-            parts.push(self.cut(from, at));
-            from = at + character.len_utf8();
+            parts.push(self.cut(from, offset));
+            from = offset + character.len_utf8();
         }
         parts.push(self.cut(from, self.text().len()));
         parts
@@ -76,18 +76,18 @@ impl<'a> Span<'a> {
 
     /// Splits at the first `separator`.
     pub(crate) fn split_once(self, separator: char) -> Option<(Span<'a>, Span<'a>)> {
-        let at = self.text().find(separator)?;
-        Some((self.cut(0, at), self.cut(at + separator.len_utf8(), self.text().len())))
+        let offset = self.text().find(separator)?;
+        Some((self.cut(0, offset), self.cut(offset + separator.len_utf8(), self.text().len())))
     }
 
     /// Returns the text between the delimiters. The span must start with `open`.
     fn inside(self, open: char, close: char, what: &str) -> Result<Span<'a>, SyntaxError> {
         let text = self.text();
-        if let Some(at) = text.find(close)
-            && at + 1 < text.len()
+        if let Some(offset) = text.find(close)
+            && offset + 1 < text.len()
         {
             return Err(self
-                .cut(at + 1, text.len())
+                .cut(offset + 1, text.len())
                 .trim()
                 .expected(format!("nothing after the `{close}`")));
         }

@@ -66,8 +66,8 @@ mod tests {
             digest(&["f"], &[("ft", "f"), ("", "u")]),
             digest(&["f", "g"], &[("f", "t")]),
         ];
-        for (index, one) in all.iter().enumerate() {
-            assert!(!all[index + 1..].contains(one), "{index}");
+        for (index, digest) in all.iter().enumerate() {
+            assert!(!all[index + 1..].contains(digest), "{index}");
         }
         assert_eq!(digest(&["f"], &[("f", "t")]), all[2]);
     }

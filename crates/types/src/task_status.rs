@@ -28,14 +28,18 @@ pub fn status_bytes(status: &TaskStatus) -> usize {
     fn length(message: &impl Required) -> usize {
         message.encoded_len()
     }
-    let labels = |labels: &Option<Labels>| labels.as_ref().map_or(0, |of| size_of_val(&*of.labels));
-    let networks = status.container_status.iter().flat_map(|of| &of.network_infos).map(|network| {
-        size_of_val(network)
-            + size_of_val(&*network.ip_addresses)
-            + size_of_val(&*network.groups)
-            + size_of_val(&*network.port_mappings)
-            + labels(&network.labels)
-    });
+    let labels =
+        |labels: &Option<Labels>| labels.as_ref().map_or(0, |labels| size_of_val(&*labels.labels));
+    let networks =
+        status.container_status.iter().flat_map(|container| &container.network_infos).map(
+            |network| {
+                size_of_val(network)
+                    + size_of_val(&*network.ip_addresses)
+                    + size_of_val(&*network.groups)
+                    + size_of_val(&*network.port_mappings)
+                    + labels(&network.labels)
+            },
+        );
     length(status)
         + networks.sum::<usize>()
         + labels(&status.labels)

@@ -275,15 +275,15 @@ pub struct AllocatorConfig {
 
 impl Default for AllocatorConfig {
     fn default() -> Self {
-        let least = |name, amount| Quantities::from_iter([(name, amount)]);
-        let some_cpu = least(ResourceName::CPUS, Scalar::from_thousandths(10));
-        let some_mem = least(ResourceName::MEM, Scalar::from_units(32));
+        let quantity = |name, amount| Quantities::from_iter([(name, amount)]);
+        let min_cpus = quantity(ResourceName::CPUS, Scalar::from_thousandths(10));
+        let min_mem = quantity(ResourceName::MEM, Scalar::from_units(32));
         AllocatorConfig {
             roles: Sorter::Fair,
             frameworks: Sorter::Fair,
             coalesce: Duration::from_millis(5),
             pause: Duration::from_millis(100),
-            min_allocatable: vec![some_cpu, some_mem],
+            min_allocatable: vec![min_cpus, min_mem],
             hold_back: Some(Duration::from_secs(30)),
             filter_gpu_resources: true,
             excluded_from_shares: BTreeSet::new(),

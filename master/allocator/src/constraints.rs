@@ -68,8 +68,8 @@ pub enum ConstraintError {
         ExpressionMemory::MAX
     )]
     Memory,
-    #[error("predicate has a regular expression of {bytes} bytes: it may have at most {most}")]
-    TooLong { bytes: usize, most: usize },
+    #[error("predicate has a regular expression of {bytes} bytes: it may have at most {max}")]
+    TooLong { bytes: usize, max: usize },
     #[error(
         "predicate makes the framework's non-ASCII regular expressions too complex to parse: use \
          fewer character classes, avoid case-insensitive matching, or write the expressions in ASCII"
@@ -92,19 +92,19 @@ impl Constraints {
         memory: &mut ExpressionMemory,
     ) -> Result<Self, (usize, usize, ConstraintError)> {
         let mut groups = Vec::with_capacity(message.groups.len());
-        let before = memory.left();
+        let before = memory.remaining_bytes();
         for (group, members) in message.groups.iter().enumerate() {
             let members = members.attribute_constraints.iter().enumerate();
-            let members = members.map(|(at, constraint)| {
+            let members = members.map(|(index, constraint)| {
                 let subject = subject(constraint.selector.selector.as_ref());
                 let predicate = predicate(constraint.predicate.predicate.as_ref(), memory);
-                let read =
+                let parsed =
                     subject.and_then(|subject| Ok(Constraint { subject, predicate: predicate? }));
-                read.map_err(|error| (group, at, error))
+                parsed.map_err(|error| (group, index, error))
             });
             groups.push(members.collect::<Result<_, _>>()?);
         }
-        Ok(Constraints { groups, expression_bytes: before - memory.left() })
+        Ok(Constraints { groups, expression_bytes: before - memory.remaining_bytes() })
     }
 
     /// Returns the cost of matching the constraints against one agent, which counts towards the work limit of an
@@ -120,8 +120,10 @@ impl Constraints {
         self.expression_bytes + constraints.map(Constraint::bytes).sum::<usize>()
     }
 
-    pub(crate) fn allow(&self, agent: &AgentOptions) -> bool {
-        self.groups.iter().any(|group| group.iter().all(|constraint| constraint.holds(agent)))
+    pub(crate) fn allows(&self, agent: &AgentOptions) -> bool {
+        self.groups
+            .iter()
+            .any(|group| group.iter().all(|constraint| constraint.is_satisfied_by(agent)))
     }
 }
 
@@ -155,7 +157,7 @@ fn predicate(
 
 /// The agent's value for the attribute, hostname, region or zone that a constraint tests.
 enum SubjectValue<'a> {
-    Nothing,
+    Missing,
     Text(&'a str),
     /// A scalar or range attribute. As in Mesos, it satisfies every constraint that compares text or matches a regular
     /// expression, even a negated one.
@@ -170,19 +172,19 @@ impl Constraint {
         size_of::<Self>() + name + text
     }
 
-    fn holds(&self, agent: &AgentOptions) -> bool {
+    fn is_satisfied_by(&self, agent: &AgentOptions) -> bool {
         let found = match &self.subject {
             Subject::Hostname => SubjectValue::Text(&agent.hostname),
             Subject::Region => {
-                agent.region.as_deref().map_or(SubjectValue::Nothing, SubjectValue::Text)
+                agent.region.as_deref().map_or(SubjectValue::Missing, SubjectValue::Text)
             }
             Subject::Zone => {
-                agent.zone.as_deref().map_or(SubjectValue::Nothing, SubjectValue::Text)
+                agent.zone.as_deref().map_or(SubjectValue::Missing, SubjectValue::Text)
             }
             Subject::Attribute(name) => {
-                let named = agent.attributes.iter().find(|attribute| *attribute.name == **name);
-                match named.map(|attribute| &attribute.value) {
-                    None => SubjectValue::Nothing,
+                let attribute = agent.attributes.iter().find(|attribute| *attribute.name == **name);
+                match attribute.map(|attribute| &attribute.value) {
+                    None => SubjectValue::Missing,
                     Some(AttributeValue::Text(text)) => SubjectValue::Text(text),
                     Some(AttributeValue::Scalar(_) | AttributeValue::Ranges(_)) => {
                         SubjectValue::Other
@@ -191,12 +193,17 @@ impl Constraint {
             }
         };
         match (&self.predicate, found) {
-            (Predicate::Exists(exists), found) => *exists != matches!(found, SubjectValue::Nothing),
-            (Predicate::Equals(_, is) | Predicate::Matches(_, is), SubjectValue::Nothing) => !is,
+            (Predicate::Exists(exists), found) => *exists != matches!(found, SubjectValue::Missing),
+            (
+                Predicate::Equals(_, expected) | Predicate::Matches(_, expected),
+                SubjectValue::Missing,
+            ) => !expected,
             (_, SubjectValue::Other) => true,
-            (Predicate::Equals(wanted, is), SubjectValue::Text(text)) => (text == wanted) == *is,
-            (Predicate::Matches(wanted, is), SubjectValue::Text(text)) => {
-                wanted.matches(text) == *is
+            (Predicate::Equals(wanted, expected), SubjectValue::Text(text)) => {
+                (text == wanted) == *expected
+            }
+            (Predicate::Matches(wanted, expected), SubjectValue::Text(text)) => {
+                wanted.matches(text) == *expected
             }
         }
     }
@@ -215,7 +222,10 @@ mod tests {
 
     use super::*;
 
-    fn one(selector: Selector, predicate: Wire) -> Result<Constraints, ConstraintError> {
+    fn single_constraint(
+        selector: Selector,
+        predicate: Wire,
+    ) -> Result<Constraints, ConstraintError> {
         let constraint = AttributeConstraint {
             selector: SelectorMessage { selector: Some(selector) },
             predicate: PredicateMessage { predicate: Some(predicate) },
@@ -226,7 +236,7 @@ mod tests {
             .map_err(|(_, _, error)| error)
     }
 
-    fn every(value: &str) -> [Wire; 6] {
+    fn all_predicates(value: &str) -> [Wire; 6] {
         let (value, regex) = (value.to_owned(), format!("{value}|other"));
         [
             Wire::Exists(predicate::Exists {}),
@@ -247,25 +257,27 @@ mod tests {
             attributes: Attributes::parse("rack:r1;rack:r2;slots:4").unwrap(),
             ..AgentOptions::default()
         };
-        let holds = |selector: Selector, value: &str| {
-            every(value).map(|predicate| one(selector.clone(), predicate).unwrap().allow(&agent))
+        let evaluate = |selector: Selector, value: &str| {
+            all_predicates(value).map(|predicate| {
+                single_constraint(selector.clone(), predicate).unwrap().allows(&agent)
+            })
         };
         let named = |name: &str| Selector::AttributeName(name.to_owned());
         let pseudo = |kind: PseudoattributeType| Selector::PseudoattributeType(kind as i32);
-        let (same, another) =
+        let (same, different) =
             ([true, false, true, false, true, false], [true, false, false, true, false, true]);
-        assert_eq!(holds(named("rack"), "r1"), same, "the first attribute of that name is used");
-        assert_eq!(holds(named("rack"), "r2"), another);
-        assert_eq!(holds(named("rack"), "r"), another, "the whole text must match");
+        assert_eq!(evaluate(named("rack"), "r1"), same, "the first attribute of that name is used");
+        assert_eq!(evaluate(named("rack"), "r2"), different);
+        assert_eq!(evaluate(named("rack"), "r"), different, "the whole text must match");
         assert_eq!(
-            holds(named("slots"), "4"),
+            evaluate(named("slots"), "4"),
             [true, false, true, true, true, true],
             "an attribute that is not text satisfies every text predicate"
         );
-        assert_eq!(holds(named("gone"), "r1"), [false, true, false, true, false, true]);
-        assert_eq!(holds(pseudo(PseudoattributeType::Hostname), "n1"), same);
-        assert_eq!(holds(pseudo(PseudoattributeType::Region), "eu"), same);
-        assert!(!holds(pseudo(PseudoattributeType::Zone), "a")[0]);
+        assert_eq!(evaluate(named("gone"), "r1"), [false, true, false, true, false, true]);
+        assert_eq!(evaluate(pseudo(PseudoattributeType::Hostname), "n1"), same);
+        assert_eq!(evaluate(pseudo(PseudoattributeType::Region), "eu"), same);
+        assert!(!evaluate(pseudo(PseudoattributeType::Zone), "a")[0]);
     }
 
     #[test]
@@ -284,7 +296,7 @@ mod tests {
         for (attributes, expected) in [("a:1", false), ("a:1;b:1", true), ("c:1", true)] {
             let attributes = Attributes::parse(attributes).unwrap();
             let agent = AgentOptions { attributes, ..AgentOptions::default() };
-            assert_eq!(constraints.allow(&agent), expected);
+            assert_eq!(constraints.allows(&agent), expected);
         }
     }
 
@@ -292,7 +304,9 @@ mod tests {
     fn rejects_invalid_or_oversized_expressions() {
         let error = |regex: &str| {
             let predicate = Wire::TextMatches(predicate::TextMatches { regex: regex.to_owned() });
-            one(Selector::AttributeName("a".into()), predicate).unwrap_err().to_string()
+            single_constraint(Selector::AttributeName("a".into()), predicate)
+                .unwrap_err()
+                .to_string()
         };
         assert_eq!(
             error("a("),
@@ -306,20 +320,20 @@ mod tests {
 
     #[test]
     fn rejects_expressions_that_are_expensive_to_parse() {
-        let read = |regex: String| {
+        let parse = |regex: String| {
             let predicate = Wire::TextMatches(predicate::TextMatches { regex });
-            one(Selector::AttributeName("a".into()), predicate).map(|_| ())
+            single_constraint(Selector::AttributeName("a".into()), predicate).map(|_| ())
         };
-        assert_eq!(read("(?i)münchen-[0-9]+".to_owned()), Ok(()));
-        assert_eq!(read(format!("(?i){}", "[a-z]".repeat(50))), Ok(()));
+        assert_eq!(parse("(?i)münchen-[0-9]+".to_owned()), Ok(()));
+        assert_eq!(parse(format!("(?i){}", "[a-z]".repeat(50))), Ok(()));
         for regex in [
             format!("é(?i){}", r"[\S&&a]".repeat(20)),
             format!("(?iu){}", r"[\S&&a]".repeat(20)),
             format!("é{}", r"\w".repeat(2000)),
         ] {
-            assert_eq!(read(regex), Err(ConstraintError::UnicodeClasses));
+            assert_eq!(parse(regex), Err(ConstraintError::UnicodeClasses));
         }
-        assert!(matches!(read("a".repeat(20_000)), Err(ConstraintError::TooLong { .. })));
+        assert!(matches!(parse("a".repeat(20_000)), Err(ConstraintError::TooLong { .. })));
     }
 
     /// Parses `count` constraints that each match the host name against `regex`.

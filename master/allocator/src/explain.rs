@@ -24,7 +24,7 @@ pub struct Explanation {
     /// frameworks come last.
     pub claims: Vec<Claim>,
     /// Number of entries that were omitted from `claims` to limit the work in a large cluster.
-    pub left_out: u64,
+    pub omitted: u64,
     /// Quotas of the top-level roles that appear in `claims`.
     pub quotas: BTreeMap<Arc<str>, QuotaUsage>,
     /// Free resources of the agent; empty if the subject is not an agent.
@@ -96,12 +96,12 @@ pub enum Obstacle {
     /// The framework's constraints exclude the agent.
     Constraints,
     /// The agent is held back for another framework that waits for a large offer.
-    Kept,
+    HeldBack,
 }
 
 impl Obstacle {
     /// Returns whether both obstacles are the same variant.
-    pub(crate) fn is_like(&self, other: &Obstacle) -> bool {
+    pub(crate) fn is_same_variant(&self, other: &Obstacle) -> bool {
         std::mem::discriminant(self) == std::mem::discriminant(other)
     }
 }
@@ -120,7 +120,7 @@ impl fmt::Display for Obstacle {
             }
             Obstacle::Refused { .. } => "the framework declined these resources",
             Obstacle::Constraints => "the offer constraints exclude the agent",
-            Obstacle::Kept => "the agent is held back for another framework",
+            Obstacle::HeldBack => "the agent is held back for another framework",
         })
     }
 }

@@ -42,7 +42,7 @@ use self::hold_back::HoldBack;
 use self::offer_cache::OfferCache;
 use self::offer_filters::OfferFilters;
 use self::preferences::{Preferences, suffices};
-use self::quotas::{QuotaPriority, Quotas, open};
+use self::quotas::{QuotaPriority, Quotas, open_amounts};
 use self::roles::{NodeId, RoleTree};
 use self::work_queue::WorkQueue;
 use crate::{AllocatorConfig, FrameworkOptions, Violation};
@@ -86,7 +86,7 @@ impl Framework {
     }
 
     /// Returns the framework's roles that are listed in `roles`, or all of them if the list is empty.
-    fn named(&self, roles: &[String]) -> BTreeSet<String> {
+    fn select_roles(&self, roles: &[String]) -> BTreeSet<String> {
         if roles.is_empty() {
             return self.options.roles.clone();
         }
@@ -119,7 +119,7 @@ impl HierarchicalAllocator {
     }
 
     /// Adds the agent to the work queue if it has resources to offer, and schedules an allocation pass.
-    fn mark(&mut self, now: Now, agent: AgentNo) {
+    fn enqueue_agent(&mut self, now: Now, agent: AgentNo) {
         self.work_queue.add(agent);
         self.schedule(now);
     }
@@ -132,7 +132,11 @@ impl HierarchicalAllocator {
     /// Schedules offers of free resources to the given clients (frameworks in roles), if they want offers.
     fn schedule_clients(&mut self, now: Now, clients: Vec<NodeId>) {
         for client in clients {
-            if self.tree.client_of(client).is_some_and(|who| who.preferences.is_some()) {
+            if self
+                .tree
+                .client_of(client)
+                .is_some_and(|client_info| client_info.preferences.is_some())
+            {
                 self.work_queue.start_round(client);
             }
         }
@@ -141,8 +145,8 @@ impl HierarchicalAllocator {
 
     /// Updates the work queue and the allocation order after quota consumption changed. Roles that are below their
     /// quota limit again are queued for offers. Roles that reached their limit are taken off the queue.
-    fn follow_quotas(&mut self) {
-        for role in self.quotas.relieved() {
+    fn apply_quota_changes(&mut self) {
+        for role in self.quotas.take_relieved() {
             let is_full = self.quotas.quota_priority(role) == QuotaPriority::Full
                 && self.custom_minimums == 0;
             if !is_full && self.tree.is_live(role) {
@@ -159,8 +163,8 @@ impl HierarchicalAllocator {
 
     /// Puts agents back into the work queue if their resources were withheld for a quota and may be available now.
     fn wake(&mut self, now: Now) {
-        self.follow_quotas();
-        for agent in self.quotas.woken() {
+        self.apply_quota_changes();
+        for agent in self.quotas.take_agents_to_recheck() {
             self.work_queue.add(agent);
         }
         self.schedule(now);
@@ -183,19 +187,19 @@ impl HierarchicalAllocator {
     /// minimum offer size changed.
     fn reindex(&mut self, number: AgentNo) {
         let Some(agent) = self.agents.get_mut(number) else { return };
-        let free = if agent.active { agent.left().open.clone() } else { Amounts::default() };
+        let free = if agent.active { agent.free().open.clone() } else { Amounts::default() };
         if free != agent.counted_free {
             let before = std::mem::replace(&mut agent.counted_free, free);
             self.quotas.change_free(&before, &agent.counted_free);
         }
-        let left = agent.left();
-        let is = agent.active
+        let left = agent.free();
+        let is_candidate = agent.active
             && match self.custom_minimums {
                 0 => suffices(&left.amounts, &self.minimum, !left.resources.is_empty()),
                 _ => !left.resources.is_empty(),
             };
-        self.work_queue.set_candidate(number, is);
-        if !is {
+        self.work_queue.set_candidate(number, is_candidate);
+        if !is_candidate {
             self.quotas.forget_agent(number);
         }
         if self.work_queue.is_empty() {
@@ -212,22 +216,27 @@ impl HierarchicalAllocator {
 
     /// Copies the framework's offer preferences for `role` into the role tree. Removes the framework's node for that
     /// role if the framework is not subscribed to the role and holds no resources in it.
-    fn settle(&mut self, framework: &FrameworkId, role: &str) {
-        let known = self.frameworks.get(framework);
-        let subscribed = known.is_some_and(|known| known.options.roles.contains(role));
-        let willing = known.filter(|known| known.wants_offers_in(role));
+    fn sync_client(&mut self, framework: &FrameworkId, role: &str) {
+        let state = self.frameworks.get(framework);
+        let subscribed = state.is_some_and(|state| state.options.roles.contains(role));
+        let wanting_offers = state.filter(|state| state.wants_offers_in(role));
         let preferences =
-            willing.map(|known| Preferences::new(&known.options, role, &self.minimum));
+            wanting_offers.map(|state| Preferences::new(&state.options, role, &self.minimum));
         let client = match self.tree.find(framework, role) {
             Some(client) => client,
-            None if subscribed => self.tree.client(framework, role),
+            None if subscribed => self.tree.get_or_insert_client(framework, role),
             None => return,
         };
-        if self.tree.client_of(client).is_some_and(|who| who.preferences != preferences) {
+        if self
+            .tree
+            .client_of(client)
+            .is_some_and(|client_info| client_info.preferences != preferences)
+        {
             self.end_hold_back(client);
         }
         self.tree.set_preferences(client, preferences);
-        if !subscribed && self.tree.client_of(client).is_some_and(|client| client.spread == 0) {
+        if !subscribed && self.tree.client_of(client).is_some_and(|client| client.agent_count == 0)
+        {
             self.offer_filters.forget_client(client);
             self.tree.prune(client);
         }
@@ -241,11 +250,11 @@ impl HierarchicalAllocator {
         }
     }
 
-    fn settle_all(&mut self, framework: &FrameworkId) {
-        let known = self.frameworks.get(framework);
-        let roles = known.map(|known| known.options.roles.clone()).unwrap_or_default();
+    fn sync_clients(&mut self, framework: &FrameworkId) {
+        let state = self.frameworks.get(framework);
+        let roles = state.map(|state| state.options.roles.clone()).unwrap_or_default();
         for role in &roles {
-            self.settle(framework, role);
+            self.sync_client(framework, role);
         }
     }
 
@@ -270,24 +279,25 @@ impl HierarchicalAllocator {
         let filter_usage = self.filter_budgets.usage_of(&options.principal);
         let entry = Framework { options, active, filter_usage };
         let before = self.frameworks.insert(framework.clone(), entry);
-        let was = before.as_ref().is_some_and(|known| !known.options.min_allocatable.is_empty());
-        self.count_custom_minimum(was, has_minimum);
-        let mut left = before.map(|before| before.options.roles).unwrap_or_default();
-        self.settle_all(framework);
-        if let Some(known) = self.frameworks.get(framework) {
-            left.retain(|role| !known.options.roles.contains(role));
+        let had_minimum =
+            before.as_ref().is_some_and(|state| !state.options.min_allocatable.is_empty());
+        self.count_custom_minimum(had_minimum, has_minimum);
+        let mut dropped_roles = before.map(|before| before.options.roles).unwrap_or_default();
+        self.sync_clients(framework);
+        if let Some(state) = self.frameworks.get(framework) {
+            dropped_roles.retain(|role| !state.options.roles.contains(role));
         }
-        self.forget_filters(framework, &left);
-        for role in &left {
-            self.settle(framework, role);
+        self.forget_filters(framework, &dropped_roles);
+        for role in &dropped_roles {
+            self.sync_client(framework, role);
         }
         self.schedule_framework(now, framework);
     }
 
     fn count_custom_minimum(&mut self, before: bool, after: bool) {
-        let was = self.custom_minimums > 0;
+        let had_custom_minimums = self.custom_minimums > 0;
         self.custom_minimums = self.custom_minimums + u64::from(after) - u64::from(before);
-        if was != (self.custom_minimums > 0) {
+        if had_custom_minimums != (self.custom_minimums > 0) {
             let all = Vec::from_iter(self.agents.iter().map(|(number, _)| number));
             for agent in all {
                 self.reindex(agent);
@@ -295,19 +305,25 @@ impl HierarchicalAllocator {
         }
     }
 
-    /// Records the resources `what` as allocated to the framework in `role`, without checking that they are free.
+    /// Records `resources` as allocated to the framework in `role`, without checking that they are free.
     /// The caller must call `update_free` afterwards.
-    fn hold(&mut self, framework: &FrameworkId, role: &str, number: AgentNo, what: &Resources) {
-        if what.is_empty() {
+    fn hold(
+        &mut self,
+        framework: &FrameworkId,
+        role: &str,
+        number: AgentNo,
+        resources: &Resources,
+    ) {
+        if resources.is_empty() {
             return;
         }
-        let client = self.tree.client(framework, role);
+        let client = self.tree.get_or_insert_client(framework, role);
         let Some(agent) = self.agents.get_mut(number) else { return };
-        let more = agent.counted(client, what);
-        let new = agent.claim(client, what);
-        self.tree.charge(client, &more, new);
-        if let Some(who) = self.tree.client_of(client) {
-            self.quotas.charge(who.top, &open(what));
+        let added = agent.share_amounts(client, resources);
+        let is_first = agent.claim(client, resources);
+        self.tree.charge(client, &added, is_first);
+        if let Some(client_info) = self.tree.client_of(client) {
+            self.quotas.charge(client_info.top, &open_amounts(resources));
         }
     }
 
@@ -320,26 +336,32 @@ impl HierarchicalAllocator {
         self.reindex(number);
     }
 
-    fn give_back(
+    fn release(
         &mut self,
         framework: &FrameworkId,
         role: &str,
         number: AgentNo,
-        what: &Resources,
+        resources: &Resources,
         refused_until: Option<u64>,
     ) -> Option<()> {
         let client = self.tree.find(framework, role)?;
         let agent = self.agents.get_mut(number)?;
-        let last = agent.give_back(client, what)?;
-        let less = agent.counted(client, what);
+        let is_last = agent.release(client, resources)?;
+        let removed = agent.share_amounts(client, resources);
         if let Some(until) = refused_until
-            && let Some(known) = self.frameworks.get(framework)
-            && known.active
-            && known.options.roles.contains(role)
+            && let Some(state) = self.frameworks.get(framework)
+            && state.active
+            && state.options.roles.contains(role)
         {
-            self.offer_filters.refuse(client, number, what.clone(), until, &known.filter_usage);
+            self.offer_filters.refuse(
+                client,
+                number,
+                resources.clone(),
+                until,
+                &state.filter_usage,
+            );
         }
-        self.count_returned(client, what, &less, last);
+        self.count_returned(client, resources, &removed, is_last);
         self.reindex(number);
         Some(())
     }
@@ -354,11 +376,11 @@ impl HierarchicalAllocator {
         last: bool,
     ) {
         self.tree.discharge(client, counted, last);
-        let Some(who) = self.tree.client_of(client) else { return };
-        self.quotas.discharge(who.top, &open(resources));
-        if last && who.preferences.is_none() && who.spread == 0 {
-            let (framework, role) = (who.framework.clone(), who.role.clone());
-            self.settle(&framework, &role);
+        let Some(client_info) = self.tree.client_of(client) else { return };
+        self.quotas.discharge(client_info.top, &open_amounts(resources));
+        if last && client_info.preferences.is_none() && client_info.agent_count == 0 {
+            let (framework, role) = (client_info.framework.clone(), client_info.role.clone());
+            self.sync_client(&framework, &role);
         }
     }
 }

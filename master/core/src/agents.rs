@@ -75,7 +75,7 @@ impl Master {
             // types must not require a reply.
             (None, Some(_)) => {}
             (Some(FromAgent::ExecutorMessage(message)), Some(agent)) => {
-                self.message_of_executor(&agent, message);
+                self.message_from_executor(&agent, message);
             }
             (Some(FromAgent::ExecutorExited(exited)), Some(agent)) => {
                 self.executor_exited(now, &agent, &exited);
@@ -115,7 +115,7 @@ impl Master {
     /// Records that the agent is alive. Any message from the agent counts as a sign of life, not only a pong.
     fn record_liveness(&mut self, now: Now, id: &AgentId) {
         let Some(agent) = self.agents.get_mut(id) else { return };
-        agent.heard = true;
+        agent.received_since_ping = true;
         agent.silent_intervals = 0;
         let may_be_offered = !agent.deactivated;
         if agent.awaits_removal() {
@@ -149,7 +149,7 @@ impl Master {
         let interval = self.config.agent_ping_timeout;
         let limit = self.config.max_agent_ping_timeouts;
         let Some(agent) = self.agents.get_mut(&id) else { return };
-        if !std::mem::take(&mut agent.heard) {
+        if !std::mem::take(&mut agent.received_since_ping) {
             agent.silent_intervals = agent.silent_intervals.saturating_add(1);
         }
         let silent = agent.silent_intervals >= limit;
@@ -219,7 +219,11 @@ impl Master {
             state: state as i32,
             since_unix_ns: now.unix_ns,
             boot_id: agent.boot_id.clone(),
-            principal: agent.principal().map(|of| &**of).unwrap_or_default().to_owned(),
+            principal: agent
+                .principal()
+                .map(|principal| &**principal)
+                .unwrap_or_default()
+                .to_owned(),
             total_resources: agent.changed_total(),
             deactivated: agent.deactivated,
             drain_started_unix_ns: drain.as_ref().map_or(0, |(_, since)| *since),

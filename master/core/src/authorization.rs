@@ -36,7 +36,7 @@ pub(crate) fn may_tear_down(
     framework: Option<&Framework>,
 ) -> Result<(), AccessDenied> {
     if let Some(framework) = framework {
-        let checked = framework.may_be_ended(acls, principal);
+        let checked = framework.may_be_torn_down(acls, principal);
         let user = framework.info().user.as_str();
         if checked.is_ok() || acls.allow(principal, Action::ViewFrameworks, Some(user)) {
             return checked;
@@ -52,7 +52,7 @@ impl Framework {
     }
 
     /// Checks whether the operator `principal` may tear down the framework or kill its tasks.
-    pub(crate) fn may_be_ended(
+    pub(crate) fn may_be_torn_down(
         &self,
         acls: &Acls,
         principal: Option<&str>,
@@ -65,7 +65,7 @@ impl Framework {
     }
 
     /// Checks whether the framework may subscribe to these roles.
-    pub(crate) fn may_be_in(
+    pub(crate) fn may_use_roles(
         &self,
         acls: &Acls,
         roles: &BTreeSet<String>,
@@ -82,8 +82,8 @@ impl Framework {
         executor: Option<&v1::ExecutorInfo>,
         total: &Resources,
     ) -> Result<(), AccessDenied> {
-        let of_executor = task.executor.iter().flat_map(|executor| &executor.resources);
-        self.may_use_volumes(acls, task.resources.iter().chain(of_executor), total)?;
+        let executor_resources = task.executor.iter().flat_map(|executor| &executor.resources);
+        self.may_use_volumes(acls, task.resources.iter().chain(executor_resources), total)?;
         let executor = task.executor.as_ref().or(executor);
         let commands = [task.command.as_ref(), executor.and_then(|e| e.command.as_ref())];
         let user = commands.into_iter().flatten().find_map(|command| command.user.as_deref());
@@ -112,7 +112,8 @@ impl Framework {
         container: Option<&v1::ContainerInfo>,
     ) -> Result<(), AccessDenied> {
         // A parse error can be ignored here, because validation rejects such a container later.
-        let is_root = ContainerRequest::parse(container).is_ok_and(|of| of.is_root_equivalent());
+        let is_root =
+            ContainerRequest::parse(container).is_ok_and(|request| request.is_root_equivalent());
         let user = if is_root { "root" } else { user.unwrap_or(&self.info().user) };
         acls.check(self.acl_principal(), Action::RunTasks, Some(user))
     }
@@ -159,8 +160,8 @@ fn volume_role(resource: &v1::Resource) -> Option<&str> {
 /// request could name a false creator.
 fn is_creator(principal: Option<&str>, volume: &v1::Resource, total: &Resources) -> bool {
     let Ok(volume) = Resource::from_proto(volume) else { return false };
-    let known = total.find_alike(&Resource { allocation_role: None, ..volume });
-    known.is_some_and(|known| creator_of(known) == principal)
+    let existing = total.find_alike(&Resource { allocation_role: None, ..volume });
+    existing.is_some_and(|existing| creator_of(existing) == principal)
 }
 
 /// Returns the principal that created a volume, if the volume names one.
@@ -190,19 +191,19 @@ pub(crate) fn may_operate(
     match operation {
         ResourceOperation::Reserve { source, resources } => {
             // Replacing a reservation requires permission to unreserve the old reservation.
-            let taken = levels_beyond(source, resources);
-            taken
+            let removed = reservations_not_in(source, resources);
+            removed
                 .iter()
                 .try_for_each(|(_, reserver)| check(Action::UnreserveResources, reserver))?;
-            // If no reservation is removed, check every resource. `given` omits a reservation that is also in `source`,
+            // If no reservation is removed, check every resource. `added` omits a reservation that is also in `source`,
             // and is empty if `source` equals `resources`.
-            if taken.is_empty() {
+            if removed.is_empty() {
                 resources
                     .iter()
                     .try_for_each(|resource| check(Action::ReserveResources, &role(resource)))?;
             }
-            let given = levels_beyond(resources, source);
-            given.iter().try_for_each(|(role, _)| check(Action::ReserveResources, role))
+            let added = reservations_not_in(resources, source);
+            added.iter().try_for_each(|(role, _)| check(Action::ReserveResources, role))
         }
         ResourceOperation::Unreserve { resources } => resources.iter().try_for_each(|resource| {
             let reserver = resource.reservations.last().and_then(|top| top.principal.as_deref());
@@ -231,14 +232,18 @@ fn may_destroy(
 ) -> Result<(), AccessDenied> {
     // Read the volume's creator from the agent's resources, not from the request. Volumes compare equal regardless of
     // their creator, so the request could name a false creator.
-    let known = total.find_alike(volume).or_else(|| {
+    let existing = total.find_alike(volume).or_else(|| {
         // The volume does not exist. Do not hide that from a caller that may create the volume, because a CREATE would
         // reveal it anyway. For such a caller, check the creator that the request names.
         let role = volume.reservation_role().unwrap_or(UNRESERVED_ROLE);
         acls.allow(principal, Action::CreateVolumes, Some(role)).then_some(volume)
     });
-    let is_allowed = known.is_some_and(|known| {
-        acls.allow(principal, Action::DestroyVolumes, Some(creator_of(known).unwrap_or_default()))
+    let is_allowed = existing.is_some_and(|existing| {
+        acls.allow(
+            principal,
+            Action::DestroyVolumes,
+            Some(creator_of(existing).unwrap_or_default()),
+        )
     });
     if is_allowed { Ok(()) } else { acls.check_all(principal, Action::DestroyVolumes) }
 }
@@ -269,12 +274,13 @@ pub(crate) fn may_rescind(
     }
 }
 
-/// Returns the role and principal of every reservation that is in `some` but not in `others`. Reservations with
-/// different labels are different reservations.
-fn levels_beyond(some: &Resources, others: &Resources) -> BTreeSet<(String, String)> {
+/// Returns the role and principal of every reservation that is in `resources` but not in `others`.
+/// Reservations with different labels are different reservations.
+fn reservations_not_in(resources: &Resources, others: &Resources) -> BTreeSet<(String, String)> {
     let others =
         BTreeSet::from_iter(others.iter().flat_map(|resource| resource.reservations.iter()));
-    some.iter()
+    resources
+        .iter()
         .flat_map(|resource| resource.reservations.iter())
         .filter(|level| !others.contains(level))
         .map(|level| {

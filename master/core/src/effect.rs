@@ -109,7 +109,7 @@ pub struct Decision {
     /// The framework's principal, as used for ACL checks.
     pub principal: Option<String>,
     /// Human-readable description of the request.
-    pub order: String,
+    pub description: String,
     pub outcome: Result<(), String>,
 }
 

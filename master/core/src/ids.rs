@@ -18,7 +18,7 @@ const SKIPPED_MAX: u64 = 1 << 20;
 /// Threshold above which an id counter is considered corrupt. Earlier releases did not check the number in an agent's
 /// id, so a forged id could advance the counter almost to `u64::MAX`. A corrupt counter is reset to a value derived
 /// from the clock.
-const LOST: u64 = 1 << 62;
+const CORRUPT_COUNTER_THRESHOLD: u64 = 1 << 62;
 
 /// The cluster's id, and the counters from which new ids are numbered.
 #[derive(Debug, Default)]
@@ -56,9 +56,9 @@ impl Ids {
         number.is_none_or(|number| number >= id_number_limit(now, self.counters.next_agent))
     }
 
-    /// Returns the number in an id of this cluster. `mark` is the separator between the cluster's id and the number.
-    fn number_in(&self, id: &str, mark: &str) -> Option<u64> {
-        id.strip_prefix(&self.counters.cluster_id)?.strip_prefix(mark)?.parse().ok()
+    /// Returns the number in an id of this cluster. `separator` comes between the cluster's id and the number.
+    fn number_in(&self, id: &str, separator: &str) -> Option<u64> {
+        id.strip_prefix(&self.counters.cluster_id)?.strip_prefix(separator)?.parse().ok()
     }
 
     #[cfg(test)]
@@ -132,7 +132,7 @@ fn number_of_clock(now: Now) -> u64 {
 }
 
 fn take_number(now: Now, next: &mut u64) -> u64 {
-    if *next > LOST {
+    if *next > CORRUPT_COUNTER_THRESHOLD {
         *next = number_of_clock(now).saturating_add(SKIPPED_MAX);
     }
     let number = *next;

@@ -19,11 +19,11 @@ impl Master {
     /// # Errors
     /// Returns the first violation found.
     pub fn check_invariants(&self) -> Result<(), Violation> {
-        self.no_double_offer()?;
-        self.no_dangling()?;
+        self.check_no_double_offer()?;
+        self.check_references()?;
         self.executors_are_known()?;
-        self.operations_add_up()?;
-        self.descriptions_are_awaited()?;
+        self.check_operation_records()?;
+        self.check_descriptions()?;
         self.agents.check()?;
         self.frameworks.check()?;
         self.frameworks.check_budgets(|framework| self.executor_bytes(framework))?;
@@ -49,7 +49,7 @@ impl Master {
     ///
     /// Any number of tasks may use a shared volume, but the volume is in at most one offer. If an operation on the
     /// agent failed, tasks may hold reservations that do not exist, so only the quantities are compared.
-    fn no_double_offer(&self) -> Result<(), Violation> {
+    fn check_no_double_offer(&self) -> Result<(), Violation> {
         for agent in self.agents.iter().filter(|agent| agent.link().is_some()) {
             let mut used = Resources::default();
             let mut shared = Resources::default();
@@ -93,7 +93,7 @@ impl Master {
 
     /// Checks that each operation is in its agent's list, under the operation's sequence number. Also checks that an
     /// agent's pending operations do not change the quantities of its resources.
-    fn operations_add_up(&self) -> Result<(), Violation> {
+    fn check_operation_records(&self) -> Result<(), Violation> {
         let broken = |detail: String| Err(Violation { name: "no-operation-lost", detail });
         for operation in self.operations.iter() {
             let uuid = &operation.uuid;
@@ -120,8 +120,8 @@ impl Master {
             }
         }
         for framework in self.frameworks.iter() {
-            let lost = |uuid: &&Uuid16| self.operations.get(uuid).is_none();
-            if let Some(uuid) = framework.operations().iter().find(lost) {
+            let is_unknown = |uuid: &&Uuid16| self.operations.get(uuid).is_none();
+            if let Some(uuid) = framework.operations().iter().find(is_unknown) {
                 return broken(format!(
                     "framework '{}' lists unknown operation {uuid}",
                     framework.id()
@@ -129,8 +129,8 @@ impl Master {
             }
         }
         for agent in self.agents.iter() {
-            let lost = |uuid: &&Uuid16| self.operations.get(uuid).is_none();
-            if let Some(uuid) = agent.operations().iter().find(lost) {
+            let is_unknown = |uuid: &&Uuid16| self.operations.get(uuid).is_none();
+            if let Some(uuid) = agent.operations().iter().find(is_unknown) {
                 return broken(format!("agent '{}' lists unknown operation {uuid}", agent.id()));
             }
             if agent.total().quantities() != agent.confirmed().quantities() {
@@ -148,7 +148,7 @@ impl Master {
 
     /// Checks that frameworks, agents, tasks and offers refer to each other consistently, and that each task is listed
     /// by its agent.
-    fn no_dangling(&self) -> Result<(), Violation> {
+    fn check_references(&self) -> Result<(), Violation> {
         let broken = |detail: String| Err(Violation { name: "no-task-lost", detail });
         for framework in self.frameworks.iter() {
             for task in framework.tasks().iter() {

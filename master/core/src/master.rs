@@ -94,7 +94,7 @@ impl Master {
             }
             Input::Call { request, stream, call, task_infos } => {
                 self.statistics.calls += 1;
-                self.paced_call(now, request, stream, call, task_infos);
+                self.throttle_call(now, request, stream, call, task_infos);
             }
             Input::StreamClosed { stream } => self.stream_closed(now, stream),
             Input::AgentMessage { link, principal, message } => {
@@ -194,7 +194,7 @@ impl Master {
         let framework =
             self.frameworks.of_stream(stream).and_then(|id| self.statistics.framework(id));
         if let (Some(framework), Some(number)) = (framework, event.r#type) {
-            framework.event(number);
+            framework.count_event(number);
         }
         self.output.send_event(stream, event, after);
     }
@@ -230,13 +230,13 @@ impl Master {
     pub(crate) fn audit(
         &mut self,
         framework: &FrameworkId,
-        order: String,
+        description: String,
         outcome: Result<(), &str>,
     ) {
         let Some(framework) = self.frameworks.get(framework) else { return };
         let principal = framework.acl_principal().map(str::to_owned);
         let outcome = outcome.map_err(crate::size::shortened);
-        self.output.audit(Decision { principal, order, outcome });
+        self.output.audit(Decision { principal, description, outcome });
     }
 
     pub(crate) fn view_framework(&mut self, id: &FrameworkId) {

@@ -24,14 +24,14 @@ use crate::master::Master;
 use crate::timers::Timer;
 
 /// Encoded size of a typical offer, in bytes. Only the bytes beyond it count towards [`EXCESS_BYTES_MAX`].
-const ORDINARY_BYTES: usize = 640;
+const TYPICAL_OFFER_BYTES: usize = 640;
 
 /// Limit on the size of a framework's outstanding offers, in bytes. Only the part of each offer beyond
-/// [`ORDINARY_BYTES`] counts. An offer can be large because an `AgentInfo` can take 128 KiB, and hundreds of such
-/// offers would overflow the framework's send queue.
+/// [`TYPICAL_OFFER_BYTES`] counts. An offer can be large because an `AgentInfo` can take 128 KiB, and
+/// hundreds of such offers would overflow the framework's send queue.
 ///
-/// At the limit, the framework still gets offers of up to [`ORDINARY_BYTES`]. Larger offers wait until the framework
-/// accepts or declines an offer.
+/// At the limit, the framework still gets offers of up to [`TYPICAL_OFFER_BYTES`]. Larger offers wait until
+/// the framework accepts or declines an offer.
 pub(crate) const EXCESS_BYTES_MAX: usize = 16 << 20;
 
 /// Size at which OFFERS events are split. The standard gRPC client library rejects messages over 4 MiB.
@@ -76,7 +76,7 @@ impl Master {
                 hostname: agent.info().hostname.clone(),
                 url: Some(agent_url(agent)),
                 domain: agent.info().domain.clone(),
-                resources: on_the_wire(framework.info(), &allocation.resources),
+                resources: resources_for_framework(framework.info(), &allocation.resources),
                 attributes: agent.info().attributes.clone(),
                 allocation_info: Some(v1::resource::AllocationInfo {
                     role: Some(allocation.role.to_string()),
@@ -88,11 +88,11 @@ impl Master {
                 unavailability,
             };
             let encoded = offer.encode_to_vec();
-            let excess_bytes = encoded.len().saturating_sub(ORDINARY_BYTES);
+            let excess_bytes = encoded.len().saturating_sub(TYPICAL_OFFER_BYTES);
             let principal = framework.principal().unwrap_or_default().to_owned();
             if excess_bytes > 0
                 && (framework.offers().excess_bytes() + excess_bytes > EXCESS_BYTES_MAX
-                    || !self.offers.has_room(&principal, excess_bytes))
+                    || !self.offers.fits_budget(&principal, excess_bytes))
             {
                 // This offer would take the outstanding offers of the framework or its principal over their size limit.
                 // Return the resources to the allocator as if the framework had declined the offer.
@@ -110,14 +110,14 @@ impl Master {
             }
             let (after, batches) = by_framework.entry(allocation.framework.clone()).or_default();
             *after = agent.admitted().max(*after);
-            let news = NewOffer {
+            let new_offer = NewOffer {
                 id: id.clone(),
                 framework: allocation.framework.clone(),
                 agent: allocation.agent.clone(),
                 resources: allocation.resources.clone(),
                 encoded: encoded.into(),
             };
-            let bytes = news.encoded.len();
+            let bytes = new_offer.encoded.len();
             if batches.last().is_none_or(|batch| batch.bytes + bytes > EVENT_BYTES) {
                 batches.push(Batch::default());
             }
@@ -143,7 +143,7 @@ impl Master {
             if let Some(counts) = self.statistics.framework(framework.id()) {
                 counts.offers_sent.add(1);
             }
-            self.output.view(ViewChange::Offer(news));
+            self.output.view(ViewChange::Offer(new_offer));
         }
         for (id, (after, batches)) in by_framework {
             let Some(stream) = self.frameworks.stream_of(&id) else { continue };
@@ -238,11 +238,11 @@ impl Master {
     /// Rescinds the framework's offers in roles that it left.
     pub(crate) fn rescind_offers_of_left_roles(&mut self, now: Now, id: &FrameworkId) {
         let Some(framework) = self.frameworks.get(id) else { return };
-        let left = |offer: &OfferId| {
+        let is_in_dropped_role = |offer: &OfferId| {
             self.offers.get(offer).is_some_and(|offer| !framework.roles().contains(&offer.role))
         };
         let offers: Vec<OfferId> =
-            framework.offers().iter().filter(|id| left(id)).cloned().collect();
+            framework.offers().iter().filter(|id| is_in_dropped_role(id)).cloned().collect();
         for id in offers {
             self.rescind_offer(now, &id);
         }
@@ -268,7 +268,7 @@ impl Master {
 
 /// Converts resources to the format that the framework understands. Without RESERVATION_REFINEMENT, that is Mesos' old
 /// format with the `role` field, which is `*` for unreserved resources.
-fn on_the_wire(info: &v1::FrameworkInfo, resources: &Resources) -> Vec<v1::Resource> {
+fn resources_for_framework(info: &v1::FrameworkInfo, resources: &Resources) -> Vec<v1::Resource> {
     if has_capability(info, Capability::ReservationRefinement) {
         return resources.to_proto();
     }
@@ -307,15 +307,15 @@ mod tests {
 
     #[test]
     fn refuse_seconds_follows_mesos() {
-        let of =
+        let duration =
             |seconds: f64| refuse_duration(Some(&v1::Filters { refuse_seconds: Some(seconds) }));
         assert_eq!(refuse_duration(None), DEFAULT_REFUSE);
         assert_eq!(refuse_duration(Some(&v1::Filters::default())), DEFAULT_REFUSE);
-        assert_eq!(of(0.0), Duration::ZERO);
-        assert_eq!(of(-3.0), DEFAULT_REFUSE);
-        assert_eq!(of(f64::NAN), DEFAULT_REFUSE);
-        assert_eq!(of(0.5), Duration::from_millis(500));
-        assert_eq!(of(4_294_967_295.0), FILTER_DURATION_MAX);
-        assert_eq!(of(f64::INFINITY), FILTER_DURATION_MAX);
+        assert_eq!(duration(0.0), Duration::ZERO);
+        assert_eq!(duration(-3.0), DEFAULT_REFUSE);
+        assert_eq!(duration(f64::NAN), DEFAULT_REFUSE);
+        assert_eq!(duration(0.5), Duration::from_millis(500));
+        assert_eq!(duration(4_294_967_295.0), FILTER_DURATION_MAX);
+        assert_eq!(duration(f64::INFINITY), FILTER_DURATION_MAX);
     }
 }

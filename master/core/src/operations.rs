@@ -68,7 +68,7 @@ impl Master {
             info: placement.info.clone(),
         };
         if let Some(framework) = framework {
-            self.statistics.operation_of(framework, operation.info.r#type());
+            self.statistics.count_operation(framework, operation.info.r#type());
         }
         self.insert_operation(operation);
         self.view_operation(uuid);
@@ -97,7 +97,9 @@ impl Master {
             else {
                 continue;
             };
-            self.statistics.operations.left(operation.info.r#type(), operation.latest().state());
+            self.statistics
+                .operations
+                .count_removed(operation.info.r#type(), operation.latest().state());
             self.agents.work_ended(&operation.agent);
             let key: bytes::Bytes = uuid.as_bytes().to_vec().into();
             self.output.view(ViewChange::OperationRemoved(v1::Uuid { value: key.clone() }));

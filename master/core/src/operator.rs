@@ -65,7 +65,7 @@ impl Master {
                 .frameworks
                 .iter()
                 .filter(|f| {
-                    f.tasks().contains(task) && f.may_be_ended(&self.acls, principal).is_ok()
+                    f.tasks().contains(task) && f.may_be_torn_down(&self.acls, principal).is_ok()
                 })
                 .map(|f| f.id().clone())
                 .collect(),
@@ -85,10 +85,10 @@ impl Master {
                 )));
             }
         };
-        let known = self.frameworks.get(owner);
+        let entry = self.frameworks.get(owner);
         // Authorize before looking up the task, so that a denial does not reveal whether the task exists.
-        may_tear_down(&self.acls, principal, known)?;
-        let Some(found) = known.and_then(|known| known.tasks().get(task)) else {
+        may_tear_down(&self.acls, principal, entry)?;
+        let Some(found) = entry.and_then(|entry| entry.tasks().get(task)) else {
             return Err(Refusal::NotFound(format!(
                 "framework '{owner}' has no live task '{task}': `mezzo ps` lists the tasks"
             )));
@@ -106,16 +106,16 @@ impl Master {
         principal: Option<&str>,
         framework: &FrameworkId,
     ) {
-        let Some(known) = self.frameworks.get(framework) else {
+        let Some(entry) = self.frameworks.get(framework) else {
             let refusal = Refusal::BadRequest(format!(
                 "No framework found with ID '{framework}': `mezzo frameworks` lists them"
             ));
             return self.output.reply(request, Err(refusal));
         };
-        if let Err(denied) = may_tear_down(&self.acls, principal, Some(known)) {
+        if let Err(denied) = may_tear_down(&self.acls, principal, Some(entry)) {
             return self.output.reply(request, Err(denied.into()));
         }
-        if let Some(stream) = known.stream() {
+        if let Some(stream) = entry.stream() {
             self.send_error(stream, "Framework was torn down by an operator".to_owned());
         }
         let position = self.remove_framework(now, framework);

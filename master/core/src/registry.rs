@@ -132,8 +132,8 @@ impl Registry {
     /// Removes the tasks of a framework, without scanning the tasks of other frameworks.
     fn remove_placements(&mut self, id: &FrameworkId) {
         let keys = self.placements.range((id.clone(), TaskId::from(""))..).map(|(key, _)| key);
-        let own = Vec::from_iter(keys.take_while(|key| key.0 == *id).cloned());
-        for key in own {
+        let framework_keys = Vec::from_iter(keys.take_while(|key| key.0 == *id).cloned());
+        for key in framework_keys {
             self.placements.remove(&key);
         }
     }

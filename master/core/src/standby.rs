@@ -89,7 +89,7 @@ impl Standby {
             }
             Some(Kind::RemoveFramework(remove)) => {
                 let id = FrameworkId::from(remove.framework_id.as_str());
-                self.complete(now, &id);
+                self.complete_framework(now, &id);
                 self.master.frameworks.unban(&id);
             }
             Some(Kind::PlaceTasks(place)) => {
@@ -131,18 +131,18 @@ impl Standby {
         master.term = term;
         master.ids = Ids::recover(&rest.counters, &info.id);
         master.config.master_info = info;
-        let floor = master.config.agent_reregister_timeout;
+        let reregister_timeout = master.config.agent_reregister_timeout;
         let frameworks: Vec<FrameworkId> =
             master.frameworks.iter().map(|framework| framework.id().clone()).collect();
         for id in frameworks {
-            master.start_failover(now, &id, floor);
+            master.start_failover(now, &id, reregister_timeout);
         }
         master.mark_unreachable_tasks();
         master.recover_operations(&rest);
         master.recover_settings(now, &rest);
         master.agents.begin_recovery();
-        master.timers.set(now.plus(floor), Timer::Recovery);
-        master.await_pruning(now);
+        master.timers.set(now.plus(reregister_timeout), Timer::Recovery);
+        master.schedule_pruning(now);
         master
     }
 
@@ -155,7 +155,7 @@ impl Standby {
         }
         let principal = (!record.principal.is_empty()).then(|| record.principal.clone());
         if record.state() == framework_record::State::Completed {
-            self.complete(now, id);
+            self.complete_framework(now, id);
             self.master.frameworks.ban(id.clone(), principal);
             return;
         }
@@ -177,7 +177,7 @@ impl Standby {
     }
 
     /// Removes a completed framework and its tasks.
-    fn complete(&mut self, now: Now, id: &FrameworkId) {
+    fn complete_framework(&mut self, now: Now, id: &FrameworkId) {
         let master = &mut self.master;
         let Some(mut framework) = master.frameworks.remove(id) else { return };
         master.allocator.remove_framework(id);

@@ -87,7 +87,7 @@ pub struct AgentMessages {
     pub unregister: u64,
     pub status_update: u64,
     pub operation_update: u64,
-    pub of_executor: u64,
+    pub executor_message: u64,
     pub executor_exited: u64,
 }
 
@@ -137,7 +137,7 @@ pub struct Statistics {
     pub launches: u64,
     pub launches_empty: u64,
     /// SUBSCRIBE calls with a framework id.
-    pub subscribes_again: u64,
+    pub resubscribes: u64,
     pub agent_messages: AgentMessages,
     /// Number of ended tasks by state, source and reason. Statuses without a reason are not counted. The map stays
     /// small, because few combinations occur.
@@ -177,7 +177,7 @@ impl Statistics {
             Arc::make_mut(&mut self.frameworks).insert(id.clone(), Arc::default());
         }
         if let Some(framework) = self.framework(id) {
-            framework.call(CallType::Subscribe as i32);
+            framework.count_call(CallType::Subscribe as i32);
         }
     }
 
@@ -200,7 +200,7 @@ impl Statistics {
             }
         }
         if let Some(framework) = self.frameworks.get(id) {
-            framework.call(number);
+            framework.count_call(number);
         }
     }
 
@@ -208,7 +208,7 @@ impl Statistics {
     pub(crate) fn subscribe_received(&mut self, call: &Call) {
         count_in(&mut self.calls_by_type, CallType::Subscribe as i32);
         let id = call.subscribe.as_ref().and_then(|s| s.framework_info.id.as_ref());
-        self.subscribes_again += u64::from(id.is_some_and(|id| !id.value.is_empty()));
+        self.resubscribes += u64::from(id.is_some_and(|id| !id.value.is_empty()));
     }
 
     pub(crate) fn framework(&self, id: &FrameworkId) -> Option<&FrameworkCounts> {
@@ -216,9 +216,9 @@ impl Statistics {
     }
 
     /// Counts an accepted operation of the framework.
-    pub(crate) fn operation_of(&self, id: &FrameworkId, kind: OperationType) {
+    pub(crate) fn count_operation(&self, id: &FrameworkId, kind: OperationType) {
         if let Some(framework) = self.framework(id) {
-            framework.operation(kind as i32);
+            framework.count_operation(kind as i32);
         }
     }
 
@@ -226,13 +226,13 @@ impl Statistics {
         let counts = &mut self.agent_messages;
         let count = match message {
             FromAgent::Register(register) => {
-                let known = register.agent_info.as_ref().is_some_and(|info| info.id.is_some());
-                if known { &mut counts.reregister } else { &mut counts.register }
+                let has_id = register.agent_info.as_ref().is_some_and(|info| info.id.is_some());
+                if has_id { &mut counts.reregister } else { &mut counts.register }
             }
             FromAgent::Unregister(_) => &mut counts.unregister,
             FromAgent::StatusUpdate(_) => &mut counts.status_update,
             FromAgent::OperationUpdate(_) => &mut counts.operation_update,
-            FromAgent::ExecutorMessage(_) => &mut counts.of_executor,
+            FromAgent::ExecutorMessage(_) => &mut counts.executor_message,
             FromAgent::ExecutorExited(_) => &mut counts.executor_exited,
             // These messages have no Mesos metric: Mesos does not count pongs, and lacks the other two messages.
             FromAgent::Pong(_) | FromAgent::TaskList(_) | FromAgent::FrameworkEnded(_) => return,

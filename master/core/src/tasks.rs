@@ -20,6 +20,6 @@ mod updates;
 
 pub(crate) use self::executor::{Executor, ExecutorKey};
 pub(crate) use self::reported::{reported_resources, reported_role};
-pub use self::status::{STATUS_BYTES_MAX, beginning};
+pub use self::status::{STATUS_BYTES_MAX, truncated_status};
 pub(crate) use self::status::{from_master, lost_or, time_info};
-pub(crate) use self::table::{LaunchPosition, Task, TaskMut, Tasks, shown};
+pub(crate) use self::table::{LaunchPosition, Task, TaskMut, Tasks, without_secrets};

@@ -25,7 +25,7 @@ enum RequestKind {
 }
 
 impl RequestKind {
-    fn of(path: &str) -> Option<Self> {
+    fn from_path(path: &str) -> Option<Self> {
         match path.trim_start_matches('/').split_once('/')? {
             ("mezzo.v1.master.Masters", "Backup") => Some(RequestKind::Backup),
             ("mezzo.v1.master.Masters", "List") => None,
@@ -38,7 +38,7 @@ impl RequestKind {
     /// Accepts a trusted local user. Also accepts a caller on another machine, unless it asks for a backup. Refuses all
     /// other callers.
     fn check(self, caller: SocketOwner, trusted: TrustedUsers) -> Result<(), String> {
-        let who_the_caller_is = match caller {
+        let caller_description = match caller {
             SocketOwner::User(user) if trusted.contains(user) => return Ok(()),
             SocketOwner::Remote if self != RequestKind::Backup => return Ok(()),
             SocketOwner::User(user) => format!("the caller is user {user}"),
@@ -51,14 +51,14 @@ impl RequestKind {
             RequestKind::Messages => {
                 return Err(format!(
                     "without authentication, all masters on one machine must run as the same \
-                     user, but {who_the_caller_is}; start the masters as the same user, or give \
+                     user, but {caller_description}; start the masters as the same user, or give \
                      them TLS certificates"
                 ));
             }
         };
         Err(format!(
             "without credentials, only root and the master's own user may {action}, and only on \
-             the machine of the leading master, but {who_the_caller_is}; use sudo on that \
+             the machine of the leading master, but {caller_description}; use sudo on that \
              machine, or start the masters with --credentials or --tls-ca"
         ))
     }
@@ -67,23 +67,24 @@ impl RequestKind {
 /// Adds the check for trusted local users to all routes. The check applies only to unauthenticated callers.
 pub(crate) fn guard(router: Router) -> Router {
     let trusted = TrustedUsers::new(None);
-    router.layer(from_fn(move |request, next| pass(trusted, request, next)))
+    router.layer(from_fn(move |request, next| check_request(trusted, request, next)))
 }
 
-async fn pass(trusted: TrustedUsers, request: Request, next: Next) -> Response {
-    let is_proven = request.extensions().get::<Principal>().is_some();
-    let Some(demand) = RequestKind::of(request.uri().path()).filter(|_| !is_proven) else {
+async fn check_request(trusted: TrustedUsers, request: Request, next: Next) -> Response {
+    let is_authenticated = request.extensions().get::<Principal>().is_some();
+    let Some(kind) = RequestKind::from_path(request.uri().path()).filter(|_| !is_authenticated)
+    else {
         return next.run(request).await;
     };
     let caller = match request.extensions().get::<SocketAddresses>() {
-        Some(ends) => ends.client_owner().await,
+        Some(addresses) => addresses.client_owner().await,
         None => Ok(SocketOwner::Nobody),
     };
-    let checked = match caller {
-        Ok(caller) => demand.check(caller, trusted),
+    let result = match caller {
+        Ok(caller) => kind.check(caller, trusted),
         Err(error) => Err(format!("could not identify the calling user: {error}")),
     };
-    match checked {
+    match result {
         Ok(()) => next.run(request).await,
         Err(reason) => {
             let path = request.uri().path();
@@ -115,23 +116,23 @@ mod tests {
             ("/state", None),
             ("/", None),
         ] {
-            assert_eq!(RequestKind::of(path), expected, "{path}");
+            assert_eq!(RequestKind::from_path(path), expected, "{path}");
         }
     }
 
     #[test]
     fn only_trusted_users_take_a_backup() {
         let trusted = TrustedUsers::new(None);
-        let may = |demand: RequestKind, caller| demand.check(caller, trusted).is_ok();
-        for demand in [RequestKind::Backup, RequestKind::Membership, RequestKind::Messages] {
-            assert!(may(demand, SocketOwner::User(0)), "{demand:?}");
-            assert!(!may(demand, SocketOwner::User(4_000_000)), "{demand:?}");
-            assert!(!may(demand, SocketOwner::Nobody), "{demand:?}");
+        let is_allowed = |kind: RequestKind, caller| kind.check(caller, trusted).is_ok();
+        for kind in [RequestKind::Backup, RequestKind::Membership, RequestKind::Messages] {
+            assert!(is_allowed(kind, SocketOwner::User(0)), "{kind:?}");
+            assert!(!is_allowed(kind, SocketOwner::User(4_000_000)), "{kind:?}");
+            assert!(!is_allowed(kind, SocketOwner::Nobody), "{kind:?}");
         }
-        assert!(!may(RequestKind::Backup, SocketOwner::Remote));
+        assert!(!is_allowed(RequestKind::Backup, SocketOwner::Remote));
         assert!(
-            may(RequestKind::Membership, SocketOwner::Remote)
-                && may(RequestKind::Messages, SocketOwner::Remote)
+            is_allowed(RequestKind::Membership, SocketOwner::Remote)
+                && is_allowed(RequestKind::Messages, SocketOwner::Remote)
         );
         let refused =
             RequestKind::Backup.check(SocketOwner::User(4_000_000), trusted).expect_err("refused");

@@ -45,7 +45,8 @@ impl AgentLink for Api {
     ) -> Result<Response<Responses>, Status> {
         let caller = Caller::of(request.extensions());
         caller.check(Action::RegisterAgents, None).map_err(|denied| {
-            AuditGuard::new(&caller, "REGISTER agent".to_owned()).ended(&Err::<(), _>(&denied));
+            AuditGuard::new(&caller, "REGISTER agent".to_owned())
+                .log_outcome(&Err::<(), _>(&denied));
             Status::permission_denied(denied.to_string())
         })?;
         let incoming = Messages::of(request.extensions(), MAX_MESSAGE_BYTES)?;

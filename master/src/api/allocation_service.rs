@@ -44,8 +44,8 @@ impl Allocation for Api {
             }
         };
         // An explanation reveals other frameworks, roles and quotas, so the caller must be allowed to view all of them.
-        let told = [Action::ViewFrameworks, Action::ViewRoles, Action::GetQuotas];
-        if let Some(hidden) = told.into_iter().find(|action| !caller.may_all(*action)) {
+        let required = [Action::ViewFrameworks, Action::ViewRoles, Action::GetQuotas];
+        if let Some(hidden) = required.into_iter().find(|action| !caller.may_all(*action)) {
             let principal = caller.name().unwrap_or("anonymous");
             return Err(Status::permission_denied(format!(
                 "Not authorized: '{principal}' lacks the permission {hidden} for all {}, which is \
@@ -69,19 +69,19 @@ impl Allocation for Api {
 }
 
 fn response(now: Now, explanation: Explanation) -> ExplainResponse {
-    let Explanation { claims, left_out, quotas, free, inactive_agents } = explanation;
-    let quotas = quotas.into_iter().map(|(role, book)| wire::ConsumedQuota {
+    let Explanation { claims, omitted, quotas, free, inactive_agents } = explanation;
+    let quotas = quotas.into_iter().map(|(role, usage)| wire::ConsumedQuota {
         role: role.to_string(),
-        guarantees: amounts(book.quota.guarantees.iter()),
-        limits: amounts(book.quota.limits.iter().map(|(name, limit)| (name, *limit))),
-        consumed: amounts(book.consumed.iter()),
+        guarantees: amounts(usage.quota.guarantees.iter()),
+        limits: amounts(usage.quota.limits.iter().map(|(name, limit)| (name, *limit))),
+        consumed: amounts(usage.consumed.iter()),
     });
     ExplainResponse {
         claims: claims.into_iter().map(|claim| claim_to_wire(now, claim)).collect(),
         quotas: quotas.collect(),
         free: if free.is_empty() { String::new() } else { free.to_string() },
         inactive_agents,
-        left_out,
+        left_out: omitted,
     }
 }
 
@@ -109,21 +109,21 @@ fn claim_to_wire(now: Now, claim: Claim) -> wire::Claim {
 }
 
 fn agent_group_to_wire(now: Now, verdict: AgentGroup) -> wire::AgentsVerdict {
-    use agents_verdict::Obstacle as Told;
+    use agents_verdict::Obstacle as WireObstacle;
     let refused_ns = match verdict.obstacle {
         Some(Obstacle::Refused { until_ns }) => until_ns.saturating_sub(now.mono_ns),
         _ => 0,
     };
     let obstacle = match verdict.obstacle {
-        None => Told::None,
-        Some(Obstacle::Gpus) => Told::Gpus,
-        Some(Obstacle::Region) => Told::Region,
-        Some(Obstacle::TooLittle) => Told::TooLittle,
-        Some(Obstacle::Limit) => Told::Limit,
-        Some(Obstacle::Headroom) => Told::Headroom,
-        Some(Obstacle::Refused { .. }) => Told::Refused,
-        Some(Obstacle::Constraints) => Told::Constraints,
-        Some(Obstacle::Kept) => Told::Kept,
+        None => WireObstacle::None,
+        Some(Obstacle::Gpus) => WireObstacle::Gpus,
+        Some(Obstacle::Region) => WireObstacle::Region,
+        Some(Obstacle::TooLittle) => WireObstacle::TooLittle,
+        Some(Obstacle::Limit) => WireObstacle::Limit,
+        Some(Obstacle::Headroom) => WireObstacle::Headroom,
+        Some(Obstacle::Refused { .. }) => WireObstacle::Refused,
+        Some(Obstacle::Constraints) => WireObstacle::Constraints,
+        Some(Obstacle::HeldBack) => WireObstacle::Kept,
     };
     wire::AgentsVerdict {
         obstacle: obstacle.into(),

@@ -15,7 +15,7 @@ use super::scheduler_http::refuse;
 use crate::view::{ChunkedBody, TasksQuery, View};
 
 /// Default `limit` of `/tasks`, as in Mesos.
-const TASKS: usize = 100;
+const DEFAULT_TASKS_LIMIT: usize = 100;
 
 /// An endpoint with its query parameters.
 #[derive(Debug, Clone)]
@@ -32,7 +32,7 @@ enum Endpoint {
 pub(super) async fn answer(context: &Context, path: &str, request: &Parts) -> Option<Response> {
     let query = request.uri.query();
     let endpoint = endpoint(path, query)?;
-    Some(give(context, endpoint, query, request).await.unwrap_or_else(|refusal| refusal))
+    Some(respond(context, endpoint, query, request).await.unwrap_or_else(|refusal| refusal))
 }
 
 fn endpoint(path: &str, query: Option<&str>) -> Option<Endpoint> {
@@ -54,7 +54,7 @@ fn tasks_query(query: Option<&str>) -> TasksQuery {
     let number = |name: &str| query_value(query, name)?.trim().parse::<i64>().ok();
     let count = |number: i64| usize::try_from(number).unwrap_or(usize::MAX);
     TasksQuery {
-        limit: number("limit").map_or(TASKS, count),
+        limit: number("limit").map_or(DEFAULT_TASKS_LIMIT, count),
         offset: number("offset").map_or(0, count),
         ascending: query_value(query, "order").is_some_and(|order| order == "asc"),
         framework_id: query_value(query, "framework_id"),
@@ -62,42 +62,42 @@ fn tasks_query(query: Option<&str>) -> TasksQuery {
     }
 }
 
-async fn give(
+async fn respond(
     context: &Context,
     endpoint: Endpoint,
     query: Option<&str>,
     request: &Parts,
 ) -> Result<Response, Response> {
-    let script = script(query)?;
+    let callback = jsonp_callback(query)?;
     let caller = Caller::of(&request.extensions);
     let mut master = Arc::clone(&context.master_facts);
     if !caller.may(Action::ViewFlags, None) {
         let master = Arc::make_mut(&mut master);
         (master.cluster, master.flags) = (None, Arc::default());
     }
-    let make = move |view: &View| {
-        let seen = match endpoint {
+    let build = move |view: &View| {
+        let snapshot = match endpoint {
             Endpoint::Roles => view.snapshot_with_roles(),
             _ => view.snapshot(),
         };
-        let seen = seen.seen_by(&caller);
+        let snapshot = snapshot.seen_by(&caller);
         match &endpoint {
-            Endpoint::State => seen.state(&master),
-            Endpoint::Summary => seen.summary(&master),
-            Endpoint::Slaves { id } => seen.slaves(id.as_deref()),
-            Endpoint::Frameworks { id } => seen.frameworks(id.as_deref()),
-            Endpoint::Tasks(query) => seen.tasks(query),
-            Endpoint::Roles => seen.roles(),
+            Endpoint::State => snapshot.state(&master),
+            Endpoint::Summary => snapshot.summary(&master),
+            Endpoint::Slaves { id } => snapshot.slaves(id.as_deref()),
+            Endpoint::Frameworks { id } => snapshot.frameworks(id.as_deref()),
+            Endpoint::Tasks(query) => snapshot.tasks(query),
+            Endpoint::Roles => snapshot.roles(),
         }
     };
-    let answer = context.readers.make(make).await?;
-    let (answer, kind) = wrap(answer, script);
+    let answer = context.readers.build(build).await?;
+    let (answer, kind) = wrap_jsonp(answer, callback);
     Ok(context.readers.send(answer, kind, request))
 }
 
 /// Returns the JSONP callback name, if the query has the parameter.
 #[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
-pub(super) fn script(query: Option<&str>) -> Result<Option<String>, Response> {
+pub(super) fn jsonp_callback(query: Option<&str>) -> Result<Option<String>, Response> {
     let Some(function) = query_value(query, "jsonp") else { return Ok(None) };
     // The callback name becomes part of a script, so allow only harmless characters to prevent code injection.
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '$' | '.');
@@ -111,8 +111,11 @@ pub(super) fn script(query: Option<&str>) -> Result<Option<String>, Response> {
 }
 
 /// Wraps the response in the JSONP callback, if any. Also returns the content type.
-pub(super) fn wrap(mut answer: ChunkedBody, script: Option<String>) -> (ChunkedBody, &'static str) {
-    let Some(function) = script else { return (answer, "application/json") };
+pub(super) fn wrap_jsonp(
+    mut answer: ChunkedBody,
+    callback: Option<String>,
+) -> (ChunkedBody, &'static str) {
+    let Some(function) = callback else { return (answer, "application/json") };
     let head = Bytes::from(format!("{function}("));
     let tail = Bytes::from_static(b");");
     answer.bytes += head.len() + tail.len();
@@ -123,8 +126,8 @@ pub(super) fn wrap(mut answer: ChunkedBody, script: Option<String>) -> (ChunkedB
 
 /// Builds a small JSON or JSONP response.
 #[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
-pub(super) fn json_or_script(json: String, query: Option<&str>) -> Result<Response, Response> {
-    let (answer, kind) = wrap(json.into_bytes().into(), script(query)?);
+pub(super) fn json_or_jsonp(json: String, query: Option<&str>) -> Result<Response, Response> {
+    let (answer, kind) = wrap_jsonp(json.into_bytes().into(), jsonp_callback(query)?);
     Ok(([(header::CONTENT_TYPE, kind)], answer.concat()).into_response())
 }
 
@@ -139,17 +142,17 @@ mod tests {
         assert_eq!(query.task_id.as_deref(), Some("a/b"));
         let query = tasks_query(Some("limit=-1&order=des"));
         assert_eq!((query.limit, query.ascending, query.framework_id), (usize::MAX, false, None));
-        assert_eq!(tasks_query(Some("limit=many")).limit, TASKS);
+        assert_eq!(tasks_query(Some("limit=many")).limit, DEFAULT_TASKS_LIMIT);
     }
 
     #[test]
     fn jsonp_accepts_only_function_names() {
-        assert_eq!(script(None).expect("none"), None);
-        let name = script(Some("jsonp=jQuery1_2.cb")).expect("a name");
-        let (answer, kind) = wrap(b"{}".to_vec().into(), name);
+        assert_eq!(jsonp_callback(None).expect("none"), None);
+        let name = jsonp_callback(Some("jsonp=jQuery1_2.cb")).expect("a name");
+        let (answer, kind) = wrap_jsonp(b"{}".to_vec().into(), name);
         assert_eq!((&*answer.concat(), kind), (&b"jQuery1_2.cb({});"[..], "text/javascript"));
         for bad in ["jsonp=alert(1)//", "jsonp=", "jsonp=a%3Cb"] {
-            script(Some(bad)).expect_err(bad);
+            jsonp_callback(Some(bad)).expect_err(bad);
         }
     }
 }

@@ -8,7 +8,7 @@ use mezzo_http_server::query_value;
 use mezzo_proto::v1::master::Call;
 use mezzo_proto::v1::master::call::Type;
 
-use super::endpoints::{script, wrap};
+use super::endpoints::{jsonp_callback, wrap_jsonp};
 use super::operator::CallError;
 
 /// Answers a request for `/files/…`. `path` has been stripped of the `/master` prefix.
@@ -17,16 +17,18 @@ pub(super) fn answer(path: &str, request: &Parts) -> Option<Response> {
     let query = request.uri.query();
     Some(match name.strip_suffix(".json").unwrap_or(name) {
         // In Mesos, `/files/debug` lists the mapping from virtual paths to real paths. Here that mapping is empty.
-        "debug" => match script(query) {
-            Ok(script) => {
-                let (answer, kind) = wrap(b"{}".to_vec().into(), script);
+        "debug" => match jsonp_callback(query) {
+            Ok(callback) => {
+                let (answer, kind) = wrap_jsonp(b"{}".to_vec().into(), callback);
                 ([(http::header::CONTENT_TYPE, kind)], answer.concat()).into_response()
             }
             Err(refusal) => refusal,
         },
         "browse" | "read" | "download" => {
             match query_value(query, "path").filter(|path| !path.is_empty()) {
-                Some(path) => (StatusCode::NOT_FOUND, format!("{}\n", none(&path))).into_response(),
+                Some(path) => {
+                    (StatusCode::NOT_FOUND, format!("{}\n", no_file_message(&path))).into_response()
+                }
                 None => {
                     let message = "Expecting 'path=value' in query.\n";
                     (StatusCode::BAD_REQUEST, message).into_response()
@@ -43,17 +45,17 @@ pub(super) fn answer(path: &str, request: &Parts) -> Option<Response> {
 /// Returns the error for LIST_FILES and READ_FILE, or `None` for other calls.
 pub(crate) fn refusal(call: &Call) -> Option<CallError> {
     let (part, path) = match call.r#type() {
-        Type::ListFiles => ("list_files", call.list_files.as_ref().map(|asked| &asked.path)),
-        Type::ReadFile => ("read_file", call.read_file.as_ref().map(|asked| &asked.path)),
+        Type::ListFiles => ("list_files", call.list_files.as_ref().map(|request| &request.path)),
+        Type::ReadFile => ("read_file", call.read_file.as_ref().map(|request| &request.path)),
         _ => return None,
     };
     Some(match path {
-        Some(path) => CallError { code: 404, message: none(path) },
+        Some(path) => CallError { code: 404, message: no_file_message(path) },
         None => CallError { code: 400, message: format!("Expecting '{part}' to be present") },
     })
 }
 
-fn none(path: &str) -> String {
+fn no_file_message(path: &str) -> String {
     format!(
         "the master has no file '{path}': it logs to standard error (see journalctl -u \
          mezzo-master), and task files are on the agents"

@@ -22,26 +22,28 @@ const AGENT_ID_BYTES_MAX: usize = 1024;
 pub(super) fn operation(path: &str, body: &Bytes) -> Result<Call, Response> {
     Ok(match path {
         "/reserve" => Call {
-            reserve_resources: Some(about("resources", body)?),
+            reserve_resources: Some(agent_message("resources", body)?),
             ..call_of(Type::ReserveResources)
         },
         "/unreserve" => Call {
-            unreserve_resources: Some(about("resources", body)?),
+            unreserve_resources: Some(agent_message("resources", body)?),
             ..call_of(Type::UnreserveResources)
         },
-        "/create-volumes" => {
-            Call { create_volumes: Some(about("volumes", body)?), ..call_of(Type::CreateVolumes) }
-        }
-        _ => {
-            Call { destroy_volumes: Some(about("volumes", body)?), ..call_of(Type::DestroyVolumes) }
-        }
+        "/create-volumes" => Call {
+            create_volumes: Some(agent_message("volumes", body)?),
+            ..call_of(Type::CreateVolumes)
+        },
+        _ => Call {
+            destroy_volumes: Some(agent_message("volumes", body)?),
+            ..call_of(Type::DestroyVolumes)
+        },
     })
 }
 
 /// Builds a message from the form's `slaveId` and the resources in its field `list`.
 #[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
-fn about<M: JsonMessage>(list: &str, body: &Bytes) -> Result<M, Response> {
-    let agent = needed(body, "slaveId")?;
+fn agent_message<M: JsonMessage>(list: &str, body: &Bytes) -> Result<M, Response> {
+    let agent = required_field(body, "slaveId")?;
     if agent.len() > AGENT_ID_BYTES_MAX {
         let message = format!(
             "slaveId is too long: it has {} bytes, but at most {AGENT_ID_BYTES_MAX} are \
@@ -50,7 +52,7 @@ fn about<M: JsonMessage>(list: &str, body: &Bytes) -> Result<M, Response> {
         );
         return Err(refuse(StatusCode::BAD_REQUEST, message));
     }
-    let text = needed(body, list)?;
+    let text = required_field(body, list)?;
     let members = format!("\"agent_id\":{},", json::to_string(&v1::AgentId { value: agent }));
     with_array(&members, list, list, text.as_bytes())
 }
@@ -59,9 +61,9 @@ fn about<M: JsonMessage>(list: &str, body: &Bytes) -> Result<M, Response> {
 /// level.
 #[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 pub(super) fn toggle(query: Option<&str>) -> Result<Option<Call>, Response> {
-    let order =
+    let toggle =
         parse_log_toggle(query).map_err(|message| refuse(StatusCode::BAD_REQUEST, message))?;
-    let Some((level, duration)) = order else { return Ok(None) };
+    let Some((level, duration)) = toggle else { return Ok(None) };
     let nanoseconds = i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX);
     let duration = v1::DurationInfo { nanoseconds };
     let set_logging_level = Some(call::SetLoggingLevel { level, duration });
@@ -75,7 +77,7 @@ pub(super) fn level() -> String {
 
 /// Returns a required form field.
 #[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
-pub(super) fn needed(body: &Bytes, name: &str) -> Result<String, Response> {
+pub(super) fn required_field(body: &Bytes, name: &str) -> Result<String, Response> {
     let value = query_value(Some(String::from_utf8_lossy(body).trim()), name);
     value.filter(|value| !value.is_empty()).ok_or_else(|| {
         let message = format!("Missing '{name}' in the request's body: post the form {name}=…");
@@ -90,9 +92,9 @@ mod tests {
     #[test]
     fn rejects_missing_or_empty_required_field() {
         let form = Bytes::from_static(b"x=1&frameworkId=a%2db+c&frameworkId=second\n");
-        assert_eq!(needed(&form, "frameworkId").expect("the entry should exist"), "a-b c");
+        assert_eq!(required_field(&form, "frameworkId").expect("the entry should exist"), "a-b c");
         for bad in ["frameworkId=", "x=1", ""] {
-            needed(&Bytes::from(bad), "frameworkId").expect_err(bad);
+            required_field(&Bytes::from(bad), "frameworkId").expect_err(bad);
         }
     }
 
@@ -118,8 +120,8 @@ mod tests {
         let call = toggle(Some("level=2&duration=15mins"))
             .expect("the form should be valid")
             .expect("an order");
-        let order = call.set_logging_level.expect("set");
-        assert_eq!((order.level, order.duration.nanoseconds), (2, 900_000_000_000));
+        let set_level = call.set_logging_level.expect("set");
+        assert_eq!((set_level.level, set_level.duration.nanoseconds), (2, 900_000_000_000));
         toggle(Some("level=2")).expect_err("no duration");
     }
 }

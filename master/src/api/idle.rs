@@ -6,16 +6,15 @@ use http::StatusCode;
 use mezzo_store::Store;
 use mezzo_telemetry::Metrics;
 
-use super::endpoints::json_or_script;
+use super::endpoints::json_or_jsonp;
 use super::operator::version_json;
 use super::routes::{endpoint, health, open_metrics};
 
 /// Answers the request if it does not need the leader.
 pub(crate) fn answer(metrics: &Metrics, store: &Store, request: &Request) -> Option<Response> {
     let path = request.uri().path().trim_end_matches('/');
-    let json = |body: String| {
-        json_or_script(body, request.uri().query()).unwrap_or_else(|refusal| refusal)
-    };
+    let json =
+        |body: String| json_or_jsonp(body, request.uri().query()).unwrap_or_else(|refusal| refusal);
     Some(match endpoint(path) {
         "/health" => health(store),
         "/version" => json(version_json().to_string()),

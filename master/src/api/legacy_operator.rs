@@ -17,7 +17,7 @@ use mezzo_proto::v1::master::call::{self, Type};
 use mezzo_proto::v1::quota::QuotaRequest;
 use serde::de::IgnoredAny;
 
-use super::endpoints::json_or_script;
+use super::endpoints::json_or_jsonp;
 use super::operator::{CallError, invoke};
 use super::reservations::is_operation;
 use super::scheduler_http::{receive, refuse, unavailable};
@@ -25,7 +25,7 @@ use super::{Context, form};
 
 /// Returns whether this module serves the path.
 pub(super) fn serves(path: &str) -> bool {
-    let whole = [
+    let exact_paths = [
         "/weights",
         "/quota",
         "/teardown",
@@ -40,7 +40,7 @@ pub(super) fn serves(path: &str) -> bool {
         "/destroy-volumes",
         "/logging/toggle",
     ];
-    whole.contains(&path) || path.starts_with("/quota/")
+    exact_paths.contains(&path) || path.starts_with("/quota/")
 }
 
 /// Answers one request.
@@ -49,9 +49,13 @@ pub(super) async fn handle(context: Context, path: String, request: Request) -> 
 }
 
 /// Responds with `json` after a quorum has confirmed that this master is still the leader (a linearizable read).
-async fn decided(context: &Context, json: String, parts: &Parts) -> Result<Response, Response> {
+async fn confirmed_json(
+    context: &Context,
+    json: String,
+    parts: &Parts,
+) -> Result<Response, Response> {
     context.handle.confirm().await.map_err(|gone| unavailable(&gone))?;
-    json_or_script(json, parts.uri.query())
+    json_or_jsonp(json, parts.uri.query())
 }
 
 #[expect(deprecated, reason = "legacy endpoints map to deprecated calls")]
@@ -61,24 +65,26 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
     let settings = &context.settings;
     let command = match (path, &parts.method) {
         ("/flags", _) => {
-            let seen = caller.check(Action::ViewFlags, None);
-            seen.map_err(|denied| refuse(StatusCode::FORBIDDEN, denied.to_string()))?;
-            return json_or_script(flags(&context), parts.uri.query());
+            let allowed = caller.check(Action::ViewFlags, None);
+            allowed.map_err(|denied| refuse(StatusCode::FORBIDDEN, denied.to_string()))?;
+            return json_or_jsonp(flags(&context), parts.uri.query());
         }
         ("/weights", &Method::GET) => {
             let weights = settings.weights(&caller);
             let weights: Vec<String> = weights.iter().map(json::to_string).collect();
-            return decided(&context, format!("[{}]", weights.join(",")), &parts).await;
+            return confirmed_json(&context, format!("[{}]", weights.join(",")), &parts).await;
         }
         ("/quota", &Method::GET) => {
-            return decided(&context, json::to_string(&settings.quotas(&caller)), &parts).await;
+            return confirmed_json(&context, json::to_string(&settings.quotas(&caller)), &parts)
+                .await;
         }
         ("/maintenance/schedule", &Method::GET) => {
-            return decided(&context, json::to_string(&settings.schedule(&caller)), &parts).await;
+            return confirmed_json(&context, json::to_string(&settings.schedule(&caller)), &parts)
+                .await;
         }
         ("/maintenance/status", &Method::GET) => {
             let status = json::to_string(&settings.maintenance_status(&caller));
-            return decided(&context, status, &parts).await;
+            return confirmed_json(&context, status, &parts).await;
         }
         ("/maintenance/status", other) => return Err(not_allowed(&["GET"], other)),
         ("/weights", &Method::PUT) => {
@@ -120,7 +126,7 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
         }
         ("/teardown", &Method::POST) => {
             let body = receive(&context, &parts.headers, body).await?;
-            let value = body.parse(|body| form::needed(&body, "frameworkId")).await?;
+            let value = body.parse(|body| form::required_field(&body, "frameworkId")).await?;
             let framework_id = v1::FrameworkId { value };
             Call { teardown: Some(call::Teardown { framework_id }), ..call_of(Type::Teardown) }
         }
@@ -166,33 +172,37 @@ pub(super) fn call_of(kind: Type) -> Call {
 }
 
 /// Reads a body that is one JSON object.
-fn object<M: JsonMessage>(what: &str, body: &Bytes) -> Result<M, Response> {
-    json::from_slice(body).map_err(|error| malformed(what, &error))
+fn object<M: JsonMessage>(description: &str, body: &Bytes) -> Result<M, Response> {
+    json::from_slice(body).map_err(|error| malformed(description, &error))
 }
 
 /// Parses `body` as a JSON array. Returns a message of type `M` that has the array in `field`, and no other fields.
-fn array<M: JsonMessage>(field: &str, what: &str, body: &Bytes) -> Result<M, Response> {
-    with_array("", field, what, body)
+fn array<M: JsonMessage>(field: &str, description: &str, body: &Bytes) -> Result<M, Response> {
+    with_array("", field, description, body)
 }
 
-/// Parses a message of type `M` whose field `field` has the JSON array `array` as its value. `members` is the JSON of
-/// the message's other fields, each followed by a comma. `what` names the array in errors.
+/// Parses a message of type `M` whose field `field` has the JSON array `array` as its value. `members` is the
+/// JSON of the message's other fields, each followed by a comma. `description` names the array in errors.
 pub(super) fn with_array<M: JsonMessage>(
     members: &str,
     field: &str,
-    what: &str,
+    description: &str,
     array: &[u8],
 ) -> Result<M, Response> {
     // The text of `array` is pasted into a JSON object below. Check first that it is exactly one JSON array, so that it
     // cannot inject other fields. This check discards the elements, because `serde_json` has no memory limit; the
     // `json::from_slice` below has one.
-    serde_json::from_slice::<Vec<IgnoredAny>>(array).map_err(|error| malformed(what, &error))?;
+    serde_json::from_slice::<Vec<IgnoredAny>>(array)
+        .map_err(|error| malformed(description, &error))?;
     let text = [format!("{{{members}\"{field}\":").as_bytes(), array, b"}"].concat();
-    json::from_slice(&text).map_err(|error| malformed(what, &error))
+    json::from_slice(&text).map_err(|error| malformed(description, &error))
 }
 
-pub(super) fn malformed(what: &str, error: &dyn std::error::Error) -> Response {
-    refuse(StatusCode::BAD_REQUEST, format!("Failed to parse the {what} in the body: {error}"))
+pub(super) fn malformed(description: &str, error: &dyn std::error::Error) -> Response {
+    refuse(
+        StatusCode::BAD_REQUEST,
+        format!("Failed to parse the {description} in the body: {error}"),
+    )
 }
 
 fn not_allowed(allowed: &[&str], received: &Method) -> Response {

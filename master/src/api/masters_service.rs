@@ -42,9 +42,9 @@ impl Api {
     fn list(&self) -> Vec<MasterStatus> {
         let log = self.membership.status();
         let mut masters = self.masters.all();
-        for said in self.masters.announced_records() {
-            if let Some(master) = masters.get_mut(&said.node_id) {
-                (master.release, master.format) = (said.release, said.format);
+        for announced in self.masters.announced_records() {
+            if let Some(master) = masters.get_mut(&announced.node_id) {
+                (master.release, master.format) = (announced.release, announced.format);
             }
         }
         let describe = |master: MasterRecord| {
@@ -69,17 +69,17 @@ impl Api {
         masters.into_values().map(describe).collect()
     }
 
-    async fn execute(&self, caller: &Caller, order: OperatorCommand) -> Result<Answer, Status> {
-        let told = AuditGuard::new(caller, format!("{order:?}"));
-        let result = self.context.handle.execute(order).await.map_err(unavailable)?;
+    async fn execute(&self, caller: &Caller, command: OperatorCommand) -> Result<Answer, Status> {
+        let audit = AuditGuard::new(caller, format!("{command:?}"));
+        let result = self.context.handle.execute(command).await.map_err(unavailable)?;
         self.membership.members_changed();
-        told.ended(&result);
+        audit.log_outcome(&result);
         result.map_err(|refusal| status(refusal.http_code(), refusal.to_string()))
     }
 }
 
 /// Returns the caller if it has the permission to change the membership and take backups.
-fn manager<T>(request: &Request<T>) -> Result<Caller, Status> {
+fn authorize_manager<T>(request: &Request<T>) -> Result<Caller, Status> {
     let caller = Caller::of(request.extensions());
     let allowed = caller.check(Action::ManageMasters, None);
     allowed.map_err(|denied| Status::permission_denied(denied.to_string()))?;
@@ -94,8 +94,8 @@ impl MastersApi for Api {
         &self,
         request: Request<BackupRequest>,
     ) -> Result<Response<BackupPieces>, Status> {
-        let caller = manager(&request)?;
-        AuditGuard::new(&caller, "BACKUP".to_owned()).ended(&Ok::<_, Status>(()));
+        let caller = authorize_manager(&request)?;
+        AuditGuard::new(&caller, "BACKUP".to_owned()).log_outcome(&Ok::<_, Status>(()));
         self.context.handle.confirm().await.map_err(unavailable)?;
         let term = self.membership.status().term;
         self.backups.begin(self.context.store.clone(), term).map(Response::new)
@@ -118,12 +118,12 @@ impl MastersApi for Api {
         &self,
         request: Request<AddMasterRequest>,
     ) -> Result<Response<AddMasterResponse>, Status> {
-        let caller = manager(&request)?;
+        let caller = authorize_manager(&request)?;
         let AddMasterRequest { address, release, format } = request.into_inner();
         let address = master_address(&address).map_err(Status::invalid_argument)?;
-        let newcomer = MasterRecord { node_id: 0, address, release, format };
+        let record = MasterRecord { node_id: 0, address, release, format };
         let Answer::Master { node_id } =
-            self.execute(&caller, OperatorCommand::AddMaster(newcomer)).await?
+            self.execute(&caller, OperatorCommand::AddMaster(record)).await?
         else {
             return Err(Status::internal("the new master was not assigned a node id"));
         };
@@ -138,7 +138,7 @@ impl MastersApi for Api {
         &self,
         request: Request<RemoveMasterRequest>,
     ) -> Result<Response<RemoveMasterResponse>, Status> {
-        let caller = manager(&request)?;
+        let caller = authorize_manager(&request)?;
         self.execute(&caller, OperatorCommand::RemoveMaster(request.into_inner().node_id)).await?;
         Ok(Response::new(RemoveMasterResponse {}))
     }
@@ -147,7 +147,7 @@ impl MastersApi for Api {
         &self,
         request: Request<HandOverRequest>,
     ) -> Result<Response<HandOverResponse>, Status> {
-        let caller = manager(&request)?;
+        let caller = authorize_manager(&request)?;
         let log = self.membership.status();
         let successor = match request.into_inner().node_id {
             0 => log
@@ -163,7 +163,7 @@ impl MastersApi for Api {
                 })?,
             node_id => node_id,
         };
-        let order = AuditGuard::new(&caller, format!("HAND_OVER to master {successor}"));
+        let audit = AuditGuard::new(&caller, format!("HAND_OVER to master {successor}"));
         let refused = self
             .membership
             .hand_over(successor)
@@ -181,7 +181,7 @@ impl MastersApi for Api {
                 )))
             }
         };
-        order.ended(&outcome);
+        audit.log_outcome(&outcome);
         outcome
     }
 }

@@ -79,13 +79,13 @@ impl Operator for Api {
         let task = request
             .task_id
             .ok_or_else(|| Status::invalid_argument("task_id is missing: name the task to kill"))?;
-        let order = AuditGuard::new(&caller, format!("KILL_TASK {}", json::to_string(&task)));
+        let audit = AuditGuard::new(&caller, format!("KILL_TASK {}", json::to_string(&task)));
         let framework = request.framework_id.as_ref().map(FrameworkId::from);
         let (task, policy) = (TaskId::from(&task), request.kill_policy);
         let audited = async move {
             let result = handle.kill_task(caller.principal(), framework, task, policy).await;
             if let Ok(outcome) = &result {
-                order.ended(outcome);
+                audit.log_outcome(outcome);
             }
             result
         };

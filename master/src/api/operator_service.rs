@@ -37,17 +37,17 @@ const SUBSCRIBE: &str = "/mezzo.v1.master.Operator/Subscribe";
 #[derive(Debug, Clone)]
 pub(crate) struct OperatorService {
     context: Context,
-    others: OperatorServer<Api>,
+    generated: OperatorServer<Api>,
 }
 
 impl OperatorService {
     pub(crate) fn new(context: Context) -> Self {
         // tonic's generated server handles the methods that this service does not override. It decodes on the async
         // runtime's threads, so accept only small requests; these methods take little more than ids.
-        let others = OperatorServer::new(Api::new(context.clone()))
+        let generated = OperatorServer::new(Api::new(context.clone()))
             .max_decoding_message_size(SMALL_MESSAGE_BYTES)
             .max_encoding_message_size(usize::MAX);
-        Self { context, others }
+        Self { context, generated }
     }
 }
 
@@ -99,7 +99,7 @@ where
                 Ok(grpc.server_streaming(Subscribe(context), request).await)
             }
             .boxed(),
-            _ => self.others.call(request),
+            _ => self.generated.call(request),
         }
     }
 }
@@ -126,10 +126,10 @@ impl UnaryService<Bytes> for Invoke {
             let call = decode_call(&context.budget, message).await?;
             let caller = Caller::of(&extensions);
             if let Some(read) = reads::read_of(&call) {
-                let make = move |view: &crate::view::View| {
+                let build = move |view: &crate::view::View| {
                     reads::snapshot(view, &caller, read).response(read, Encoding::Protobuf)
                 };
-                let answer = context.readers.make(make).await.map_err(failed)?;
+                let answer = context.readers.build(build).await.map_err(build_failure_status)?;
                 return Ok(tonic::Response::new(EncodedMessage(answer.parts)));
             }
             let response = invoke(&context, call, &caller)
@@ -162,14 +162,15 @@ impl ServerStreamingService<Bytes> for List {
                      instead of List"
                 )));
             };
-            let make =
+            let build =
                 move |view: &crate::view::View| reads::snapshot(view, &caller, read).pieces(read);
-            let pieces = context.readers.make(make).await.map_err(failed)?;
+            let pieces = context.readers.build(build).await.map_err(build_failure_status)?;
             // The response stays in memory until the client has read it, so count it against the memory budget. Most
             // chunks are shared with the view's cache and take no extra memory. Count only the unshared chunks, such as
             // those that were filtered for a client with restricted permissions.
-            let own = pieces.iter().flat_map(|piece| &piece.parts).filter(|part| part.is_unique());
-            let memory = ResponseMemory::count(&extensions, own.map(Bytes::len).sum());
+            let unshared =
+                pieces.iter().flat_map(|piece| &piece.parts).filter(|part| part.is_unique());
+            let memory = ResponseMemory::count(&extensions, unshared.map(Bytes::len).sum());
             let pieces = pieces.into_iter().map(move |piece| {
                 let _ = &memory;
                 Ok(EncodedMessage(piece.parts))
@@ -192,15 +193,15 @@ impl UnaryService<ListPageRequest> for ListPage {
         let query = PageQuery::new(request.get_ref());
         async move {
             let query = query.map_err(|error| Status::invalid_argument(error.to_string()))?;
-            let made = context.readers.make(move |view| view.snapshot().page(&caller, &query));
-            let page = made.await.map_err(failed)?;
+            let response = context.readers.build(move |view| view.snapshot().page(&caller, &query));
+            let page = response.await.map_err(build_failure_status)?;
             Ok(tonic::Response::new(EncodedMessage(page.parts)))
         }
         .boxed()
     }
 }
 
-fn failed(response: axum::response::Response) -> Status {
+fn build_failure_status(response: axum::response::Response) -> Status {
     if response.status() == http::StatusCode::SERVICE_UNAVAILABLE {
         return unavailable(LeaderGone);
     }
@@ -220,12 +221,12 @@ impl ServerStreamingService<SubscribeRequest> for Subscribe {
         let context = self.0.clone();
         let caller = Caller::of(request.extensions());
         async move {
-            let made = context.readers.make(move |view| {
+            let subscription = context.readers.build(move |view| {
                 let mut watch = view.watch(&caller, Encoding::Protobuf);
                 let first = watch.subscribed_message();
                 (watch, first)
             });
-            let (watch, first) = made.await.map_err(failed)?;
+            let (watch, first) = subscription.await.map_err(build_failure_status)?;
             let state = (Some(watch), vec![EncodedMessage(first.parts)].into_iter());
             let events = futures::stream::unfold(state, |(watch, mut waiting)| async move {
                 // `watch` is `None` after the final error was sent, which ends the stream.
@@ -236,7 +237,9 @@ impl ServerStreamingService<SubscribeRequest> for Subscribe {
                     }
                     match next(&mut watch).await {
                         Ok(events) => waiting = events.into_iter(),
-                        Err(cut) => return Some((Err(ended(&watch, &cut)), (None, waiting))),
+                        Err(reason) => {
+                            return Some((Err(close_status(&watch, &reason)), (None, waiting)));
+                        }
                     }
                 }
             });
@@ -251,13 +254,13 @@ async fn next(watch: &mut Watch) -> Result<Vec<EncodedMessage>, CloseReason> {
     Ok(events.into_iter().map(|event| EncodedMessage(vec![event])).collect())
 }
 
-fn ended(watch: &Watch, cut: &CloseReason) -> Status {
-    watch.log_closing(cut);
-    let code = match cut {
+fn close_status(watch: &Watch, reason: &CloseReason) -> Status {
+    watch.log_closing(reason);
+    let code = match reason {
         CloseReason::Slow { .. } | CloseReason::Oldest => Code::ResourceExhausted,
         CloseReason::Ended => Code::Unavailable,
     };
-    Status::new(code, cut.to_string())
+    Status::new(code, reason.to_string())
 }
 
 #[cfg(test)]

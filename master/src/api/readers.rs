@@ -26,13 +26,13 @@ use crate::view::{ChunkedBody, View};
 /// server's budget for large requests and responses.
 const SLOW_BYTES: usize = 1024 * 1024 * 1024;
 /// Maximum number of responses compressed concurrently. Further responses are sent uncompressed.
-const PACKERS: usize = 4;
+const COMPRESSORS_MAX: usize = 4;
 /// Minimum response size for compression, as in libprocess.
-const PACK_MIN: usize = 1024;
+const COMPRESS_MIN_BYTES: usize = 1024;
 /// Chunk size for the compressor and the connection, in bytes.
-const PACK_PIECE: usize = 64 * 1024;
+const COMPRESS_CHUNK_BYTES: usize = 64 * 1024;
 /// Maximum number of compressed chunks that are buffered for the connection.
-const PACKED_AHEAD: usize = 4;
+const BUFFERED_CHUNKS: usize = 4;
 
 /// Limits how many responses about the whole cluster are built at once. A request that has to wait can then reuse the
 /// encodings that earlier requests have cached.
@@ -43,7 +43,7 @@ static ANSWERS: HeavyWork = HeavyWork::new();
 pub(crate) struct Readers {
     view: View,
     handle: Handle,
-    packers: Arc<Semaphore>,
+    compressors: Arc<Semaphore>,
     leases: Leases,
 }
 
@@ -52,7 +52,7 @@ impl Readers {
         Readers {
             view,
             handle,
-            packers: Arc::new(Semaphore::new(PACKERS)),
+            compressors: Arc::new(Semaphore::new(COMPRESSORS_MAX)),
             leases: Leases::new(SLOW_BYTES),
         }
     }
@@ -62,25 +62,25 @@ impl Readers {
     ///
     /// # Errors
     /// Returns the HTTP error response to send.
-    pub(crate) async fn make<T: Send + 'static>(
+    pub(crate) async fn build<T: Send + 'static>(
         &self,
-        make: impl FnOnce(&View) -> T + Send + 'static,
+        build: impl FnOnce(&View) -> T + Send + 'static,
     ) -> Result<T, Response> {
-        let made = self.make_unconfirmed(make).await?;
+        let response = self.build_unconfirmed(build).await?;
         self.handle.confirm().await.map_err(|gone| unavailable(&gone))?;
-        Ok(made)
+        Ok(response)
     }
 
-    /// Like [`make`](Self::make), but the state may be stale.
+    /// Like [`build`](Self::build), but the state may be stale.
     ///
     /// # Errors
     /// Returns the HTTP error response to send.
-    pub(crate) async fn make_unconfirmed<T: Send + 'static>(
+    pub(crate) async fn build_unconfirmed<T: Send + 'static>(
         &self,
-        make: impl FnOnce(&View) -> T + Send + 'static,
+        build: impl FnOnce(&View) -> T + Send + 'static,
     ) -> Result<T, Response> {
         let view = self.view.clone();
-        ANSWERS.run(move || make(&view)).await.map_err(|_| {
+        ANSWERS.run(move || build(&view)).await.map_err(|_| {
             let message = "could not build the response; see the master's log".to_owned();
             refuse(StatusCode::INTERNAL_SERVER_ERROR, message)
         })
@@ -89,27 +89,28 @@ impl Readers {
     /// Sends a response, compressed if it is large enough and the caller accepts gzip.
     pub(crate) fn send(&self, answer: ChunkedBody, kind: &str, request: &Parts) -> Response {
         let kind = [(header::CONTENT_TYPE, kind)];
-        if answer.bytes >= PACK_MIN
-            && takes_gzip(&request.headers)
-            && let Ok(turn) = Arc::clone(&self.packers).try_acquire_owned()
+        if answer.bytes >= COMPRESS_MIN_BYTES
+            && accepts_gzip(&request.headers)
+            && let Ok(permit) = Arc::clone(&self.compressors).try_acquire_owned()
         {
             let encoding = [(header::CONTENT_ENCODING, "gzip"), (header::VARY, "Accept-Encoding")];
-            return (kind, encoding, packed(answer.parts, turn)).into_response();
+            return (kind, encoding, gzip_body(answer.parts, permit)).into_response();
         }
         (kind, self.leases.body(answer.parts, &request.extensions)).into_response()
     }
 }
 
 /// Returns a body that is compressed with gzip while the caller reads it.
-fn packed(parts: Vec<Bytes>, turn: OwnedSemaphorePermit) -> Body {
-    let (sender, pieces) = mpsc::channel::<std::io::Result<Bytes>>(PACKED_AHEAD);
+fn gzip_body(parts: Vec<Bytes>, permit: OwnedSemaphorePermit) -> Body {
+    let (sender, pieces) = mpsc::channel::<std::io::Result<Bytes>>(BUFFERED_CHUNKS);
     tokio::task::spawn_blocking(move || {
-        let mut packer = GzEncoder::new(Vec::with_capacity(PACK_PIECE), Compression::fast());
-        let pack = |packer: &mut GzEncoder<Vec<u8>>| -> std::io::Result<()> {
-            for piece in parts.iter().flat_map(|part| part.chunks(PACK_PIECE)) {
-                packer.write_all(piece)?;
-                if packer.get_ref().len() >= PACK_PIECE {
-                    let full = std::mem::take(packer.get_mut());
+        let mut encoder =
+            GzEncoder::new(Vec::with_capacity(COMPRESS_CHUNK_BYTES), Compression::fast());
+        let compress = |encoder: &mut GzEncoder<Vec<u8>>| -> std::io::Result<()> {
+            for piece in parts.iter().flat_map(|part| part.chunks(COMPRESS_CHUNK_BYTES)) {
+                encoder.write_all(piece)?;
+                if encoder.get_ref().len() >= COMPRESS_CHUNK_BYTES {
+                    let full = std::mem::take(encoder.get_mut());
                     if sender.blocking_send(Ok(full.into())).is_err() {
                         // The client has disconnected, so stop compressing.
                         return Err(std::io::ErrorKind::BrokenPipe.into());
@@ -118,29 +119,29 @@ fn packed(parts: Vec<Bytes>, turn: OwnedSemaphorePermit) -> Body {
             }
             Ok(())
         };
-        if pack(&mut packer).is_ok() {
-            let last = packer.finish().map(Bytes::from);
+        if compress(&mut encoder).is_ok() {
+            let last = encoder.finish().map(Bytes::from);
             // Ignore the error: the client may have disconnected.
             sender.blocking_send(last).ok();
         }
-        drop(turn);
+        drop(permit);
     });
     Body::from_stream(ReceiverStream::new(pieces))
 }
 
 /// Returns whether the caller accepts gzip.
-fn takes_gzip(headers: &HeaderMap) -> bool {
+fn accepts_gzip(headers: &HeaderMap) -> bool {
     headers.get_all(header::ACCEPT_ENCODING).iter().any(|value| {
         let value = String::from_utf8_lossy(value.as_bytes());
         value.split(',').any(|coding| {
             let mut parts = coding.split(';').map(str::trim);
-            let named = parts.next().is_some_and(|name| name.eq_ignore_ascii_case("gzip"));
+            let is_gzip = parts.next().is_some_and(|name| name.eq_ignore_ascii_case("gzip"));
             let refused = parts.any(|parameter| {
                 let weight =
                     parameter.strip_prefix("q=").and_then(|q| q.trim().parse::<f64>().ok());
                 weight == Some(0.0)
             });
-            named && !refused
+            is_gzip && !refused
         })
     })
 }
@@ -161,14 +162,14 @@ mod tests {
 
     #[test]
     fn parses_accept_encoding() {
-        for (value, takes) in [
+        for (value, expected) in [
             ("gzip", true),
             ("deflate, GZIP;q=0.5", true),
             ("gzip;q=0", false),
             ("deflate", false),
             ("", false),
         ] {
-            assert_eq!(takes_gzip(&headers(value)), takes, "{value}");
+            assert_eq!(accepts_gzip(&headers(value)), expected, "{value}");
         }
     }
 
@@ -177,20 +178,20 @@ mod tests {
         let readers = Readers::new(View::default(), Handle::new().0);
         let (mut request, ()) = http::Request::new(()).into_parts();
         let parts: Vec<Bytes> =
-            (0..300_u32).map(|at| Bytes::from(at.to_string().repeat(1000))).collect();
+            (0..300_u32).map(|index| Bytes::from(index.to_string().repeat(1000))).collect();
         let whole = parts.concat();
         let answer = ChunkedBody { bytes: whole.len(), parts };
         let plain = readers.send(answer.clone(), "application/json", &request);
         assert!(plain.headers().get(header::CONTENT_ENCODING).is_none());
         assert_eq!(body(plain).await, whole);
         request.headers = headers("gzip");
-        let packed = readers.send(answer, "application/json", &request);
-        assert_eq!(packed.headers()[header::CONTENT_ENCODING], "gzip");
-        let mut unpacked = Vec::new();
-        flate2::read::GzDecoder::new(&*body(packed).await)
-            .read_to_end(&mut unpacked)
+        let compressed = readers.send(answer, "application/json", &request);
+        assert_eq!(compressed.headers()[header::CONTENT_ENCODING], "gzip");
+        let mut decompressed = Vec::new();
+        flate2::read::GzDecoder::new(&*body(compressed).await)
+            .read_to_end(&mut decompressed)
             .expect("gzip");
-        assert_eq!(unpacked, whole);
+        assert_eq!(decompressed, whole);
         let small = readers.send(vec![b'x'; 10].into(), "text/plain", &request);
         assert!(small.headers().get(header::CONTENT_ENCODING).is_none());
     }

@@ -59,10 +59,10 @@ pub(crate) async fn answer(
     }
     let read = read_of(call)?;
     let caller = caller.clone();
-    let make = move |view: &View| snapshot(view, &caller, read).response(read, encoding);
-    let made = context.readers.make(make);
+    let build = move |view: &View| snapshot(view, &caller, read).response(read, encoding);
+    let response = context.readers.build(build);
     let send = |answer| context.readers.send(answer, encoding.mime(), request);
-    Some(made.await.map(send))
+    Some(response.await.map(send))
 }
 
 /// Streams events as RecordIO until either side closes. Each record is one HTTP chunk, except for very long
@@ -77,8 +77,8 @@ async fn subscribe(
     // The first event contains the cluster state. For a caller with restricted permissions, that is a filtered copy,
     // which is not shared and stays in memory until the caller has read it. Count the unshared chunks towards the
     // connection's memory usage.
-    let own = first.parts.iter().filter(|part| part.is_unique()).map(Bytes::len).sum();
-    let first_memory = ResponseMemory::count(extensions, own);
+    let unshared_bytes = first.parts.iter().filter(|part| part.is_unique()).map(Bytes::len).sum();
+    let first_memory = ResponseMemory::count(extensions, unshared_bytes);
     let heartbeat = heartbeat(encoding);
     first.parts.push(heartbeat.clone());
     let events = Events { watch, pieces: first.parts.into_iter(), heartbeat, first_memory };
@@ -115,8 +115,8 @@ impl Events {
                     }
                     self.pieces = records.into_iter();
                 }
-                Err(cut) => {
-                    self.watch.log_closing(&cut);
+                Err(reason) => {
+                    self.watch.log_closing(&reason);
                     return None;
                 }
             }
@@ -132,7 +132,7 @@ pub(crate) async fn begin(
 ) -> Result<(Watch, crate::view::ChunkedBody), Response> {
     context
         .readers
-        .make(move |view| {
+        .build(move |view| {
             let mut watch = view.watch(&caller, encoding);
             let first = watch.subscribed();
             (watch, first)

@@ -31,30 +31,31 @@ pub(crate) fn operation_of(call: Call) -> Result<(v1::AgentId, Operation), CallE
         code: 400,
         message: format!("Expecting '{field}' to be present"),
     };
-    let of = |kind: OperationType| Operation { r#type: Some(kind as i32), ..Operation::default() };
+    let of_type =
+        |kind: OperationType| Operation { r#type: Some(kind as i32), ..Operation::default() };
     Ok(match call.r#type() {
         Type::ReserveResources => {
             let body = call.reserve_resources.ok_or_else(|| missing("reserve_resources"))?;
             let reserve = operation::Reserve { source: body.source, resources: body.resources };
-            (body.agent_id, Operation { reserve: Some(reserve), ..of(OperationType::Reserve) })
+            (body.agent_id, Operation { reserve: Some(reserve), ..of_type(OperationType::Reserve) })
         }
         Type::UnreserveResources => {
             let body = call.unreserve_resources.ok_or_else(|| missing("unreserve_resources"))?;
             let unreserve = operation::Unreserve { resources: body.resources };
             (
                 body.agent_id,
-                Operation { unreserve: Some(unreserve), ..of(OperationType::Unreserve) },
+                Operation { unreserve: Some(unreserve), ..of_type(OperationType::Unreserve) },
             )
         }
         Type::CreateVolumes => {
             let body = call.create_volumes.ok_or_else(|| missing("create_volumes"))?;
             let create = operation::Create { volumes: body.volumes };
-            (body.agent_id, Operation { create: Some(create), ..of(OperationType::Create) })
+            (body.agent_id, Operation { create: Some(create), ..of_type(OperationType::Create) })
         }
         Type::DestroyVolumes => {
             let body = call.destroy_volumes.ok_or_else(|| missing("destroy_volumes"))?;
             let destroy = operation::Destroy { volumes: body.volumes };
-            (body.agent_id, Operation { destroy: Some(destroy), ..of(OperationType::Destroy) })
+            (body.agent_id, Operation { destroy: Some(destroy), ..of_type(OperationType::Destroy) })
         }
         Type::GrowVolume => {
             let body = call.grow_volume.ok_or_else(|| missing("grow_volume"))?;
@@ -62,7 +63,10 @@ pub(crate) fn operation_of(call: Call) -> Result<(v1::AgentId, Operation), CallE
             let grow = operation::GrowVolume { volume: body.volume, addition: body.addition };
             (
                 agent,
-                Operation { grow_volume: Some(Box::new(grow)), ..of(OperationType::GrowVolume) },
+                Operation {
+                    grow_volume: Some(Box::new(grow)),
+                    ..of_type(OperationType::GrowVolume)
+                },
             )
         }
         Type::ShrinkVolume => {
@@ -73,7 +77,7 @@ pub(crate) fn operation_of(call: Call) -> Result<(v1::AgentId, Operation), CallE
                 agent,
                 Operation {
                     shrink_volume: Some(Box::new(shrink)),
-                    ..of(OperationType::ShrinkVolume)
+                    ..of_type(OperationType::ShrinkVolume)
                 },
             )
         }

@@ -95,10 +95,10 @@ async fn dispatch(context: Context, request: Request) -> Response {
             Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.message).into_response(),
         },
         "/redirect" => redirect(&context),
-        _ if under(path, "/api/v1/scheduler") => {
+        _ if is_under(path, "/api/v1/scheduler") => {
             post(request, |request| scheduler_http::handle(context, request)).await
         }
-        _ if under(path, "/api/v1") => {
+        _ if is_under(path, "/api/v1") => {
             post(request, |request| operator::handle(context, request)).await
         }
         _ if legacy_operator::serves(path) => {
@@ -142,16 +142,16 @@ pub(crate) fn endpoint(path: &str) -> &str {
     known_endpoint(&READ_ONLY, path).unwrap_or(path)
 }
 
-pub(crate) fn under(path: &str, prefix: &str) -> bool {
+pub(crate) fn is_under(path: &str, prefix: &str) -> bool {
     path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-async fn post<F>(request: Request, then: impl FnOnce(Request) -> F) -> Response
+async fn post<F>(request: Request, handler: impl FnOnce(Request) -> F) -> Response
 where
     F: Future<Output = Response>,
 {
     if request.method() == Method::POST {
-        return then(request).await;
+        return handler(request).await;
     }
     let message = format!("Expecting one of {{ 'POST' }}, but received '{}'", request.method());
     (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "POST")], message).into_response()
@@ -166,7 +166,7 @@ fn redirect(context: &Context) -> Response {
 }
 
 fn json(text: String, request: &Request) -> Response {
-    endpoints::json_or_script(text, request.uri().query()).unwrap_or_else(|refusal| refusal)
+    endpoints::json_or_jsonp(text, request.uri().query()).unwrap_or_else(|refusal| refusal)
 }
 
 /// Builds a response in the OpenMetrics format.

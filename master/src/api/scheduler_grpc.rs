@@ -73,13 +73,19 @@ impl Api {
         let subscription = handle.subscribe(call, principal).await.map_err(unavailable)?;
         let stream = subscription.stream;
         let (results, receiver) = mpsc::channel(CALLS_MAX);
-        let taken = CallResult { seq, code: 200, message: String::new() };
-        let taken = results.try_send((taken, None));
-        taken.map_err(|error| Status::internal(error.to_string()))?;
-        let (ended, over) = oneshot::channel();
+        let subscribed = CallResult { seq, code: 200, message: String::new() };
+        let sent = results.try_send((subscribed, None));
+        sent.map_err(|error| Status::internal(error.to_string()))?;
+        let (end_sender, end_receiver) = oneshot::channel();
         let results = Results { queue: results, errors: QueuedErrors::of(request.extensions()) };
-        tokio::spawn(for_same_connection(read_calls(calls, self.clone(), stream, over, results)));
-        Ok(send_messages(responses(subscription, ended, receiver)))
+        tokio::spawn(for_same_connection(read_calls(
+            calls,
+            self.clone(),
+            stream,
+            end_receiver,
+            results,
+        )));
+        Ok(send_messages(responses(subscription, end_sender, receiver)))
     }
 }
 
@@ -116,10 +122,10 @@ impl ResultSlot {
 /// A call that is queued for the leader loop.
 struct PendingCall {
     seq: u64,
-    begun: PendingRequest,
+    request: PendingRequest,
     /// Keeps the call's memory reserved in the global request budget (through the `Handle`) and in the client's own
     /// limit, [`CALLS_KIB`] (through the permit).
-    held: (Handle, OwnedSemaphorePermit),
+    reservations: (Handle, OwnedSemaphorePermit),
     slot: ResultSlot,
 }
 
@@ -127,9 +133,9 @@ impl PendingCall {
     /// Waits for the result and queues it, unless the leader loop has ended. Frees the call's memory even if the client
     /// does not read the result.
     async fn finish(self) {
-        let PendingCall { seq, begun, held, slot } = self;
-        let Ok(result) = begun.answer().await else { return };
-        drop(held);
+        let PendingCall { seq, request, reservations, slot } = self;
+        let Ok(result) = request.answer().await else { return };
+        drop(reservations);
         slot.send(to_result(seq, result));
     }
 }
@@ -161,7 +167,7 @@ async fn read_calls(
     mut ended: oneshot::Receiver<()>,
     results: Results,
 ) {
-    let room = Arc::new(Semaphore::new(CALLS_KIB as usize));
+    let memory_limit = Arc::new(Semaphore::new(CALLS_KIB as usize));
     // Send results as they complete, so that a rate-limited call does not delay other results.
     let (pending, queued) = mpsc::channel::<PendingCall>(CALLS_MAX);
     tokio::spawn(ReceiverStream::new(queued).for_each_concurrent(CALLS_MAX, PendingCall::finish));
@@ -182,18 +188,18 @@ async fn read_calls(
                 parse_message(request.clone(), Charge::default(), |bytes: Bytes| measure(&bytes));
             let measured = measured.await?;
             // Acquiring cannot fail in practice, because the semaphore is never closed.
-            let room = Arc::clone(&room).acquire_many_owned(measured.kib()).await;
-            let room = room.map_err(|error| Status::internal(error.to_string()))?;
+            let permit = Arc::clone(&memory_limit).acquire_many_owned(measured.kib()).await;
+            let permit = permit.map_err(|error| Status::internal(error.to_string()))?;
             let (bytes, budget) = (measured.bytes.clone(), api.context.budget.clone());
             let decode = move |_: Bytes| measured.decode(&budget);
-            Ok((parse_message(bytes, Charge::default(), decode).await?, room))
+            Ok((parse_message(bytes, Charge::default(), decode).await?, permit))
         };
-        let (DecodedCall { seq, call, task_infos, charge }, room_taken) = match received.await {
+        let (DecodedCall { seq, call, task_infos, charge }, permit) = match received.await {
             Ok(received) => received,
             // Only this call is invalid. The stream's message boundaries are intact, so report the error and keep
             // reading.
             Err(status) => {
-                slot.send(refused(&request, &status));
+                slot.send(decode_failure(&request, &status));
                 continue;
             }
         };
@@ -203,10 +209,14 @@ async fn read_calls(
             continue;
         }
         let handle = api.context.handle.charged(charge);
-        let begun = handle.begin_call(Some(stream), call, task_infos).await;
-        let Ok(begun) = begun else { return };
-        let held = (handle, room_taken);
-        if pending.send(PendingCall { seq, begun, held, slot }).await.is_err() {
+        let queued_request = handle.begin_call(Some(stream), call, task_infos).await;
+        let Ok(queued_request) = queued_request else { return };
+        let reservations = (handle, permit);
+        if pending
+            .send(PendingCall { seq, request: queued_request, reservations, slot })
+            .await
+            .is_err()
+        {
             return;
         }
     }
@@ -232,8 +242,8 @@ struct MeasuredCall {
 /// Computes the memory that a call will take once it is decoded. Applies the same checks and error messages as the HTTP
 /// API.
 fn measure(request: &Bytes) -> Result<MeasuredCall, Status> {
-    let (seq, bytes) = raw::connect_request(request).map_err(bad)?;
-    let size = decoded_size::<Call>(&bytes).map_err(bad)?;
+    let (seq, bytes) = raw::connect_request(request).map_err(parse_error)?;
+    let size = decoded_size::<Call>(&bytes).map_err(parse_error)?;
     Ok(MeasuredCall { seq, bytes, size })
 }
 
@@ -245,17 +255,17 @@ impl MeasuredCall {
     fn decode(self, budget: &Budget) -> Result<DecodedCall, Status> {
         let MeasuredCall { seq, bytes, size } = self;
         let charge = budget.charge(size)?;
-        let (call, task_infos) = decode_protobuf(&bytes).map_err(bad)?;
+        let (call, task_infos) = decode_protobuf(&bytes).map_err(parse_error)?;
         Ok(DecodedCall { seq, call, task_infos, charge })
     }
 }
 
-fn bad(error: DecodeError) -> Status {
+fn parse_error(error: DecodeError) -> Status {
     Status::invalid_argument(format!("Failed to parse body into scheduler::Call: {error}"))
 }
 
 /// Builds the result for a call that could not be decoded, with the status code of the HTTP API.
-fn refused(request: &Bytes, status: &Status) -> CallResult {
+fn decode_failure(request: &Bytes, status: &Status) -> CallResult {
     let seq = raw::connect_request(request).map_or(0, |(seq, _)| seq);
     let code = match status.code() {
         Code::InvalidArgument => 400,

@@ -63,10 +63,10 @@ impl Encoding {
 
     /// Returns the response's encoding, from `Accept`. JSON is preferred and the default.
     pub(crate) fn accepted(headers: &HeaderMap) -> Result<Self, Response> {
-        let mut said = false;
+        let mut has_accept = false;
         let mut protobuf = false;
         for value in headers.get_all(header::ACCEPT) {
-            said = true;
+            has_accept = true;
             let value = String::from_utf8_lossy(value.as_bytes()).into_owned();
             for range in value.split(',') {
                 match range.split(';').next().unwrap_or_default().trim() {
@@ -76,7 +76,7 @@ impl Encoding {
                 }
             }
         }
-        match (said, protobuf) {
+        match (has_accept, protobuf) {
             (false, _) => Ok(Self::Json),
             (true, true) => Ok(Self::Protobuf),
             (true, false) => Err(refuse(
@@ -161,20 +161,21 @@ fn decode(
     encoding: Encoding,
     bytes: &Bytes,
 ) -> Result<(Call, Vec<Bytes>, Charge), Response> {
-    let bad = |error: &dyn std::error::Error| {
+    let parse_error = |error: &dyn std::error::Error| {
         let message = format!("Failed to parse body into scheduler::Call: {error}");
         refuse(StatusCode::BAD_REQUEST, message)
     };
     let decoded = match encoding {
         Encoding::Json => {
-            let call = json::from_slice::<Call>(bytes).map_err(|error| bad(&error))?;
+            let call = json::from_slice::<Call>(bytes).map_err(|error| parse_error(&error))?;
             let charge = budget.charge(mezzo_proto::memory_of(&call));
             (call, Vec::new(), charge.map_err(|busy| unavailable(&busy))?)
         }
         Encoding::Protobuf => {
-            let size = mezzo_proto::decoded_size::<Call>(bytes).map_err(|error| bad(&error))?;
+            let size =
+                mezzo_proto::decoded_size::<Call>(bytes).map_err(|error| parse_error(&error))?;
             let charge = budget.charge(size).map_err(|busy| unavailable(&busy))?;
-            let (call, tasks) = decode_protobuf(bytes).map_err(|error| bad(&error))?;
+            let (call, tasks) = decode_protobuf(bytes).map_err(|error| parse_error(&error))?;
             (call, tasks, charge)
         }
     };

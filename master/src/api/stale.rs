@@ -17,12 +17,12 @@ use super::routes::endpoint;
 use super::scheduler_http::{Encoding, refuse};
 
 /// Response header that marks a stale read.
-const MARK: &str = "mezzo-stale";
+const STALE_HEADER: &str = "mezzo-stale";
 /// Maximum request size; read calls are small.
 const BODY_BYTES_MAX: usize = 64 * 1024;
 
 /// Returns whether the request asks for a stale read.
-pub(crate) fn is_asked(request: &Request) -> bool {
+pub(crate) fn is_requested(request: &Request) -> bool {
     let path = request.uri().path().trim_end_matches('/');
     request.method() == Method::POST
         && endpoint(path) == "/api/v1"
@@ -40,22 +40,23 @@ async fn answer_or_refuse(readers: &Readers, request: Request) -> Result<Respons
     let (parts, body) = request.into_parts();
     let encoding = Encoding::of_body(&parts.headers)?;
     let accepted = Encoding::accepted(&parts.headers)?;
-    let bad = |message: String| refuse(StatusCode::BAD_REQUEST, message);
+    let bad_request = |message: String| refuse(StatusCode::BAD_REQUEST, message);
     let body = axum::body::to_bytes(body, BODY_BYTES_MAX).await;
-    let body = body.map_err(|error| bad(format!("Failed to read the body: {error}")))?;
-    let call = decode(encoding, &body)
-        .map_err(|error| bad(format!("Failed to parse body into Call protobuf: {error}")))?;
+    let body = body.map_err(|error| bad_request(format!("Failed to read the body: {error}")))?;
+    let call = decode(encoding, &body).map_err(|error| {
+        bad_request(format!("Failed to parse body into Call protobuf: {error}"))
+    })?;
     let Some(read) = read_of(&call) else {
-        return Err(bad(format!(
+        return Err(bad_request(format!(
             "call {} needs the leader and cannot be a stale read; omit the query parameter \
              `stale` to be redirected to the leader",
             call.r#type().as_str_name()
         )));
     };
     let caller = Caller::of(&parts.extensions);
-    let make = move |view: &_| snapshot(view, &caller, read).response(read, accepted);
-    let answer = readers.make_unconfirmed(make).await?;
+    let build = move |view: &_| snapshot(view, &caller, read).response(read, accepted);
+    let answer = readers.build_unconfirmed(build).await?;
     let mut response = readers.send(answer, accepted.mime(), &parts);
-    response.headers_mut().insert(MARK, HeaderValue::from_static("true"));
+    response.headers_mut().insert(STALE_HEADER, HeaderValue::from_static("true"));
     Ok(response)
 }

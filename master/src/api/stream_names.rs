@@ -35,9 +35,9 @@ impl StreamNames {
     /// calls as that framework.
     pub(crate) fn find(&self, name: &str, principal: Option<&str>) -> Result<StreamId, Refusal> {
         let open = self.lock();
-        let Some(named) = open.get(name) else { return Ok(StreamId(0)) };
-        if named.principal.as_deref() == principal {
-            return Ok(named.stream);
+        let Some(entry) = open.get(name) else { return Ok(StreamId(0)) };
+        if entry.principal.as_deref() == principal {
+            return Ok(entry.stream);
         }
         Err(Refusal::BadRequest(format!(
             "the caller is authenticated as '{}', but another principal opened the subscription with this \
@@ -63,13 +63,14 @@ mod tests {
     #[test]
     fn refuses_the_stream_of_another_principal() {
         let names = StreamNames::default();
-        let of_ann = names.add(StreamId(7), Some("ann".to_owned()));
+        let ann_stream = names.add(StreamId(7), Some("ann".to_owned()));
         let open = names.add(StreamId(8), None);
-        assert_eq!(names.find(&of_ann, Some("ann")), Ok(StreamId(7)));
+        assert_eq!(names.find(&ann_stream, Some("ann")), Ok(StreamId(7)));
         assert_eq!(names.find(&open, None), Ok(StreamId(8)));
         assert_eq!(names.find("unknown", Some("bob")), Ok(StreamId(0)));
-        for stranger in [Some("bob"), None] {
-            let refused = names.find(&of_ann, stranger).expect_err("only ann may use the stream");
+        for other_principal in [Some("bob"), None] {
+            let refused =
+                names.find(&ann_stream, other_principal).expect_err("only ann may use the stream");
             assert_eq!(refused.http_code(), 400);
             assert!(!refused.to_string().contains("ann"), "{refused}");
         }

@@ -17,23 +17,23 @@ use tokio::sync::watch;
 use crate::cluster::node_identity::NodeIdentity;
 
 /// Timeout for connecting to a peer.
-const CONNECT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The masters that this master knows. Clones are cheap and share their state.
 #[derive(Debug, Clone)]
 pub(crate) struct Masters {
     shared: Arc<Shared>,
     /// The encoded `MasterRecord` that each peer sent when it last connected.
-    heard: watch::Receiver<BTreeMap<u64, Bytes>>,
+    announcements: watch::Receiver<BTreeMap<u64, Bytes>>,
 }
 
 #[derive(Debug)]
 struct Shared {
     /// This master's own record.
-    own: MasterRecord,
+    own_record: MasterRecord,
     peers: Peers,
     identity: Identity,
-    known: Mutex<CommittedMasters>,
+    committed: Mutex<CommittedMasters>,
     dialled: Mutex<BTreeSet<u64>>,
 }
 
@@ -45,17 +45,17 @@ struct CommittedMasters {
 }
 
 impl Masters {
-    /// Creates the list of masters, and fills it with the masters in `node.founded`, which were known at startup.
+    /// Creates the list of masters, and fills it with `node.initial_masters`, which were known at startup.
     pub(crate) fn new(
         peers: Peers,
         identity: Identity,
         node: &NodeIdentity,
-        heard: watch::Receiver<BTreeMap<u64, Bytes>>,
+        announcements: watch::Receiver<BTreeMap<u64, Bytes>>,
     ) -> Self {
-        let (known, dialled) = (Mutex::default(), Mutex::default());
-        let shared = Shared { own: node.record(), peers, identity, known, dialled };
-        let masters = Self { shared: Arc::new(shared), heard };
-        for (node_id, address) in &node.founded {
+        let (committed, dialled) = (Mutex::default(), Mutex::default());
+        let shared = Shared { own_record: node.record(), peers, identity, committed, dialled };
+        let masters = Self { shared: Arc::new(shared), announcements };
+        for (node_id, address) in &node.initial_masters {
             let (node_id, address) = (*node_id, address.clone());
             masters.learn(MasterRecord { node_id, address, ..MasterRecord::default() });
         }
@@ -64,7 +64,7 @@ impl Masters {
 
     /// Replaces the known masters with those in the registry, unless it lists no masters.
     pub(crate) fn replace(&self, registry: &Registry) {
-        self.known().format = registry.format();
+        self.committed().format = registry.format();
         if registry.masters.is_empty() {
             return;
         }
@@ -82,69 +82,69 @@ impl Masters {
                     put.masters.iter().for_each(|master| self.learn(master.clone()));
                 }
                 Kind::RemoveMaster(remove) => self.forget(remove.node_id),
-                Kind::PutFormat(put) => self.known().format = put.format,
+                Kind::PutFormat(put) => self.committed().format = put.format,
                 _ => {}
             }
         }
     }
 
     /// Disconnects from peers that are in neither the raft group nor the registry.
-    pub(crate) fn keep_members(&self, voters: &[u64], learners: &[u64]) {
+    pub(crate) fn disconnect_non_members(&self, voters: &[u64], learners: &[u64]) {
         let records = self.all();
         let mut dialled = self.dialled();
-        let left =
+        let has_left =
             |id: &u64| !records.contains_key(id) && !voters.contains(id) && !learners.contains(id);
-        let left: Vec<u64> = dialled.iter().filter(|id| left(id)).copied().collect();
-        for node_id in left {
+        let departed: Vec<u64> = dialled.iter().filter(|id| has_left(id)).copied().collect();
+        for node_id in departed {
             dialled.remove(&node_id);
             self.shared.peers.remove(node_id);
         }
     }
 
     pub(crate) fn address(&self, node_id: u64) -> Option<String> {
-        self.known().records.get(&node_id).map(|master| master.address.clone())
+        self.committed().records.get(&node_id).map(|master| master.address.clone())
     }
 
     pub(crate) fn all(&self) -> BTreeMap<u64, MasterRecord> {
-        self.known().records.clone()
+        self.committed().records.clone()
     }
 
     /// Returns the cluster's registry format.
     pub(crate) fn format(&self) -> u32 {
-        self.known().format.max(FIRST_FORMAT)
+        self.committed().format.max(FIRST_FORMAT)
     }
 
     /// Returns the records (address, release and format) that the masters sent when they connected. They may be newer
     /// than the records in the registry.
     pub(crate) fn announced_records(&self) -> Vec<MasterRecord> {
-        let heard = self.heard.borrow();
-        let others = heard.iter().map(|(node_id, about)| {
+        let announcements = self.announcements.borrow();
+        let others = announcements.iter().map(|(node_id, encoded)| {
             // A master of Mezzo's first release sends no bytes, and empty input decodes as an empty `MasterRecord`.
             // Return that record too: if a master was downgraded to the first release, the empty record must replace
             // the release and format that the registry has stored for that master.
-            let said = MasterRecord::decode(&**about).unwrap_or_default();
-            MasterRecord { node_id: *node_id, ..said }
+            let record = MasterRecord::decode(&**encoded).unwrap_or_default();
+            MasterRecord { node_id: *node_id, ..record }
         });
-        others.chain([self.shared.own.clone()]).collect()
+        others.chain([self.shared.own_record.clone()]).collect()
     }
 
     /// Returns a watch that changes when a peer announces a new record.
     pub(crate) fn watch_announcements(&self) -> watch::Receiver<BTreeMap<u64, Bytes>> {
-        self.heard.clone()
+        self.announcements.clone()
     }
 
     fn learn(&self, master: MasterRecord) {
         let MasterRecord { node_id, address, .. } = &master;
-        let mut known = self.known();
-        if known.records.get(node_id).is_none_or(|known| known.address != *address) {
+        let mut committed = self.committed();
+        if committed.records.get(node_id).is_none_or(|record| record.address != *address) {
             match self.shared.identity.endpoint(ServerKind::Master, address) {
                 Ok(first) => {
                     let (identity, address) = (self.shared.identity.clone(), address.clone());
                     let attempts = AtomicUsize::new(0);
-                    self.shared.peers.set_by(*node_id, move || {
+                    self.shared.peers.set_with(*node_id, move || {
                         let attempt = attempts.fetch_add(1, Ordering::Relaxed);
                         let endpoint = identity.endpoint_at(attempt, ServerKind::Master, &address);
-                        endpoint.unwrap_or_else(|_| first.clone()).connect_timeout(CONNECT)
+                        endpoint.unwrap_or_else(|_| first.clone()).connect_timeout(CONNECT_TIMEOUT)
                     });
                     self.dialled().insert(*node_id);
                 }
@@ -159,21 +159,22 @@ impl Masters {
                 }
             }
         }
-        known.records.insert(*node_id, master);
+        committed.records.insert(*node_id, master);
     }
 
-    /// Forgets another master's record. The connection to that master stays open until raft has removed it from the
-    /// group, so that it still receives the news of its removal.
+    /// Forgets another master's record. The connection to that master stays open until raft has removed it from
+    /// the group, so that it still receives the log entry that removes it.
     fn forget(&self, node_id: u64) {
-        self.known().records.remove(&node_id);
+        self.committed().records.remove(&node_id);
     }
 
-    /// Locks the set of connected peers. To avoid a deadlock, code that needs both locks must lock `known` first.
+    /// Locks the set of connected peers. To avoid a deadlock, code that needs both locks must lock `committed`
+    /// first.
     fn dialled(&self) -> MutexGuard<'_, BTreeSet<u64>> {
         self.shared.dialled.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn known(&self) -> MutexGuard<'_, CommittedMasters> {
-        self.shared.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn committed(&self) -> MutexGuard<'_, CommittedMasters> {
+        self.shared.committed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

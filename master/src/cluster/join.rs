@@ -15,8 +15,8 @@ use crate::server::LEADER;
 
 /// Time to keep trying; long enough for an election to finish.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
-const CONNECT: Duration = Duration::from_secs(2);
-const BETWEEN_ROUNDS: Duration = Duration::from_millis(100);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Reason why a master could not join.
 #[derive(Debug, thiserror::Error)]
@@ -25,7 +25,7 @@ pub(crate) enum JoinError {
         "could not reach the leading master through {masters} within {} s; last error: {last}",
         JOIN_TIMEOUT.as_secs()
     )]
-    Nobody { masters: String, last: String },
+    LeaderUnreachable { masters: String, last: String },
     #[error("the master at {master} refused the request to join: {message}")]
     Refused { master: String, message: String },
     #[error(
@@ -62,22 +62,22 @@ pub(crate) struct JoinOutcome {
     pub(crate) masters: Vec<(u64, String)>,
 }
 
-/// Finds the leader through `masters` and asks to join. `own` is this master's record; `former` is its stored
-/// identity if it has joined before.
+/// Finds the leader through `masters` and asks to join. `own_record` is this master's record; `former` is its
+/// stored identity if it has joined before.
 pub(crate) async fn join(
     masters: &[String],
     identity: &Identity,
-    own: &MasterRecord,
+    own_record: &MasterRecord,
     former: Option<&StoredIdentity>,
 ) -> Result<JoinOutcome, JoinError> {
-    let until = Instant::now() + JOIN_TIMEOUT;
+    let deadline = Instant::now() + JOIN_TIMEOUT;
     let mut last = String::new();
     for round in 0.. {
         for master in masters {
             let mut address = master.clone();
             // Follow one redirect. A longer chain means that the masters disagree about the leader.
             for _ in 0..2 {
-                match ask(round, &address, identity, own, former).await {
+                match try_join(round, &address, identity, own_record, former).await {
                     Ok(joined) => return joined,
                     Err(status) if is_final(&status) => {
                         let message = status.message().to_owned();
@@ -95,42 +95,45 @@ pub(crate) async fn join(
                 }
             }
         }
-        if Instant::now() >= until {
+        if Instant::now() >= deadline {
             break;
         }
-        tokio::time::sleep(BETWEEN_ROUNDS).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
-    Err(JoinError::Nobody { masters: masters.join(","), last })
+    Err(JoinError::LeaderUnreachable { masters: masters.join(","), last })
 }
 
-async fn ask(
+async fn try_join(
     round: usize,
     address: &str,
     identity: &Identity,
-    own: &MasterRecord,
+    own_record: &MasterRecord,
     former: Option<&StoredIdentity>,
 ) -> Result<Result<JoinOutcome, JoinError>, Status> {
     let endpoint = identity
         .endpoint_at(round, ServerKind::Master, address)
         .map_err(|error| Status::invalid_argument(error.to_string()))?;
     let channel = identity
-        .connect(endpoint.connect_timeout(CONNECT))
+        .connect(endpoint.connect_timeout(CONNECT_TIMEOUT))
         .await
         .map_err(|error| Status::unavailable(mezzo_telemetry::chain(&error).to_string()))?;
-    let mut client = MastersClient::new(identity.on(channel));
+    let mut client = MastersClient::new(identity.wrap(channel));
     let Some(former) = former else {
-        let MasterRecord { address, release, format, .. } = own.clone();
+        let MasterRecord { address, release, format, .. } = own_record.clone();
         let request = AddMasterRequest { address, release, format };
         let added = client.add(request).await?.into_inner();
-        return Ok(Ok(JoinOutcome { node_id: added.node_id, masters: pairs(added.masters) }));
+        return Ok(Ok(JoinOutcome {
+            node_id: added.node_id,
+            masters: ids_and_addresses(added.masters),
+        }));
     };
-    Ok(rejoin(former, &own.address, client.list(ListMastersRequest {}).await?.into_inner()))
+    Ok(rejoin(former, &own_record.address, client.list(ListMastersRequest {}).await?.into_inner()))
 }
 
 /// Checks that a returning master is still a member and that no other master uses its node id.
 fn rejoin(
     former: &StoredIdentity,
-    own: &str,
+    own_address: &str,
     cluster: ListMastersResponse,
 ) -> Result<JoinOutcome, JoinError> {
     let StoredIdentity { node_id, cluster_id } = former.clone();
@@ -139,14 +142,14 @@ fn rejoin(
     }
     match cluster.masters.iter().find(|master| master.node_id == node_id) {
         None => Err(JoinError::NotMember { node_id }),
-        Some(known) if known.active && known.address != own => {
-            Err(JoinError::Copy { node_id, address: known.address.clone() })
+        Some(master) if master.active && master.address != own_address => {
+            Err(JoinError::Copy { node_id, address: master.address.clone() })
         }
-        Some(_) => Ok(JoinOutcome { node_id, masters: pairs(cluster.masters) }),
+        Some(_) => Ok(JoinOutcome { node_id, masters: ids_and_addresses(cluster.masters) }),
     }
 }
 
-fn pairs(masters: Vec<MasterStatus>) -> Vec<(u64, String)> {
+fn ids_and_addresses(masters: Vec<MasterStatus>) -> Vec<(u64, String)> {
     masters.into_iter().map(|master| (master.node_id, master.address)).collect()
 }
 
@@ -179,18 +182,22 @@ mod tests {
             masters,
             ..ListMastersResponse::default()
         };
-        let come = |node_id, cluster_id: &str, own: &str| {
+        let try_rejoin = |node_id, cluster_id: &str, address: &str| {
             let former = StoredIdentity { node_id, cluster_id: cluster_id.to_owned() };
-            match rejoin(&former, own, cluster.clone()) {
+            match rejoin(&former, address, cluster.clone()) {
                 Ok(joined) => joined.node_id.to_string(),
                 Err(error) => error.to_string(),
             }
         };
-        assert_eq!(come(2, "c", "b:1"), "2");
-        assert_eq!(come(2, "", "b:1"), "2");
-        assert_eq!(come(3, "c", "moved:1"), "3", "the master should be able to change its address");
-        assert!(come(4, "c", "d:1").contains("was removed"));
-        assert!(come(2, "x", "b:1").contains("holds the cluster 'x'"));
-        assert!(come(2, "c", "copy:1").contains("master 2, which already runs at b:1"));
+        assert_eq!(try_rejoin(2, "c", "b:1"), "2");
+        assert_eq!(try_rejoin(2, "", "b:1"), "2");
+        assert_eq!(
+            try_rejoin(3, "c", "moved:1"),
+            "3",
+            "the master should be able to change its address"
+        );
+        assert!(try_rejoin(4, "c", "d:1").contains("was removed"));
+        assert!(try_rejoin(2, "x", "b:1").contains("holds the cluster 'x'"));
+        assert!(try_rejoin(2, "c", "copy:1").contains("master 2, which already runs at b:1"));
     }
 }

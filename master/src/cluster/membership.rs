@@ -28,7 +28,7 @@ pub(crate) enum Step {
 /// Learners are promoted to voters only after the removals. Otherwise, if some voters are dead, an additional voter
 /// could raise the quorum above the number of live masters.
 pub(crate) fn next_step(wanted: &BTreeSet<u64>, status: &Status) -> Option<Step> {
-    let own = status.leader?;
+    let leader = status.leader?;
     if wanted.is_empty() {
         return None;
     }
@@ -36,14 +36,14 @@ pub(crate) fn next_step(wanted: &BTreeSet<u64>, status: &Status) -> Option<Step>
     if let Some(&newcomer) = wanted.iter().find(|id| !is_member(id)) {
         return Some(Step::Change(MembershipChange::AddLearner(newcomer)));
     }
-    let unwanted = |id: &&u64| !wanted.contains(id) && **id != own;
-    if let Some(&left) = status.learners.iter().chain(&status.voters).find(unwanted) {
-        return Some(Step::Change(MembershipChange::Remove(left)));
+    let unwanted = |id: &&u64| !wanted.contains(id) && **id != leader;
+    if let Some(&departed) = status.learners.iter().chain(&status.voters).find(unwanted) {
+        return Some(Step::Change(MembershipChange::Remove(departed)));
     }
     if let Some(&learner) = status.learners.first() {
         return Some(Step::Change(MembershipChange::Promote(learner)));
     }
-    if wanted.contains(&own) {
+    if wanted.contains(&leader) {
         return None;
     }
     let successors = status.peers.iter().filter(|peer| peer.is_voter && peer.is_active);
@@ -52,7 +52,7 @@ pub(crate) fn next_step(wanted: &BTreeSet<u64>, status: &Status) -> Option<Step>
 
 /// Adds and removes raft members so that they match the masters in the registry. Runs on the leader until the task is
 /// aborted.
-pub(crate) async fn keep(masters: Masters, membership: MembershipRequests) {
+pub(crate) async fn reconcile(masters: Masters, membership: MembershipRequests) {
     loop {
         let wanted = masters.all().into_keys().collect();
         let Some(step) = next_step(&wanted, &membership.status()) else {
@@ -60,11 +60,11 @@ pub(crate) async fn keep(masters: Masters, membership: MembershipRequests) {
             continue;
         };
         tracing::debug!(?step, "changing the raft membership");
-        let begun = match step {
+        let requested = match step {
             Step::Change(change) => membership.change(change),
             Step::HandOver(successor) => membership.hand_over(successor),
         };
-        if let Err(error) = begun {
+        if let Err(error) = requested {
             tracing::warn!(?step, %error, "could not change the raft membership; retrying");
         }
         // Both arms are cancel-safe.
@@ -88,7 +88,7 @@ mod tests {
             is_voter: voters.contains(&node_id),
             matched: node_id,
             is_active: true,
-            is_sent_state: false,
+            is_receiving_snapshot: false,
         };
         let others = voters.iter().chain(learners).filter(|id| **id != 1);
         let status = Status {

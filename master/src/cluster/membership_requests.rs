@@ -9,7 +9,7 @@ use tokio::sync::{Notify, oneshot, watch};
 
 /// First token for membership and leadership requests. A token is the number by which the replicated log reports the
 /// outcome of a request. Appends and reads use lower tokens, so the two ranges never collide.
-const FIRST: u64 = 1 << 63;
+const FIRST_TOKEN: u64 = 1 << 63;
 /// Maximum number of entries in `Shared::waiting`, which holds a reply channel for each request in case raft rejects
 /// it. Successful requests leave their entries behind, so the map is cleared at this limit. That is safe, because only
 /// one request is in progress at a time, so the earlier entries are obsolete.
@@ -35,7 +35,7 @@ pub(crate) type RejectionReceiver = oneshot::Receiver<DropReason>;
 
 impl MembershipRequests {
     pub(crate) fn new(log: Log) -> Self {
-        let next = AtomicU64::new(FIRST);
+        let next = AtomicU64::new(FIRST_TOKEN);
         let shared = Shared { log, next, waiting: Mutex::default(), changed: Notify::new() };
         Self { shared: Arc::new(shared) }
     }
@@ -73,7 +73,7 @@ impl MembershipRequests {
     }
 
     pub(crate) fn owns_token(&self, token: u64) -> bool {
-        token >= FIRST
+        token >= FIRST_TOKEN
     }
 
     pub(crate) fn refused(&self, token: u64, reason: DropReason) {

@@ -37,18 +37,18 @@ pub(crate) struct NodeIdentity {
     pub(crate) address: String,
     pub(crate) hostname: String,
     /// Advertised IP address and port.
-    pub(crate) reached: SocketAddr,
+    pub(crate) advertised: SocketAddr,
     /// Highest registry format that this master supports.
     pub(crate) format: u32,
     /// Node ids and addresses of the masters known at startup, including this master.
-    pub(crate) founded: Vec<(u64, String)>,
-    /// True if the masters in `founded` bootstrap a new cluster; false if the cluster already existed.
-    founds: bool,
+    pub(crate) initial_masters: Vec<(u64, String)>,
+    /// True if the masters in `initial_masters` bootstrap a new cluster; false if the cluster already existed.
+    is_founder: bool,
 }
 
 impl NodeIdentity {
     /// Takes the node id from the store or from `--initial-cluster`, or requests an id from the cluster.
-    pub(crate) async fn take(
+    pub(crate) async fn determine(
         flags: &Flags,
         identity: &Identity,
         store: &Store,
@@ -66,17 +66,17 @@ impl NodeIdentity {
             node_id: stored.unwrap_or_default(),
             address,
             hostname,
-            reached: bound,
+            advertised: bound,
             format: flags.format(),
-            founded: Vec::new(),
-            founds: false,
+            initial_masters: Vec::new(),
+            is_founder: false,
         };
         if !flags.join.is_empty() {
             let cluster_id = cluster_id(store);
             let former = stored.map(|node_id| StoredIdentity { node_id, cluster_id });
             let joined = join::join(&flags.join, identity, &node.record(), former.as_ref()).await;
             let joined = joined.map_err(NodeIdentityError::Join)?;
-            (node.node_id, node.founded) = (joined.node_id, joined.masters);
+            (node.node_id, node.initial_masters) = (joined.node_id, joined.masters);
             return Ok(node);
         }
         let founders = founders(&flags.initial_cluster);
@@ -84,8 +84,9 @@ impl NodeIdentity {
         if stored.is_none() && founders.len() > MASTERS_MAX {
             return Err(NodeIdentityError::TooManyMasters(founders.len()));
         }
-        let own = founders.iter().find(|(_, founder)| *founder == node.address).map(|(id, _)| *id);
-        node.node_id = match (stored, own) {
+        let founder_id =
+            founders.iter().find(|(_, founder)| *founder == node.address).map(|(id, _)| *id);
+        node.node_id = match (stored, founder_id) {
             (Some(node_id), _) | (None, Some(node_id)) => node_id,
             (None, None) if founders.is_empty() => 1,
             (None, None) => {
@@ -96,11 +97,11 @@ impl NodeIdentity {
         // Decide whether this master is an initial member (a founder) of the cluster. With `--initial-cluster`, it is a
         // founder only if its node id is among the ids derived from that list, because a master that joined later may
         // be started with the flag too. Without the flag, it is a founder only if it has no stored node id.
-        node.founds = match founders.is_empty() {
+        node.is_founder = match founders.is_empty() {
             true => stored.is_none(),
             false => founders.iter().any(|(founder, _)| *founder == node.node_id),
         };
-        node.founded = match founders.is_empty() {
+        node.initial_masters = match founders.is_empty() {
             true => vec![(node.node_id, node.address.clone())],
             false => founders,
         };
@@ -121,15 +122,23 @@ impl NodeIdentity {
     pub(crate) fn alone() -> Self {
         let bound = SocketAddr::from(([127, 0, 0, 1], 5050));
         let (address, hostname) = (bound.to_string(), bound.ip().to_string());
-        let founded = vec![(1, address.clone())];
+        let initial_masters = vec![(1, address.clone())];
         let format = mezzo_master_core::NEWEST_FORMAT;
-        Self { node_id: 1, address, hostname, reached: bound, format, founded, founds: true }
+        Self {
+            node_id: 1,
+            address,
+            hostname,
+            advertised: bound,
+            format,
+            initial_masters,
+            is_founder: true,
+        }
     }
 
     /// Returns the initial raft voters; empty if the cluster already exists.
     pub(crate) fn founders(&self) -> Vec<u64> {
-        match self.founds {
-            true => self.founded.iter().map(|(node_id, _)| *node_id).collect(),
+        match self.is_founder {
+            true => self.initial_masters.iter().map(|(node_id, _)| *node_id).collect(),
             false => Vec::new(),
         }
     }
@@ -148,9 +157,9 @@ mod tests {
 
     #[test]
     fn node_ids_do_not_depend_on_address_order() {
-        let named =
+        let numbered =
             |names: &[&str]| founders(&names.iter().map(|&n| n.to_owned()).collect::<Vec<_>>());
-        assert_eq!(named(&["b:1", "a:2", "a:1"]), named(&["a:1", "b:1", "a:2"]));
-        assert_eq!(named(&["b:1", "a:1"]), [(1, "a:1".to_owned()), (2, "b:1".to_owned())]);
+        assert_eq!(numbered(&["b:1", "a:2", "a:1"]), numbered(&["a:1", "b:1", "a:2"]));
+        assert_eq!(numbered(&["b:1", "a:1"]), [(1, "a:1".to_owned()), (2, "b:1".to_owned())]);
     }
 }

@@ -12,16 +12,16 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Tells the leader's core which release and registry format version each master has announced. Does so at the start
 /// and whenever an announcement changes. Runs until this master loses the leadership.
-pub(crate) async fn pass_on(masters: Masters, handle: Handle) {
-    let mut hearing = masters.watch_announcements();
+pub(crate) async fn report_to_core(masters: Masters, handle: Handle) {
+    let mut announcements = masters.watch_announcements();
     loop {
-        hearing.mark_unchanged();
+        announcements.mark_unchanged();
         match handle
             .execute(OperatorCommand::RecordMasterVersions(masters.announced_records()))
             .await
         {
             Ok(Ok(_)) => {
-                if hearing.changed().await.is_err() {
+                if announcements.changed().await.is_err() {
                     return;
                 }
             }

@@ -42,9 +42,9 @@ impl ZooKeeperRegistration {
         let settings = AnnouncerSettings { session_timeout, seed: [seed.0, seed.1] };
         match election {
             Election::Raft => {
-                let board = Announcer::start(url, info, settings);
-                board.follow();
-                Self::Announced(board)
+                let announcer = Announcer::start(url, info, settings);
+                announcer.follow();
+                Self::Announced(announcer)
             }
             Election::Zookeeper => {
                 let contender = Contender::start(url, info, settings, ELECTION);
@@ -56,10 +56,10 @@ impl ZooKeeperRegistration {
     }
 
     /// Publishes whether this master is the leader.
-    pub(crate) fn leads(&self, leads: bool) {
+    pub(crate) fn set_leading(&self, leads: bool) {
         match self {
-            Self::Announced(board) if leads => board.lead(),
-            Self::Announced(board) => board.follow(),
+            Self::Announced(announcer) if leads => announcer.lead(),
+            Self::Announced(announcer) => announcer.follow(),
             // With `--election=zookeeper` there is nothing to do here: the `compete` task watches raft's leadership
             // itself.
             Self::Competing { .. } => {}
@@ -69,7 +69,7 @@ impl ZooKeeperRegistration {
     /// Removes this master's znode, which takes at most a second or two.
     pub(crate) async fn close(self) {
         match self {
-            Self::Announced(board) => board.close().await,
+            Self::Announced(announcer) => announcer.close().await,
             Self::Competing { end, competing } => {
                 drop(end);
                 // Wait until the task has removed the znode. The task returns no result.

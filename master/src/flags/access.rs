@@ -8,7 +8,7 @@ use mezzo_access::{
 };
 use mezzo_proto::v1;
 
-use crate::api::{endpoint, under};
+use crate::api::{endpoint, is_under};
 
 /// Error in the authentication flags or the files they name.
 #[derive(Debug, thiserror::Error)]
@@ -23,12 +23,12 @@ pub(crate) enum AccessError {
         "--allow-plaintext is only for migrating to TLS: also give --tls-ca, --tls-cert and \
          --tls-key"
     )]
-    NothingEncrypted,
+    PlaintextWithoutTls,
     #[error(
         "the --authenticate-... flags need a way to verify callers: give --credentials, \
          --jwt-keys or --tls-ca"
     )]
-    NobodyKnown,
+    NoVerifier,
     #[error(
         "masters cannot authenticate with a token, because tokens expire: remove --token and \
          MEZZO_TOKEN, and use --credential or a certificate"
@@ -101,10 +101,10 @@ pub(crate) struct Access {
 
 impl AccessFlags {
     /// Returns whether every request that changes state requires authentication.
-    pub(crate) fn is_closed(&self, own: &IdentityFlags) -> bool {
+    pub(crate) fn is_closed(&self, identity_flags: &IdentityFlags) -> bool {
         let RequiredAuthentication { readonly: _, readwrite, frameworks, agents, masters } =
-            RequiredAuthentication::of(self);
-        let can_authenticate = self.can_authenticate() || own.tls_ca.is_some();
+            RequiredAuthentication::from_flags(self);
+        let can_authenticate = self.can_authenticate() || identity_flags.tls_ca.is_some();
         can_authenticate && readwrite && frameworks && agents && masters
     }
 
@@ -119,29 +119,29 @@ impl AccessFlags {
         self.credentials.is_some() || self.jwt_keys.is_some()
     }
 
-    /// Validates the flags and loads their files. `own` is this master's identity; `has_peers` is true if the
-    /// cluster has or will have other masters.
+    /// Validates the flags and loads their files. `identity_flags` set this master's identity; `has_peers` is
+    /// true if the cluster has or will have other masters.
     pub(crate) fn access(
         &self,
-        own: &IdentityFlags,
+        identity_flags: &IdentityFlags,
         has_peers: bool,
     ) -> Result<Access, AccessError> {
-        if own.token.is_some() {
+        if identity_flags.token.is_some() {
             return Err(AccessError::Token);
         }
-        let mut identity = Identity::read(own)?;
+        let mut identity = Identity::read(identity_flags)?;
         let mut acceptor = Acceptor::new(&identity);
-        if own.tls_ca.is_some() && acceptor.is_none() {
+        if identity_flags.tls_ca.is_some() && acceptor.is_none() {
             return Err(AccessError::NoCertificate);
         }
         if self.allow_plaintext {
-            let encrypting = acceptor.ok_or(AccessError::NothingEncrypted)?;
-            acceptor = Some(encrypting.allowing(Plaintext::Everybody));
+            let tls_acceptor = acceptor.ok_or(AccessError::PlaintextWithoutTls)?;
+            acceptor = Some(tls_acceptor.allowing(Plaintext::Everybody));
             identity = identity.allowing_plaintext();
         }
         if !self.can_authenticate() && acceptor.is_none() {
             return match self.flag_values().any(|flag| flag.value.as_deref() == Some("true")) {
-                true => Err(AccessError::NobodyKnown),
+                true => Err(AccessError::NoVerifier),
                 false => Ok(Access { identity, ..Access::default() }),
             };
         }
@@ -149,12 +149,13 @@ impl AccessFlags {
         if has_peers && principal.is_none() {
             return Err(AccessError::NoPeerCredential);
         }
-        let known = Verifiers::read(self.credentials.as_deref(), self.jwt_keys.as_deref())?;
-        let closed = RequiredAuthentication::of(self);
+        let verifiers = Verifiers::read(self.credentials.as_deref(), self.jwt_keys.as_deref())?;
+        let required = RequiredAuthentication::from_flags(self);
         // With `--allow-plaintext`, other masters may not have certificates yet.
         let requires_tls = acceptor.is_some() && !self.allow_plaintext;
-        let authenticator = Authenticator::new(known, principal, move |path| closed.realm(path))
-            .requiring_master_certificate(requires_tls);
+        let authenticator =
+            Authenticator::new(verifiers, principal, move |path| required.realm(path))
+                .requiring_master_certificate(requires_tls);
         Ok(Access { authenticator: Some(authenticator), acceptor, identity })
     }
 
@@ -190,7 +191,7 @@ struct RequiredAuthentication {
 }
 
 impl RequiredAuthentication {
-    fn of(flags: &AccessFlags) -> Self {
+    fn from_flags(flags: &AccessFlags) -> Self {
         let default = flags.requires_authentication();
         Self {
             readonly: flags.authenticate_http_readonly.unwrap_or(default),
@@ -219,14 +220,14 @@ impl RequiredAuthentication {
             Some("mezzo.v1.scheduler.Scheduler") => ("mesos-master-scheduler", self.frameworks),
             _ => match endpoint(path.trim_end_matches('/')) {
                 "/health" | "/version" | "/redirect" => return Realm::Open,
-                path if under(path, "/api/v1/scheduler") => {
+                path if is_under(path, "/api/v1/scheduler") => {
                     ("mesos-master-scheduler", self.frameworks)
                 }
                 "/state" | "/state-summary" | "/slaves" | "/frameworks" | "/tasks" | "/roles"
                 | "/flags" | "/metrics" | "/metrics/snapshot" => {
                     ("mesos-master-readonly", self.readonly)
                 }
-                path if under(path, "/files") => ("mesos-master-readonly", self.readonly),
+                path if is_under(path, "/files") => ("mesos-master-readonly", self.readonly),
                 _ => ("mesos-master-readwrite", self.readwrite),
             },
         };
@@ -240,12 +241,12 @@ mod tests {
     use crate::flags::Flags;
 
     fn flags(arguments: &[&str]) -> AccessFlags {
-        Flags::of(arguments).access
+        Flags::from_args(arguments).access
     }
 
     #[test]
     fn every_path_has_its_realm() {
-        let closed = RequiredAuthentication::of(&AccessFlags::default());
+        let required = RequiredAuthentication::from_flags(&AccessFlags::default());
         let readonly = Realm::Closed("mesos-master-readonly");
         let readwrite = Realm::Closed("mesos-master-readwrite");
         let scheduler = Realm::Closed("mesos-master-scheduler");
@@ -271,9 +272,9 @@ mod tests {
             ("/mezzo.internal.v1.AgentLink/Connect", Realm::Closed("mezzo-master-agent")),
             ("/mezzo.replicated_log.v1.ReplicatedLog/Messages", Realm::Peers),
         ] {
-            assert_eq!(closed.realm(path), realm, "{path}");
+            assert_eq!(required.realm(path), realm, "{path}");
         }
-        let open = RequiredAuthentication::of(&flags(&["--authenticate_frameworks=false"]));
+        let open = RequiredAuthentication::from_flags(&flags(&["--authenticate_frameworks=false"]));
         assert_eq!(open.realm("/api/v1/scheduler"), Realm::Open);
         assert_eq!(open.realm("/api/v1"), readwrite);
     }
@@ -284,8 +285,8 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), json).expect("written");
         for text in [json, &format!("file://{}", file.path().display())] {
-            let told = Vec::from_iter(flags(&["--acls", text]).flag_values());
-            assert_eq!((told[0].name.as_str(), told[0].value.as_deref()), ("acls", Some(json)));
+            let values = Vec::from_iter(flags(&["--acls", text]).flag_values());
+            assert_eq!((values[0].name.as_str(), values[0].value.as_deref()), ("acls", Some(json)));
         }
         assert!(acls_flag("/none").expect_err("no file").contains("cannot read the file '/none'"));
     }

@@ -95,7 +95,7 @@ impl AllocationFlags {
     /// Returns the flags for GET_FLAGS.
     pub(crate) fn flag_values(&self) -> Vec<v1::Flag> {
         let alternatives = self.min_allocatable_resources.0.iter();
-        let alternatives = alternatives.map(|least| least.to_string().replace("; ", ";"));
+        let alternatives = alternatives.map(|minimum| minimum.to_string().replace("; ", ";"));
         let order = |order: SortOrder| format!("{order:?}").to_lowercase();
         let all = [
             ("role_sorter", order(self.role_sorter)),
@@ -116,7 +116,7 @@ impl AllocationFlags {
 }
 
 fn alternatives(text: &str) -> Result<Alternatives, String> {
-    let read = |part: &str| {
+    let parse = |part: &str| {
         let resources = Resources::parse(part, "*").map_err(|error| error.to_string())?;
         let amounts = resources.quantities();
         if amounts.is_empty() {
@@ -127,7 +127,7 @@ fn alternatives(text: &str) -> Result<Alternatives, String> {
     if text.trim().is_empty() {
         return Ok(Alternatives::default());
     }
-    text.split('|').map(read).collect::<Result<_, _>>().map(Alternatives)
+    text.split('|').map(parse).collect::<Result<_, _>>().map(Alternatives)
 }
 
 #[cfg(test)]
@@ -136,8 +136,8 @@ mod tests {
 
     #[test]
     fn parses_min_allocatable_resources_like_mesos() {
-        let read = alternatives("cpus:0.01|mem:32;disk:1").expect("valid");
-        let texts = Vec::from_iter(read.0.iter().map(ToString::to_string));
+        let parsed = alternatives("cpus:0.01|mem:32;disk:1").expect("valid");
+        let texts = Vec::from_iter(parsed.0.iter().map(ToString::to_string));
         assert_eq!(texts, ["cpus:0.01", "disk:1; mem:32"]);
         assert_eq!(
             alternatives(""),
@@ -151,9 +151,9 @@ mod tests {
 
     #[test]
     fn defaults_are_those_of_the_allocator() {
-        let flags = crate::flags::Flags::of(&[]).allocation;
+        let flags = crate::flags::Flags::from_args(&[]).allocation;
         assert_eq!(flags.config(), AllocatorConfig::default());
-        let flags = crate::flags::Flags::of(&[
+        let flags = crate::flags::Flags::from_args(&[
             "--role_sorter=random",
             "--filter-gpu-resources=false",
             "--hold_back=0secs",

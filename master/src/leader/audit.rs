@@ -29,7 +29,10 @@ impl Audit {
                 let info = call.subscribe.as_ref().map(|subscribe| &subscribe.framework_info);
                 let claimed = info.and_then(|info| info.principal.as_deref());
                 let principal = principal.as_deref().or(claimed);
-                self.subscribing.insert(*stream, AuditGuard::by(principal, subscription(call)));
+                self.subscribing.insert(
+                    *stream,
+                    AuditGuard::for_principal(principal, describe_subscription(call)),
+                );
             }
             Input::StreamClosed { stream } if self.subscribing.contains_key(stream) => {
                 self.closed.push(*stream);
@@ -40,11 +43,11 @@ impl Audit {
 
     pub(crate) fn effect(&mut self, effect: &Effect) {
         match effect {
-            Effect::Event { stream, event, .. } => self.answered(*stream, event),
+            Effect::Event { stream, event, .. } => self.log_subscription(*stream, event),
             // Launches are logged at debug level, because there may be tens of thousands per second.
             Effect::Agent { message, .. } if tracing::enabled!(target: "mezzo::audit", tracing::Level::DEBUG) =>
             {
-                launched(message);
+                log_launches(message);
             }
             _ => {}
         }
@@ -59,23 +62,23 @@ impl Audit {
     }
 
     /// Logs the outcome of a subscription, which the first event of its stream shows.
-    fn answered(&mut self, stream: StreamId, event: &Event) {
+    fn log_subscription(&mut self, stream: StreamId, event: &Event) {
         if self.subscribing.is_empty() {
             return;
         }
         let Some(subscription) = self.subscribing.remove(&stream) else { return };
         let error = event.error.as_ref().map(|error| error.message.as_str());
-        subscription.ended(&error.map_or(Ok(()), Err));
+        subscription.log_outcome(&error.map_or(Ok(()), Err));
     }
 }
 
 /// Logs the core's decision on a framework's request.
-pub(crate) fn note(decision: Decision) {
-    let Decision { principal, order, outcome } = decision;
-    AuditGuard::by(principal.as_deref(), order).ended(&outcome);
+pub(crate) fn log_decision(decision: Decision) {
+    let Decision { principal, description, outcome } = decision;
+    AuditGuard::for_principal(principal.as_deref(), description).log_outcome(&outcome);
 }
 
-fn subscription(call: &Call) -> String {
+fn describe_subscription(call: &Call) -> String {
     let info = call.subscribe.as_ref().map(|subscribe| &subscribe.framework_info);
     let (name, id) = info.map_or(("", None), |info| (info.name.as_str(), info.id.as_ref()));
     match id {
@@ -84,8 +87,8 @@ fn subscription(call: &Call) -> String {
     }
 }
 
-fn launched(message: &MasterToAgent) {
-    let note = |framework: &Option<FrameworkInfo>, task: &[u8]| {
+fn log_launches(message: &MasterToAgent) {
+    let log_launch = |framework: &Option<FrameworkInfo>, task: &[u8]| {
         let Ok(task) = TaskInfo::decode(task) else { return };
         let (id, agent) = (&task.task_id.value, &task.agent_id.value);
         let principal = framework.as_ref().and_then(|info| info.principal.as_deref());
@@ -94,9 +97,9 @@ fn launched(message: &MasterToAgent) {
         tracing::debug!(target: "mezzo::audit", principal, request = order, "request carried out");
     };
     match &message.message {
-        Some(Message::RunTask(run)) => note(&run.framework_info, &run.task_info),
+        Some(Message::RunTask(run)) => log_launch(&run.framework_info, &run.task_info),
         Some(Message::RunTaskGroup(run)) => {
-            run.task_infos.iter().for_each(|task| note(&run.framework_info, task));
+            run.task_infos.iter().for_each(|task| log_launch(&run.framework_info, task));
         }
         _ => {}
     }

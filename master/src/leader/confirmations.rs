@@ -17,7 +17,7 @@ const ROUNDS_MAX: usize = 1024;
 #[derive(Debug, Default)]
 pub(crate) struct Confirmations {
     /// Readers for which no leadership confirmation has been requested yet.
-    asked: Vec<oneshot::Sender<()>>,
+    new_readers: Vec<oneshot::Sender<()>>,
     /// Groups of readers whose leadership confirmation has been requested, oldest first.
     rounds: VecDeque<Round>,
     next_token: u64,
@@ -38,8 +38,8 @@ struct Round {
 
 impl Confirmations {
     /// Registers a reader that has just read the view.
-    pub(crate) fn ask(&mut self, reader: oneshot::Sender<()>) {
-        self.asked.push(reader);
+    pub(crate) fn add_reader(&mut self, reader: oneshot::Sender<()>) {
+        self.new_readers.push(reader);
     }
 
     /// Records that the view, which serves reads, now shows the changes up to log position `position`. These changes
@@ -51,11 +51,11 @@ impl Confirmations {
     /// Groups all new readers into one leadership confirmation (a round). Returns the token with which to request the
     /// confirmation from the log, or `None` if there are no new readers or too many rounds in progress.
     pub(crate) fn next_round(&mut self) -> Option<u64> {
-        if self.asked.is_empty() || self.rounds.len() >= ROUNDS_MAX {
+        if self.new_readers.is_empty() || self.rounds.len() >= ROUNDS_MAX {
             return None;
         }
         self.next_token += 1;
-        let readers = std::mem::take(&mut self.asked);
+        let readers = std::mem::take(&mut self.new_readers);
         let (token, promised) = (self.next_token, self.promised);
         self.rounds.push_back(Round { token, promised, confirmed: false, readers });
         Some(token)
@@ -76,8 +76,8 @@ impl Confirmations {
     }
 
     fn release(&mut self) {
-        let certain = |round: &Round| round.confirmed && round.promised <= self.committed;
-        while self.rounds.front().is_some_and(certain) {
+        let is_ready = |round: &Round| round.confirmed && round.promised <= self.committed;
+        while self.rounds.front().is_some_and(is_ready) {
             for reader in self.rounds.pop_front().into_iter().flat_map(|round| round.readers) {
                 // Ignore the error: the reader may have disconnected.
                 reader.send(()).ok();
@@ -93,17 +93,18 @@ mod tests {
     #[test]
     fn reader_waits_for_quorum_and_commit() {
         let mut confirmations = Confirmations::default();
-        let ask = |confirmations: &mut Confirmations| {
+        let add_reader = |confirmations: &mut Confirmations| {
             let (reader, waiting) = oneshot::channel();
-            confirmations.ask(reader);
+            confirmations.add_reader(reader);
             waiting
         };
         assert_eq!(confirmations.next_round(), None);
         confirmations.promised(Position(3));
-        let (mut first, mut second) = (ask(&mut confirmations), ask(&mut confirmations));
+        let (mut first, mut second) =
+            (add_reader(&mut confirmations), add_reader(&mut confirmations));
         assert_eq!((confirmations.next_round(), confirmations.next_round()), (Some(1), None));
         confirmations.promised(Position(5));
-        let mut third = ask(&mut confirmations);
+        let mut third = add_reader(&mut confirmations);
         assert_eq!(confirmations.next_round(), Some(2));
         confirmations.committed(Position(2));
         confirmations.confirmed(1);

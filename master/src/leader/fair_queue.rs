@@ -20,9 +20,9 @@ pub(crate) struct FairQueue<C, M> {
     waiting: BTreeSet<(Duration, C)>,
     /// The virtual time of fair queueing: the processing time used by the caller that was served last. New and idle
     /// callers start from this value, so that they cannot save up credit while they are idle.
-    reached: Duration,
+    virtual_time: Duration,
     /// The size of `callers` that triggers the next cleanup, which removes all callers without waiting messages.
-    crowded: usize,
+    cleanup_threshold: usize,
 }
 
 #[derive(Debug)]
@@ -36,19 +36,20 @@ impl<C, M> Default for FairQueue<C, M> {
         Self {
             callers: HashMap::new(),
             waiting: BTreeSet::new(),
-            reached: Duration::ZERO,
-            crowded: IDLE_MAX,
+            virtual_time: Duration::ZERO,
+            cleanup_threshold: IDLE_MAX,
         }
     }
 }
 
 impl<C: Clone + Eq + Hash + Ord, M> FairQueue<C, M> {
     pub(crate) fn push(&mut self, caller: C, message: M) {
-        let reached = self.reached;
+        let virtual_time = self.virtual_time;
         let queue = self.callers.entry(caller.clone());
-        let queue = queue.or_insert_with(|| Queue { messages: VecDeque::new(), used: reached });
+        let queue =
+            queue.or_insert_with(|| Queue { messages: VecDeque::new(), used: virtual_time });
         if queue.messages.is_empty() {
-            queue.used = queue.used.max(reached);
+            queue.used = queue.used.max(virtual_time);
             self.waiting.insert((queue.used, caller));
         }
         queue.messages.push_back(message);
@@ -59,8 +60,8 @@ impl<C: Clone + Eq + Hash + Ord, M> FairQueue<C, M> {
         let next = self.waiting.iter().find(|(_, caller)| !is_paused(caller))?.clone();
         let (used, caller) = self.waiting.take(&next)?;
         // A caller saves up no credit while it is paused.
-        let used = used.max(self.reached);
-        self.reached = used;
+        let used = used.max(self.virtual_time);
+        self.virtual_time = used;
         let queue = self.callers.get_mut(&caller)?;
         queue.used = used;
         let message = queue.messages.pop_front()?;
@@ -79,9 +80,9 @@ impl<C: Clone + Eq + Hash + Ord, M> FairQueue<C, M> {
             self.waiting.remove(&(before, caller.clone()));
             self.waiting.insert((queue.used, caller));
         }
-        if self.callers.len() > self.crowded {
+        if self.callers.len() > self.cleanup_threshold {
             self.callers.retain(|_, queue| !queue.messages.is_empty());
-            self.crowded = IDLE_MAX.max(2 * self.callers.len());
+            self.cleanup_threshold = IDLE_MAX.max(2 * self.callers.len());
         }
     }
 }

@@ -83,22 +83,22 @@ impl PendingRequest {
 pub(crate) struct Queues {
     calls: mpsc::WeakSender<Message>,
     agents: mpsc::WeakSender<Message>,
-    in_turn: Arc<AtomicUsize>,
+    fair_queue_len: Arc<AtomicUsize>,
 }
 
 impl Queues {
     /// Returns the number of queued messages from frameworks and operators.
     pub(crate) fn calls(&self) -> usize {
-        waiting(&self.calls) + self.in_turn.load(Ordering::Relaxed)
+        queue_len(&self.calls) + self.fair_queue_len.load(Ordering::Relaxed)
     }
 
     /// Returns the number of queued messages from agents.
     pub(crate) fn agents(&self) -> usize {
-        waiting(&self.agents)
+        queue_len(&self.agents)
     }
 }
 
-fn waiting(queue: &mpsc::WeakSender<Message>) -> usize {
+fn queue_len(queue: &mpsc::WeakSender<Message>) -> usize {
     queue.upgrade().map_or(0, |queue| queue.max_capacity() - queue.capacity())
 }
 
@@ -109,7 +109,7 @@ pub(crate) struct Handle {
     agents: mpsc::Sender<Message>,
     /// One permit for each unused byte of [`AGENT_INPUT_BYTES_MAX`].
     agent_memory: Arc<Semaphore>,
-    in_turn: Arc<AtomicUsize>,
+    fair_queue_len: Arc<AtomicUsize>,
     next_id: Arc<AtomicU64>,
     names: StreamNames,
     /// See [`Handle::charged`].
@@ -119,14 +119,14 @@ pub(crate) struct Handle {
 impl Handle {
     /// Creates a handle, and the inbox from which the leader loop receives its messages.
     pub(crate) fn new() -> (Self, Inbox) {
-        let (calls, of_calls) = mpsc::channel(INPUT_QUEUE);
-        let (agents, of_agents) = mpsc::channel(INPUT_QUEUE);
+        let (calls, call_receiver) = mpsc::channel(INPUT_QUEUE);
+        let (agents, agent_receiver) = mpsc::channel(INPUT_QUEUE);
         let next_id = Arc::new(AtomicU64::new(1));
-        let in_turn = Arc::new(AtomicUsize::new(0));
-        let inbox = Inbox::new(of_calls, of_agents, Arc::clone(&in_turn));
+        let fair_queue_len = Arc::new(AtomicUsize::new(0));
+        let inbox = Inbox::new(call_receiver, agent_receiver, Arc::clone(&fair_queue_len));
         let agent_memory = Arc::new(Semaphore::new(AGENT_INPUT_BYTES_MAX as usize));
         let names = StreamNames::default();
-        (Self { calls, agents, agent_memory, in_turn, next_id, names, charge: None }, inbox)
+        (Self { calls, agents, agent_memory, fair_queue_len, next_id, names, charge: None }, inbox)
     }
 
     /// Returns a handle with which to send one call. `charge` is that call's reservation in the request memory budget.
@@ -140,11 +140,11 @@ impl Handle {
         Queues {
             calls: self.calls.downgrade(),
             agents: self.agents.downgrade(),
-            in_turn: Arc::clone(&self.in_turn),
+            fair_queue_len: Arc::clone(&self.fair_queue_len),
         }
     }
 
-    fn id(&self) -> u64 {
+    fn next_id(&self) -> u64 {
         self.next_id.fetch_add(1, Ordering::Relaxed)
     }
 
@@ -154,7 +154,7 @@ impl Handle {
         call: Call,
         principal: Option<String>,
     ) -> Result<Subscription, LeaderGone> {
-        let stream = StreamId(self.id());
+        let stream = StreamId(self.next_id());
         let (events, receiver) = queue(STREAM_QUEUE);
         let opened_by = principal.clone();
         let first = Input::Subscribe { stream, call: Box::new(call), principal };
@@ -284,7 +284,7 @@ impl Handle {
         &self,
         input: impl FnOnce(RequestId) -> Input,
     ) -> Result<PendingRequest, LeaderGone> {
-        let request = RequestId(self.id());
+        let request = RequestId(self.next_id());
         let (answer, receiver) = oneshot::channel();
         let charge = self.charge.clone();
         let message = Message::Request { request, answer, input: input(request), charge };
@@ -295,7 +295,7 @@ impl Handle {
     /// Opens a link for an agent. `principal` is the agent's authenticated principal, if any. Messages for the agent
     /// arrive on the link's receiver until it closes.
     pub(crate) async fn link(&self, principal: Option<&str>) -> Result<Link, LeaderGone> {
-        let link = LinkId(self.id());
+        let link = LinkId(self.next_id());
         let (messages, receiver) = queue(LINK_QUEUE);
         self.agents.send(Message::Link { link, messages }).await.map_err(|_| LeaderGone)?;
         let principal = principal.map(Arc::from);

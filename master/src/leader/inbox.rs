@@ -44,7 +44,7 @@ pub(crate) struct Inbox {
     /// Memory of each caller's calls in `fair_queue`; see [`CALLER_BYTES_MAX`].
     waiting_bytes: HashMap<Caller, usize>,
     /// Number of messages in `fair_queue`, for the metrics.
-    in_turn: Arc<AtomicUsize>,
+    fair_queue_len: Arc<AtomicUsize>,
     /// The caller that opened each framework stream.
     streams: HashMap<StreamId, Caller>,
     /// Sender of the message that was taken last; `None` if that was an agent.
@@ -56,7 +56,7 @@ impl Inbox {
     pub(crate) fn new(
         calls: mpsc::Receiver<Message>,
         agents: mpsc::Receiver<Message>,
-        in_turn: Arc<AtomicUsize>,
+        fair_queue_len: Arc<AtomicUsize>,
     ) -> Self {
         let (fair_queue, waiting_bytes, streams) =
             (FairQueue::default(), HashMap::new(), HashMap::new());
@@ -66,7 +66,7 @@ impl Inbox {
             agents_next: false,
             fair_queue,
             waiting_bytes,
-            in_turn,
+            fair_queue_len,
             streams,
             last: None,
             backlog: LinkBacklog::default(),
@@ -83,7 +83,7 @@ impl Inbox {
             // An arm may return `None` without checking the other channel, because both channels close at the same
             // time: when the last `Handle` is dropped.
             tokio::select! {
-                message = self.calls.recv() => self.file(message?),
+                message = self.calls.recv() => self.enqueue(message?),
                 message = self.agents.recv() => {
                     self.last = None;
                     return message;
@@ -96,12 +96,12 @@ impl Inbox {
     /// Returns the next message without waiting.
     pub(crate) fn try_recv(&mut self) -> Option<Message> {
         while let Ok(message) = self.calls.try_recv() {
-            self.file(message);
+            self.enqueue(message);
         }
         self.agents_next = !self.agents_next;
         match self.agents_next {
-            true => self.next_of_agents().or_else(|| self.next_call()),
-            false => self.next_call().or_else(|| self.next_of_agents()),
+            true => self.next_agent_message().or_else(|| self.next_call()),
+            false => self.next_call().or_else(|| self.next_agent_message()),
         }
     }
 
@@ -128,7 +128,7 @@ impl Inbox {
         }
     }
 
-    fn next_of_agents(&mut self) -> Option<Message> {
+    fn next_agent_message(&mut self) -> Option<Message> {
         let message = self.agents.try_recv().ok()?;
         self.last = None;
         Some(message)
@@ -137,7 +137,7 @@ impl Inbox {
     fn next_call(&mut self) -> Option<Message> {
         self.backlog.resume_callers();
         let (caller, message) = self.fair_queue.pop(|caller| self.backlog.is_paused(caller))?;
-        self.in_turn.fetch_sub(1, Ordering::Relaxed);
+        self.fair_queue_len.fetch_sub(1, Ordering::Relaxed);
         if let Some(waiting) = self.waiting_bytes.get_mut(&caller) {
             *waiting -= bytes_of(&message);
             if *waiting == 0 {
@@ -149,7 +149,7 @@ impl Inbox {
     }
 
     /// Queues a message, or refuses it if its caller has too many waiting calls.
-    fn file(&mut self, message: Message) {
+    fn enqueue(&mut self, message: Message) {
         let (caller, bytes) = (self.caller_of(&message), bytes_of(&message));
         if bytes > 0 {
             let waiting = self.waiting_bytes.entry(caller.clone()).or_default();
@@ -163,7 +163,7 @@ impl Inbox {
             Message::Input(Input::StreamClosed { stream }) => drop(self.streams.remove(stream)),
             _ => {}
         }
-        self.in_turn.fetch_add(1, Ordering::Relaxed);
+        self.fair_queue_len.fetch_add(1, Ordering::Relaxed);
         self.fair_queue.push(caller, message);
     }
 
@@ -175,22 +175,24 @@ impl Inbox {
                 return Caller::Others;
             }
         };
-        let of_stream = |stream: &StreamId| {
+        let stream_caller = |stream: &StreamId| {
             self.streams.get(stream).cloned().unwrap_or(Caller::Framework(*stream))
         };
-        let of_principal = |principal: &Option<String>| {
+        let principal_caller = |principal: &Option<String>| {
             principal.as_deref().map(|principal| Caller::Principal(principal.into()))
         };
         match input {
             Input::Subscribe { stream, principal, .. } => {
-                of_principal(principal).unwrap_or(Caller::Framework(*stream))
+                principal_caller(principal).unwrap_or(Caller::Framework(*stream))
             }
             Input::Call { stream: Some(stream), .. } | Input::StreamClosed { stream } => {
-                of_stream(stream)
+                stream_caller(stream)
             }
             Input::KillTask { principal, .. }
             | Input::Teardown { principal, .. }
-            | Input::Operate { principal, .. } => of_principal(principal).unwrap_or(Caller::Others),
+            | Input::Operate { principal, .. } => {
+                principal_caller(principal).unwrap_or(Caller::Others)
+            }
             _ => Caller::Others,
         }
     }
@@ -238,7 +240,7 @@ mod tests {
             let framework = FrameworkId::from(&v1::FrameworkId { value: "f".to_owned() });
             let input = Input::Teardown { request, principal, framework };
             let (answer, mut answered) = oneshot::channel();
-            inbox.file(Message::Request {
+            inbox.enqueue(Message::Request {
                 request,
                 answer,
                 input,
@@ -262,7 +264,7 @@ mod tests {
             Message::Input(Input::Teardown { request, principal, framework: "f".into() })
         };
         for _ in 0..100 {
-            inbox.file(call("greedy"));
+            inbox.enqueue(call("greedy"));
         }
         let (messages, mut agent) = queue(LINK_QUEUE);
         // Each call queues as many bytes for the agent as an ACCEPT with launches of the maximum size.
@@ -273,7 +275,7 @@ mod tests {
         }
         assert_eq!(messages.waiting().messages, 2);
 
-        inbox.file(call("modest"));
+        inbox.enqueue(call("modest"));
         assert!(inbox.try_recv().is_some());
         assert!(inbox.try_recv().is_none());
 

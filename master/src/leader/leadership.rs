@@ -37,7 +37,7 @@ pub(crate) struct SharedState {
     pub(crate) start_time: f64,
     /// Publishes the follower's copy of the cluster state, which serves stale reads (`?stale`) while this master does
     /// not lead.
-    pub(crate) copy: watch::Sender<Readers>,
+    pub(crate) stale_readers: watch::Sender<Readers>,
     pub(crate) limits: Limits,
     pub(crate) budget: Budget,
     pub(crate) limiter: ConnectionLimiter,
@@ -48,7 +48,7 @@ pub(crate) struct SharedState {
     /// Time taken to load the registry.
     pub(crate) fetch: Timer,
     /// Access control lists.
-    pub(crate) lists: CurrentAcls,
+    pub(crate) acls: CurrentAcls,
     /// API routes that do not depend on the term.
     pub(crate) static_routes: Routes,
 }
@@ -75,22 +75,22 @@ impl Leadership {
         let info = master_info(flags, node, &standby.rest().counters.cluster_id);
         let (core, view, metrics) = standby.lead(term, info.clone());
 
-        let (statistics, seen) = watch::channel(core.statistics());
-        metrics.show_timer("registrar/state_fetch_ms", &shared.fetch);
-        metrics::register(&metrics, seen.clone(), *clock);
+        let (statistics, statistics_receiver) = watch::channel(core.statistics());
+        metrics.register_timer("registrar/state_fetch_ms", &shared.fetch);
+        metrics::register(&metrics, statistics_receiver.clone(), *clock);
         metrics::register_store(&metrics, replica.store().store(), &shared.syncs);
         let membership = replica.membership().clone();
         metrics::register_registry(&metrics, replica.store().clone());
         metrics::register_log(&metrics, &membership);
-        let not_shared_fairly = flags.allocation.fair_sharing_excluded_resource_names.clone();
-        metrics::register_view(&metrics, view.clone(), seen, not_shared_fairly);
+        let excluded_from_shares = flags.allocation.fair_sharing_excluded_resource_names.clone();
+        metrics::register_view(&metrics, view.clone(), statistics_receiver, excluded_from_shares);
         let (handle, inbox) = Handle::new();
         metrics::register_queues(&metrics, handle.queues());
         let meters = Meters::new(&metrics);
         metrics::register_port(&metrics, shared.limiter.clone());
-        let told = Arc::new(flags.flag_values());
+        let flag_values = Arc::new(flags.flag_values());
         let elected_time = clock.now().unix_secs_f64();
-        let (masters, introducing) = (replica.masters().clone(), handle.clone());
+        let (masters, versions_handle) = (replica.masters().clone(), handle.clone());
         let context = Context {
             handle: handle.clone(),
             limits: shared.limits,
@@ -108,23 +108,23 @@ impl Leadership {
                 elected_time,
                 info: info.clone(),
                 cluster: flags.cluster.clone(),
-                flags: Arc::clone(&told),
+                flags: Arc::clone(&flag_values),
             }),
             master_info: Arc::new(info),
             start_time: shared.start_time,
             elected_time,
-            flags: told,
+            flags: flag_values,
         };
         let api = api::router(context, shared.static_routes.clone()).await;
         let helpers = vec![
-            AbortOnDrop(tokio::spawn(view.clone().pass_on())),
-            AbortOnDrop(tokio::spawn(versions::pass_on(masters.clone(), introducing))),
-            AbortOnDrop(tokio::spawn(membership::keep(masters, membership))),
+            AbortOnDrop(tokio::spawn(view.clone().run_publisher())),
+            AbortOnDrop(tokio::spawn(versions::report_to_core(masters.clone(), versions_handle))),
+            AbortOnDrop(tokio::spawn(membership::reconcile(masters, membership))),
         ];
         let (log, notifications, applying) = replica.lead();
         let leader = Leader::begin(core, *clock, log, view, statistics, inbox, meters)
             .map_err(MasterError::Leader)?
-            .with_acls(shared.lists.clone());
+            .with_acls(shared.acls.clone());
         Ok(Self { leader, notifications, applying, helpers, api })
     }
 
@@ -139,12 +139,12 @@ impl Leadership {
         // Run the loop in its own task, because the calling task may poll many other futures.
         let leading = tokio::spawn(leader.run(notifications, heartbeat, stop.clone()));
         role.send_replace(Role::Leading(api));
-        let led = leading.await;
+        let outcome = leading.await;
         // From here on, new requests are told that no leader is known. Open streams were already closed when the loop
         // ended.
         role.send_replace(Role::Following { leader: None });
         drop(helpers);
-        match led {
+        match outcome {
             // The process is stopping, so abort the task that applies committed entries instead of waiting for it.
             Ok(Ok(())) if *stop.borrow() => {
                 applying.abort();
@@ -173,23 +173,23 @@ impl Drop for AbortOnDrop {
 /// Builds the `MasterInfo` that frameworks and leader detectors see.
 pub(crate) fn master_info(flags: &Flags, node: &NodeIdentity, cluster_id: &str) -> v1::MasterInfo {
     use v1::master_info::capability::Type::{AgentDraining, AgentUpdate, QuotaV2};
-    let reached = node.reached;
+    let advertised = node.advertised;
     // Mesos takes the bytes of the IPv4 address in network order, and reads them as a little-endian integer.
-    let ip = match reached.ip() {
+    let ip = match advertised.ip() {
         std::net::IpAddr::V4(ip) => u32::from_le_bytes(ip.octets()),
         std::net::IpAddr::V6(_) => 0,
     };
     v1::MasterInfo {
         id: cluster_id.to_owned(),
         ip,
-        port: u32::from(reached.port()),
-        pid: Some(format!("master@{reached}")),
+        port: u32::from(advertised.port()),
+        pid: Some(format!("master@{advertised}")),
         hostname: Some(node.hostname.clone()),
         version: Some(api::MESOS_VERSION.to_owned()),
         address: Some(v1::Address {
             hostname: Some(node.hostname.clone()),
-            ip: Some(reached.ip().to_string()),
-            port: i32::from(reached.port()),
+            ip: Some(advertised.ip().to_string()),
+            port: i32::from(advertised.port()),
         }),
         capabilities: [AgentUpdate, AgentDraining, QuotaV2]
             .map(|kind| v1::master_info::Capability { r#type: Some(kind as i32) })

@@ -50,7 +50,7 @@ pub(super) struct LinkBacklog<C> {
     /// The totals that have reached the limit, with their callers.
     full: Vec<(C, Arc<Total>)>,
     /// The size of `totals` that triggers the next cleanup.
-    crowded: usize,
+    cleanup_threshold: usize,
     relieved: Arc<Notify>,
 }
 
@@ -59,7 +59,7 @@ impl<C> Default for LinkBacklog<C> {
         Self {
             totals: HashMap::new(),
             full: Vec::new(),
-            crowded: IDLE_MAX,
+            cleanup_threshold: IDLE_MAX,
             relieved: Arc::default(),
         }
     }
@@ -68,9 +68,9 @@ impl<C> Default for LinkBacklog<C> {
 impl<C: Clone + Eq + Hash> LinkBacklog<C> {
     /// Counts a message of size `bytes`, and pauses the caller if it reaches the limit.
     pub(super) fn add(&mut self, caller: &C, link: LinkId, bytes: usize) -> Unsent {
-        if self.totals.len() > self.crowded {
+        if self.totals.len() > self.cleanup_threshold {
             self.totals.retain(|_, total| total.bytes.load(Ordering::Relaxed) > 0);
-            self.crowded = IDLE_MAX.max(2 * self.totals.len());
+            self.cleanup_threshold = IDLE_MAX.max(2 * self.totals.len());
         }
         let bytes = bytes.max(MESSAGE_BYTES_MIN);
         let total = Arc::clone(self.totals.entry((caller.clone(), link)).or_insert_with(|| {

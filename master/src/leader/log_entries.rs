@@ -83,13 +83,13 @@ impl Entries {
             self.add(command, bytes, position);
             return Ok(());
         }
-        match cut(command) {
+        match split(command) {
             Some(parts) => {
                 let last = parts.len().saturating_sub(1);
                 let before = Position(position.0.saturating_sub(1));
-                for (at, part) in parts.into_iter().enumerate() {
+                for (index, part) in parts.into_iter().enumerate() {
                     let bytes = part.encoded_len();
-                    self.add(part, bytes, if at == last { position } else { before });
+                    self.add(part, bytes, if index == last { position } else { before });
                 }
                 Ok(())
             }
@@ -119,21 +119,21 @@ impl Entries {
         // For each agent: the index in `commands` and the size of the latest command that writes the agent's record.
         let mut agents = HashMap::<String, (usize, usize)>::new();
         while let Some(next) = self.waiting.front() {
-            let agent = agent_put(&next.command);
+            let agent = written_agent_id(&next.command);
             let replaced = agent.and_then(|id| agents.get(id)).copied();
-            let more = next.bytes + FRAME_BYTES;
+            let added_bytes = next.bytes + FRAME_BYTES;
             let rest = bytes - replaced.map_or(0, |(_, bytes)| bytes);
-            if completes.is_some() && rest + more > ENTRY_BYTES {
+            if completes.is_some() && rest + added_bytes > ENTRY_BYTES {
                 break;
             }
             if let Some((index, _)) = replaced {
                 commands[index] = None;
             }
             if let Some(id) = agent {
-                agents.insert(id.to_owned(), (commands.len(), more));
+                agents.insert(id.to_owned(), (commands.len(), added_bytes));
             }
             let Some(next) = self.waiting.pop_front() else { break };
-            bytes = rest + more;
+            bytes = rest + added_bytes;
             self.bytes -= next.bytes;
             completes = Some(next.completes);
             commands.push(Some(next.command));
@@ -144,7 +144,7 @@ impl Entries {
 }
 
 /// Returns the id of the agent whose record a command writes.
-fn agent_put(command: &Command) -> Option<&str> {
+fn written_agent_id(command: &Command) -> Option<&str> {
     match &command.command {
         Some(Kind::PutAgent(put)) => Some(&put.agent.as_ref()?.info.as_ref()?.id.as_ref()?.value),
         _ => None,
@@ -153,7 +153,7 @@ fn agent_put(command: &Command) -> Option<&str> {
 
 /// Splits a command that holds a long list into several commands that each fit into a log entry. Returns `None` if the
 /// command must be atomic, or if a single element is too large.
-fn cut(command: Command) -> Option<Vec<Command>> {
+fn split(command: Command) -> Option<Vec<Command>> {
     let parts: Vec<Kind> = match command.command? {
         Kind::PlaceTasks(PlaceTasks { placements }) => {
             let parts = chunks(placements, Message::encoded_len)?.into_iter();
@@ -195,15 +195,15 @@ fn chunks<E>(elements: Vec<E>, length: impl Fn(&E) -> usize) -> Option<Vec<Vec<E
     let mut chunk = Vec::new();
     let mut bytes = FRAME_BYTES;
     for element in elements {
-        let more = length(&element) + FRAME_BYTES;
-        if more + FRAME_BYTES > COMMAND_BYTES_MAX {
+        let added_bytes = length(&element) + FRAME_BYTES;
+        if added_bytes + FRAME_BYTES > COMMAND_BYTES_MAX {
             return None;
         }
-        if bytes + more > COMMAND_BYTES_MAX {
+        if bytes + added_bytes > COMMAND_BYTES_MAX {
             chunks.push(std::mem::take(&mut chunk));
             bytes = FRAME_BYTES;
         }
-        bytes += more;
+        bytes += added_bytes;
         chunk.push(element);
     }
     chunks.push(chunk);

@@ -25,7 +25,11 @@ pub(crate) enum Destination {
 impl Destination {
     /// Chooses the queue for a message to an agent. `after` is the log position that must be committed before the
     /// message is sent.
-    pub(crate) fn of(link: LinkId, message: &MasterToAgent, after: Position) -> Destination {
+    pub(crate) fn for_agent_message(
+        link: LinkId,
+        message: &MasterToAgent,
+        after: Position,
+    ) -> Destination {
         let acknowledges =
             matches!(message.message, Some(master_to_agent::Message::Acknowledge(_)));
         if acknowledges && after > Position(0) {

@@ -16,7 +16,7 @@ pub(crate) struct QueueLimits {
 }
 
 /// Number of message slots that an empty queue keeps allocated after a burst.
-const KEPT_ROOM: usize = 64;
+const RETAINED_CAPACITY: usize = 64;
 
 /// The sending end, which the leader loop holds. After it is dropped, the receiver still gets the queued messages.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ pub(crate) struct Receiver<M> {
 
 #[derive(Debug)]
 struct Shared<M> {
-    waiting: Mutex<QueueState<M>>,
+    state: Mutex<QueueState<M>>,
     changed: Notify,
 }
 
@@ -63,8 +63,8 @@ impl QueueLimits {
 }
 
 pub(crate) fn queue<M>(limits: QueueLimits) -> (Sender<M>, Receiver<M>) {
-    let waiting = QueueState { messages: VecDeque::new(), bytes: 0, closed: false };
-    let shared = Arc::new(Shared { waiting: Mutex::new(waiting), changed: Notify::new() });
+    let state = QueueState { messages: VecDeque::new(), bytes: 0, closed: false };
+    let shared = Arc::new(Shared { state: Mutex::new(state), changed: Notify::new() });
     (Sender { shared: Arc::clone(&shared), limits }, Receiver { shared })
 }
 
@@ -82,17 +82,17 @@ impl<M> Sender<M> {
         bytes: usize,
         unsent: Option<Unsent>,
     ) -> Result<(), QueueUsage> {
-        let mut waiting = self.shared.lock();
-        if waiting.closed {
+        let mut state = self.shared.lock();
+        if state.closed {
             return Ok(());
         }
-        let too_large = waiting.bytes + bytes > self.limits.bytes && !waiting.messages.is_empty();
-        if waiting.messages.len() >= self.limits.messages || too_large {
-            return Err(QueueUsage { messages: waiting.messages.len(), bytes: waiting.bytes });
+        let too_large = state.bytes + bytes > self.limits.bytes && !state.messages.is_empty();
+        if state.messages.len() >= self.limits.messages || too_large {
+            return Err(QueueUsage { messages: state.messages.len(), bytes: state.bytes });
         }
-        waiting.bytes += bytes;
-        waiting.messages.push_back((bytes, message, unsent));
-        drop(waiting);
+        state.bytes += bytes;
+        state.messages.push_back((bytes, message, unsent));
+        drop(state);
         self.shared.changed.notify_one();
         Ok(())
     }
@@ -107,36 +107,36 @@ impl<M> Sender<M> {
 
     /// Returns whether the queue has reached `limits`, by count or by bytes.
     pub(crate) fn has_reached(&self, limits: QueueLimits) -> bool {
-        let waiting = self.shared.lock();
-        waiting.messages.len() >= limits.messages || waiting.bytes >= limits.bytes
+        let state = self.shared.lock();
+        state.messages.len() >= limits.messages || state.bytes >= limits.bytes
     }
 
     /// Returns the current backlog.
     pub(crate) fn waiting(&self) -> QueueUsage {
-        let waiting = self.shared.lock();
-        QueueUsage { messages: waiting.messages.len(), bytes: waiting.bytes }
+        let state = self.shared.lock();
+        QueueUsage { messages: state.messages.len(), bytes: state.bytes }
     }
 
     /// Discards the queued messages, queues `last` instead, and closes the queue. The messages are discarded because a
     /// slow peer could otherwise keep them in memory indefinitely.
     pub(crate) fn end_with(self, last: Option<Box<M>>) {
-        let mut waiting = self.shared.lock();
-        if !waiting.closed {
-            waiting.messages = last.map(|last| (0, last, None)).into_iter().collect();
-            waiting.bytes = 0;
+        let mut state = self.shared.lock();
+        if !state.closed {
+            state.messages = last.map(|last| (0, last, None)).into_iter().collect();
+            state.bytes = 0;
         }
     }
 }
 
 impl<M> Drop for Sender<M> {
     fn drop(&mut self) {
-        let mut waiting = self.shared.lock();
-        waiting.closed = true;
+        let mut state = self.shared.lock();
+        state.closed = true;
         // The peer may never read the remaining messages, so they must not keep their callers paused.
-        for (_, _, unsent) in &mut waiting.messages {
+        for (_, _, unsent) in &mut state.messages {
             *unsent = None;
         }
-        drop(waiting);
+        drop(state);
         self.shared.changed.notify_one();
     }
 }
@@ -150,15 +150,15 @@ impl<M> Receiver<M> {
     pub(crate) async fn recv(&mut self) -> Option<Box<M>> {
         loop {
             {
-                let mut waiting = self.shared.lock();
-                if let Some((bytes, message, _)) = waiting.messages.pop_front() {
-                    waiting.bytes -= bytes;
-                    if waiting.messages.is_empty() && waiting.messages.capacity() > KEPT_ROOM {
-                        waiting.messages.shrink_to(KEPT_ROOM);
+                let mut state = self.shared.lock();
+                if let Some((bytes, message, _)) = state.messages.pop_front() {
+                    state.bytes -= bytes;
+                    if state.messages.is_empty() && state.messages.capacity() > RETAINED_CAPACITY {
+                        state.messages.shrink_to(RETAINED_CAPACITY);
                     }
                     return Some(message);
                 }
-                if waiting.closed {
+                if state.closed {
                     return None;
                 }
             }
@@ -169,17 +169,17 @@ impl<M> Receiver<M> {
 
 impl<M> Drop for Receiver<M> {
     fn drop(&mut self) {
-        let mut waiting = self.shared.lock();
-        waiting.closed = true;
-        waiting.messages = VecDeque::new();
-        waiting.bytes = 0;
+        let mut state = self.shared.lock();
+        state.closed = true;
+        state.messages = VecDeque::new();
+        state.bytes = 0;
     }
 }
 
 impl<M> Shared<M> {
     fn lock(&self) -> MutexGuard<'_, QueueState<M>> {
         // Ignore lock poisoning: a panic under the lock cannot leave the queue inconsistent.
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

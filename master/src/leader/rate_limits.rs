@@ -44,35 +44,35 @@ pub(crate) fn format_flag(rates: &CallRates) -> String {
         }
         limits.push(limit);
     }
-    let mut told = serde_json::json!({ "limits": limits });
+    let mut json = serde_json::json!({ "limits": limits });
     if let Some(rate) = rates.others {
-        told["aggregate_default_qps"] = rate.per_second.into();
+        json["aggregate_default_qps"] = rate.per_second.into();
     }
     if let Some(capacity) = rates.others.and_then(|rate| rate.capacity) {
-        told["aggregate_default_capacity"] = capacity.into();
+        json["aggregate_default_capacity"] = capacity.into();
     }
-    told.to_string()
+    json.to_string()
 }
 
 fn parse(text: &str) -> Result<CallRates, String> {
-    let read: RateLimits = serde_json::from_str(text).map_err(|error| {
+    let parsed: RateLimits = serde_json::from_str(text).map_err(|error| {
         format!(
             "invalid JSON for rate limits: {error}; example: \
              {{\"limits\":[{{\"principal\":\"NAME\",\"qps\":10,\"capacity\":1000}}],\"aggregate_default_qps\":100}}"
         )
     })?;
     let mut rates = CallRates::default();
-    for (at, limit) in read.limits.into_iter().enumerate() {
-        let rate = rate(&format!("limits[{at}].qps"), limit.qps, limit.capacity)?;
+    for (index, limit) in parsed.limits.into_iter().enumerate() {
+        let rate = rate(&format!("limits[{index}].qps"), limit.qps, limit.capacity)?;
         let principal = limit.principal;
         if rates.by_principal.insert(principal.clone(), rate).is_some() {
             return Err(format!(
-                "limits[{at}].principal is '{principal}', which already has a limit: each \
+                "limits[{index}].principal is '{principal}', which already has a limit: each \
                  principal may appear only once"
             ));
         }
     }
-    let (qps, capacity) = (read.aggregate_default_qps, read.aggregate_default_capacity);
+    let (qps, capacity) = (parsed.aggregate_default_qps, parsed.aggregate_default_capacity);
     rates.others = rate("aggregate_default_qps", qps, capacity)?;
     Ok(rates)
 }
@@ -131,9 +131,9 @@ mod tests {
         let path = std::env::temp_dir().join(format!("mezzo-rates-{}", std::process::id()));
         std::fs::write(&path, r#"{"aggregate_default_qps":2}"#).expect("a file");
         let path_text = path.display().to_string();
-        let of_both = [rate_limits(&path_text), rate_limits(&format!("file://{path_text}"))];
+        let results = [rate_limits(&path_text), rate_limits(&format!("file://{path_text}"))];
         std::fs::remove_file(&path).expect("the file should exist");
-        for rates in of_both {
+        for rates in results {
             let others = rates.expect("valid").others;
             assert_eq!(others, Some(CallRate { per_second: 2.0, capacity: None }));
         }

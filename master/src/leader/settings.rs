@@ -48,31 +48,31 @@ impl OperatorSettings {
             weight: *weight,
         };
         let state = self.read();
-        let seen =
+        let visible =
             state.weights.iter().filter(|(role, _)| caller.may(Action::ViewRoles, Some(role)));
-        seen.map(weight).collect()
+        visible.map(weight).collect()
     }
 
     /// GET_QUOTA, in both the current and the deprecated format.
     #[expect(deprecated, reason = "old clients read the old form")]
     pub(crate) fn quotas(&self, caller: &Caller) -> QuotaStatus {
         let state = self.read();
-        let seen = state.quotas.values();
-        let seen = seen.filter(|quota| caller.may(Action::GetQuotas, Some(&quota.role)));
-        let configs: Vec<QuotaConfig> = seen.cloned().collect();
+        let visible = state.quotas.values();
+        let visible = visible.filter(|quota| caller.may(Action::GetQuotas, Some(&quota.role)));
+        let configs: Vec<QuotaConfig> = visible.cloned().collect();
         QuotaStatus { infos: configs.iter().map(old_form).collect(), configs }
     }
 
     /// GET_MAINTENANCE_SCHEDULE: empty if the caller lacks the permission, as in Mesos.
     pub(crate) fn schedule(&self, caller: &Caller) -> Schedule {
-        let is_seen = caller.may(Action::GetMaintenanceSchedules, None);
-        if is_seen { self.read().schedule.clone() } else { Schedule::default() }
+        let is_visible = caller.may(Action::GetMaintenanceSchedules, None);
+        if is_visible { self.read().schedule.clone() } else { Schedule::default() }
     }
 
     /// GET_MAINTENANCE_STATUS: empty if the caller lacks the permission.
     pub(crate) fn maintenance_status(&self, caller: &Caller) -> ClusterStatus {
-        let is_seen = caller.may(Action::GetMaintenanceStatuses, None);
-        if is_seen { self.read().status.clone() } else { ClusterStatus::default() }
+        let is_visible = caller.may(Action::GetMaintenanceStatuses, None);
+        if is_visible { self.read().status.clone() } else { ClusterStatus::default() }
     }
 
     fn read(&self) -> RwLockReadGuard<'_, State> {

@@ -18,7 +18,7 @@ const EVENTS_BYTES_MAX: usize = 256 << 20;
 
 /// The total size of all event queues is checked each time this many bytes of events have been queued. It is not
 /// checked more often because a check visits every framework.
-const MEASURED_EVERY: usize = 16 << 20;
+const MEASURE_INTERVAL_BYTES: usize = 16 << 20;
 
 /// Returns whether the event comes from an agent and can safely be dropped: executor messages are best effort, and
 /// agents resend status updates until they are acknowledged. Dropping such events keeps an agent from overflowing a
@@ -37,7 +37,7 @@ const EVENT_BYTES_MAX: usize = (4 << 20) - 5;
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
 
 /// Makes an event small enough for all clients. Returns its encoded length, or `None` if it cannot be sent.
-fn fit(event: &mut Event) -> Option<usize> {
+fn shrink_to_limit(event: &mut Event) -> Option<usize> {
     let bytes = event.encoded_len();
     if bytes <= EVENT_BYTES_MAX {
         return Some(bytes);
@@ -105,7 +105,7 @@ fn streams_to_end(mut backlogs: Vec<Backlog<'_>>) -> Vec<(StreamId, QueueUsage)>
 impl<L: Log> Leader<L> {
     pub(super) fn deliver_event(&mut self, stream: StreamId, mut event: Box<Event>) {
         let Some(events) = self.streams.get(&stream) else { return };
-        let Some(encoded) = fit(&mut event) else {
+        let Some(encoded) = shrink_to_limit(&mut event) else {
             tracing::warn!(
                 stream = stream.0,
                 "dropped an executor message to a framework, because it exceeds the limit of 4 MiB"
@@ -121,7 +121,7 @@ impl<L: Log> Leader<L> {
             return self.end_slow_stream(stream, full);
         }
         self.unmeasured_bytes += bytes;
-        if self.unmeasured_bytes >= MEASURED_EVERY {
+        if self.unmeasured_bytes >= MEASURE_INTERVAL_BYTES {
             self.unmeasured_bytes = 0;
             self.disconnect_largest_backlogs();
         }
@@ -187,15 +187,17 @@ mod tests {
             Event { update: Some(event::Update { status }), ..Event::default() }
         };
         let mut small = update(4_000_000);
-        assert!(fit(&mut small).is_some());
+        assert!(shrink_to_limit(&mut small).is_some());
         assert_eq!(small, update(4_000_000));
         let mut large = update(10_000_000);
-        assert!(fit(&mut large).is_some());
+        assert!(shrink_to_limit(&mut large).is_some());
         assert!(large.encoded_len() < 1000);
         let message = large.update.expect("an update").status.message.expect("a message");
         assert!(message.starts_with("done (without data"), "{message}");
         let message = event::Message { data: vec![7; 5_000_000].into(), ..Default::default() };
-        assert!(fit(&mut Event { message: Some(message), ..Event::default() }).is_none());
+        assert!(
+            shrink_to_limit(&mut Event { message: Some(message), ..Event::default() }).is_none()
+        );
     }
 
     fn update_with(network_infos: Vec<NetworkInfo>) -> Event {
@@ -209,7 +211,7 @@ mod tests {
     fn removes_oversized_container_status() {
         let network = NetworkInfo { name: Some("x".repeat(4 << 20)), ..NetworkInfo::default() };
         let mut event = update_with(vec![network]);
-        assert!(fit(&mut event).is_some_and(|bytes| bytes < 1000));
+        assert!(shrink_to_limit(&mut event).is_some_and(|bytes| bytes < 1000));
         assert!(event.update.expect("an update").status.uuid.is_some());
     }
 

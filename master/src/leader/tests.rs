@@ -34,20 +34,20 @@ impl Log for SilentLog {
 /// Returns a leader that starts from `registry`, and the view (the read-only copy of the state) that it updates.
 fn leader(registry: &Registry) -> (Leader<SilentLog>, View) {
     let clock = Clock::start();
-    let standby = Standby::new(&Flags::of(&[]), clock, registry);
+    let standby = Standby::new(&Flags::from_args(&[]), clock, registry);
     let (core, view, metrics) = standby.lead(1, MasterInfo::default());
     let (statistics, _) = watch::channel(core.statistics());
     let (_handle, inbox) = Handle::new();
-    let (seen, meters) = (view.clone(), Meters::new(&metrics));
+    let (shared_view, meters) = (view.clone(), Meters::new(&metrics));
     let leader = Leader::begin(core, clock, SilentLog, view, statistics, inbox, meters);
-    (leader.expect("begins"), seen)
+    (leader.expect("begins"), shared_view)
 }
 
 #[test]
 fn recovered_settings_are_visible_immediately() {
     let weights = BTreeMap::from([("eng".to_owned(), 2.5)]);
-    let (_leader, seen) = leader(&Registry { weights, ..Registry::default() });
-    assert_eq!(seen.settings().weights(&unrestricted()).len(), 1);
+    let (_leader, view) = leader(&Registry { weights, ..Registry::default() });
+    assert_eq!(view.settings().weights(&unrestricted()).len(), 1);
 }
 
 /// Regression test: many frameworks with unread events, each within its own limit, used 1.2 GB of the master's memory.
@@ -75,11 +75,12 @@ fn disconnects_frameworks_with_largest_backlog_first() {
     // The total size of the queued events is checked only after every 16 MiB, so it can exceed the limit of 256 MiB by
     // that much.
     assert!((200 << 20..272 << 20).contains(&waiting), "{waiting} bytes wait");
-    let told = |reader: &mut queue::Receiver<Event>| {
+    let received_error = |reader: &mut queue::Receiver<Event>| {
         let event = reader.recv().now_or_never().flatten();
         event.is_some_and(|event| event.error.is_some())
     };
-    let disconnected = readers.iter_mut().filter_map(|reader| told(reader).then_some(())).count();
+    let disconnected =
+        readers.iter_mut().filter_map(|reader| received_error(reader).then_some(())).count();
     assert_eq!(
         disconnected,
         401 - leader.streams.len(),

@@ -25,42 +25,43 @@ const FRAMEWORKS_MAX: usize = 256;
 /// Maximum number of roles for which per-role metrics are reported. Each role adds about a dozen metrics.
 const ROLES_MAX: usize = 1024;
 
-/// Registers metrics for resources, frameworks, roles and event subscribers. The resources named in `not_shared_fairly`
-/// are ignored when the dominant share (DRF) of a framework or role is computed.
+/// Registers metrics for resources, frameworks, roles and event subscribers. The resources named in
+/// `excluded_from_shares` are ignored when the dominant share (DRF) of a framework or role is computed.
 pub(crate) fn register_view(
     metrics: &Metrics,
     view: View,
     statistics: watch::Receiver<Statistics>,
-    not_shared_fairly: Vec<String>,
+    excluded_from_shares: Vec<String>,
 ) {
-    let seen = view.clone();
+    let shared_view = view.clone();
     metrics.source(move |readings| {
-        readings.gauge("master/operator_event_stream_subscribers", seen.subscribers() as f64);
-        read_resources(&seen.totals(), readings);
+        readings
+            .gauge("master/operator_event_stream_subscribers", shared_view.subscribers() as f64);
+        read_resources(&shared_view.totals(), readings);
     });
-    let (seen, counted) = (view.clone(), statistics.clone());
-    let unfair = not_shared_fairly.clone();
+    let (shared_view, shared_statistics) = (view.clone(), statistics.clone());
+    let excluded = excluded_from_shares.clone();
     metrics.family_source(move |families| {
-        let totals = seen.totals();
-        for role in seen.role_figures(ROLES_MAX) {
-            labelled::role(&role, dominant_share(&role.held, &totals, &unfair), families);
+        let totals = shared_view.totals();
+        for role in shared_view.role_figures(ROLES_MAX) {
+            labelled::role(&role, dominant_share(&role.held, &totals, &excluded), families);
         }
-        let counted = counted.borrow().frameworks.clone();
-        for framework in seen.framework_figures(FRAMEWORKS_MAX) {
-            let counts = counted.get(&framework.id).map(|counts| &**counts);
-            let share = dominant_share(&framework.held, &totals, &unfair);
+        let by_framework = shared_statistics.borrow().frameworks.clone();
+        for framework in shared_view.framework_figures(FRAMEWORKS_MAX) {
+            let counts = by_framework.get(&framework.id).map(|counts| &**counts);
+            let share = dominant_share(&framework.held, &totals, &excluded);
             labelled::framework(&framework, share, counts, families);
         }
     });
     metrics.snapshot_source(move |readings| {
         let totals = view.totals();
         for role in view.role_figures(ROLES_MAX) {
-            read_role(&role, &totals, &not_shared_fairly, readings);
+            read_role(&role, &totals, &excluded_from_shares, readings);
         }
-        let counted = statistics.borrow().frameworks.clone();
+        let by_framework = statistics.borrow().frameworks.clone();
         for framework in view.framework_figures(FRAMEWORKS_MAX) {
-            let counts = counted.get(&framework.id);
-            let share = dominant_share(&framework.held, &totals, &not_shared_fairly);
+            let counts = by_framework.get(&framework.id);
+            let share = dominant_share(&framework.held, &totals, &excluded_from_shares);
             read_framework(&framework, share, counts.map(|counts| &**counts), readings);
         }
     });
@@ -68,9 +69,10 @@ pub(crate) fn register_view(
 
 fn read_resources(totals: &Totals, readings: &mut Readings) {
     let Totals { total, used, offered } = totals;
-    for (infix, total, used) in
-        [("", &total.firm, &used.firm), ("revocable_", &total.revocable, &used.revocable)]
-    {
+    for (infix, total, used) in [
+        ("", &total.non_revocable, &used.non_revocable),
+        ("revocable_", &total.revocable, &used.revocable),
+    ] {
         for name in RESOURCES {
             let (total, used) = (amount(total, name), amount(used, name));
             readings.gauge(format!("master/{name}_{infix}total"), total);
@@ -81,45 +83,50 @@ fn read_resources(totals: &Totals, readings: &mut Readings) {
         }
     }
     for name in ALLOCATOR_RESOURCES {
-        let sum = |of: &[&Quantities]| of.iter().map(|amounts| amount(amounts, name)).sum();
-        let taken = [&used.firm, &used.revocable, &offered.firm, &offered.revocable];
-        let below = format!("allocator/mesos/resources/{name}");
-        readings.gauge(format!("{below}/total"), sum(&[&total.firm, &total.revocable]));
-        readings.gauge(format!("{below}/offered_or_allocated"), sum(&taken));
+        let sum = |parts: &[&Quantities]| parts.iter().map(|amounts| amount(amounts, name)).sum();
+        let taken =
+            [&used.non_revocable, &used.revocable, &offered.non_revocable, &offered.revocable];
+        let prefix = format!("allocator/mesos/resources/{name}");
+        readings.gauge(format!("{prefix}/total"), sum(&[&total.non_revocable, &total.revocable]));
+        readings.gauge(format!("{prefix}/offered_or_allocated"), sum(&taken));
     }
 }
 
 fn read_role(
     role: &RoleFigures,
     totals: &Totals,
-    not_shared_fairly: &[String],
+    excluded_from_shares: &[String],
     readings: &mut Readings,
 ) {
     let name = encode(&role.name);
-    let dominant = dominant_share(&role.held, totals, not_shared_fairly);
+    let dominant = dominant_share(&role.held, totals, excluded_from_shares);
     readings.gauge(format!("allocator/mesos/roles/{name}/shares/dominant"), dominant);
     let Some(quota) = &role.quota else { return };
     for resource in ALLOCATOR_RESOURCES {
-        let below = format!("allocator/mesos/quota/roles/{name}/resources/{resource}");
+        let prefix = format!("allocator/mesos/quota/roles/{name}/resources/{resource}");
         for (kind, amounts) in [("guarantee", &quota.guarantees), ("limit", &quota.limits)] {
             if let Some(amount) = amounts.get(resource) {
-                readings.gauge(format!("{below}/{kind}"), amount.value);
+                readings.gauge(format!("{prefix}/{kind}"), amount.value);
             }
         }
-        readings.gauge(format!("{below}/consumed"), amount(&role.consumed, resource));
-        readings.gauge(format!("{below}/offered_or_allocated"), amount(&role.held, resource));
+        readings.gauge(format!("{prefix}/consumed"), amount(&role.consumed, resource));
+        readings.gauge(format!("{prefix}/offered_or_allocated"), amount(&role.held, resource));
     }
 }
 
 /// Returns the largest fraction held of any fairly shared resource, from 0 to 1.
-fn dominant_share(held: &Quantities, totals: &Totals, not_shared_fairly: &[String]) -> f64 {
-    let counts =
-        |name: &ResourceName| !not_shared_fairly.iter().any(|other| other == name.as_str());
-    let shares = held.iter().filter(|(resource, _)| counts(resource)).map(|(resource, held)| {
-        let total =
-            totals.total.firm.get(resource).saturating_add(totals.total.revocable.get(resource));
-        if total.is_zero() { 0.0 } else { held.to_f64() / total.to_f64() }
-    });
+fn dominant_share(held: &Quantities, totals: &Totals, excluded_from_shares: &[String]) -> f64 {
+    let is_included =
+        |name: &ResourceName| !excluded_from_shares.iter().any(|other| other == name.as_str());
+    let shares =
+        held.iter().filter(|(resource, _)| is_included(resource)).map(|(resource, held)| {
+            let total = totals
+                .total
+                .non_revocable
+                .get(resource)
+                .saturating_add(totals.total.revocable.get(resource));
+            if total.is_zero() { 0.0 } else { held.to_f64() / total.to_f64() }
+        });
     shares.fold(0.0, f64::max)
 }
 
@@ -140,19 +147,19 @@ fn read_framework(
     let prefix = format!("master/frameworks/{}/{}", encode(&framework.name), framework.id);
     readings.gauge(format!("{prefix}/subscribed"), f64::from(u8::from(framework.subscribed)));
     readings.gauge(format!("{prefix}/shares/dominant"), share);
-    for (name, of, type_name) in [
+    for (name, by_type, type_name) in [
         ("calls", &counts.calls()[..], call_name as fn(i32) -> Option<&'static str>),
         ("events", &counts.events()[..], event_name),
         ("operations", &counts.operations()[..], operation_name),
     ] {
-        let mut all = 0;
-        for (number, count) in (0..).zip(of) {
+        let mut total = 0;
+        for (number, count) in (0..).zip(by_type) {
             // Skip type number 0, which is UNKNOWN.
             let Some(kind) = type_name(number).filter(|_| number != 0) else { continue };
-            all += count.get();
+            total += count.get();
             readings.counter(format!("{prefix}/{name}/{}", kind.to_lowercase()), count.get());
         }
-        readings.counter(format!("{prefix}/{name}"), all);
+        readings.counter(format!("{prefix}/{name}"), total);
     }
     for (name, count) in [
         ("sent", &counts.offers_sent),
@@ -162,13 +169,13 @@ fn read_framework(
     ] {
         readings.counter(format!("{prefix}/offers/{name}"), count.get());
     }
-    for (number, (now, ended)) in (0..).zip(framework.tasks.iter().zip(counts.endings())) {
+    for (number, (active, ended)) in (0..).zip(framework.tasks.iter().zip(counts.endings())) {
         let Ok(state) = TaskState::try_from(number) else { continue };
         let name = state.as_str_name().to_lowercase();
         if is_terminal(state) {
             readings.counter(format!("{prefix}/tasks/terminal/{name}"), ended.get());
         } else {
-            readings.gauge(format!("{prefix}/tasks/active/{name}"), *now as f64);
+            readings.gauge(format!("{prefix}/tasks/active/{name}"), *active as f64);
         }
     }
 }

@@ -20,10 +20,10 @@ pub(super) fn framework(
     let subscribed = f64::from(u8::from(framework.subscribed));
     families.gauge("master_framework_subscribed", &labels, subscribed);
     families.gauge("master_framework_dominant_share", &labels, share);
-    for (number, now) in (0..).zip(&framework.tasks) {
+    for (number, active) in (0..).zip(&framework.tasks) {
         if let Some(state) = TaskState::try_from(number).ok().filter(|state| !is_terminal(*state)) {
             let labels = labels.with([("state", state.as_str_name())]);
-            families.gauge("master_framework_tasks", &labels, *now as f64);
+            families.gauge("master_framework_tasks", &labels, *active as f64);
         }
     }
     let Some(counts) = counts else { return };
@@ -33,7 +33,7 @@ pub(super) fn framework(
             families.counter("master_framework_tasks_ended", &labels, ended.get() as f64);
         }
     }
-    for (family, of, type_name) in [
+    for (family, by_type, type_name) in [
         (
             "master_framework_calls",
             &counts.calls()[..],
@@ -42,7 +42,7 @@ pub(super) fn framework(
         ("master_framework_events", &counts.events()[..], event_name),
         ("master_framework_operations", &counts.operations()[..], operation_name),
     ] {
-        for (number, count) in (0..).zip(of) {
+        for (number, count) in (0..).zip(by_type) {
             // Skip type number 0, which is UNKNOWN.
             let Some(kind) = type_name(number).filter(|_| number != 0) else { continue };
             families.counter(family, &labels.with([("type", kind)]), count.get() as f64);

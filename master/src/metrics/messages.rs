@@ -9,7 +9,7 @@ use mezzo_proto::v1::task_status::{Reason, Source};
 use mezzo_telemetry::Readings;
 
 /// Mesos counters that are always 0 in Mezzo.
-const NEVER: [&str; 8] = [
+const ALWAYS_ZERO: [&str; 8] = [
     // Mesos counts the messages that a master discards before it is the leader and has recovered. Mezzo answers such
     // requests with a redirect or an error, so it discards nothing.
     "master/dropped_messages",
@@ -43,18 +43,18 @@ const OPERATION_STATES: [(OperationState, &str); 7] = [
 ];
 
 pub(super) fn read(statistics: &Statistics, readings: &mut Readings) {
-    for name in NEVER {
+    for name in ALWAYS_ZERO {
         readings.counter(name, 0);
     }
     let calls = |kind: CallType| {
-        let at = usize::try_from(kind as i32).ok();
-        at.and_then(|at| statistics.calls_by_type.get(at)).copied().unwrap_or_default()
+        let index = usize::try_from(kind as i32).ok();
+        index.and_then(|index| statistics.calls_by_type.get(index)).copied().unwrap_or_default()
     };
-    let again = statistics.subscribes_again;
+    let resubscribes = statistics.resubscribes;
     let agents = &statistics.agent_messages;
     for (name, value) in [
-        ("register_framework", calls(CallType::Subscribe).saturating_sub(again)),
-        ("reregister_framework", again),
+        ("register_framework", calls(CallType::Subscribe).saturating_sub(resubscribes)),
+        ("reregister_framework", resubscribes),
         ("unregister_framework", calls(CallType::Teardown)),
         // As in Mesos, a LAUNCH without tasks counts as a decline.
         ("launch_tasks", statistics.launches),
@@ -68,7 +68,7 @@ pub(super) fn read(statistics: &Statistics, readings: &mut Readings) {
         ("reconcile_tasks", calls(CallType::Reconcile)),
         ("reconcile_operations", calls(CallType::ReconcileOperations)),
         ("framework_to_executor", calls(CallType::Message)),
-        ("executor_to_framework", agents.of_executor),
+        ("executor_to_framework", agents.executor_message),
         ("register_slave", agents.register),
         ("reregister_slave", agents.reregister),
         ("unregister_slave", agents.unregister),
@@ -126,14 +126,14 @@ fn read_operations(statistics: &Statistics, readings: &mut Readings) {
         if matches!(kind, OperationType::Launch | OperationType::LaunchGroup) {
             continue;
         }
-        let counts = statistics.operations.of(kind);
-        let shown = OPERATION_STATES.map(|(state, _)| {
-            let at = usize::try_from(state as i32).ok();
-            at.and_then(|at| counts.get(at)).copied().unwrap_or_default()
+        let counts = statistics.operations.by_state(kind);
+        let by_state = OPERATION_STATES.map(|(state, _)| {
+            let index = usize::try_from(state as i32).ok();
+            index.and_then(|index| counts.get(index)).copied().unwrap_or_default()
         });
         let name = kind.as_str_name().to_lowercase();
-        read_states(&format!("master/operations/{name}"), &shown, readings);
-        for (sum, count) in all.iter_mut().zip(shown) {
+        read_states(&format!("master/operations/{name}"), &by_state, readings);
+        for (sum, count) in all.iter_mut().zip(by_state) {
             *sum += count;
         }
     }

@@ -10,7 +10,7 @@ use crate::cluster::membership_requests::MembershipRequests;
 use crate::registry::store::RegistryStore;
 
 /// Time for which the registry's size is cached, because measuring it reads every record.
-const SIZE_HOLDS: Duration = Duration::from_secs(60);
+const SIZE_CACHE_TTL: Duration = Duration::from_secs(60);
 
 /// Metrics that the leader loop updates.
 #[derive(Debug, Clone)]
@@ -38,7 +38,7 @@ impl Meters {
 pub(crate) fn register_registry(metrics: &Metrics, store: RegistryStore) {
     let size = Size { store, state: Arc::default() };
     metrics.source(move |readings| {
-        if let Some(bytes) = size.read_again() {
+        if let Some(bytes) = size.cached() {
             readings.gauge("registrar/registry_size_bytes", bytes as f64);
         }
     });
@@ -76,9 +76,9 @@ struct SizeState {
 
 impl Size {
     /// Returns the cached size of the registry. If that value is stale, starts a new measurement in the background.
-    fn read_again(&self) -> Option<u64> {
+    fn cached(&self) -> Option<u64> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let stale = state.since.is_none_or(|since| since.elapsed() >= SIZE_HOLDS);
+        let stale = state.since.is_none_or(|since| since.elapsed() >= SIZE_CACHE_TTL);
         if stale
             && !state.reading
             && let Ok(runtime) = tokio::runtime::Handle::try_current()

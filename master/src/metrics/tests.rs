@@ -39,9 +39,9 @@ impl Rig {
         let info = v1::MasterInfo { id: "m".to_owned(), ..v1::MasterInfo::default() };
         let core =
             Master::recover(Config::new(info), 1, &Registry::default(), allocator, clock.now());
-        let (statistics, seen) = watch::channel(core.statistics());
-        register(&metrics, seen.clone(), clock);
-        register_view(&metrics, view.clone(), seen, vec!["gpus".to_owned()]);
+        let (statistics, statistics_receiver) = watch::channel(core.statistics());
+        register(&metrics, statistics_receiver.clone(), clock);
+        register_view(&metrics, view.clone(), statistics_receiver, vec!["gpus".to_owned()]);
         let (handle, _inbox) = Handle::new();
         register_queues(&metrics, handle.queues());
         let meters = Meters::new(&metrics);
@@ -59,7 +59,7 @@ impl Rig {
     }
 
     /// Adds an agent and a framework, and waits until the agent is offered to the framework.
-    fn people(&mut self, framework: &str, resources: &str) {
+    fn add_agent_and_framework(&mut self, framework: &str, resources: &str) {
         let resources = Resources::parse(resources, "*").expect("resources").to_proto();
         let agent_info = Some(v1::AgentInfo { resources, ..v1::AgentInfo::default() });
         let register = Register { agent_info, ..Register::default() };
@@ -135,14 +135,15 @@ const WANTED: &str = "
 fn expand(pattern: &str) -> Vec<String> {
     let Some((before, rest)) = pattern.split_once('{') else { return vec![pattern.to_owned()] };
     let (choices, after) = rest.split_once('}').expect("the brace should be closed");
-    let each = choices.split(',').flat_map(|choice| expand(&format!("{before}{choice}{after}")));
-    each.collect()
+    let expanded =
+        choices.split(',').flat_map(|choice| expand(&format!("{before}{choice}{after}")));
+    expanded.collect()
 }
 
 #[test]
 fn exports_all_metrics_that_mesos_tools_read() {
     let mut rig = Rig::new();
-    rig.people("any", "cpus:1;mem:64");
+    rig.add_agent_and_framework("any", "cpus:1;mem:64");
     rig.meters.store.observe(Duration::from_millis(2));
     let snapshot = rig.snapshot();
     let wanted: Vec<String> = WANTED.split_whitespace().flat_map(expand).collect();
@@ -154,7 +155,7 @@ fn exports_all_metrics_that_mesos_tools_read() {
 #[test]
 fn resource_metrics_follow_tasks() {
     let mut rig = Rig::new();
-    rig.people("any", "cpus:2;mem:64");
+    rig.add_agent_and_framework("any", "cpus:2;mem:64");
     let snapshot = rig.snapshot();
     assert_eq!(snapshot["master/cpus_total"], 2.0);
     assert_eq!((snapshot["master/cpus_used"], snapshot["master/cpus_percent"]), (0.0, 0.0));
@@ -178,21 +179,21 @@ fn resource_metrics_follow_tasks() {
     let snapshot = rig.snapshot();
     assert_eq!((snapshot["master/cpus_used"], snapshot["master/cpus_percent"]), (0.5, 0.25));
     assert_eq!(snapshot["master/cpus_revocable_used"], 0.0);
-    let below = format!("master/frameworks/any/{framework}/tasks/active");
+    let prefix = format!("master/frameworks/any/{framework}/tasks/active");
     let share = &format!("master/frameworks/any/{framework}/shares/dominant");
     assert!(snapshot[share] >= 1.0, "all resources should have been offered");
-    assert_eq!(snapshot[&format!("{below}/task_running")], 1.0);
+    assert_eq!(snapshot[&format!("{prefix}/task_running")], 1.0);
     task.state = TaskState::TaskFinished as i32;
     rig.view.apply(ViewChange::Task(task));
     let snapshot = rig.snapshot();
     assert_eq!(snapshot["master/cpus_used"], 0.0);
-    assert_eq!(snapshot[&format!("{below}/task_running")], 0.0);
+    assert_eq!(snapshot[&format!("{prefix}/task_running")], 0.0);
 }
 
 #[test]
 fn messages_and_frameworks_are_counted() {
     let mut rig = Rig::new();
-    rig.people("my app", "cpus:1;mem:64");
+    rig.add_agent_and_framework("my app", "cpus:1;mem:64");
     let framework = rig.view.framework_figures(1).remove(0).id;
     let call = Call {
         framework_id: Some((&framework).into()),
@@ -217,7 +218,7 @@ fn messages_and_frameworks_are_counted() {
     ] {
         assert_eq!(snapshot[name], value, "{name}");
     }
-    let below = format!("master/frameworks/my%20app/{framework}");
+    let prefix = format!("master/frameworks/my%20app/{framework}");
     for (name, value) in [
         ("subscribed", 1.0),
         ("calls", 3.0),
@@ -228,16 +229,16 @@ fn messages_and_frameworks_are_counted() {
         ("tasks/terminal/task_finished", 0.0),
         ("operations/launch", 0.0),
     ] {
-        assert_eq!(snapshot[&format!("{below}/{name}")], value, "{name}");
+        assert_eq!(snapshot[&format!("{prefix}/{name}")], value, "{name}");
     }
     let text = rig.metrics.render_prometheus();
-    let of = format!("framework=\"{framework}\",name=\"my app\"");
+    let labels = format!("framework=\"{framework}\",name=\"my app\"");
     for line in [
-        format!("mezzo_master_framework_calls_total{{{of},type=\"REVIVE\"}} 2.0"),
-        format!("mezzo_master_framework_offers_total{{{of},outcome=\"sent\"}} 1.0"),
-        format!("mezzo_master_framework_tasks{{{of},state=\"TASK_RUNNING\"}} 0.0"),
+        format!("mezzo_master_framework_calls_total{{{labels},type=\"REVIVE\"}} 2.0"),
+        format!("mezzo_master_framework_offers_total{{{labels},outcome=\"sent\"}} 1.0"),
+        format!("mezzo_master_framework_tasks{{{labels},state=\"TASK_RUNNING\"}} 0.0"),
     ] {
-        assert!(text.lines().any(|held| held == line), "{line} is not in:\n{text}");
+        assert!(text.lines().any(|rendered| rendered == line), "{line} is not in:\n{text}");
     }
     assert!(!text.lines().any(|line| line.starts_with("mezzo_master_frameworks_any")), "{text}");
     // With more frameworks than the limit (here 0), no per-framework metrics are reported.
@@ -295,7 +296,7 @@ async fn queue_metrics_do_not_keep_loop_alive() {
 #[test]
 fn long_framework_name_is_truncated() {
     let mut rig = Rig::new();
-    rig.people(&"€".repeat(10_000), "cpus:1;mem:64");
+    rig.add_agent_and_framework(&"€".repeat(10_000), "cpus:1;mem:64");
     assert_eq!(rig.view.framework_figures(1).remove(0).name, "€".repeat(42));
     assert!(rig.snapshot().keys().all(|name| name.len() < 1000));
 }
@@ -304,8 +305,11 @@ fn long_framework_name_is_truncated() {
 fn role_metrics_are_omitted_if_the_names_of_ancestors_are_too_long() {
     for (role, reported) in [("a/b".to_owned(), 2), (format!("{}/b/c", "a".repeat(1000)), 0)] {
         let mut rig = Rig::new();
-        rig.people("f", &format!("cpus({role}):1"));
-        assert_eq!(rig.view.role_figures(2).iter().filter(|of| of.name != "*").count(), reported);
+        rig.add_agent_and_framework("f", &format!("cpus({role}):1"));
+        assert_eq!(
+            rig.view.role_figures(2).iter().filter(|figures| figures.name != "*").count(),
+            reported
+        );
     }
 }
 
@@ -325,7 +329,7 @@ fn deactivated_agent_counts_as_inactive() {
     use mezzo_master_core::OperatorCommand;
 
     let mut rig = Rig::new();
-    rig.people("f", "cpus:1;mem:64");
+    rig.add_agent_and_framework("f", "cpus:1;mem:64");
     let counts = |rig: &Rig| {
         let snapshot = rig.snapshot();
         ["connected", "active", "inactive"].map(|state| snapshot[&format!("master/slaves_{state}")])

@@ -31,11 +31,11 @@ pub enum BackupError {
     #[error("could not read the master's store")]
     Stored(#[source] SalvageError),
     #[error("cannot back up, because the master's records are damaged: {fault}")]
-    Unsound { fault: String },
+    Damaged { fault: String },
     #[error("could not read the registry for the backup")]
     Read(#[source] ReadError),
     #[error("the registry is not initialised yet: there is nothing to back up")]
-    Nothing,
+    NotInitialised,
     #[error("could not write the backup")]
     Write(#[source] io::Error),
 }
@@ -88,7 +88,7 @@ pub struct Backup {
 pub fn back_up(work_dir: &Path, out: &mut dyn Write) -> Result<BackupHeader, BackupError> {
     let stored = StoreContents::read(work_dir).map_err(BackupError::Stored)?;
     if let Some(fault) = stored.faults().into_iter().next() {
-        return Err(BackupError::Unsound { fault });
+        return Err(BackupError::Damaged { fault });
     }
     let StoreContents { registry, applied, log, records, .. } = &stored;
     let header = header(registry.counters.cluster_id.clone(), *applied, log.term)?;
@@ -124,7 +124,7 @@ pub(crate) fn back_up_running(
 
 fn header(cluster_id: String, index: u64, term: u64) -> Result<BackupHeader, BackupError> {
     if cluster_id.is_empty() || index == 0 {
-        return Err(BackupError::Nothing);
+        return Err(BackupError::NotInitialised);
     }
     let made_unix_s = Clock::start().now().unix_ns / 1_000_000_000;
     let families = REGISTRY.map(str::to_owned).to_vec();
@@ -146,13 +146,14 @@ impl<'a> Writer<'a> {
     }
 
     fn add(&mut self, family: &str, key: &[u8], value: &[u8]) -> Result<(), BackupError> {
-        let place = REGISTRY.iter().position(|known| *known == family);
-        let place = place.and_then(|place| u8::try_from(place).ok());
+        let family_index = REGISTRY.iter().position(|known| *known == family);
+        let family_index = family_index.and_then(|family_index| u8::try_from(family_index).ok());
         let lengths = [key, value].map(|bytes| u32::try_from(bytes.len()).ok());
-        let (Some(place), [Some(key_length), Some(value_length)]) = (place, lengths) else {
+        let (Some(family_index), [Some(key_length), Some(value_length)]) = (family_index, lengths)
+        else {
             return Err(BackupError::Write(io::ErrorKind::InvalidData.into()));
         };
-        self.put(&[place])?;
+        self.put(&[family_index])?;
         self.put(&key_length.to_be_bytes())?;
         self.put(&value_length.to_be_bytes())?;
         self.put(key)?;
@@ -188,21 +189,21 @@ impl Backup {
             REGISTRY.into_iter().map(|family| (family, FamilyContents::new())).collect();
         // Records refer to their column family by its index in the backup's header. Map these indexes by name, because
         // the release that wrote the backup may have listed the families in another order.
-        let places: Vec<Option<&'static str>> = header
+        let families: Vec<Option<&'static str>> = header
             .families
             .iter()
             .map(|name| REGISTRY.into_iter().find(|family| family == name))
             .collect();
         let mut count = 0_u64;
         loop {
-            let [place] = reader.number()?;
-            if place == END {
+            let [family_index] = reader.array()?;
+            if family_index == END {
                 break;
             }
-            let key_length = u32::from_be_bytes(reader.number()?);
-            let value_length = u32::from_be_bytes(reader.number()?);
+            let key_length = u32::from_be_bytes(reader.array()?);
+            let value_length = u32::from_be_bytes(reader.array()?);
             let (key, value) = (reader.bytes(key_length)?, reader.bytes(value_length)?);
-            let Some(Some(family)) = places.get(usize::from(place)) else {
+            let Some(Some(family)) = families.get(usize::from(family_index)) else {
                 return Err(reader.damaged("a record belongs to an unknown column family"));
             };
             if let Some(family) = records.get_mut(family) {
@@ -210,9 +211,9 @@ impl Backup {
             }
             count += 1;
         }
-        let is_complete = u64::from_be_bytes(reader.number()?) == count;
+        let is_complete = u64::from_be_bytes(reader.array()?) == count;
         let digest: [u8; 32] = reader.digest.clone().finalize().into();
-        if !is_complete || reader.number()? != digest {
+        if !is_complete || reader.array()? != digest {
             return Err(reader.damaged("the file's checksum is wrong"));
         }
         if reader.input.fill_buf().is_ok_and(|rest| !rest.is_empty()) {
@@ -235,18 +236,18 @@ impl Reader<'_> {
         limited.read_until(b'\n', &mut line).map_err(|source| self.unreadable(source))?;
         self.digest.update(&line);
         let no_backup = || BackupFileError::NoBackup { path: self.path.to_owned() };
-        let said: serde_json::Value = serde_json::from_slice(&line).map_err(|_| no_backup())?;
-        let format = said.get("mezzo_backup").and_then(serde_json::Value::as_u64);
+        let json: serde_json::Value = serde_json::from_slice(&line).map_err(|_| no_backup())?;
+        let format = json.get("mezzo_backup").and_then(serde_json::Value::as_u64);
         match format.and_then(|format| u32::try_from(format).ok()) {
             None => Err(no_backup()),
             Some(found) if found > FORMAT => {
                 Err(BackupFileError::Newer { path: self.path.to_owned(), found })
             }
-            Some(_) => serde_json::from_value(said).map_err(|_| no_backup()),
+            Some(_) => serde_json::from_value(json).map_err(|_| no_backup()),
         }
     }
 
-    fn number<const N: usize>(&mut self) -> Result<[u8; N], BackupFileError> {
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], BackupFileError> {
         let mut bytes = [0; N];
         self.input.read_exact(&mut bytes).map_err(|source| self.unreadable(source))?;
         self.digest.update(bytes);

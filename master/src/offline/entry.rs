@@ -35,7 +35,7 @@ impl EntryLine {
             }
             Content::Change(MembershipChange::Remove(id)) => format!("master {id} is removed"),
             Content::Group(id) => format!("the raft group gets the id {id}"),
-            Content::Nothing => "a new leader begins its term".to_owned(),
+            Content::Empty => "a new leader begins its term".to_owned(),
         };
         Self { index: entry.index, term: entry.term, applied: entry.index <= applied, what }
     }
@@ -47,11 +47,11 @@ impl EntryLine {
 /// The payload is not a `CommandBatch`.
 pub(crate) fn commands(payload: &[u8]) -> Result<Vec<String>, prost::DecodeError> {
     let batch = CommandBatch::decode(payload)?;
-    let told = |kind: Option<&Kind>| match kind {
+    let describe_command = |kind: Option<&Kind>| match kind {
         Some(kind) => describe(kind),
         None => "unknown command, probably from a newer release".to_owned(),
     };
-    Ok(batch.commands.iter().map(|command| told(command.command.as_ref())).collect())
+    Ok(batch.commands.iter().map(|command| describe_command(command.command.as_ref())).collect())
 }
 
 fn describe(kind: &Kind) -> String {
@@ -127,12 +127,12 @@ fn describe(kind: &Kind) -> String {
 
 fn list<T: ToString>(name: &str, ids: impl IntoIterator<Item = T>) -> String {
     let mut ids = ids.into_iter();
-    let told: Vec<String> = ids.by_ref().take(IDS_MAX).map(|id| id.to_string()).collect();
+    let listed: Vec<String> = ids.by_ref().take(IDS_MAX).map(|id| id.to_string()).collect();
     let rest = match ids.count() {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    format!("{name} {}{rest}", told.join(", "))
+    format!("{name} {}{rest}", listed.join(", "))
 }
 
 fn hex(bytes: &[u8]) -> String {

@@ -72,7 +72,7 @@ impl StoredMembership {
 }
 
 /// Formats a master's node id and address for output to the operator.
-pub(crate) fn called((node_id, address): &(u64, Option<String>)) -> String {
+pub(crate) fn describe_master((node_id, address): &(u64, Option<String>)) -> String {
     match address {
         Some(address) => format!("master {node_id} at {address}"),
         None => format!("master {node_id}"),

@@ -13,7 +13,7 @@ use prost::Message;
 
 use crate::clock::Clock;
 use crate::offline::fresh_ids::FreshIds;
-use crate::offline::peers::{StoredMembership, called};
+use crate::offline::peers::{StoredMembership, describe_master};
 use crate::offline::repair::RepairedStore;
 use crate::registry::store::{APPLIED_KEY, COUNTERS_KEY, MASTERS, META, layout};
 
@@ -31,12 +31,12 @@ pub enum RecoveryError {
         "cannot recover the cluster from this master, because it joined a cluster but has no data \
          yet; use `mezzo log inspect` to find a master that has data"
     )]
-    Nothing,
+    NoData,
     #[error(
         "the cluster id is missing from this master's records; use another master, or a backup \
          (`mezzo log restore`)"
     )]
-    Nameless,
+    NoClusterId,
 }
 
 /// Report of a recovery or its dry run, printable with `Display`.
@@ -75,11 +75,11 @@ pub fn recover_from_minority(
     let applied = meta.get(APPLIED_KEY).and_then(|value| value.as_slice().try_into().ok());
     let log = Inspection::of(&state, &entries, applied.map_or(0, u64::from_be_bytes));
     if applied.is_none() && log.entries.is_empty() {
-        return Err(RecoveryError::Nothing);
+        return Err(RecoveryError::NoData);
     }
     let last = (log.last(), log.term_of(log.last()).unwrap_or_default());
     let counters = meta.get(COUNTERS_KEY).map(|value| Counters::decode(value.as_slice()));
-    let Some(Ok(mut counters)) = counters else { return Err(RecoveryError::Nameless) };
+    let Some(Ok(mut counters)) = counters else { return Err(RecoveryError::NoClusterId) };
     if accept_loss {
         let fresh_ids = FreshIds::at(Clock::start().now());
         fresh_ids.skip(&mut counters);
@@ -91,8 +91,8 @@ pub fn recover_from_minority(
         }
         let families = FAMILIES.into_iter().zip([state, entries]).chain([(META, meta)]);
         for (family, records) in families {
-            if let Some(place) = salvage.family(family) {
-                *place = records;
+            if let Some(contents) = salvage.family(family) {
+                *contents = records;
             }
         }
         let kept = salvage.replace_and_keep(&dir, &layout(), "of-the-old-group");
@@ -104,16 +104,16 @@ pub fn recover_from_minority(
 impl fmt::Display for Recovery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { work_dir, group, last: (index, term), report } = self;
-        let own = called(&(group.node_id, group.address.clone()));
-        let others: Vec<String> = group.others.iter().map(called).collect();
+        let this_master = describe_master(&(group.node_id, group.address.clone()));
+        let others: Vec<String> = group.others.iter().map(describe_master).collect();
         let kept: Vec<_> = report.kept.iter().map(|(kind, n)| format!("{n} {kind}")).collect();
-        writeln!(f, "{own} continues without {}", others.join(" and "))?;
+        writeln!(f, "{this_master} continues without {}", others.join(" and "))?;
         writeln!(f, "  it has: {}", kept.join(", "))?;
         writeln!(f, "  lost: all changes committed after entry {index} of term {term}")?;
-        for (mark, lines) in
+        for (label, lines) in
             [("damage", &report.damage), ("lost", &report.lost), ("so", &report.consequences)]
         {
-            lines.iter().try_for_each(|line| writeln!(f, "  {mark}: {line}"))?;
+            lines.iter().try_for_each(|line| writeln!(f, "  {label}: {line}"))?;
         }
         writeln!(
             f,

@@ -24,9 +24,9 @@ use crate::registry::store::{APPLIED_KEY, layout, store_path};
 /// The store is missing or in use, or the new store cannot be written. Nothing is changed in that case.
 pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, SalvageError> {
     let RepairedStore { dir, salvage, mut report, group } = RepairedStore::read(work_dir)?;
-    if !report.is_sound() && !group.is_alone() {
-        report.instead = Some(group.remedy(work_dir));
-    } else if replace && !report.is_sound() {
+    if !report.is_intact() && !group.is_alone() {
+        report.alternative = Some(group.remedy(work_dir));
+    } else if replace && !report.is_intact() {
         report.replaced = Some(salvage.replace(&dir, &layout())?);
     }
     Ok(report)
@@ -84,8 +84,8 @@ impl RepairedStore {
             group = Some(found);
         }
         for (family, records) in families.into_iter().zip(saved) {
-            if let Some(place) = salvage.family(family) {
-                *place = records;
+            if let Some(contents) = salvage.family(family) {
+                *contents = records;
             }
         }
         let group = group.unwrap_or_else(|| {
@@ -102,8 +102,8 @@ fn repair_log(
     node_id: u64,
     report: &mut RepairReport,
 ) {
-    let nothing = meta.is_empty() && state.is_empty() && entries.is_empty();
-    if nothing && report.damage.is_empty() {
+    let is_empty = meta.is_empty() && state.is_empty() && entries.is_empty();
+    if is_empty && report.damage.is_empty() {
         return;
     }
     let applied = meta.get(APPLIED_KEY).and_then(|value| value.as_slice().try_into().ok());
@@ -138,7 +138,7 @@ mod tests {
         AgentRecord { info: Some(info), ..AgentRecord::default() }.encode_to_vec()
     }
 
-    async fn founded(work_dir: &Path) -> String {
+    async fn lead_and_get_cluster_id(work_dir: &Path) -> String {
         let store = RegistryStore::open(work_dir).expect("opens");
         crate::registry::replica::lead_once(store).await.counters.cluster_id
     }
@@ -146,16 +146,16 @@ mod tests {
     #[tokio::test]
     async fn leaves_undamaged_store_unchanged() {
         let work = tempfile::tempdir().expect("a directory");
-        let cluster = founded(work.path()).await;
+        let cluster = lead_and_get_cluster_id(work.path()).await;
         let report = repair(work.path(), true).expect("the dry run should succeed");
-        assert!(report.is_sound() && report.replaced.is_none(), "{report}");
-        assert_eq!(founded(work.path()).await, cluster);
+        assert!(report.is_intact() && report.replaced.is_none(), "{report}");
+        assert_eq!(lead_and_get_cluster_id(work.path()).await, cluster);
     }
 
     #[tokio::test]
     async fn repaired_master_keeps_cluster_id_and_leads() {
         let work = tempfile::tempdir().expect("a directory");
-        let cluster = founded(work.path()).await;
+        let cluster = lead_and_get_cluster_id(work.path()).await;
         {
             let store = Store::open(store_path(work.path()), &layout()).expect("opens");
             let id = format!("{cluster}-S3");
@@ -185,7 +185,7 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part} is missing in: {text}");
         }
-        assert_eq!(founded(work.path()).await, cluster);
+        assert_eq!(lead_and_get_cluster_id(work.path()).await, cluster);
         let (registry, _) = RegistryStore::open(work.path()).expect("opens").load().expect("reads");
         assert!(registry.counters.next_agent > 1000);
         assert_eq!(registry.agents.len(), 1);

@@ -29,7 +29,7 @@ pub enum RestoreError {
     #[error("the backup cannot be used")]
     Backup(#[source] BackupFileError),
     #[error("the backup has no cluster id; use another backup")]
-    Nameless,
+    NoClusterId,
     #[error(
         "{dir} is not empty (it contains {found}); restore into an empty directory, or move the \
          contents away"
@@ -74,7 +74,7 @@ pub fn restore(file: &Path, work_dir: &Path) -> Result<BackupHeader, RestoreErro
     let fresh_ids = FreshIds::at(Clock::start().now());
     let meta = records.entry(META).or_default();
     let counters = meta.get(COUNTERS_KEY).map(|value| Counters::decode(value.as_slice()));
-    let Some(Ok(mut counters)) = counters else { return Err(RestoreError::Nameless) };
+    let Some(Ok(mut counters)) = counters else { return Err(RestoreError::NoClusterId) };
     fresh_ids.skip(&mut counters);
     counters.next_master += 1;
     let node_id = counters.next_master;
@@ -97,8 +97,8 @@ pub fn restore(file: &Path, work_dir: &Path) -> Result<BackupHeader, RestoreErro
     }
     store.write_and_sync(batch).map_err(RestoreError::Write)?;
     drop(store);
-    let place = store_path(work_dir);
-    fs::rename(&unfinished, &place).map_err(failed(&place))?;
+    let store_dir = store_path(work_dir);
+    fs::rename(&unfinished, &store_dir).map_err(failed(&store_dir))?;
     File::open(work_dir).and_then(|dir| dir.sync_all()).map_err(failed(work_dir))?;
     Ok(header)
 }
@@ -117,10 +117,10 @@ mod tests {
     /// Path of a test fixture: a backup in format 1, stored as hexadecimal text. Never change that file, because it
     /// proves that users' old backups can still be restored. Add a file for each new format. If the file is missing,
     /// running the test with `MEZZO_RECORD=1` creates it.
-    const KEPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/offline/backup_1.txt");
+    const FIXTURE_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/offline/backup_1.txt");
 
     /// Strips the timestamp and the checksum, which differ between backups.
-    fn lasting(backup: &[u8]) -> (String, &[u8]) {
+    fn stable_parts(backup: &[u8]) -> (String, &[u8]) {
         let end = backup.iter().position(|byte| *byte == b'\n').expect("a first line");
         let (line, records) = backup.split_at(end);
         let line = String::from_utf8_lossy(line);
@@ -146,20 +146,21 @@ mod tests {
         ];
         let commands = kinds.map(|kind| Command { command: Some(kind) }).to_vec();
         store.apply(7, &CommandBatch { commands }).expect("writes");
-        let mut today = Vec::new();
-        back_up_running(store.store(), 3, &mut today).expect("the backup should succeed");
+        let mut current = Vec::new();
+        back_up_running(store.store(), 3, &mut current).expect("the backup should succeed");
 
-        if std::env::var_os("MEZZO_RECORD").is_some() && !Path::new(KEPT).exists() {
-            let text: String = today.iter().map(|byte| format!("{byte:02x}")).collect();
-            fs::write(KEPT, text + "\n").expect("writes");
+        if std::env::var_os("MEZZO_RECORD").is_some() && !Path::new(FIXTURE_PATH).exists() {
+            let text: String = current.iter().map(|byte| format!("{byte:02x}")).collect();
+            fs::write(FIXTURE_PATH, text + "\n").expect("writes");
         }
-        let text = fs::read_to_string(KEPT).expect("MEZZO_RECORD=1 writes it");
-        let byte = |at: usize| u8::from_str_radix(&text[at..at + 2], 16).expect("a byte");
-        let kept: Vec<u8> = (0..text.trim_end().len()).step_by(2).map(byte).collect();
-        assert_eq!(lasting(&today), lasting(&kept), "the backup format has changed");
+        let text = fs::read_to_string(FIXTURE_PATH).expect("MEZZO_RECORD=1 writes it");
+        let byte =
+            |offset: usize| u8::from_str_radix(&text[offset..offset + 2], 16).expect("a byte");
+        let fixture: Vec<u8> = (0..text.trim_end().len()).step_by(2).map(byte).collect();
+        assert_eq!(stable_parts(&current), stable_parts(&fixture), "the backup format has changed");
 
         let (file, new) = (dir.path().join("backup"), dir.path().join("new"));
-        fs::write(&file, kept).expect("writes");
+        fs::write(&file, fixture).expect("writes");
         restore(&file, &new).expect("restores");
         let restored = RegistryStore::open(&new).expect("opens").load().expect("reads");
         let (registry, applied) = restored;
@@ -186,12 +187,12 @@ mod tests {
             restore(&file, &new).expect_err("a second restore should be refused").to_string();
         assert!(refused.contains("is not empty (it contains store)"), "{refused}");
         let elsewhere = dir.path().join("elsewhere");
-        for at in [0, bytes.len() / 2, bytes.len() - 1] {
+        for offset in [0, bytes.len() / 2, bytes.len() - 1] {
             let mut damaged = bytes.clone();
-            damaged[at] ^= 0x55;
+            damaged[offset] ^= 0x55;
             fs::write(&file, damaged).expect("writes");
             restore(&file, &elsewhere).map(drop).expect_err("damaged");
-            fs::write(&file, &bytes[..at]).expect("writes");
+            fs::write(&file, &bytes[..offset]).expect("writes");
             restore(&file, &elsewhere).map(drop).expect_err("cut");
         }
         assert!(!elsewhere.exists());
@@ -201,7 +202,7 @@ mod tests {
         assert!(refused.contains("written by a newer Mezzo"), "{refused}");
 
         let mut node = crate::cluster::node_identity::NodeIdentity::alone();
-        (node.node_id, node.founded[0].0) = (stored.node_id, stored.node_id);
+        (node.node_id, node.initial_masters[0].0) = (stored.node_id, stored.node_id);
         let store = RegistryStore::open(&new).expect("opens");
         let after = crate::registry::replica::lead_once_at(store, node).await;
         assert_eq!(after.counters.cluster_id, before.counters.cluster_id);

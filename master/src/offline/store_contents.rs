@@ -73,12 +73,13 @@ impl StoreContents {
         let mut registry = Registry::default();
         for family in REGISTRY {
             for (key, value) in &records[family] {
-                let is_filed = family == META
-                    || keys::own_key(family, value).is_none_or(|own_key| own_key == *key);
+                let key_matches = family == META
+                    || keys::derive_key(family, value)
+                        .is_none_or(|derived_key| derived_key == *key);
                 let name = || keys::name(family, key);
-                match keys::take(&mut registry, family, key, value) {
+                match keys::insert_record(&mut registry, family, key, value) {
                     Err(error) => faults.push(format!("{} cannot be decoded: {error}", name())),
-                    Ok(()) if !is_filed => faults
+                    Ok(()) if !key_matches => faults
                         .push(format!("the record of {} is stored under the wrong key", name())),
                     Ok(()) => {}
                 }
@@ -120,7 +121,7 @@ impl StoreContents {
             vote: log.vote,
             commit_index: log.commit.max(*applied),
             applied_index: *applied,
-            first_index: log.dropped.0 + 1,
+            first_index: log.compacted.0 + 1,
             last_index: log.last(),
             log_bytes: log.bytes,
             agents: registry.agents.len(),

@@ -17,7 +17,7 @@ use crate::registry::store::{
 
 /// Derives a record's key from its value. Returns `None` if the record is unreadable or has no id. Also returns `None`
 /// for the column family `META`, whose keys are constants.
-pub(crate) fn own_key(family: &str, value: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn derive_key(family: &str, value: &[u8]) -> Option<Vec<u8>> {
     Some(match family {
         AGENTS => AgentRecord::decode(value).ok()?.info?.id?.value.into_bytes(),
         FRAMEWORKS => FrameworkRecord::decode(value).ok()?.info?.id?.value.into_bytes(),
@@ -37,7 +37,7 @@ pub(crate) fn own_key(family: &str, value: &[u8]) -> Option<Vec<u8>> {
 ///
 /// # Errors
 /// It cannot be decoded.
-pub(crate) fn take(
+pub(crate) fn insert_record(
     registry: &mut Registry,
     family: &str,
     key: &[u8],

@@ -151,7 +151,7 @@ impl Replica {
             let connect = move |endpoint| -> ConnectFuture {
                 Box::pin(connect_to_peer(endpoint, trusts_network))
             };
-            Box::new(peers.insert(Peers::connecting_by(inbox, runtime, connect)).clone())
+            Box::new(peers.insert(Peers::with_connect(inbox, runtime, connect)).clone())
         })?;
         let peers = peers.ok_or_else(|| {
             anyhow::anyhow!(
@@ -224,7 +224,7 @@ impl Replica {
                 }
                 Some(LogEvent::Dropped { token, reason }) => self.membership.refused(token, reason),
                 Some(LogEvent::Members { voters, learners, .. }) => {
-                    self.masters.keep_members(&voters, &learners);
+                    self.masters.disconnect_non_members(&voters, &learners);
                     self.membership.members_changed();
                 }
                 Some(LogEvent::Uncertain { .. } | LogEvent::ReadIndex { .. }) => {}
@@ -319,7 +319,7 @@ impl Replica {
                     Some(LogNotification::Confirmed { token })
                 }
                 Some(LogEvent::Members { voters, learners, .. }) => {
-                    self.masters.keep_members(&voters, &learners);
+                    self.masters.disconnect_non_members(&voters, &learners);
                     self.membership.members_changed();
                     None
                 }
@@ -370,7 +370,7 @@ impl Replica {
         mezzo_fault_points::hit!("master.log.committed");
         let batch = CommandBatch::decode(payload)
             .map_err(|source| ReplicaError::Entry { index, source })?;
-        check_known(&batch, self.store.known())
+        check_known(&batch, self.store.max_format())
             .map_err(|source| ReplicaError::TooNew { index, source })?;
         self.store.apply(index, &batch).map_err(ReplicaError::Registry)?;
         mezzo_fault_points::hit!("master.registry.applied");
@@ -399,7 +399,7 @@ fn log_config(node: &NodeIdentity, campaigns: Campaigns, identity: &Identity) ->
         // records up to its own memory budget. If frameworks or agents grew the registry beyond a limit set here, new
         // and lagging masters could no longer catch up from a snapshot.
         max_snapshot_bytes: u64::MAX,
-        about: node.record().encode_to_vec(),
+        metadata: node.record().encode_to_vec(),
         authorization: identity.auth_header().header(),
         ..Config::new(node.node_id)
     }
@@ -415,7 +415,7 @@ fn introduction(registry: &Registry, node: &NodeIdentity) -> Vec<Command> {
     }
     // Update only the node id and the address in this master's record. Its other fields (the Mezzo release and the
     // supported registry format) are written later, once all masters understand those fields.
-    let own = MasterRecord {
+    let own_record = MasterRecord {
         node_id: node.node_id,
         address: node.address.clone(),
         ..registry.masters.get(&node.node_id).cloned().unwrap_or_default()
@@ -427,10 +427,12 @@ fn introduction(registry: &Registry, node: &NodeIdentity) -> Vec<Command> {
             address: address.clone(),
             ..MasterRecord::default()
         };
-        masters.extend(node.founded.iter().map(founder).filter(|master| *master != own));
+        masters.extend(
+            node.initial_masters.iter().map(founder).filter(|master| *master != own_record),
+        );
     }
-    if registry.masters.get(&own.node_id) != Some(&own) {
-        masters.push(own);
+    if registry.masters.get(&own_record.node_id) != Some(&own_record) {
+        masters.push(own_record);
     }
     let highest = masters.iter().map(|master| master.node_id).max().unwrap_or_default();
     counters.next_master = counters.next_master.max(highest);
@@ -453,15 +455,17 @@ pub(crate) async fn lead_once(store: RegistryStore) -> Registry {
 #[cfg(test)]
 pub(crate) async fn lead_once_at(store: RegistryStore, node: NodeIdentity) -> Registry {
     let (mut replica, registry) =
-        Replica::start(store, &node, Campaigns::OnItsOwn, &Identity::default(), false)
+        Replica::start(store, &node, Campaigns::Automatic, &Identity::default(), false)
             .expect("starts");
-    let standby = |registry: &Registry| {
-        Standby::new(&crate::flags::Flags::of(&[]), crate::clock::Clock::start(), registry)
+    let new_standby = |registry: &Registry| {
+        Standby::new(&crate::flags::Flags::from_args(&[]), crate::clock::Clock::start(), registry)
     };
-    let mut own = standby(&registry);
+    let mut standby = new_standby(&registry);
     let (role, _) = watch::channel(Role::Following { leader: None });
-    replica.follow(&mut own, standby, &role).await.expect("leads");
-    assert!(replica.introduce(&mut own, &node).await.expect("the master should announce itself"));
+    replica.follow(&mut standby, new_standby, &role).await.expect("leads");
+    assert!(
+        replica.introduce(&mut standby, &node).await.expect("the master should announce itself")
+    );
     let (registry, _) = replica.store().load().expect("reads");
     replica.end().await;
     registry
@@ -474,35 +478,35 @@ mod tests {
 
     /// Starts one master of a raft group of size `masters`, and calls `confirm` without waiting for an election.
     /// Returns whether the master asks raft to confirm its leadership before serving a read.
-    async fn asks(masters: u64) -> bool {
+    async fn needs_quorum(masters: u64) -> bool {
         let dir = tempfile::tempdir().expect("a directory");
         let store = RegistryStore::open(dir.path()).expect("opens");
         // A thread that closes RocksDB while the process exits would abort it.
         std::mem::forget(store.store().clone());
         let mut node = NodeIdentity::alone();
-        node.founded = (1..=masters).map(|id| (id, format!("127.0.0.1:{id}"))).collect();
+        node.initial_masters = (1..=masters).map(|id| (id, format!("127.0.0.1:{id}"))).collect();
         let (replica, _) =
-            Replica::start(store, &node, Campaigns::OnItsOwn, &Identity::default(), false)
+            Replica::start(store, &node, Campaigns::Automatic, &Identity::default(), false)
                 .expect("starts");
         // Wait until the log has published its voters.
         while replica.log.status().voters.is_empty() {
             tokio::task::yield_now().await;
         }
         let (log, _notices, applying) = replica.lead();
-        let asks = log.confirm(1).expect("the log runs");
+        let needs_quorum = log.confirm(1).expect("the log runs");
         applying.abort();
-        asks
+        needs_quorum
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn deposed_leader_does_not_confirm_reads_alone() {
-        assert!(asks(3).await);
-        assert!(!asks(1).await, "a single master should need no confirmation");
+        assert!(needs_quorum(3).await);
+        assert!(!needs_quorum(1).await, "a single master should need no confirmation");
     }
 
     #[test]
     fn master_accepts_snapshot_of_any_size() {
-        let config = log_config(&NodeIdentity::alone(), Campaigns::OnItsOwn, &Identity::default());
+        let config = log_config(&NodeIdentity::alone(), Campaigns::Automatic, &Identity::default());
         assert_eq!(config.max_snapshot_bytes, u64::MAX);
     }
 }

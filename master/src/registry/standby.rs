@@ -34,15 +34,15 @@ impl Standby {
         let allocator = HierarchicalAllocator::new(flags.allocation.config());
         let allocator = Box::new(TimedAllocator::new(allocator, &metrics));
         let core = mezzo_master_core::Standby::new(flags.core(), allocator);
-        let memory = HistoryLimits {
+        let history_limits = HistoryLimits {
             completed_frameworks: flags.max_completed_frameworks,
             completed_tasks_per_framework: flags.max_completed_tasks_per_framework,
             ..HistoryLimits::default()
         };
-        let view = View::new(memory, flags.max_operator_event_stream_subscribers);
+        let view = View::new(history_limits, flags.max_operator_event_stream_subscribers);
         let mut standby = Self { core, clock, view, metrics };
         standby.core.load(clock.now(), registry);
-        standby.show();
+        standby.update_view();
         standby
     }
 
@@ -50,7 +50,7 @@ impl Standby {
     pub(crate) fn apply(&mut self, entry: &CommandBatch) {
         let now = self.clock.now();
         entry.commands.iter().for_each(|command| self.core.apply(now, command));
-        self.show();
+        self.update_view();
     }
 
     /// Returns a handle that serves stale reads (`?stale`) from this follower's copy of the cluster state.
@@ -69,7 +69,7 @@ impl Standby {
         (core.lead(clock.now(), term, info), view, metrics)
     }
 
-    fn show(&mut self) {
+    fn update_view(&mut self) {
         while let Some(change) = self.core.poll_view() {
             self.view.apply(change);
         }

@@ -44,19 +44,19 @@ pub(crate) const FORMAT_KEY: &[u8] = b"format";
 #[derive(Debug, thiserror::Error)]
 pub enum RegistryError {
     #[error("{0} is the work directory of an agent; choose another with --work-dir")]
-    OfAnAgent(PathBuf),
+    AgentWorkDir(PathBuf),
     #[error("could not open the master's store")]
     Open(#[source] OpenError),
     #[error(
         "--cluster-format-max={max} is too low: the cluster already uses registry format {found} \
          and cannot be downgraded; remove the flag"
     )]
-    TooLate { found: u32, max: u32 },
+    FormatMaxTooLow { found: u32, max: u32 },
     #[error(
         "the cluster uses registry format {found}, but this master supports only formats up to \
-         {known}; upgrade this master"
+         {supported}; upgrade this master"
     )]
-    TooNew { found: u32, known: u32 },
+    TooNew { found: u32, supported: u32 },
     #[error("could not read the store; run `mezzo master repair` to see what can be recovered")]
     Read(#[source] ReadError),
     #[error("could not write to the master's store")]
@@ -107,7 +107,7 @@ fn layout_up_to(format: u32) -> Layout {
 pub(crate) struct RegistryStore {
     store: Store,
     /// Highest registry format version that this master supports.
-    known: u32,
+    max_format: u32,
 }
 
 impl RegistryStore {
@@ -117,29 +117,29 @@ impl RegistryStore {
         Self::open_up_to(work_dir, NEWEST_FORMAT)
     }
 
-    /// Opens the store in the work directory. `known` is the highest supported format.
-    pub(crate) fn open_up_to(work_dir: &Path, known: u32) -> Result<Self, RegistryError> {
+    /// Opens the store in the work directory. `max_format` is the highest supported format.
+    pub(crate) fn open_up_to(work_dir: &Path, max_format: u32) -> Result<Self, RegistryError> {
         if work_dir.join("meta/CURRENT").exists() {
-            return Err(RegistryError::OfAnAgent(work_dir.to_owned()));
+            return Err(RegistryError::AgentWorkDir(work_dir.to_owned()));
         }
-        let store = Store::open(store_path(work_dir), &layout_up_to(known));
+        let store = Store::open(store_path(work_dir), &layout_up_to(max_format));
         let store = store.map_err(|error| match error {
             OpenError::NewerFormat { found, .. } if found <= NEWEST_FORMAT => {
-                RegistryError::TooLate { found, max: known }
+                RegistryError::FormatMaxTooLow { found, max: max_format }
             }
             error => RegistryError::Open(error),
         })?;
-        Ok(Self::of(store, known))
+        Ok(Self::of(store, max_format))
     }
 
-    /// Wraps an open store. `known` is the highest supported format.
-    pub(crate) fn of(store: Store, known: u32) -> Self {
-        Self { store, known }
+    /// Wraps an open store. `max_format` is the highest supported format.
+    pub(crate) fn of(store: Store, max_format: u32) -> Self {
+        Self { store, max_format }
     }
 
     /// Returns the highest supported format.
-    pub(crate) fn known(&self) -> u32 {
-        self.known
+    pub(crate) fn max_format(&self) -> u32 {
+        self.max_format
     }
 
     /// Returns the underlying store, which the log shares.
@@ -153,7 +153,7 @@ impl RegistryStore {
         for family in REGISTRY {
             for item in self.store.scan(family, b"") {
                 let (key, value) = item.map_err(RegistryError::Read)?;
-                keys::take(&mut registry, family, &key, &value).map_err(|source| {
+                keys::insert_record(&mut registry, family, &key, &value).map_err(|source| {
                     RegistryError::Damaged { record_name: keys::name(family, &key), source }
                 })?;
             }
@@ -181,8 +181,8 @@ impl RegistryStore {
             mark.add_format(KIND, found);
             self.store.write_derived(mark).map_err(RegistryError::Write)?;
         }
-        match found > self.known {
-            true => Err(RegistryError::TooNew { found, known: self.known }),
+        match found > self.max_format {
+            true => Err(RegistryError::TooNew { found, supported: self.max_format }),
             false => Ok(()),
         }
     }
@@ -204,7 +204,7 @@ impl RegistryStore {
     pub(crate) fn apply(&self, index: u64, entry: &CommandBatch) -> Result<(), RegistryError> {
         let mut batch = Batch::new();
         for kind in entry.commands.iter().filter_map(|command| command.command.as_ref()) {
-            add(&mut batch, kind);
+            add_command(&mut batch, kind);
         }
         batch.add_put(META, APPLIED_KEY, index.to_be_bytes());
         self.store.write_derived(batch).map_err(RegistryError::Write)
@@ -217,7 +217,7 @@ pub(crate) fn cluster_id(store: &Store) -> String {
     Counters::decode(counters.as_slice()).map(|counters| counters.cluster_id).unwrap_or_default()
 }
 
-fn add(batch: &mut Batch, kind: &Kind) {
+fn add_command(batch: &mut Batch, kind: &Kind) {
     match kind {
         Kind::PutAgent(put) => {
             let Some(agent) = &put.agent else { return };
@@ -449,7 +449,7 @@ mod tests {
                 format!("{family} {}", key.escape_ascii())
             })
         });
-        let (uuid, number) = (r"\x01".repeat(16), r"\x00".repeat(7) + r"\x01");
+        let (uuid, node_id) = (r"\x01".repeat(16), r"\x00".repeat(7) + r"\x01");
         let expected = [
             "agents a",
             "frameworks f",
@@ -458,7 +458,7 @@ mod tests {
             &format!("operations {uuid}"),
             "weights ops",
             "quotas eng",
-            &format!("masters {number}"),
+            &format!("masters {node_id}"),
             "registry applied",
             "registry counters",
             "registry format",
@@ -472,7 +472,7 @@ mod tests {
     #[test]
     fn older_master_rejects_newer_format() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let open = |known| RegistryStore::open_up_to(dir.path(), known);
+        let open = |max_format| RegistryStore::open_up_to(dir.path(), max_format);
         let older = Layout::new(KIND, 1, layout().families);
         let raw = || Store::open(store_path(dir.path()), &older);
         {
@@ -482,7 +482,7 @@ mod tests {
             store.write_and_sync(Batch::new().put(META, FORMAT_KEY, format)).expect("writes");
         }
         let refused = open(1).expect("the store should open").load().expect_err("refused");
-        assert!(matches!(refused, RegistryError::TooNew { found: 2, known: 1 }), "{refused}");
+        assert!(matches!(refused, RegistryError::TooNew { found: 2, supported: 1 }), "{refused}");
         let refused = raw().expect_err("marked").to_string();
         assert!(refused.contains("has format 2, written by a newer Mezzo"), "{refused}");
         let refused = open(1).expect_err("refused").to_string();

@@ -19,9 +19,9 @@ use mezzo_legacy_json::{Object, list, text};
 /// Numbers of tasks by state.
 pub(super) type Counts = [u32; 14];
 
-pub(super) fn count(counts: &mut Counts, state: i32, up: bool) {
+pub(super) fn adjust_count(counts: &mut Counts, state: i32, increment: bool) {
     if let Some(count) = usize::try_from(state).ok().and_then(|state| counts.get_mut(state)) {
-        *count = if up { count.saturating_add(1) } else { count.saturating_sub(1) };
+        *count = if increment { count.saturating_add(1) } else { count.saturating_sub(1) };
     }
 }
 
@@ -43,28 +43,28 @@ impl Load {
     }
 
     /// Counts a task that was added to the view.
-    pub(super) fn show(&mut self, framework: &FrameworkId, state: i32) {
-        count(&mut self.counts, state, true);
+    pub(super) fn add_task(&mut self, framework: &FrameworkId, state: i32) {
+        adjust_count(&mut self.counts, state, true);
         match self.frameworks.iter_mut().find(|(id, _)| id == framework) {
             Some((_, tasks)) => *tasks += 1,
             None => self.frameworks.push((framework.clone(), 1)),
         }
     }
 
-    /// Stops counting a task that was removed from the view; the opposite of [`show`](Self::show).
-    pub(super) fn hide(&mut self, framework: &FrameworkId, state: i32) {
-        count(&mut self.counts, state, false);
-        if let Some(at) = self.frameworks.iter().position(|(id, _)| id == framework) {
-            self.frameworks[at].1 -= 1;
-            if self.frameworks[at].1 == 0 {
-                self.frameworks.swap_remove(at);
+    /// Stops counting a task that was removed from the view; the opposite of [`add_task`](Self::add_task).
+    pub(super) fn remove_task(&mut self, framework: &FrameworkId, state: i32) {
+        adjust_count(&mut self.counts, state, false);
+        if let Some(index) = self.frameworks.iter().position(|(id, _)| id == framework) {
+            self.frameworks[index].1 -= 1;
+            if self.frameworks[index].1 == 0 {
+                self.frameworks.swap_remove(index);
             }
         }
     }
 
-    pub(super) fn moved(&mut self, from: i32, to: i32) {
-        count(&mut self.counts, from, false);
-        count(&mut self.counts, to, true);
+    pub(super) fn change_task_state(&mut self, from: i32, to: i32) {
+        adjust_count(&mut self.counts, from, false);
+        adjust_count(&mut self.counts, to, true);
     }
 }
 
@@ -123,14 +123,14 @@ impl AgentFacts {
 
     /// Returns the time of the last re-registration, if any.
     fn reregistered_unix_ns(&self) -> Option<i64> {
-        let linked = self.state == AgentState::Active;
-        (linked && self.since_unix_ns > self.registered_unix_ns).then_some(self.since_unix_ns)
+        let connected = self.state == AgentState::Active;
+        (connected && self.since_unix_ns > self.registered_unix_ns).then_some(self.since_unix_ns)
     }
 
     /// Converts the agent to protobuf, without allocated and offered resources.
     fn to_proto(&self) -> get_agents::Agent {
         let time = |nanoseconds| v1::TimeInfo { nanoseconds };
-        let away = self.state == AgentState::Disconnected;
+        let disconnected = self.state == AgentState::Disconnected;
         get_agents::Agent {
             agent_info: self.info.clone(),
             active: self.active(),
@@ -146,12 +146,12 @@ impl AgentFacts {
                 .collect(),
             drain_info: self.drain.as_ref().map(|(info, _)| *info),
             estimated_drain_start_time: self.drain.as_ref().map(|(_, since)| time(*since)),
-            disconnected_time: away.then(|| time(self.since_unix_ns)),
+            disconnected_time: disconnected.then(|| time(self.since_unix_ns)),
             ..get_agents::Agent::default()
         }
     }
 
-    fn away(&self) -> get_agents::Away {
+    fn to_away_proto(&self) -> get_agents::Away {
         get_agents::Away {
             agent_info: self.info.clone(),
             since: Some(v1::TimeInfo { nanoseconds: self.since_unix_ns }),
@@ -252,7 +252,7 @@ impl Entry for Arc<AgentEntry> {
                 self.facts.info.encode(scratch).ok();
             }
             AgentState::Unreachable | AgentState::Gone => {
-                self.facts.away().encode(scratch).ok();
+                self.facts.to_away_proto().encode(scratch).ok();
             }
         }
         scratch
@@ -267,7 +267,7 @@ impl Entry for Arc<AgentEntry> {
                 }
                 AgentState::Recovered => out.extend_from_slice(&json::to_vec(&self.facts.info)),
                 AgentState::Unreachable | AgentState::Gone => {
-                    out.extend_from_slice(&json::to_vec(&self.facts.away()));
+                    out.extend_from_slice(&json::to_vec(&self.facts.to_away_proto()));
                 }
             },
             Form::Legacy | Form::Summary | Form::Full if recovered => {

@@ -39,7 +39,7 @@ pub(crate) struct TasksQuery {
 impl Snapshot {
     /// Builds the response of `/state`.
     pub(crate) fn state(&self, master: &MasterFacts) -> ChunkedBody {
-        self.asked.note(Form::Legacy);
+        self.last_requests.note(Form::Legacy);
         let mut parts = Parts::default();
         let active = self.agents.registered.iter().filter(|agent| agent.facts.active()).count();
         let mut head = Object::begin(parts.tail());
@@ -56,17 +56,17 @@ impl Snapshot {
     }
 
     /// Builds the response of `/frameworks`.
-    pub(crate) fn frameworks(&self, only: Option<&str>) -> ChunkedBody {
-        self.asked.note(Form::Legacy);
+    pub(crate) fn frameworks(&self, id_filter: Option<&str>) -> ChunkedBody {
+        self.last_requests.note(Form::Legacy);
         let mut parts = Parts::default();
         parts.literal("{");
-        self.framework_lists(&mut parts, only);
+        self.framework_lists(&mut parts, id_filter);
         parts.literal(r#","unregistered_frameworks":[]}"#);
         parts.finish()
     }
 
-    fn framework_lists(&self, parts: &mut Parts, only: Option<&str>) {
-        let wanted = |framework: &&FrameworkEntry| only.is_none_or(|id| framework.id() == id);
+    fn framework_lists(&self, parts: &mut Parts, id_filter: Option<&str>) {
+        let wanted = |framework: &&FrameworkEntry| id_filter.is_none_or(|id| framework.id() == id);
         parts.name("frameworks");
         frameworks(parts, self.frameworks.iter().map(|framework| &**framework).filter(wanted));
         parts.name("completed_frameworks");
@@ -74,21 +74,21 @@ impl Snapshot {
     }
 
     /// Builds the response of `/slaves`.
-    pub(crate) fn slaves(&self, only: Option<&str>) -> ChunkedBody {
-        self.asked.note(Form::Full);
+    pub(crate) fn slaves(&self, id_filter: Option<&str>) -> ChunkedBody {
+        self.last_requests.note(Form::Full);
         let mut parts = Parts::default();
         parts.literal("{");
         for (name, pages) in
             [("slaves", &self.agents.registered), ("recovered_slaves", &self.agents.recovered)]
         {
-            let Some(id) = only else {
+            let Some(id) = id_filter else {
                 parts.list(name, Form::Full, [pages]);
                 continue;
             };
             parts.name(name);
-            let wanted = pages
-                .iter()
-                .filter(|agent| agent.facts.info.id.as_ref().is_some_and(|of| of.value == id));
+            let wanted = pages.iter().filter(|agent| {
+                agent.facts.info.id.as_ref().is_some_and(|agent_id| agent_id.value == id)
+            });
             list(parts.tail(), wanted, |out, agent| agent.json(Form::Full, out));
         }
         parts.literal("}");
@@ -97,7 +97,7 @@ impl Snapshot {
 
     /// Builds the response of `/state-summary`.
     pub(crate) fn summary(&self, master: &MasterFacts) -> ChunkedBody {
-        self.asked.note(Form::Summary);
+        self.last_requests.note(Form::Summary);
         let mut parts = Parts::default();
         let mut head = Object::begin(parts.tail());
         head.text("hostname", master.info.hostname.as_deref().unwrap_or_default());
@@ -140,14 +140,18 @@ impl Snapshot {
                 };
                 for task in pages.iter().filter(wanted) {
                     // As in Mesos, tasks without a status count as the oldest.
-                    tasks.push(SortableTask { began: task.began(), place: tasks.len(), task });
+                    tasks.push(SortableTask {
+                        start_time: task.start_time(),
+                        index: tasks.len(),
+                        task,
+                    });
                 }
             }
         }
         let order = |a: &SortableTask<'_>, b: &SortableTask<'_>| {
-            let by_time = a.began.total_cmp(&b.began);
+            let by_time = a.start_time.total_cmp(&b.start_time);
             let by_time = if query.ascending { by_time } else { by_time.reverse() };
-            by_time.then(a.place.cmp(&b.place))
+            by_time.then(a.index.cmp(&b.index))
         };
         // Sort only up to the end of the requested range, which is usually a small part of all tasks.
         let end = query.offset.saturating_add(query.limit);
@@ -159,8 +163,8 @@ impl Snapshot {
         let mut parts = Parts::default();
         parts.literal("{");
         parts.name("tasks");
-        let piece = tasks.into_iter().skip(query.offset);
-        list(parts.tail(), piece, |out, dated| dated.task.json(Form::Legacy, out));
+        let page = tasks.into_iter().skip(query.offset);
+        list(parts.tail(), page, |out, sortable| sortable.task.json(Form::Legacy, out));
         parts.literal("}");
         parts.finish()
     }
@@ -169,7 +173,7 @@ impl Snapshot {
     pub(crate) fn roles(&self) -> ChunkedBody {
         let mut out = Vec::new();
         let mut answer = Object::begin(&mut out);
-        answer.list("roles", self.known_roles(), |out, (name, of)| {
+        answer.list("roles", self.known_roles(), |out, (name, usage)| {
             object(out, |object| {
                 object.text("name", &name);
                 object.number("weight", self.weights.get(&name).copied().unwrap_or(1.0));
@@ -179,13 +183,13 @@ impl Snapshot {
                     object.text("role", &name);
                     object.field("guarantee", |out| legacy::scalars(out, &quota.guarantees));
                     object.field("limit", |out| legacy::scalars(out, &quota.limits));
-                    object.field("consumed", |out| legacy::quantities(out, &of.consumed()));
+                    object.field("consumed", |out| legacy::quantities(out, &usage.consumed()));
                 });
-                object.field("resources", |out| legacy::amounts(out, &of.held()));
-                object.field("allocated", |out| legacy::amounts(out, &of.allocated));
-                object.field("offered", |out| legacy::amounts(out, &of.offered));
-                object.field("reserved", |out| legacy::amounts(out, &of.reserved));
-                object.list("frameworks", &of.frameworks, |out, id| text(out, id.as_str()));
+                object.field("resources", |out| legacy::amounts(out, &usage.held()));
+                object.field("allocated", |out| legacy::amounts(out, &usage.allocated));
+                object.field("offered", |out| legacy::amounts(out, &usage.offered));
+                object.field("reserved", |out| legacy::amounts(out, &usage.reserved));
+                object.list("frameworks", &usage.frameworks, |out, id| text(out, id.as_str()));
             });
         });
         answer.end();
@@ -195,8 +199,8 @@ impl Snapshot {
 
 /// A task with its sort keys: the start time, and the original index to keep the sort stable.
 struct SortableTask<'a> {
-    began: f64,
-    place: usize,
+    start_time: f64,
+    index: usize,
     task: &'a TaskEntry,
 }
 
@@ -245,8 +249,8 @@ fn master_fields(
 
 fn frameworks<'a>(parts: &mut Parts, frameworks: impl Iterator<Item = &'a FrameworkEntry>) {
     parts.literal("[");
-    for (at, framework) in frameworks.enumerate() {
-        if at > 0 {
+    for (index, framework) in frameworks.enumerate() {
+        if index > 0 {
             parts.literal(",");
         }
         let mut head = Object::begin(parts.tail());
@@ -258,7 +262,7 @@ fn frameworks<'a>(parts: &mut Parts, frameworks: impl Iterator<Item = &'a Framew
         parts.list("offers", Form::Legacy, [&framework.offers]);
         parts.list("executors", Form::Legacy, [&framework.executors]);
         let mut tail = Object::resume(parts.tail());
-        framework.ending(&mut tail);
+        framework.trailing_fields(&mut tail);
         tail.end();
     }
     parts.literal("]");

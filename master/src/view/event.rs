@@ -112,38 +112,39 @@ impl EventCell {
 }
 
 fn event(event_data: &EventData) -> Event {
-    let of = |kind: Type| Event { r#type: Some(kind as i32), ..Event::default() };
+    let base_event = |kind: Type| Event { r#type: Some(kind as i32), ..Event::default() };
     match event_data {
-        EventData::TaskAdded { task, .. } => {
-            Event { task_added: Some(TaskAdded { task: task.decode() }), ..of(Type::TaskAdded) }
-        }
+        EventData::TaskAdded { task, .. } => Event {
+            task_added: Some(TaskAdded { task: task.decode() }),
+            ..base_event(Type::TaskAdded)
+        },
         EventData::TaskUpdated { framework, status, state, .. } => Event {
             task_updated: Some(TaskUpdated {
                 framework_id: framework.info.id.clone().unwrap_or_default(),
                 status: (**status).clone(),
                 state: *state,
             }),
-            ..of(Type::TaskUpdated)
+            ..base_event(Type::TaskUpdated)
         },
         EventData::AgentAdded(agent) => Event {
             agent_added: Some(AgentAdded { agent: agent.to_proto() }),
-            ..of(Type::AgentAdded)
+            ..base_event(Type::AgentAdded)
         },
         EventData::AgentRemoved(id) => Event {
             agent_removed: Some(AgentRemoved { agent_id: id.into() }),
-            ..of(Type::AgentRemoved)
+            ..base_event(Type::AgentRemoved)
         },
         EventData::FrameworkAdded(facts) => Event {
             framework_added: Some(FrameworkAdded { framework: facts.to_proto() }),
-            ..of(Type::FrameworkAdded)
+            ..base_event(Type::FrameworkAdded)
         },
         EventData::FrameworkUpdated(facts) => Event {
             framework_updated: Some(FrameworkUpdated { framework: facts.to_proto() }),
-            ..of(Type::FrameworkUpdated)
+            ..base_event(Type::FrameworkUpdated)
         },
         EventData::FrameworkRemoved(facts) => Event {
             framework_removed: Some(FrameworkRemoved { framework_info: facts.info.clone() }),
-            ..of(Type::FrameworkRemoved)
+            ..base_event(Type::FrameworkRemoved)
         },
     }
 }

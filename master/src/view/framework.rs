@@ -9,7 +9,7 @@ use mezzo_proto::v1::scheduler::OfferConstraints;
 use mezzo_types::{FrameworkId, Quantities, Resources};
 use prost::Message;
 
-use super::agent::{Counts, count, state_counts};
+use super::agent::{Counts, adjust_count, state_counts};
 use super::entries::OfferEntry;
 use super::pages::{Entry, Form, Pages};
 use super::sum::Sum;
@@ -110,21 +110,21 @@ impl FrameworkEntry {
     /// Removes and returns the framework's oldest completed tasks, until the total size of its completed tasks has at
     /// least halved.
     pub(super) fn forget_older_half(&mut self) -> Vec<TaskEntry> {
-        let mut ended: Vec<TaskEntry> = self.completed.iter().cloned().collect();
-        let oldest = self.next_completed.min(ended.len());
-        ended.rotate_left(oldest);
+        let mut tasks: Vec<TaskEntry> = self.completed.iter().cloned().collect();
+        let oldest = self.next_completed.min(tasks.len());
+        tasks.rotate_left(oldest);
         let kept_bytes = self.completed_bytes / 2;
         let mut older = 0;
         while self.completed_bytes > kept_bytes {
-            let Some(task) = ended.get(older) else { break };
+            let Some(task) = tasks.get(older) else { break };
             self.completed_bytes -= task.size();
-            count(&mut self.counts, task.state(), false);
+            adjust_count(&mut self.counts, task.state(), false);
             older += 1;
         }
-        let newer = ended.split_off(older);
+        let newer = tasks.split_off(older);
         self.completed = newer.into_iter().collect();
         self.next_completed = 0;
-        ended
+        tasks
     }
 
     pub(super) fn id(&self) -> &str {
@@ -189,7 +189,7 @@ impl FrameworkEntry {
     }
 
     /// Writes the framework's fields for `/state` that follow its lists of tasks, offers and executors.
-    pub(super) fn ending(&self, object: &mut Object<'_>) {
+    pub(super) fn trailing_fields(&self, object: &mut Object<'_>) {
         if let Some(labels) = &self.facts.info.labels {
             object.list("labels", &labels.labels, |out, label| out.extend(json::to_vec(label)));
         }

@@ -15,23 +15,23 @@ pub(super) struct LastRequests(Mutex<[Option<Instant>; FORMS]>);
 
 impl LastRequests {
     pub(super) fn note(&self, form: Form) {
-        let mut asked = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        asked[form as usize] = Some(Instant::now());
+        let mut last_requests = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        last_requests[form as usize] = Some(Instant::now());
     }
 
     /// Returns the output formats that were not requested within `idle`, and stops tracking them.
     pub(super) fn take_idle(&self, idle: Duration) -> Vec<Form> {
-        let mut asked = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_requests = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let forms = [Form::Protobuf, Form::Json, Form::Legacy, Form::Summary, Form::Full];
-        let over = |form: &Form| {
-            let last = &mut asked[*form as usize];
-            let over = last.is_some_and(|last| last.elapsed() >= idle);
-            if over {
+        let take_if_idle = |form: &Form| {
+            let last = &mut last_requests[*form as usize];
+            let is_idle = last.is_some_and(|last| last.elapsed() >= idle);
+            if is_idle {
                 *last = None;
             }
-            over
+            is_idle
         };
-        forms.into_iter().filter(over).collect()
+        forms.into_iter().filter(take_if_idle).collect()
     }
 }
 
@@ -41,11 +41,11 @@ mod tests {
 
     #[test]
     fn reports_idle_form_once() {
-        let asked = LastRequests::default();
-        assert_eq!(asked.take_idle(Duration::ZERO), []);
-        asked.note(Form::Json);
-        assert_eq!(asked.take_idle(IDLE), []);
-        assert_eq!(asked.take_idle(Duration::ZERO), [Form::Json]);
-        assert_eq!(asked.take_idle(Duration::ZERO), []);
+        let last_requests = LastRequests::default();
+        assert_eq!(last_requests.take_idle(Duration::ZERO), []);
+        last_requests.note(Form::Json);
+        assert_eq!(last_requests.take_idle(IDLE), []);
+        assert_eq!(last_requests.take_idle(Duration::ZERO), [Form::Json]);
+        assert_eq!(last_requests.take_idle(Duration::ZERO), []);
     }
 }

@@ -71,7 +71,7 @@ pub(crate) const SUBSCRIBERS_MAX: usize = 1000;
 pub(crate) struct View {
     state: Arc<Mutex<State>>,
     hub: Arc<Broadcaster>,
-    asked: Arc<LastRequests>,
+    last_requests: Arc<LastRequests>,
     settings: OperatorSettings,
 }
 
@@ -82,11 +82,11 @@ impl Default for View {
 }
 
 impl View {
-    pub(crate) fn new(memory: HistoryLimits, subscribers_max: usize) -> View {
+    pub(crate) fn new(history_limits: HistoryLimits, subscribers_max: usize) -> View {
         View {
-            state: Arc::new(Mutex::new(State::new(memory))),
+            state: Arc::new(Mutex::new(State::new(history_limits))),
             hub: Arc::new(Broadcaster::new(subscribers_max)),
-            asked: Arc::default(),
+            last_requests: Arc::default(),
             settings: OperatorSettings::default(),
         }
     }
@@ -94,24 +94,24 @@ impl View {
     /// Applies one change.
     pub(crate) fn apply(&self, change: ViewChange) {
         self.settings.apply(&change);
-        let news = {
+        let has_events = {
             let mut state = self.lock();
             state.apply(change);
             !state.events.is_empty()
         };
-        if news {
-            self.hub.noted.notify_one();
+        if has_events {
+            self.hub.events_pending.notify_one();
         }
     }
 
     /// Takes a snapshot of the view that omits the per-role data, which few calls need.
     pub(crate) fn snapshot(&self) -> Snapshot {
-        Snapshot::of(&self.lock(), false, &self.asked)
+        Snapshot::of(&self.lock(), false, &self.last_requests)
     }
 
     /// Takes a snapshot that includes the roles.
     pub(crate) fn snapshot_with_roles(&self) -> Snapshot {
-        Snapshot::of(&self.lock(), true, &self.asked)
+        Snapshot::of(&self.lock(), true, &self.last_requests)
     }
 
     /// Returns the cluster's total, used and offered resources.
@@ -119,34 +119,34 @@ impl View {
         self.lock().roles.sums.totals.clone()
     }
 
-    /// Returns metric values for current and completed frameworks; empty if there are more than `most` current
+    /// Returns metric values for current and completed frameworks; empty if there are more than `limit` current
     /// frameworks.
-    pub(crate) fn framework_figures(&self, most: usize) -> Vec<FrameworkFigures> {
+    pub(crate) fn framework_figures(&self, limit: usize) -> Vec<FrameworkFigures> {
         let (frameworks, completed) = {
             let state = self.lock();
             (state.frameworks.clone(), state.completed.clone())
         };
-        if frameworks.len() > most {
+        if frameworks.len() > limit {
             return Vec::new();
         }
         frameworks.iter().chain(&completed).map(|framework| framework.figures()).collect()
     }
 
-    /// Returns metric values for roles with frameworks, resources or a quota. The result is empty if there are more
-    /// than `most` roles, or if the names of all roles and their ancestors total more than `most * ROLE_BYTES_MAX`
-    /// bytes.
-    pub(crate) fn role_figures(&self, most: usize) -> Vec<RoleFigures> {
+    /// Returns metric values for roles with frameworks, resources or a quota. The result is empty if there are
+    /// more than `limit` roles, or if the names of all roles and their ancestors total more than
+    /// `limit * ROLE_BYTES_MAX` bytes.
+    pub(crate) fn role_figures(&self, limit: usize) -> Vec<RoleFigures> {
         let (roles, quotas) = {
             let state = self.lock();
             (state.roles.clone(), Arc::clone(&state.quotas))
         };
-        if roles.len() > most || roles.name_bytes() > most.saturating_mul(ROLE_BYTES_MAX) {
+        if roles.len() > limit || roles.name_bytes() > limit.saturating_mul(ROLE_BYTES_MAX) {
             return Vec::new();
         }
         let all = roles.with_ancestors(quotas.keys().map(String::as_str));
-        let figures = |(name, of): (String, RoleUse)| RoleFigures {
-            consumed: of.consumed(),
-            held: of.held(),
+        let figures = |(name, usage): (String, RoleUse)| RoleFigures {
+            consumed: usage.consumed(),
+            held: usage.held(),
             quota: quotas.get(&name).cloned(),
             name,
         };

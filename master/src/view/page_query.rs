@@ -129,8 +129,8 @@ mod tests {
         let key = ("f", "a \"task\"");
         let token = ListKind::Tasks.token(key);
         assert_eq!(query(Type::GetTasks, 0, &token).expect("valid").after(), Some(key));
-        let of_agents = ListKind::Agents.token(("a", ""));
-        for invalid in ["?", &token[..token.len() - 4], of_agents.as_str()] {
+        let agents_token = ListKind::Agents.token(("a", ""));
+        for invalid in ["?", &token[..token.len() - 4], agents_token.as_str()] {
             let error = query(Type::GetTasks, 0, invalid).expect_err("invalid");
             assert_eq!(error, PageError::InvalidToken("GET_TASKS"), "{invalid}");
         }

@@ -60,7 +60,7 @@ impl<T> Page<T> {
         Page { entries, encoded: Mutex::new([const { None }; FORMS]) }
     }
 
-    fn change(&mut self) -> &mut Vec<T> {
+    fn entries_mut(&mut self) -> &mut Vec<T> {
         *self.encoded.get_mut().unwrap_or_else(PoisonError::into_inner) = [const { None }; FORMS];
         &mut self.entries
     }
@@ -71,8 +71,8 @@ impl<T: Entry> Page<T> {
     /// the entries are separated by commas.
     pub(super) fn encoded(&self, form: Form, number: u32) -> Bytes {
         let mut encoded = self.encoded.lock().unwrap_or_else(PoisonError::into_inner);
-        let place = &mut encoded[form as usize];
-        place.get_or_insert_with(|| encode(&self.entries, form, number)).clone()
+        let cached = &mut encoded[form as usize];
+        cached.get_or_insert_with(|| encode(&self.entries, form, number)).clone()
     }
 }
 
@@ -144,42 +144,42 @@ impl<T: Clone> Pages<T> {
         self.len
     }
 
-    pub(super) fn get(&self, at: usize) -> Option<&T> {
-        let page = self.nodes.get(at / (PAGE * NODE))?.pages.get(at / PAGE % NODE)?;
-        page.entries.get(at % PAGE)
+    pub(super) fn get(&self, index: usize) -> Option<&T> {
+        let page = self.nodes.get(index / (PAGE * NODE))?.pages.get(index / PAGE % NODE)?;
+        page.entries.get(index % PAGE)
     }
 
     /// Returns an entry for modification and invalidates its page's encodings.
-    pub(super) fn get_mut(&mut self, at: usize) -> Option<&mut T> {
-        self.page_mut(at)?.get_mut(at % PAGE)
+    pub(super) fn get_mut(&mut self, index: usize) -> Option<&mut T> {
+        self.page_mut(index)?.get_mut(index % PAGE)
     }
 
-    fn page_mut(&mut self, at: usize) -> Option<&mut Vec<T>> {
-        let node = Arc::make_mut(self.nodes.get_mut(at / (PAGE * NODE))?);
-        Some(Arc::make_mut(node.pages.get_mut(at / PAGE % NODE)?).change())
+    fn page_mut(&mut self, index: usize) -> Option<&mut Vec<T>> {
+        let node = Arc::make_mut(self.nodes.get_mut(index / (PAGE * NODE))?);
+        Some(Arc::make_mut(node.pages.get_mut(index / PAGE % NODE)?).entries_mut())
     }
 
     /// Appends an entry and returns its index.
     pub(super) fn push(&mut self, entry: T) -> usize {
-        let at = self.len;
-        if at.is_multiple_of(PAGE * NODE) {
+        let index = self.len;
+        if index.is_multiple_of(PAGE * NODE) {
             self.nodes.push(Arc::new(Node { pages: Vec::new() }));
         }
-        if at.is_multiple_of(PAGE)
+        if index.is_multiple_of(PAGE)
             && let Some(node) = self.nodes.last_mut()
         {
             Arc::make_mut(node).pages.push(Arc::new(Page::new(Vec::with_capacity(PAGE))));
         }
-        if let Some(page) = self.page_mut(at) {
+        if let Some(page) = self.page_mut(index) {
             page.push(entry);
         }
         self.len += 1;
-        at
+        index
     }
 
     /// Removes an entry and moves the last entry into its place.
-    pub(super) fn swap_remove(&mut self, at: usize) -> Option<T> {
-        let last = self.len.checked_sub(1).filter(|last| at <= *last)?;
+    pub(super) fn swap_remove(&mut self, index: usize) -> Option<T> {
+        let last = self.len.checked_sub(1).filter(|last| index <= *last)?;
         let moved = self.page_mut(last)?.pop()?;
         self.len = last;
         if last.is_multiple_of(PAGE) {
@@ -190,10 +190,10 @@ impl<T: Clone> Pages<T> {
                 self.nodes.pop();
             }
         }
-        if at == last {
+        if index == last {
             return Some(moved);
         }
-        Some(std::mem::replace(self.get_mut(at)?, moved))
+        Some(std::mem::replace(self.get_mut(index)?, moved))
     }
 
     pub(super) fn pages(&self) -> impl Iterator<Item = &Arc<Page<T>>> {
@@ -242,19 +242,19 @@ mod tests {
     }
 
     #[derive(Debug, Clone)]
-    enum Act {
+    enum Action {
         Push(u32),
         Set(usize, u32),
         Remove(usize),
         Read,
     }
 
-    fn act() -> impl Strategy<Value = Act> {
+    fn action() -> impl Strategy<Value = Action> {
         prop_oneof![
-            4 => any::<u32>().prop_map(Act::Push),
-            2 => (any::<usize>(), any::<u32>()).prop_map(|(at, value)| Act::Set(at, value)),
-            3 => any::<usize>().prop_map(Act::Remove),
-            1 => Just(Act::Read),
+            4 => any::<u32>().prop_map(Action::Push),
+            2 => (any::<usize>(), any::<u32>()).prop_map(|(index, value)| Action::Set(index, value)),
+            3 => any::<usize>().prop_map(Action::Remove),
+            1 => Just(Action::Read),
         ]
     }
 
@@ -262,7 +262,7 @@ mod tests {
         #[test]
         fn pages_behave_like_vec(
             start in 0..(2 * PAGE * NODE + 3),
-            acts in proptest::collection::vec(act(), 0..200),
+            acts in proptest::collection::vec(action(), 0..200),
         ) {
             let mut model: Vec<u32> = (0..start as u32).collect();
             let mut pages = Pages::default();
@@ -272,21 +272,21 @@ mod tests {
             let mut held: Vec<(Pages<Number>, Vec<u32>)> = Vec::new();
             for act in acts {
                 match act {
-                    Act::Push(value) => {
+                    Action::Push(value) => {
                         prop_assert_eq!(pages.push(Number(value)), model.len());
                         model.push(value);
                     }
-                    Act::Set(at, value) if !model.is_empty() => {
-                        let at = at % model.len();
-                        *pages.get_mut(at).expect("the entry should exist") = Number(value);
-                        model[at] = value;
+                    Action::Set(index, value) if !model.is_empty() => {
+                        let index = index % model.len();
+                        *pages.get_mut(index).expect("the entry should exist") = Number(value);
+                        model[index] = value;
                     }
-                    Act::Remove(at) if !model.is_empty() => {
-                        let at = at % model.len();
-                        let taken = pages.swap_remove(at).expect("the entry should exist");
-                        prop_assert_eq!(taken.0, model.swap_remove(at));
+                    Action::Remove(index) if !model.is_empty() => {
+                        let index = index % model.len();
+                        let taken = pages.swap_remove(index).expect("the entry should exist");
+                        prop_assert_eq!(taken.0, model.swap_remove(index));
                     }
-                    Act::Read => held.push((pages.clone(), model.clone())),
+                    Action::Read => held.push((pages.clone(), model.clone())),
                     _ => prop_assert!(pages.swap_remove(0).is_none()),
                 }
                 prop_assert_eq!(pages.len(), model.len());

@@ -34,7 +34,7 @@ impl Snapshot {
     /// Builds a `ListPageResponse` with objects that the caller may see. Call this method on an unfiltered snapshot:
     /// [`seen_by`](Self::seen_by) would copy the whole state for each page.
     pub(crate) fn page(&self, caller: &Caller, query: &PageQuery) -> ChunkedBody {
-        self.asked.note(Form::Protobuf);
+        self.last_requests.note(Form::Protobuf);
         let viewer = Viewer::of(caller);
         let page = match query.list {
             ListKind::Tasks => self.task_page(viewer.as_ref(), query),

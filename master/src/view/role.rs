@@ -63,9 +63,9 @@ impl Roles {
         if !self.by_name.contains_key(role) {
             self.by_name.insert(role.into(), Arc::default());
         }
-        let Some(of) = self.by_name.get_mut(role) else { return };
-        change(Arc::make_mut(of));
-        if **of == RoleUse::default() {
+        let Some(usage) = self.by_name.get_mut(role) else { return };
+        change(Arc::make_mut(usage));
+        if **usage == RoleUse::default() {
             self.by_name.remove(role);
         }
     }
@@ -73,17 +73,17 @@ impl Roles {
     pub(super) fn allocated(&mut self, resources: &Resources, direction: Direction) {
         self.sums.used(resources, direction);
         for (role, amounts) in by_allocation(resources) {
-            self.change(&role, |of| adjust(&mut of.allocated, &amounts, direction));
+            self.change(&role, |usage| adjust(&mut usage.allocated, &amounts, direction));
         }
         for (role, amounts) in by_reservation(resources) {
-            self.change(&role, |of| adjust(&mut of.reserved_allocated, &amounts, direction));
+            self.change(&role, |usage| adjust(&mut usage.reserved_allocated, &amounts, direction));
         }
     }
 
     pub(super) fn offered(&mut self, resources: &Resources, direction: Direction) {
         self.sums.offered(resources, direction);
         for (role, amounts) in by_allocation(resources) {
-            self.change(&role, |of| adjust(&mut of.offered, &amounts, direction));
+            self.change(&role, |usage| adjust(&mut usage.offered, &amounts, direction));
         }
     }
 
@@ -91,44 +91,44 @@ impl Roles {
     pub(super) fn reserved(&mut self, total: &Resources, direction: Direction) {
         self.sums.total(total, direction);
         for (role, amounts) in by_reservation(total) {
-            self.change(&role, |of| adjust(&mut of.reserved, &amounts, direction));
+            self.change(&role, |usage| adjust(&mut usage.reserved, &amounts, direction));
         }
     }
 
     pub(super) fn subscribed(&mut self, info: &v1::FrameworkInfo, direction: Direction) {
         let Some(id) = info.id.as_ref().map(FrameworkId::from) else { return };
         for role in roles_of(info) {
-            self.change(role, |of| {
+            self.change(role, |usage| {
                 match direction {
-                    Direction::Add => of.frameworks.insert(id.clone()),
-                    Direction::Subtract => of.frameworks.remove(&id),
+                    Direction::Add => usage.frameworks.insert(id.clone()),
+                    Direction::Subtract => usage.frameworks.remove(&id),
                 };
             });
         }
     }
 
-    /// Returns the usage of all known roles, of the roles in `also`, and of their ancestors. The resources of
-    /// a role include those of its subroles; its `frameworks` do not.
+    /// Returns the usage of all known roles, of `extra_roles`, and of their ancestors. The resources of a role
+    /// include those of its subroles; its `frameworks` do not.
     pub(super) fn with_ancestors<'a>(
         &self,
-        also: impl Iterator<Item = &'a str>,
+        extra_roles: impl Iterator<Item = &'a str>,
     ) -> BTreeMap<String, RoleUse> {
         let mut all: BTreeMap<String, RoleUse> = BTreeMap::new();
-        for role in also {
+        for role in extra_roles {
             for name in role_and_ancestors(role) {
                 all.entry(name.to_owned()).or_default();
             }
         }
-        for (role, own) in &self.by_name {
+        for (role, usage) in &self.by_name {
             for name in role_and_ancestors(role) {
                 let sum = all.entry(name.to_owned()).or_default();
-                sum.allocated.add_all(&own.allocated);
-                sum.offered.add_all(&own.offered);
-                sum.reserved.add_all(&own.reserved);
-                sum.reserved_allocated.add_all(&own.reserved_allocated);
+                sum.allocated.add_all(&usage.allocated);
+                sum.offered.add_all(&usage.offered);
+                sum.reserved.add_all(&usage.reserved);
+                sum.reserved_allocated.add_all(&usage.reserved_allocated);
             }
             if let Some(sum) = all.get_mut(&**role) {
-                sum.frameworks.clone_from(&own.frameworks);
+                sum.frameworks.clone_from(&usage.frameworks);
             }
         }
         all
@@ -205,11 +205,11 @@ mod tests {
     #[test]
     fn role_includes_usage_of_subroles() {
         let mut roles = Roles::default();
-        let of =
+        let allocated_to =
             |role: &str, text: &str| Resources::parse(text, "*").expect("resources").allocate(role);
-        roles.allocated(&of("eng/web", "cpus:2;mem:64"), Direction::Add);
-        roles.allocated(&of("eng", "cpus:1;ports:[80-89]"), Direction::Add);
-        roles.offered(&of("eng/db", "cpus:4"), Direction::Add);
+        roles.allocated(&allocated_to("eng/web", "cpus:2;mem:64"), Direction::Add);
+        roles.allocated(&allocated_to("eng", "cpus:1;ports:[80-89]"), Direction::Add);
+        roles.offered(&allocated_to("eng/db", "cpus:4"), Direction::Add);
         roles.reserved(
             &Resources::parse("cpus(eng/web):3", "*").expect("resources"),
             Direction::Add,
@@ -223,9 +223,9 @@ mod tests {
         assert_eq!(cpus(&all["eng"].reserved), 3.0);
         assert_eq!(cpus(&all["eng"].consumed()), 6.0);
         assert_eq!(cpus(&all["ops"].consumed()), 0.0);
-        roles.allocated(&of("eng/web", "cpus:2;mem:64"), Direction::Subtract);
-        roles.allocated(&of("eng", "cpus:1;ports:[80-89]"), Direction::Subtract);
-        roles.offered(&of("eng/db", "cpus:4"), Direction::Subtract);
+        roles.allocated(&allocated_to("eng/web", "cpus:2;mem:64"), Direction::Subtract);
+        roles.allocated(&allocated_to("eng", "cpus:1;ports:[80-89]"), Direction::Subtract);
+        roles.offered(&allocated_to("eng/db", "cpus:4"), Direction::Subtract);
         roles.reserved(
             &Resources::parse("cpus(eng/web):3", "*").expect("resources"),
             Direction::Subtract,

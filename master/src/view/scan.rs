@@ -22,9 +22,9 @@ pub(super) struct Field {
 
 /// Iterates over the fields. Stops at malformed data.
 pub(super) fn fields(bytes: &[u8]) -> impl Iterator<Item = Field> + '_ {
-    let mut at = 0;
+    let mut offset = 0;
     std::iter::from_fn(move || {
-        let begin = at;
+        let begin = offset;
         let (key, next) = varint(bytes, begin)?;
         let mut field =
             Field { number: key >> 3, whole: begin..begin, content: next..next, varint: 0 };
@@ -48,7 +48,7 @@ pub(super) fn fields(bytes: &[u8]) -> impl Iterator<Item = Field> + '_ {
             return None;
         }
         field.whole.end = end;
-        at = end;
+        offset = end;
         Some(field)
     })
 }
@@ -75,14 +75,14 @@ pub(super) fn id(bytes: &[u8], number: u64) -> Option<&str> {
     std::str::from_utf8(content(content(bytes, number)?, 1)?).ok()
 }
 
-fn varint(bytes: &[u8], mut at: usize) -> Option<(u64, usize)> {
+fn varint(bytes: &[u8], mut offset: usize) -> Option<(u64, usize)> {
     let mut value = 0;
     for shift in (0..64).step_by(7) {
-        let byte = *bytes.get(at)?;
-        at += 1;
+        let byte = *bytes.get(offset)?;
+        offset += 1;
         value |= u64::from(byte & 0x7f) << shift;
         if byte < 0x80 {
-            return Some((value, at));
+            return Some((value, offset));
         }
     }
     None
@@ -120,8 +120,8 @@ pub(super) fn put_resources(out: &mut Vec<u8>, number: u32, resources: &Resource
 fn put_plain(out: &mut Vec<u8>, number: u32, resource: &Resource) -> bool {
     let Resource { name, value, reservations, allocation_role, disk, .. } = resource;
     let Value::Scalar(amount) = value else { return false };
-    let marked = resource.revocable || resource.shared || resource.provider_id.is_some();
-    if marked || disk.is_some() || !reservations.is_empty() {
+    let is_special = resource.revocable || resource.shared || resource.provider_id.is_some();
+    if is_special || disk.is_some() || !reservations.is_empty() {
         return false;
     }
     // Field numbers of `Resource` and its submessages.
@@ -132,11 +132,16 @@ fn put_plain(out: &mut Vec<u8>, number: u32, resource: &Resource) -> bool {
     const ALLOCATION: u32 = 11;
     const ALLOCATION_ROLE: u32 = 1;
     const SCALAR_LEN: usize = 9;
-    let text = |text: &str| 1 + encoded_len_varint(text.len() as u64) + text.len();
-    let allocation = allocation_role.as_deref().map(|role| (role, text(role)));
-    let of_allocation =
+    let text_field_len = |text: &str| 1 + encoded_len_varint(text.len() as u64) + text.len();
+    let allocation = allocation_role.as_deref().map(|role| (role, text_field_len(role)));
+    let allocation_len =
         allocation.map_or(0, |(_, length)| 1 + encoded_len_varint(length as u64) + length);
-    let length = text(name.as_str()) + 2 + 2 + SCALAR_LEN + text(UNRESERVED_ROLE) + of_allocation;
+    let length = text_field_len(name.as_str())
+        + 2
+        + 2
+        + SCALAR_LEN
+        + text_field_len(UNRESERVED_ROLE)
+        + allocation_len;
     put_head(out, number, length);
     put_text(out, NAME, name.as_str());
     int32::encode(TYPE, &(v1::value::Type::Scalar as i32), out);
@@ -200,9 +205,11 @@ mod tests {
             for resource in Resources::parse(texts, "*").expect("resources").iter() {
                 let allocation_role = role.map(Into::into);
                 let resource = Resource { allocation_role, ..resource.clone() };
-                let marked = Resource { revocable: true, ..resource.clone() };
+                let revocable = Resource { revocable: true, ..resource.clone() };
                 let provided = Resource { provider_id: Some("p".into()), ..resource.clone() };
-                [resource, marked, provided].into_iter().for_each(|one| resources.insert(one));
+                [resource, revocable, provided]
+                    .into_iter()
+                    .for_each(|variant| resources.insert(variant));
             }
         }
         assert!(resources.iter().count() > 100);

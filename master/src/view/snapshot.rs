@@ -37,7 +37,7 @@ pub(crate) struct Snapshot {
     pub(super) viewer: Option<Viewer>,
     /// Sequence number of the last operator API event whose change the snapshot includes.
     pub(super) last_event: u64,
-    pub(super) asked: Arc<LastRequests>,
+    pub(super) last_requests: Arc<LastRequests>,
 }
 
 /// Part of the state that a call reads.
@@ -80,9 +80,13 @@ impl Read {
 }
 
 impl Snapshot {
-    /// Takes a snapshot. Copies the roles only if `roles` is set, because there may be many and few calls need
-    /// them.
-    pub(super) fn of(state: &State, roles: bool, asked: &Arc<LastRequests>) -> Snapshot {
+    /// Takes a snapshot. Copies the roles only if `with_roles` is set, because there may be many and few calls
+    /// need them.
+    pub(super) fn of(
+        state: &State,
+        with_roles: bool,
+        last_requests: &Arc<LastRequests>,
+    ) -> Snapshot {
         Snapshot {
             frameworks: state.frameworks.clone(),
             completed: state.completed.iter().cloned().collect(),
@@ -91,10 +95,10 @@ impl Snapshot {
             operations: state.operations.clone(),
             weights: Arc::clone(&state.weights),
             quotas: Arc::clone(&state.quotas),
-            roles: if roles { state.roles.clone() } else { Roles::default() },
+            roles: if with_roles { state.roles.clone() } else { Roles::default() },
             viewer: None,
             last_event: state.last_event,
-            asked: Arc::clone(asked),
+            last_requests: Arc::clone(last_requests),
         }
     }
 
@@ -103,11 +107,11 @@ impl Snapshot {
         self.frameworks.iter().chain(&self.completed).map(|framework| &**framework)
     }
 
-    fn shelves(
+    fn task_lists(
         &self,
-        shelf: fn(&FrameworkEntry) -> &Pages<TaskEntry>,
+        select: fn(&FrameworkEntry) -> &Pages<TaskEntry>,
     ) -> impl Iterator<Item = &Pages<TaskEntry>> {
-        self.all_frameworks().map(shelf)
+        self.all_frameworks().map(select)
     }
 
     /// Builds the complete `Response` to a read call.
@@ -164,7 +168,7 @@ impl Snapshot {
 
     /// Encodes the result of `read`, such as `GetTasks`, without the enclosing `Response`.
     pub(super) fn protobuf(&self, read: Read) -> ChunkedBody {
-        self.asked.note(Form::Protobuf);
+        self.last_requests.note(Form::Protobuf);
         let mut parts = Parts::default();
         match read {
             Read::State => {
@@ -204,7 +208,7 @@ impl Snapshot {
     }
 
     pub(super) fn json(&self, read: Read, parts: &mut Parts) {
-        self.asked.note(Form::Json);
+        self.last_requests.note(Form::Json);
         if read == Read::Roles {
             let text = json::to_vec(&self.get_roles());
             return parts.put(text.into());
@@ -218,9 +222,17 @@ impl Snapshot {
                 }
             }
             Read::Tasks => {
-                parts.list("tasks", Form::Json, self.shelves(|of| &of.tasks));
-                parts.list("unreachable_tasks", Form::Json, self.shelves(|of| &of.unreachable));
-                parts.list("completed_tasks", Form::Json, self.shelves(|of| &of.completed));
+                parts.list("tasks", Form::Json, self.task_lists(|framework| &framework.tasks));
+                parts.list(
+                    "unreachable_tasks",
+                    Form::Json,
+                    self.task_lists(|framework| &framework.unreachable),
+                );
+                parts.list(
+                    "completed_tasks",
+                    Form::Json,
+                    self.task_lists(|framework| &framework.completed),
+                );
                 // Mesos 1.11 never sends this list, so omit it if it is empty.
                 if self.orphan_tasks.len() > 0 {
                     parts.list("orphan_tasks", Form::Json, [&self.orphan_tasks]);
@@ -278,14 +290,14 @@ impl Snapshot {
 
     fn get_roles(&self) -> GetRoles {
         let known = self.known_roles();
-        let roles = known.into_iter().map(|(name, of)| {
-            let held = of.held();
+        let roles = known.into_iter().map(|(name, usage)| {
+            let held = usage.held();
             let resources = held
                 .iter()
                 .filter(|(name, _)| ["cpus", "mem", "disk", "gpus"].contains(&name.as_str()));
             v1::Role {
                 weight: self.weights.get(&name).copied().unwrap_or(1.0),
-                frameworks: of.frameworks.iter().map(Into::into).collect(),
+                frameworks: usage.frameworks.iter().map(Into::into).collect(),
                 resources: resources
                     .map(|(name, amount)| v1::Resource {
                         name: name.as_str().to_owned(),
@@ -303,8 +315,8 @@ impl Snapshot {
     /// Returns the roles that Mesos lists: roles with frameworks, allocations, reservations, a weight or a
     /// quota, and their ancestors.
     pub(super) fn known_roles(&self) -> BTreeMap<String, super::role::RoleUse> {
-        let also = self.weights.keys().chain(self.quotas.keys());
-        let known = self.roles.with_ancestors(also.map(String::as_str));
+        let configured_roles = self.weights.keys().chain(self.quotas.keys());
+        let known = self.roles.with_ancestors(configured_roles.map(String::as_str));
         match &self.viewer {
             Some(viewer) => viewer.roles(known, &self.frameworks),
             None => known,

@@ -59,7 +59,7 @@ impl Default for HistoryLimits {
 
 #[derive(Debug, Default)]
 pub(super) struct State {
-    pub(super) memory: HistoryLimits,
+    pub(super) history_limits: HistoryLimits,
     pub(super) frameworks: Pages<Arc<FrameworkEntry>>,
     framework_index: HashMap<FrameworkId, FrameworkIndex>,
     /// Completed frameworks, oldest first.
@@ -116,8 +116,8 @@ impl From<AgentState> for AgentList {
 }
 
 impl Agents {
-    fn on(&mut self, shelf: AgentList) -> &mut Pages<Arc<AgentEntry>> {
-        match shelf {
+    fn list_mut(&mut self, list: AgentList) -> &mut Pages<Arc<AgentEntry>> {
+        match list {
             AgentList::Registered => &mut self.registered,
             AgentList::Recovered => &mut self.recovered,
             AgentList::Unreachable => &mut self.unreachable,
@@ -128,14 +128,14 @@ impl Agents {
 
 #[derive(Debug)]
 struct FrameworkIndex {
-    at: usize,
+    position: usize,
     tasks: HashMap<TaskId, TaskIndex>,
     executors: HashMap<(AgentId, ExecutorId), usize>,
 }
 
 #[derive(Debug)]
 struct TaskIndex {
-    at: usize,
+    position: usize,
     agent: AgentId,
     state: i32,
     /// The `TaskState` in the task's last status update, which can lag behind `state`.
@@ -149,8 +149,8 @@ impl TaskIndex {
 }
 
 impl State {
-    pub(super) fn new(memory: HistoryLimits) -> State {
-        State { memory, ..State::default() }
+    pub(super) fn new(history_limits: HistoryLimits) -> State {
+        State { history_limits, ..State::default() }
     }
 
     pub(super) fn apply(&mut self, change: ViewChange) {
@@ -195,7 +195,7 @@ impl State {
             )),
             ViewChange::AgentRemoved(id) => self.remove_agent(&id),
             ViewChange::Task(task) => self.put_task(task),
-            ViewChange::TaskDelta(news) => self.apply_delta(&news),
+            ViewChange::TaskDelta(delta) => self.apply_delta(&delta),
             ViewChange::TaskCompleted(framework, task) => self.complete_task(&framework, &task),
             ViewChange::OrphanTask(task) => self.put_orphan_task(task),
             ViewChange::OrphanTasksRemoved { framework, agent } => {
@@ -241,8 +241,8 @@ impl State {
     }
 
     fn framework_mut(&mut self, id: &FrameworkId) -> Option<&mut FrameworkEntry> {
-        let at = self.framework_index.get(id)?.at;
-        Some(Arc::make_mut(self.frameworks.get_mut(at)?))
+        let position = self.framework_index.get(id)?.position;
+        Some(Arc::make_mut(self.frameworks.get_mut(position)?))
     }
 }
 
@@ -255,8 +255,8 @@ fn with_load(
     agent: &AgentId,
     change: impl FnOnce(&mut Load),
 ) {
-    if let Some((shelf, at)) = index.get(agent) {
-        if let Some(entry) = agents.on(*shelf).get_mut(*at) {
+    if let Some((list, position)) = index.get(agent) {
+        if let Some(entry) = agents.list_mut(*list).get_mut(*position) {
             change(&mut Arc::make_mut(entry).load);
         }
         return;

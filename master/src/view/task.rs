@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use bytes::Bytes;
-use mezzo_master_core::{STATUS_BYTES_MAX, TaskDelta, beginning};
+use mezzo_master_core::{STATUS_BYTES_MAX, TaskDelta, truncated_status};
 use mezzo_proto::json;
 use mezzo_proto::v1;
 use mezzo_types::{Resources, is_terminal};
@@ -39,30 +39,30 @@ const EARLIER_STATUSES_BYTES_MAX: usize = 8 << 10;
 
 /// Returns the part of a status to store. Drops `data`, and reduces a very large status to its essential fields
 /// and the start of its message.
-fn kept(status: &v1::TaskStatus) -> Cow<'_, v1::TaskStatus> {
+fn status_to_store(status: &v1::TaskStatus) -> Cow<'_, v1::TaskStatus> {
     let without_data = match status.data {
         None => Cow::Borrowed(status),
         Some(_) => Cow::Owned(v1::TaskStatus { data: None, ..status.clone() }),
     };
     match without_data.encoded_len() <= STATUS_BYTES_MAX {
         true => without_data,
-        false => Cow::Owned(beginning(status)),
+        false => Cow::Owned(truncated_status(status)),
     }
 }
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct TaskEntry {
     bytes: Bytes,
-    began: f64,
+    start_time: f64,
 }
 
 impl TaskEntry {
     fn of(bytes: Bytes) -> TaskEntry {
         let status = scan::content(&bytes, STATUSES);
-        let began = status.map_or(f64::NEG_INFINITY, |status| {
+        let start_time = status.map_or(f64::NEG_INFINITY, |status| {
             scan::double(status, STATUS_TIMESTAMP).unwrap_or_default()
         });
-        TaskEntry { bytes, began }
+        TaskEntry { bytes, start_time }
     }
 
     /// Encodes a task. `before` is the task's previous entry; the new statuses are appended to its statuses. As in
@@ -70,7 +70,7 @@ impl TaskEntry {
     /// not stored.
     pub(super) fn new(mut task: v1::Task, before: Option<&TaskEntry>) -> TaskEntry {
         for status in &mut task.statuses {
-            let shorter = match kept(status) {
+            let shorter = match status_to_store(status) {
                 Cow::Borrowed(_) => None,
                 Cow::Owned(shorter) => Some(shorter),
             };
@@ -93,11 +93,11 @@ impl TaskEntry {
 
     /// Returns a copy of this entry with the update applied, without decoding the task. The result is the same as
     /// encoding the whole updated task with [`new`](Self::new).
-    pub(super) fn after(&self, news: &TaskDelta) -> TaskEntry {
-        let status = news.status.as_deref().map(kept);
+    pub(super) fn with_delta(&self, delta: &TaskDelta) -> TaskEntry {
+        let status = delta.status.as_deref().map(status_to_store);
         let status_len = status.as_ref().map_or(0, |status| status.encoded_len());
-        let room = self.bytes.len() + status_len + 64;
-        let mut bytes = Vec::with_capacity(room);
+        let capacity = self.bytes.len() + status_len + 64;
+        let mut bytes = Vec::with_capacity(capacity);
         let next = status.as_ref().map(|status| status.state);
         let statuses = self.kept_statuses(next, usize::from(status.is_some()));
         for field in scan::fields(&self.bytes) {
@@ -108,7 +108,7 @@ impl TaskEntry {
             }
         }
         put_varint(&mut bytes, STATE << 3);
-        put_varint(&mut bytes, u64::try_from(news.state as i32).unwrap_or_default());
+        put_varint(&mut bytes, u64::try_from(delta.state as i32).unwrap_or_default());
         for whole in statuses {
             bytes.extend_from_slice(&self.bytes[whole]);
         }
@@ -117,24 +117,23 @@ impl TaskEntry {
             // Encoding into a `Vec` cannot fail.
             status.encode(&mut bytes).ok();
         }
-        if let Some(state) = news.status_update_state {
+        if let Some(state) = delta.status_update_state {
             put_varint(&mut bytes, STATUS_UPDATE_STATE << 3);
             put_varint(&mut bytes, u64::try_from(state).unwrap_or_default());
         }
-        if let Some(uuid) = &news.status_update_uuid {
+        if let Some(uuid) = &delta.status_update_uuid {
             put_head(&mut bytes, STATUS_UPDATE_UUID as u32, uuid.len());
             bytes.extend_from_slice(uuid);
         }
         TaskEntry::of(Bytes::from(bytes.into_boxed_slice()))
     }
 
-    /// Returns the byte ranges of the task's stored statuses to keep when new statuses are added. `more` is the number
-    /// of new statuses, and `next` is the task state in the first new status. If the last stored status has that same
-    /// state, it is not kept.
+    /// Returns the byte ranges of the task's stored statuses to keep when `new_count` statuses are added. `next`
+    /// is the task state in the first new status. If the last stored status has that same state, it is not kept.
     fn kept_statuses(
         &self,
         next: Option<i32>,
-        more: usize,
+        new_count: usize,
     ) -> impl Iterator<Item = Range<usize>> + use<> {
         let mut kept: Vec<_> =
             scan::fields(&self.bytes).filter(|field| field.number == STATUSES).collect();
@@ -144,14 +143,14 @@ impl TaskEntry {
                 kept.pop();
             }
         }
-        let room = STATUSES_MAX.saturating_sub(more);
-        let earlier = &kept[..kept.len().saturating_sub(usize::from(more == 0))];
+        let max_kept = STATUSES_MAX.saturating_sub(new_count);
+        let earlier = &kept[..kept.len().saturating_sub(usize::from(new_count == 0))];
         let mut bytes = 0;
         let excess = earlier.iter().rposition(|field| {
             bytes += field.whole.len();
             bytes > EARLIER_STATUSES_BYTES_MAX
         });
-        let from = kept.len().saturating_sub(room).max(excess.map_or(0, |at| at + 1));
+        let from = kept.len().saturating_sub(max_kept).max(excess.map_or(0, |index| index + 1));
         kept.into_iter().skip(from).map(|field| field.whole)
     }
 
@@ -194,8 +193,8 @@ impl TaskEntry {
 
     /// Returns the sort key of `/tasks`: the time of the first status in seconds since 1970, or negative
     /// infinity without a status.
-    pub(super) fn began(&self) -> f64 {
-        self.began
+    pub(super) fn start_time(&self) -> f64 {
+        self.start_time
     }
 
     /// Decodes only the task's resources. The rest of the task can have tens of thousands of labels.
@@ -209,7 +208,7 @@ impl TaskEntry {
 }
 
 /// Returns whether a task in that state holds its resources.
-pub(super) fn holds(state: i32) -> bool {
+pub(super) fn holds_resources(state: i32) -> bool {
     match v1::TaskState::try_from(state) {
         Ok(v1::TaskState::TaskUnreachable) | Err(_) => false,
         Ok(state) => !is_terminal(state),
@@ -269,26 +268,27 @@ mod tests {
     #[test]
     fn keeps_one_status_per_state() {
         let mut entry = TaskEntry::new(task(TaskState::TaskStarting, 1.0), None);
-        for (state, at) in [
+        for (state, timestamp) in [
             (TaskState::TaskRunning, 2.0),
             (TaskState::TaskRunning, 3.0),
             (TaskState::TaskFinished, 4.0),
         ] {
-            entry = TaskEntry::new(task(state, at), Some(&entry));
+            entry = TaskEntry::new(task(state, timestamp), Some(&entry));
         }
         let decoded = entry.decode();
         let times: Vec<f64> = decoded.statuses.iter().filter_map(|s| s.timestamp).collect();
         assert_eq!(times, [1.0, 3.0, 4.0]);
         assert!(decoded.statuses.iter().all(|status| status.data.is_none()));
-        assert_eq!(entry.began(), 1.0);
+        assert_eq!(entry.start_time(), 1.0);
         assert_eq!((entry.task_id(), entry.agent_id()), ("t", "a"));
         assert_eq!(entry.state(), TaskState::TaskFinished as i32);
         // An update without a status keeps all earlier statuses.
-        let silent = v1::Task { statuses: Vec::new(), ..task(TaskState::TaskFinished, 0.0) };
-        assert_eq!(TaskEntry::new(silent, Some(&entry)).decode().statuses.len(), 3);
-        for at in 0..40 {
-            let state = [TaskState::TaskRunning, TaskState::TaskUnreachable][at % 2];
-            entry = TaskEntry::new(task(state, at as f64), Some(&entry));
+        let without_status =
+            v1::Task { statuses: Vec::new(), ..task(TaskState::TaskFinished, 0.0) };
+        assert_eq!(TaskEntry::new(without_status, Some(&entry)).decode().statuses.len(), 3);
+        for index in 0..40 {
+            let state = [TaskState::TaskRunning, TaskState::TaskUnreachable][index % 2];
+            entry = TaskEntry::new(task(state, index as f64), Some(&entry));
         }
         assert_eq!(entry.decode().statuses.len(), STATUSES_MAX);
         assert_eq!(entry.decode().statuses.last().and_then(|s| s.timestamp), Some(39.0));
@@ -303,8 +303,8 @@ mod tests {
             entry = TaskEntry::new(large, Some(&entry));
         }
         assert_eq!(entry.decode().statuses.len(), 1);
-        let silent = TaskEntry::new(v1::Task::default(), Some(&entry));
-        assert_eq!(silent.decode().statuses.len(), 1, "the newest status stays");
+        let without_status = TaskEntry::new(v1::Task::default(), Some(&entry));
+        assert_eq!(without_status.decode().statuses.len(), 1, "the newest status stays");
     }
 
     #[test]
@@ -338,27 +338,27 @@ mod tests {
         };
         let mut whole = TaskEntry::new(first.clone(), None);
         let mut by_delta = whole.clone();
-        for (at, state) in states.into_iter().enumerate() {
-            let mut seen = first.clone();
-            seen.state = state as i32;
-            seen.status_update_state = Some(state as i32);
-            seen.status_update_uuid = (at % 2 == 0).then(|| "uuid".into());
-            seen.statuses = task(state, at as f64).statuses;
+        for (index, state) in states.into_iter().enumerate() {
+            let mut updated = first.clone();
+            updated.state = state as i32;
+            updated.status_update_state = Some(state as i32);
+            updated.status_update_uuid = (index % 2 == 0).then(|| "uuid".into());
+            updated.statuses = task(state, index as f64).statuses;
             // The status of a command task names an executor, although the task itself has no executor id.
-            seen.statuses[0].executor_id = Some(v1::ExecutorId { value: "t".into() });
-            let news = TaskDelta {
+            updated.statuses[0].executor_id = Some(v1::ExecutorId { value: "t".into() });
+            let delta = TaskDelta {
                 framework: "f".into(),
                 task: "t".into(),
                 state,
-                status: seen.statuses.last().cloned().map(Into::into),
-                status_update_state: seen.status_update_state,
-                status_update_uuid: seen.status_update_uuid.clone(),
+                status: updated.statuses.last().cloned().map(Into::into),
+                status_update_state: updated.status_update_state,
+                status_update_uuid: updated.status_update_uuid.clone(),
             };
-            whole = TaskEntry::new(seen, Some(&whole));
-            by_delta = by_delta.after(&news);
+            whole = TaskEntry::new(updated, Some(&whole));
+            by_delta = by_delta.with_delta(&delta);
             assert_eq!(by_delta.decode(), whole.decode());
         }
-        let silent = TaskDelta {
+        let without_status = TaskDelta {
             framework: "f".into(),
             task: "t".into(),
             state: TaskState::TaskFailed,
@@ -366,7 +366,7 @@ mod tests {
             status_update_state: None,
             status_update_uuid: None,
         };
-        let after = by_delta.after(&silent).decode();
+        let after = by_delta.with_delta(&without_status).decode();
         let executor_id = after.executor_id.clone();
         assert_eq!(
             executor_id.map(|id| id.value).as_deref(),

@@ -101,7 +101,7 @@ fn offer(id: &str, framework: &str, agent: &str) -> v1::Offer {
 }
 
 /// Converts an offer to the form that the core emits.
-fn news(offer: v1::Offer) -> NewOffer {
+fn new_offer(offer: v1::Offer) -> NewOffer {
     NewOffer {
         id: (&offer.id).into(),
         framework: (&offer.framework_id).into(),

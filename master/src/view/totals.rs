@@ -10,7 +10,7 @@ use super::role::Direction;
 /// Sums of scalar resources. Revocable resources are separate, as in Mesos' metrics.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Amounts {
-    pub(crate) firm: Quantities,
+    pub(crate) non_revocable: Quantities,
     pub(crate) revocable: Quantities,
 }
 
@@ -45,9 +45,9 @@ impl Sums {
 
     pub(super) fn used(&mut self, resources: &Resources, direction: Direction) {
         let shared = &mut self.used_shared;
-        let counts =
+        let counted =
             resources.iter().filter(|r| !r.shared || is_first_or_last(shared, r, direction));
-        self.totals.used.change(counts, direction);
+        self.totals.used.change(counted, direction);
     }
 }
 
@@ -66,8 +66,8 @@ fn is_first_or_last(
         }
         Direction::Subtract => match users.get_mut(&key) {
             Some(1) => users.remove(&key).is_some(),
-            Some(more) => {
-                *more -= 1;
+            Some(count) => {
+                *count -= 1;
                 false
             }
             None => false,
@@ -79,7 +79,8 @@ impl Amounts {
     fn change<'a>(&mut self, resources: impl Iterator<Item = &'a Resource>, direction: Direction) {
         for resource in resources {
             let Value::Scalar(amount) = &resource.value else { continue };
-            let sum = if resource.revocable { &mut self.revocable } else { &mut self.firm };
+            let sum =
+                if resource.revocable { &mut self.revocable } else { &mut self.non_revocable };
             match direction {
                 Direction::Add => sum.add(&resource.name, *amount),
                 Direction::Subtract => sum.subtract(&resource.name, *amount),
@@ -113,11 +114,11 @@ mod tests {
             sums.offered(&parse("mem:32"), direction);
             if direction == Direction::Add {
                 let Totals { total, used, offered } = &sums.totals;
-                assert_eq!(total.firm.to_string(), "cpus:8; mem:64");
+                assert_eq!(total.non_revocable.to_string(), "cpus:8; mem:64");
                 assert_eq!(total.revocable.to_string(), "cpus:8");
                 // A shared volume counts once.
-                assert_eq!(used.firm.to_string(), "cpus:0.3; disk:5");
-                assert_eq!(offered.firm.to_string(), "mem:32");
+                assert_eq!(used.non_revocable.to_string(), "cpus:0.3; disk:5");
+                assert_eq!(offered.non_revocable.to_string(), "mem:32");
             }
         }
         assert_eq!(sums.totals, Totals::default());

@@ -53,13 +53,15 @@ impl Viewer {
     }
 
     fn sees_executor(&self, executor: &v1::ExecutorInfo, framework: &v1::FrameworkInfo) -> bool {
-        let own = executor.command.as_ref().and_then(|command| command.user.as_deref());
-        self.0.may(Action::ViewExecutors, Some(own.unwrap_or(&framework.user)))
+        let executor_user = executor.command.as_ref().and_then(|command| command.user.as_deref());
+        self.0.may(Action::ViewExecutors, Some(executor_user.unwrap_or(&framework.user)))
     }
 
     fn sees_operation(&self, operation: &v1::Operation) -> bool {
-        let read = ResourceOperation::from_proto(&operation.info);
-        read.is_ok_and(|operation| operation.consumed().iter().all(|one| self.sees_resource(one)))
+        let parsed = ResourceOperation::from_proto(&operation.info);
+        parsed.is_ok_and(|operation| {
+            operation.consumed().iter().all(|resource| self.sees_resource(resource))
+        })
     }
 
     fn framework(&self, entry: &Arc<FrameworkEntry>) -> Option<Arc<FrameworkEntry>> {
@@ -70,7 +72,8 @@ impl Viewer {
         let task = |task: &&TaskEntry| self.sees_task(task.user(), info);
         let tasks = |tasks: &Pages<TaskEntry>| tasks.iter().filter(task).cloned().collect();
         let executors = entry.executors.iter();
-        let executors = executors.filter(|one| self.sees_executor(&one.executor_info, info));
+        let executors =
+            executors.filter(|executor| self.sees_executor(&executor.executor_info, info));
         Some(Arc::new(FrameworkEntry {
             tasks: tasks(&entry.tasks),
             unreachable: tasks(&entry.unreachable),
@@ -88,19 +91,20 @@ impl Viewer {
         frameworks: Option<&HashSet<&str>>,
     ) -> AgentEntry {
         let AgentEntry { facts, load } = entry;
-        let visible = |resources: &Resources| resources.filter(|one| self.sees_resource(one));
+        let visible =
+            |resources: &Resources| resources.filter(|resource| self.sees_resource(resource));
         let sum = |sum: &Sum| {
             let mut visible_sum = Sum::default();
             visible_sum.add(&visible(&sum.total()));
             visible_sum
         };
         let mut info = facts.info.clone();
-        info.resources.retain(|one| {
-            let read = Resources::from_proto(std::slice::from_ref(one));
-            read.is_ok_and(|read| read.iter().all(|one| self.sees_resource(one)))
+        info.resources.retain(|message| {
+            let parsed = Resources::from_proto(std::slice::from_ref(message));
+            parsed.is_ok_and(|parsed| parsed.iter().all(|resource| self.sees_resource(resource)))
         });
-        let of_frameworks = load.frameworks.iter();
-        let of_frameworks = of_frameworks
+        let visible_frameworks = load.frameworks.iter();
+        let visible_frameworks = visible_frameworks
             .filter(|(id, _)| frameworks.is_some_and(|visible| visible.contains(id.as_str())));
         AgentEntry {
             facts: Arc::new(AgentFacts {
@@ -115,7 +119,7 @@ impl Viewer {
                 allocated: sum(&load.allocated),
                 offered: sum(&load.offered),
                 counts: load.counts,
-                frameworks: of_frameworks.cloned().collect(),
+                frameworks: visible_frameworks.cloned().collect(),
             },
         }
     }
@@ -128,8 +132,8 @@ impl Viewer {
     ) -> BTreeMap<String, RoleUse> {
         let visible: HashSet<&str> = frameworks.iter().map(|framework| framework.id()).collect();
         roles.retain(|role, _| self.sees_role(role));
-        for of in roles.values_mut() {
-            of.frameworks.retain(|id| visible.contains(id.as_str()));
+        for usage in roles.values_mut() {
+            usage.frameworks.retain(|id| visible.contains(id.as_str()));
         }
         roles
     }
@@ -161,7 +165,8 @@ impl Snapshot {
         let agents = |agents: &Pages<Arc<AgentEntry>>| {
             agents.iter().map(|agent| Arc::new(viewer.agent(agent, Some(&ids)))).collect()
         };
-        let operations = self.operations.iter().filter(|one| viewer.sees_operation(one));
+        let operations =
+            self.operations.iter().filter(|operation| viewer.sees_operation(operation));
         Snapshot {
             agents: Agents {
                 registered: agents(&self.agents.registered),
@@ -169,14 +174,14 @@ impl Snapshot {
                 unreachable: agents(&self.agents.unreachable),
                 gone: agents(&self.agents.gone),
             },
-            completed: self.completed.iter().filter_map(|one| viewer.framework(one)).collect(),
+            completed: self.completed.iter().filter_map(|entry| viewer.framework(entry)).collect(),
             orphan_tasks: self.visible_orphan_tasks(Some(&viewer)).cloned().collect(),
             operations: operations.cloned().collect(),
             weights: Arc::clone(&self.weights),
             quotas: Arc::clone(&self.quotas),
             roles: self.roles.clone(),
             last_event: self.last_event,
-            asked: Arc::clone(&self.asked),
+            last_requests: Arc::clone(&self.last_requests),
             frameworks: frameworks.clone(),
             viewer: Some(viewer),
         }

@@ -71,10 +71,10 @@ pub(crate) enum CloseReason {
 /// The shared event buffer and its subscribers.
 #[derive(Debug)]
 pub(super) struct Broadcaster {
-    kept: Mutex<RetainedBatches>,
+    retained: Mutex<RetainedBatches>,
     /// Sequence number of the last published event.
     newest: watch::Sender<u64>,
-    pub(super) noted: Notify,
+    pub(super) events_pending: Notify,
     /// The subscribers, oldest first.
     listeners: Mutex<VecDeque<Listener>>,
     listeners_max: usize,
@@ -86,7 +86,7 @@ struct Listener {
     id: u64,
     principal: Option<String>,
     encoding: Encoding,
-    cut: Arc<Notify>,
+    close_signal: Arc<Notify>,
 }
 
 #[derive(Debug, Default)]
@@ -114,7 +114,7 @@ impl Batch {
 
     /// Returns the RecordIO records of all events in the batch, concatenated.
     fn joined(&self, encoding: Encoding) -> Bytes {
-        let place = match encoding {
+        let cached = match encoding {
             Encoding::Protobuf => &self.protobuf,
             Encoding::Json => &self.json,
         };
@@ -125,24 +125,24 @@ impl Batch {
             }
             all.freeze()
         };
-        place.get_or_init(join).clone()
+        cached.get_or_init(join).clone()
     }
 }
 
 impl Broadcaster {
     pub(super) fn new(listeners_max: usize) -> Broadcaster {
         Broadcaster {
-            kept: Mutex::default(),
+            retained: Mutex::default(),
             newest: watch::Sender::new(0),
-            noted: Notify::new(),
+            events_pending: Notify::new(),
             listeners: Mutex::default(),
             listeners_max: listeners_max.max(1),
             next_id: AtomicU64::new(0),
         }
     }
 
-    fn kept(&self) -> MutexGuard<'_, RetainedBatches> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    fn retained(&self) -> MutexGuard<'_, RetainedBatches> {
+        self.retained.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn listeners(&self) -> MutexGuard<'_, VecDeque<Listener>> {
@@ -162,49 +162,49 @@ impl Broadcaster {
             .collect()
     }
 
-    fn keep(&self, batch: Batch) {
+    fn push_batch(&self, batch: Batch) {
         let end = batch.end();
-        let mut kept = self.kept();
-        kept.bytes += batch.bytes;
-        kept.batches.push_back(Arc::new(batch));
+        let mut retained = self.retained();
+        retained.bytes += batch.bytes;
+        retained.batches.push_back(Arc::new(batch));
         // Drop the oldest batches until the buffer is within its limits. Always keep the newest batch, even if it alone
         // exceeds them.
-        while kept.batches.len() > 1
-            && (kept.bytes > KEPT_BYTES || kept.batches.len() > KEPT_BATCHES)
+        while retained.batches.len() > 1
+            && (retained.bytes > KEPT_BYTES || retained.batches.len() > KEPT_BATCHES)
         {
-            let Some(oldest) = kept.batches.pop_front() else { break };
-            kept.bytes -= oldest.bytes;
+            let Some(oldest) = retained.batches.pop_front() else { break };
+            retained.bytes -= oldest.bytes;
         }
-        drop(kept);
+        drop(retained);
         self.newest.send_replace(end.saturating_sub(1));
     }
 }
 
 impl View {
     /// Publishes events and evicts unused encodings, until the future is dropped.
-    pub(crate) async fn pass_on(self) {
+    pub(crate) async fn run_publisher(self) {
         let mut sweeps = interval_at(Instant::now() + IDLE, IDLE);
         loop {
             // Both arms are cancel-safe. `Notify` stores a permit, so no wake-up is lost. A delayed `sweeps` tick only
             // postpones the eviction of unused cached encodings.
             tokio::select! {
-                () = self.hub.noted.notified() => {}
+                () = self.hub.events_pending.notified() => {}
                 _ = sweeps.tick() => {
-                    for form in self.asked.take_idle(IDLE) {
+                    for form in self.last_requests.take_idle(IDLE) {
                         self.snapshot().forget(form);
                     }
                     continue;
                 }
             }
-            let passed = Instant::now();
-            self.pass().await;
+            let started = Instant::now();
+            self.publish_pending().await;
             let listeners = u32::try_from(self.hub.count()).unwrap_or(u32::MAX);
-            let gathering = BATCH_INTERVAL + BATCH_INTERVAL_PER_LISTENER.saturating_mul(listeners);
-            tokio::time::sleep_until(passed + gathering).await;
+            let interval = BATCH_INTERVAL + BATCH_INTERVAL_PER_LISTENER.saturating_mul(listeners);
+            tokio::time::sleep_until(started + interval).await;
         }
     }
 
-    pub(super) async fn pass(&self) {
+    pub(super) async fn publish_pending(&self) {
         let (cells, end) = {
             let mut state = self.lock();
             (state.take_events(), state.last_event + 1)
@@ -230,7 +230,7 @@ impl View {
             let batch =
                 Batch { first, cells, bytes, protobuf: OnceLock::new(), json: OnceLock::new() };
             first = batch.end();
-            self.hub.keep(batch);
+            self.hub.push_batch(batch);
             tokio::task::yield_now().await;
         }
         // Free the buffered events if there are no subscribers. Holding the `listeners` lock keeps a new subscriber
@@ -238,14 +238,14 @@ impl View {
         // need these events.
         let listeners = self.hub.listeners();
         if listeners.is_empty() {
-            *self.hub.kept() = RetainedBatches::default();
+            *self.hub.retained() = RetainedBatches::default();
         }
     }
 
     /// Closes the event streams of all subscribers. Called when the ACLs change, because each stream is filtered by the
     /// permissions that its subscriber had when it subscribed.
-    pub(crate) fn cut_off_listeners(&self) {
-        self.hub.listeners().iter().for_each(|listener| listener.cut.notify_one());
+    pub(crate) fn disconnect_listeners(&self) {
+        self.hub.listeners().iter().for_each(|listener| listener.close_signal.notify_one());
     }
 
     /// Subscribes to the current state and all later events. If that exceeds the subscriber limit, closes the oldest
@@ -253,10 +253,15 @@ impl View {
     /// principals.
     pub(crate) fn watch(&self, caller: &Caller, encoding: Encoding) -> Watch {
         let id = self.hub.next_id.fetch_add(1, Ordering::Relaxed);
-        let cut = Arc::new(Notify::new());
+        let close_signal = Arc::new(Notify::new());
         let mut listeners = self.hub.listeners();
         let principal = caller.principal();
-        listeners.push_back(Listener { id, principal, encoding, cut: Arc::clone(&cut) });
+        listeners.push_back(Listener {
+            id,
+            principal,
+            encoding,
+            close_signal: Arc::clone(&close_signal),
+        });
         if listeners.len() > self.hub.listeners_max
             && let Some(surplus) = take_surplus(&mut listeners)
         {
@@ -270,20 +275,20 @@ impl View {
                 );
             }
             // The notification is not lost if the subscriber is busy: `Notify` stores it until the subscriber polls.
-            surplus.cut.notify_one();
+            surplus.close_signal.notify_one();
         }
         let snapshot = {
             let mut state = self.lock();
             state.watched = true;
-            Snapshot::of(&state, false, &self.asked)
+            Snapshot::of(&state, false, &self.last_requests)
         };
         drop(listeners);
         // Read the ACLs only after registering the subscriber. An ACL change closes the streams of registered
         // subscribers only, so in the opposite order a change between the two steps would be missed.
         let caller = &caller.refreshed();
         let next = snapshot.last_event + 1;
-        let mut beats = interval_at(Instant::now() + HEARTBEAT, HEARTBEAT);
-        beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut heartbeats = interval_at(Instant::now() + HEARTBEAT, HEARTBEAT);
+        heartbeats.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Watch {
             view: self.clone(),
             id,
@@ -293,9 +298,9 @@ impl View {
             viewer: Viewer::of(caller),
             next,
             newest: self.hub.newest.subscribe(),
-            beats,
-            cut,
-            singly: false,
+            heartbeats,
+            close_signal,
+            separate_events: false,
         }
     }
 }
@@ -325,10 +330,10 @@ pub(crate) struct Watch {
     /// Sequence number of the next event to send to this subscriber.
     next: u64,
     newest: watch::Receiver<u64>,
-    beats: Interval,
-    cut: Arc<Notify>,
+    heartbeats: Interval,
+    close_signal: Arc<Notify>,
     /// True if each event must be returned separately, as gRPC needs, instead of being joined with other events.
-    singly: bool,
+    separate_events: bool,
 }
 
 impl Watch {
@@ -357,18 +362,18 @@ impl Watch {
         loop {
             // Check whether the subscriber must be disconnected before taking events. The `select!` below checks that
             // too, but a subscriber that always has unread events never reaches it.
-            if self.cut.notified().now_or_never().is_some() {
+            if self.close_signal.notified().now_or_never().is_some() {
                 return Err(CloseReason::Oldest);
             }
-            let waiting = self.take()?;
-            if !waiting.is_empty() {
-                return Ok(waiting);
+            let records = self.take_records()?;
+            if !records.is_empty() {
+                return Ok(records);
             }
             // All arms are cancel-safe.
             tokio::select! {
-                () = self.cut.notified() => return Err(CloseReason::Oldest),
+                () = self.close_signal.notified() => return Err(CloseReason::Oldest),
                 changed = self.newest.changed() => changed.map_err(|_| CloseReason::Ended)?,
-                _ = self.beats.tick() => return Ok(vec![heartbeat(self.encoding)]),
+                _ = self.heartbeats.tick() => return Ok(vec![heartbeat(self.encoding)]),
             }
         }
     }
@@ -384,7 +389,7 @@ impl Watch {
     /// # Errors
     /// Returns the reason why the subscription ended.
     pub(crate) async fn messages(&mut self) -> Result<Vec<Bytes>, CloseReason> {
-        self.singly = true;
+        self.separate_events = true;
         Ok(self.records().await?.iter().map(message).collect())
     }
 
@@ -395,15 +400,15 @@ impl Watch {
         }
     }
 
-    fn take(&mut self) -> Result<Vec<Bytes>, CloseReason> {
+    fn take_records(&mut self) -> Result<Vec<Bytes>, CloseReason> {
         let newest = *self.newest.borrow_and_update();
         if newest < self.next {
             return Ok(Vec::new());
         }
         let batches: Vec<Arc<Batch>> = {
-            let kept = self.view.hub.kept();
-            let from = kept.batches.partition_point(|batch| batch.end() <= self.next);
-            kept.batches.range(from..).cloned().collect()
+            let retained = self.view.hub.retained();
+            let from = retained.batches.partition_point(|batch| batch.end() <= self.next);
+            retained.batches.range(from..).cloned().collect()
         };
         let (mut pieces, mut taken_bytes) = (Vec::new(), 0);
         for batch in batches {
@@ -419,7 +424,7 @@ impl Watch {
             if let Some(viewer) = &self.viewer {
                 pieces
                     .extend(cells.iter().filter_map(|cell| cell.record_for(viewer, self.encoding)));
-            } else if skip == 0 && cells.len() > SINGLE_EVENTS && !self.singly {
+            } else if skip == 0 && cells.len() > SINGLE_EVENTS && !self.separate_events {
                 pieces.push(batch.joined(self.encoding));
             } else {
                 pieces.extend(cells.iter().map(|cell| cell.record(self.encoding).clone()));
@@ -476,6 +481,6 @@ fn subscribed(snapshot: &Snapshot, encoding: Encoding) -> ChunkedBody {
 
 /// Strips the RecordIO length prefix from a record.
 fn message(record: &Bytes) -> Bytes {
-    let begin = record.iter().position(|byte| *byte == b'\n').map_or(0, |at| at + 1);
+    let begin = record.iter().position(|byte| *byte == b'\n').map_or(0, |index| index + 1);
     record.slice(begin..)
 }

@@ -20,11 +20,11 @@ impl JsonMessage for Duration {
         &mut self,
         name: &str,
         value: &Json<'_>,
-        at: &mut Context,
+        context: &mut Context,
     ) -> Result<(), JsonError> {
         match name {
-            "seconds" => read::required(&mut self.seconds, value, at),
-            "nanos" => read::required(&mut self.nanos, value, at),
+            "seconds" => read::required(&mut self.seconds, value, context),
+            "nanos" => read::required(&mut self.nanos, value, context),
             _ => Ok(()),
         }
     }

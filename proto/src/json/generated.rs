@@ -25,7 +25,7 @@ pub trait JsonMessage: Default + Sized {
         &mut self,
         name: &str,
         value: &Json<'_>,
-        at: &mut Context,
+        context: &mut Context,
     ) -> Result<(), JsonError>;
 }
 
@@ -53,9 +53,9 @@ impl<M: JsonMessage> JsonMessage for Box<M> {
         &mut self,
         name: &str,
         value: &Json<'_>,
-        at: &mut Context,
+        context: &mut Context,
     ) -> Result<(), JsonError> {
-        (**self).read_field(name, value, at)
+        (**self).read_field(name, value, context)
     }
 }
 

@@ -55,65 +55,70 @@ impl Context {
     }
 }
 
-pub(super) fn message<M: JsonMessage>(value: &Json<'_>, at: &mut Context) -> Result<M, JsonError> {
+pub(super) fn message<M: JsonMessage>(
+    value: &Json<'_>,
+    context: &mut Context,
+) -> Result<M, JsonError> {
     let Json::Object(members) = value else {
-        return Err(match at.depth {
+        return Err(match context.depth {
             0 => JsonError::NotAnObject { got: value.describe() },
             _ => JsonError::mismatch("an object", value),
         });
     };
-    if at.depth == MAX_DEPTH {
+    if context.depth == MAX_DEPTH {
         return Err(JsonError::TooDeep { path: String::new(), limit: MAX_DEPTH });
     }
-    at.count(M::BOXED_BYTES)?;
-    at.depth += 1;
+    context.count(M::BOXED_BYTES)?;
+    context.depth += 1;
     let mut message = M::default();
     for (i, (name, value)) in members.iter().enumerate() {
         // Skip a key that appears again later, because the last duplicate wins. Searching the remaining keys is cheaper
         // than building a set. Objects with more than 64 keys are not searched; there, the later value overwrites the
         // earlier value.
-        let again = members.len() <= 64 && members[i + 1..].iter().any(|(later, _)| later == name);
-        if *value == Json::Null || again {
+        let is_overridden =
+            members.len() <= 64 && members[i + 1..].iter().any(|(later, _)| later == name);
+        if *value == Json::Null || is_overridden {
             continue;
         }
-        at.within(&|| name.to_string(), |at| message.read_field(name, value, at))?;
+        context.within(&|| name.to_string(), |context| message.read_field(name, value, context))?;
     }
     for name in M::REQUIRED {
         let last = members.iter().rev().find(|(found, _)| found == name);
-        if last.is_none_or(|(_, value)| *value == Json::Null) && at.missing.len() < MAX_MISSING {
-            at.missing.push((*name).to_owned());
+        if last.is_none_or(|(_, value)| *value == Json::Null) && context.missing.len() < MAX_MISSING
+        {
+            context.missing.push((*name).to_owned());
         }
     }
-    at.depth -= 1;
+    context.depth -= 1;
     Ok(message)
 }
 
 /// A type that can be read from JSON as a field's value, a list element or a map value.
 pub trait ReadValue: Sized {
-    fn read(value: &Json<'_>, at: &mut Context) -> Result<Self, JsonError>;
+    fn read(value: &Json<'_>, context: &mut Context) -> Result<Self, JsonError>;
 }
 
 impl<M: JsonMessage> ReadValue for M {
-    fn read(value: &Json<'_>, at: &mut Context) -> Result<Self, JsonError> {
-        message(value, at)
+    fn read(value: &Json<'_>, context: &mut Context) -> Result<Self, JsonError> {
+        message(value, context)
     }
 }
 
 pub(super) fn required<T: ReadValue>(
     slot: &mut T,
     value: &Json<'_>,
-    at: &mut Context,
+    context: &mut Context,
 ) -> Result<(), JsonError> {
-    *slot = T::read(value, at)?;
+    *slot = T::read(value, context)?;
     Ok(())
 }
 
 pub(super) fn optional<T: ReadValue>(
     slot: &mut Option<T>,
     value: &Json<'_>,
-    at: &mut Context,
+    context: &mut Context,
 ) -> Result<(), JsonError> {
-    *slot = Some(T::read(value, at)?);
+    *slot = Some(T::read(value, context)?);
     Ok(())
 }
 
@@ -121,29 +126,29 @@ pub(super) fn oneof<T: ReadValue, O>(
     slot: &mut Option<O>,
     variant: impl FnOnce(T) -> O,
     value: &Json<'_>,
-    at: &mut Context,
+    context: &mut Context,
 ) -> Result<(), JsonError> {
-    *slot = Some(variant(T::read(value, at)?));
+    *slot = Some(variant(T::read(value, context)?));
     Ok(())
 }
 
 pub(super) fn repeated<T: ReadValue>(
     slot: &mut Vec<T>,
     value: &Json<'_>,
-    at: &mut Context,
+    context: &mut Context,
 ) -> Result<(), JsonError> {
     slot.clear();
     let Json::Array(values) = value else {
         // The JSON has a single value instead of an array. Accept it as a list with one element.
-        at.element::<T>()?;
+        context.element::<T>()?;
         slot.reserve_exact(1);
-        slot.push(T::read(value, at)?);
+        slot.push(T::read(value, context)?);
         return Ok(());
     };
     for (i, value) in values.iter().enumerate() {
         if *value != Json::Null {
-            at.element::<T>()?;
-            slot.push(at.within(&|| format!("[{i}]"), |at| T::read(value, at))?);
+            context.element::<T>()?;
+            slot.push(context.within(&|| format!("[{i}]"), |context| T::read(value, context))?);
         }
     }
     Ok(())
@@ -152,7 +157,7 @@ pub(super) fn repeated<T: ReadValue>(
 pub(super) fn map<T: ReadValue>(
     slot: &mut BTreeMap<String, T>,
     value: &Json<'_>,
-    at: &mut Context,
+    context: &mut Context,
 ) -> Result<(), JsonError> {
     let Json::Object(members) = value else {
         return Err(JsonError::mismatch("an object", value));
@@ -163,8 +168,9 @@ pub(super) fn map<T: ReadValue>(
             slot.remove(key.as_ref());
             continue;
         }
-        at.element::<(String, T)>()?;
-        let value = at.within(&|| format!("[{}]", quoted(key)), |at| T::read(value, at))?;
+        context.element::<(String, T)>()?;
+        let value =
+            context.within(&|| format!("[{}]", quoted(key)), |context| T::read(value, context))?;
         slot.insert(key.to_string(), value);
     }
     Ok(())

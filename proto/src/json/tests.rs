@@ -11,7 +11,7 @@ fn read<M: JsonMessage>(text: &str) -> M {
 }
 
 #[track_caller]
-fn refused<M: JsonMessage>(text: &str, message: &str) {
+fn assert_refused<M: JsonMessage>(text: &str, message: &str) {
     match from_slice::<M>(text.as_bytes()) {
         Ok(_) => panic!("accepted {text}"),
         Err(error) => assert_eq!(error.to_string(), message),
@@ -26,7 +26,7 @@ fn framework(field: &str) -> FrameworkInfo {
 
 #[track_caller]
 fn framework_refused(field: &str, message: &str) {
-    refused::<FrameworkInfo>(&format!(r#"{{"user":"u","name":"n",{field}}}"#), message);
+    assert_refused::<FrameworkInfo>(&format!(r#"{{"user":"u","name":"n",{field}}}"#), message);
 }
 
 /// Tests with complete JSON messages, in the form in which clients and Mesos send them.
@@ -122,7 +122,7 @@ mod vectors {
         let drain = call.drain_agent.as_ref().unwrap();
         assert_eq!(drain.max_grace_period.map(|d| d.seconds), Some(600));
         assert_eq!(to_string(&call), text);
-        refused::<master::Call>(
+        assert_refused::<master::Call>(
             r#"{"drain_agent":{"agent_id":{"value":"A"},"max_grace_period":"10mins"}}"#,
             r#"field 'drain_agent.max_grace_period': expected an object, got the string "10mins""#,
         );
@@ -159,7 +159,10 @@ mod reading {
         let info = framework(r#""id":null,"roles":null,"capabilities":null,"offer_filters":null"#);
         assert_eq!((info.id, info.roles.len(), info.capabilities.len()), (None, 0, 0));
         assert_eq!(framework(r#""roles":["a",null,"b"]"#).roles, ["a", "b"]);
-        refused::<FrameworkInfo>(r#"{"user":null,"name":"n"}"#, "Missing required fields: user");
+        assert_refused::<FrameworkInfo>(
+            r#"{"user":null,"name":"n"}"#,
+            "Missing required fields: user",
+        );
     }
 
     #[test]
@@ -190,7 +193,7 @@ mod reading {
             "field 'failover_timeout': expected a number, got the bool true",
         );
         let address = |port: &str, got: &str| {
-            refused::<v1::Address>(
+            assert_refused::<v1::Address>(
                 &format!(r#"{{"port":{port}}}"#),
                 &format!("field 'port': expected a whole number of 32 bits, got {got}"),
             );
@@ -199,7 +202,7 @@ mod reading {
         address("1.5", "the number 1.5");
         address(r#""x""#, r#"the string "x""#);
         address("{}", "an object");
-        refused::<v1::value::Range>(
+        assert_refused::<v1::value::Range>(
             r#"{"begin":-1,"end":0}"#,
             "field 'begin': expected a whole number from 0 to 18446744073709551615, got the number -1",
         );
@@ -239,11 +242,11 @@ mod reading {
         assert_eq!(call.r#type(), call::Type::Unknown);
         let linux: v1::CapabilityInfo = read(r#"{"capabilities":["CHOWN","FLY","BPF"]}"#);
         assert_eq!(linux.capabilities, [1000, 1039]);
-        refused::<v1::Volume>(
+        assert_refused::<v1::Volume>(
             r#"{"container_path":"p","mode":"RX"}"#,
             r#"field 'mode': expected one of RW, RO, got the string "RX""#,
         );
-        refused::<Call>(
+        assert_refused::<Call>(
             r#"{"type":1}"#,
             "field 'type': expected the name of an enum value, got the number 1",
         );
@@ -285,7 +288,7 @@ mod reading {
 
     #[test]
     fn missing_required_fields_are_all_listed_with_their_paths() {
-        refused::<Call>(
+        assert_refused::<Call>(
             r#"{"subscribe":{"framework_info":{"capabilities":[{}]}},
                 "accept":{"offer_ids":[{"value":"O"},{}],"operations":[{"launch":{"task_infos":
                 [{"name":"t","task_id":{},"limits":{"mem":{}},"agent_id":{"value":"A"}}]}}]},
@@ -309,7 +312,7 @@ mod reading {
 
     #[test]
     fn error_includes_field_path() {
-        refused::<Call>(
+        assert_refused::<Call>(
             r#"{"accept":{"operations":[{},{"launch":{"task_infos":[{"task_id":{"value":7}}]}}]}}"#,
             concat!(
                 "field 'accept.operations[1].launch.task_infos[0].task_id.value': ",
@@ -320,9 +323,9 @@ mod reading {
 
     #[test]
     fn rejects_malformed_json() {
-        refused::<Call>("[]", "expecting a JSON object, got a list");
-        refused::<Call>("", "invalid JSON: EOF while parsing a value at line 1 column 0");
-        refused::<Call>("{} x", "invalid JSON: trailing characters at line 1 column 4");
+        assert_refused::<Call>("[]", "expecting a JSON object, got a list");
+        assert_refused::<Call>("", "invalid JSON: EOF while parsing a value at line 1 column 0");
+        assert_refused::<Call>("{} x", "invalid JSON: trailing characters at line 1 column 4");
         let error = from_slice::<Call>(b"{\"type\":\"\xff\"}").unwrap_err();
         assert!(matches!(error, JsonError::Syntax { .. }), "{error}");
         let long = format!(r#"{{"user":"u","name":"n","checkpoint":"{}"}}"#, "é".repeat(1000));

@@ -29,7 +29,7 @@ pub enum Json<'a> {
 pub(super) fn parse(text: &[u8]) -> Result<Json<'_>, JsonError> {
     let left = Cell::new(MAX_DECODED_BYTES);
     let mut deserializer = serde_json::Deserializer::from_slice(text);
-    let tree = Tree { left: &left }.deserialize(&mut deserializer);
+    let tree = TreeBuilder { left: &left }.deserialize(&mut deserializer);
     match tree.and_then(|tree| deserializer.end().map(|()| tree)) {
         Ok(tree) => Ok(tree),
         Err(_) if left.get() == 0 => Err(JsonError::too_large()),
@@ -61,13 +61,13 @@ const UNTRIMMED_BYTES_MAX: usize = 1 << 20;
 /// Builds the tree of a JSON document during parsing, and fails if the tree takes too much memory. `left` is the number
 /// of bytes that the tree may still use.
 #[derive(Clone, Copy)]
-struct Tree<'c> {
+struct TreeBuilder<'c> {
     left: &'c Cell<usize>,
 }
 
-impl Tree<'_> {
+impl TreeBuilder<'_> {
     /// Subtracts `size` bytes from the memory that the JSON tree may still use. Fails if too little is left.
-    fn take<E: serde::de::Error>(self, size: usize) -> Result<(), E> {
+    fn consume_budget<E: serde::de::Error>(self, size: usize) -> Result<(), E> {
         let left = self.left.get().checked_sub(size);
         self.left.set(left.unwrap_or(0));
         left.map(|_| ()).ok_or_else(|| E::custom("too large"))
@@ -81,7 +81,7 @@ impl Tree<'_> {
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Tree<'_> {
+impl<'de> DeserializeSeed<'de> for TreeBuilder<'_> {
     type Value = Json<'de>;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Json<'de>, D::Error> {
@@ -89,7 +89,7 @@ impl<'de> DeserializeSeed<'de> for Tree<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Tree<'_> {
+impl<'de> Visitor<'de> for TreeBuilder<'_> {
     type Value = Json<'de>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -127,7 +127,7 @@ impl<'de> Visitor<'de> for Tree<'_> {
     fn visit_seq<A: SeqAccess<'de>>(self, mut access: A) -> Result<Json<'de>, A::Error> {
         let mut values = Vec::new();
         while let Some(value) = access.next_element_seed(self)? {
-            self.take(size_of::<Json<'_>>())?;
+            self.consume_budget(size_of::<Json<'_>>())?;
             values.push(value);
         }
         Ok(Json::Array(self.trimmed(values)))
@@ -136,7 +136,7 @@ impl<'de> Visitor<'de> for Tree<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Json<'de>, A::Error> {
         let mut members = Vec::new();
         while let Some(Name(name)) = access.next_key()? {
-            self.take(size_of::<(Cow<'_, str>, Json<'_>)>())?;
+            self.consume_budget(size_of::<(Cow<'_, str>, Json<'_>)>())?;
             members.push((name, access.next_value_seed(self)?));
         }
         Ok(Json::Object(self.trimmed(members)))

@@ -30,12 +30,12 @@ fn extracts_task_bytes_without_copying() {
 
     let found = task_infos(&call).unwrap();
     assert_eq!(found, [a, b, c, d]);
-    let inside = call.as_ptr_range();
-    assert!(found.iter().all(|part| inside.contains(&part.as_ptr())));
+    let call_range = call.as_ptr_range();
+    assert!(found.iter().all(|part| call_range.contains(&part.as_ptr())));
     // Decoding and re-encoding the task with prost loses the unknown field, but the extracted bytes still contain it.
-    let again = TaskInfo::decode(found[0].clone()).unwrap().encode_to_vec();
+    let reencoded = TaskInfo::decode(found[0].clone()).unwrap().encode_to_vec();
     assert!(found[0].windows(3).any(|part| part == b"new"));
-    assert!(!again.windows(3).any(|part| part == b"new"));
+    assert!(!reencoded.windows(3).any(|part| part == b"new"));
 }
 
 #[test]

@@ -12,7 +12,7 @@ fn drain(decoder: &mut Decoder) -> Result<Vec<Bytes>, RecordError> {
 }
 
 #[track_caller]
-fn fails(stream: &[u8], error: RecordError) {
+fn assert_fails(stream: &[u8], error: RecordError) {
     let mut decoder = Decoder::new(1000);
     decoder.push(stream);
     assert_eq!(drain(&mut decoder), Err(error.clone()));
@@ -22,7 +22,7 @@ fn fails(stream: &[u8], error: RecordError) {
     assert_eq!(decoder.finish(), Err(error));
 }
 
-fn bad(got: &str) -> RecordError {
+fn bad_length(got: &str) -> RecordError {
     RecordError::BadLength { got: got.to_owned() }
 }
 
@@ -47,16 +47,16 @@ fn records_come_out_as_soon_as_they_are_complete() {
 
 #[test]
 fn a_length_is_digits_and_a_newline() {
-    fails(b"\n", bad("\n"));
-    fails(b"x", bad("x"));
-    fails(b"-1\nx", bad("-1\nx"));
-    fails(b"1 \nx", bad("1 \nx"));
-    fails(b"1\r\nx", bad("1\r\nx"));
-    fails(b"+1\nx", bad("+1\nx"));
-    fails(b"HTTP/1.1 200 OK\r\n", bad("HTTP/1.1 200 OK\r\n"));
-    fails(b"000000000000000000001\nx", bad("000000000000000000001"));
+    assert_fails(b"\n", bad_length("\n"));
+    assert_fails(b"x", bad_length("x"));
+    assert_fails(b"-1\nx", bad_length("-1\nx"));
+    assert_fails(b"1 \nx", bad_length("1 \nx"));
+    assert_fails(b"1\r\nx", bad_length("1\r\nx"));
+    assert_fails(b"+1\nx", bad_length("+1\nx"));
+    assert_fails(b"HTTP/1.1 200 OK\r\n", bad_length("HTTP/1.1 200 OK\r\n"));
+    assert_fails(b"000000000000000000001\nx", bad_length("000000000000000000001"));
     // The length is `u64::MAX + 1`.
-    fails(b"18446744073709551616\n", bad("18446744073709551616\n"));
+    assert_fails(b"18446744073709551616\n", bad_length("18446744073709551616\n"));
 }
 
 #[test]
@@ -64,8 +64,8 @@ fn rejects_oversized_record_from_its_header() {
     let mut decoder = Decoder::new(1000);
     decoder.push(&encode(&[7; 1000]));
     assert_eq!(drain(&mut decoder).unwrap()[0].len(), 1000);
-    fails(b"1001\n", RecordError::TooLong { length: 1001, limit: 1000 });
-    fails(b"18446744073709551615\n", RecordError::TooLong { length: u64::MAX, limit: 1000 });
+    assert_fails(b"1001\n", RecordError::TooLong { length: 1001, limit: 1000 });
+    assert_fails(b"18446744073709551615\n", RecordError::TooLong { length: u64::MAX, limit: 1000 });
 }
 
 #[test]

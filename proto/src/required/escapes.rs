@@ -14,33 +14,35 @@ const CHUNK_BYTES: usize = 32;
 /// Returns the number of bytes that JSON escaping adds to the strings of an encoded message. Fields of type `bytes`
 /// add nothing. Does not validate the message.
 pub fn json_escape_bytes<T: Required>(bytes: &[u8]) -> usize {
-    of_message(bytes, T::SHAPE, 0)
+    message_escape_bytes(bytes, T::SHAPE, 0)
 }
 
-fn of_message(bytes: &[u8], shape: &Shape, depth: usize) -> usize {
+fn message_escape_bytes(bytes: &[u8], shape: &Shape, depth: usize) -> usize {
     if depth == MAX_DEPTH {
         return 0;
     }
-    let of_field = |(number, value): (u32, &[u8])| {
+    let field_escape_bytes = |(number, value): (u32, &[u8])| {
         let Ok(i) = shape.fields.binary_search_by_key(&number, |f| f.number) else { return 0 };
         match shape.fields[i].inner {
-            Inner::String => of_string(value),
-            Inner::One(inner) | Inner::Each(inner) => of_message(value, inner, depth + 1),
-            Inner::MapOf(inner) => of_entry(value, |value| of_message(value, inner, depth + 1)),
-            Inner::MapOfStrings => of_entry(value, of_string),
+            Inner::String => string_escape_bytes(value),
+            Inner::One(inner) | Inner::Each(inner) => message_escape_bytes(value, inner, depth + 1),
+            Inner::MapOf(inner) => {
+                entry_escape_bytes(value, |value| message_escape_bytes(value, inner, depth + 1))
+            }
+            Inner::MapOfStrings => entry_escape_bytes(value, string_escape_bytes),
             Inner::Opaque | Inner::Enum(_) | Inner::Numbers => 0,
         }
     };
-    length_delimited(bytes).map(of_field).sum()
+    length_delimited(bytes).map(field_escape_bytes).sum()
 }
 
-fn of_entry(entry: &[u8], of_value: impl Fn(&[u8]) -> usize) -> usize {
-    let of_field = |(number, part): (u32, &[u8])| match number {
-        1 => of_string(part),
-        2 => of_value(part),
+fn entry_escape_bytes(entry: &[u8], value_escape_bytes: impl Fn(&[u8]) -> usize) -> usize {
+    let field_escape_bytes = |(number, part): (u32, &[u8])| match number {
+        1 => string_escape_bytes(part),
+        2 => value_escape_bytes(part),
         _ => 0,
     };
-    length_delimited(entry).map(of_field).sum()
+    length_delimited(entry).map(field_escape_bytes).sum()
 }
 
 /// Returns the number and the contents of each length-delimited field, up to the first malformed field.
@@ -51,9 +53,9 @@ fn length_delimited(bytes: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
     })
 }
 
-fn of_string(text: &[u8]) -> usize {
+fn string_escape_bytes(text: &[u8]) -> usize {
     // The loop has no branches and no overflow checks, so that the compiler can vectorize it.
-    let of_chunk = |chunk: &[u8]| {
+    let chunk_escape_bytes = |chunk: &[u8]| {
         let mut sum = 0u8;
         for &byte in chunk {
             let is_control = byte < 0x20;
@@ -64,7 +66,7 @@ fn of_string(text: &[u8]) -> usize {
         }
         usize::from(sum)
     };
-    text.chunks(CHUNK_BYTES).map(of_chunk).sum()
+    text.chunks(CHUNK_BYTES).map(chunk_escape_bytes).sum()
 }
 
 #[cfg(test)]
@@ -81,7 +83,7 @@ mod tests {
         for character in '\0'..='\u{ff}' {
             let text = character.to_string().repeat(100);
             let added = json_bytes(&text) - json_bytes("") - text.len();
-            assert_eq!(of_string(text.as_bytes()), added, "{character:?}");
+            assert_eq!(string_escape_bytes(text.as_bytes()), added, "{character:?}");
         }
     }
 

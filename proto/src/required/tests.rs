@@ -6,7 +6,7 @@ use crate::v1::scheduler::{Call, Event};
 use crate::v1::{ContainerId, TaskInfo, TaskState, TaskStatus, scheduler};
 
 #[track_caller]
-fn missing<T: super::Required>(bytes: &[u8], fields: &[&str]) {
+fn assert_missing<T: super::Required>(bytes: &[u8], fields: &[&str]) {
     let expected =
         DecodeError::Missing { fields: fields.iter().map(|f| (*f).to_owned()).collect() };
     assert_eq!(decode_checked::<T>(bytes).err(), Some(expected));
@@ -102,15 +102,15 @@ mod vectors {
 
 #[test]
 fn empty_message_lacks_all_required_fields() {
-    missing::<TaskStatus>(b"", &["task_id", "state"]);
-    missing::<TaskInfo>(b"", &["name", "task_id", "agent_id"]);
+    assert_missing::<TaskStatus>(b"", &["task_id", "state"]);
+    assert_missing::<TaskInfo>(b"", &["name", "task_id", "agent_id"]);
     assert!(decode_checked::<Call>(b"").is_ok());
 }
 
 #[test]
 fn a_required_enum_without_a_known_name_is_missing() {
     // task_id { value: "t" }, state = 99
-    missing::<TaskStatus>(&unhex("0a03 0a0174 1063"), &["state"]);
+    assert_missing::<TaskStatus>(&unhex("0a03 0a0174 1063"), &["state"]);
     // state = 99, then state = 1
     assert!(decode_checked::<TaskStatus>(&unhex("0a03 0a0174 1063 1001")).is_ok());
 }
@@ -118,12 +118,12 @@ fn a_required_enum_without_a_known_name_is_missing() {
 #[test]
 fn paths_include_indexes_and_map_keys() {
     // accept { offer_ids {} offer_ids { value } offer_ids {} }
-    missing::<Call>(
+    assert_missing::<Call>(
         &unhex("2209 0a00 0a03 0a0161 0a00"),
         &["accept.offer_ids[0].value", "accept.offer_ids[2].value"],
     );
     // name, task_id, agent_id, limits { key: "mem", value {} }
-    missing::<TaskInfo>(
+    assert_missing::<TaskInfo>(
         &unhex("0a0174 1203 0a0174 1a03 0a0161 7a07 0a036d656d 1200"),
         &["limits[\"mem\"].value"],
     );
@@ -141,7 +141,7 @@ fn merges_split_message_before_checking() {
     // The field `kill` occurs twice: first empty, then with `task_id { value: "t" }`. Protobuf merges both occurrences,
     // so the required `task_id` is present.
     assert!(decode_checked::<Call>(&unhex("3200 3205 0a03 0a0174")).is_ok());
-    missing::<Call>(&unhex("3200 3200"), &["kill.task_id"]);
+    assert_missing::<Call>(&unhex("3200 3200"), &["kill.task_id"]);
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn last_value_of_required_enum_wins() {
     // Two encodings of a `Resource` named "p": `known` has type SCALAR, and `unknown` has the undefined type 99.
     let (known, unknown) = ("0a0170 1000", "0a0170 1063");
     assert!(decode_checked::<crate::v1::Resource>(&unhex(&format!("{unknown} {known}"))).is_ok());
-    missing::<crate::v1::Resource>(&unhex(&format!("{known} {unknown}")), &["type"]);
+    assert_missing::<crate::v1::Resource>(&unhex(&format!("{known} {unknown}")), &["type"]);
 }
 
 #[test]

@@ -20,7 +20,7 @@ use crate::v1::executor::{self, Call, call};
 /// The reason why a session ended.
 enum SessionEnd {
     /// The application dropped `ExecutorEvents`.
-    Unwanted,
+    EventsDropped,
     Ended(SubscriptionEnd),
     Lost(String),
 }
@@ -80,7 +80,7 @@ impl Connection {
         let mut shutdown = false;
         let ended = loop {
             let reason = match self.serve(subscribed, &mut shutdown).await {
-                SessionEnd::Unwanted => return,
+                SessionEnd::EventsDropped => return,
                 SessionEnd::Ended(ended) => break ended,
                 SessionEnd::Lost(reason) => reason,
             };
@@ -94,7 +94,7 @@ impl Connection {
                 }
                 break SubscriptionEnd::Shutdown { reason };
             };
-            if self.announce(reason).await.is_none() {
+            if self.announce_disconnection(reason).await.is_none() {
                 return;
             }
             subscribed = match self.reconnect(recovery_timeout).await {
@@ -124,18 +124,18 @@ impl Connection {
             session.enqueue("UPDATE", self.identity.update(status));
         }
         *shutdown |= event == ExecutorEvent::Shutdown;
-        if let Some(over) = self.forward(event) {
-            return over;
+        if let Some(end) = self.forward(event) {
+            return end;
         }
         self.backoff.reset();
-        let every = <Api as link::Api>::HEARTBEAT_INTERVAL;
-        let mut heartbeat = interval_at(Instant::now() + every, every);
+        let period = <Api as link::Api>::HEARTBEAT_INTERVAL;
+        let mut heartbeat = interval_at(Instant::now() + period, period);
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let step = tokio::select! {
                 // Cancel-safe; see `Session::step`.
                 step = session.step(&mut self.commands) => step,
-                () = self.events.closed() => return SessionEnd::Unwanted,
+                () = self.events.closed() => return SessionEnd::EventsDropped,
                 // Cancel-safe: if another branch completes first, no tick of the interval is lost.
                 _ = heartbeat.tick() => {
                     session.enqueue("HEARTBEAT", self.identity.call(call::Type::Heartbeat));
@@ -146,8 +146,8 @@ impl Connection {
                 Ok(Step::Event(event)) => match DecodedEvent::from_wire(event) {
                     DecodedEvent::Event(event) => {
                         *shutdown |= event == ExecutorEvent::Shutdown;
-                        if let Some(over) = self.forward(event) {
-                            return over;
+                        if let Some(end) = self.forward(event) {
+                            return end;
                         }
                     }
                     DecodedEvent::Error(message) => {
@@ -176,7 +176,7 @@ impl Connection {
     fn forward(&self, event: ExecutorEvent) -> Option<SessionEnd> {
         let permit = match self.events.try_reserve() {
             Ok(permit) => permit,
-            Err(TrySendError::Closed(())) => return Some(SessionEnd::Unwanted),
+            Err(TrySendError::Closed(())) => return Some(SessionEnd::EventsDropped),
             Err(TrySendError::Full(())) => {
                 let waiting = self.events.max_capacity();
                 return Some(SessionEnd::Lost(format!(
@@ -198,8 +198,8 @@ impl Connection {
 
     /// Emits `Shutdown` unless the agent already sent it. Returns `None` if the event stream was
     /// dropped.
-    async fn shut_down(&mut self, told: bool) -> Option<()> {
-        if told {
+    async fn shut_down(&mut self, already_sent: bool) -> Option<()> {
+        if already_sent {
             return Some(());
         }
         let events = self.events.clone();
@@ -209,15 +209,15 @@ impl Connection {
 
     /// Emits `Disconnected`, then waits until the event queue is at most half full, so that the next connection does
     /// not overflow it at once. Returns `None` if the application dropped `ExecutorEvents`.
-    async fn announce(&mut self, reason: String) -> Option<()> {
+    async fn announce_disconnection(&mut self, reason: String) -> Option<()> {
         let events = self.events.clone();
-        let told = self
+        let sent = self
             .while_disconnected(async {
                 events.send(Ok(ExecutorEvent::Disconnected { reason })).await.ok()?;
                 events.reserve_many(events.max_capacity() / 2).await.ok().map(drop)
             })
             .await;
-        told.flatten()
+        sent.flatten()
     }
 
     /// Resubscribes, retrying until a fatal error or the timeout. Returns `None` if the event

@@ -65,8 +65,8 @@ impl Environment {
     fn from(variable: impl Fn(&str) -> Option<String>) -> Result<Self, EnvironmentError> {
         let variable = |name| variable(name).filter(|value| !value.is_empty());
         let required = |name| variable(name).ok_or(EnvironmentError::Missing { name });
-        let duration = |name, otherwise| match variable(name) {
-            None => Ok(otherwise),
+        let duration = |name, default| match variable(name) {
+            None => Ok(default),
             Some(value) => mezzo_types::parse_duration(&value).map_err(|error| {
                 EnvironmentError::Invalid { name, value, problem: error.to_string() }
             }),
@@ -83,8 +83,8 @@ impl Environment {
             }
         };
         // Older Mesos agents set only MESOS_SLAVE_PID, in the form `slave(1)@ip:port`.
-        let of_pid = || Some(variable("MESOS_SLAVE_PID")?.rsplit_once('@')?.1.to_owned());
-        let agent = variable("MESOS_AGENT_ENDPOINT").or_else(of_pid);
+        let address_from_pid = || Some(variable("MESOS_SLAVE_PID")?.rsplit_once('@')?.1.to_owned());
+        let agent = variable("MESOS_AGENT_ENDPOINT").or_else(address_from_pid);
         Ok(Environment {
             agent: agent.ok_or(EnvironmentError::Missing { name: "MESOS_AGENT_ENDPOINT" })?,
             framework_id: v1::FrameworkId { value: required("MESOS_FRAMEWORK_ID")? },
@@ -111,9 +111,9 @@ mod tests {
         ("MESOS_EXECUTOR_ID", "e"),
     ];
 
-    fn read(more: &[(&str, &str)], without: &str) -> Result<Environment, String> {
+    fn read(extra: &[(&str, &str)], without: &str) -> Result<Environment, String> {
         let variables =
-            Vec::from_iter(USUAL.iter().chain(more).filter(|(name, _)| *name != without));
+            Vec::from_iter(USUAL.iter().chain(extra).filter(|(name, _)| *name != without));
         let find = |name: &str| {
             variables
                 .iter()

@@ -40,13 +40,13 @@ impl Ledger {
     }
 
     /// Records a status update until the agent acknowledges it. Returns false if too many updates are unacknowledged.
-    pub(crate) fn updated(&self, status: v1::TaskStatus) -> bool {
+    pub(crate) fn record_update(&self, status: v1::TaskStatus) -> bool {
         let mut entries = self.entries();
-        let room = entries.updates.len() < MAX_UPDATES;
-        if room {
+        let has_capacity = entries.updates.len() < MAX_UPDATES;
+        if has_capacity {
             entries.updates.push_back(Entry { status, sent: false });
         }
-        room
+        has_capacity
     }
 
     /// Removes an update that the agent has acknowledged. Also removes its task, because a task counts as acknowledged
@@ -133,7 +133,7 @@ mod tests {
     fn keeps_task_until_first_update_is_acknowledged() {
         let ledger = Ledger::default();
         ledger.launched([task("a"), task("b")]);
-        assert!(ledger.updated(status("a", 1)) && ledger.updated(status("a", 2)));
+        assert!(ledger.record_update(status("a", 1)) && ledger.record_update(status("a", 2)));
         ledger.acknowledged(&task("a").task_id, &vec![1; 16].into());
         let subscribe = ledger.subscribe();
         assert_eq!(subscribe.unacknowledged_tasks, [task("b")]);
@@ -146,10 +146,10 @@ mod tests {
     #[test]
     fn sends_updates_added_while_subscribing_in_order() {
         let ledger = Ledger::default();
-        ledger.updated(status("a", 1));
+        ledger.record_update(status("a", 1));
         ledger.subscribe();
-        ledger.updated(status("a", 2));
-        ledger.updated(status("a", 3));
+        ledger.record_update(status("a", 2));
+        ledger.record_update(status("a", 3));
         assert_eq!(uuids(&ledger.unsent()), [2, 3]);
         assert_eq!(uuids(&ledger.unsent()), [0; 0]);
     }
@@ -158,8 +158,8 @@ mod tests {
     fn rejects_updates_beyond_limit() {
         let ledger = Ledger::default();
         for _ in 0..MAX_UPDATES {
-            assert!(ledger.updated(status("a", 1)));
+            assert!(ledger.record_update(status("a", 1)));
         }
-        assert!(!ledger.updated(status("a", 1)));
+        assert!(!ledger.record_update(status("a", 1)));
     }
 }

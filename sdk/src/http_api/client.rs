@@ -70,8 +70,9 @@ impl Client {
         C: Message + JsonMessage,
     {
         let answered = timeout(CALL_TIMEOUT, self.post(name, call)).await;
-        let late = || self.lost(name, format!("no answer within {} s", CALL_TIMEOUT.as_secs()));
-        answered.unwrap_or_else(|_| Err(late())).map(|(reply, _)| reply)
+        let timeout_error =
+            || self.lost(name, format!("no answer within {} s", CALL_TIMEOUT.as_secs()));
+        answered.unwrap_or_else(|_| Err(timeout_error())).map(|(reply, _)| reply)
     }
 
     pub(crate) fn peer(&self) -> &Peer {
@@ -87,8 +88,8 @@ impl Client {
         let message = self.peer.encoding.encode(call);
         let mut peer = self.peer.clone();
         for _ in 0..=MAX_REDIRECTS {
-            let own = peer.target.address == self.peer.target.address;
-            let idle = match own {
+            let is_original_peer = peer.target.address == self.peer.target.address;
+            let idle = match is_original_peer {
                 true => self.idle.lock().unwrap_or_else(PoisonError::into_inner).take(),
                 false => None,
             };
@@ -101,11 +102,11 @@ impl Client {
                 continue;
             }
             if reply.code.is_success() {
-                return Ok((reply, own.then_some(sender)));
+                return Ok((reply, is_original_peer.then_some(sender)));
             }
             let code = reply.code.as_u16();
             let message = reply.error_message().await;
-            if own {
+            if is_original_peer {
                 self.keep(sender);
             }
             return Err(OperatorError::Refused {

@@ -89,7 +89,7 @@ impl Reply {
         if !self.code.is_redirection() {
             return None;
         }
-        Address::of_location(self.headers.get(header::LOCATION)?.to_str().ok()?)
+        Address::from_location(self.headers.get(header::LOCATION)?.to_str().ok()?)
     }
 
     /// Reads the whole body.

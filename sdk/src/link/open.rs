@@ -58,13 +58,13 @@ pub(crate) struct Finder {
     subscribed: Option<Address>,
     /// The last master that answered with a redirect, and so is not the leader. If ZooKeeper announces this master as
     /// the new leader, the client assumes that ZooKeeper is out of date and keeps its current connection.
-    doubted: Option<Address>,
+    rejected: Option<Address>,
 }
 
 impl Finder {
     pub(crate) fn new(detector: Detector, transport: Transport) -> Self {
         let search = Search::new(NO_PAUSES, random_seed());
-        Finder { detector, transport, search, likeliest: None, subscribed: None, doubted: None }
+        Finder { detector, transport, search, likeliest: None, subscribed: None, rejected: None }
     }
 
     /// Tries the servers in turn, redirect targets first, until a server accepts or refuses the
@@ -80,7 +80,7 @@ impl Finder {
         };
         self.likeliest = candidates.first().cloned();
         self.search.begin_round(candidates);
-        let mut kept: Option<ConnectError> = None;
+        let mut best_error: Option<ConnectError> = None;
         let mut redirect = None;
         let mut unreachable = UnreachableAddresses::default();
         while let SearchStep::Try(address) = self.search.step() {
@@ -99,7 +99,7 @@ impl Finder {
                 Ok(Err(OpenError::Redirect(leader))) => {
                     let message = format!("redirected to the leader {leader}");
                     self.search.refused(Some(leader));
-                    self.doubted = Some(address);
+                    self.rejected = Some(address);
                     redirect = Some(not_ready(target, message));
                     continue;
                 }
@@ -107,13 +107,13 @@ impl Finder {
                     not_ready(target, format!("no answer within {} s", attempt_timeout.as_secs()))
                 }
             };
-            kept = Some(match kept {
-                Some(before) if rank(&before) > rank(&error) => before,
+            best_error = Some(match best_error {
+                Some(previous) if rank(&previous) > rank(&error) => previous,
                 _ => error,
             });
         }
         // A master that answered without a redirect may be the leader, so its reason is the most useful one.
-        match kept {
+        match best_error {
             Some(error @ ConnectError::NotReady { .. }) => Err(error),
             other => Err(redirect.or(other).unwrap_or(no_address(A::SERVER))),
         }
@@ -129,13 +129,14 @@ impl Finder {
     /// leader that hangs: such a master keeps its connections open, so no connection error occurs. Cancel-safe.
     pub(crate) async fn moved(&self) {
         loop {
-            let named = self.detector.moved(self.subscribed.as_ref(), self.doubted.as_ref()).await;
+            let announced =
+                self.detector.moved(self.subscribed.as_ref(), self.rejected.as_ref()).await;
             // ZooKeeper's data may be stale, so the code below checks that the announced master really is the leader.
-            let named = self.detector.target(&named);
+            let announced = self.detector.target(&announced);
             // The leader check is a gRPC call. Skip it if this client uses HTTP, because the master may be a Mesos
             // master, which has no gRPC.
-            let is_asked = Encoding::of(self.transport).is_none();
-            if !is_asked || timeout(SUCCESSOR_TIMEOUT, leads(&named)).await == Ok(true) {
+            let uses_grpc = Encoding::of(self.transport).is_none();
+            if !uses_grpc || timeout(SUCCESSOR_TIMEOUT, is_leader(&announced)).await == Ok(true) {
                 return;
             }
             sleep(SUCCESSOR_TIMEOUT).await;
@@ -188,14 +189,16 @@ impl Finder {
                     let message = "the stream ended before SUBSCRIBE was answered".to_owned();
                     return Err(OpenError::Failed(not_ready(target.clone(), message)));
                 }
-                Err(LinkError::Fatal(error)) => return Err(OpenError::Failed(at(target, error))),
+                Err(LinkError::Fatal(error)) => {
+                    return Err(OpenError::Failed(with_address(target, error)));
+                }
             }
         }
     }
 }
 
 /// Returns whether the master is the leader. Sends GET_HEALTH over gRPC, which only the leader answers successfully.
-async fn leads(master: &Target) -> bool {
+async fn is_leader(master: &Target) -> bool {
     let Ok(channel) = master.connect().await else { return false };
     let call = Call { r#type: Some(call::Type::GetHealth as i32), ..Call::default() };
     let answer = OperatorClient::new(channel).invoke(call).await;
@@ -217,7 +220,7 @@ fn not_ready(target: Target, message: String) -> ConnectError {
 }
 
 /// Fills in the server's address, which was unknown where the error was created.
-fn at(target: &Target, error: ConnectError) -> ConnectError {
+fn with_address(target: &Target, error: ConnectError) -> ConnectError {
     let address = target.address.clone();
     match error {
         ConnectError::Protocol { server, problem, .. } => {

@@ -25,7 +25,7 @@ pub(super) async fn open<A: Api>(
     let _ = outgoing.try_send((FIRST_SEQUENCE, subscribe));
     let requests = Requests(ReceiverStream::new(queue));
     let incoming = A::connect(channel, requests).await;
-    let incoming = incoming.map_err(|status| refusal(target, &status))?;
+    let incoming = incoming.map_err(|status| classify_status(target, &status))?;
     Ok(Link { outgoing, incoming: super::Incoming::Grpc(Incoming(incoming)) })
 }
 
@@ -43,7 +43,7 @@ impl<A: Api> Incoming<A> {
                 }
                 Err(status) => {
                     let without_address = Target::without_address(A::SERVER);
-                    return Err(match refusal(&without_address, &status) {
+                    return Err(match classify_status(&without_address, &status) {
                         OpenError::Failed(error) if !error.is_temporary() => {
                             LinkError::Fatal(error)
                         }
@@ -63,7 +63,7 @@ pub(crate) fn leader_of(status: &tonic::Status) -> Option<Address> {
 }
 
 /// Classifies the status of a failed stream as a redirect, a temporary or a permanent error.
-fn refusal(target: &Target, status: &tonic::Status) -> OpenError {
+fn classify_status(target: &Target, status: &tonic::Status) -> OpenError {
     if let Some(leader) = leader_of(status) {
         return OpenError::Redirect(leader);
     }

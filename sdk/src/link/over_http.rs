@@ -49,7 +49,7 @@ pub(super) async fn open<A: Api>(
         return Err(OpenError::Redirect(address));
     }
     if reply.code != StatusCode::OK {
-        return Err(refusal(target, A::HTTP_PATH, reply).await);
+        return Err(classify_reply(target, A::HTTP_PATH, reply).await);
     }
     let stream_id = reply.headers.get(STREAM_ID).cloned();
     let (outgoing, queue) = mpsc::channel(OUTGOING_QUEUE);
@@ -60,7 +60,7 @@ pub(super) async fn open<A: Api>(
     Ok(Link { outgoing, incoming: super::Incoming::Http(Box::new(incoming)) })
 }
 
-async fn refusal(target: &Target, path: &str, reply: Reply) -> OpenError {
+async fn classify_reply(target: &Target, path: &str, reply: Reply) -> OpenError {
     let code = reply.code;
     let message = reply.error_message().await;
     match code {

@@ -88,8 +88,8 @@ impl<A: Api> Session<A> {
         commands: &mut mpsc::Receiver<Command<A>>,
     ) -> Result<Step<A>, LinkError> {
         loop {
-            let room = self.pending.len() < MAX_PENDING;
-            if room
+            let has_capacity = self.pending.len() < MAX_PENDING;
+            if has_capacity
                 && self.queued.is_none()
                 && let Some((name, call)) = self.backlog.pop_front()
             {
@@ -108,7 +108,7 @@ impl<A: Api> Session<A> {
                     }
                     ServerMessage::Outcome(outcome) => {
                         self.watchdog.received(Instant::now());
-                        if let Some(step) = self.settle(outcome) {
+                        if let Some(step) = self.complete_call(outcome) {
                             return Ok(step);
                         }
                     }
@@ -124,7 +124,7 @@ impl<A: Api> Session<A> {
                     }
                 }
                 // Cancel-safe: a command is either received or still in the queue.
-                Some(command) = commands.recv(), if room && self.queued.is_none() => {
+                Some(command) = commands.recv(), if has_capacity && self.queued.is_none() => {
                     self.queue(command.name, command.call, Some(command.reply));
                 }
                 () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
@@ -157,13 +157,13 @@ impl<A: Api> Session<A> {
     }
 
     /// Delivers the result of a call to its caller.
-    fn settle(&mut self, outcome: Outcome) -> Option<Step<A>> {
+    fn complete_call(&mut self, outcome: Outcome) -> Option<Step<A>> {
         let PendingCall { name, note, reply } = self.pending.remove(&outcome.sequence)?;
         let accepted = (200..300).contains(&outcome.code);
         if let Some(reply) = reply {
             let answer = if accepted {
                 Ok(())
-            } else if is_over(&outcome) {
+            } else if is_subscription_closed(&outcome) {
                 Err(CallError::Disconnected { server: A::SERVER, call: name })
             } else {
                 Err(CallError::Refused {
@@ -181,6 +181,6 @@ impl<A: Api> Session<A> {
 }
 
 /// Returns whether the call failed only because the server has already closed the subscription.
-fn is_over(outcome: &Outcome) -> bool {
+fn is_subscription_closed(outcome: &Outcome) -> bool {
     outcome.code == 403 && outcome.message.contains("is not subscribed")
 }

@@ -15,10 +15,10 @@ pub fn agent_addresses(agent: &get_agents::Agent) -> Vec<String> {
         .map(|(_, address)| address)
         .filter(|address| !address.starts_with("0.0.0.0:") && !address.starts_with("[::]:"));
     let info = &agent.agent_info;
-    let named = format!("{}:{}", info.hostname, info.port.unwrap_or(DEFAULT_PORT));
+    let host_address = format!("{}:{}", info.hostname, info.port.unwrap_or(DEFAULT_PORT));
     let mut addresses: Vec<String> = bound.map(str::to_owned).into_iter().collect();
-    if !info.hostname.is_empty() && !addresses.contains(&named) {
-        addresses.push(named);
+    if !info.hostname.is_empty() && !addresses.contains(&host_address) {
+        addresses.push(host_address);
     }
     addresses
 }

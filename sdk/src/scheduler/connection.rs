@@ -22,7 +22,7 @@ use crate::v1::scheduler;
 /// The reason why a session ended.
 enum SessionEnd {
     /// The application dropped `Events`.
-    Unwanted,
+    EventsDropped,
     Ended(SubscriptionEnd),
     Lost(String),
 }
@@ -74,13 +74,13 @@ impl Connection {
     pub(crate) async fn run(mut self, first: Subscribed) {
         let mut subscribed = first;
         let ended = loop {
-            self.subscription.named(subscribed.framework_id.clone());
+            self.subscription.set_framework_id(subscribed.framework_id.clone());
             let reason = match self.serve(subscribed).await {
-                SessionEnd::Unwanted => return,
+                SessionEnd::EventsDropped => return,
                 SessionEnd::Ended(ended) => break ended,
                 SessionEnd::Lost(reason) => reason,
             };
-            if self.announce(reason).await.is_none() {
+            if self.announce_disconnection(reason).await.is_none() {
                 return;
             }
             subscribed = match self.reconnect().await {
@@ -101,8 +101,8 @@ impl Connection {
     async fn serve(&mut self, subscribed: Subscribed) -> SessionEnd {
         let Subscribed { link, first, event, .. } = subscribed;
         let mut session = Session::new(link, &first);
-        if let Some(over) = self.forward(event) {
-            return over;
+        if let Some(end) = self.forward(event) {
+            return end;
         }
         self.backoff.reset();
         let finder = self.finder.clone();
@@ -115,13 +115,13 @@ impl Connection {
                 () = &mut moved => {
                     return SessionEnd::Lost("ZooKeeper names another master as the leader".to_owned());
                 }
-                () = self.events.closed() => return SessionEnd::Unwanted,
+                () = self.events.closed() => return SessionEnd::EventsDropped,
             };
             match step {
                 Ok(Step::Event(event)) => match DecodedEvent::from_wire(event) {
                     DecodedEvent::Event(event) => {
-                        if let Some(over) = self.forward(event) {
-                            return over;
+                        if let Some(end) = self.forward(event) {
+                            return end;
                         }
                     }
                     DecodedEvent::Error(message) => {
@@ -135,7 +135,9 @@ impl Connection {
                 Ok(Step::Answered { note: Note::Teardown, accepted: true }) => {
                     return SessionEnd::Ended(SubscriptionEnd::TornDown);
                 }
-                Ok(Step::Answered { note, accepted: true }) => self.subscription.changed(note),
+                Ok(Step::Answered { note, accepted: true }) => {
+                    self.subscription.apply_accepted_call(note)
+                }
                 Ok(Step::Answered { accepted: false, .. }) => {}
                 Err(LinkError::Lost(reason)) => return SessionEnd::Lost(reason),
                 Err(LinkError::Fatal(error)) => {
@@ -151,7 +153,7 @@ impl Connection {
     fn forward(&self, event: Event) -> Option<SessionEnd> {
         match self.events.try_send(Ok(event)) {
             Ok(()) => None,
-            Err(TrySendError::Closed(_)) => Some(SessionEnd::Unwanted),
+            Err(TrySendError::Closed(_)) => Some(SessionEnd::EventsDropped),
             Err(TrySendError::Full(_)) => Some(SessionEnd::Lost(format!(
                 "the framework reads events too slowly: {} were queued",
                 self.events.max_capacity()
@@ -161,15 +163,15 @@ impl Connection {
 
     /// Emits `Disconnected`, then waits until the event queue is at most half full, so that the next connection does
     /// not overflow it at once. Returns `None` if the application dropped `Events`.
-    async fn announce(&mut self, reason: String) -> Option<()> {
+    async fn announce_disconnection(&mut self, reason: String) -> Option<()> {
         let events = self.events.clone();
-        let told = self
+        let sent = self
             .while_disconnected(async {
                 events.send(Ok(Event::Disconnected { reason })).await.ok()?;
                 events.reserve_many(events.max_capacity() / 2).await.ok().map(drop)
             })
             .await;
-        told.flatten()
+        sent.flatten()
     }
 
     /// Resubscribes, retrying until a fatal error. Returns `None` if the event stream was dropped.

@@ -32,7 +32,7 @@ pub struct Events {
 /// The schedule of implicit reconciliation, a periodic request for the state of all the framework's tasks.
 #[derive(Debug)]
 struct ImplicitReconciliation {
-    every: Duration,
+    interval: Duration,
     due: Instant,
 }
 
@@ -43,8 +43,8 @@ impl Events {
         acknowledgement: Acknowledgement,
         implicit: Option<Duration>,
     ) -> Self {
-        let implicit =
-            implicit.map(|every| ImplicitReconciliation { every, due: Instant::now() + every });
+        let implicit = implicit
+            .map(|interval| ImplicitReconciliation { interval, due: Instant::now() + interval });
         Events {
             queue,
             calls,
@@ -92,7 +92,7 @@ impl Events {
                     return next;
                 }
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
-                    self.ask().await;
+                    self.send_due_reconciliations().await;
                 }
             }
         }
@@ -139,17 +139,19 @@ impl Events {
 
     /// Sends the reconciliation requests that are due. If this future is dropped midway, the next call may send a
     /// request again, which is harmless.
-    async fn ask(&mut self) {
+    async fn send_due_reconciliations(&mut self) {
         let now = Instant::now();
-        if let Some(explicit) = self.reconciliation.as_mut().filter(|asked| asked.due() <= now) {
+        if let Some(explicit) =
+            self.reconciliation.as_mut().filter(|explicit| explicit.due() <= now)
+        {
             for call in explicit.calls() {
                 self.calls.queue(call).await;
             }
-            explicit.asked(now);
+            explicit.schedule_retry(now);
         }
         if let Some(implicit) = self.implicit.as_mut().filter(|implicit| implicit.due <= now) {
             self.calls.queue(reconciliation([])).await;
-            implicit.due = now + implicit.every;
+            implicit.due = now + implicit.interval;
         }
     }
 
@@ -160,8 +162,8 @@ impl Events {
                 if automatic {
                     self.pending_ack = acknowledgement(status);
                 }
-                let asked = self.reconciliation.as_mut();
-                if asked.is_some_and(|asked| asked.answered(&status.task_id)) {
+                let explicit = self.reconciliation.as_mut();
+                if explicit.is_some_and(|explicit| explicit.record_update(&status.task_id)) {
                     self.reconciliation = None;
                     self.reconciled = true;
                 }
@@ -170,8 +172,8 @@ impl Events {
                 self.pending_ack = operation_acknowledgement(status);
             }
             Ok(Event::Subscribed { .. }) => {
-                if let Some(asked) = &mut self.reconciliation {
-                    asked.start_over(Instant::now());
+                if let Some(explicit) = &mut self.reconciliation {
+                    explicit.start_over(Instant::now());
                 }
             }
             Ok(_) => {}

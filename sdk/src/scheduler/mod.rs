@@ -150,8 +150,8 @@ impl Scheduler {
 
     /// Requests the state of all tasks at this interval, in case the framework has lost track of a
     /// task. Mesos recommends about 15 minutes. Disabled by default.
-    pub fn implicit_reconciliation(mut self, every: Duration) -> Self {
-        self.implicit_reconciliation = Some(every);
+    pub fn implicit_reconciliation(mut self, interval: Duration) -> Self {
+        self.implicit_reconciliation = Some(interval);
         self
     }
 

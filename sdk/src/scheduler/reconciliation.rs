@@ -24,7 +24,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// A reconciliation in progress. Only one runs at a time, so that requests do not pile up.
 #[derive(Debug)]
 pub(crate) struct Reconciliation {
-    left: BTreeMap<String, Option<v1::AgentId>>,
+    remaining: BTreeMap<String, Option<v1::AgentId>>,
     backoff: Backoff,
     /// Time of the next request.
     due: Instant,
@@ -36,10 +36,10 @@ impl Reconciliation {
         tasks: impl IntoIterator<Item = (v1::TaskId, Option<v1::AgentId>)>,
         now: Instant,
     ) -> Option<Self> {
-        let left: BTreeMap<_, _> =
+        let remaining: BTreeMap<_, _> =
             tasks.into_iter().map(|(task, agent)| (task.value, agent)).collect();
         let backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
-        (!left.is_empty()).then_some(Reconciliation { left, backoff, due: now })
+        (!remaining.is_empty()).then_some(Reconciliation { remaining, backoff, due: now })
     }
 
     pub(crate) fn due(&self) -> Instant {
@@ -51,12 +51,12 @@ impl Reconciliation {
         let task = |(id, agent): (&String, &Option<v1::AgentId>)| {
             (v1::TaskId { value: id.clone() }, agent.clone())
         };
-        let tasks = Vec::from_iter(self.left.iter().map(task));
+        let tasks = Vec::from_iter(self.remaining.iter().map(task));
         tasks.chunks(BATCH).map(|batch| reconciliation(batch.iter().cloned())).collect()
     }
 
     /// Schedules the next retry after the calls were sent.
-    pub(crate) fn asked(&mut self, now: Instant) {
+    pub(crate) fn schedule_retry(&mut self, now: Instant) {
         self.due = now + self.backoff.next_pause();
     }
 
@@ -67,8 +67,8 @@ impl Reconciliation {
     }
 
     /// Records an update for `task`. Returns true if that completes the reconciliation.
-    pub(crate) fn answered(&mut self, task: &v1::TaskId) -> bool {
-        self.left.remove(&task.value).is_some() && self.left.is_empty()
+    pub(crate) fn record_update(&mut self, task: &v1::TaskId) -> bool {
+        self.remaining.remove(&task.value).is_some() && self.remaining.is_empty()
     }
 }
 
@@ -80,7 +80,7 @@ mod tests {
         v1::TaskId { value: id.to_owned() }
     }
 
-    fn asked(reconciliation: &Reconciliation) -> Vec<String> {
+    fn requested_ids(reconciliation: &Reconciliation) -> Vec<String> {
         let calls = reconciliation.calls();
         let tasks = calls.into_iter().flat_map(|call| call.reconcile.expect("body").tasks);
         tasks.map(|task| task.task_id.value).collect()
@@ -94,21 +94,21 @@ mod tests {
         let mut reconciliation =
             Reconciliation::of(tasks, start).expect("the task list is not empty");
         assert_eq!(reconciliation.due(), start);
-        assert_eq!(asked(&reconciliation), ["a", "b", "c"]);
+        assert_eq!(requested_ids(&reconciliation), ["a", "b", "c"]);
         let mut longest = Duration::ZERO;
         for _ in 0..10 {
-            reconciliation.asked(start);
+            reconciliation.schedule_retry(start);
             longest = longest.max(reconciliation.due() - start);
         }
         assert!(longest > LONGEST_PAUSE / 2 && longest <= LONGEST_PAUSE, "{longest:?}");
-        assert!(!reconciliation.answered(&task("b")));
-        assert!(!reconciliation.answered(&task("b")), "answered twice");
-        assert!(!reconciliation.answered(&task("other")));
-        assert_eq!(asked(&reconciliation), ["a", "c"]);
+        assert!(!reconciliation.record_update(&task("b")));
+        assert!(!reconciliation.record_update(&task("b")), "answered twice");
+        assert!(!reconciliation.record_update(&task("other")));
+        assert_eq!(requested_ids(&reconciliation), ["a", "c"]);
         reconciliation.start_over(start);
         assert_eq!(reconciliation.due(), start);
-        assert!(!reconciliation.answered(&task("a")));
-        assert!(reconciliation.answered(&task("c")));
+        assert!(!reconciliation.record_update(&task("a")));
+        assert!(reconciliation.record_update(&task("c")));
     }
 
     #[test]

@@ -38,13 +38,13 @@ impl Subscription {
     }
 
     /// Records the framework id from the master.
-    pub(crate) fn named(&mut self, id: v1::FrameworkId) {
+    pub(crate) fn set_framework_id(&mut self, id: v1::FrameworkId) {
         self.framework.id = Some(id);
     }
 
     /// Updates the stored subscription settings after the master has accepted a call, so that the next SUBSCRIBE
     /// includes the change.
-    pub(crate) fn changed(&mut self, note: Note) {
+    pub(crate) fn apply_accepted_call(&mut self, note: Note) {
         match note {
             Note::Teardown => {}
             Note::UpdateFramework(update) => {
@@ -87,22 +87,22 @@ mod tests {
     fn suppressed_roles_stay_suppressed() {
         let framework = Framework::new("f", "u").roles(["a", "b", "c"]);
         let mut subscription = Subscription::new(framework.into(), ["c".to_owned()], None);
-        subscription.changed(Note::Suppress(vec!["a".to_owned()]));
+        subscription.apply_accepted_call(Note::Suppress(vec!["a".to_owned()]));
         assert_eq!(suppressed(&subscription), ["a", "c"]);
-        subscription.changed(Note::Revive(vec!["c".to_owned()]));
+        subscription.apply_accepted_call(Note::Revive(vec!["c".to_owned()]));
         assert_eq!(suppressed(&subscription), ["a"]);
-        subscription.changed(Note::Suppress(Vec::new()));
+        subscription.apply_accepted_call(Note::Suppress(Vec::new()));
         assert_eq!(suppressed(&subscription), ["a", "b", "c"]);
-        subscription.changed(Note::Revive(Vec::new()));
+        subscription.apply_accepted_call(Note::Revive(Vec::new()));
         assert_eq!(suppressed(&subscription), [""; 0]);
     }
 
     #[test]
     fn update_framework_keeps_id() {
         let mut subscription = Subscription::new(Framework::new("f", "u").into(), [], None);
-        subscription.named(v1::FrameworkId { value: "1".to_owned() });
+        subscription.set_framework_id(v1::FrameworkId { value: "1".to_owned() });
         let constraints = OfferConstraints::default();
-        subscription.changed(Note::UpdateFramework(Box::new(call::UpdateFramework {
+        subscription.apply_accepted_call(Note::UpdateFramework(Box::new(call::UpdateFramework {
             framework_info: Framework::new("g", "u").into(),
             suppressed_roles: vec!["*".to_owned()],
             offer_constraints: Some(constraints.clone()),

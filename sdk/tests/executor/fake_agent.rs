@@ -91,7 +91,7 @@ async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -
     let sequence = service.sequence.fetch_add(1, Ordering::SeqCst);
     if call.r#type != Some(call::Type::Subscribe as i32) {
         let stream = service.stream.lock().unwrap().clone().expect("a subscription");
-        let (code, message) = stream.ask(sequence, call).await;
+        let (code, message) = stream.forward_call(sequence, call).await;
         return (StatusCode::from_u16(code).expect("a code"), message).into_response();
     }
     let (calls, receiver) = mpsc::channel(64);
@@ -104,7 +104,7 @@ async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -
     let session = Session { authorization, calls: receiver, events };
     service.sessions.send(session).await.expect("the test runs");
     *service.stream.lock().unwrap() = Some(stream.clone());
-    let (code, message) = stream.ask(sequence, call).await;
+    let (code, message) = stream.forward_call(sequence, call).await;
     if code != 200 {
         return (StatusCode::from_u16(code).expect("a code"), message).into_response();
     }
@@ -119,7 +119,7 @@ async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -
 
 impl Stream {
     /// Passes the call to the test and waits, without a timeout, for the test's response.
-    async fn ask(&self, sequence: u64, call: Call) -> (u16, String) {
+    async fn forward_call(&self, sequence: u64, call: Call) -> (u16, String) {
         let (sender, answer) = oneshot::channel();
         self.unanswered.lock().unwrap().insert(sequence, sender);
         let posted = self.calls.send((sequence, call)).await;

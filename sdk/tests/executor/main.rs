@@ -13,7 +13,7 @@ use mezzo_sdk::{
 
 use crate::fake_agent::{FakeAgent, Session};
 
-const EACH: [Transport; 3] = [Transport::Grpc, Transport::Http, Transport::HttpJson];
+const TRANSPORTS: [Transport; 3] = [Transport::Grpc, Transport::Http, Transport::HttpJson];
 
 fn environment(agent: &str) -> Environment {
     Environment {
@@ -58,33 +58,33 @@ async fn update(
     session: &mut Session,
     status: v1::TaskStatus,
 ) -> v1::TaskStatus {
-    let (taken, seen) = tokio::join!(calls.update(status), async {
+    let (result, received) = tokio::join!(calls.update(status), async {
         let (seq, status) = session.next_update().await;
         session.answer(seq, 202, "").await;
         status
     });
-    taken.expect("the call should be accepted");
-    seen
+    result.expect("the call should be accepted");
+    received
 }
 
 #[tokio::test]
 async fn update_fills_in_required_fields() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut agent = FakeAgent::start().await;
         let environment = environment(&agent.address);
         let (calls, mut events, mut session) = subscribe(&mut agent, environment, transport).await;
         session.launch("a").await;
         assert_eq!(launched(&mut events).await, "a");
-        let seen = update(&calls, &mut session, status("a", TaskState::TaskRunning)).await;
-        assert_eq!(seen.state(), TaskState::TaskRunning);
-        assert_eq!(seen.source, Some(Source::Executor as i32));
-        assert_eq!(seen.executor_id.as_ref().map(|id| id.value.as_str()), Some("executor-1"));
-        assert!(seen.timestamp.is_some_and(|seconds| seconds > 1e9));
-        let uuid = seen.uuid.clone().expect("a uuid");
+        let received = update(&calls, &mut session, status("a", TaskState::TaskRunning)).await;
+        assert_eq!(received.state(), TaskState::TaskRunning);
+        assert_eq!(received.source, Some(Source::Executor as i32));
+        assert_eq!(received.executor_id.as_ref().map(|id| id.value.as_str()), Some("executor-1"));
+        assert!(received.timestamp.is_some_and(|seconds| seconds > 1e9));
+        let uuid = received.uuid.clone().expect("a uuid");
         assert_eq!(uuid.len(), 16);
         let other = update(&calls, &mut session, status("a", TaskState::TaskRunning)).await;
-        assert_ne!(other.uuid, seen.uuid);
-        session.acknowledge(&seen).await;
+        assert_ne!(other.uuid, received.uuid);
+        session.acknowledge(&received).await;
         match events.next().await {
             Ok(ExecutorEvent::Acknowledged { task_id, uuid: confirmed }) => {
                 assert_eq!((task_id.value.as_str(), confirmed.as_slice()), ("a", uuid.as_ref()));
@@ -96,7 +96,7 @@ async fn update_fills_in_required_fields() {
 
 #[tokio::test]
 async fn resubscription_resends_unacknowledged_tasks_and_updates() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut agent = FakeAgent::start().await;
         let environment = environment(&agent.address);
         let (calls, mut events, mut session) = subscribe(&mut agent, environment, transport).await;
@@ -110,20 +110,20 @@ async fn resubscription_resends_unacknowledged_tasks_and_updates() {
         let second = update(&calls, &mut session, status("a", TaskState::TaskFinished)).await;
 
         // The connection breaks before the response. The update is buffered, so the call succeeds.
-        let (kept, third) =
+        let (result, third) =
             tokio::join!(calls.update(status("b", TaskState::TaskRunning)), async {
                 let (_, status) = session.next_update().await;
                 drop(session);
                 status
             });
-        kept.expect("the update should be queued");
+        result.expect("the update should be queued");
         assert!(matches!(events.next().await, Ok(ExecutorEvent::Disconnected { .. })));
 
         let (mut session, seq, subscribe) = agent.accept().await;
         let tasks = subscribe.unacknowledged_tasks.iter().map(|task| task.task_id.value.as_str());
         assert_eq!(Vec::from_iter(tasks), ["b"]);
-        let told = subscribe.unacknowledged_updates.iter().map(|update| &update.status);
-        assert_eq!(Vec::from_iter(told), [&second, &third]);
+        let resent = subscribe.unacknowledged_updates.iter().map(|update| &update.status);
+        assert_eq!(Vec::from_iter(resent), [&second, &third]);
         // The agent has not answered SUBSCRIBE yet. The SDK must buffer this update and send it once the executor is
         // subscribed.
         calls
@@ -139,7 +139,7 @@ async fn resubscription_resends_unacknowledged_tasks_and_updates() {
 
 #[tokio::test]
 async fn a_refused_update_is_an_error_and_is_not_repeated() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut agent = FakeAgent::start().await;
         let environment = environment(&agent.address);
         let (calls, mut events, mut session) = subscribe(&mut agent, environment, transport).await;
@@ -159,7 +159,7 @@ async fn a_refused_update_is_an_error_and_is_not_repeated() {
 
 #[tokio::test]
 async fn shuts_down_on_disconnect_without_checkpointing() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut agent = FakeAgent::start().await;
         let environment = Environment { checkpoint: false, ..environment(&agent.address) };
         let (calls, mut events, session) = subscribe(&mut agent, environment, transport).await;
@@ -179,7 +179,7 @@ async fn shuts_down_on_disconnect_without_checkpointing() {
 
 #[tokio::test]
 async fn shuts_down_after_recovery_timeout() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut agent = FakeAgent::start().await;
         let environment = Environment {
             recovery_timeout: Duration::from_millis(20),
@@ -197,7 +197,7 @@ async fn shuts_down_after_recovery_timeout() {
 
 #[tokio::test]
 async fn emits_shutdown_only_once() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut agent = FakeAgent::start().await;
         let environment = environment(&agent.address);
         let (calls, mut events, mut session) = subscribe(&mut agent, environment, transport).await;
@@ -212,7 +212,7 @@ async fn emits_shutdown_only_once() {
 
 #[tokio::test]
 async fn forwards_kills_messages_and_errors() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut agent = FakeAgent::start().await;
         let environment = environment(&agent.address);
         let (calls, mut events, mut session) = subscribe(&mut agent, environment, transport).await;

@@ -19,14 +19,14 @@ type RecordedCalls = Arc<Mutex<Vec<Bytes>>>;
 
 /// Answers every call with the same body.
 async fn start(answer: Vec<u8>) -> (String, RecordedCalls) {
-    let asked = RecordedCalls::default();
-    let state = (asked.clone(), Bytes::from(answer));
+    let recorded = RecordedCalls::default();
+    let state = (recorded.clone(), Bytes::from(answer));
     let app = axum::Router::new().route("/api/v1", axum::routing::post(post)).with_state(state);
-    (serve(app).await, asked)
+    (serve(app).await, recorded)
 }
 
-async fn post(State((asked, answer)): State<(RecordedCalls, Bytes)>, call: Bytes) -> Response {
-    asked.lock().unwrap().push(call);
+async fn post(State((recorded, answer)): State<(RecordedCalls, Bytes)>, call: Bytes) -> Response {
+    recorded.lock().unwrap().push(call);
     answer.into_response()
 }
 
@@ -38,7 +38,7 @@ async fn serve(app: axum::Router) -> String {
 }
 
 /// Returns a master response with every payload field set.
-fn of_master() -> master::Response {
+fn master_response() -> master::Response {
     use master::response::*;
     master::Response {
         r#type: None,
@@ -67,7 +67,7 @@ fn of_master() -> master::Response {
 #[expect(deprecated, reason = "deprecated calls are tested too")]
 #[tokio::test]
 async fn every_call_to_a_master_has_a_method() -> Result<(), OperatorError> {
-    let (address, asked) = start(of_master().encode_to_vec()).await;
+    let (address, recorded) = start(master_response().encode_to_vec()).await;
     let master = Master::connect_over(Transport::Http, &address).await.expect("connects");
     let agent_id = || v1::AgentId { value: "agent-1".to_owned() };
     let disk = || mezzo_sdk::resource::scalar("disk", 1.0);
@@ -112,7 +112,7 @@ async fn every_call_to_a_master_has_a_method() -> Result<(), OperatorError> {
     master.teardown(v1::FrameworkId::default()).await?;
     master.mark_agent_gone(agent_id()).await?;
 
-    let calls = asked.lock().unwrap().clone();
+    let calls = recorded.lock().unwrap().clone();
     let decode = |bytes: &Bytes| master::Call::decode(bytes.clone()).expect("a call");
     let calls = Vec::from_iter(calls.iter().map(decode));
     let seen = BTreeSet::from_iter(calls.iter().map(|call| call.r#type() as i32));
@@ -120,29 +120,30 @@ async fn every_call_to_a_master_has_a_method() -> Result<(), OperatorError> {
     let all = (1..64).filter(|number| master::call::Type::try_from(*number).is_ok());
     let all = BTreeSet::from_iter(all.filter(|number| *number != 18));
     assert_eq!(seen, all);
-    let of = |kind: master::call::Type| {
+    let call_of_type = |kind: master::call::Type| {
         calls
             .iter()
             .find(|call| call.r#type() == kind)
             .expect("the call should have been sent")
             .clone()
     };
-    let read = of(master::call::Type::ReadFile).read_file.expect("body");
+    let read = call_of_type(master::call::Type::ReadFile).read_file.expect("body");
     assert_eq!((read.offset, read.length), (7, Some(9)));
-    let level = of(master::call::Type::SetLoggingLevel).set_logging_level.expect("body");
+    let level = call_of_type(master::call::Type::SetLoggingLevel).set_logging_level.expect("body");
     assert_eq!((level.level, level.duration.nanoseconds), (2, 1_500_000_000));
-    let drain = of(master::call::Type::DrainAgent).drain_agent.expect("body");
+    let drain = call_of_type(master::call::Type::DrainAgent).drain_agent.expect("body");
     let grace = drain.max_grace_period.expect("grace");
     assert_eq!((grace.seconds, grace.nanos, drain.mark_gone), (1, 500_000_000, Some(true)));
-    let reserve = of(master::call::Type::ReserveResources).reserve_resources.expect("body");
+    let reserve =
+        call_of_type(master::call::Type::ReserveResources).reserve_resources.expect("body");
     assert_eq!((reserve.source.len(), reserve.resources.len()), (1, 2));
-    let shrink = of(master::call::Type::ShrinkVolume).shrink_volume.expect("body");
+    let shrink = call_of_type(master::call::Type::ShrinkVolume).shrink_volume.expect("body");
     assert_eq!(shrink.subtract.value, 0.5);
     Ok(())
 }
 
 /// Returns an agent response with every payload field that the client reads.
-fn of_agent() -> agent::Response {
+fn agent_response() -> agent::Response {
     use agent::response::*;
     agent::Response {
         get_health: Some(GetHealth { healthy: true }),
@@ -167,7 +168,7 @@ fn of_agent() -> agent::Response {
 
 #[tokio::test]
 async fn every_call_to_an_agent_has_a_method() -> Result<(), OperatorError> {
-    let (address, asked) = start(of_agent().encode_to_vec()).await;
+    let (address, recorded) = start(agent_response().encode_to_vec()).await;
     let agent = Agent::connect_over(Transport::Http, &address).await.expect("connects");
     let container = || v1::ContainerId { value: "c".to_owned(), ..Default::default() };
     assert!(agent.health().await?);
@@ -196,15 +197,15 @@ async fn every_call_to_an_agent_has_a_method() -> Result<(), OperatorError> {
     agent.mark_resource_provider_gone(v1::ResourceProviderId::default()).await?;
     agent.prune_images([]).await?;
 
-    let calls = asked.lock().unwrap().clone();
+    let calls = recorded.lock().unwrap().clone();
     let kind = |bytes: &Bytes| agent::Call::decode(bytes.clone()).expect("a call").r#type() as i32;
     let seen = BTreeSet::from_iter(calls.iter().map(kind));
-    // Every call type must have been sent, except UNKNOWN (0) and the types in `without`. Types 14 to 16 and 21 are
-    // older names of the container calls. Types 17 to 19 stream a container's input and output, which the agent does
-    // not support yet.
-    let without = [14, 15, 16, 17, 18, 19, 21];
+    // Every call type must have been sent, except UNKNOWN (0) and the types in `skipped`. Types 14 to 16 and 21
+    // are older names of the container calls. Types 17 to 19 stream a container's input and output, which the
+    // agent does not support yet.
+    let skipped = [14, 15, 16, 17, 18, 19, 21];
     let all = (1..64).filter(|number| agent::call::Type::try_from(*number).is_ok());
-    let all = BTreeSet::from_iter(all.filter(|number| !without.contains(number)));
+    let all = BTreeSet::from_iter(all.filter(|number| !skipped.contains(number)));
     assert_eq!(seen, all);
     Ok(())
 }
@@ -286,15 +287,15 @@ async fn reports_refusals_and_incomplete_responses() {
 
 #[tokio::test]
 async fn follows_redirect_to_leader() {
-    let (leader, asked) = start(of_master().encode_to_vec()).await;
-    let point = move || async move {
+    let (leader, recorded) = start(master_response().encode_to_vec()).await;
+    let redirect = move || async move {
         (StatusCode::TEMPORARY_REDIRECT, [("location", format!("//{leader}/api/v1"))])
     };
-    let app = axum::Router::new().route("/api/v1", axum::routing::post(point));
+    let app = axum::Router::new().route("/api/v1", axum::routing::post(redirect));
     let standby = serve(app).await;
     let list = format!("127.0.0.1:1,{standby}");
     let master = Master::connect_over(Transport::Http, &list).await.expect("connects");
     assert_eq!(master.address(), standby);
     assert!(master.health().await.expect("answered"));
-    assert_eq!(asked.lock().unwrap().len(), 1);
+    assert_eq!(recorded.lock().unwrap().len(), 1);
 }

@@ -94,7 +94,7 @@ async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -
         let id = headers["mesos-stream-id"].to_str().expect("text").to_owned();
         let stream = service.streams.lock().unwrap().get(&id).cloned().expect("a known stream");
         let sequence = stream.sequence.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
-        let (code, message) = stream.ask(sequence, call).await;
+        let (code, message) = stream.forward_call(sequence, call).await;
         return (StatusCode::from_u16(code).expect("a code"), message).into_response();
     }
     assert!(headers.get("mesos-stream-id").is_none());
@@ -109,7 +109,7 @@ async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -
     let session =
         Session { calls: Calls::Http(posted), events: Events::Http { records, unanswered } };
     service.sessions.send(session).await.expect("the test runs");
-    let (code, message) = stream.ask(1, call).await;
+    let (code, message) = stream.forward_call(1, call).await;
     if code != 200 {
         return (StatusCode::from_u16(code).expect("a code"), message).into_response();
     }
@@ -130,7 +130,7 @@ async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -
 
 impl Stream {
     /// Passes the call to the test and waits, without a timeout, for the test's response.
-    async fn ask(&self, sequence: u64, call: Call) -> (u16, String) {
+    async fn forward_call(&self, sequence: u64, call: Call) -> (u16, String) {
         let (sender, answer) = oneshot::channel();
         self.unanswered.lock().unwrap().insert(sequence, sender);
         let posted = self.calls.send(PostedCall { sequence, call }).await;
@@ -142,12 +142,12 @@ impl Stream {
 }
 
 /// Starts a server that redirects every subscription to `leader`.
-pub async fn start_pointing_to(leader: &str) -> String {
+pub async fn start_redirecting_to(leader: &str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let address = listener.local_addr().expect("address").to_string();
     let location = format!("//{leader}");
     let leader = leader.to_owned();
-    let point = move || async move {
+    let redirect = move || async move {
         (StatusCode::TEMPORARY_REDIRECT, [("location", location)]).into_response()
     };
     let status = move || async move {
@@ -156,7 +156,7 @@ pub async fn start_pointing_to(leader: &str) -> String {
         status.into_http::<Body>()
     };
     let app = axum::Router::new()
-        .route("/api/v1/scheduler", axum::routing::post(point))
+        .route("/api/v1/scheduler", axum::routing::post(redirect))
         .route("/mezzo.v1.scheduler.Scheduler/Connect", axum::routing::post(status));
     tokio::spawn(async move { axum::serve(listener, app).await });
     address

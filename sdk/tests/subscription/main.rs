@@ -14,9 +14,9 @@ use mezzo_sdk::{
     ServerKind, SubscriptionEnd, Transport,
 };
 
-use crate::fake_master::{FakeMaster, Session, start_pointing_to};
+use crate::fake_master::{FakeMaster, Session, start_redirecting_to};
 
-const EACH: [Transport; 3] = [Transport::Grpc, Transport::Http, Transport::HttpJson];
+const TRANSPORTS: [Transport; 3] = [Transport::Grpc, Transport::Http, Transport::HttpJson];
 
 fn scheduler(address: &str, transport: Transport) -> Scheduler {
     Scheduler::new(address, Framework::new("test", "nobody"))
@@ -79,7 +79,7 @@ async fn hello_runs_five_tasks_and_tears_itself_down() {
 
 #[tokio::test]
 async fn unreachable_error_names_every_address() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         // Bind ports and release them, to get addresses where no server listens.
         let listeners = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").expect("bind"));
         let [a, b] = listeners.map(|listener| listener.local_addr().expect("address").to_string());
@@ -95,13 +95,13 @@ async fn unreachable_error_names_every_address() {
 
 #[tokio::test]
 async fn retries_until_master_starts() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("bind");
         let address = listener.local_addr().expect("address");
         drop(listener);
-        let patient =
+        let builder =
             scheduler(&address.to_string(), transport).start_timeout(Duration::from_secs(60));
-        let (subscribing, connected) = tokio::join!(patient.start(), async {
+        let (subscribing, connected) = tokio::join!(builder.start(), async {
             let mut master = FakeMaster::start_at(address).await;
             master.accept_subscription("framework-1").await
         });
@@ -113,7 +113,7 @@ async fn retries_until_master_starts() {
 
 #[tokio::test]
 async fn refused_subscription_includes_master_message() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut master = FakeMaster::start().await;
         let (error, _session) =
             tokio::join!(scheduler(&master.address.clone(), transport).start(), async {
@@ -133,10 +133,10 @@ async fn refused_subscription_includes_master_message() {
 
 #[tokio::test]
 async fn acknowledges_update_when_next_event_is_requested() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut master = FakeMaster::start().await;
-        let new = scheduler(&master.address, transport);
-        let (calls, mut events, mut session) = subscribe(&mut master, new).await;
+        let builder = scheduler(&master.address, transport);
+        let (calls, mut events, mut session) = subscribe(&mut master, builder).await;
 
         session.update("a", TaskState::TaskRunning, Some(1)).await;
         // An update from the master itself has no uuid and must not be acknowledged.
@@ -176,17 +176,18 @@ async fn acknowledges_update_when_next_event_is_requested() {
 
 #[tokio::test]
 async fn manual_acknowledgement_is_left_to_the_application() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut master = FakeMaster::start().await;
-        let new = scheduler(&master.address, transport).acknowledgement(Acknowledgement::Manual);
-        let (calls, mut events, mut session) = subscribe(&mut master, new).await;
+        let builder =
+            scheduler(&master.address, transport).acknowledgement(Acknowledgement::Manual);
+        let (calls, mut events, mut session) = subscribe(&mut master, builder).await;
         session.update("a", TaskState::TaskRunning, Some(1)).await;
         session.update("b", TaskState::TaskRunning, Some(2)).await;
         let first = update(events.next().await);
         update(events.next().await);
-        let (taken, acknowledged) =
+        let (result, acknowledged) =
             tokio::join!(calls.acknowledge(&first), session.expect(call::Type::Acknowledge));
-        taken.expect("the call should be accepted");
+        result.expect("the call should be accepted");
         assert_eq!(acknowledged.acknowledge.expect("body").uuid.as_ref(), [1; 16]);
 
         let without_uuid = v1::TaskStatus { uuid: None, ..first };
@@ -200,10 +201,10 @@ async fn manual_acknowledgement_is_left_to_the_application() {
 
 #[tokio::test]
 async fn refused_call_fails_but_keeps_subscription() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut master = FakeMaster::start().await;
-        let new = scheduler(&master.address, transport);
-        let (calls, mut events, mut session) = subscribe(&mut master, new).await;
+        let builder = scheduler(&master.address, transport);
+        let (calls, mut events, mut session) = subscribe(&mut master, builder).await;
         let (refused, ()) = tokio::join!(calls.kill(task("x"), None, None), async {
             let (seq, _) = session.next_call().await;
             session.answer(seq, 400, "task_id is empty").await;
@@ -224,10 +225,10 @@ async fn refused_call_fails_but_keeps_subscription() {
 
 #[tokio::test]
 async fn resubscribes_with_same_framework_id() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut master = FakeMaster::start().await;
-        let new = scheduler(&master.address, transport);
-        let (calls, mut events, mut session) = subscribe(&mut master, new).await;
+        let builder = scheduler(&master.address, transport);
+        let (calls, mut events, mut session) = subscribe(&mut master, builder).await;
         // The connection will break before the SDK acknowledges this update. Losing that acknowledgement is harmless,
         // because an unacknowledged update is sent again.
         session.update("a", TaskState::TaskRunning, Some(1)).await;
@@ -262,10 +263,10 @@ async fn resubscribes_with_same_framework_id() {
 
 #[tokio::test]
 async fn retries_unavailable_master_until_refused() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut master = FakeMaster::start().await;
-        let new = scheduler(&master.address, transport);
-        let (_calls, mut events, session) = subscribe(&mut master, new).await;
+        let builder = scheduler(&master.address, transport);
+        let (_calls, mut events, session) = subscribe(&mut master, builder).await;
         drop(session);
         match events.next().await {
             Ok(Event::Disconnected { reason }) => {
@@ -292,10 +293,10 @@ async fn retries_unavailable_master_until_refused() {
 
 #[tokio::test]
 async fn error_event_ends_subscription() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut master = FakeMaster::start().await;
-        let new = scheduler(&master.address, transport);
-        let (calls, mut events, session) = subscribe(&mut master, new).await;
+        let builder = scheduler(&master.address, transport);
+        let (calls, mut events, session) = subscribe(&mut master, builder).await;
         let error = event::Error { message: "framework failed over".to_owned() };
         session
             .event(event::Type::Error, WireEvent { error: Some(error), ..Default::default() })
@@ -311,10 +312,10 @@ async fn error_event_ends_subscription() {
 
 #[tokio::test]
 async fn teardown_ends_the_events() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut master = FakeMaster::start().await;
-        let new = scheduler(&master.address, transport);
-        let (calls, mut events, mut session) = subscribe(&mut master, new).await;
+        let builder = scheduler(&master.address, transport);
+        let (calls, mut events, mut session) = subscribe(&mut master, builder).await;
         let (torn_down, _) = tokio::join!(calls.teardown(), session.expect(call::Type::Teardown));
         torn_down.expect("the call should be accepted");
         assert_eq!(events.next().await, Err(SubscriptionEnd::TornDown));
@@ -324,10 +325,10 @@ async fn teardown_ends_the_events() {
 
 #[tokio::test]
 async fn dropping_the_events_closes_the_stream() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut master = FakeMaster::start().await;
-        let new = scheduler(&master.address, transport);
-        let (calls, events, mut session) = subscribe(&mut master, new).await;
+        let builder = scheduler(&master.address, transport);
+        let (calls, events, mut session) = subscribe(&mut master, builder).await;
         drop(events);
         assert!(session.try_next_call().await.is_none());
         // Dropping `events` stops the SDK's connection in the background. Either error is valid, depending on how far
@@ -342,10 +343,10 @@ async fn dropping_the_events_closes_the_stream() {
 
 #[tokio::test]
 async fn slow_framework_is_disconnected_and_receives_updates_again() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut master = FakeMaster::start().await;
-        let new = scheduler(&master.address, transport).event_queue(4);
-        let (calls, mut events, mut session) = subscribe(&mut master, new).await;
+        let builder = scheduler(&master.address, transport).event_queue(4);
+        let (calls, mut events, mut session) = subscribe(&mut master, builder).await;
         // Overflow the SDK's event queue: send five updates to a queue of four. The application reads no events
         // meanwhile, because it waits for the answer to SUPPRESS.
         let (unanswered, ()) = tokio::join!(calls.suppress(Vec::new()), async {
@@ -377,12 +378,12 @@ async fn slow_framework_is_disconnected_and_receives_updates_again() {
 
 #[tokio::test]
 async fn follows_redirect_to_leader() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut master = FakeMaster::start().await;
-        let standby = start_pointing_to(&master.address).await;
+        let standby = start_redirecting_to(&master.address).await;
         // No server listens at the first address.
-        let new = scheduler(&format!("127.0.0.1:1,{standby}"), transport);
-        let (_calls, mut events, session) = subscribe(&mut master, new).await;
+        let builder = scheduler(&format!("127.0.0.1:1,{standby}"), transport);
+        let (_calls, mut events, session) = subscribe(&mut master, builder).await;
         drop(session);
         assert!(matches!(events.next().await, Ok(Event::Disconnected { .. })));
         let (_session, _) = master.accept_subscription("framework-1").await;
@@ -392,21 +393,22 @@ async fn follows_redirect_to_leader() {
 
 #[tokio::test]
 async fn redirect_to_unreachable_leader_fails_with_its_address() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("bind");
-        let nobody = listener.local_addr().expect("address").to_string();
+        let closed_address = listener.local_addr().expect("address").to_string();
         drop(listener);
-        let one = start_pointing_to(&nobody).await;
-        let error = scheduler(&one, transport).start().await.expect_err("no master is reachable");
-        assert!(error.to_string().contains(&nobody), "{error}");
+        let standby = start_redirecting_to(&closed_address).await;
+        let error =
+            scheduler(&standby, transport).start().await.expect_err("no master is reachable");
+        assert!(error.to_string().contains(&closed_address), "{error}");
     }
 }
 
 #[tokio::test]
 async fn reason_of_unavailable_leader_outranks_redirect() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut leader = FakeMaster::start().await;
-        let standby = start_pointing_to(&leader.address).await;
+        let standby = start_redirecting_to(&leader.address).await;
         let start = scheduler(&format!("{},{standby}", leader.address), transport).start();
         let refuse = async {
             let mut sessions = Vec::new();
@@ -427,10 +429,10 @@ async fn reason_of_unavailable_leader_outranks_redirect() {
 
 #[tokio::test]
 async fn reconnects_after_missed_heartbeats() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut master = FakeMaster::start().await;
-        let new = scheduler(&master.address, transport);
-        let (started, _session) = tokio::join!(new.start(), async {
+        let builder = scheduler(&master.address, transport);
+        let (started, _session) = tokio::join!(builder.start(), async {
             let mut session = master.accept().await;
             let (seq, _) = session.next_call().await;
             session.answer(seq, 200, "").await;
@@ -453,10 +455,10 @@ async fn reconnects_after_missed_heartbeats() {
 
 #[tokio::test]
 async fn keeps_framework_changes_across_reconnection() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut master = FakeMaster::start().await;
-        let new = scheduler(&master.address, transport);
-        let (calls, mut events, mut session) = subscribe(&mut master, new).await;
+        let builder = scheduler(&master.address, transport);
+        let (calls, mut events, mut session) = subscribe(&mut master, builder).await;
         let renamed = Framework::new("renamed", "nobody").roles(["a", "b"]);
         let (updated, _) = tokio::join!(
             calls.update_framework(renamed, vec!["a".to_owned()], None),
@@ -484,12 +486,12 @@ async fn keeps_framework_changes_across_reconnection() {
 
 #[tokio::test]
 async fn reconciliation_continues_across_reconnection() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut master = FakeMaster::start().await;
-        let new = scheduler(&master.address, transport);
-        let (_calls, mut events, mut session) = subscribe(&mut master, new).await;
+        let builder = scheduler(&master.address, transport);
+        let (_calls, mut events, mut session) = subscribe(&mut master, builder).await;
         events.reconcile([(task("a"), None), (task("b"), None)]);
-        let asked = |call: mezzo_sdk::v1::scheduler::Call| {
+        let requested_ids = |call: mezzo_sdk::v1::scheduler::Call| {
             let tasks = call.reconcile.expect("body").tasks;
             Vec::from_iter(tasks.into_iter().map(|task| task.task_id.value))
         };
@@ -498,7 +500,7 @@ async fn reconciliation_continues_across_reconnection() {
             session.update("b", TaskState::TaskRunning, None).await;
             call
         });
-        assert_eq!(asked(call), ["a", "b"]);
+        assert_eq!(requested_ids(call), ["a", "b"]);
         assert_eq!(update(answer).task_id.value, "b");
         drop(session);
         assert!(matches!(events.next().await, Ok(Event::Disconnected { .. })));
@@ -509,7 +511,7 @@ async fn reconciliation_continues_across_reconnection() {
             session.update("a", TaskState::TaskFinished, None).await;
             call
         });
-        assert_eq!(asked(call), ["a"]);
+        assert_eq!(requested_ids(call), ["a"]);
         assert_eq!(update(answer).task_id.value, "a");
         assert_eq!(events.next().await, Ok(Event::Reconciled));
         // An empty reconciliation completes immediately.
@@ -521,9 +523,9 @@ async fn reconciliation_continues_across_reconnection() {
 #[tokio::test]
 async fn implicit_reconciliation_repeats() {
     let mut master = FakeMaster::start().await;
-    let new = scheduler(&master.address, Transport::Grpc)
+    let builder = scheduler(&master.address, Transport::Grpc)
         .implicit_reconciliation(Duration::from_millis(5));
-    let (_calls, mut events, mut session) = subscribe(&mut master, new).await;
+    let (_calls, mut events, mut session) = subscribe(&mut master, builder).await;
     let (_, ()) = tokio::join!(events.next(), async {
         for _ in 0..3 {
             let call = session.expect(call::Type::Reconcile).await;
@@ -535,10 +537,10 @@ async fn implicit_reconciliation_repeats() {
 
 #[tokio::test]
 async fn every_call_reaches_master_with_its_arguments() {
-    for transport in EACH {
+    for transport in TRANSPORTS {
         let mut master = FakeMaster::start().await;
-        let new = scheduler(&master.address, transport);
-        let (calls, _events, mut session) = subscribe(&mut master, new).await;
+        let builder = scheduler(&master.address, transport);
+        let (calls, _events, mut session) = subscribe(&mut master, builder).await;
         let offer_id = || vec![v1::OfferId { value: "offer-1".to_owned() }];
         let agent = || v1::AgentId { value: "agent-1".to_owned() };
         let executor = || v1::ExecutorId { value: "executor-1".to_owned() };
@@ -595,8 +597,8 @@ async fn every_call_reaches_master_with_its_arguments() {
             let acknowledged = call.acknowledge_operation_status.expect("body");
             assert_eq!(acknowledged.uuid.as_ref(), [3; 16]);
             let call = session.expect(call::Type::ReconcileOperations).await;
-            let asked = call.reconcile_operations.expect("body").operations;
-            assert_eq!(asked, std::slice::from_ref(&operation));
+            let requested = call.reconcile_operations.expect("body").operations;
+            assert_eq!(requested, std::slice::from_ref(&operation));
             let message = session.expect(call::Type::Message).await.message.expect("body");
             assert_eq!(message.data.as_ref(), b"data");
             let request = session.expect(call::Type::Request).await.request.expect("body");

@@ -8,7 +8,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use super::{Baseline, check_service};
 use crate::framework::Probe;
 
-const CROWD: usize = 10_000;
+const IDLE_CONNECTIONS: usize = 10_000;
 /// Memory that one idle connection may take, in bytes: see `docs/limits.md`.
 const MEMORY_PER_CONNECTION: u64 = 16 * 1024;
 
@@ -16,7 +16,7 @@ const MEMORY_PER_CONNECTION: u64 = 16 * 1024;
 async fn daemons_serve_despite_ten_thousand_idle_connections() {
     let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).expect("the file limit should be readable");
     assert!(
-        hard as usize >= CROWD + 1000,
+        hard as usize >= IDLE_CONNECTIONS + 1000,
         "the hard limit of open files is only {hard}; raise it with `ulimit -Hn`"
     );
     setrlimit(Resource::RLIMIT_NOFILE, hard, hard).expect("the file limit should be raised");
@@ -29,17 +29,17 @@ async fn daemons_serve_despite_ten_thousand_idle_connections() {
         let address = address.to_owned();
         let connecting = tokio::task::spawn_blocking(move || {
             let connect = |_| TcpStream::connect(&address).expect("connect should succeed");
-            (0..CROWD).map(connect).collect::<Vec<TcpStream>>()
+            (0..IDLE_CONNECTIONS).map(connect).collect::<Vec<TcpStream>>()
         });
         check_service(&mut probe, &format!("{name}-crowding"), 5).await;
-        let crowd = connecting.await.expect("all clients should connect");
+        let connections = connecting.await.expect("all clients should connect");
         check_service(&mut probe, &format!("{name}-crowded"), 5).await;
-        baseline.check_memory(CROWD as u64 * MEMORY_PER_CONNECTION);
+        baseline.check_memory(IDLE_CONNECTIONS as u64 * MEMORY_PER_CONNECTION);
         // The daemon closes idle connections itself, without help from the client.
         baseline.await_files(8);
-        drop(crowd);
+        drop(connections);
         check_service(&mut probe, &format!("{name}-alone"), 3).await;
     }
     baseline.await_files(0);
-    baseline.check_memory(CROWD as u64 * MEMORY_PER_CONNECTION);
+    baseline.check_memory(IDLE_CONNECTIONS as u64 * MEMORY_PER_CONNECTION);
 }

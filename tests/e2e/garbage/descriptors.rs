@@ -20,7 +20,7 @@ use crate::framework::{Probe, task};
 
 const PAUSED: &str = "cannot accept connections for lack of";
 
-const UNENDING: &[u8] =
+const INCOMPLETE_REQUEST: &[u8] =
     b"POST /api/v1 HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 1000\r\n\r\n{";
 
 /// A daemon whose file descriptors are exhausted.
@@ -36,7 +36,7 @@ impl ExhaustedDaemon {
         leave_files(pid, 2);
         let busy = (0..6).map(|_| {
             let mut stream = connect(address);
-            stream.write_all(UNENDING).expect("the bytes should be sent");
+            stream.write_all(INCOMPLETE_REQUEST).expect("the bytes should be sent");
             stream
         });
         ExhaustedDaemon { pid, busy: busy.collect() }
@@ -45,7 +45,7 @@ impl ExhaustedDaemon {
     /// Restores the daemon's open file limit, then closes the connections that used up its descriptors. The order
     /// matters: while the limit is still low, the daemon could accept a waiting client with a freed descriptor, run out
     /// again, and drop that client.
-    fn feed(self) {
+    fn restore(self) {
         let (soft, _) =
             getrlimit(Resource::RLIMIT_NOFILE).expect("the file limit should be readable");
         limit_files(self.pid, &soft.to_string());
@@ -74,19 +74,19 @@ fn limit_files(pid: i32, limit: &str) {
 }
 
 /// Waits until all threads of a process sleep, which proves that it does not spin.
-fn await_rest(pid: i32) {
+fn await_idle(pid: i32) {
     let end = Instant::now() + TIMEOUT;
-    let rests = || {
+    let is_idle = || {
         let threads = std::fs::read_dir(format!("/proc/{pid}/task"))
             .expect("the process should be running")
             .flatten();
         let mut stats = threads.filter_map(|t| std::fs::read_to_string(t.path().join("stat")).ok());
         stats.all(|stat| stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('S')))
     };
-    let mut looks = 0;
-    while looks < 10 {
+    let mut idle_checks = 0;
+    while idle_checks < 10 {
         assert!(Instant::now() < end, "process {pid} is still busy; all its threads should sleep");
-        looks = if rests() { looks + 1 } else { 0 };
+        idle_checks = if is_idle() { idle_checks + 1 } else { 0 };
         std::thread::yield_now();
     }
 }
@@ -114,9 +114,9 @@ async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
         .expect("the wait should succeed");
     // Even without free descriptors, the master must serve its existing connections and must not busy-loop.
     check_service(&mut probe, "master-starved", 5).await;
-    await_rest(pid);
+    await_idle(pid);
     assert_eq!(cluster.logged(Daemon::Master, PAUSED), 1);
-    exhausted.feed();
+    exhausted.restore();
     assert!(read_to_end(&mut waiting).starts_with(b"HTTP/1.1 200"));
     check_service(&mut probe, "master-fed", 1).await;
 
@@ -136,11 +136,11 @@ async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
     assert_eq!(status.state(), TaskState::TaskFailed);
     assert!(status.message().contains("Too many open files"), "{}", status.message());
     std::fs::write(go, "").expect("the write should succeed");
-    let status = probe.ending("steady").await;
+    let status = probe.until_ended("steady").await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5), "{}", status.message());
-    await_rest(pid);
+    await_idle(pid);
     assert_eq!(cluster.logged(Daemon::Agent, PAUSED), 1);
-    exhausted.feed();
+    exhausted.restore();
     assert!(read_to_end(&mut waiting).starts_with(b"HTTP/1.1 200"));
     check_service(&mut probe, "agent-fed", 3).await;
     // Now that the agent has file descriptors again, it must finish cleaning up the containers that have ended.

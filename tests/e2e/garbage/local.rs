@@ -35,7 +35,7 @@ async fn garbage_on_launcher_socket_does_not_affect_tasks_or_agent_restart() {
     let before = usage(launcher);
 
     let path = cluster.directory().join("run/launcher.sock");
-    let crowd: Vec<OwnedFd> = (0..64).map(|_| connection(&path)).collect();
+    let idle_connections: Vec<OwnedFd> = (0..64).map(|_| connection(&path)).collect();
     let mut rng = Rng::new(u64::from(std::process::id()));
     for _ in 0..300 {
         let length = rng.below(40_000);
@@ -55,18 +55,18 @@ async fn garbage_on_launcher_socket_does_not_affect_tasks_or_agent_restart() {
     let script = "for f in /proc/1/fd/*; do head -c 100000 /dev/urandom > $f; done; exit 7";
     let mut status = probe.run(task("liar-0").shell(script)).await;
     // Retry if the task ends with TASK_DROPPED, which happens on an offer from before the agent's restart.
-    for again in 1..5 {
+    for attempt in 1..5 {
         if status.state() != TaskState::TaskDropped {
             break;
         }
-        status = probe.run(task(&format!("liar-{again}")).shell(script)).await;
+        status = probe.run(task(&format!("liar-{attempt}")).shell(script)).await;
     }
     assert_eq!(status.state(), TaskState::TaskFailed, "{}", status.message());
     std::fs::write(go, "").expect("the write should succeed");
-    let status = probe.ending("waits").await;
+    let status = probe.until_ended("waits").await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
     check_service(&mut probe, "after", 1).await;
-    drop(crowd);
+    drop(idle_connections);
     let end = Instant::now() + TIMEOUT;
     while usage(launcher).files > before.files {
         assert!(Instant::now() < end, "{:?}, before {before:?}", usage(launcher));

@@ -107,7 +107,7 @@ async fn check_service(probe: &mut Probe, round: &str, tasks: usize) {
         probe.launch(Task::command(id.as_str(), "true").shell("true").cpus(0.1).mem(32.0));
     }
     for id in &ids {
-        assert_eq!(probe.ending(id).await.state(), TaskState::TaskFinished, "{id}");
+        assert_eq!(probe.until_ended(id).await.state(), TaskState::TaskFinished, "{id}");
     }
 }
 

@@ -11,7 +11,7 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 const POST: &str = "POST /api/v1 HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Type: application/json\r\n";
 
 /// Allowed memory growth of a daemon. Its allocator does not return all freed memory.
-const KEPT: u64 = 96 * 1024 * 1024;
+const MEMORY_GROWTH_MAX: u64 = 96 * 1024 * 1024;
 
 fn status(answer: &[u8]) -> Option<u16> {
     let line = String::from_utf8_lossy(answer.get(..12)?).into_owned();
@@ -26,23 +26,23 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
 
 /// Returns malformed requests, each with its expected status code, if any. Proxies and servers have been known to
 /// disagree on how to parse such requests.
-fn wrong() -> Vec<(String, Option<u16>)> {
+fn malformed_requests() -> Vec<(String, Option<u16>)> {
     let body = "{\"type\":\"GET_HEALTH\"}";
-    let with = |headers: &str, body: &str| format!("{POST}{headers}\r\n\r\n{body}");
+    let post = |headers: &str, body: &str| format!("{POST}{headers}\r\n\r\n{body}");
     vec![
-        (with("Content-Length: 21\r\nContent-Length: 5", body), Some(400)),
-        (with("Content-Length: 5, 21", body), Some(400)),
-        (with("Host: localhost\r\nContent-Length: 21", body), Some(400)),
-        (with("Content-Length: -1", body), Some(400)),
-        (with("Content-Length: +21", body), Some(400)),
-        (with("Content-Length: 99999999999999999999999", body), Some(400)),
-        (with("Content-Length: 18446744073709551614", body), None),
-        (with("Content-Length: 68719476736", body), Some(413)),
-        (with("Transfer-Encoding: chunked", "zz\r\nabc\r\n0\r\n\r\n"), Some(400)),
-        (with("Transfer-Encoding: chunked", "-1\r\n\r\n0\r\n\r\n"), Some(400)),
-        (with("Transfer-Encoding: chunked", "ffffffffffffffff1\r\nabc"), Some(400)),
-        (with("Transfer-Encoding: chunked, identity", "0\r\n\r\n"), Some(400)),
-        (with("Transfer-Encoding: gzip", "x"), Some(400)),
+        (post("Content-Length: 21\r\nContent-Length: 5", body), Some(400)),
+        (post("Content-Length: 5, 21", body), Some(400)),
+        (post("Host: localhost\r\nContent-Length: 21", body), Some(400)),
+        (post("Content-Length: -1", body), Some(400)),
+        (post("Content-Length: +21", body), Some(400)),
+        (post("Content-Length: 99999999999999999999999", body), Some(400)),
+        (post("Content-Length: 18446744073709551614", body), None),
+        (post("Content-Length: 68719476736", body), Some(413)),
+        (post("Transfer-Encoding: chunked", "zz\r\nabc\r\n0\r\n\r\n"), Some(400)),
+        (post("Transfer-Encoding: chunked", "-1\r\n\r\n0\r\n\r\n"), Some(400)),
+        (post("Transfer-Encoding: chunked", "ffffffffffffffff1\r\nabc"), Some(400)),
+        (post("Transfer-Encoding: chunked, identity", "0\r\n\r\n"), Some(400)),
+        (post("Transfer-Encoding: gzip", "x"), Some(400)),
         (format!("POST /api/v1\0 HTTP/1.1\r\nHost: localhost\r\n\r\n{body}"), Some(400)),
         ("GET /health HTTP/1.1\r\nHost: x\0y\r\n\r\n".to_owned(), Some(400)),
         ("GET /health HTTP/1.1\r\nA B: x\r\n\r\n".to_owned(), Some(400)),
@@ -52,9 +52,9 @@ fn wrong() -> Vec<(String, Option<u16>)> {
         (format!("GET /health HTTP/1.1\r\nBig: {}\r\n\r\n", "x".repeat(1 << 20)), Some(431)),
         (format!("GET /{} HTTP/1.1\r\n\r\n", "x".repeat(1 << 20)), None),
         (format!("GET /health HTTP/1.1\r\n{}\r\n", "A: b\r\n".repeat(200)), Some(431)),
-        (with("Content-Length: 21", "{\"type\":\"GET_HEALTH\""), None),
-        (with("Content-Length: 4", "\u{1}\u{2}\u{3}\u{4}"), Some(400)),
-        (with("Content-Length: 200", &"[".repeat(200)), Some(400)),
+        (post("Content-Length: 21", "{\"type\":\"GET_HEALTH\""), None),
+        (post("Content-Length: 4", "\u{1}\u{2}\u{3}\u{4}"), Some(400)),
+        (post("Content-Length: 200", &"[".repeat(200)), Some(400)),
     ]
 }
 
@@ -121,23 +121,24 @@ async fn malformed_requests_affect_only_their_sender() {
     let mut probe = Probe::connect(&cluster).await;
     check_service(&mut probe, "before", 3).await;
     let baseline = Baseline::of(&cluster);
-    let fresh = u64::from(std::process::id()) << 32 | u64::from(cluster.address().len() as u32);
-    println!("seed of the random bytes: {fresh}");
+    let random_seed =
+        u64::from(std::process::id()) << 32 | u64::from(cluster.address().len() as u32);
+    println!("seed of the random bytes: {random_seed}");
     let addresses = [cluster.address().to_owned(), cluster.agent_address().to_owned()];
     let noise = addresses.map(|address| {
         tokio::task::spawn_blocking(move || {
-            for (request, expected) in wrong() {
+            for (request, expected) in malformed_requests() {
                 // If a response is expected, keep the client's side open, to check that the daemon closes the
                 // connection itself.
                 let answer = exchange(&address, request.as_bytes(), expected.is_none());
                 if let Some(expected) = expected {
-                    let shown = &request[..request.len().min(200)];
-                    assert_eq!(status(&answer), Some(expected), "{address}: {shown:?}");
+                    let request_start = &request[..request.len().min(200)];
+                    assert_eq!(status(&answer), Some(expected), "{address}: {request_start:?}");
                 }
             }
             check_smuggling(&address);
             check_flood(&address);
-            for seed in [1, 2, 3, fresh] {
+            for seed in [1, 2, 3, random_seed] {
                 let mut rng = Rng::new(seed);
                 for bytes in http2(&mut rng) {
                     exchange(&address, &bytes, true);
@@ -155,5 +156,5 @@ async fn malformed_requests_affect_only_their_sender() {
     }
     check_service(&mut probe, "after", 3).await;
     baseline.await_files(0);
-    baseline.check_memory(KEPT);
+    baseline.check_memory(MEMORY_GROWTH_MAX);
 }

@@ -16,7 +16,7 @@ fn drip(address: &str, text: &str) -> String {
     let mut stream = connect(address);
     let end = Instant::now() + TIMEOUT;
     stream.set_read_timeout(Some(Duration::from_millis(200))).expect("the timeout should be set");
-    let mut said = Vec::new();
+    let mut response = Vec::new();
     let mut buffer = [0; 1024];
     for byte in text.as_bytes().iter().cycle() {
         assert!(Instant::now() < end, "the daemon did not close the connection in time");
@@ -25,12 +25,12 @@ fn drip(address: &str, text: &str) -> String {
         }
         match stream.read(&mut buffer) {
             Ok(0) => break,
-            Ok(length) => said.extend_from_slice(&buffer[..length]),
+            Ok(length) => response.extend_from_slice(&buffer[..length]),
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
             Err(_) => break,
         }
     }
-    String::from_utf8_lossy(&said).into_owned()
+    String::from_utf8_lossy(&response).into_owned()
 }
 
 #[tokio::test]
@@ -45,13 +45,16 @@ async fn slow_and_silent_clients_time_out() {
     for address in [cluster.address().to_owned(), cluster.agent_address().to_owned()] {
         let silent = address.clone();
         peers.push(tokio::task::spawn_blocking(move || {
-            let said = read_to_end(&mut connect(&silent));
-            assert!(said.is_empty(), "a client that sent nothing got the response {said:?}");
+            let response = read_to_end(&mut connect(&silent));
+            assert!(
+                response.is_empty(),
+                "a client that sent nothing got the response {response:?}"
+            );
         }));
         let head = address.clone();
         peers.push(tokio::task::spawn_blocking(move || {
-            let said = drip(&head, "GET /health HTTP/1.1\r\nX: ");
-            assert!(said.starts_with("HTTP/1.1 408 "), "{said:?}");
+            let response = drip(&head, "GET /health HTTP/1.1\r\nX: ");
+            assert!(response.starts_with("HTTP/1.1 408 "), "{response:?}");
         }));
         let preface = address.clone();
         peers.push(tokio::task::spawn_blocking(move || {
@@ -68,9 +71,9 @@ async fn slow_and_silent_clients_time_out() {
             let request = HEAD.replace("/api/v1/scheduler", "/api/v1");
             write!(stream, "{request}Content-Length: 1000\r\n\r\n{{")
                 .expect("the request should be sent");
-            let said = String::from_utf8_lossy(&read_to_end(&mut stream)).into_owned();
-            assert!(said.starts_with("HTTP/1.1 408 "), "{said:?}");
-            assert!(said.contains("1 bytes arrived"), "{said:?}");
+            let response = String::from_utf8_lossy(&read_to_end(&mut stream)).into_owned();
+            assert!(response.starts_with("HTTP/1.1 408 "), "{response:?}");
+            assert!(response.contains("1 bytes arrived"), "{response:?}");
         }));
     }
     check_service(&mut probe, "during", 5).await;
@@ -99,21 +102,27 @@ async fn disconnects_slow_event_reader_with_reason() {
         )
         .expect("the request should be sent");
         // Read the event stream only up to the framework id, which the later calls need. Then stop reading.
-        let mut said = String::new();
+        let mut response = String::new();
         let mut buffer = [0; 1];
-        while !said.contains("\"framework_id\":{\"value\":\"") || !said.ends_with("\"}") {
+        while !response.contains("\"framework_id\":{\"value\":\"") || !response.ends_with("\"}") {
             stream.read_exact(&mut buffer).expect("SUBSCRIBED should arrive");
-            said.push(char::from(buffer[0]));
+            response.push(char::from(buffer[0]));
         }
         let after = |mark: &str| {
-            let at = said.find(mark).expect("the response should contain the marker") + mark.len();
-            said[at..].split(['"', '\r']).next().expect("the field should have a value").to_owned()
+            let start =
+                response.find(mark).expect("the response should contain the marker") + mark.len();
+            response[start..]
+                .split(['"', '\r'])
+                .next()
+                .expect("the field should have a value")
+                .to_owned()
         };
         let id = after("\"framework_id\":{\"value\":\"");
-        let lowercase = said.to_lowercase();
-        let at =
+        let lowercase = response.to_lowercase();
+        let start =
             lowercase.find("mesos-stream-id: ").expect("the response should have a stream id") + 17;
-        let name = said[at..].split('\r').next().expect("the field should have a value").to_owned();
+        let stream_id =
+            response[start..].split('\r').next().expect("the field should have a value").to_owned();
         // Reconcile many unknown tasks. The master answers with one event per task.
         let tasks: Vec<String> = (0..4000)
             .map(|n| format!(r#"{{"task_id":{{"value":"{n}-{}"}}}}"#, "x".repeat(100)))
@@ -127,7 +136,7 @@ async fn disconnects_slow_event_reader_with_reason() {
             let mut caller = connect(&address);
             write!(
                 caller,
-                "{HEAD}Connection: close\r\nMesos-Stream-Id: {name}\r\nContent-Length: {}\r\n\r\n{call}",
+                "{HEAD}Connection: close\r\nMesos-Stream-Id: {stream_id}\r\nContent-Length: {}\r\n\r\n{call}",
                 call.len()
             )
             .expect("the request should be sent");

@@ -21,7 +21,7 @@ fn options(agent: &str) -> Options {
 
 /// Runs `test` on the simulated `host`, in a new Tokio runtime. The runtime has a worker thread, so that the test's
 /// connections are still served while the test blocks to wait for the other host.
-fn on(host: &Host, test: impl AsyncFnOnce() + Send) {
+fn run_on(host: &Host, test: impl AsyncFnOnce() + Send) {
     host.run(|| {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
@@ -31,25 +31,25 @@ fn on(host: &Host, test: impl AsyncFnOnce() + Send) {
 
 /// Reads until `text` appears and returns everything read.
 fn read_until(stream: &mut TcpStream, text: &str) -> String {
-    let mut said = String::new();
+    let mut received = String::new();
     let mut buffer = [0; 4096];
     // A read timeout would never fire, because heartbeats keep arriving. So use an overall deadline.
     let end = Instant::now() + TIMEOUT;
-    while !said.contains(text) {
-        assert!(Instant::now() < end, "timed out waiting for {text} in {said}");
+    while !received.contains(text) {
+        assert!(Instant::now() < end, "timed out waiting for {text} in {received}");
         let length = stream.read(&mut buffer).expect("the stream should be readable");
-        assert!(length > 0, "the connection closed early, after {said}");
-        said.push_str(&String::from_utf8_lossy(&buffer[..length]));
+        assert!(length > 0, "the connection closed early, after {received}");
+        received.push_str(&String::from_utf8_lossy(&buffer[..length]));
     }
-    said
+    received
 }
 
 /// Subscribes a raw HTTP framework that holds its offers. Returns its stream and its id.
 fn subscribe(address: &str, id: Option<&str>) -> (TcpStream, String) {
-    let known = id.map_or(String::new(), |id| format!(r#","id":{{"value":"{id}"}}"#));
+    let id_field = id.map_or(String::new(), |id| format!(r#","id":{{"value":"{id}"}}"#));
     let envelope = id.map_or(String::new(), |id| format!(r#","framework_id":{{"value":"{id}"}}"#));
     let body = format!(
-        r#"{{"type":"SUBSCRIBE"{envelope},"subscribe":{{"framework_info":{{"user":"root","name":"far","failover_timeout":600{known}}}}}}}"#
+        r#"{{"type":"SUBSCRIBE"{envelope},"subscribe":{{"framework_info":{{"user":"root","name":"far","failover_timeout":600{id_field}}}}}}}"#
     );
     let mut stream = connect(address);
     write!(
@@ -59,16 +59,16 @@ fn subscribe(address: &str, id: Option<&str>) -> (TcpStream, String) {
         body.len()
     )
     .expect("the request should be sent");
-    let said = read_until(&mut stream, "\"OFFERS\"");
+    let received = read_until(&mut stream, "\"OFFERS\"");
     let mark = "\"framework_id\":{\"value\":\"";
-    let at = said.find(mark).expect("SUBSCRIBED should have a framework id") + mark.len();
-    (stream, said[at..].split('"').next().expect("the field should have a value").to_owned())
+    let start = received.find(mark).expect("SUBSCRIBED should have a framework id") + mark.len();
+    (stream, received[start..].split('"').next().expect("the field should have a value").to_owned())
 }
 
 #[test]
 fn vanished_clients_time_out_and_can_reconnect() {
     let wire = Wire::new().expect("the two hosts should be created");
-    on(&wire.near, async || {
+    run_on(&wire.near, async || {
         let cluster = Cluster::start(options(NEAR)).expect("the cluster should start");
         let mut probe = Probe::connect(&cluster).await;
         probe.run(task("large").shell("truncate -s 1G large")).await;
@@ -105,8 +105,8 @@ fn vanished_clients_time_out_and_can_reconnect() {
         drop(probe);
 
         wire.restore().expect("the network should be restored");
-        let (_again, same) = wire.far.run(|| subscribe(master, Some(&id)));
-        assert_eq!(same, id);
+        let (_new_stream, resubscribed_id) = wire.far.run(|| subscribe(master, Some(&id)));
+        assert_eq!(resubscribed_id, id);
         drop((stream, readers));
     });
 }
@@ -119,7 +119,7 @@ fn read_pid(cluster: &mut Cluster, file: &Path) -> String {
 #[test]
 fn master_and_agent_detect_vanished_peer() {
     let wire = Wire::new().expect("the two hosts should be created");
-    on(&wire.near, async || {
+    run_on(&wire.near, async || {
         let mut options = options(FAR);
         options.master_flags.push("--agent-reregister-timeout=2secs".to_owned());
         let mut cluster = Cluster::prepare(options).expect("the cluster should be set up");

@@ -36,10 +36,14 @@ try 'head -c 1 /proc/kcore'
 fn root_in_image_has_no_host_privileges() {
     let fixture = Fixture::start(&[]);
     let work = format!("WORK={}", fixture.cluster.agent_work_dir().display());
-    let everything =
+    let unconfined_flags =
         ["--docker-option=cap-add=ALL", "--docker-option=security-opt=seccomp=unconfined"];
-    for more in [&[][..], &everything] {
-        assert_eq!(fixture.shell(&[&["--env", &work], more].concat(), ATTEMPTS), "", "{more:?}");
+    for extra_flags in [&[][..], &unconfined_flags] {
+        assert_eq!(
+            fixture.shell(&[&["--env", &work], extra_flags].concat(), ATTEMPTS),
+            "",
+            "{extra_flags:?}"
+        );
     }
     let status = "grep -E '^(Seccomp|NoNewPrivs):' /proc/self/status | xargs";
     assert_eq!(fixture.shell(&["--user", "app"], status), "NoNewPrivs: 1 Seccomp: 2");
@@ -121,9 +125,9 @@ fn sandbox_is_open_to_the_users_of_the_image_but_not_of_the_host() {
     let fixture = Fixture::start(&[]);
     assert_eq!(fixture.shell(&[], "su app -c ls"), "stderr\nstdout");
     let stdout = fixture.cluster.sandboxes().pop().expect("a sandbox should exist").join("stdout");
-    let read =
+    let output =
         Command::new("cat").arg(stdout).uid(65534).gid(65534).output().expect("cat should run");
-    assert_failed(&read, "Permission denied");
+    assert_failed(&output, "Permission denied");
 }
 
 /// Root must not own a container's user namespace. The kernel charges queued signals, inotify instances and similar

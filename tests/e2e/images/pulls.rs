@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::{Fixture, assert_failed};
 use crate::framework::{Probe, task};
 
-fn listed(fixture: &Fixture, command: &str) -> Vec<Value> {
+fn list_json(fixture: &Fixture, command: &str) -> Vec<Value> {
     serde_json::from_str(&fixture.mezzo(&["--output=json", command]))
         .expect("the JSON should parse")
 }
@@ -47,7 +47,7 @@ fn image_in_use_survives_restart_and_prune() {
     fixture.mezzo(&["images", "pull", &unused]);
     let script = "until [ -e go ]; do sleep 0.05; done; cat /etc/group >seen; sleep 1000";
     fixture.shell(&["--detach", "--name=web"], script);
-    let digest = listed(&fixture, "ps")[0]["image_digest"]
+    let digest = list_json(&fixture, "ps")[0]["image_digest"]
         .as_str()
         .expect("the digest should be a string")
         .to_owned();
@@ -57,7 +57,7 @@ fn image_in_use_survives_restart_and_prune() {
     let stale = fixture.cluster.agent_work_dir().join("rootfs/from-before-a-reboot/upper");
     std::fs::create_dir_all(&stale).expect("the directory should be created");
     fixture.cluster.start_agent().expect("the agent should start");
-    assert_eq!(listed(&fixture, "images").len(), 2);
+    assert_eq!(list_json(&fixture, "images").len(), 2);
     assert_failed(
         &fixture.cluster.mezzo(&["images", "rm", &fixture.busybox]).expect("mezzo should run"),
         "in use",
@@ -71,9 +71,9 @@ fn image_in_use_survives_restart_and_prune() {
         call,
     );
     assert_eq!(pruned.code, 200);
-    let left = listed(&fixture, "images");
+    let remaining = list_json(&fixture, "images");
     assert_eq!(
-        (left.len(), &left[0]["digest"], &left[0]["in_use"]),
+        (remaining.len(), &remaining[0]["digest"], &remaining[0]["in_use"]),
         (1, &digest.as_str().into(), &true.into())
     );
 
@@ -86,7 +86,7 @@ fn image_in_use_survives_restart_and_prune() {
     fixture.mezzo(&["kill", "web"]);
     fixture.wait_until_released();
     fixture.mezzo(&["images", "rm", &fixture.busybox]);
-    assert_eq!(listed(&fixture, "images"), [] as [Value; 0]);
+    assert_eq!(list_json(&fixture, "images"), [] as [Value; 0]);
     assert_failed(
         &fixture.cluster.mezzo(&["images", "rm", &fixture.busybox]).expect("mezzo should run"),
         "no agent has",
@@ -113,10 +113,10 @@ async fn waiting_for_a_registry_is_visible_and_can_be_cancelled() {
         .kill(v1::TaskId { value: "killed".into() }, None, None)
         .await
         .expect("KILL should succeed");
-    assert_eq!(probe.ending("killed").await.state(), TaskState::TaskKilled);
+    assert_eq!(probe.until_ended("killed").await.state(), TaskState::TaskKilled);
 
     fixture.registry.signal(Signal::SIGCONT).expect("the signal should be sent");
-    let status = probe.ending("patient").await;
+    let status = probe.until_ended("patient").await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
     let image = status
         .container_status
@@ -135,10 +135,12 @@ async fn private_image_needs_credentials_even_if_the_agent_has_it() {
     let credentials = Secret::value(registry.docker_config());
     let owner = task("owner").image(Image::named(&private).credentials(credentials)).argv(["true"]);
     assert_eq!(probe.run(owner).await.state(), TaskState::TaskFinished);
-    let stranger = probe.run(task("stranger").image(Image::named(&private)).argv(["true"])).await;
+    let unauthorized =
+        probe.run(task("stranger").image(Image::named(&private)).argv(["true"])).await;
     assert!(
-        stranger.state() == TaskState::TaskFailed && stranger.message().contains("credentials"),
-        "{stranger:?}"
+        unauthorized.state() == TaskState::TaskFailed
+            && unauthorized.message().contains("credentials"),
+        "{unauthorized:?}"
     );
     let state =
         fixture.cluster.get(fixture.cluster.address(), "/state").expect("GET should succeed");

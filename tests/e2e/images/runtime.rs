@@ -25,7 +25,8 @@ const APP: [&str; 7] = [
 fn image_provides_defaults_for_unset_task_fields() {
     let fixture = Fixture::start(&[]);
     let app = fixture.registry.push_busybox("app", "", &APP).expect("the image should be pushed");
-    let run = |more: &[&str]| fixture.mezzo(&[&["run", "--image", &app], more].concat());
+    let run =
+        |extra_args: &[&str]| fixture.mezzo(&[&["run", "--image", &app], extra_args].concat());
     assert_eq!(run(&[]), "default");
     assert_eq!(run(&["--", "own"]), "own");
     let script = "id; pwd; echo $FROM $BOTH $HOME $MESOS_SANDBOX; touch $HOME/a $MESOS_SANDBOX/b";
@@ -51,30 +52,36 @@ fn image_provides_defaults_for_unset_task_fields() {
 #[test]
 fn docker_parameters_take_effect() {
     let fixture = Fixture::start(&[]);
-    let with = |option, script| fixture.shell(&["--docker-option", option], script);
-    assert_eq!(with("shm-size=3m", "stat -f -c '%b %S' /dev/shm"), "768 4096");
-    assert_eq!(with("ulimit=nofile=100:200", "echo $(ulimit -Sn) $(ulimit -Hn)"), "100 200");
-    assert_eq!(with("cap-drop=ALL", "grep CapEff /proc/self/status"), "CapEff:\t0000000000000000");
+    let shell_with_option = |option, script| fixture.shell(&["--docker-option", option], script);
+    assert_eq!(shell_with_option("shm-size=3m", "stat -f -c '%b %S' /dev/shm"), "768 4096");
     assert_eq!(
-        with("tty=true", "tty; echo own >/dev/tty; echo error >&2"),
+        shell_with_option("ulimit=nofile=100:200", "echo $(ulimit -Sn) $(ulimit -Hn)"),
+        "100 200"
+    );
+    assert_eq!(
+        shell_with_option("cap-drop=ALL", "grep CapEff /proc/self/status"),
+        "CapEff:\t0000000000000000"
+    );
+    assert_eq!(
+        shell_with_option("tty=true", "tty; echo own >/dev/tty; echo error >&2"),
         "/dev/pts/0\r\nown\r\nerror"
     );
     let sys_nice = "echo $(( 0x$(grep CapEff /proc/self/status | cut -f 2) >> 23 & 1 ))";
     assert_eq!(
-        (with("cap-add=SYS_NICE", sys_nice), fixture.shell(&[], sys_nice)),
+        (shell_with_option("cap-add=SYS_NICE", sys_nice), fixture.shell(&[], sys_nice)),
         ("1".into(), "0".into())
     );
     assert_eq!(
-        with("hostname=box", "echo $(hostname) $(cat /etc/hostname) $(hostname -i)"),
+        shell_with_option("hostname=box", "echo $(hostname) $(cat /etc/hostname) $(hostname -i)"),
         "box box 127.0.0.1"
     );
     let script = r"httpd -p 80 -h /etc; printf 'GET /hostname HTTP/1.0\n\n' | nc 127.0.0.1 80 | grep -c $(hostname)";
-    assert_eq!(with("network=none", script), "1");
+    assert_eq!(shell_with_option("network=none", script), "1");
     let host = std::fs::read_link("/proc/self/ns/net")
         .expect("the link should be readable")
         .display()
         .to_string();
-    assert_ne!(with("network=none", "readlink /proc/self/ns/net"), host);
+    assert_ne!(shell_with_option("network=none", "readlink /proc/self/ns/net"), host);
     assert_eq!(fixture.shell(&[], "readlink /proc/self/ns/net"), host);
 
     let script = "touch /tmp/a ./b; ! touch /c 2>/dev/null && stat -f -c '%T %b' /tmp";
@@ -97,7 +104,7 @@ fn runs_docker_task_of_marathon() {
     let scalar = |name, value| json!({"name": name, "type": "SCALAR", "scalar": {"value": value}});
     let script =
         r#"[ "$MARATHON_APP_ID $PORT0 $(id -u)" = "/web 31000 65534" ] && touch /data/here"#;
-    let launched = json!({
+    let task_info = json!({
         "name": "web", "task_id": {"value": id}, "agent_id": offer["agent_id"],
         "resources": [
             scalar("cpus", 0.1), scalar("mem", 32.0),
@@ -126,7 +133,7 @@ fn runs_docker_task_of_marathon() {
     client.accept(
         &fixture.cluster,
         &offer,
-        json!([{"type": "LAUNCH", "launch": {"task_infos": [launched]}}]),
+        json!([{"type": "LAUNCH", "launch": {"task_infos": [task_info]}}]),
     );
     let status = client.end_of(&fixture.cluster, id);
     assert_eq!(status["state"], "TASK_FINISHED", "{status}");

@@ -64,23 +64,25 @@ fn working_directory_cannot_be_on_a_volume_that_proc_covers() {
 #[test]
 fn host_paths_must_be_allowed_by_the_agent() {
     let host = tempfile::tempdir().expect("a temporary directory should be created");
-    let at = |name: &str| host.path().join(name).display().to_string();
+    let host_path = |name: &str| host.path().join(name).display().to_string();
     for name in ["data", "config", "private"] {
-        fs::create_dir(at(name)).expect("the directory should be created");
+        fs::create_dir(host_path(name)).expect("the directory should be created");
     }
-    fs::write(at("config/file"), "setting").expect("the write should succeed");
-    symlink("../private", at("data/link")).expect("the symlink should be created");
+    fs::write(host_path("config/file"), "setting").expect("the write should succeed");
+    symlink("../private", host_path("data/link")).expect("the symlink should be created");
     let fixture = Fixture::start(&[&format!(
         "--allowed-host-paths={}:idmap,{}:ro",
-        at("data"),
-        at("config")
+        host_path("data"),
+        host_path("config")
     )]);
 
-    let (data, config) =
-        (format!("{}:/srv/data", at("data")), format!("{}:/etc/app.conf:ro", at("config/file")));
+    let (data, config) = (
+        format!("{}:/srv/data", host_path("data")),
+        format!("{}:/etc/app.conf:ro", host_path("config/file")),
+    );
     let script = "touch /srv/data/new; ! echo 2>/dev/null >/etc/app.conf && cat /etc/app.conf";
     assert_eq!(fixture.shell(&["-v", &data, "-v", &config], script), "setting");
-    assert_eq!(fs::metadata(at("data/new")).expect("the path should exist").uid(), 0);
+    assert_eq!(fs::metadata(host_path("data/new")).expect("the path should exist").uid(), 0);
 
     assert_eq!(
         fixture.shell(&["-v", &data, "-v", "modules:/srv/data/a/b"], "stat -c %u /srv/data/a"),
@@ -88,10 +90,10 @@ fn host_paths_must_be_allowed_by_the_agent() {
     );
     // `config` was allowed without the `idmap` option. Root in the container therefore accesses it as an unprivileged
     // host user, and cannot read a file that only the host's root may read.
-    fs::set_permissions(at("config/file"), fs::Permissions::from_mode(0o600))
+    fs::set_permissions(host_path("config/file"), fs::Permissions::from_mode(0o600))
         .expect("chmod should succeed");
     fixture.shell(&["-v", &config], "! cat /etc/app.conf");
-    fs::set_permissions(at("config/file"), fs::Permissions::from_mode(0o644))
+    fs::set_permissions(host_path("config/file"), fs::Permissions::from_mode(0o644))
         .expect("chmod should succeed");
     // The agent creates missing mount points. An unprivileged task must not be able to use that to create a file in a
     // directory that root owns.
@@ -99,7 +101,7 @@ fn host_paths_must_be_allowed_by_the_agent() {
         "run",
         "--user=nobody",
         "-v",
-        &format!("{}:d", at("data")),
+        &format!("{}:d", host_path("data")),
         "-v",
         "./stdout:d/planted",
         "--",
@@ -107,13 +109,13 @@ fn host_paths_must_be_allowed_by_the_agent() {
     ];
     assert_failed(&fixture.cluster.mezzo(&planted).expect("mezzo should run"), "Permission denied");
 
-    fixture.assert_refused(&["-v", &format!("{}:/x", at("config"))], "only for reading");
-    for path in [at("private"), at("data/link"), "/etc".to_owned()] {
+    fixture.assert_refused(&["-v", &format!("{}:/x", host_path("config"))], "only for reading");
+    for path in [host_path("private"), host_path("data/link"), "/etc".to_owned()] {
         fixture.assert_refused(&["-v", &format!("{path}:/x:ro")], "--allowed-host-paths");
     }
     fixture.assert_refused(&["--docker-option=device=/dev/loop-control"], "--allowed-devices");
     fixture.assert_refused(
-        &["-v", &format!("{}:/bin/busybox/x", at("data"))],
+        &["-v", &format!("{}:/bin/busybox/x", host_path("data"))],
         "volume at \"/bin/busybox/x\"",
     );
 
@@ -121,7 +123,7 @@ fn host_paths_must_be_allowed_by_the_agent() {
         "run",
         "--user=nobody",
         "-v",
-        &format!("{}:in/here:ro", at("config")),
+        &format!("{}:in/here:ro", host_path("config")),
         "--",
         "cat",
         "in/here/file",
@@ -259,13 +261,13 @@ fn fetched_links_cannot_redirect_volumes() {
 async fn secrets_are_files_anywhere_in_an_image() {
     let fixture = Fixture::start(&[]);
     let mut probe = Probe::connect(&fixture.cluster).await;
-    let knowing = task("knows")
+    let with_secrets = task("knows")
         .image(Image::named(&fixture.busybox))
         .user("app")
         .secret_file("creds/a", Secret::value("one"))
         .secret_file("/run/secrets/b", Secret::value("two"))
         .shell(r#"[ "$(cat creds/a /run/secrets/b) $(stat -f -c %T /run/secrets/b)" = "onetwo ramfs" ]"#);
-    let status = probe.run(knowing).await;
+    let status = probe.run(with_secrets).await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
 }
 
@@ -298,9 +300,9 @@ async fn persistent_volume_keeps_data_between_tasks_in_an_image() {
                         .inspect(|_| drop(tasks.pop()))
                         .map(|task| vec![operation::launch(vec![task])]);
                     let operations = creation.take().or(launch).unwrap_or_default();
-                    let soon = Some(std::time::Duration::from_millis(100));
+                    let refuse_for = Some(std::time::Duration::from_millis(100));
                     calls
-                        .accept(vec![offer.id], operations, soon)
+                        .accept(vec![offer.id], operations, refuse_for)
                         .await
                         .expect("ACCEPT should succeed");
                 }

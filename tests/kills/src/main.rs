@@ -43,11 +43,11 @@ fn main() -> ExitCode {
 
 fn inject_faults(testbed: &mut Testbed, seed: u64, kills: u32, verbose: bool) -> Result<()> {
     let begin = Instant::now();
-    let mut shown = 0;
+    let mut reported_hundreds = 0;
     // Leave out this fault point. A master reaches it only while it creates a new cluster, so a restarted master never
     // does.
-    let again = |name: &&str| *name != "master.start.founded";
-    let points: Vec<_> = POINTS.iter().map(|point| point.name).filter(again).collect();
+    let is_repeatable = |name: &&str| *name != "master.start.founded";
+    let points: Vec<_> = POINTS.iter().map(|point| point.name).filter(is_repeatable).collect();
     for (number, step) in Schedule::new(seed, &points).enumerate() {
         if testbed.kills >= kills {
             break;
@@ -55,23 +55,23 @@ fn inject_faults(testbed: &mut Testbed, seed: u64, kills: u32, verbose: bool) ->
         if verbose {
             println!("{number}: {step:?}");
         }
-        testbed.take(&step).with_context(|| format!("at step {number}, {step:?}"))?;
-        if testbed.kills / 100 > shown {
-            shown = testbed.kills / 100;
+        testbed.run_step(&step).with_context(|| format!("at step {number}, {step:?}"))?;
+        if testbed.kills / 100 > reported_hundreds {
+            reported_hundreds = testbed.kills / 100;
             println!("{} kills in {:.0} s", testbed.kills, begin.elapsed().as_secs_f64());
         }
     }
-    let killed = begin.elapsed().as_secs_f64();
+    let elapsed_s = begin.elapsed().as_secs_f64();
     let tally = testbed.close()?;
     println!(
-        "{} kills ({} at a fault point) in {killed:.0} s; {} tasks launched, {} begun, {} ended once:",
-        testbed.kills, testbed.trapped, tally.launched, tally.begun, tally.ended
+        "{} kills ({} at a fault point) in {elapsed_s:.0} s; {} tasks launched, {} begun, {} ended once:",
+        testbed.kills, testbed.fault_point_kills, tally.launched, tally.begun, tally.ended
     );
     for (ending, count) in &tally.endings {
         println!("  {count:>6}  {ending}");
     }
-    let never = testbed.never_passed();
-    ensure!(never.is_empty(), "fault points that were never reached: {}", never.join(", "));
+    let unreached = testbed.unreached_fault_points();
+    ensure!(unreached.is_empty(), "fault points that were never reached: {}", unreached.join(", "));
     println!("every fault point was reached");
     println!(
         "no task was lost or ran twice; no update was lost, reordered or contradicted; \

@@ -37,7 +37,7 @@ pub struct Trap {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fault {
     /// Kills all `targets` at once, `after_ms` after the previous step.
-    Moment { targets: Vec<Target>, after_ms: u64 },
+    Timed { targets: Vec<Target>, after_ms: u64 },
     /// Restarts a daemon with a fault point enabled. A fault point is a named place in the code at which the process
     /// kills itself.
     Point { trap: Trap },
@@ -52,7 +52,7 @@ pub struct Step {
 }
 
 /// Returns the processes that can reach a fault point.
-fn passing(point: &str) -> &'static [Target] {
+fn targets_reaching(point: &str) -> &'static [Target] {
     match point.split('.').next() {
         Some("master" | "raft") => &[Target::Master],
         Some("launcher") => &[Target::Launcher],
@@ -67,13 +67,13 @@ pub struct Schedule {
     random: Random,
     points: Vec<&'static str>,
     /// Fault points that the schedule has not used yet. The list is refilled from `points` when it is empty.
-    left: Vec<&'static str>,
+    unused_points: Vec<&'static str>,
 }
 
 impl Schedule {
     pub fn new(seed: u64, points: &[&'static str]) -> Self {
         let random = Random::new(seed, 0);
-        Schedule { random, points: points.to_vec(), left: Vec::new() }
+        Schedule { random, points: points.to_vec(), unused_points: Vec::new() }
     }
 }
 
@@ -84,13 +84,13 @@ impl Iterator for Schedule {
         let recovers = self.random.percent(70);
         // Half of the steps kill a process at a fault point. Every point is used once before any point is repeated.
         if !self.points.is_empty() && self.random.percent(50) {
-            if self.left.is_empty() {
-                self.left.clone_from(&self.points);
-                self.random.shuffle(&mut self.left);
+            if self.unused_points.is_empty() {
+                self.unused_points.clone_from(&self.points);
+                self.random.shuffle(&mut self.unused_points);
             }
             let hit = if self.random.percent(50) { 1 } else { self.random.between(2, 20) as u32 };
-            let point = self.left.pop()?;
-            let target = *self.random.choose(passing(point))?;
+            let point = self.unused_points.pop()?;
+            let target = *self.random.choose(targets_reaching(point))?;
             let trap = Trap { target, point, hit };
             return Some(Step { fault: Fault::Point { trap }, recovers });
         }
@@ -100,7 +100,7 @@ impl Iterator for Schedule {
         targets.truncate(count);
         targets.sort_unstable();
         let after_ms = self.random.between(0, 250);
-        Some(Step { fault: Fault::Moment { targets, after_ms }, recovers })
+        Some(Step { fault: Fault::Timed { targets, after_ms }, recovers })
     }
 }
 
@@ -120,12 +120,12 @@ mod tests {
             .iter()
             .filter_map(|step| match &step.fault {
                 Fault::Point { trap } => Some(trap.point),
-                Fault::Moment { .. } => None,
+                Fault::Timed { .. } => None,
             })
             .collect();
         assert_eq!(used, BTreeSet::from(points));
         assert!(
-            Schedule::new(3, &[]).take(50).all(|step| matches!(step.fault, Fault::Moment { .. }))
+            Schedule::new(3, &[]).take(50).all(|step| matches!(step.fault, Fault::Timed { .. }))
         );
     }
 }

@@ -31,8 +31,8 @@ pub struct Testbed {
     random: Random,
     pub kills: u32,
     /// Number of processes that killed themselves at a fault point, as opposed to being killed by the test.
-    pub trapped: u32,
-    traps: u32,
+    pub fault_point_kills: u32,
+    traps_armed: u32,
     /// True if the agent may exit once without failing the test. The agent can exit if a fault point kills
     /// `mezzo-launcher` while the agent is starting.
     agent_may_exit: bool,
@@ -52,8 +52,8 @@ impl mezzo_tests_load::Testbed for Testbed {
             cluster,
             random: Random::new(seed, u64::MAX),
             kills: 0,
-            trapped: 0,
-            traps: 0,
+            fault_point_kills: 0,
+            traps_armed: 0,
             agent_may_exit: false,
         };
         testbed.load.start()?;
@@ -68,16 +68,16 @@ impl mezzo_tests_load::Testbed for Testbed {
     fn files(&self) -> Vec<(PathBuf, String)> {
         let base = self.cluster.directory();
         let logs = ["master.log", "agent.log", "run/launcher.log"];
-        let own = logs.map(|name| (base.join(name), name.replace("run/", "")));
-        own.into_iter().chain(self.load.files()).collect()
+        let cluster_logs = logs.map(|name| (base.join(name), name.replace("run/", "")));
+        cluster_logs.into_iter().chain(self.load.files()).collect()
     }
 }
 
 impl Testbed {
     /// Executes one step of the schedule and checks the result.
-    pub fn take(&mut self, step: &Step) -> Result<()> {
+    pub fn run_step(&mut self, step: &Step) -> Result<()> {
         match &step.fault {
-            Fault::Moment { targets, after_ms } => {
+            Fault::Timed { targets, after_ms } => {
                 // The schedule picks a random delay, so that kills hit the processes at different stages of their work.
                 std::thread::sleep(Duration::from_millis(*after_ms));
                 for target in targets {
@@ -94,7 +94,7 @@ impl Testbed {
     }
 
     fn kill(&mut self, target: Target) -> Result<()> {
-        let hit = match target {
+        let killed = match target {
             Target::Master => self.kill_daemon(Daemon::Master)?,
             Target::Agent => self.kill_daemon(Daemon::Agent)?,
             Target::Launcher => self.cluster.kill_launcher()?,
@@ -111,7 +111,7 @@ impl Testbed {
             }
             Target::Framework => self.load.kill()?,
         };
-        self.kills += u32::from(hit);
+        self.kills += u32::from(killed);
         Ok(())
     }
 
@@ -150,21 +150,21 @@ impl Testbed {
             self.kill(Target::Launcher)?;
         }
         self.kill(if daemon == Daemon::Master { Target::Master } else { Target::Agent })?;
-        self.traps += 1;
+        self.traps_armed += 1;
         // A process kills itself at the fault point only if it can delete this file. So at most one process dies, and a
         // missing file shows that the fault point fired.
-        let token = self.load.path(&format!("trap.{}", self.traps));
+        let token = self.load.path(&format!("trap.{}", self.traps_armed));
         File::create(&token).context("cannot create the fault point's token file")?;
         let points = format!("{}=kill@{}", trap.point, trap.hit);
         let token_path = token.display().to_string();
         self.respawn(&[("MEZZO_FAULT_POINTS", &points), ("MEZZO_FAULT_POINTS_ONCE", &token_path)])?;
-        let end = Instant::now() + FAULT_POINT_TIMEOUT;
-        while token.exists() && Instant::now() < end && self.cluster.ended(daemon)?.is_none() {
+        let deadline = Instant::now() + FAULT_POINT_TIMEOUT;
+        while token.exists() && Instant::now() < deadline && self.cluster.ended(daemon)?.is_none() {
             std::thread::sleep(POLL_INTERVAL);
         }
         if std::fs::remove_file(&token).is_err() {
             self.kills += 1;
-            self.trapped += 1;
+            self.fault_point_kills += 1;
         } else {
             self.kill(target)?;
         }
@@ -178,15 +178,15 @@ impl Testbed {
 
     /// Waits until at least one more task has ended.
     fn until_tasks_end(&mut self) -> Result<()> {
-        self.load.read()?;
+        self.load.read_journal()?;
         let before = self.load.ended();
         self.wait("a task to end", |load| load.ended() > before)
     }
 
-    fn wait(&mut self, what: &str, done: impl Fn(&Load) -> bool) -> Result<()> {
-        let end = Instant::now() + TIMEOUT;
+    fn wait(&mut self, description: &str, done: impl Fn(&Load) -> bool) -> Result<()> {
+        let deadline = Instant::now() + TIMEOUT;
         loop {
-            self.load.read()?;
+            self.load.read_journal()?;
             if done(&self.load) {
                 return Ok(());
             }
@@ -198,10 +198,10 @@ impl Testbed {
                     bail!("the {daemon:?} exited unexpectedly with {status}");
                 }
             }
-            if Instant::now() > end {
-                let open = self.load.open();
+            if Instant::now() > deadline {
+                let unfinished = self.load.describe_unfinished();
                 bail!(
-                    "waited {} s for {what}; unfinished tasks and violations:\n  {open}",
+                    "waited {} s for {description}; unfinished tasks and violations:\n  {unfinished}",
                     TIMEOUT.as_secs()
                 );
             }
@@ -214,13 +214,13 @@ impl Testbed {
         self.load.stop()?;
         self.wait("all tasks to end", Load::is_settled)?;
         self.load.check_guarantees(true)?;
-        let end = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let leaks = self.cluster.leaks();
             if leaks.is_empty() {
                 break;
             }
-            if Instant::now() > end {
+            if Instant::now() > deadline {
                 bail!("the cleanup left these behind:\n  {}", leaks.join("\n  "));
             }
             std::thread::sleep(POLL_INTERVAL);
@@ -236,7 +236,7 @@ impl Testbed {
     }
 
     /// Returns the fault points that no daemon has reached.
-    pub fn never_passed(&self) -> Vec<&'static str> {
+    pub fn unreached_fault_points(&self) -> Vec<&'static str> {
         let seen = std::fs::read_to_string(self.directory.path().join("seen")).unwrap_or_default();
         let seen: BTreeSet<&str> = seen.lines().collect();
         POINTS.iter().map(|point| point.name).filter(|name| !seen.contains(name)).collect()

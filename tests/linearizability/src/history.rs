@@ -88,8 +88,8 @@ impl<K: Ord + Debug, V: Ord + Clone + Debug> History<K, V> {
         for operation in operations {
             let Call::Write(value) = &operation.call else { continue };
             let zone = Zone::new(operation, operation.invoked, operation.end());
-            if let Some(known) = zones.insert(value, zone) {
-                let (write, again) = (show(known.write), show(operation));
+            if let Some(earlier) = zones.insert(value, zone) {
+                let (write, again) = (show(earlier.write), show(operation));
                 return Err(Violation::WrittenTwice { key: key(), write, again });
             }
         }
@@ -107,8 +107,8 @@ impl<K: Ord + Debug, V: Ord + Clone + Debug> History<K, V> {
         }
         match conflict(zones.into_values().collect()) {
             None => Ok(()),
-            Some(seen) => {
-                let [first, last, other] = seen.map(show);
+            Some(conflicting) => {
+                let [first, last, other] = conflicting.map(show);
                 Err(Violation::CameBack { key: key(), first, last, other })
             }
         }
@@ -177,21 +177,21 @@ mod tests {
     }
 
     /// Checks linearizability by trying all orders.
-    fn has_an_order(value: u8, left: &[(Call<u8>, u64, Option<u64>)]) -> bool {
+    fn is_linearizable(value: u8, remaining: &[(Call<u8>, u64, Option<u64>)]) -> bool {
         // The remaining operations are all writes with an unknown outcome. Such writes may never take effect, so the
         // order is complete.
-        if left.iter().all(|(_, _, returned)| returned.is_none()) {
+        if remaining.iter().all(|(_, _, returned)| returned.is_none()) {
             return true;
         }
-        let first_end = left.iter().filter_map(|(_, _, returned)| *returned).min();
-        (0..left.len()).any(|place| {
-            let (call, invoked, _) = left[place];
+        let first_end = remaining.iter().filter_map(|(_, _, returned)| *returned).min();
+        (0..remaining.len()).any(|index| {
+            let (call, invoked, _) = remaining[index];
             let is_next = first_end.is_none_or(|end| invoked <= end);
-            let rest = || [&left[..place], &left[place + 1..]].concat();
+            let rest = || [&remaining[..index], &remaining[index + 1..]].concat();
             match call {
                 _ if !is_next => false,
-                Write(written) => has_an_order(written, &rest()),
-                Read(seen) => seen == value && has_an_order(value, &rest()),
+                Write(written) => is_linearizable(written, &rest()),
+                Read(seen) => seen == value && is_linearizable(value, &rest()),
             }
         })
     }
@@ -216,7 +216,7 @@ mod tests {
                 });
             }
             let found = history(&operations).check();
-            prop_assert_eq!(found.is_ok(), has_an_order(0, &operations), "{:?}", found);
+            prop_assert_eq!(found.is_ok(), is_linearizable(0, &operations), "{:?}", found);
         }
     }
 }

@@ -32,13 +32,13 @@ impl<'a, V> Zone<'a, V> {
         }
     }
 
-    fn against(&self, other: &Self) -> [&'a Operation<V>; 3] {
+    fn conflict_with(&self, other: &Self) -> [&'a Operation<V>; 3] {
         [self.first_to_end, self.last_to_begin, other.write]
     }
 
     /// Returns true if one operation on the value ended (at `end`) before another began (at `begin`). The register must
     /// then have held the value for the whole time in between. This is called a forward zone.
-    fn is_held(&self) -> bool {
+    fn is_forward(&self) -> bool {
         self.end < self.begin
     }
 }
@@ -46,17 +46,16 @@ impl<'a, V> Zone<'a, V> {
 /// Finds two values that the register would have had to hold at the same time. Returns two operations between which the
 /// register held the first value, and the write of the second value.
 pub(crate) fn conflict<V>(zones: Vec<Zone<'_, V>>) -> Option<[&Operation<V>; 3]> {
-    let (mut held, moments): (Vec<_>, Vec<_>) = zones.into_iter().partition(Zone::is_held);
-    held.sort_unstable_by_key(|zone| zone.end);
-    if let Some(pair) = held.windows(2).find(|pair| pair[1].end < pair[0].begin) {
-        return Some(pair[0].against(&pair[1]));
+    let (mut forward, backward): (Vec<_>, Vec<_>) = zones.into_iter().partition(Zone::is_forward);
+    forward.sort_unstable_by_key(|zone| zone.end);
+    if let Some(pair) = forward.windows(2).find(|pair| pair[1].end < pair[0].begin) {
+        return Some(pair[0].conflict_with(&pair[1]));
     }
-    // Now look for a backward zone (`moments`) that lies inside a forward zone (`held`); see the module docs. The
-    // forward zones are sorted and disjoint. So the only candidate is the last forward zone that starts before the
-    // backward zone.
-    moments.iter().find_map(|moment| {
-        let before = held.partition_point(|zone| zone.end < moment.begin);
-        let zone = &held[before.checked_sub(1)?];
-        (moment.end < zone.begin).then(|| zone.against(moment))
+    // Now look for a backward zone that lies inside a forward zone; see the module docs. The forward zones are
+    // sorted and disjoint. So the only candidate is the last forward zone that starts before the backward zone.
+    backward.iter().find_map(|backward_zone| {
+        let before = forward.partition_point(|zone| zone.end < backward_zone.begin);
+        let zone = &forward[before.checked_sub(1)?];
+        (backward_zone.end < zone.begin).then(|| zone.conflict_with(backward_zone))
     })
 }

@@ -38,7 +38,7 @@ pub struct Arguments {
 #[derive(Debug, Clone, Default)]
 struct OpenTask {
     agent: String,
-    runs: bool,
+    is_running: bool,
 }
 
 struct LoadScheduler {
@@ -48,7 +48,7 @@ struct LoadScheduler {
     offers: Vec<v1::Offer>,
     open: BTreeMap<String, OpenTask>,
     /// The next unused task number.
-    next: u64,
+    next_number: u64,
     connected: bool,
 }
 
@@ -62,12 +62,12 @@ pub fn run(arguments: Arguments) -> Result<()> {
 async fn launch(arguments: Arguments) -> Result<()> {
     let (mut journal, entries) = Journal::open(&arguments.directory.join("journal"))?;
     let mut framework = Framework::new("load", "root").failover_timeout(Duration::from_secs(3600));
-    let (open, next) = replay_journal(&entries);
-    let known = entries.iter().rev().find_map(|entry| match entry {
+    let (open, next_number) = replay_journal(&entries);
+    let previous_id = entries.iter().rev().find_map(|entry| match entry {
         Entry::Subscribed { framework } => Some(framework.clone()),
         _ => None,
     });
-    if let Some(id) = known {
+    if let Some(id) = previous_id {
         framework = framework.id(id);
     }
     let scheduler = Scheduler::new(&arguments.master, framework)
@@ -77,16 +77,16 @@ async fn launch(arguments: Arguments) -> Result<()> {
     let (calls, events) = scheduler.start().await.context("cannot subscribe the framework")?;
     let framework = calls.framework_id().value.clone();
     journal.write(&Entry::Subscribed { framework })?;
-    let life = LoadScheduler {
+    let load_scheduler = LoadScheduler {
         arguments,
         journal,
         calls,
         offers: Vec::new(),
         open,
-        next,
+        next_number,
         connected: false,
     };
-    life.go_on(events).await
+    load_scheduler.event_loop(events).await
 }
 
 /// Replays the journal. Returns the unfinished tasks and the next unused task number.
@@ -96,14 +96,14 @@ fn replay_journal(entries: &[Entry]) -> (BTreeMap<String, OpenTask>, u64) {
     for entry in entries {
         match entry {
             Entry::Launching { task, agent } => {
-                open.insert(task.clone(), OpenTask { agent: agent.clone(), runs: false });
+                open.insert(task.clone(), OpenTask { agent: agent.clone(), is_running: false });
                 next = next.max(task::number(task).map_or(0, |number| number + 1));
             }
             Entry::Refused { task, .. } => drop(open.remove(task)),
-            Entry::Update(update) if settles(update) => drop(open.remove(&update.task)),
+            Entry::Update(update) if is_last_update(update) => drop(open.remove(&update.task)),
             Entry::Update(update) if update.state == "TASK_RUNNING" => {
                 if let Some(task) = open.get_mut(&update.task) {
-                    task.runs = true;
+                    task.is_running = true;
                 }
             }
             _ => {}
@@ -115,15 +115,15 @@ fn replay_journal(entries: &[Entry]) -> (BTreeMap<String, OpenTask>, u64) {
 /// Returns true if `update` is the last status update to expect for its task: a terminal update or TASK_UNKNOWN.
 /// Returns false for a reconciliation answer that reports the task's latest state, even if that state is terminal,
 /// because the agent's own terminal update is still to come.
-pub fn settles(update: &Update) -> bool {
+pub fn is_last_update(update: &Update) -> bool {
     let state = v1::TaskState::from_str_name(&update.state);
     let terminal = state.is_some_and(is_terminal) || update.state == "TASK_UNKNOWN";
-    let retold = update.message == "Reconciliation: Latest task state";
-    terminal && (update.uuid.is_some() || !retold)
+    let is_reconciliation = update.message == "Reconciliation: Latest task state";
+    terminal && (update.uuid.is_some() || !is_reconciliation)
 }
 
 impl LoadScheduler {
-    async fn go_on(mut self, mut events: Events) -> Result<()> {
+    async fn event_loop(mut self, mut events: Events) -> Result<()> {
         let mut interval = tokio::time::interval(RECONCILE_INTERVAL);
         loop {
             let stopping = self.arguments.directory.join("stop").exists();
@@ -131,17 +131,17 @@ impl LoadScheduler {
                 return self.journal.write(&Entry::Settled);
             }
             if !stopping {
-                self.place().await?;
+                self.launch_tasks().await?;
             }
             // Both arms are cancel-safe.
             tokio::select! {
-                event = events.next() => self.take(event.context("the subscription ended")?).await?,
+                event = events.next() => self.handle_event(event.context("the subscription ended")?).await?,
                 _ = interval.tick() => self.reconcile_and_retry(stopping).await?,
             }
         }
     }
 
-    async fn take(&mut self, event: Event) -> Result<()> {
+    async fn handle_event(&mut self, event: Event) -> Result<()> {
         match event {
             Event::Subscribed { .. } => {
                 self.connected = true;
@@ -154,23 +154,23 @@ impl LoadScheduler {
             }
             Event::Offers(offers) => self.offers.extend(offers),
             Event::Rescinded(id) => self.offers.retain(|offer| offer.id != id),
-            Event::Update(status) => self.updated(&status).await?,
+            Event::Update(status) => self.handle_update(&status).await?,
             _ => {}
         }
         Ok(())
     }
 
-    async fn updated(&mut self, status: &TaskStatus) -> Result<()> {
+    async fn handle_update(&mut self, status: &TaskStatus) -> Result<()> {
         let update = Update::of(status);
         self.journal.write(&Entry::Update(update.clone()))?;
         if status.uuid.is_some() {
             tolerate(self.calls.acknowledge(status).await)?;
         }
-        if settles(&update) {
+        if is_last_update(&update) {
             self.open.remove(&update.task);
         } else if update.state == "TASK_RUNNING"
             && let Some(task) = self.open.get_mut(&update.task)
-            && !std::mem::replace(&mut task.runs, true)
+            && !std::mem::replace(&mut task.is_running, true)
             && self.kind(&update.task) == Some(Kind::IsKilled)
         {
             self.kill(&update.task).await?;
@@ -183,28 +183,28 @@ impl LoadScheduler {
     }
 
     /// Launches tasks until the concurrency limit is reached.
-    async fn place(&mut self) -> Result<()> {
+    async fn launch_tasks(&mut self) -> Result<()> {
         while self.connected && self.open.len() < CONCURRENT_TASKS {
             let Some(offer) = self.offers.pop() else { return Ok(()) };
-            let mut room = OfferCapacity::of(&offer);
+            let mut capacity = OfferCapacity::of(&offer);
             let mut infos = Vec::new();
-            let begin = self.next;
+            let first_number = self.next_number;
             while self.open.len() + infos.len() < CONCURRENT_TASKS {
-                let id = task::id(self.next);
-                let kind = Kind::of(self.arguments.seed, self.next);
+                let id = task::id(self.next_number);
+                let kind = Kind::of(self.arguments.seed, self.next_number);
                 let task = kind.task(&id, &self.arguments.directory.join("witness"));
-                let Some(info) = room.fit(&task) else { break };
+                let Some(info) = capacity.fit(&task) else { break };
                 infos.push(info);
-                self.next += 1;
+                self.next_number += 1;
             }
-            for number in begin..self.next {
+            for number in first_number..self.next_number {
                 let (task, agent) = (task::id(number), offer.agent_id.value.clone());
-                let open = OpenTask { agent: agent.clone(), runs: false };
+                let open = OpenTask { agent: agent.clone(), is_running: false };
                 self.journal.write(&Entry::Launching { task: task.clone(), agent })?;
                 self.open.insert(task, open);
             }
             let answer = self.calls.launch(&offer, infos).await;
-            let tasks: BTreeSet<String> = (begin..self.next).map(task::id).collect();
+            let tasks: BTreeSet<String> = (first_number..self.next_number).map(task::id).collect();
             match answer {
                 Ok(()) => {
                     for task in tasks {
@@ -231,7 +231,7 @@ impl LoadScheduler {
         if !self.connected {
             return Ok(());
         }
-        let asked: Vec<_> = self
+        let tasks: Vec<_> = self
             .open
             .iter()
             .map(|(id, open)| {
@@ -239,14 +239,19 @@ impl LoadScheduler {
                 (v1::TaskId { value: id.clone() }, Some(agent))
             })
             .collect();
-        if !asked.is_empty() {
-            tolerate(self.calls.reconcile(asked).await)?;
+        if !tasks.is_empty() {
+            tolerate(self.calls.reconcile(tasks).await)?;
         }
-        let running: Vec<String> =
-            self.open.iter().filter(|(_, open)| open.runs).map(|(id, _)| id.clone()).collect();
+        let running: Vec<String> = self
+            .open
+            .iter()
+            .filter(|(_, open)| open.is_running)
+            .map(|(id, _)| id.clone())
+            .collect();
         for id in running {
-            let staying = task::number(&id).is_some_and(|number| number < LONG_RUNNING_TASKS);
-            if self.kind(&id) == Some(Kind::IsKilled) || (stopping && staying) {
+            let is_long_running =
+                task::number(&id).is_some_and(|number| number < LONG_RUNNING_TASKS);
+            if self.kind(&id) == Some(Kind::IsKilled) || (stopping && is_long_running) {
                 self.kill(&id).await?;
             }
         }
@@ -263,8 +268,8 @@ impl LoadScheduler {
 
 /// Ignores disconnections, and rejected calls about tasks that may have ended in the meantime. Any other error is a bug
 /// in this program or in the master.
-fn tolerate(answer: Result<(), CallError>) -> Result<()> {
-    match answer {
+fn tolerate(result: Result<(), CallError>) -> Result<()> {
+    match result {
         Ok(()) | Err(CallError::Disconnected { .. }) => Ok(()),
         Err(CallError::Refused { call: "KILL" | "ACKNOWLEDGE", .. }) => Ok(()),
         Err(error) => bail!("a call failed: {error}"),

@@ -103,9 +103,9 @@ impl Reader {
         let mut text = String::new();
         file.read_to_string(&mut text).context("cannot read the journal")?;
         // Leave an incomplete last line for the next read.
-        let whole = text.rfind('\n').map_or(0, |end| end + 1);
-        self.offset += whole as u64;
-        let lines = text.get(..whole).unwrap_or_default().lines();
+        let complete_len = text.rfind('\n').map_or(0, |end| end + 1);
+        self.offset += complete_len as u64;
+        let lines = text.get(..complete_len).unwrap_or_default().lines();
         lines
             .map(|line| {
                 serde_json::from_str(line).with_context(|| format!("invalid journal entry: {line}"))

@@ -10,7 +10,7 @@ use crate::journal::Reader;
 use crate::verdict::{Evidence, Tally, Verdict};
 
 /// Maximum number of unfinished tasks and violations to show in an error message.
-const SHOWN: usize = 20;
+const MAX_SHOWN: usize = 20;
 
 /// A task workload on a cluster. Dropping it kills the framework process.
 pub struct Load {
@@ -55,8 +55,9 @@ impl Load {
     pub fn start(&mut self) -> Result<()> {
         let log = File::options().create(true).append(true).open(self.path("framework.log"));
         let log = log.context("cannot open the log file")?;
-        let own = std::env::current_exe().context("cannot find the path of this executable")?;
-        let mut command = Command::new(own);
+        let executable =
+            std::env::current_exe().context("cannot find the path of this executable")?;
+        let mut command = Command::new(executable);
         command.arg("framework").args(["--master", &self.masters]);
         command.arg("--directory").arg(&self.directory).args(["--seed", &self.seed.to_string()]);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
@@ -87,9 +88,9 @@ impl Load {
     ///
     /// # Errors
     /// Fails if the framework has exited with an error.
-    pub fn read(&mut self) -> Result<()> {
+    pub fn read_journal(&mut self) -> Result<()> {
         for entry in self.reader.read()? {
-            self.verdict.take(entry);
+            self.verdict.apply(entry);
         }
         if let Some(process) = &mut self.process
             && let Some(status) = process.try_wait().context("cannot wait for the framework")?
@@ -122,14 +123,14 @@ impl Load {
     /// Checks the updates that the framework received against the witness file, in which each task records its start.
     ///
     /// # Errors
-    /// Fails if a guarantee was violated. If `over` is set, also fails if a task has not ended.
-    pub fn check_guarantees(&mut self, over: bool) -> Result<()> {
+    /// Fails if a guarantee was violated. If `is_final` is set, also fails if a task has not ended.
+    pub fn check_guarantees(&mut self, is_final: bool) -> Result<()> {
         let before = self.witness();
-        self.read()?;
+        self.read_journal()?;
         let after = self.witness();
         self.evidence.read_witness(&before, &after);
-        let breaches = self.verdict.breaches(&self.evidence, over);
-        ensure!(breaches.is_empty(), "guarantees were violated:\n  {}", breaches.join("\n  "));
+        let violations = self.verdict.violations(&self.evidence, is_final);
+        ensure!(violations.is_empty(), "guarantees were violated:\n  {}", violations.join("\n  "));
         Ok(())
     }
 
@@ -139,10 +140,10 @@ impl Load {
     }
 
     /// Lists unfinished tasks and violations, for a timeout message.
-    pub fn open(&self) -> String {
-        let mut breaches = self.verdict.breaches(&self.evidence, true);
-        breaches.truncate(SHOWN);
-        breaches.join("\n  ")
+    pub fn describe_unfinished(&self) -> String {
+        let mut violations = self.verdict.violations(&self.evidence, true);
+        violations.truncate(MAX_SHOWN);
+        violations.join("\n  ")
     }
 
     pub fn tally(&self) -> Tally {
@@ -153,8 +154,8 @@ impl Load {
     pub fn logs(&self) -> String {
         let text = std::fs::read_to_string(self.path("framework.log")).unwrap_or_default();
         let lines = Vec::from_iter(text.lines());
-        let end = &lines[lines.len().saturating_sub(30)..];
-        end.iter().map(|line| format!("\n  framework: {line}")).collect()
+        let tail = &lines[lines.len().saturating_sub(30)..];
+        tail.iter().map(|line| format!("\n  framework: {line}")).collect()
     }
 }
 

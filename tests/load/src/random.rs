@@ -22,16 +22,16 @@ impl Random {
     }
 
     /// Returns a random element, unless the slice is empty.
-    pub fn choose<'a, T>(&mut self, from: &'a [T]) -> Option<&'a T> {
-        let count = u64::try_from(from.len()).ok().filter(|count| *count > 0)?;
-        from.get(usize::try_from(self.between(0, count)).ok()?)
+    pub fn choose<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
+        let count = u64::try_from(items.len()).ok().filter(|count| *count > 0)?;
+        items.get(usize::try_from(self.between(0, count)).ok()?)
     }
 
     /// Shuffles the slice (Fisher-Yates).
-    pub fn shuffle<T>(&mut self, all: &mut [T]) {
-        for last in (1..all.len()).rev() {
+    pub fn shuffle<T>(&mut self, items: &mut [T]) {
+        for last in (1..items.len()).rev() {
             let other = self.between(0, last as u64 + 1) as usize;
-            all.swap(last, other);
+            items.swap(last, other);
         }
     }
 }

@@ -15,13 +15,13 @@ pub enum Kind {
     /// Sends itself a signal.
     Signals { signal: i32 },
     /// Exceeds its memory limit.
-    Hogs,
+    ExceedsMemory,
     /// Runs until the framework kills it, which happens as soon as it is running.
     IsKilled,
     /// Fails to start because its program does not exist.
-    Missing,
+    MissingProgram,
     /// Runs for the whole test and is killed at the end.
-    Stays,
+    LongRunning,
 }
 
 /// Number of long-running tasks. They are launched first.
@@ -31,7 +31,7 @@ impl Kind {
     /// Returns the kind of task `number` in the load generated from `seed`.
     pub fn of(seed: u64, number: u64) -> Kind {
         if number < LONG_RUNNING_TASKS {
-            return Kind::Stays;
+            return Kind::LongRunning;
         }
         let mut random = Random::new(seed, number);
         let code = if random.percent(50) { 0 } else { random.between(1, 256) as i32 };
@@ -45,36 +45,37 @@ impl Kind {
             82..84 => Kind::Signals { signal: 15 },
             84..86 => Kind::Signals { signal: 11 },
             86..94 => Kind::IsKilled,
-            94..97 => Kind::Missing,
-            _ => Kind::Hogs,
+            94..97 => Kind::MissingProgram,
+            _ => Kind::ExceedsMemory,
         }
     }
 
     /// Builds the task. Its command first appends the task id to the file `witness`.
     pub fn task(self, id: &str, witness: &Path) -> Task {
         let task = Task::command(id, id).cpus(0.05).mem(32.0);
-        let begin = format!("echo \"$MESOS_TASK_ID\" >> {}", witness.display());
+        let record_start = format!("echo \"$MESOS_TASK_ID\" >> {}", witness.display());
         match self {
-            Kind::Exits { after_ms: 0, code } => task.shell(format!("{begin}; exit {code}")),
+            Kind::Exits { after_ms: 0, code } => task.shell(format!("{record_start}; exit {code}")),
             Kind::Exits { after_ms, code } => {
                 let seconds = f64::from(after_ms) / 1000.0;
-                task.shell(format!("{begin}; sleep {seconds}; exit {code}"))
+                task.shell(format!("{record_start}; sleep {seconds}; exit {code}"))
             }
             Kind::Signals { signal } => {
                 // Give this kind of task a URI, so that the test also covers the fetcher. The URI names the framework's
                 // log, because that file always exists.
                 let file = witness.with_file_name("framework.log");
-                task.uri(file.display().to_string()).shell(format!("{begin}; kill -{signal} $$"))
+                task.uri(file.display().to_string())
+                    .shell(format!("{record_start}; kill -{signal} $$"))
             }
             // Exceed the memory limit: `tail -c` must keep the last 900 MB of its input in memory.
-            Kind::Hogs => task.shell(format!(
-                "{begin}; head -c 1000000000 /dev/zero | tail -c 900000000 > /dev/null"
+            Kind::ExceedsMemory => task.shell(format!(
+                "{record_start}; head -c 1000000000 /dev/zero | tail -c 900000000 > /dev/null"
             )),
-            Kind::IsKilled | Kind::Stays => {
+            Kind::IsKilled | Kind::LongRunning => {
                 let grace = Duration::from_secs(60);
-                task.kill_grace(grace).shell(format!("{begin}; exec sleep 100000"))
+                task.kill_grace(grace).shell(format!("{record_start}; exec sleep 100000"))
             }
-            Kind::Missing => task.argv(["/no/such/program"]),
+            Kind::MissingProgram => task.argv(["/no/such/program"]),
         }
     }
 }
@@ -98,7 +99,7 @@ mod tests {
         let kinds: Vec<Kind> = (0..500).map(|number| Kind::of(7, number)).collect();
         assert_eq!(kinds, (0..500).map(|number| Kind::of(7, number)).collect::<Vec<_>>());
         assert_ne!(kinds, (0..500).map(|number| Kind::of(8, number)).collect::<Vec<_>>());
-        for kind in [Kind::Hogs, Kind::IsKilled, Kind::Missing, Kind::Stays] {
+        for kind in [Kind::ExceedsMemory, Kind::IsKilled, Kind::MissingProgram, Kind::LongRunning] {
             assert!(kinds.contains(&kind), "{kind:?}");
         }
         assert!(kinds.iter().any(|kind| matches!(kind, Kind::Signals { signal: 11 })));

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::framework::settles;
+use crate::framework::is_last_update;
 use crate::journal::{Entry, Update};
 use crate::task::{self, Kind};
 
@@ -11,7 +11,7 @@ use crate::task::{self, Kind};
 #[derive(Debug, Default)]
 pub struct Evidence {
     /// Number of times that each task started, according to the witness file.
-    pub begun: BTreeMap<String, u32>,
+    pub start_counts: BTreeMap<String, u32>,
     /// Tasks that had recorded their start in the witness file before the test read the framework's journal. The
     /// framework records each launch before the task starts, so the journal must contain all these tasks.
     seen_before: BTreeSet<String>,
@@ -28,9 +28,9 @@ impl Evidence {
     /// be in `after`.
     pub fn read_witness(&mut self, before: &str, after: &str) {
         self.seen_before = before.lines().map(str::to_owned).collect();
-        self.begun.clear();
+        self.start_counts.clear();
         for line in after.lines() {
-            *self.begun.entry(line.to_owned()).or_default() += 1;
+            *self.start_counts.entry(line.to_owned()).or_default() += 1;
         }
     }
 }
@@ -70,7 +70,7 @@ impl Verdict {
         Verdict { seed, tasks, frameworks, finished: 0, settled: false }
     }
 
-    pub fn take(&mut self, entry: Entry) {
+    pub fn apply(&mut self, entry: Entry) {
         match entry {
             Entry::Subscribed { framework } => drop(self.frameworks.insert(framework)),
             Entry::Launching { task, .. } => drop(self.tasks.entry(task).or_default()),
@@ -79,10 +79,10 @@ impl Verdict {
             Entry::Killing { task } => self.tasks.entry(task).or_default().killing = true,
             Entry::Update(update) => {
                 let history = self.tasks.entry(update.task.clone()).or_default();
-                let is_good =
+                let is_finished =
                     |update: &Update| update.state == "TASK_FINISHED" && update.uuid.is_some();
-                let is_first = !history.updates.iter().any(is_good);
-                self.finished += usize::from(is_first && is_good(&update));
+                let is_first = !history.updates.iter().any(is_finished);
+                self.finished += usize::from(is_first && is_finished(&update));
                 history.updates.push(update);
             }
             Entry::Settled => self.settled = true,
@@ -105,7 +105,7 @@ impl Verdict {
 
     pub fn tally(&self, evidence: &Evidence) -> Tally {
         let mut tally = Tally { launched: self.tasks.len(), ..Tally::default() };
-        tally.begun = evidence.begun.len();
+        tally.begun = evidence.start_counts.len();
         for ending in self.tasks.values().filter_map(History::ending) {
             tally.ended += 1;
             let reason = ending.reason.as_deref().unwrap_or("-");
@@ -114,51 +114,54 @@ impl Verdict {
         tally
     }
 
-    /// Returns all violations, each with the task's history. If `over` is set, unfinished tasks count as lost.
-    pub fn breaches(&self, evidence: &Evidence, over: bool) -> Vec<String> {
-        let mut breaches = Vec::new();
+    /// Returns all violations, each with the task's history. If `is_final` is set, unfinished tasks count as
+    /// lost.
+    pub fn violations(&self, evidence: &Evidence, is_final: bool) -> Vec<String> {
+        let mut violations = Vec::new();
         if self.frameworks.len() > 1 {
-            breaches.push(format!("the framework changed its id: {:?}", self.frameworks));
+            violations.push(format!("the framework changed its id: {:?}", self.frameworks));
         }
         for (id, history) in &self.tasks {
             let kind = task::number(id).map(|number| Kind::of(self.seed, number));
-            let begun = evidence.begun.get(id).copied().unwrap_or(0);
+            let start_count = evidence.start_counts.get(id).copied().unwrap_or(0);
             let init_killed = evidence.init_killed.contains(id);
-            let said = history.order_breach().or_else(|| match (history.ending(), kind) {
-                (Some(ending), Some(kind)) => {
-                    history.ending_breach(kind, ending, begun, init_killed)
-                }
-                (None, _) if over && !history.refused => {
-                    Some("no terminal update arrived, so the task is lost".to_owned())
-                }
-                _ => None,
-            });
-            let twice = (begun > 1).then(|| format!("the task ran {begun} times"));
-            breaches.extend(said.into_iter().chain(twice).map(|breach| {
-                let told: String =
+            let history_violation =
+                history.order_violation().or_else(|| match (history.ending(), kind) {
+                    (Some(ending), Some(kind)) => {
+                        history.ending_violation(kind, ending, start_count, init_killed)
+                    }
+                    (None, _) if is_final && !history.refused => {
+                        Some("no terminal update arrived, so the task is lost".to_owned())
+                    }
+                    _ => None,
+                });
+            let repeated_run =
+                (start_count > 1).then(|| format!("the task ran {start_count} times"));
+            violations.extend(history_violation.into_iter().chain(repeated_run).map(|violation| {
+                let updates: String =
                     history.updates.iter().map(|update| format!("\n      {update:?}")).collect();
                 let accepted = if history.accepted { ", accepted" } else { "" };
-                format!("{id} {kind:?} (began {begun} times{accepted}): {breach}{told}")
+                format!("{id} {kind:?} (began {start_count} times{accepted}): {violation}{updates}")
             }));
         }
         for id in evidence.seen_before.iter().filter(|id| !self.tasks.contains_key(*id)) {
-            breaches.push(format!("task {id} ran, but the framework never launched it"));
+            violations.push(format!("task {id} ran, but the framework never launched it"));
         }
-        breaches
+        violations
     }
 }
 
 impl History {
     fn ending(&self) -> Option<&Update> {
-        self.updates.iter().find(|update| settles(update))
+        self.updates.iter().find(|update| is_last_update(update))
     }
 
     /// Describes the first status update of this task that is out of order or contradicts an earlier update.
     /// Returns `None` if there is no such update.
-    fn order_breach(&self) -> Option<String> {
+    fn order_violation(&self) -> Option<String> {
         let mut last: Option<&Update> = None;
         let mut seen = BTreeSet::new();
-        let mut told: Option<&Update> = None;
+        let mut reconciled: Option<&Update> = None;
         for update in &self.updates {
             let rank = rank(&update.state);
             // Ignore a TASK_GONE or TASK_UNKNOWN from reconciliation if the task has already ended. It is no
@@ -166,22 +169,24 @@ impl History {
             let unknown = matches!(update.state.as_str(), "TASK_GONE" | "TASK_UNKNOWN");
             if unknown
                 && update.uuid.is_none()
-                && (last.is_some_and(is_end) || told.is_some_and(settles))
+                && (last.is_some_and(is_end) || reconciled.is_some_and(is_last_update))
             {
                 continue;
             }
-            // `told` is a reconciliation answer with a terminal state. A later update with a different state
+            // `reconciled` is a reconciliation answer with a terminal state. A later update with a different state
             // contradicts that answer. A non-terminal update from the agent is an exception, because the answer may
-            // have overtaken it. The exception does not apply if `settles(told)` says that no more updates are
-            // expected.
-            if let Some(told) = told
-                && told.state != update.state
-                && (settles(told) || is_end(update) || update.uuid.is_none())
+            // have overtaken it. The exception does not apply if no more updates are expected after the answer.
+            if let Some(reconciled) = reconciled
+                && reconciled.state != update.state
+                && (is_last_update(reconciled) || is_end(update) || update.uuid.is_none())
             {
-                return Some(format!("{} contradicts the earlier {}", update.state, told.state));
+                return Some(format!(
+                    "{} contradicts the earlier {}",
+                    update.state, reconciled.state
+                ));
             }
             match &update.uuid {
-                None if is_end(update) => told = Some(update),
+                None if is_end(update) => reconciled = Some(update),
                 None => {}
                 Some(uuid) if seen.insert(uuid) => {
                     if last.is_some_and(is_end) {
@@ -212,11 +217,11 @@ impl History {
     }
 
     /// Returns a violation if the terminal update does not match the task's kind.
-    fn ending_breach(
+    fn ending_violation(
         &self,
         kind: Kind,
         ending: &Update,
-        begun: u32,
+        start_count: u32,
         init_killed: bool,
     ) -> Option<String> {
         let reason = ending.reason.as_deref();
@@ -236,7 +241,7 @@ impl History {
             _ => false,
         };
         if never_ran {
-            let ran = begun > 0;
+            let ran = start_count > 0;
             return ran.then(|| format!("{} was reported, although the task ran", ending.state));
         }
         let failed = ending.state == "TASK_FAILED";
@@ -246,26 +251,27 @@ impl History {
         let interrupted = failed && reason == Some("REASON_CONTAINER_LAUNCH_FAILED");
         let cut_short = init_killed
             && (by_signal(9) || interrupted || reason == Some("REASON_EXECUTOR_TERMINATED"));
-        let fits = match kind {
+        let is_expected = match kind {
             Kind::Exits { code: 0, .. } => ending.state == "TASK_FINISHED",
             Kind::Exits { code, .. } => failed && ending.exit_code == Some(code),
             Kind::Signals { signal } => by_signal(signal),
             // Expect the memory limit as the reason. Also accept REASON_EXECUTOR_TERMINATED: the OOM killer may kill
             // the container's init process while the agent is down, and then the real reason is not recorded.
-            Kind::Hogs => {
+            Kind::ExceedsMemory => {
                 let killed = ["REASON_CONTAINER_LIMITATION_MEMORY", "REASON_EXECUTOR_TERMINATED"];
                 failed && reason.is_some_and(|reason| killed.contains(&reason))
             }
             // The task's program does not exist, so expect a launch failure. If the report of that failure got lost,
             // only the exit code is known, which is 127 ("command not found").
-            Kind::Missing => interrupted || (failed && ending.exit_code == Some(127)),
-            Kind::IsKilled | Kind::Stays => ending.state == "TASK_KILLED" && self.killing,
+            Kind::MissingProgram => interrupted || (failed && ending.exit_code == Some(127)),
+            Kind::IsKilled | Kind::LongRunning => ending.state == "TASK_KILLED" && self.killing,
         };
-        let must_have_run = fits && kind != Kind::Missing && ending.state != "TASK_KILLED";
-        if must_have_run && begun == 0 {
+        let must_have_run =
+            is_expected && kind != Kind::MissingProgram && ending.state != "TASK_KILLED";
+        if must_have_run && start_count == 0 {
             return Some(format!("{} was reported, although the task never ran", ending.state));
         }
-        (!fits && !cut_short && !interrupted)
+        (!is_expected && !cut_short && !interrupted)
             .then(|| format!("{} is not the expected outcome for this kind of task", ending.state))
     }
 }
@@ -306,27 +312,27 @@ mod tests {
     }
 
     /// Returns the id of a task that exits with 0 immediately.
-    fn finishing() -> String {
+    fn finishing_task_id() -> String {
         let zero = |number: &u64| Kind::of(SEED, *number) == Kind::Exits { after_ms: 0, code: 0 };
         task::id((0..).find(zero).unwrap())
     }
 
     #[track_caller]
-    fn check(updates: &[Update], begun: u32, expected: &str) {
-        let id = finishing();
+    fn check(updates: &[Update], start_count: u32, expected: &str) {
+        let id = finishing_task_id();
         let mut verdict = Verdict::new(SEED);
-        verdict.take(Entry::Launching { task: id.clone(), agent: "a".into() });
-        verdict.take(Entry::Accepted { task: id.clone() });
+        verdict.apply(Entry::Launching { task: id.clone(), agent: "a".into() });
+        verdict.apply(Entry::Accepted { task: id.clone() });
         for update in updates {
-            verdict.take(Entry::Update(Update { task: id.clone(), ..update.clone() }));
+            verdict.apply(Entry::Update(Update { task: id.clone(), ..update.clone() }));
         }
         let mut evidence = Evidence::default();
-        let witness = format!("{id}\n").repeat(begun as usize);
+        let witness = format!("{id}\n").repeat(start_count as usize);
         evidence.read_witness(&witness, &witness);
-        let breaches = verdict.breaches(&evidence, true);
+        let violations = verdict.violations(&evidence, true);
         match expected {
-            "" => assert_eq!(breaches, Vec::<String>::new()),
-            _ => assert!(breaches.concat().contains(expected), "{breaches:?}"),
+            "" => assert_eq!(violations, Vec::<String>::new()),
+            _ => assert!(violations.concat().contains(expected), "{violations:?}"),
         }
     }
 
@@ -342,9 +348,9 @@ mod tests {
         check(&[starting.clone(), starting.clone(), finished.clone(), finished.clone()], 1, "");
         check(&[starting.clone(), update("TASK_RUNNING", ""), running, finished], 1, "");
         check(&[starting.clone(), update("TASK_DROPPED", "2")], 0, "");
-        let mut ahead = update("TASK_FINISHED", "");
-        ahead.message = "Reconciliation: Latest task state".to_owned();
-        check(&[ahead, starting, update("TASK_FINISHED", "2")], 1, "");
+        let mut reconciled = update("TASK_FINISHED", "");
+        reconciled.message = "Reconciliation: Latest task state".to_owned();
+        check(&[reconciled, starting, update("TASK_FINISHED", "2")], 1, "");
     }
 
     #[test]
@@ -380,14 +386,14 @@ mod tests {
     #[test]
     fn accepts_task_that_starts_while_journal_is_read() {
         let mut verdict = Verdict::new(SEED);
-        let (early, late) = (finishing(), "t9999999".to_owned());
-        verdict.take(Entry::Launching { task: early.clone(), agent: "a".into() });
+        let (early, late) = (finishing_task_id(), "t9999999".to_owned());
+        verdict.apply(Entry::Launching { task: early.clone(), agent: "a".into() });
         let finished = update("TASK_FINISHED", "1");
-        verdict.take(Entry::Update(Update { task: early.clone(), ..finished }));
+        verdict.apply(Entry::Update(Update { task: early.clone(), ..finished }));
         let mut evidence = Evidence::default();
         evidence.read_witness("", &format!("{early}\n{late}\n"));
-        assert_eq!(verdict.breaches(&evidence, true), Vec::<String>::new());
+        assert_eq!(verdict.violations(&evidence, true), Vec::<String>::new());
         evidence.read_witness(&late, &format!("{late}\n{early}\n"));
-        assert!(verdict.breaches(&evidence, true).concat().contains("never launched"));
+        assert!(verdict.violations(&evidence, true).concat().contains("never launched"));
     }
 }

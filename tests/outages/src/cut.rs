@@ -9,9 +9,9 @@ pub enum Cut {
     LeaderFromMasters,
     LeaderFromAll,
     /// Drops all packets to the leader.
-    LeaderDeaf,
+    LeaderInbound,
     /// Drops all packets from the leader.
-    LeaderMute,
+    LeaderOutbound,
     /// Separates the leader from agents and clients. The masters still reach each other.
     LeaderFromClients,
     FollowerFromAll,
@@ -27,17 +27,17 @@ impl Cut {
     /// Returns the `(from, to)` directions to cut. `hosts` is the number of hosts; the masters come first.
     pub fn directions(self, leader: usize, follower: usize, hosts: usize) -> Vec<(usize, usize)> {
         let is_cut = |from: usize, to: usize| {
-            let between = |one: usize| from == one || to == one;
-            let masters = from < MASTERS && to < MASTERS;
+            let involves = |host: usize| from == host || to == host;
+            let both_masters = from < MASTERS && to < MASTERS;
             match self {
-                Cut::LeaderFromMasters => between(leader) && masters,
-                Cut::LeaderFromAll | Cut::LeaderFlapping => between(leader),
-                Cut::LeaderDeaf => to == leader,
-                Cut::LeaderMute => from == leader,
-                Cut::LeaderFromClients => between(leader) && !masters,
-                Cut::FollowerFromAll => between(follower),
-                Cut::LeaderFromFollower => between(leader) && between(follower),
-                Cut::MastersApart => masters,
+                Cut::LeaderFromMasters => involves(leader) && both_masters,
+                Cut::LeaderFromAll | Cut::LeaderFlapping => involves(leader),
+                Cut::LeaderInbound => to == leader,
+                Cut::LeaderOutbound => from == leader,
+                Cut::LeaderFromClients => involves(leader) && !both_masters,
+                Cut::FollowerFromAll => involves(follower),
+                Cut::LeaderFromFollower => involves(leader) && involves(follower),
+                Cut::MastersApart => both_masters,
             }
         };
         let directions = (0..hosts).flat_map(|from| (0..hosts).map(move |to| (from, to)));
@@ -54,8 +54,8 @@ mod tests {
         let directions = |cut: Cut| cut.directions(1, 2, 5);
         assert_eq!(directions(Cut::LeaderFromMasters), [(0, 1), (1, 0), (1, 2), (2, 1)]);
         assert_eq!(directions(Cut::LeaderFromFollower), [(1, 2), (2, 1)]);
-        assert_eq!(directions(Cut::LeaderMute), [(1, 0), (1, 2), (1, 3), (1, 4)]);
-        assert_eq!(directions(Cut::LeaderDeaf), [(0, 1), (2, 1), (3, 1), (4, 1)]);
+        assert_eq!(directions(Cut::LeaderOutbound), [(1, 0), (1, 2), (1, 3), (1, 4)]);
+        assert_eq!(directions(Cut::LeaderInbound), [(0, 1), (2, 1), (3, 1), (4, 1)]);
         assert_eq!(directions(Cut::LeaderFromClients), [(1, 3), (1, 4), (3, 1), (4, 1)]);
         assert_eq!(directions(Cut::LeaderFromAll).len(), 8);
         assert_eq!(directions(Cut::FollowerFromAll).len(), 8);

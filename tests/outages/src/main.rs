@@ -24,7 +24,7 @@ use anyhow::{Context, Result};
 use clap::Parser;
 use mezzo_tests_load::Harness;
 
-use crate::schedule::{Schedule, round};
+use crate::schedule::{Schedule, outages_per_round};
 use crate::testbed::{Durations, Testbed};
 
 #[derive(Parser)]
@@ -36,7 +36,7 @@ struct Arguments {
     harness: Harness,
 
     /// Number of outages; each round of 44 covers all kinds
-    #[arg(long, default_value_t = round())]
+    #[arg(long, default_value_t = outages_per_round())]
     count: usize,
 }
 
@@ -54,20 +54,22 @@ fn inject_faults(testbed: &mut Testbed, seed: u64, count: usize, verbose: bool) 
         if verbose {
             println!("{:.1} s, {number}: {step:?}", begin.elapsed().as_secs_f64());
         }
-        testbed.take(&step).with_context(|| format!("at outage {number}, {step:?}"))?;
-        if (number + 1) % round() == 0 {
+        testbed.run_step(&step).with_context(|| format!("at outage {number}, {step:?}"))?;
+        if (number + 1) % outages_per_round() == 0 {
             println!("{} outages in {:.0} s", number + 1, begin.elapsed().as_secs_f64());
         }
     }
-    let took = begin.elapsed().as_secs_f64();
-    let (tally, sum) = testbed.close()?;
-    println!("{count} outages in {took:.0} s; seconds until a write succeeded (median, longest):");
-    show(&testbed.served);
+    let elapsed_s = begin.elapsed().as_secs_f64();
+    let (tally, counts) = testbed.close()?;
+    println!(
+        "{count} outages in {elapsed_s:.0} s; seconds until a write succeeded (median, longest):"
+    );
+    print_durations(&testbed.time_to_serve);
     println!("seconds from the end of the outage to full recovery (median, longest):");
-    show(&testbed.mended);
+    print_durations(&testbed.time_to_recover);
     println!(
         "registry: {} writes ({} with unknown outcome) and {} reads are linearizable",
-        sum.writes, sum.unknown, sum.reads
+        counts.writes, counts.unknown, counts.reads
     );
     println!("{} tasks launched, {} ended once:", tally.launched, tally.ended);
     for (ending, count) in &tally.endings {
@@ -80,12 +82,12 @@ fn inject_faults(testbed: &mut Testbed, seed: u64, count: usize, verbose: bool) 
     Ok(())
 }
 
-fn show(durations: &Durations) {
-    for (outage, taken) in durations {
-        let mut taken = taken.clone();
-        taken.sort_unstable();
-        let [median, longest] = [taken.get(taken.len() / 2), taken.last()]
-            .map(|taken| taken.map_or(0.0, Duration::as_secs_f64));
-        println!("  {median:>6.2} {longest:>6.2}  {} x {outage:?}", taken.len());
+fn print_durations(durations: &Durations) {
+    for (outage, samples) in durations {
+        let mut samples = samples.clone();
+        samples.sort_unstable();
+        let [median, longest] = [samples.get(samples.len() / 2), samples.last()]
+            .map(|sample| sample.map_or(0.0, Duration::as_secs_f64));
+        println!("  {median:>6.2} {longest:>6.2}  {} x {outage:?}", samples.len());
     }
 }

@@ -19,9 +19,9 @@ use crate::request::request;
 pub const MASTERS: usize = 3;
 const PORT: u16 = 5050;
 /// Disk size in MiB: several times what the log and the registry need in this test.
-const DISK: u64 = 128;
+const DISK_MIB: u64 = 128;
 /// Timeout for a request to a master, sent from that master's own host. A master that takes longer counts as busy.
-const LIMIT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The master processes. On drop, they are killed and their disks removed.
 pub struct Masters {
@@ -41,7 +41,7 @@ struct Member {
 /// The status of a master, according to its metrics.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct MasterStatus {
-    pub leads: bool,
+    pub is_leader: bool,
     pub term: u64,
     /// Number of connected agents.
     pub agents: u64,
@@ -51,7 +51,7 @@ impl Masters {
     /// Starts all masters, which bootstrap a new cluster.
     pub fn start(network: Arc<Network>, directory: &Path) -> Result<Self> {
         let member = |number: usize| {
-            let disk = Disk::mount(&directory.join(format!("master-{number}")), DISK)?;
+            let disk = Disk::mount(&directory.join(format!("master-{number}")), DISK_MIB)?;
             Ok(Member { process: None, throttle: None, disk })
         };
         let members = (0..MASTERS).map(member).collect::<Result<_>>()?;
@@ -114,7 +114,7 @@ impl Masters {
     pub fn slow_down(&mut self, number: usize, speed: Speed) -> Result<()> {
         let member = &mut self.members[number];
         let process = member.process.as_ref().context("the master is not running")?;
-        let throttle = Throttle::put(i32::try_from(process.id())?, &member.disk)?;
+        let throttle = Throttle::attach(i32::try_from(process.id())?, &member.disk)?;
         throttle.set(speed)?;
         member.throttle = Some(throttle);
         Ok(())
@@ -142,12 +142,12 @@ impl Masters {
     /// Queries a master's status from its own host, so that partitions do not matter.
     pub fn query_status(&self, number: usize) -> Option<MasterStatus> {
         let address = Self::address(number);
-        let ask = || request(address, "/metrics/snapshot", None, LIMIT);
-        let answer = self.network.host(number).run(ask).ok()?;
+        let get_metrics = || request(address, "/metrics/snapshot", None, REQUEST_TIMEOUT);
+        let answer = self.network.host(number).run(get_metrics).ok()?;
         let metrics: Value = serde_json::from_str(&answer.body).ok()?;
         let metric = |name: &str| metrics.get(name).and_then(Value::as_f64);
         Some(MasterStatus {
-            leads: metric("master/elected")? == 1.0,
+            is_leader: metric("master/elected")? == 1.0,
             term: metric("registrar/log/term")? as u64,
             // Default to 0 if the metric is missing. Agents connect only to the leader.
             agents: metric("master/slaves_active").unwrap_or_default() as u64,
@@ -156,26 +156,25 @@ impl Masters {
 
     /// Returns the leader, if there is exactly one and all masters respond with the same term.
     pub fn leader(&self) -> Option<(usize, MasterStatus)> {
-        let standings = (0..MASTERS).map(|number| self.query_status(number));
-        let standings = standings.collect::<Option<Vec<_>>>()?;
-        let mut leaders =
-            standings.iter().enumerate().filter(|(_, query_status)| query_status.leads);
-        let (leader, query_status) = leaders.next()?;
-        let agree = leaders.next().is_none()
-            && standings.iter().all(|other| other.term == query_status.term);
-        agree.then_some((leader, *query_status))
+        let statuses = (0..MASTERS).map(|number| self.query_status(number));
+        let statuses = statuses.collect::<Option<Vec<_>>>()?;
+        let mut leaders = statuses.iter().enumerate().filter(|(_, status)| status.is_leader);
+        let (leader, status) = leaders.next()?;
+        let agree =
+            leaders.next().is_none() && statuses.iter().all(|other| other.term == status.term);
+        agree.then_some((leader, *status))
     }
 
     /// Returns the terms that each master led, according to its log file.
     pub fn terms(&self) -> Vec<Vec<u64>> {
         let terms = |number| {
             let log = std::fs::read_to_string(self.log(number)).unwrap_or_default();
-            let begun = log.lines().filter(|line| line.contains("leading and serving"));
+            let leader_lines = log.lines().filter(|line| line.contains("leading and serving"));
             let term = |line: &str| {
                 let (_, rest) = line.split_once("term=")?;
                 rest.split(' ').next()?.parse().ok()
             };
-            begun.filter_map(term).collect()
+            leader_lines.filter_map(term).collect()
         };
         (0..MASTERS).map(terms).collect()
     }

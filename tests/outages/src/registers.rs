@@ -24,7 +24,7 @@ const INITIAL: u64 = 1;
 
 /// Request timeout. A master that knows no leader waits one second for an election and then returns an error. The
 /// timeout is slightly longer, so that the client receives that error.
-const LIMIT: Duration = Duration::from_millis(1200);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(1200);
 /// Pause between the calls of a client. It keeps enough calls in flight without overloading the machine.
 const PAUSE: Duration = Duration::from_millis(15);
 /// Maximum number of redirects, in case masters name each other as leader.
@@ -37,8 +37,8 @@ struct Shared {
     begin: Instant,
     next_value: AtomicU64,
     /// Time at which the latest successful write was sent, in nanoseconds since `begin`.
-    served: AtomicU64,
-    stops: AtomicBool,
+    last_served_write: AtomicU64,
+    stopping: AtomicBool,
 }
 
 /// The running clients. They stop on drop.
@@ -67,12 +67,13 @@ impl Registers {
             masters,
             begin: Instant::now(),
             next_value: AtomicU64::new(INITIAL + 1),
-            served: AtomicU64::new(0),
-            stops: AtomicBool::new(false),
+            last_served_write: AtomicU64::new(0),
+            stopping: AtomicBool::new(false),
         });
         let start = |number: u64| {
             let random = Random::new(seed, 1_000 + number);
-            let client = Client { shared: Arc::clone(&shared), random, id: number, at: 0 };
+            let client =
+                Client { shared: Arc::clone(&shared), random, id: number, master_index: 0 };
             std::thread::spawn(move || client.work())
         };
         let clients = (0..CLIENTS).map(start).collect();
@@ -86,7 +87,7 @@ impl Registers {
 
     /// Returns true if a write that started after `moment` has succeeded.
     pub fn served_since(&self, moment: u64) -> bool {
-        self.shared.served.load(Ordering::Relaxed) > moment
+        self.shared.last_served_write.load(Ordering::Relaxed) > moment
     }
 
     /// # Errors
@@ -106,27 +107,27 @@ impl Registers {
     /// # Errors
     /// Fails if those operations are not linearizable.
     pub fn close(&mut self) -> Result<OperationCounts> {
-        self.shared.stops.store(true, Ordering::Relaxed);
-        let mut sum = OperationCounts { writes: 0, reads: 0, unknown: 0 };
+        self.shared.stopping.store(true, Ordering::Relaxed);
+        let mut counts = OperationCounts { writes: 0, reads: 0, unknown: 0 };
         let mut history = History::new(INITIAL);
         for client in self.clients.drain(..) {
             for (register, operation) in join(client)? {
                 match operation.call {
-                    Call::Write(_) => sum.writes += 1,
-                    Call::Read(_) => sum.reads += 1,
+                    Call::Write(_) => counts.writes += 1,
+                    Call::Read(_) => counts.reads += 1,
                 }
-                sum.unknown += usize::from(operation.returned.is_none());
+                counts.unknown += usize::from(operation.returned.is_none());
                 history.push(register, operation);
             }
         }
         history.check().context("the history of the registry clients is not linearizable")?;
-        Ok(sum)
+        Ok(counts)
     }
 }
 
 impl Drop for Registers {
     fn drop(&mut self) {
-        self.shared.stops.store(true, Ordering::Relaxed);
+        self.shared.stopping.store(true, Ordering::Relaxed);
         for client in self.clients.drain(..) {
             // Ignore the client's result (its recorded operations or its error), because nothing checks it any more.
             let _ = client.join();
@@ -148,7 +149,7 @@ impl Shared {
 enum Outcome {
     Done(String),
     /// The call had no effect and never will.
-    Nothing,
+    NoEffect,
     Unknown,
 }
 
@@ -159,41 +160,41 @@ struct Client {
     /// A write with an unknown outcome stays pending forever, so the client takes a new id after such a write.
     id: u64,
     /// Index of the master that the client calls.
-    at: usize,
+    master_index: usize,
 }
 
 impl Client {
     fn work(mut self) -> Result<Vec<RecordedOperation>> {
-        let mut seen = Vec::new();
-        while !self.shared.stops.load(Ordering::Relaxed) {
+        let mut recorded = Vec::new();
+        while !self.shared.stopping.load(Ordering::Relaxed) {
             let invoked = self.shared.now();
             if self.random.percent(50) {
-                self.write(invoked, &mut seen)?;
+                self.write(invoked, &mut recorded)?;
             } else {
-                self.read(invoked, &mut seen)?;
+                self.read(invoked, &mut recorded)?;
             }
             std::thread::sleep(PAUSE);
         }
-        Ok(seen)
+        Ok(recorded)
     }
 
-    fn write(&mut self, invoked: u64, seen: &mut Vec<RecordedOperation>) -> Result<()> {
+    fn write(&mut self, invoked: u64, recorded: &mut Vec<RecordedOperation>) -> Result<()> {
         let register = self.random.between(0, REGISTERS);
         let value = self.shared.next_value.fetch_add(1, Ordering::Relaxed);
         let weight = json!({ "role": role(register), "weight": value });
-        let order =
+        let update =
             json!({ "type": "UPDATE_WEIGHTS", "update_weights": { "weight_infos": [weight] } });
-        let outcome = self.ask(&order)?;
+        let outcome = self.call_master(&update)?;
         let returned = match outcome {
-            Outcome::Nothing => return Ok(()),
+            Outcome::NoEffect => return Ok(()),
             Outcome::Done(_) => {
-                self.shared.served.fetch_max(invoked, Ordering::Relaxed);
+                self.shared.last_served_write.fetch_max(invoked, Ordering::Relaxed);
                 Some(self.shared.now())
             }
             Outcome::Unknown => None,
         };
         let call = Call::Write(value);
-        seen.push((register, Operation { client: self.id, call, invoked, returned }));
+        recorded.push((register, Operation { client: self.id, call, invoked, returned }));
         if returned.is_none() {
             self.id += CLIENTS;
         }
@@ -201,32 +202,33 @@ impl Client {
     }
 
     /// Reads all registers at once.
-    fn read(&mut self, invoked: u64, seen: &mut Vec<RecordedOperation>) -> Result<()> {
-        let Outcome::Done(body) = self.ask(&json!({ "type": "GET_WEIGHTS" }))? else {
+    fn read(&mut self, invoked: u64, recorded: &mut Vec<RecordedOperation>) -> Result<()> {
+        let Outcome::Done(body) = self.call_master(&json!({ "type": "GET_WEIGHTS" }))? else {
             return Ok(());
         };
         let returned = Some(self.shared.now());
-        let weights =
-            weights(&body).with_context(|| format!("invalid GET_WEIGHTS response: {body}"))?;
+        let weights = parse_weights(&body)
+            .with_context(|| format!("invalid GET_WEIGHTS response: {body}"))?;
         for register in 0..REGISTERS {
             let value = weights.get(&role(register)).copied().unwrap_or(INITIAL);
             let call = Call::Read(value);
-            seen.push((register, Operation { client: self.id, call, invoked, returned }));
+            recorded.push((register, Operation { client: self.id, call, invoked, returned }));
         }
         Ok(())
     }
 
     /// Sends a call to a master and follows redirects.
-    fn ask(&mut self, order: &Value) -> Result<Outcome> {
+    fn call_master(&mut self, call: &Value) -> Result<Outcome> {
         let masters = &self.shared.masters;
-        let mut master = masters[self.at];
+        let mut master = masters[self.master_index];
         for _ in 0..MAX_HOPS {
-            let answer = match request(master, "/api/v1", Some(&order.to_string()), LIMIT) {
+            let answer = match request(master, "/api/v1", Some(&call.to_string()), REQUEST_TIMEOUT)
+            {
                 Ok(answer) => answer,
-                Err(silence) => {
-                    self.go_elsewhere();
-                    return Ok(match silence {
-                        RequestError::Unreached => Outcome::Nothing,
+                Err(error) => {
+                    self.switch_master();
+                    return Ok(match error {
+                        RequestError::Unreached => Outcome::NoEffect,
                         RequestError::Unanswered => Outcome::Unknown,
                     });
                 }
@@ -235,30 +237,30 @@ impl Client {
                 Answer { code: 200, body, .. } => {
                     // Switch masters occasionally, so that redirects from followers are tested too.
                     if self.random.percent(10) {
-                        self.go_elsewhere();
+                        self.switch_master();
                     }
                     return Ok(Outcome::Done(body));
                 }
                 Answer { code: 307, leader: Some(leader), .. } => master = leader,
                 Answer { code: 503, body, .. } => {
-                    self.go_elsewhere();
+                    self.switch_master();
                     // Only "No leader elected" guarantees that the write had no effect. Any other 503 may come from a
                     // leader that replicated the write before it stepped down.
-                    let is_sure = body == "No leader elected\n";
-                    return Ok(if is_sure { Outcome::Nothing } else { Outcome::Unknown });
+                    let had_no_effect = body == "No leader elected\n";
+                    return Ok(if had_no_effect { Outcome::NoEffect } else { Outcome::Unknown });
                 }
                 answer => {
-                    bail!("master {master} gave an unexpected response to {order}: {answer:?}")
+                    bail!("master {master} gave an unexpected response to {call}: {answer:?}")
                 }
             }
         }
-        self.go_elsewhere();
-        Ok(Outcome::Nothing)
+        self.switch_master();
+        Ok(Outcome::NoEffect)
     }
 
-    fn go_elsewhere(&mut self) {
+    fn switch_master(&mut self) {
         let count = self.shared.masters.len() as u64;
-        self.at = self.random.between(0, count) as usize;
+        self.master_index = self.random.between(0, count) as usize;
     }
 }
 
@@ -267,7 +269,7 @@ fn role(register: u64) -> String {
 }
 
 /// Parses the response to GET_WEIGHTS.
-fn weights(body: &str) -> Option<BTreeMap<String, u64>> {
+fn parse_weights(body: &str) -> Option<BTreeMap<String, u64>> {
     let answer: Value = serde_json::from_str(body).ok()?;
     let answer = answer.get("get_weights")?;
     // The response omits `weight_infos` if no weight has been set.

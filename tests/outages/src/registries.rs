@@ -38,9 +38,9 @@ impl Registry {
                 records.push((family, key, value));
             }
         }
-        let is_there = |family| records.iter().any(|(other, ..)| *other == family);
+        let has_family = |family| records.iter().any(|(other, ..)| *other == family);
         ensure!(
-            is_there("weights") && is_there("masters"),
+            has_family("weights") && has_family("masters"),
             "the registry has no weights or no masters, although both were written"
         );
         Ok(Registry(records))
@@ -48,12 +48,12 @@ impl Registry {
 
     /// Returns the first record that only one of the two registries has.
     pub fn difference(&self, other: &Registry) -> Option<String> {
-        let lacks = |one: &Registry, other: &Registry| {
+        let first_missing = |one: &Registry, other: &Registry| {
             let (family, key, value) = one.0.iter().find(|record| !other.0.contains(record))?;
             let (key, value) = (key.escape_ascii(), value.escape_ascii());
             Some(format!("{family}: {key} = {value}"))
         };
-        lacks(self, other).or_else(|| lacks(other, self))
+        first_missing(self, other).or_else(|| first_missing(other, self))
     }
 }
 

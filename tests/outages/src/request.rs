@@ -24,29 +24,30 @@ pub enum RequestError {
 
 /// Sends a POST request with `body`, or a GET request without a body.
 pub fn request(
-    to: SocketAddr,
+    address: SocketAddr,
     path: &str,
     body: Option<&str>,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<Answer, RequestError> {
-    let end = Instant::now() + limit;
-    let mut stream = TcpStream::connect_timeout(&to, limit).map_err(|_| RequestError::Unreached)?;
+    let deadline = Instant::now() + timeout;
+    let mut stream =
+        TcpStream::connect_timeout(&address, timeout).map_err(|_| RequestError::Unreached)?;
     let method = if body.is_some() { "POST" } else { "GET" };
     let body = body.unwrap_or_default();
     let request = format!(
-        "{method} {path} HTTP/1.1\r\nHost: {to}\r\nConnection: close\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+        "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     );
     stream.write_all(request.as_bytes()).map_err(|_| RequestError::Unanswered)?;
     let mut answer = Vec::new();
     let mut buffer = vec![0; 64 << 10];
     loop {
-        let left = end.saturating_duration_since(Instant::now());
+        let left = deadline.saturating_duration_since(Instant::now());
         if left.is_zero() || stream.set_read_timeout(Some(left)).is_err() {
             return Err(RequestError::Unanswered);
         }
         match stream.read(&mut buffer) {
-            Ok(0) => return read(&answer).ok_or(RequestError::Unanswered),
+            Ok(0) => return parse_response(&answer).ok_or(RequestError::Unanswered),
             Ok(count) => answer.extend_from_slice(&buffer[..count]),
             Err(_) => return Err(RequestError::Unanswered),
         }
@@ -54,7 +55,7 @@ pub fn request(
 }
 
 /// Parses a response. Returns `None` if it is truncated.
-fn read(answer: &[u8]) -> Option<Answer> {
+fn parse_response(answer: &[u8]) -> Option<Answer> {
     let (head, body) = std::str::from_utf8(answer).ok()?.split_once("\r\n\r\n")?;
     let code = head.split(' ').nth(1)?.parse().ok()?;
     let header = |wanted: &str| {
@@ -74,13 +75,13 @@ mod tests {
     #[test]
     fn parses_complete_response_and_rejects_truncated() {
         let text = "HTTP/1.1 307 Temporary Redirect\r\nLocation: //10.0.0.1:5050/api/v1\r\ncontent-length: 2\r\n\r\nno";
-        let answer = read(text.as_bytes()).expect("the complete response should parse");
+        let answer = parse_response(text.as_bytes()).expect("the complete response should parse");
         assert_eq!((answer.code, answer.body.as_str()), (307, "no"));
         assert_eq!(
             answer.leader,
             Some("10.0.0.1:5050".parse().expect("the address should be valid"))
         );
-        assert_eq!(read(&text.as_bytes()[..text.len() - 1]), None);
-        assert_eq!(read(&text.as_bytes()[..20]), None);
+        assert_eq!(parse_response(&text.as_bytes()[..text.len() - 1]), None);
+        assert_eq!(parse_response(&text.as_bytes()[..20]), None);
     }
 }

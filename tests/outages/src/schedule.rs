@@ -32,8 +32,8 @@ const ROUND: [(Outage, usize); 17] = [
     (Outage::FollowerStopped, 3),
     (Outage::Cut(Cut::LeaderFromMasters), 1),
     (Outage::Cut(Cut::LeaderFromAll), 1),
-    (Outage::Cut(Cut::LeaderDeaf), 1),
-    (Outage::Cut(Cut::LeaderMute), 1),
+    (Outage::Cut(Cut::LeaderInbound), 1),
+    (Outage::Cut(Cut::LeaderOutbound), 1),
     (Outage::Cut(Cut::LeaderFromClients), 1),
     (Outage::Cut(Cut::FollowerFromAll), 1),
     (Outage::Cut(Cut::LeaderFromFollower), 1),
@@ -48,7 +48,7 @@ const ROUND: [(Outage, usize); 17] = [
 impl Outage {
     /// Returns true if the cluster must serve all requests at normal speed during the outage. The cluster can do so if
     /// a healthy leader and one follower reach each other and the clients.
-    pub fn is_survived(self) -> bool {
+    pub fn is_tolerated(self) -> bool {
         !matches!(
             self,
             Outage::MajorityKilled
@@ -77,12 +77,12 @@ pub struct Step {
 pub struct Schedule {
     random: Random,
     /// The outages that remain in the current round.
-    left: Vec<Outage>,
+    remaining: Vec<Outage>,
 }
 
 impl Schedule {
     pub fn new(seed: u64) -> Self {
-        Schedule { random: Random::new(seed, 0), left: Vec::new() }
+        Schedule { random: Random::new(seed, 0), remaining: Vec::new() }
     }
 }
 
@@ -90,13 +90,13 @@ impl Iterator for Schedule {
     type Item = Step;
 
     fn next(&mut self) -> Option<Step> {
-        if self.left.is_empty() {
+        if self.remaining.is_empty() {
             let round =
                 ROUND.iter().flat_map(|(outage, count)| std::iter::repeat_n(*outage, *count));
-            self.left = round.collect();
-            self.random.shuffle(&mut self.left);
+            self.remaining = round.collect();
+            self.random.shuffle(&mut self.remaining);
         }
-        let outage = self.left.pop()?;
+        let outage = self.remaining.pop()?;
         // Choose the length at random, so that some outages end before the masters detect the failure and some end
         // later.
         let lasts_ms = match outage {
@@ -110,7 +110,7 @@ impl Iterator for Schedule {
 }
 
 /// Returns the number of outages in one round.
-pub const fn round() -> usize {
+pub const fn outages_per_round() -> usize {
     let (mut count, mut kind) = (0, 0);
     while kind < ROUND.len() {
         count += ROUND[kind].1;
@@ -125,12 +125,12 @@ mod tests {
 
     #[test]
     fn schedule_is_deterministic_and_each_round_covers_all_outages() {
-        let steps: Vec<Step> = Schedule::new(3).take(2 * round()).collect();
-        assert_eq!(steps, Schedule::new(3).take(2 * round()).collect::<Vec<_>>());
-        assert_ne!(steps, Schedule::new(4).take(2 * round()).collect::<Vec<_>>());
-        for one in steps.chunks(round()) {
+        let steps: Vec<Step> = Schedule::new(3).take(2 * outages_per_round()).collect();
+        assert_eq!(steps, Schedule::new(3).take(2 * outages_per_round()).collect::<Vec<_>>());
+        assert_ne!(steps, Schedule::new(4).take(2 * outages_per_round()).collect::<Vec<_>>());
+        for round_steps in steps.chunks(outages_per_round()) {
             for (outage, count) in ROUND {
-                assert_eq!(one.iter().filter(|step| step.outage == outage).count(), count);
+                assert_eq!(round_steps.iter().filter(|step| step.outage == outage).count(), count);
             }
         }
     }

@@ -20,8 +20,8 @@ use crate::schedule::{Outage, Step};
 
 const AGENTS: usize = 2;
 /// Index of the host that runs the framework and the registry clients. It comes after the hosts of masters and agents.
-const CLIENTS: usize = MASTERS + AGENTS;
-const HOSTS: usize = CLIENTS + 1;
+const CLIENT_HOST: usize = MASTERS + AGENTS;
+const HOSTS: usize = CLIENT_HOST + 1;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Timeout for the cluster to recover from an outage, and for all tasks to end when the test stops.
@@ -46,9 +46,9 @@ pub struct Testbed {
     /// The latest term that all masters agreed on.
     term: u64,
     /// Time from the start of an outage until a write issued after that start succeeded.
-    pub served: Durations,
+    pub time_to_serve: Durations,
     /// Time from the end of an outage until the cluster was healthy and tasks finished again.
-    pub mended: Durations,
+    pub time_to_recover: Durations,
 }
 
 impl mezzo_tests_load::Testbed for Testbed {
@@ -68,7 +68,7 @@ impl mezzo_tests_load::Testbed for Testbed {
         };
         let agents = (0..AGENTS).map(agent).collect::<Result<_>>()?;
         let mut load = Load::prepare(directory.path().join("load"), &addresses, seed)?;
-        let registers = network.host(CLIENTS).run(|| {
+        let registers = network.host(CLIENT_HOST).run(|| {
             load.start()?;
             let masters = (0..MASTERS).map(Masters::address).collect();
             anyhow::Ok(Registers::start(masters, seed))
@@ -81,8 +81,8 @@ impl mezzo_tests_load::Testbed for Testbed {
             network,
             _directory: directory,
             term: 0,
-            served: Durations::new(),
-            mended: Durations::new(),
+            time_to_serve: Durations::new(),
+            time_to_recover: Durations::new(),
         };
         testbed.until_healthy()?;
         Ok(testbed)
@@ -106,24 +106,24 @@ impl mezzo_tests_load::Testbed for Testbed {
 impl Testbed {
     /// Starts and ends one outage. Checks that the cluster serves requests afterwards. If the cluster should tolerate
     /// this kind of outage, also checks that it serves requests during the outage.
-    pub fn take(&mut self, step: &Step) -> Result<()> {
+    pub fn run_step(&mut self, step: &Step) -> Result<()> {
         let Step { outage, after_ms, lasts_ms, follower } = *step;
         // The two sleeps in this function are deliberate: they set the outage's random start time and its length.
         std::thread::sleep(Duration::from_millis(after_ms));
-        let leader = self.until_led()?;
+        let leader = self.wait_for_leader()?;
         let follower = (leader + follower) % MASTERS;
         let (begin, moment) = (Instant::now(), self.registers.now());
         self.begin(outage, leader, follower).context("cannot inject the outage")?;
-        if outage.is_survived() {
+        if outage.is_tolerated() {
             self.wait("a majority to serve", |testbed| testbed.registers.served_since(moment))?;
-            self.served.entry(outage).or_default().push(begin.elapsed());
+            self.time_to_serve.entry(outage).or_default().push(begin.elapsed());
         }
         std::thread::sleep(Duration::from_millis(lasts_ms).saturating_sub(begin.elapsed()));
         let (end, moment) = (Instant::now(), self.registers.now());
         self.end(outage, leader, follower).context("cannot end the outage")?;
         self.wait("the masters to serve again", |testbed| testbed.registers.served_since(moment))?;
         self.until_healthy()?;
-        self.mended.entry(outage).or_default().push(end.elapsed());
+        self.time_to_recover.entry(outage).or_default().push(end.elapsed());
         self.load.check_guarantees(false)
     }
 
@@ -175,38 +175,42 @@ impl Testbed {
     }
 
     /// Waits until all masters follow one leader and returns its index. Checks that the term never decreases.
-    fn until_led(&mut self) -> Result<usize> {
-        let mut led = None;
+    fn wait_for_leader(&mut self) -> Result<usize> {
+        let mut elected = None;
         self.wait("all masters to follow one leader", |testbed| {
-            led = testbed.masters.leader();
-            led.is_some()
+            elected = testbed.masters.leader();
+            elected.is_some()
         })?;
-        let (leader, query_status) = led.context("the masters have no leader")?;
+        let (leader, status) = elected.context("the masters have no leader")?;
         ensure!(
-            query_status.term >= self.term,
+            status.term >= self.term,
             "the leader's term {} is lower than the earlier term {}",
-            query_status.term,
+            status.term,
             self.term
         );
-        self.term = query_status.term;
+        self.term = status.term;
         Ok(leader)
     }
 
     /// Waits until there is one leader, all agents are connected to it, and a task finishes.
     fn until_healthy(&mut self) -> Result<()> {
         self.wait("all agents to connect to the leader", |testbed| {
-            let led = testbed.masters.leader();
-            led.is_some_and(|(_, query_status)| query_status.agents == AGENTS as u64)
+            let leader = testbed.masters.leader();
+            leader.is_some_and(|(_, status)| status.agents == AGENTS as u64)
         })?;
-        self.load.read()?;
+        self.load.read_journal()?;
         let before = self.load.finished();
         self.wait("a task to run to its end", |testbed| testbed.load.finished() > before)
     }
 
-    fn wait(&mut self, what: &str, mut done: impl FnMut(&mut Testbed) -> bool) -> Result<()> {
-        let end = Instant::now() + scaled_timeout(TIMEOUT_S);
+    fn wait(
+        &mut self,
+        description: &str,
+        mut done: impl FnMut(&mut Testbed) -> bool,
+    ) -> Result<()> {
+        let deadline = Instant::now() + scaled_timeout(TIMEOUT_S);
         loop {
-            self.load.read()?;
+            self.load.read_journal()?;
             if done(self) {
                 return Ok(());
             }
@@ -219,11 +223,13 @@ impl Testbed {
                     bail!("an agent exited unexpectedly with {status}");
                 }
             }
-            if Instant::now() > end {
-                let standings = Vec::from_iter((0..MASTERS).map(|n| self.masters.query_status(n)));
-                let open = self.load.open();
+            if Instant::now() > deadline {
+                let statuses = Vec::from_iter((0..MASTERS).map(|n| self.masters.query_status(n)));
+                let unfinished = self.load.describe_unfinished();
                 let waited = scaled_timeout(TIMEOUT_S).as_secs();
-                bail!("waited {waited} s for {what}; masters: {standings:?}; tasks:\n  {open}");
+                bail!(
+                    "waited {waited} s for {description}; masters: {statuses:?}; tasks:\n  {unfinished}"
+                );
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -234,10 +240,10 @@ impl Testbed {
         self.load.stop()?;
         self.wait("all tasks to end", |testbed| testbed.load.is_settled())?;
         self.load.check_guarantees(true)?;
-        let sum = self.registers.close()?;
+        let counts = self.registers.close()?;
         let mut leaks = Vec::new();
-        let end = Instant::now() + scaled_timeout(TIMEOUT_S);
-        while Instant::now() < end {
+        let deadline = Instant::now() + scaled_timeout(TIMEOUT_S);
+        while Instant::now() < deadline {
             leaks = self.agents.iter().flat_map(Cluster::leaks).collect();
             if leaks.is_empty() {
                 break;
@@ -245,16 +251,16 @@ impl Testbed {
             std::thread::sleep(POLL_INTERVAL);
         }
         ensure!(leaks.is_empty(), "the cleanup left these behind:\n  {}", leaks.join("\n  "));
-        one_leader_a_term(&self.masters.terms())?;
+        check_one_leader_per_term(&self.masters.terms())?;
         // Stop the agents, because their reconnections would change the registry.
         self.agents.clear();
-        self.same_registries()?;
-        Ok((self.load.tally(), sum))
+        self.check_same_registries()?;
+        Ok((self.load.tally(), counts))
     }
 
     /// Stops the masters and checks that their stores hold the same registry. If the registries differ, restarts the
     /// masters and tries again, because a follower may just not have learned of the last commit yet.
-    fn same_registries(&mut self) -> Result<()> {
+    fn check_same_registries(&mut self) -> Result<()> {
         let mut difference = None;
         for _ in 0..COMPARISONS {
             (0..MASTERS).try_for_each(|number| self.masters.kill(number))?;
@@ -265,14 +271,14 @@ impl Testbed {
                 return Ok(());
             }
             (0..MASTERS).try_for_each(|number| self.masters.respawn(number))?;
-            self.until_led()?;
+            self.wait_for_leader()?;
         }
         bail!("the masters' registries differ: {}", difference.unwrap_or_default())
     }
 }
 
 /// Checks that no term had two leaders. `terms` lists the terms that each master led, in the order of its log.
-fn one_leader_a_term(terms: &[Vec<u64>]) -> Result<()> {
+fn check_one_leader_per_term(terms: &[Vec<u64>]) -> Result<()> {
     let mut leaders = BTreeMap::new();
     for (number, terms) in terms.iter().enumerate() {
         ensure!(
@@ -295,11 +301,13 @@ mod tests {
 
     #[test]
     fn detects_two_leaders_in_one_term() {
-        one_leader_a_term(&[vec![2, 5], vec![], vec![3, 4]]).expect("the terms should be accepted");
-        one_leader_a_term(&[vec![2, 5], vec![5]])
+        check_one_leader_per_term(&[vec![2, 5], vec![], vec![3, 4]])
+            .expect("the terms should be accepted");
+        check_one_leader_per_term(&[vec![2, 5], vec![5]])
             .expect_err("two leaders in one term should be rejected");
-        one_leader_a_term(&[vec![2, 2]]).expect_err("a repeated term should be rejected");
-        one_leader_a_term(&[vec![3, 2]]).expect_err("a decreasing term should be rejected");
-        one_leader_a_term(&[vec![]]).expect_err("a run without a leader should be rejected");
+        check_one_leader_per_term(&[vec![2, 2]]).expect_err("a repeated term should be rejected");
+        check_one_leader_per_term(&[vec![3, 2]]).expect_err("a decreasing term should be rejected");
+        check_one_leader_per_term(&[vec![]])
+            .expect_err("a run without a leader should be rejected");
     }
 }

@@ -52,7 +52,7 @@ pub(crate) struct Agent {
     /// If true, the next write to the disk fails.
     pub(crate) disk_fails: bool,
     /// The disk is too full to accept new work.
-    pub(crate) full: bool,
+    pub(crate) disk_full: bool,
     /// Maximum duration of a sync.
     pub(crate) sync_max_ns: u64,
     /// A restart of the process is already scheduled.
@@ -106,7 +106,7 @@ impl World {
         let checkpoint = agent.store.load();
         let mut observed = agent.host.observe();
         for record in checkpoint.containers.iter().filter(|record| record.boot_id == boot) {
-            let ended = ObservedState::Ended { ending: CommandExit::Unknown, limitation: None };
+            let ended = ObservedState::Ended { exit: CommandExit::Unknown, limitation: None };
             let found = if record.pid > 0 { ended } else { ObservedState::NotStarted };
             observed.entry(record.container_id.as_str().into()).or_insert(found);
         }
@@ -120,7 +120,7 @@ impl World {
             Ok(core) => core,
             Err(error) => return self.monitor.fail("recovery", error.to_string()),
         };
-        if self.agents[number].full {
+        if self.agents[number].disk_full {
             core.handle(now, agent_disk_space(true));
         }
         self.note(format_args!("agent {number} starts and finds {} containers", observed.len()));
@@ -147,19 +147,19 @@ impl World {
             self.close(conn, End::Client);
         }
         let agent = &mut self.agents[number];
-        let asked: Vec<ContainerId> = agent
+        let requested: Vec<ContainerId> = agent
             .host
             .containers
             .iter()
-            .filter(|(_, container)| container.command == Command::Asked)
+            .filter(|(_, container)| container.command == Command::Requested)
             .map(|(id, _)| id.clone())
             .collect();
         // The launcher outlives the agent, so each launch that the agent had already requested may or may not complete.
-        for id in asked {
+        for id in requested {
             if agent.rng.chance(50)
                 && let Some(container) = agent.host.containers.get_mut(&id)
             {
-                container.command = Command::Void;
+                container.command = Command::NeverStarted;
             }
         }
     }
@@ -177,7 +177,7 @@ impl World {
         let kept = agent.rng.below(agent.store.pending() + 1);
         agent.store.lose_power(kept);
         agent.host.clear();
-        self.monitor.see(&Fact::Rebooted { agent: number });
+        self.monitor.observe(&Fact::Rebooted { agent: number });
     }
 
     pub(crate) fn start_agent_later(&mut self, number: usize, delay_ns: u64) {
@@ -227,16 +227,21 @@ impl World {
         self.dial_later(number);
     }
 
-    pub(crate) fn agent_hears(&mut self, number: usize, conn: ConnId, message: Box<MasterToAgent>) {
+    pub(crate) fn agent_receives(
+        &mut self,
+        number: usize,
+        conn: ConnId,
+        message: Box<MasterToAgent>,
+    ) {
         if let Some(message) = &message.message {
             self.note(format_args!("agent {number} < {}", describe::to_agent(message)));
             if self.agents[number].process.as_ref().is_some_and(|p| p.link == Some(conn)) {
                 if matches!(message, ToAgent::Refused(_)) {
                     // A `Refused` message from the master may order the agent to shut down. So tell the invariant
                     // checkers to treat the agent as leaving the cluster.
-                    self.monitor.see(&Fact::Leaves { agent: number });
+                    self.monitor.observe(&Fact::Leaves { agent: number });
                 }
-                self.monitor.see(&Fact::Obeys { agent: number, message });
+                self.monitor.observe(&Fact::AgentReceives { agent: number, message });
             }
         }
         self.agent_input(number, Input::Master { link: LinkId(conn), message });
@@ -299,7 +304,9 @@ impl World {
                         batch.push(change);
                     }
                 }
-                effect => process.outbox.push(wanted(&effect), Action::Effect(Box::new(effect))),
+                effect => process
+                    .outbox
+                    .push(required_position(&effect), Action::Effect(Box::new(effect))),
             }
         }
         if let Some((batch, sync)) = process.unwritten.take_if(|_| !process.outbox.is_writing()) {
@@ -310,27 +317,27 @@ impl World {
                 return self.start_agent_later(number, 500 * MS);
             }
             for change in &batch {
-                self.monitor.see(&Fact::Recorded { agent: number, change });
+                self.monitor.observe(&Fact::Recorded { agent: number, change });
             }
             self.write(number, &mut process, batch, sync);
         }
         if let Err(violation) = process.core.check_invariants() {
             self.monitor.fail_text(violation.to_string());
         }
-        let mut left = None;
+        let mut has_left = None;
         while let Some(action) = process.outbox.release() {
-            left = self.carry_out(number, &mut process, action).or(left);
+            has_left = self.execute_action(number, &mut process, action).or(has_left);
         }
         if let Some(due) = process.core.poll_timeout() {
-            let at = self.now_ns.max(process.started_ns.saturating_add(due));
-            if process.wake.is_none_or(|wake| at < wake) {
-                process.wake = Some(at);
+            let wake_at = self.now_ns.max(process.started_ns.saturating_add(due));
+            if process.wake.is_none_or(|wake| wake_at < wake) {
+                process.wake = Some(wake_at);
                 let starts = self.agents[number].starts;
-                self.queue.push(at, SimEvent::WakeAgent { agent: number, starts });
+                self.queue.push(wake_at, SimEvent::WakeAgent { agent: number, starts });
             }
         }
         self.agents[number].process = Some(process);
-        if left.is_some() {
+        if has_left.is_some() {
             self.agent_left(number);
         }
     }
@@ -363,11 +370,11 @@ impl World {
         self.note(format_args!("agent {number} left the cluster"));
         self.kill_agent(number);
         self.agents[number].host.clear();
-        self.monitor.see(&Fact::Leaves { agent: number });
+        self.monitor.observe(&Fact::Leaves { agent: number });
         self.start_agent_later(number, 1_000 * MS);
     }
 
-    fn carry_out(
+    fn execute_action(
         &mut self,
         number: usize,
         process: &mut AgentProcess,
@@ -391,10 +398,10 @@ impl World {
             Effect::Send { .. } => {}
             Effect::CloseLink { link, reason } => {
                 self.note(format_args!("agent {number} closes link {}: {reason}", link.0));
-                if process.link.take_if(|own| *own == link.0).is_some() {
+                if process.link.take_if(|current| *current == link.0).is_some() {
                     self.close(link.0, End::Client);
                     let starts = self.agents[number].starts;
-                    let down = SimEvent::LinkOver { agent: number, starts, conn: link.0 };
+                    let down = SimEvent::LinkClosedByAgent { agent: number, starts, conn: link.0 };
                     self.queue.push(self.now_ns + MS / 10, down);
                 }
             }
@@ -406,7 +413,7 @@ impl World {
             }
             Effect::RemoveVolumes { volumes, .. } => self.remove_volumes(number, &volumes),
             Effect::View(ViewChange::Registered(Some(term))) => {
-                self.monitor.see(&Fact::Registered { agent: number, term });
+                self.monitor.observe(&Fact::Registered { agent: number, term });
             }
             Effect::View(_) => {}
             // Ignore the effect, because simulated tasks define no health checks or other checks.
@@ -424,7 +431,7 @@ impl World {
     fn send_to_master(&mut self, number: usize, conn: ConnId, message: Box<AgentToMaster>) {
         if let Some(message) = &message.message {
             let written = &self.agents[number].store.written;
-            self.monitor.see(&Fact::Reports { agent: number, message, written });
+            self.monitor.observe(&Fact::SentToMaster { agent: number, message, written });
         }
         if let Some(at) = self.network.send(self.now_ns, conn, End::Master) {
             self.queue.push(at, SimEvent::ToMaster { conn, message });
@@ -437,12 +444,12 @@ impl World {
         };
         let agent = &mut self.agents[number];
         let (written, flushed) = (&agent.store.written, agent.store.flushed());
-        self.monitor.see(&Fact::Launches { agent: number, spec, written, flushed });
+        self.monitor.observe(&Fact::Launches { agent: number, spec, written, flushed });
         let container = Container {
             key: (spec.framework_id.to_string(), spec.executor_id.to_string()),
             resources: spec.resources.clone(),
             behaviour: Behaviour::of(task),
-            command: Command::Asked,
+            command: Command::Requested,
             pid: 0,
             early_term: false,
             limited: false,
@@ -452,11 +459,11 @@ impl World {
         let (delay, fails) = (agent.rng.skewed(MS, 300 * MS), agent.rng.chance(4));
         agent.host.containers.insert(id.clone(), container);
         let (boot, starts) = (agent.boots, agent.starts);
-        let what = match fails {
+        let event = match fails {
             true => SimEvent::LaunchFails { agent: number, boot, starts, container: id },
             false => SimEvent::CommandBegins { agent: number, boot, container: id },
         };
-        self.queue.push(self.now_ns + delay, what);
+        self.queue.push(self.now_ns + delay, event);
     }
 
     fn signal_container(&mut self, number: usize, id: &ContainerId) {
@@ -464,11 +471,11 @@ impl World {
         let delay = agent.rng.skewed(MS, 400 * MS);
         let Some(container) = agent.host.containers.get_mut(id) else { return };
         let (key, runs) = (&container.key, container.runs());
-        self.monitor.see(&Fact::Ends { agent: number, container: id, key, runs });
-        let obeys = container.behaviour.obeys;
+        self.monitor.observe(&Fact::StopsContainer { agent: number, container: id, key, runs });
+        let exits_on_sigterm = container.behaviour.exits_on_sigterm;
         match container.command {
-            Command::Asked => container.early_term = true,
-            Command::Running if obeys => {
+            Command::Requested => container.early_term = true,
+            Command::Running if exits_on_sigterm => {
                 let (agent, boot, container) = (number, agent.boots, id.clone());
                 let ends = SimEvent::CommandEnds { agent, boot, container, status: 15 };
                 self.queue.push(self.now_ns + delay, ends);
@@ -482,19 +489,20 @@ impl World {
         let delay = agent.rng.skewed(MS, 400 * MS);
         if let Some(container) = agent.host.containers.get(id) {
             let (key, runs) = (&container.key, container.runs());
-            self.monitor.see(&Fact::Ends { agent: number, container: id, key, runs });
+            self.monitor.observe(&Fact::StopsContainer { agent: number, container: id, key, runs });
         }
         let (boot, starts) = (agent.boots, agent.starts);
-        let what = SimEvent::Destroys { agent: number, boot, starts, container: id.clone() };
-        self.queue.push(self.now_ns + delay, what);
+        let event =
+            SimEvent::DestroyFinishes { agent: number, boot, starts, container: id.clone() };
+        self.queue.push(self.now_ns + delay, event);
     }
 
     pub(crate) fn launch_fails(&mut self, number: usize, id: &ContainerId) {
         let Some(container) = self.agents[number].host.containers.get_mut(id) else { return };
-        if container.command != Command::Asked {
+        if container.command != Command::Requested {
             return;
         }
-        container.command = Command::Void;
+        container.command = Command::NeverStarted;
         self.note(format_args!("host {number}: launch of {} failed", short(id)));
         let message = "simulated launch failure".to_owned();
         self.agent_input(
@@ -512,13 +520,18 @@ impl World {
         let Some(pid) = agent.host.start(id) else { return };
         let Some(container) = agent.host.containers.get(id) else { return };
         let resources = container.resources.clone();
-        let (key, given) = (&container.key, &resources);
-        self.monitor.see(&Fact::Began { agent: number, container: id, key, resources: given });
+        let (key, assigned) = (&container.key, &resources);
+        self.monitor.observe(&Fact::CommandStarted {
+            agent: number,
+            container: id,
+            key,
+            resources: assigned,
+        });
         let (task, behaviour) = (container.key.1.clone(), container.behaviour);
-        let early = container.early_term && behaviour.obeys;
+        let terminated_early = container.early_term && behaviour.exits_on_sigterm;
         let boot = agent.boots;
         self.write_to_volumes(number, &resources);
-        if early {
+        if terminated_early {
             let ends =
                 SimEvent::CommandEnds { agent: number, boot, container: id.clone(), status: 15 };
             self.queue.push(self.now_ns + MS, ends);
@@ -539,20 +552,20 @@ impl World {
         );
     }
 
-    pub(crate) fn command_ends(&mut self, number: usize, id: &ContainerId, ending: CommandExit) {
-        if !self.agents[number].host.end(id, ending) {
+    pub(crate) fn command_ends(&mut self, number: usize, id: &ContainerId, exit: CommandExit) {
+        if !self.agents[number].host.end(id, exit) {
             return;
         }
-        self.note(format_args!("host {number}: {} ended, {ending:?}", short(id)));
-        let success = ending == CommandExit::Status(0);
-        self.monitor.see(&Fact::Ended { agent: number, container: id, success });
+        self.note(format_args!("host {number}: {} ended, {exit:?}", short(id)));
+        let success = exit == CommandExit::Status(0);
+        self.monitor.observe(&Fact::CommandEnded { agent: number, container: id, success });
         self.agent_input(
             number,
-            Input::Container(ContainerEvent::Exited { container: id.clone(), ending }),
+            Input::Container(ContainerEvent::Exited { container: id.clone(), exit }),
         );
     }
 
-    pub(crate) fn destroys(&mut self, number: usize, starts: u64, id: &ContainerId) {
+    pub(crate) fn finish_destroy(&mut self, number: usize, starts: u64, id: &ContainerId) {
         if self.agents[number].starts != starts || self.agents[number].process.is_none() {
             return;
         }
@@ -560,8 +573,8 @@ impl World {
         let containers = &mut self.agents[number].host.containers;
         if let Some(container) = containers.get_mut(id) {
             container.destroyed = true;
-            if container.command == Command::Asked {
-                container.command = Command::Void;
+            if container.command == Command::Requested {
+                container.command = Command::NeverStarted;
             }
         }
         self.agent_input(
@@ -571,12 +584,12 @@ impl World {
     }
 
     /// Makes a container exceed its memory limit.
-    pub(crate) fn limit(&mut self, number: usize, id: &ContainerId) {
+    pub(crate) fn exceed_memory_limit(&mut self, number: usize, id: &ContainerId) {
         let Some(container) = self.agents[number].host.containers.get_mut(id) else { return };
         if !container.runs() || std::mem::replace(&mut container.limited, true) {
             return;
         }
-        self.monitor.see(&Fact::Limited { agent: number, container: id });
+        self.monitor.observe(&Fact::Limited { agent: number, container: id });
         let limitation = limitation();
         self.agent_input(
             number,
@@ -597,7 +610,7 @@ fn short(id: &ContainerId) -> &str {
 
 /// Returns the sequence number of the last store write that `effect` depends on. The effect may run only once that
 /// write is durable. The real agent's event loop applies the same rule.
-fn wanted(effect: &Effect) -> Position {
+fn required_position(effect: &Effect) -> Position {
     match effect {
         Effect::Send { after, .. }
         | Effect::Launch { after, .. }

@@ -21,36 +21,41 @@ pub enum Fact<'a> {
     /// An event is about to be handled; `waiting` more events are queued.
     Step { now_ns: u64, waiting: usize },
     /// A master became leader and recovered from the log.
-    Leads { master: usize, term: u64, registry: &'a Registry },
+    BecameLeader { master: usize, term: u64, registry: &'a Registry },
     /// A master updated its view, which is the copy of its state from which it answers read-only API requests.
     View { master: usize, change: &'a ViewChange },
     /// A command is durable and has been applied to `registry`.
     Committed { command: &'a Command, registry: &'a Registry },
     /// A master sends a message to an agent. `registry` is the durable state at that time.
-    Ordered { agent: usize, term: u64, message: &'a ToAgent, registry: &'a Registry },
+    SentToAgent { agent: usize, term: u64, message: &'a ToAgent, registry: &'a Registry },
     /// A master sends an event to a framework. `deposed` is true if the master has lost leadership but has not noticed
     /// yet.
-    Told { framework: usize, deposed: bool, event: &'a Event, registry: &'a Registry },
+    SentToFramework { framework: usize, deposed: bool, event: &'a Event, registry: &'a Registry },
     /// Number of messages that a master holds back until the log commits.
     Waiting { count: usize },
     /// An agent wrote a change to its store.
     Recorded { agent: usize, change: &'a Change },
     /// An agent sends a message. `written` holds the records that survive a crash of the process.
-    Reports { agent: usize, message: &'a ToMaster, written: &'a Records },
+    SentToMaster { agent: usize, message: &'a ToMaster, written: &'a Records },
     /// An agent's state machine receives a message from a master.
-    Obeys { agent: usize, message: &'a ToAgent },
+    AgentReceives { agent: usize, message: &'a ToAgent },
     /// An agent accepts the master of this term as leader.
     Registered { agent: usize, term: u64 },
     /// An agent launches a container.
     Launches { agent: usize, spec: &'a ContainerSpec, written: &'a Records, flushed: &'a Records },
     /// An agent signals or destroys a container. `runs` is true if its command is running.
-    Ends { agent: usize, container: &'a ContainerId, key: &'a TaskKey, runs: bool },
+    StopsContainer { agent: usize, container: &'a ContainerId, key: &'a TaskKey, runs: bool },
     /// An agent was told to leave the cluster, or has left and will restart with a new identity.
     Leaves { agent: usize },
     /// A container's command started.
-    Began { agent: usize, container: &'a ContainerId, key: &'a TaskKey, resources: &'a Resources },
+    CommandStarted {
+        agent: usize,
+        container: &'a ContainerId,
+        key: &'a TaskKey,
+        resources: &'a Resources,
+    },
     /// A container's command ended.
-    Ended { agent: usize, container: &'a ContainerId, success: bool },
+    CommandEnded { agent: usize, container: &'a ContainerId, success: bool },
     /// A container exceeded its memory limit.
     Limited { agent: usize, container: &'a ContainerId },
     /// A task exceeded its time limit.
@@ -58,14 +63,19 @@ pub enum Fact<'a> {
     /// The host rebooted, which ended all its processes.
     Rebooted { agent: usize },
     /// A framework reads an event.
-    Hears { framework: usize, honest: bool, id: Option<&'a FrameworkId>, event: &'a Event },
+    FrameworkReceives {
+        framework: usize,
+        honest: bool,
+        id: Option<&'a FrameworkId>,
+        event: &'a Event,
+    },
     /// A framework makes a call.
     Calls { framework: usize, id: Option<&'a FrameworkId>, call: &'a Call },
     /// A volume's directory and data are removed. `flushed` holds the records that survive power loss.
-    Removes { agent: usize, volume: &'a Resource, flushed: &'a Records },
+    RemovesVolume { agent: usize, volume: &'a Resource, flushed: &'a Records },
     /// A task writes to a volume. `found` is the volume's count of writes, including this write, or `None` if the
     /// volume's directory does not exist.
-    Writes { agent: usize, volume: &'a Resource, found: Option<u64> },
+    WritesVolume { agent: usize, volume: &'a Resource, found: Option<u64> },
     /// An operator asks to kill a task.
     OperatorKills { key: TaskKey },
 }

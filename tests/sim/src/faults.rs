@@ -34,12 +34,12 @@ enum Kind {
     FrameworkCutOff,
     FrameworkDies,
     /// A container exceeds its memory limit.
-    Limit,
+    MemoryLimitExceeded,
     /// The init of a container is killed from outside.
     InitKilled,
     OperatorKills,
     OperatorTearsDown,
-    OperatorGivesUp,
+    OperatorMarksGone,
 }
 
 /// Relative frequency of each kind of fault. Each run enables only a subset of the kinds, chosen from its seed.
@@ -60,11 +60,11 @@ const WEIGHTS: [(Kind, u64); 21] = [
     (Kind::StreamBreaks, 14),
     (Kind::FrameworkCutOff, 4),
     (Kind::FrameworkDies, 6),
-    (Kind::Limit, 6),
+    (Kind::MemoryLimitExceeded, 6),
     (Kind::InitKilled, 4),
     (Kind::OperatorKills, 4),
     (Kind::OperatorTearsDown, 1),
-    (Kind::OperatorGivesUp, 1),
+    (Kind::OperatorMarksGone, 1),
 ];
 
 /// Time for which frameworks keep declining offers after the faults end. This creates decline filters, so the run also
@@ -75,7 +75,7 @@ const DECLINES_NS: u64 = 20_000 * MS;
 pub(crate) struct Faults {
     rng: Rng,
     weights: Vec<u64>,
-    left: u64,
+    remaining: u64,
     /// Upper bound of the time between two faults.
     pause_max_ns: u64,
 }
@@ -85,7 +85,7 @@ impl Faults {
         let weights = WEIGHTS.iter().map(|(_, weight)| if rng.chance(60) { *weight } else { 0 });
         let weights = Vec::from_iter(weights);
         let pause_max_ns = rng.skewed(400 * MS, 6_000 * MS);
-        Faults { rng, weights, left: steps, pause_max_ns }
+        Faults { rng, weights, remaining: steps, pause_max_ns }
     }
 
     /// Returns a random delay after which a peer notices a broken connection.
@@ -93,15 +93,15 @@ impl Faults {
         self.rng.skewed(MS, 20_000 * MS)
     }
 
-    pub(crate) fn over(&self) -> bool {
-        self.left == 0
+    pub(crate) fn is_done(&self) -> bool {
+        self.remaining == 0
     }
 }
 
 impl World {
     pub(crate) fn fault(&mut self) {
-        let Some(left) = self.faults.left.checked_sub(1) else { return };
-        self.faults.left = left;
+        let Some(remaining) = self.faults.remaining.checked_sub(1) else { return };
+        self.faults.remaining = remaining;
         let pause = self.faults.rng.skewed(20 * MS, self.faults.pause_max_ns);
         self.queue.push(self.now_ns + pause, SimEvent::Fault);
         let Some(kind) = self.faults.rng.weighted(&self.faults.weights) else { return };
@@ -136,26 +136,26 @@ impl World {
                 }
             }
             Kind::HostLosesPower => {
-                let down = !self.agents[agent].starting;
+                let needs_start = !self.agents[agent].starting;
                 self.lose_power(agent);
-                if down {
+                if needs_start {
                     self.start_agent_later(agent, short + 2_000 * MS);
                 }
             }
             Kind::AgentLeaves => {
                 if self.agents[agent].process.is_some() {
-                    self.monitor.see(&Fact::Leaves { agent });
+                    self.monitor.observe(&Fact::Leaves { agent });
                     self.agent_input(agent, Input::Leave);
                 }
             }
             Kind::AgentDiskFails => self.agents[agent].disk_fails = true,
             Kind::AgentDiskFull => {
-                self.agents[agent].full = true;
+                self.agents[agent].disk_full = true;
                 self.agent_input(agent, agent_disk_space(true));
                 self.queue.push(self.now_ns + long, SimEvent::AgentDiskFreed { agent });
             }
             Kind::MasterDiskFull => {
-                self.full = true;
+                self.master_disk_full = true;
                 if let Some(leader) = self.leader {
                     self.master_input(leader, master_disk_space(true));
                 }
@@ -192,10 +192,10 @@ impl World {
                 self.break_all(Client::Framework(framework));
             }
             Kind::FrameworkDies => self.crash_framework(framework, long),
-            Kind::Limit => {
+            Kind::MemoryLimitExceeded => {
                 let running = self.running(agent);
                 if let Some(container) = self.faults.rng.pick(&running).cloned() {
-                    self.limit(agent, &container);
+                    self.exceed_memory_limit(agent, &container);
                 }
             }
             Kind::InitKilled => {
@@ -205,34 +205,34 @@ impl World {
                 }
             }
             Kind::OperatorKills => {
-                let known = &self.frameworks[framework];
-                let tasks = Vec::from_iter(known.tasks.keys().cloned());
-                if let (Some(id), Some(task)) = (known.id.clone(), self.faults.rng.pick(&tasks)) {
+                let target = &self.frameworks[framework];
+                let tasks = Vec::from_iter(target.tasks.keys().cloned());
+                if let (Some(id), Some(task)) = (target.id.clone(), self.faults.rng.pick(&tasks)) {
                     self.operator_kills(id, TaskId::from(task.as_str()));
                 }
             }
             Kind::OperatorTearsDown => {
                 self.tear_down(framework);
             }
-            Kind::OperatorGivesUp => self.operator_gives_up(agent),
+            Kind::OperatorMarksGone => self.operator_marks_gone(agent),
         }
     }
 
     /// Tells the agent that it has disk space again.
     pub(crate) fn free_agent_disk(&mut self, agent: usize) {
-        self.agents[agent].full = false;
+        self.agents[agent].disk_full = false;
         self.agent_input(agent, agent_disk_space(false));
     }
 
     pub(crate) fn free_master_disk(&mut self) {
-        self.full = false;
+        self.master_disk_full = false;
         if let Some(leader) = self.leader {
             self.master_input(leader, master_disk_space(false));
         }
     }
 
     pub(crate) fn tear_down(&mut self, framework: usize) {
-        self.frameworks[framework].doomed = false;
+        self.frameworks[framework].teardown_scheduled = false;
         if let Some(id) = self.frameworks[framework].id.clone() {
             self.operator_tears_down(id);
         }
@@ -255,7 +255,7 @@ impl World {
             let framework = self.faults.rng.below(self.frameworks.len() as u64) as usize;
             let at = self.now_ns + DECLINES_NS / 2;
             self.queue.push(at, SimEvent::TearDown { framework });
-            self.frameworks[framework].doomed = true;
+            self.frameworks[framework].teardown_scheduled = true;
         }
         self.log.stalled_until = 0;
         self.free_master_disk();
@@ -277,7 +277,7 @@ impl World {
             if self.frameworks[number].stream.is_none() {
                 self.act_later(number, MS, crate::framework::FrameworkAction::Subscribe);
             } else if self.frameworks[number].subscribed {
-                self.live_later(number, MS);
+                self.schedule_tick(number, MS);
             }
         }
     }

@@ -37,13 +37,13 @@ pub(crate) enum Profile {
 #[derive(Clone, Debug)]
 pub(crate) enum FrameworkAction {
     Subscribe,
-    /// Takes the framework's next periodic random action. Ignored if a newer `Live` action, with a higher `round`, has
-    /// been scheduled since.
-    Live {
+    /// Takes the framework's next periodic random action. Ignored if a newer `Tick` action, with a higher
+    /// `round`, has been scheduled since.
+    Tick {
         round: u64,
     },
     /// Accepts an offer.
-    Take,
+    AcceptOffer,
     Acknowledge {
         agent: String,
         task: String,
@@ -62,7 +62,7 @@ pub(crate) struct KnownTask {
     pub(crate) agent: String,
     pub(crate) state: TaskState,
     /// True if the framework expects no further status updates for this task.
-    pub(crate) over: bool,
+    pub(crate) has_ended: bool,
     /// True if the task has had a status update, or was launched on an earlier subscription. Only such tasks are
     /// reconciled, because the launch of any other task may still be on its way to the master.
     pub(crate) confirmed: bool,
@@ -72,7 +72,7 @@ pub(crate) struct KnownTask {
 
 pub(crate) struct Framework {
     pub(crate) profile: Profile,
-    pub(crate) aware: bool,
+    pub(crate) partition_aware: bool,
     pub(crate) role: &'static str,
     pub(crate) failover_s: f64,
     pub(crate) rng: Rng,
@@ -80,19 +80,19 @@ pub(crate) struct Framework {
     pub(crate) stream: Option<ConnId>,
     pub(crate) subscribed: bool,
     /// Counts the crashes of the framework's process. Actions scheduled by an earlier process are dropped.
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     /// The framework will not subscribe again.
     pub(crate) gone: bool,
     /// True if an operator is scheduled to tear down this framework at the end of the run. The framework then does not
     /// kill its own tasks, so that the teardown has to kill them.
-    pub(crate) doomed: bool,
+    pub(crate) teardown_scheduled: bool,
     pub(crate) suppressed: bool,
     pub(crate) tasks: BTreeMap<String, KnownTask>,
     pub(crate) offers: BTreeMap<String, v1::Offer>,
     pub(crate) next_task: u64,
     pub(crate) next_operation: u64,
     /// Operations without a terminal status yet.
-    pub(crate) asked: BTreeSet<String>,
+    pub(crate) pending_operations: BTreeSet<String>,
     /// The framework cannot reach the master before this time.
     pub(crate) cut_until: u64,
     /// True if the framework sends all calls on one connection, so that they arrive in order.
@@ -100,8 +100,8 @@ pub(crate) struct Framework {
     last_call: u64,
     latency_ns: u64,
     /// UUIDs of received status updates. A framework with `Profile::Lying` reuses them in invalid acknowledgements.
-    heard: Vec<bytes::Bytes>,
-    /// Sequence number of the most recently scheduled `FrameworkAction::Live`. Older actions are ignored.
+    received_uuids: Vec<bytes::Bytes>,
+    /// Sequence number of the most recently scheduled `FrameworkAction::Tick`. Older actions are ignored.
     round: u64,
 }
 
@@ -112,34 +112,34 @@ impl Framework {
     pub(crate) fn new(
         mut rng: Rng,
         profile: Profile,
-        aware: bool,
+        partition_aware: bool,
         role: &'static str,
         failover_s: f64,
     ) -> Self {
         let (ordered, latency_ns) = (rng.chance(50), rng.skewed(MS / 10, 100 * MS));
         Framework {
             profile,
-            aware,
+            partition_aware,
             role,
             failover_s,
             rng,
             id: None,
             stream: None,
             subscribed: false,
-            life: 0,
+            incarnation: 0,
             gone: false,
-            doomed: false,
+            teardown_scheduled: false,
             suppressed: false,
             tasks: BTreeMap::new(),
             offers: BTreeMap::new(),
             next_task: 0,
             next_operation: 0,
-            asked: BTreeSet::new(),
+            pending_operations: BTreeSet::new(),
             cut_until: 0,
             ordered,
             last_call: 0,
             latency_ns,
-            heard: Vec::new(),
+            received_uuids: Vec::new(),
             round: 0,
         }
     }
@@ -149,8 +149,8 @@ impl Framework {
     }
 
     fn info(&self) -> v1::FrameworkInfo {
-        let aware = self.aware.then_some(Capability::PartitionAware);
-        let refined = [
+        let partition_aware = self.partition_aware.then_some(Capability::PartitionAware);
+        let capabilities = [
             Capability::MultiRole,
             Capability::ReservationRefinement,
             Capability::TaskKillingState,
@@ -161,9 +161,9 @@ impl Framework {
             id: self.id.as_ref().map(Into::into),
             roles: vec![self.role.to_owned()],
             failover_timeout: Some(self.failover_s),
-            capabilities: refined
+            capabilities: capabilities
                 .into_iter()
-                .chain(aware)
+                .chain(partition_aware)
                 .map(|kind| v1::framework_info::Capability { r#type: Some(kind as i32) })
                 .collect(),
             ..v1::FrameworkInfo::default()
@@ -174,34 +174,34 @@ impl Framework {
     fn start_over(&mut self) {
         self.id = None;
         self.tasks.clear();
-        self.asked.clear();
+        self.pending_operations.clear();
         self.offers.clear();
     }
 }
 
 impl World {
     pub(crate) fn act_later(&mut self, number: usize, delay_ns: u64, act: FrameworkAction) {
-        let life = self.frameworks[number].life;
-        let sim_event = SimEvent::Framework { framework: number, life, act };
+        let incarnation = self.frameworks[number].incarnation;
+        let sim_event = SimEvent::Framework { framework: number, incarnation, act };
         self.queue.push(self.now_ns + delay_ns, sim_event);
     }
 
-    pub(crate) fn live_later(&mut self, number: usize, delay_ns: u64) {
+    pub(crate) fn schedule_tick(&mut self, number: usize, delay_ns: u64) {
         self.frameworks[number].round += 1;
         let round = self.frameworks[number].round;
-        self.act_later(number, delay_ns, FrameworkAction::Live { round });
+        self.act_later(number, delay_ns, FrameworkAction::Tick { round });
     }
 
-    /// Crashes a framework and restarts it after `away_ns`. Its id and its tasks persist.
-    pub(crate) fn crash_framework(&mut self, number: usize, away_ns: u64) {
+    /// Crashes a framework and restarts it after `downtime_ns`. Its id and its tasks persist.
+    pub(crate) fn crash_framework(&mut self, number: usize, downtime_ns: u64) {
         self.note(format_args!("framework {number} dies"));
         for conn in self.network.of_client(Client::Framework(number)) {
             self.close(conn, End::Client);
         }
         let framework = &mut self.frameworks[number];
-        framework.life += 1;
+        framework.incarnation += 1;
         framework.unsubscribe();
-        self.act_later(number, away_ns, FrameworkAction::Subscribe);
+        self.act_later(number, downtime_ns, FrameworkAction::Subscribe);
     }
 
     pub(crate) fn subscribe(&mut self, number: usize) {
@@ -245,7 +245,7 @@ impl World {
         self.act_later(number, pause, FrameworkAction::Subscribe);
     }
 
-    pub(crate) fn framework_hears(&mut self, number: usize, conn: ConnId, event: Event) {
+    pub(crate) fn framework_receives(&mut self, number: usize, conn: ConnId, event: Event) {
         let framework = &mut self.frameworks[number];
         if framework.stream != Some(conn) {
             return;
@@ -257,11 +257,16 @@ impl World {
         }
         let framework = &self.frameworks[number];
         let (honest, id) = (framework.honest(), framework.id.as_ref());
-        self.monitor.see(&Fact::Hears { framework: number, honest, id, event: &event });
+        self.monitor.observe(&Fact::FrameworkReceives {
+            framework: number,
+            honest,
+            id,
+            event: &event,
+        });
         match kind {
             event::Type::Subscribed => {
                 if let Some(subscribed) = event.subscribed {
-                    self.subscribed(number, &subscribed.framework_id);
+                    self.handle_subscribed(number, &subscribed.framework_id);
                 }
             }
             event::Type::Offers => {
@@ -269,7 +274,7 @@ impl World {
                 let offers = event.offers.unwrap_or_default().offers;
                 framework.offers.extend(offers.into_iter().map(|o| (o.id.value.clone(), o)));
                 if framework.profile == Profile::Greedy && !self.settling {
-                    self.act_later(number, MS, FrameworkAction::Take);
+                    self.act_later(number, MS, FrameworkAction::AcceptOffer);
                 }
             }
             event::Type::Rescind => {
@@ -278,20 +283,20 @@ impl World {
             }
             event::Type::Update => {
                 if let Some(update) = event.update {
-                    self.hear_status(number, update.status);
+                    self.handle_status(number, update.status);
                 }
             }
             event::Type::UpdateOperationStatus => {
                 if let Some(update) = event.update_operation_status {
-                    self.hear_operation(number, update.status);
+                    self.handle_operation_status(number, update.status);
                 }
             }
-            event::Type::Error => self.hear_error(number, conn, &event),
+            event::Type::Error => self.handle_error(number, conn, &event),
             _ => {}
         }
     }
 
-    fn subscribed(&mut self, number: usize, id: &v1::FrameworkId) {
+    fn handle_subscribed(&mut self, number: usize, id: &v1::FrameworkId) {
         let framework = &mut self.frameworks[number];
         framework.id = Some(FrameworkId::from(id));
         framework.subscribed = true;
@@ -302,10 +307,10 @@ impl World {
             task.killed = false;
         }
         self.reconcile(number);
-        self.live_later(number, MS);
+        self.schedule_tick(number, MS);
     }
 
-    fn hear_status(&mut self, number: usize, status: v1::TaskStatus) {
+    fn handle_status(&mut self, number: usize, status: v1::TaskStatus) {
         let settling = self.settling;
         let framework = &mut self.frameworks[number];
         let state = status.state();
@@ -322,15 +327,15 @@ impl World {
             if let Some(agent) = &status.agent_id {
                 task.agent.clone_from(&agent.value);
             }
-            // Recompute `over` for every update: a framework that is not partition-aware may get a non-terminal update
-            // after TASK_LOST.
-            task.over = is_terminal(state) || state == TaskState::TaskUnknown;
+            // Recompute `has_ended` for every update: a framework that is not partition-aware may get a non-terminal
+            // update after TASK_LOST.
+            task.has_ended = is_terminal(state) || state == TaskState::TaskUnknown;
         }
         let Some(uuid) = status.uuid else { return };
-        if framework.heard.len() < 64 {
-            framework.heard.push(uuid.clone());
+        if framework.received_uuids.len() < 64 {
+            framework.received_uuids.push(uuid.clone());
         }
-        let slow = match framework.profile {
+        let delay_ns = match framework.profile {
             _ if settling => MS,
             Profile::Greedy => MS,
             Profile::Crashing => framework.rng.skewed(MS, 500 * MS),
@@ -340,14 +345,14 @@ impl World {
             Profile::Lying => framework.rng.skewed(MS, 3_000 * MS),
         };
         let agent = status.agent_id.map(|id| id.value).unwrap_or_default();
-        self.act_later(number, slow, FrameworkAction::Acknowledge { agent, task: id, uuid });
+        self.act_later(number, delay_ns, FrameworkAction::Acknowledge { agent, task: id, uuid });
     }
 
-    fn hear_operation(&mut self, number: usize, status: v1::OperationStatus) {
+    fn handle_operation_status(&mut self, number: usize, status: v1::OperationStatus) {
         let settling = self.settling;
         let framework = &mut self.frameworks[number];
         let operation = status.operation_id.clone().unwrap_or_default().value;
-        let over = matches!(
+        let is_terminal_state = matches!(
             status.state(),
             v1::OperationState::OperationFinished
                 | v1::OperationState::OperationFailed
@@ -355,11 +360,11 @@ impl World {
                 | v1::OperationState::OperationDropped
                 | v1::OperationState::OperationGoneByOperator
         );
-        if over || status.state() == v1::OperationState::OperationUnknown {
-            framework.asked.remove(&operation);
+        if is_terminal_state || status.state() == v1::OperationState::OperationUnknown {
+            framework.pending_operations.remove(&operation);
         }
         let Some(uuid) = status.uuid else { return };
-        let slow = match framework.profile {
+        let delay_ns = match framework.profile {
             _ if settling => MS,
             Profile::Lying if framework.rng.chance(60) => return,
             _ => framework.rng.skewed(MS, 3_000 * MS),
@@ -367,10 +372,10 @@ impl World {
         let agent = status.agent_id.map(|id| id.value).unwrap_or_default();
         let acknowledge =
             FrameworkAction::AcknowledgeOperation { agent, operation, uuid: uuid.value };
-        self.act_later(number, slow, acknowledge);
+        self.act_later(number, delay_ns, acknowledge);
     }
 
-    fn hear_error(&mut self, number: usize, conn: ConnId, event: &Event) {
+    fn handle_error(&mut self, number: usize, conn: ConnId, event: &Event) {
         let message = event.error.as_ref().map(|error| error.message.as_str()).unwrap_or_default();
         let removed = message.contains("removed") || message.contains("torn down");
         if !removed {

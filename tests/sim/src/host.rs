@@ -14,13 +14,13 @@ pub struct Behaviour {
     pub runs_ms: Option<u64>,
     pub exit_code: i32,
     /// True if the command exits on SIGTERM.
-    pub obeys: bool,
+    pub exits_on_sigterm: bool,
 }
 
 impl Behaviour {
     pub fn to_command(self) -> v1::CommandInfo {
         let runs = self.runs_ms.map_or("-".to_owned(), |ms| ms.to_string());
-        let value = format!("{runs} {} {}", self.exit_code, self.obeys);
+        let value = format!("{runs} {} {}", self.exit_code, self.exits_on_sigterm);
         v1::CommandInfo { value: Some(value), ..v1::CommandInfo::default() }
     }
 
@@ -35,16 +35,16 @@ impl Behaviour {
             ms => Some(ms.parse().unwrap_or(0)),
         };
         let exit_code = word().parse().unwrap_or(0);
-        Behaviour { runs_ms, exit_code, obeys: word() != "false" }
+        Behaviour { runs_ms, exit_code, exits_on_sigterm: word() != "false" }
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Command {
     /// The launch request was sent to the launcher.
-    Asked,
+    Requested,
     /// The command never started and never will.
-    Void,
+    NeverStarted,
     Running,
     Ended(CommandExit),
 }
@@ -86,7 +86,7 @@ impl Host {
 
     pub(crate) fn start(&mut self, id: &ContainerId) -> Option<i32> {
         let container = self.containers.get_mut(id)?;
-        if container.command != Command::Asked {
+        if container.command != Command::Requested {
             return None;
         }
         self.next_pid += 1;
@@ -114,18 +114,18 @@ impl Host {
     pub(crate) fn observe(&mut self) -> BTreeMap<ContainerId, ObservedState> {
         let mut observed = BTreeMap::new();
         for (id, container) in &mut self.containers {
-            if container.command == Command::Asked {
-                container.command = Command::Void;
+            if container.command == Command::Requested {
+                container.command = Command::NeverStarted;
             }
             let limitation = container.limited.then(limitation);
             let found = match container.command {
-                Command::Asked | Command::Void => ObservedState::NotStarted,
+                Command::Requested | Command::NeverStarted => ObservedState::NotStarted,
                 Command::Running => ObservedState::Running {
                     pid: container.pid,
                     start_time_ticks: Host::start_time(container.pid),
                     limitation,
                 },
-                Command::Ended(ending) => ObservedState::Ended { ending, limitation },
+                Command::Ended(exit) => ObservedState::Ended { exit, limitation },
             };
             observed.insert(id.clone(), found);
         }
@@ -149,12 +149,12 @@ mod tests {
     #[test]
     fn behaviour_round_trips_through_command() {
         for runs_ms in [None, Some(70)] {
-            let behaviour = Behaviour { runs_ms, exit_code: 3, obeys: false };
+            let behaviour = Behaviour { runs_ms, exit_code: 3, exits_on_sigterm: false };
             let task = v1::TaskInfo { command: Some(behaviour.to_command()), ..Default::default() };
             assert_eq!(Behaviour::of(&task), behaviour);
         }
         let nonsense = v1::TaskInfo::default();
-        let ends = Behaviour { runs_ms: Some(0), exit_code: 0, obeys: true };
+        let ends = Behaviour { runs_ms: Some(0), exit_code: 0, exits_on_sigterm: true };
         assert_eq!(Behaviour::of(&nonsense), ends);
     }
 }

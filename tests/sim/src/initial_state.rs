@@ -60,7 +60,7 @@ fn agent(rng: &mut Rng, number: u64) -> Agent {
         info,
         cut_until: 0,
         disk_fails: false,
-        full: false,
+        disk_full: false,
         sync_max_ns: rng.skewed(MS, 500 * MS),
         starting: true,
     }
@@ -74,8 +74,8 @@ pub(crate) fn frameworks(rng: &mut Rng) -> Vec<Framework> {
 fn framework(rng: &mut Rng, number: u64) -> Framework {
     let profiles = [Profile::Greedy, Profile::Slow, Profile::Crashing, Profile::Lying];
     let profile = rng.pick(&profiles).copied().unwrap_or(Profile::Greedy);
-    let aware = rng.chance(60);
+    let partition_aware = rng.chance(60);
     let role = rng.pick(&ROLES).copied().unwrap_or("*");
     let failover_s = [0, 5, 30, 600][rng.weighted(&[1, 2, 3, 4]).unwrap_or(3)];
-    Framework::new(rng.fork(200 + number), profile, aware, role, f64::from(failover_s))
+    Framework::new(rng.fork(200 + number), profile, partition_aware, role, f64::from(failover_s))
 }

@@ -16,9 +16,9 @@ pub(crate) struct Log {
     /// The most recently elected master process. Only this master may append.
     leader: Option<usize>,
     pub(crate) term: u64,
-    tail: VecDeque<Vec<Command>>,
+    pending: VecDeque<Vec<Command>>,
     /// Time at which the last entry becomes durable.
-    last: u64,
+    last_durable_ns: u64,
     rng: Rng,
     /// Time until which the log's simulated disk is stalled. New entries do not become durable before then.
     pub(crate) stalled_until: u64,
@@ -36,8 +36,8 @@ impl Log {
             registry: Registry { counters, format, ..Registry::default() },
             leader: None,
             term: 0,
-            tail: VecDeque::new(),
-            last: 0,
+            pending: VecDeque::new(),
+            last_durable_ns: 0,
             rng,
             stalled_until: 0,
             latency_max_ns,
@@ -47,9 +47,10 @@ impl Log {
     /// Makes `master` the leader. A random prefix of the previous leader's pending entries survives the change. Returns
     /// the commands of those entries.
     pub(crate) fn lead(&mut self, master: usize) -> Vec<Command> {
-        let kept = self.rng.below(self.tail.len() as u64 + 1);
-        let committed = (0..kept).flat_map(|_| self.tail.pop_front().unwrap_or_default()).collect();
-        self.tail.clear();
+        let kept = self.rng.below(self.pending.len() as u64 + 1);
+        let committed =
+            (0..kept).flat_map(|_| self.pending.pop_front().unwrap_or_default()).collect();
+        self.pending.clear();
         self.leader = Some(master);
         self.term += 1;
         committed
@@ -60,18 +61,18 @@ impl Log {
         if self.leader != Some(master) {
             return None;
         }
-        self.tail.push_back(entry);
+        self.pending.push_back(entry);
         let delay = self.rng.skewed(20_000, self.latency_max_ns);
-        self.last = self.last.max(now.max(self.stalled_until) + delay);
-        Some(self.last)
+        self.last_durable_ns = self.last_durable_ns.max(now.max(self.stalled_until) + delay);
+        Some(self.last_durable_ns)
     }
 
     /// Removes and returns the oldest pending entry, if `master` is still leader.
-    pub(crate) fn durable(&mut self, master: usize) -> Option<Vec<Command>> {
+    pub(crate) fn pop_durable(&mut self, master: usize) -> Option<Vec<Command>> {
         if self.leader != Some(master) {
             return None;
         }
-        self.tail.pop_front()
+        self.pending.pop_front()
     }
 
     pub(crate) fn apply(&mut self, command: &Command) {
@@ -90,9 +91,9 @@ mod tests {
         let entry = |n: u32| vec![Command::default(); n as usize];
         // Entries become durable in order, possibly at the same time.
         assert!(log.append(0, 0, entry(1)) <= log.append(0, 0, entry(2)));
-        assert_eq!(log.durable(0).map(|entry| entry.len()), Some(1));
+        assert_eq!(log.pop_durable(0).map(|entry| entry.len()), Some(1));
         assert!([0, 2].contains(&log.lead(1).len()));
-        assert_eq!((log.append(0, 0, entry(1)), log.durable(0)), (None, None));
+        assert_eq!((log.append(0, 0, entry(1)), log.pop_durable(0)), (None, None));
         assert_eq!(log.term, 2);
     }
 }

@@ -73,14 +73,14 @@ impl World {
     pub(crate) fn start_master(&mut self) {
         let number = self.masters_started;
         self.masters_started += 1;
-        let settled = self.log.lead(number);
-        for command in settled {
+        let surviving = self.log.lead(number);
+        for command in surviving {
             self.commit(&command);
         }
         let term = self.log.term;
         self.note(format_args!("master {number} leads in term {term}"));
         let registry = &self.log.registry;
-        self.monitor.see(&Fact::Leads { master: number, term, registry });
+        self.monitor.observe(&Fact::BecameLeader { master: number, term, registry });
         let allocator = Box::new(HierarchicalAllocator::new(AllocatorConfig::default()));
         let now = Now { mono_ns: 0, unix_ns: EPOCH_NS + self.now_ns as i64 };
         let core = Master::recover(self.master_config.clone(), term, registry, allocator, now);
@@ -99,7 +99,7 @@ impl World {
         };
         self.leader = Some(number);
         self.settle_master(process);
-        if self.full {
+        if self.master_disk_full {
             self.master_input(number, master_disk_space(true));
         }
     }
@@ -121,7 +121,7 @@ impl World {
     pub(crate) fn commit(&mut self, command: &mezzo_proto::storage::v1::Command) {
         self.log.apply(command);
         self.note(format_args!("log: {}", describe::command(command)));
-        self.monitor.see(&Fact::Committed { command, registry: &self.log.registry });
+        self.monitor.observe(&Fact::Committed { command, registry: &self.log.registry });
     }
 
     pub(crate) fn master_input(&mut self, number: usize, input: Input) {
@@ -132,12 +132,16 @@ impl World {
     }
 
     /// Passes a call of a framework or an operator to a master.
-    pub(crate) fn master_request(&mut self, number: usize, make: impl FnOnce(RequestId) -> Input) {
+    pub(crate) fn master_request(
+        &mut self,
+        number: usize,
+        make_input: impl FnOnce(RequestId) -> Input,
+    ) {
         let Some(process) = self.masters.get_mut(&number) else { return };
         process.next_request += 1;
         let request = RequestId(process.next_request);
         process.requests.insert(request);
-        self.master_input(number, make(request));
+        self.master_input(number, make_input(request));
     }
 
     pub(crate) fn wake_master(&mut self, number: usize) {
@@ -153,7 +157,7 @@ impl World {
     /// Commits the oldest pending log entry of master `number`, and sends the messages that were waiting for that
     /// entry.
     pub(crate) fn entry_durable(&mut self, number: usize) {
-        let Some(entry) = self.log.durable(number) else { return };
+        let Some(entry) = self.log.pop_durable(number) else { return };
         for command in &entry {
             self.commit(command);
         }
@@ -185,7 +189,7 @@ impl World {
                     self.send(&mut process, to, after, Outgoing::CloseStream);
                 }
                 Effect::Agent { link, message, after } => {
-                    let to = Destination::of(link, &message, after);
+                    let to = Destination::for_agent_message(link, &message, after);
                     self.send(&mut process, to, after, Outgoing::Agent(message));
                 }
                 Effect::CloseLink { link, after } => {
@@ -197,7 +201,7 @@ impl World {
                 }
                 Effect::View(change) => {
                     let master = process.number;
-                    self.monitor.see(&Fact::View { master, change: &change });
+                    self.monitor.observe(&Fact::View { master, change: &change });
                 }
                 Effect::Audit(_) | Effect::LogUnreachable { .. } => {}
                 // A master halts if it would otherwise remove a larger share of its agents than the configured limit
@@ -216,7 +220,7 @@ impl World {
                 None => process.in_flight.push_back(process.persisted),
             }
         }
-        self.monitor.see(&Fact::Waiting { count: process.waiting });
+        self.monitor.observe(&Fact::Waiting { count: process.waiting });
         if let Err(violation) = process.core.check_invariants() {
             self.monitor.fail(violation.name, violation.detail);
         }
@@ -277,7 +281,12 @@ impl World {
             return;
         };
         let (registry, deposed) = (&self.log.registry, term != self.log.term);
-        self.monitor.see(&Fact::Told { framework, deposed, event: &event, registry });
+        self.monitor.observe(&Fact::SentToFramework {
+            framework,
+            deposed,
+            event: &event,
+            registry,
+        });
         if let Some(at) = self.network.send(self.now_ns, conn, End::Client) {
             self.queue.push(at, SimEvent::Event { conn, event });
         }
@@ -289,7 +298,7 @@ impl World {
         };
         if let Some(message) = &message.message {
             let registry = &self.log.registry;
-            self.monitor.see(&Fact::Ordered { agent, term, message, registry });
+            self.monitor.observe(&Fact::SentToAgent { agent, term, message, registry });
         }
         if let Some(at) = self.network.send(self.now_ns, conn, End::Client) {
             self.queue.push(at, SimEvent::ToAgent { conn, message });

@@ -43,7 +43,7 @@ pub(crate) struct Conn {
     /// towards the master.
     cut: [bool; 2],
     /// Arrival time of the last message in each direction.
-    last: [u64; 2],
+    last_arrival_ns: [u64; 2],
     /// The minimum delay of a message on this connection.
     latency_ns: u64,
 }
@@ -75,8 +75,14 @@ impl Network {
         let id = self.next;
         self.next += 1;
         let latency_ns = self.rng.skewed(50_000, self.latency_max_ns);
-        let conn =
-            Conn { client, master, open: [true; 2], cut: [false; 2], last: [0; 2], latency_ns };
+        let conn = Conn {
+            client,
+            master,
+            open: [true; 2],
+            cut: [false; 2],
+            last_arrival_ns: [0; 2],
+            latency_ns,
+        };
         self.conns.insert(id, conn);
         id
     }
@@ -92,8 +98,8 @@ impl Network {
             return None;
         }
         let delay = conn.latency_ns + self.rng.skewed(1_000, conn.latency_ns.max(2_000));
-        let at = conn.last[index(to)].max(now + delay);
-        conn.last[index(to)] = at;
+        let at = conn.last_arrival_ns[index(to)].max(now + delay);
+        conn.last_arrival_ns[index(to)] = at;
         Some(at)
     }
 

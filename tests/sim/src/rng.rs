@@ -48,8 +48,8 @@ impl Rng {
     }
 
     /// Returns a random element, unless the slice is empty.
-    pub fn pick<'a, T>(&mut self, among: &'a [T]) -> Option<&'a T> {
-        among.get(self.below(among.len() as u64) as usize)
+    pub fn pick<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
+        items.get(self.below(items.len() as u64) as usize)
     }
 
     /// Returns an index with a probability proportional to its weight, or `None` if all weights are zero.

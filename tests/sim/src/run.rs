@@ -87,14 +87,14 @@ impl Outcome {
 /// Runs `seed` with `steps` faults.
 pub fn run(seed: u64, steps: u64, keep_trace: bool) -> Outcome {
     let mut world = World::new(seed, steps, keep_trace);
-    let story = catch_unwind(AssertUnwindSafe(|| {
-        while !world.faults.over() && world.step() {}
+    let result = catch_unwind(AssertUnwindSafe(|| {
+        while !world.faults.is_done() && world.step() {}
         if world.monitor.failure().is_none() {
             world.heal();
             settle(&mut world);
         }
     }));
-    if let Err(panic) = story {
+    if let Err(panic) = result {
         world.monitor.fail("no-panic", panic_text(&*panic));
     }
     let work = world.frameworks.iter().map(|framework| framework.next_task).sum();
@@ -116,19 +116,19 @@ pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
 }
 
 fn settle(world: &mut World) {
-    let end = world.now_ns + SETTLES_WITHIN_NS;
-    let mut look = world.declines_until + CHECK_INTERVAL_NS;
+    let deadline = world.now_ns + SETTLES_WITHIN_NS;
+    let mut next_check_ns = world.declines_until + CHECK_INTERVAL_NS;
     while world.step() {
-        if world.now_ns < look {
+        if world.now_ns < next_check_ns {
             continue;
         }
-        look = world.now_ns + CHECK_INTERVAL_NS;
+        next_check_ns = world.now_ns + CHECK_INTERVAL_NS;
         let monitor = std::mem::take(&mut world.monitor);
-        let settled = monitor.settled(world);
+        let settled = monitor.check_converged(world);
         world.monitor = monitor;
         match settled {
             Ok(()) => return,
-            Err(failure) if world.now_ns >= end => {
+            Err(failure) if world.now_ns >= deadline => {
                 world.monitor.fail(
                     failure.name,
                     format!("the cluster does not converge after the faults: {}", failure.detail),

@@ -28,14 +28,14 @@ impl Trace {
         Trace { hash: FNV_OFFSET, lines: 0, tail: VecDeque::with_capacity(TAIL), all }
     }
 
-    /// Adds a line: virtual time in seconds, then `what`.
-    pub(crate) fn line(&mut self, now_ns: u64, what: Arguments<'_>) {
+    /// Adds a line: virtual time in seconds, then `message`.
+    pub(crate) fn line(&mut self, now_ns: u64, message: Arguments<'_>) {
         let mut line =
             if self.tail.len() == TAIL { self.tail.pop_front() } else { None }.unwrap_or_default();
         line.clear();
         let (seconds, micros) = (now_ns / 1_000_000_000, now_ns / 1000 % 1_000_000);
         // Writing to a string does not fail.
-        let _ = write!(line, "{seconds:>5}.{micros:06} {what}");
+        let _ = write!(line, "{seconds:>5}.{micros:06} {message}");
         for byte in line.bytes() {
             self.hash = (self.hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
         }

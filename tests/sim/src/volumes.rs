@@ -7,7 +7,7 @@ use crate::fact::Fact;
 use crate::world::{MS, SimEvent, World};
 
 /// Returns the role and persistence id, which identify a volume's directory.
-pub(crate) fn place(volume: &Resource) -> (String, String) {
+pub(crate) fn volume_key(volume: &Resource) -> (String, String) {
     let role = volume.reservation_role().unwrap_or_default().to_owned();
     (role, volume.persistence_id().unwrap_or_default().to_owned())
 }
@@ -18,12 +18,12 @@ impl World {
         let fails = agent.rng.chance(5);
         let mut outcome = Ok(());
         for volume in volumes.iter() {
-            match agent.host.volumes.get(&place(volume)) {
+            match agent.host.volumes.get(&volume_key(volume)) {
                 _ if fails => outcome = Err("simulated disk failure".to_owned()),
                 Some(0) => {}
                 Some(_) => outcome = Err("the volume's directory already contains data".to_owned()),
                 None => {
-                    agent.host.volumes.insert(place(volume), 0);
+                    agent.host.volumes.insert(volume_key(volume), 0);
                 }
             }
         }
@@ -47,9 +47,9 @@ impl World {
     pub(crate) fn remove_volumes(&mut self, number: usize, volumes: &Resources) {
         for volume in volumes.iter() {
             let agent = &mut self.agents[number];
-            if agent.host.volumes.remove(&place(volume)).is_some() {
+            if agent.host.volumes.remove(&volume_key(volume)).is_some() {
                 let flushed = agent.store.flushed();
-                self.monitor.see(&Fact::Removes { agent: number, volume, flushed });
+                self.monitor.observe(&Fact::RemovesVolume { agent: number, volume, flushed });
             }
         }
     }
@@ -61,12 +61,12 @@ impl World {
             if !is_made_by_operation(volume) {
                 continue;
             }
-            let found = self.agents[number].host.volumes.get_mut(&place(volume));
+            let found = self.agents[number].host.volumes.get_mut(&volume_key(volume));
             let found = found.map(|writes| {
                 *writes += 1;
                 *writes
             });
-            self.monitor.see(&Fact::Writes { agent: number, volume, found });
+            self.monitor.observe(&Fact::WritesVolume { agent: number, volume, found });
         }
     }
 }

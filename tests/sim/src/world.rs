@@ -72,7 +72,7 @@ pub(crate) enum SimEvent {
         message: Box<MasterToAgent>,
     },
     /// Notifies the agent's state machine that the agent itself has closed its connection to the master.
-    LinkOver {
+    LinkClosedByAgent {
         agent: usize,
         starts: u64,
         conn: ConnId,
@@ -119,7 +119,7 @@ pub(crate) enum SimEvent {
         operation: Uuid16,
         outcome: Result<(), String>,
     },
-    Destroys {
+    DestroyFinishes {
         agent: usize,
         boot: u64,
         starts: u64,
@@ -127,7 +127,7 @@ pub(crate) enum SimEvent {
     },
     Framework {
         framework: usize,
-        life: u64,
+        incarnation: u64,
         act: FrameworkAction,
     },
     TearDown {
@@ -154,7 +154,7 @@ pub struct World {
     /// The current leader, if it is running.
     pub(crate) leader: Option<usize>,
     /// The leader's disk is too full to accept new work.
-    pub(crate) full: bool,
+    pub(crate) master_disk_full: bool,
     pub(crate) agents: Vec<Agent>,
     pub(crate) frameworks: Vec<Framework>,
     pub(crate) faults: Faults,
@@ -182,7 +182,7 @@ impl World {
             masters: BTreeMap::new(),
             masters_started: 0,
             leader: None,
-            full: false,
+            master_disk_full: false,
             agents,
             frameworks,
             faults: Faults::new(rng.fork(4), steps),
@@ -199,21 +199,21 @@ impl World {
         for framework in 0..world.frameworks.len() {
             let at = rng.skewed(MS, 3_000 * MS);
             let act = FrameworkAction::Subscribe;
-            world.queue.push(at, SimEvent::Framework { framework, life: 0, act });
+            world.queue.push(at, SimEvent::Framework { framework, incarnation: 0, act });
         }
         world.queue.push(rng.skewed(MS, 1_000 * MS), SimEvent::Fault);
         world
     }
 
-    pub(crate) fn note(&mut self, what: Arguments<'_>) {
-        self.trace.line(self.now_ns, what);
+    pub(crate) fn note(&mut self, message: Arguments<'_>) {
+        self.trace.line(self.now_ns, message);
     }
 
     /// Handles the next event. Returns false if the queue is empty or an invariant has failed.
     pub(crate) fn step(&mut self) -> bool {
         let Some((at, sim_event)) = self.queue.pop() else { return false };
         self.now_ns = at;
-        self.monitor.see(&Fact::Step { now_ns: at, waiting: self.queue.len() });
+        self.monitor.observe(&Fact::Step { now_ns: at, waiting: self.queue.len() });
         self.handle(sim_event);
         self.monitor.failure().is_none()
     }
@@ -239,16 +239,16 @@ impl World {
             }
             SimEvent::Flush { agent, boot } => self.flush_agent(agent, boot),
             SimEvent::Dial { agent, starts } => self.dial(agent, starts),
-            SimEvent::ToMaster { conn, message } => self.master_hears(conn, message),
+            SimEvent::ToMaster { conn, message } => self.master_receives(conn, message),
             SimEvent::ToAgent { conn, message } => {
                 let client = self.network.get(conn).map(|conn| conn.client);
                 if let Some(Client::Agent(agent)) =
                     client.filter(|_| self.reaches(conn, End::Client))
                 {
-                    self.agent_hears(agent, conn, message);
+                    self.agent_receives(agent, conn, message);
                 }
             }
-            SimEvent::LinkOver { agent, starts, conn } => {
+            SimEvent::LinkClosedByAgent { agent, starts, conn } => {
                 if self.agents[agent].starts == starts {
                     self.link_down(agent, conn);
                 }
@@ -267,7 +267,7 @@ impl World {
                 if let Some(Client::Framework(framework)) =
                     client.filter(|_| self.reaches(conn, End::Client))
                 {
-                    self.framework_hears(framework, conn, *event);
+                    self.framework_receives(framework, conn, *event);
                 }
             }
             SimEvent::Call { master, framework, stream, call } => {
@@ -282,7 +282,7 @@ impl World {
                     task_infos: Vec::new(),
                 });
             }
-            SimEvent::Closed { conn, end } => self.closed(conn, end),
+            SimEvent::Closed { conn, end } => self.handle_closed(conn, end),
             SimEvent::LaunchFails { agent, boot, starts, container } => {
                 if self.agents[agent].boots == boot && self.agents[agent].starts == starts {
                     self.launch_fails(agent, &container);
@@ -298,16 +298,16 @@ impl World {
                     self.command_ends(agent, &container, CommandExit::Status(status));
                 }
             }
-            SimEvent::Destroys { agent, boot, starts, container } => {
+            SimEvent::DestroyFinishes { agent, boot, starts, container } => {
                 if self.agents[agent].boots == boot {
-                    self.destroys(agent, starts, &container);
+                    self.finish_destroy(agent, starts, &container);
                 }
             }
             SimEvent::VolumesMade { agent, starts, operation, outcome } => {
                 self.volumes_made(agent, starts, operation, outcome);
             }
-            SimEvent::Framework { framework, life, act } => {
-                if self.frameworks[framework].life == life {
+            SimEvent::Framework { framework, incarnation, act } => {
+                if self.frameworks[framework].incarnation == incarnation {
                     self.framework_acts(framework, act);
                 }
             }
@@ -322,7 +322,7 @@ impl World {
         self.network.arrives(conn, end)
     }
 
-    fn master_hears(&mut self, conn: ConnId, message: Box<AgentToMaster>) {
+    fn master_receives(&mut self, conn: ConnId, message: Box<AgentToMaster>) {
         let Some(master) = self.network.get(conn).map(|conn| conn.master) else { return };
         if !self.reaches(conn, End::Master) {
             return;
@@ -356,7 +356,7 @@ impl World {
         }
     }
 
-    fn closed(&mut self, conn: ConnId, end: End) {
+    fn handle_closed(&mut self, conn: ConnId, end: End) {
         if !self.network.is_open(conn, end) {
             return;
         }
@@ -379,7 +379,7 @@ impl World {
     }
 
     /// Marks an agent as gone, as an operator would. The agent may still try to return.
-    pub(crate) fn operator_gives_up(&mut self, agent: usize) {
+    pub(crate) fn operator_marks_gone(&mut self, agent: usize) {
         // Read the id from the agent's records, because its process may be down.
         let identity = self.agents[agent].store.written.identity.as_ref();
         let info = identity.and_then(|identity| identity.info.as_ref());
@@ -393,7 +393,7 @@ impl World {
         let Some(leader) = self.leader else { return };
         self.note(format_args!("an operator kills task {task} of framework {framework}"));
         let key = (framework.to_string(), task.to_string());
-        self.monitor.see(&Fact::OperatorKills { key });
+        self.monitor.observe(&Fact::OperatorKills { key });
         self.master_request(leader, |request| Input::KillTask {
             request,
             principal: None,
@@ -409,8 +409,9 @@ impl World {
     pub(crate) fn is_abandoned(&self, id: &str) -> bool {
         !self.agents.iter().any(|agent| {
             let process = agent.process.as_ref();
-            let own = process.and_then(|process| process.core.info()).and_then(|i| i.id.as_ref());
-            own.is_some_and(|own| own.value == id)
+            let agent_id =
+                process.and_then(|process| process.core.info()).and_then(|i| i.id.as_ref());
+            agent_id.is_some_and(|agent_id| agent_id.value == id)
         })
     }
 

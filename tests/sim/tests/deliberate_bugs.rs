@@ -18,8 +18,8 @@ fn check(tier: Tier, bug: Bug) {
     });
     let failure = found.failure.as_ref().expect("the run should have failed");
     println!("{bug:?}: seed {}, `{}`: {}", found.seed, failure.name, failure.detail);
-    let sound = tier.run(found.seed, STEPS, false);
-    assert_eq!(sound.failure, None, "{}", sound.report().unwrap_or_default());
+    let without_bug = tier.run(found.seed, STEPS, false);
+    assert_eq!(without_bug.failure, None, "{}", without_bug.report().unwrap_or_default());
 }
 
 macro_rules! found {

@@ -8,7 +8,7 @@ use mezzo_tests_sim::masters::{Disks, run};
 use mezzo_tests_sim::{Outcome, STEPS, fresh_seeds};
 
 /// Number of fixed seeds, which every test run simulates.
-const FIXED: u64 = 100;
+const FIXED_SEEDS: u64 = 100;
 /// Time budget for seeds that are derived from the clock, and so differ in every test run.
 const FRESH_TIME: Duration = Duration::from_secs(20);
 
@@ -22,8 +22,11 @@ fn assert_passes(seed: u64) -> Outcome {
 
 #[test]
 fn fixed_seeds_pass() {
-    let work = (0..FIXED).map(|seed| assert_passes(seed).work).sum::<u64>();
-    assert!(work > 50 * FIXED, "clients received only {work} responses in {FIXED} runs");
+    let work = (0..FIXED_SEEDS).map(|seed| assert_passes(seed).work).sum::<u64>();
+    assert!(
+        work > 50 * FIXED_SEEDS,
+        "clients received only {work} responses in {FIXED_SEEDS} runs"
+    );
 }
 
 #[test]
@@ -45,8 +48,9 @@ fn same_seed_gives_same_trace() {
 #[test]
 fn simulated_disks_and_rocksdb_give_same_trace() {
     for seed in 0..5 {
-        let stories = [Disks::Sound, Disks::Real].map(|disks| run(seed, STEPS, true, disks));
-        deterministic::same(&stories).unwrap_or_else(|difference| panic!("{difference}"));
+        let outcomes = [Disks::Healthy, Disks::Real].map(|disks| run(seed, STEPS, true, disks));
+        deterministic::check_same_trace(&outcomes)
+            .unwrap_or_else(|difference| panic!("{difference}"));
     }
 }
 
@@ -54,7 +58,7 @@ fn simulated_disks_and_rocksdb_give_same_trace() {
 #[test]
 fn runs_cover_expected_faults_and_outcomes() {
     let runs = Vec::from_iter((0..40).map(|seed| run(seed, STEPS, true, Disks::Faulty)));
-    let stories = runs.iter().filter_map(|run| run.trace.all()).collect::<String>();
+    let traces = runs.iter().filter_map(|run| run.trace.all()).collect::<String>();
     let expected = [
         "loses its power, 0 unsynced",
         "crashes during an operation",
@@ -67,6 +71,6 @@ fn runs_cover_expected_faults_and_outcomes() {
         "fault: DiskFull",
     ];
     for word in expected {
-        assert!(stories.contains(word), "no trace contains `{word}`");
+        assert!(traces.contains(word), "no trace contains `{word}`");
     }
 }

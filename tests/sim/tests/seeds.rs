@@ -5,7 +5,7 @@ use std::time::Duration;
 use mezzo_tests_sim::{STEPS, fresh_seeds, invariants::deterministic, run};
 
 /// Number of fixed seeds, which every test run simulates.
-const FIXED: u64 = 300;
+const FIXED_SEEDS: u64 = 300;
 /// Time budget for seeds that are derived from the clock, and so differ in every test run.
 const FRESH_TIME: Duration = Duration::from_secs(40);
 
@@ -17,7 +17,7 @@ fn assert_passes(seed: u64) {
 
 #[test]
 fn fixed_seeds_pass() {
-    (0..FIXED).for_each(assert_passes);
+    (0..FIXED_SEEDS).for_each(assert_passes);
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn runs_cover_expected_faults_and_outcomes() {
     let runs = Vec::from_iter((0..60).map(|seed| run(seed, STEPS, true)));
     let launches = runs.iter().map(|run| run.work).sum::<u64>();
     assert!(launches > 200, "only {launches} launches in {} runs", runs.len());
-    let stories = runs.iter().filter_map(|run| run.trace.all()).collect::<String>();
+    let traces = runs.iter().filter_map(|run| run.trace.all()).collect::<String>();
     let expected = [
         "FINISHED",
         "KILLED",
@@ -63,6 +63,6 @@ fn runs_cover_expected_faults_and_outcomes() {
         "fault: MasterDiskFull",
     ];
     for word in expected {
-        assert!(stories.contains(word), "no trace contains `{word}`");
+        assert!(traces.contains(word), "no trace contains `{word}`");
     }
 }

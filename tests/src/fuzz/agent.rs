@@ -40,15 +40,13 @@ pub(super) fn records(data: &[u8]) {
             2 => checkpoint.tasks.extend(TaskRecord::decode(piece)),
             _ => {
                 let Ok(record) = ContainerRecord::decode(piece) else { continue };
-                let seen = match kind / 4 % 4 {
+                let state = match kind / 4 % 4 {
                     0 => ObservedState::NotStarted,
                     1 => ObservedState::Running { pid: 7, start_time_ticks: 9, limitation: None },
-                    2 => ObservedState::Ended { ending: CommandExit::Unknown, limitation: None },
-                    _ => {
-                        ObservedState::Ended { ending: CommandExit::Status(256), limitation: None }
-                    }
+                    2 => ObservedState::Ended { exit: CommandExit::Unknown, limitation: None },
+                    _ => ObservedState::Ended { exit: CommandExit::Status(256), limitation: None },
                 };
-                observed.insert(ContainerId::from(record.container_id.as_str()), seen);
+                observed.insert(ContainerId::from(record.container_id.as_str()), state);
                 checkpoint.containers.push(record);
             }
         }
@@ -89,8 +87,8 @@ pub(super) fn messages(data: &[u8]) {
                 );
             }
             (2, Some(container)) => {
-                let ending = CommandExit::Status(i32::from(kind) << 8);
-                core.handle(now, Input::Container(ContainerEvent::Exited { container, ending }));
+                let exit = CommandExit::Status(i32::from(kind) << 8);
+                core.handle(now, Input::Container(ContainerEvent::Exited { container, exit }));
             }
             (3, Some(container)) => {
                 core.handle(now, Input::Container(ContainerEvent::Destroyed { container }))

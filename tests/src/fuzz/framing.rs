@@ -6,14 +6,14 @@ const LIMIT: usize = 4096;
 
 /// Checks that decoding does not depend on chunk boundaries and that the records round-trip.
 pub(super) fn recordio(data: &[u8]) {
-    let Some((cut, stream)) = data.split_first() else { return };
+    let Some((chunk_size, stream)) = data.split_first() else { return };
     let whole = decode([stream]);
-    let cut = decode(stream.chunks(usize::from(*cut) + 1));
-    assert_eq!(whole, cut, "the decoded records depend on how the stream is split into chunks");
+    let chunked = decode(stream.chunks(usize::from(*chunk_size) + 1));
+    assert_eq!(whole, chunked, "the decoded records depend on how the stream is split into chunks");
     let (records, _) = whole;
-    let again: Vec<Bytes> = records.iter().map(|record| encode(record)).collect();
-    let (same, end) = decode(again.iter().map(|record| &record[..]));
-    assert_eq!((same, end), (records, Ok(())));
+    let encoded: Vec<Bytes> = records.iter().map(|record| encode(record)).collect();
+    let (decoded, result) = decode(encoded.iter().map(|record| &record[..]));
+    assert_eq!((decoded, result), (records, Ok(())));
 }
 
 type DecodeResult = (Vec<Bytes>, Result<(), RecordError>);

@@ -15,7 +15,7 @@ use super::{pieces, seeds};
 
 const NOW: Now = Now { mono_ns: 1_000_000_000, unix_ns: 1_700_000_000_000_000_000 };
 /// Maximum number of messages per input, to keep each run fast.
-const PIECES: usize = 64;
+const PIECES_MAX: usize = 64;
 
 fn master(registry: &Registry) -> Master {
     let config = Config::new(v1::MasterInfo { id: "m".to_owned(), ..v1::MasterInfo::default() });
@@ -27,7 +27,7 @@ fn master(registry: &Registry) -> Master {
 /// may be inconsistent, while a real log is written only by masters.
 pub(super) fn records(data: &[u8]) {
     let mut registry = Registry::default();
-    for (_, piece) in pieces(data).take(PIECES) {
+    for (_, piece) in pieces(data).take(PIECES_MAX) {
         let Ok(batch) = CommandBatch::decode(piece) else { continue };
         batch.commands.iter().for_each(|command| registry.apply(command));
     }
@@ -59,7 +59,7 @@ pub(super) fn inputs(data: &[u8]) {
     let mut honest = true;
     settle(&mut master, &mut registry);
     let mut next = 10;
-    for (kind, piece) in pieces(data).take(PIECES) {
+    for (kind, piece) in pieces(data).take(PIECES_MAX) {
         framework = framework.or_else(|| registry.frameworks.keys().next().cloned());
         next += 1;
         match kind % 4 {

@@ -26,11 +26,11 @@ pub(super) fn json_answers(data: &[u8]) {
 
 fn check_json<M: JsonMessage + Required + PartialEq + Debug>(data: &[u8]) {
     if let Ok(message) = mapping::from_slice::<M>(data) {
-        fixpoint(&message);
+        check_json_round_trip(&message);
         let bytes = message.encode_to_vec();
-        let again: M =
+        let decoded: M =
             decode_checked(&bytes).expect("a message parsed from JSON should decode from protobuf");
-        assert_eq!(again.encode_to_vec(), bytes);
+        assert_eq!(decoded.encode_to_vec(), bytes);
     }
 }
 
@@ -81,9 +81,9 @@ fn check_bytes<M: JsonMessage + Required + PartialEq + Debug>(data: &[u8]) -> Op
             <= MAX_DECODED_BYTES
     );
     let bytes = message.encode_to_vec();
-    let again = M::decode(bytes.as_slice()).expect("the re-encoded message should decode");
+    let decoded = M::decode(bytes.as_slice()).expect("the re-encoded message should decode");
     assert_eq!(
-        again.encode_to_vec(),
+        decoded.encode_to_vec(),
         bytes,
         "decoding and encoding the message again changes its bytes"
     );
@@ -94,18 +94,18 @@ fn check_bytes<M: JsonMessage + Required + PartialEq + Debug>(data: &[u8]) -> Op
     );
     // Skip the JSON round trip if the message contains NaN, which Mesos' JSON mapping cannot represent.
     if !String::from_utf8_lossy(&text).contains("NaN") {
-        fixpoint(&message);
+        check_json_round_trip(&message);
     }
     Some(message)
 }
 
 /// Checks that encoding as JSON, decoding and encoding again yields the same text. The messages themselves are not
 /// compared, because the encoding fills in default values.
-fn fixpoint<M: JsonMessage + PartialEq + Debug>(message: &M) {
+fn check_json_round_trip<M: JsonMessage + PartialEq + Debug>(message: &M) {
     let text = mapping::to_vec(message);
-    let again: M = match mapping::from_slice(&text) {
-        Ok(again) => again,
+    let decoded: M = match mapping::from_slice(&text) {
+        Ok(decoded) => decoded,
         Err(error) => panic!("cannot read {}: {error}", String::from_utf8_lossy(&text)),
     };
-    assert_eq!(String::from_utf8(mapping::to_vec(&again)), String::from_utf8(text));
+    assert_eq!(String::from_utf8(mapping::to_vec(&decoded)), String::from_utf8(text));
 }

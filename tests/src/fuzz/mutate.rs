@@ -28,7 +28,7 @@ impl Rng {
 }
 
 /// Maximum size of a generated input, in bytes.
-const LONGEST: usize = 64 * 1024;
+const INPUT_BYTES_MAX: usize = 64 * 1024;
 
 /// Tokens that tend to break parsers: boundary values, wrong lengths and deep nesting.
 const TOKENS: [&[u8]; 18] = [
@@ -55,37 +55,38 @@ const TOKENS: [&[u8]; 18] = [
 /// Mutates `input` in a few places, sometimes by splicing in part of another input.
 pub fn mutate(input: &mut Vec<u8>, others: &[Vec<u8>], rng: &mut Rng) {
     for _ in 0..=rng.below(5) {
-        let at = rng.below(input.len() + 1);
-        let end = (at + rng.below(32) + 1).min(input.len());
+        let start = rng.below(input.len() + 1);
+        let end = (start + rng.below(32) + 1).min(input.len());
         match rng.below(9) {
-            0 if at < input.len() => input[at] = rng.next_u64() as u8,
-            1 if at < input.len() => input[at] ^= 1 << rng.below(8),
+            0 if start < input.len() => input[start] = rng.next_u64() as u8,
+            1 if start < input.len() => input[start] ^= 1 << rng.below(8),
             2 => {
                 let new = rng.below(16);
                 let new = rng.bytes(new);
-                input.splice(at..at, new);
+                input.splice(start..start, new);
             }
-            3 if at < end => drop(input.drain(at..end)),
-            4 if at < end => {
-                let copy = input[at..end].to_vec();
+            3 if start < end => drop(input.drain(start..end)),
+            4 if start < end => {
+                let copy = input[start..end].to_vec();
                 let times = if rng.below(20) == 0 { 1000 } else { 1 + rng.below(3) };
-                input.splice(at..at, copy.repeat(times));
+                input.splice(start..start, copy.repeat(times));
             }
-            5 if rng.below(4) == 0 => input.truncate(at),
+            5 if rng.below(4) == 0 => input.truncate(start),
             6 if !others.is_empty() => {
                 let other = &others[rng.below(others.len())];
                 let from = rng.below(other.len() + 1);
-                input.truncate(at);
+                input.truncate(start);
                 input.extend_from_slice(&other[from..]);
             }
             7 => {
                 let token = TOKENS[rng.below(TOKENS.len())];
-                let end = if rng.below(2) == 0 { at } else { (at + token.len()).min(input.len()) };
-                input.splice(at..end, token.iter().copied());
+                let end =
+                    if rng.below(2) == 0 { start } else { (start + token.len()).min(input.len()) };
+                input.splice(start..end, token.iter().copied());
             }
-            _ if at < input.len() => input[at] = input[at].wrapping_add(1),
+            _ if start < input.len() => input[start] = input[start].wrapping_add(1),
             _ => {}
         }
     }
-    input.truncate(LONGEST);
+    input.truncate(INPUT_BYTES_MAX);
 }

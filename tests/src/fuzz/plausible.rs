@@ -57,7 +57,7 @@ pub(super) struct Dictionary {
 
 /// Limit on the nesting of generated messages. From this depth on, optional fields of a message type are left
 /// unset.
-const DEPTH: usize = 7;
+const DEPTH_MAX: usize = 7;
 /// Probability, out of 256, of using a known value if the dictionary has any.
 const KNOWN_VALUE_PROBABILITY: u16 = 224;
 
@@ -92,16 +92,16 @@ impl Descriptors {
 
 /// Generates an encoded message of the type `name`, such as `.mezzo.v1.scheduler.Call`.
 pub(super) fn message(name: &str, known: &Dictionary, tape: &mut Tape<'_>) -> Vec<u8> {
-    let optional = [0, 24, 128][tape.below(3)];
+    let optional_probability = [0, 24, 128][tape.below(3)];
     let mut out = Vec::new();
-    Generator { known, optional }.message(name, 0, tape, &mut out);
+    Generator { known, optional_probability }.message(name, 0, tape, &mut out);
     out
 }
 
 struct Generator<'a> {
     known: &'a Dictionary,
     /// Probability, out of 256, that an optional field is set.
-    optional: u16,
+    optional_probability: u16,
 }
 
 impl Generator<'_> {
@@ -117,14 +117,14 @@ impl Generator<'_> {
                 }
                 oneofs.push(index);
             }
-            let body = kind.as_ref().map(|(_, name)| name == field.name());
+            let is_data_field = kind.as_ref().map(|(_, name)| name == field.name());
             match (&kind, field.name()) {
                 (Some((number, _)), "type") => {
                     encode_key(field.number() as u32, WireType::Varint, out);
                     encode_varint(*number as u64, out);
                     continue;
                 }
-                _ if self.left_out(name, field, depth, body, tape) => continue,
+                _ if self.is_omitted(name, field, depth, is_data_field, tape) => continue,
                 _ => {}
             }
             let count = match field.label() {
@@ -146,18 +146,18 @@ impl Generator<'_> {
         Some((value.number(), value.name().to_lowercase()))
     }
 
-    fn left_out(
+    fn is_omitted(
         &self,
-        of: &str,
+        message_name: &str,
         field: &FieldDescriptorProto,
         depth: usize,
-        body: Option<bool>,
+        is_data_field: Option<bool>,
         tape: &mut Tape<'_>,
     ) -> bool {
         if field.label() == Label::Required {
             return false;
         }
-        let usual = match (of, field.name(), body) {
+        let probability = match (message_name, field.name(), is_data_field) {
             (_, _, Some(true)) => Some(KNOWN_VALUE_PROBABILITY),
             (
                 _,
@@ -172,8 +172,10 @@ impl Generator<'_> {
             (_, _, Some(false)) if field.r#type() == Type::Message && depth == 0 => Some(4),
             _ => None,
         };
-        let too_deep = depth >= DEPTH && field.r#type() == Type::Message;
-        too_deep || field.oneof_index.is_none() && !tape.chance(usual.unwrap_or(self.optional))
+        let too_deep = depth >= DEPTH_MAX && field.r#type() == Type::Message;
+        too_deep
+            || field.oneof_index.is_none()
+                && !tape.chance(probability.unwrap_or(self.optional_probability))
     }
 
     fn field(

@@ -22,8 +22,13 @@ use super::{Rng, join};
 pub(super) fn records() -> Vec<Vec<u8>> {
     let one = encode(b"hello").to_vec();
     let several = [&encode(b"")[..], &encode(&[7; 300]), &encode(b"\n1\n"), &encode(b"x")].concat();
-    let with_cut = |cut: u8, stream: &[u8]| [&[cut], stream].concat();
-    vec![with_cut(0, &one), with_cut(3, &several), with_cut(255, &several), with_cut(1, b"12")]
+    let with_chunk_size = |chunk_size: u8, stream: &[u8]| [&[chunk_size], stream].concat();
+    vec![
+        with_chunk_size(0, &one),
+        with_chunk_size(3, &several),
+        with_chunk_size(255, &several),
+        with_chunk_size(1, b"12"),
+    ]
 }
 
 fn resources_of(text: &str) -> Vec<v1::Resource> {
@@ -81,7 +86,7 @@ fn status(task: &str) -> v1::TaskStatus {
     }
 }
 
-fn of(kind: call::Type) -> Call {
+fn call_of_type(kind: call::Type) -> Call {
     let framework_id = Some(v1::FrameworkId { value: "f".to_owned() });
     Call { framework_id, r#type: Some(kind as i32), ..Call::default() }
 }
@@ -104,7 +109,7 @@ fn calls() -> Vec<Call> {
                 framework_info: framework_info(None),
                 ..Default::default()
             })),
-            ..of(call::Type::Subscribe)
+            ..call_of_type(call::Type::Subscribe)
         },
         Call {
             accept: Some(call::Accept {
@@ -112,12 +117,15 @@ fn calls() -> Vec<Call> {
                 operations: vec![operation],
                 filters,
             }),
-            ..of(call::Type::Accept)
+            ..call_of_type(call::Type::Accept)
         },
-        Call { decline: Some(call::Decline { offer_ids, filters }), ..of(call::Type::Decline) },
+        Call {
+            decline: Some(call::Decline { offer_ids, filters }),
+            ..call_of_type(call::Type::Decline)
+        },
         Call {
             kill: Some(call::Kill { task_id: task_id.clone(), ..Default::default() }),
-            ..of(call::Type::Kill)
+            ..call_of_type(call::Type::Kill)
         },
         Call {
             acknowledge: Some(call::Acknowledge {
@@ -125,17 +133,17 @@ fn calls() -> Vec<Call> {
                 task_id: task_id.clone(),
                 uuid: vec![7; 16].into(),
             }),
-            ..of(call::Type::Acknowledge)
+            ..call_of_type(call::Type::Acknowledge)
         },
         Call {
             reconcile: Some(call::Reconcile {
                 tasks: vec![call::reconcile::Task { task_id, agent_id: Some(agent_id) }],
             }),
-            ..of(call::Type::Reconcile)
+            ..call_of_type(call::Type::Reconcile)
         },
-        of(call::Type::Revive),
-        of(call::Type::Suppress),
-        of(call::Type::Teardown),
+        call_of_type(call::Type::Revive),
+        call_of_type(call::Type::Suppress),
+        call_of_type(call::Type::Teardown),
     ]
 }
 
@@ -172,7 +180,7 @@ fn bytes_of(vectors: &[&str]) -> Vec<Vec<u8>> {
     let hex = cases.filter_map(|case| case.trim().lines().nth(2));
     let digits = hex.map(|hex| hex.chars().filter_map(|c| c.to_digit(16)).collect::<Vec<u32>>());
     digits
-        .map(|digits| digits.chunks(2).map(|two| (two[0] * 16 + two[1]) as u8).collect())
+        .map(|digits| digits.chunks(2).map(|pair| (pair[0] * 16 + pair[1]) as u8).collect())
         .collect()
 }
 
@@ -256,7 +264,7 @@ pub(super) fn agent_records() -> Vec<Vec<u8>> {
         start_time_ticks: 9,
         ..ContainerRecord::default()
     };
-    let all = |phase, observed: u8| {
+    let records = |phase, observed: u8| {
         join(&[
             (0, identity.encode_to_vec()),
             (1, last.encode_to_vec()),
@@ -266,7 +274,7 @@ pub(super) fn agent_records() -> Vec<Vec<u8>> {
     };
     (0..4)
         .flat_map(|phase| (0..4).map(move |observed| (phase, observed)))
-        .map(|(p, o)| all(p, o))
+        .map(|(p, o)| records(p, o))
         .collect()
 }
 
@@ -307,29 +315,29 @@ pub(super) fn agent_messages() -> Vec<Vec<u8>> {
     };
     let acknowledge =
         Acknowledge { framework_id: framework_id.clone(), task_id, uuid: vec![7; 16].into() };
-    let said = |kind: Kind| (7, encode(kind));
+    let from_master = |kind: Kind| (7, encode(kind));
     vec![
         join(&[
-            said(Kind::Registered(registered.clone())),
-            said(Kind::RunTask(Box::new(run(1)))),
+            from_master(Kind::Registered(registered.clone())),
+            from_master(Kind::RunTask(Box::new(run(1)))),
             (1, vec![]),
-            said(Kind::Ping(Ping {})),
-            said(Kind::KillTask(kill)),
+            from_master(Kind::Ping(Ping {})),
+            from_master(Kind::KillTask(kill)),
             (2, vec![]),
             (3, vec![]),
-            said(Kind::Acknowledge(acknowledge)),
+            from_master(Kind::Acknowledge(acknowledge)),
             (8, vec![]),
         ]),
         join(&[
-            said(Kind::Registered(registered.clone())),
-            said(Kind::RunTask(Box::new(run(1)))),
-            said(Kind::RunTask(Box::new(run(2)))),
-            said(Kind::ShutdownFramework(ShutdownFramework { framework_id })),
+            from_master(Kind::Registered(registered.clone())),
+            from_master(Kind::RunTask(Box::new(run(1)))),
+            from_master(Kind::RunTask(Box::new(run(2)))),
+            from_master(Kind::ShutdownFramework(ShutdownFramework { framework_id })),
             (0xf8, vec![]),
         ]),
         join(&[
-            said(Kind::Registered(registered)),
-            said(Kind::RunTask(Box::new(run_checked))),
+            from_master(Kind::Registered(registered)),
+            from_master(Kind::RunTask(Box::new(run_checked))),
             (1, vec![]),
             (0x78, vec![]),
             (0x86, vec![]),
@@ -409,7 +417,7 @@ pub(super) fn master_inputs() -> Vec<Vec<u8>> {
         latest_state: v1::TaskState::TaskRunning as i32,
         last_launch: None,
     };
-    let again = Register {
+    let register = Register {
         agent_info: Some(v1::AgentInfo {
             hostname: "other".to_owned(),
             resources: resources_of("cpus:8"),
@@ -424,19 +432,19 @@ pub(super) fn master_inputs() -> Vec<Vec<u8>> {
         frameworks: vec![framework_info(Some("f"))],
         ..Register::default()
     };
-    let called = calls().iter().map(|call| (2, call.encode_to_vec())).collect::<Vec<_>>();
+    let call_pieces = calls().iter().map(|call| (2, call.encode_to_vec())).collect::<Vec<_>>();
     let others = [
-        (5, encode(Kind::Register(Box::new(again)))),
+        (5, encode(Kind::Register(Box::new(register)))),
         (1, encode(Kind::StatusUpdate(Box::new(update)))),
         (1, encode(Kind::Pong(Pong {}))),
         (0xf8, Vec::new()),
         (1, encode(Kind::Unregister(Unregister {}))),
     ];
     let mut seeds: Vec<Vec<u8>> =
-        called.iter().map(|one| join(std::slice::from_ref(one))).collect();
-    seeds.push(join(&called));
+        call_pieces.iter().map(|piece| join(std::slice::from_ref(piece))).collect();
+    seeds.push(join(&call_pieces));
     seeds.push(join(&others));
-    seeds.push(join(&[&called[..], &others].concat()));
+    seeds.push(join(&[&call_pieces[..], &others].concat()));
     seeds
 }
 

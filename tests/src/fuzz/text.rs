@@ -3,25 +3,25 @@ use mezzo_types::{Attributes, Resources};
 /// Checks that parsed resources round-trip through protobuf and text.
 pub(super) fn resources(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
-    let Ok(read) = Resources::parse(&text, "*") else { return };
-    let sent = Resources::from_proto(&read.to_proto())
+    let Ok(parsed) = Resources::parse(&text, "*") else { return };
+    let decoded = Resources::from_proto(&parsed.to_proto())
         .expect("the generated protobuf messages should be valid");
-    assert_eq!(sent, read, "{text:?} changes in a round trip through protobuf");
+    assert_eq!(decoded, parsed, "{text:?} changes in a round trip through protobuf");
     // The input is either JSON or the text format. Skip the text round trip for JSON input, because JSON can describe
     // disks and volumes that the text format cannot.
     let is_text = !text.trim_start().starts_with(['[', '{']);
-    let printed = read.to_string();
+    let printed = parsed.to_string();
     // Parse the printed text back only if it is complete. Printing truncates long text and ends it with `…`.
-    if is_text && !read.is_empty() && !printed.ends_with('…') {
+    if is_text && !parsed.is_empty() && !printed.ends_with('…') {
         match Resources::parse(&printed, "*") {
-            Ok(again) => assert_eq!(again, read, "{text:?} was printed as {printed:?}"),
+            Ok(reparsed) => assert_eq!(reparsed, parsed, "{text:?} was printed as {printed:?}"),
             Err(error) => panic!("{text:?} was printed as {printed:?}: {error}"),
         }
     }
-    assert!(read.contains(&read) && (&read + &read).contains(&read));
-    let nothing = read.checked_sub(&read);
+    assert!(parsed.contains(&parsed) && (&parsed + &parsed).contains(&parsed));
+    let difference = parsed.checked_sub(&parsed);
     assert!(
-        nothing.is_some_and(|rest| rest.is_empty()),
+        difference.is_some_and(|rest| rest.is_empty()),
         "subtracting {text:?} from itself leaves a remainder"
     );
 }
@@ -29,14 +29,14 @@ pub(super) fn resources(data: &[u8]) {
 /// Checks that parsed attributes round-trip through protobuf and text.
 pub(super) fn attributes(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
-    let Ok(read) = Attributes::parse(&text) else { return };
-    let sent = Attributes::from_proto(&read.to_proto())
+    let Ok(parsed) = Attributes::parse(&text) else { return };
+    let decoded = Attributes::from_proto(&parsed.to_proto())
         .expect("the generated protobuf messages should be valid");
-    assert_eq!(sent, read, "{text:?} changes in a round trip through protobuf");
-    if !text.trim_start().starts_with('[') && !read.is_empty() {
-        let printed = read.to_string();
+    assert_eq!(decoded, parsed, "{text:?} changes in a round trip through protobuf");
+    if !text.trim_start().starts_with('[') && !parsed.is_empty() {
+        let printed = parsed.to_string();
         match Attributes::parse(&printed) {
-            Ok(again) => assert_eq!(again, read, "{text:?} was printed as {printed:?}"),
+            Ok(reparsed) => assert_eq!(reparsed, parsed, "{text:?} was printed as {printed:?}"),
             Err(error) => panic!("{text:?} was printed as {printed:?}: {error}"),
         }
     }

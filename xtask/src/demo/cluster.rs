@@ -120,8 +120,8 @@ impl Cluster {
 
     /// Kills the agent with SIGKILL.
     pub fn kill_agent(&mut self) -> Result<()> {
-        let at = self.daemons.iter().position(|(name, _)| *name == "agent");
-        let (_, mut agent) = self.daemons.remove(at.context("the agent is not running")?);
+        let index = self.daemons.iter().position(|(name, _)| *name == "agent");
+        let (_, mut agent) = self.daemons.remove(index.context("the agent is not running")?);
         agent.kill().context("cannot kill the agent")?;
         agent.wait().context("cannot get the agent's exit status")?;
         Ok(())
@@ -151,49 +151,51 @@ impl Cluster {
     }
 
     pub fn wait_child(&mut self, child: &mut Child, limit: Duration) -> Result<ExitStatus> {
-        let end = Instant::now() + limit;
-        while Instant::now() < end {
+        let deadline = Instant::now() + limit;
+        while Instant::now() < deadline {
             if let Some(status) =
                 child.try_wait().context("cannot check whether mezzo has exited")?
             {
                 return Ok(status);
             }
-            self.alive()?;
+            self.check_alive()?;
             std::thread::sleep(POLL_INTERVAL);
         }
         bail!("mezzo did not end within {} s", limit.as_secs())
     }
 
-    /// Polls `look` until it returns a value.
+    /// Calls `poll` until it returns a value.
     pub fn wait<T>(
         &mut self,
-        what: &str,
-        mut look: impl FnMut(&mut Cluster) -> Result<Option<T>>,
+        description: &str,
+        mut poll: impl FnMut(&mut Cluster) -> Result<Option<T>>,
     ) -> Result<T> {
-        let end = Instant::now() + TIMEOUT;
-        while Instant::now() < end {
-            if let Some(seen) = look(self)? {
-                return Ok(seen);
+        let deadline = Instant::now() + TIMEOUT;
+        while Instant::now() < deadline {
+            if let Some(value) = poll(self)? {
+                return Ok(value);
             }
-            self.alive()?;
+            self.check_alive()?;
             std::thread::sleep(POLL_INTERVAL);
         }
-        bail!("waited {} s for {what}", TIMEOUT.as_secs())
+        bail!("waited {} s for {description}", TIMEOUT.as_secs())
     }
 
     /// Sleeps for `time`, but fails early if a daemon exits or the demo is interrupted.
-    pub fn pass(&mut self, time: Duration) -> Result<()> {
-        let end = Instant::now() + time;
-        while Instant::now() < end {
-            self.alive()?;
-            std::thread::sleep(POLL_INTERVAL.min(end.saturating_duration_since(Instant::now())));
+    pub fn sleep(&mut self, time: Duration) -> Result<()> {
+        let deadline = Instant::now() + time;
+        while Instant::now() < deadline {
+            self.check_alive()?;
+            std::thread::sleep(
+                POLL_INTERVAL.min(deadline.saturating_duration_since(Instant::now())),
+            );
         }
         Ok(())
     }
 
     /// Returns the JSON rows of `mezzo ps`, `agents` or `frameworks`. The list is empty if the command fails.
-    pub fn list(&mut self, what: &str) -> Vec<Value> {
-        let mut command = self.mezzo([what, "--output", "json"]);
+    pub fn list(&mut self, subcommand: &str) -> Vec<Value> {
+        let mut command = self.mezzo([subcommand, "--output", "json"]);
         let Ok(output) = command.stderr(Stdio::null()).output() else { return Vec::new() };
         serde_json::from_slice(&output.stdout).unwrap_or_default()
     }
@@ -214,41 +216,41 @@ impl Cluster {
     /// # Errors
     /// When a process, mount, cgroup or file cannot be removed.
     pub fn clean_up(mut self) -> Result<()> {
-        let swept = self.sweep();
+        let stopped = self.stop_all();
         let directory = self.directory.path().display().to_string();
         // Remove the directory explicitly, because `Drop` would ignore errors.
         let empty = TempDir::new().context("cannot create a temporary directory")?;
-        let own = std::mem::replace(&mut self.directory, empty);
-        own.close().with_context(|| format!("cannot remove {directory}"))?;
-        swept
+        let temp_dir = std::mem::replace(&mut self.directory, empty);
+        temp_dir.close().with_context(|| format!("cannot remove {directory}"))?;
+        stopped
     }
 
-    fn sweep(&mut self) -> Result<()> {
+    fn stop_all(&mut self) -> Result<()> {
         let daemons = std::mem::take(&mut self.daemons);
         for (_, daemon) in &daemons {
             // The process may have exited already.
             let _ = kill(pid(daemon), Signal::SIGTERM);
         }
-        let end = Instant::now() + Duration::from_secs(5);
+        let deadline = Instant::now() + Duration::from_secs(5);
         for (_, mut daemon) in daemons {
-            while Instant::now() < end && matches!(daemon.try_wait(), Ok(None)) {
+            while Instant::now() < deadline && matches!(daemon.try_wait(), Ok(None)) {
                 std::thread::sleep(POLL_INTERVAL);
             }
             let _ = daemon.kill();
             let _ = daemon.wait();
         }
         // Tasks and their launcher outlive the agent by design, so the demo must kill them itself.
-        let end = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
-            let mut left = processes::in_cgroup(&self.cgroup);
-            left.extend(processes::with_path_below(self.directory.path()));
-            if left.is_empty() {
+            let mut remaining = processes::in_cgroup(&self.cgroup);
+            remaining.extend(processes::with_path_below(self.directory.path()));
+            if remaining.is_empty() {
                 break;
             }
-            if Instant::now() > end {
-                bail!("these processes did not exit in time: {left:?}");
+            if Instant::now() > deadline {
+                bail!("these processes did not exit in time: {remaining:?}");
             }
-            for pid in left {
+            for pid in remaining {
                 let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
             }
             std::thread::sleep(POLL_INTERVAL);
@@ -264,24 +266,25 @@ impl Cluster {
         let mounts =
             std::fs::read_to_string("/proc/self/mountinfo").context("cannot list mounts")?;
         let points = mounts.lines().filter_map(|line| line.split(' ').nth(4));
-        let mut ours = Vec::from_iter(points.filter(|at| self.holds(Path::new(at))));
-        ours.reverse();
-        for point in ours {
+        let mut cluster_mounts =
+            Vec::from_iter(points.filter(|point| self.contains_path(Path::new(point))));
+        cluster_mounts.reverse();
+        for point in cluster_mounts {
             let flags = nix::mount::MntFlags::MNT_DETACH;
             nix::mount::umount2(point, flags).with_context(|| format!("cannot unmount {point}"))?;
         }
         Ok(())
     }
 
-    fn holds(&self, path: &Path) -> bool {
+    fn contains_path(&self, path: &Path) -> bool {
         path.starts_with(self.directory.path())
     }
 
     /// Returns the demo's cgroup in every v1 and v2 hierarchy.
     fn cgroups(&self) -> Vec<PathBuf> {
         let base = Path::new("/sys/fs/cgroup");
-        let below = std::fs::read_dir(base).into_iter().flatten().flatten();
-        let hierarchies = below.map(|entry| entry.path()).chain([base.to_owned()]);
+        let entries = std::fs::read_dir(base).into_iter().flatten().flatten();
+        let hierarchies = entries.map(|entry| entry.path()).chain([base.to_owned()]);
         let groups = hierarchies.map(|hierarchy| hierarchy.join(&self.cgroup));
         // `cpu` is often a symlink to `cpu,cpuacct`, so resolve the paths to remove each cgroup only once.
         let mut groups = Vec::from_iter(groups.filter_map(|group| group.canonicalize().ok()));
@@ -302,8 +305,8 @@ impl Cluster {
             .append(true)
             .open(log)
             .context("cannot open the log file")?;
-        let again = log.try_clone().context("cannot open the log file")?;
-        command.stdout(log).stderr(again);
+        let stderr_log = log.try_clone().context("cannot open the log file")?;
+        command.stdout(log).stderr(stderr_log);
         let child = command.spawn().with_context(|| format!("cannot start {command:?}"))?;
         self.daemons.push((name, child));
         Ok(())
@@ -311,7 +314,7 @@ impl Cluster {
 
     /// # Errors
     /// When a daemon has exited, or the demo was interrupted.
-    fn alive(&mut self) -> Result<()> {
+    fn check_alive(&mut self) -> Result<()> {
         self.interrupted()?;
         for (name, daemon) in &mut self.daemons {
             if let Some(status) = daemon.try_wait().context("cannot wait for a daemon")? {
@@ -337,7 +340,7 @@ impl Cluster {
 /// Cleans up the cluster even if the demo panics.
 impl Drop for Cluster {
     fn drop(&mut self) {
-        if let Err(error) = self.sweep() {
+        if let Err(error) = self.stop_all() {
             eprintln!("error: {error:#}");
         }
     }
@@ -359,12 +362,12 @@ fn remove_cgroup(group: &Path) -> Result<()> {
     for entry in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())) {
         remove_cgroup(&entry.path())?;
     }
-    let end = Instant::now() + Duration::from_secs(5);
+    let deadline = Instant::now() + Duration::from_secs(5);
     loop {
         match std::fs::remove_dir(group) {
             Ok(()) => return Ok(()),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-            Err(error) if Instant::now() > end => {
+            Err(error) if Instant::now() > deadline => {
                 return Err(error).with_context(|| format!("cannot remove {}", group.display()));
             }
             Err(_) => std::thread::sleep(POLL_INTERVAL),

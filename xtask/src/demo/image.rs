@@ -25,10 +25,10 @@ pub fn run(cluster: &mut Cluster) -> Result<String> {
         );
         Ok((String::from_utf8_lossy(&output.stdout).into_owned(), begin.elapsed().as_secs_f64()))
     };
-    let ((said, first), (_, second)) = (run()?, run()?);
-    let host_id = said.strip_prefix("hello root 0 ").and_then(|rest| rest.split(' ').next());
+    let ((stdout, first), (_, second)) = (run()?, run()?);
+    let host_id = stdout.strip_prefix("hello root 0 ").and_then(|rest| rest.split(' ').next());
     let host_id =
-        host_id.filter(|id| *id != "0").with_context(|| format!("unexpected output: {said}"))?;
+        host_id.filter(|id| *id != "0").with_context(|| format!("unexpected output: {stdout}"))?;
     Ok(format!(
         "{first:.2} s with the pull, then {second:.2} s; its root is user {host_id} of the host"
     ))

@@ -39,23 +39,23 @@ impl Process {
 
 /// Returns the shell processes that have this argument.
 pub fn shells_with_argument(argument: &str) -> Vec<Process> {
-    let is_it = |pid: i32| {
+    let is_match = |pid: i32| {
         let command = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         let mut parts = command.split(|byte| *byte == 0);
         let shell = parts.next().is_some_and(|program| program.ends_with(b"sh"));
         shell && parts.any(|part| part == argument.as_bytes())
     };
-    pids().into_iter().filter(|pid| is_it(*pid)).filter_map(Process::of).collect()
+    pids().into_iter().filter(|pid| is_match(*pid)).filter_map(Process::of).collect()
 }
 
 /// Returns the pids in the cgroups called `name` and in their descendants.
 pub fn in_cgroup(name: &str) -> Vec<i32> {
-    let component = |line: &str| {
+    let has_component = |line: &str| {
         line.splitn(3, ':').nth(2).is_some_and(|path| path.split('/').any(|part| part == name))
     };
     let is_in = |pid: &i32| {
         let groups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
-        groups.lines().any(component)
+        groups.lines().any(has_component)
     };
     pids().into_iter().filter(is_in).collect()
 }
@@ -63,12 +63,12 @@ pub fn in_cgroup(name: &str) -> Vec<i32> {
 /// Returns the pids of the processes that have a path below `directory` among their arguments.
 pub fn with_path_below(directory: &Path) -> Vec<i32> {
     let directory = directory.as_os_str().as_encoded_bytes();
-    let own = i32::try_from(std::process::id()).unwrap_or(0);
-    let names = |pid: &i32| {
+    let own_pid = i32::try_from(std::process::id()).unwrap_or(0);
+    let mentions_directory = |pid: &i32| {
         let command = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         command.windows(directory.len()).any(|window| window == directory)
     };
-    pids().into_iter().filter(|pid| *pid != own).filter(names).collect()
+    pids().into_iter().filter(|pid| *pid != own_pid).filter(mentions_directory).collect()
 }
 
 fn pids() -> Vec<i32> {

@@ -10,7 +10,7 @@ use super::cluster::{Cluster, TIMEOUT, read_all};
 use super::processes::{self, Process};
 
 /// Time over which CPU usage is measured: about thirty periods of the CPU bandwidth controller.
-const WATCH: Duration = Duration::from_secs(3);
+const MEASURE_TIME: Duration = Duration::from_secs(3);
 const SHARE: f64 = 0.2;
 const BATCH: u64 = 200;
 
@@ -26,12 +26,12 @@ pub fn burner(cluster: &mut Cluster) -> Result<String> {
     succeed(cluster, run)?;
     let before = wait_for_shell(cluster, argument)?;
     let begin = Instant::now();
-    cluster.pass(WATCH)?;
+    cluster.sleep(MEASURE_TIME)?;
     let after = Process::of(before.pid).filter(|after| after.is_same(&before));
     let wall = begin.elapsed();
     let after = after.context("the CPU burner task exited unexpectedly")?;
     let used = after.cpu_time().saturating_sub(before.cpu_time()).as_secs_f64();
-    let seen = used / wall.as_secs_f64();
+    let used_cpus = used / wall.as_secs_f64();
     let kill = cluster.mezzo(["kill", "burner"]);
     succeed(cluster, kill)?;
     cluster.wait("the burner to be gone", |_| {
@@ -40,11 +40,11 @@ pub fn burner(cluster: &mut Cluster) -> Result<String> {
     // Allow a wide margin below the requested CPUs, because a busy machine may give the task less. Allow only a small
     // margin above.
     ensure!(
-        (SHARE * 0.25..=SHARE * 1.15).contains(&seen),
-        "the task requested {SHARE} CPUs, but used {seen:.3} over {:.1} s",
+        (SHARE * 0.25..=SHARE * 1.15).contains(&used_cpus),
+        "the task requested {SHARE} CPUs, but used {used_cpus:.3} over {:.1} s",
         wall.as_secs_f64()
     );
-    Ok(format!("asked for {SHARE} CPUs, used {seen:.3} over {:.1} s", wall.as_secs_f64()))
+    Ok(format!("asked for {SHARE} CPUs, used {used_cpus:.3} over {:.1} s", wall.as_secs_f64()))
 }
 
 /// Checks that a task that exceeds its memory limit is killed, and that the reason is reported.
@@ -62,13 +62,13 @@ pub fn hog(cluster: &mut Cluster) -> Result<String> {
         "/dev/zero",
     ]);
     let output = cluster.output(run, TIMEOUT)?;
-    let said = String::from_utf8_lossy(&output.stderr);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     let reason = "REASON_CONTAINER_LIMITATION_MEMORY";
-    ensure!(said.contains(reason), "expected {reason} in the output: {}", said.trim());
+    ensure!(stderr.contains(reason), "expected {reason} in the output: {}", stderr.trim());
     ensure!(!output.status.success(), "the task failed, but `mezzo run` exited with 0");
     // Return only the line that reports the failure. The other lines may contain memory statistics.
-    let line = said.lines().find(|line| line.contains("hog failed"));
-    let line = line.with_context(|| format!("no failure was reported: {}", said.trim()))?;
+    let line = stderr.lines().find(|line| line.contains("hog failed"));
+    let line = line.with_context(|| format!("no failure was reported: {}", stderr.trim()))?;
     Ok(line.trim().trim_start_matches("error: ").to_owned())
 }
 
@@ -101,7 +101,7 @@ pub fn survivor(cluster: &mut Cluster) -> Result<String> {
             .any(|task| task["task_id"] == "survivor" && task["state"] == "TASK_RUNNING");
         Ok((active && runs).then_some(()))
     })?;
-    let back = begin.elapsed().as_secs_f64();
+    let recovery_s = begin.elapsed().as_secs_f64();
     let now = Process::of(before.pid).filter(|now| now.is_same(&before));
     ensure!(now.is_some(), "process {} did not survive", before.pid);
 
@@ -110,7 +110,10 @@ pub fn survivor(cluster: &mut Cluster) -> Result<String> {
     if !status.success() {
         bail!("`mezzo run` ended with {status}: {}", read_all(&mut run.stderr).trim());
     }
-    Ok(format!("process {} before and after, agent back in {back:.1} s, then finished", before.pid))
+    Ok(format!(
+        "process {} before and after, agent back in {recovery_s:.1} s, then finished",
+        before.pid
+    ))
 }
 
 /// Runs a batch of short, fully isolated tasks and measures the rate.
@@ -132,8 +135,8 @@ pub fn batch(cluster: &mut Cluster) -> Result<String> {
         "true",
     ]);
     let output = cluster.output(run, Duration::from_secs(120))?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "the batch failed with {}: {}", output.status, said.trim());
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "the batch failed with {}: {}", output.status, stderr.trim());
     let summary: Value =
         serde_json::from_slice(&output.stdout).context("the summary is invalid JSON")?;
     let summary = if summary.is_array() { &summary[0] } else { &summary };
@@ -149,8 +152,8 @@ pub fn batch(cluster: &mut Cluster) -> Result<String> {
 fn succeed(cluster: &mut Cluster, command: std::process::Command) -> Result<()> {
     let output = cluster.output(command, TIMEOUT)?;
     if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
-        bail!("mezzo ended with {}: {}", output.status, said.trim());
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        bail!("mezzo ended with {}: {}", output.status, stderr.trim());
     }
     Ok(())
 }

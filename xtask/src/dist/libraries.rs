@@ -27,7 +27,7 @@ pub fn bundle(tree: &Tree, binary: &Path) -> Result<()> {
     };
     for library in &libraries {
         let content = std::fs::read(library).with_context(|| format!("cannot read {library:?}"))?;
-        tree.place(&format!("{DIRECTORY}/{}", name(library)), false, &content)?;
+        tree.write_file(&format!("{DIRECTORY}/{}", name(library)), false, &content)?;
     }
     // Patch only the binary's reference to RocksDB. RocksDB finds the other bundled libraries in its own directory.
     let installed = rocksdb
@@ -66,14 +66,14 @@ pub fn dependencies(staging: &Path, tree: &Tree, binaries: &[PathBuf]) -> Result
         )
     };
     write().with_context(|| format!("cannot write to {debian:?}"))?;
-    let mut ask = command("dpkg-shlibdeps", &["-O"]);
+    let mut shlibdeps = command("dpkg-shlibdeps", &["-O"]);
     if tree.path(DIRECTORY).exists() {
         // Let `dpkg-shlibdeps` find the bundled libraries in the package's tree. No installed package owns them, so it
         // must ignore their missing dependency information.
-        ask.arg(format!("-l{}", tree.root().display())).arg("--ignore-missing-info");
+        shlibdeps.arg(format!("-l{}", tree.root().display())).arg("--ignore-missing-info");
     }
-    ask.args(binaries).current_dir(staging);
-    let printed = cargo::read(ask)?;
+    shlibdeps.args(binaries).current_dir(staging);
+    let printed = cargo::read(shlibdeps)?;
     let depends = printed.trim().strip_prefix("shlibs:Depends=").map(str::to_owned);
     let depends = depends.context("dpkg-shlibdeps did not say what the binaries depend on")?;
     ensure!(
@@ -90,12 +90,15 @@ mod tests {
     #[test]
     fn finds_the_libraries_below_target() {
         let target = cargo::root().join("target");
-        let at = |name: &str| target.join("rocksdb/lib").join(name);
+        let library_path = |name: &str| target.join("rocksdb/lib").join(name);
         let printed = format!(
             "\tlibc.so.6 => /lib/libc.so.6 (0x1)\n\t{} (0x2)\n\tlibz.so.1 => {} (0x3)\n",
-            at("librocksdb.so.11").display(),
-            at("libz.so.1").display(),
+            library_path("librocksdb.so.11").display(),
+            library_path("libz.so.1").display(),
         );
-        assert_eq!(in_target(&printed), [at("librocksdb.so.11"), at("libz.so.1")]);
+        assert_eq!(
+            in_target(&printed),
+            [library_path("librocksdb.so.11"), library_path("libz.so.1")]
+        );
     }
 }

@@ -24,15 +24,20 @@ impl Tree {
         &self.root
     }
 
-    pub fn path(&self, place: &str) -> PathBuf {
-        self.root.join(place)
+    pub fn path(&self, relative_path: &str) -> PathBuf {
+        self.root.join(relative_path)
     }
 
     /// Writes a file with mode 0644 or 0755, regardless of the umask.
-    pub fn place(&self, place: &str, executable: bool, content: &[u8]) -> Result<PathBuf> {
-        let path = self.path(place);
+    pub fn write_file(
+        &self,
+        relative_path: &str,
+        executable: bool,
+        content: &[u8],
+    ) -> Result<PathBuf> {
+        let path = self.path(relative_path);
         let mut directory = self.root.clone();
-        for part in Path::new(place).parent().into_iter().flat_map(Path::components) {
+        for part in Path::new(relative_path).parent().into_iter().flat_map(Path::components) {
             directory.push(part);
             make_directory(&directory)?;
         }
@@ -42,15 +47,15 @@ impl Tree {
     }
 
     /// Writes a gzip file without a timestamp, as Debian requires for documentation.
-    pub fn compress(&self, place: &str, content: &[u8]) -> Result<()> {
-        let path = self.place(place, false, content)?;
+    pub fn compress(&self, relative_path: &str, content: &[u8]) -> Result<()> {
+        let path = self.write_file(relative_path, false, content)?;
         let mut gzip = Command::new("gzip");
         gzip.args(["--best", "--no-name"]).arg(&path);
         cargo::run(gzip)
     }
 
     /// Returns the content of the `md5sums` control file, which covers all files except dpkg's control files.
-    pub fn sums(&self) -> Result<String> {
+    pub fn md5sums(&self) -> Result<String> {
         let mut files = Vec::new();
         collect(&self.root, &mut files)?;
         let names = files.iter().filter_map(|path| path.strip_prefix(&self.root).ok());

@@ -122,8 +122,8 @@ fn steps(page: &str) -> Vec<Step<'_>> {
     let texts = between(page, "```console", "```").flat_map(|block| block.split("\n$ ").skip(1));
     let steps = texts.map(|text| {
         // A backslash continues the command on the next line.
-        let mut ends = text.match_indices('\n').map(|(at, _)| at);
-        let end = ends.find(|at| !text[..*at].ends_with('\\')).unwrap_or(text.len());
+        let mut ends = text.match_indices('\n').map(|(index, _)| index);
+        let end = ends.find(|index| !text[..*index].ends_with('\\')).unwrap_or(text.len());
         Step { command: &text[..end], expected: text[end..].trim() }
     });
     steps.collect()
@@ -184,9 +184,9 @@ impl Cluster {
     /// returns.
     pub(super) fn start(build: impl FnOnce(&Path) -> Command) -> Result<Cluster> {
         // Tasks that do not run as root must reach their sandboxes.
-        let open = Permissions::from_mode(0o755);
+        let permissions = Permissions::from_mode(0o755);
         let directory =
-            tempfile::Builder::new().prefix("mezzo-docs-").permissions(open).tempdir()?;
+            tempfile::Builder::new().prefix("mezzo-docs-").permissions(permissions).tempdir()?;
         let stdout = File::create(directory.path().join("stdout"))?;
         let process = build(directory.path()).stdout(stdout).spawn();
         Ok(Cluster { process: process.context("cannot start the cluster")?, directory })

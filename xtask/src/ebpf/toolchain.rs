@@ -55,7 +55,7 @@ impl Toolchain {
     /// Returns `PATH` with the linker's directory prepended.
     pub fn path(&self) -> Result<OsString> {
         let old = std::env::var_os("PATH").unwrap_or_default();
-        let first = std::iter::once(self.tools()?.join("bin"));
+        let first = std::iter::once(self.linker_directory()?.join("bin"));
         std::env::join_paths(first.chain(std::env::split_paths(&old))).context("invalid PATH")
     }
 
@@ -65,8 +65,8 @@ impl Toolchain {
     }
 
     fn prepare_linker(&self) -> Result<()> {
-        let tools = self.tools()?;
-        if tools.join("bin/bpf-linker").exists() {
+        let linker_directory = self.linker_directory()?;
+        if linker_directory.join("bin/bpf-linker").exists() {
             return Ok(());
         }
         // Install bpf-linker into a directory of its own. Unset `RUSTFLAGS`, because flags meant for Mezzo may not suit
@@ -76,14 +76,14 @@ impl Toolchain {
         install
             .args(["--version", LINKER, "--features"])
             .arg(format!("llvm-{}", self.llvm_major()));
-        install.arg("--root").arg(&tools);
+        install.arg("--root").arg(&linker_directory);
         install.arg("--target-dir").arg(cargo::target()?.join("ebpf/linker"));
         install.env("LLVM_PREFIX", self.llvm_prefix()).env_remove("RUSTFLAGS");
         cargo::run(install)
     }
 
     /// Returns the linker's directory, which is specific to the linker and LLVM versions.
-    fn tools(&self) -> Result<PathBuf> {
+    fn linker_directory(&self) -> Result<PathBuf> {
         let name = format!("ebpf/bpf-linker-{LINKER}-llvm-{}", self.llvm_major());
         Ok(cargo::target()?.join(name))
     }
@@ -117,8 +117,8 @@ impl Toolchain {
 }
 
 fn find() -> Option<Toolchain> {
-    if let Some(named) = std::env::var_os("EBPF_RUSTC") {
-        return Toolchain::of(named.into());
+    if let Some(rustc) = std::env::var_os("EBPF_RUSTC") {
+        return Toolchain::of(rustc.into());
     }
     let found = Vec::from_iter(compilers().into_iter().filter_map(Toolchain::of));
     let pinned = found.iter().position(|toolchain| toolchain.release == RUSTC);

@@ -42,7 +42,7 @@ impl Kernel {
         let modules = modules.join(&release);
         let mut drivers = Vec::new();
         for name in DRIVERS {
-            for driver in inserted(&root, &release, name)? {
+            for driver in module_files(&root, &release, name)? {
                 if !drivers.contains(&driver) {
                     drivers.push(driver);
                 }
@@ -96,7 +96,7 @@ fn unpack(root: &Path) -> Result<()> {
 }
 
 /// Returns the files of a module and its dependencies, in load order. Built-in modules have no file.
-fn inserted(root: &Path, release: &str, name: &str) -> Result<Vec<PathBuf>> {
+fn module_files(root: &Path, release: &str, name: &str) -> Result<Vec<PathBuf>> {
     let mut modprobe = Command::new("/sbin/modprobe");
     modprobe.arg("-d").arg(root).args(["-S", release, "--show-depends", name]);
     let mut files = Vec::new();

@@ -29,7 +29,7 @@ const FILE_SERVERS: [&str; 2] = ["/usr/lib/qemu/virtiofsd", "/usr/libexec/virtio
 const SERVER_START: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Environment variables that are passed to the guest.
-const KEPT: [&str; 7] =
+const PASSED_VARIABLES: [&str; 7] =
     ["PATH", "HOME", "CARGO_HOME", "RUSTUP_HOME", "RUST_LOG", "RUST_BACKTRACE", "LANG"];
 
 /// A machine that was not started yet.
@@ -62,7 +62,7 @@ impl Machine {
         let boot = path.join("boot.cpio");
         std::fs::write(&boot, archive::build(&self.kernel, &script(line)?)?)
             .with_context(|| format!("cannot write {boot:?}"))?;
-        disk(&path.join("disk"))?;
+        create_disk(&path.join("disk"))?;
         let _server = serve_files(path)?;
         let accelerator = Accelerator::probe();
         eprintln!(
@@ -72,8 +72,8 @@ impl Machine {
         );
         let mut qemu =
             KillOnDrop(self.qemu(&work, &accelerator).spawn().context("cannot start QEMU")?);
-        let written = qemu.0.stdout.take().context("QEMU's stdout is not piped")?;
-        let copier = std::thread::spawn(move || copy(written));
+        let stdout = qemu.0.stdout.take().context("QEMU's stdout is not piped")?;
+        let copier = std::thread::spawn(move || copy(stdout));
         let ended = until_ended(&mut qemu.0, limit, &interrupted);
         drop(qemu);
         // The thread ends when QEMU's pipe closes.
@@ -84,11 +84,11 @@ impl Machine {
         match code.trim().parse() {
             Ok(code) => Ok(code),
             Err(_) => {
-                let how = match status.signal() {
+                let cause = match status.signal() {
                     Some(signal) => format!("QEMU was ended by signal {signal}"),
                     None => "the virtual machine shut down".to_owned(),
                 };
-                bail!("{how} before the command finished{}", console(path))
+                bail!("{cause} before the command finished{}", console(path))
             }
         }
     }
@@ -219,10 +219,11 @@ impl Drop for KillOnDrop {
 /// Returns the shell script that runs `line` in the virtual machine.
 fn script(line: &str) -> Result<String> {
     let mut script = String::new();
-    let own = std::env::vars().filter(|(name, _)| name.starts_with("MEZZO_"));
-    let kept =
-        KEPT.iter().filter_map(|name| Some((String::from(*name), std::env::var(name).ok()?)));
-    for (name, value) in kept.chain(own) {
+    let mezzo_variables = std::env::vars().filter(|(name, _)| name.starts_with("MEZZO_"));
+    let passed_variables = PASSED_VARIABLES
+        .iter()
+        .filter_map(|name| Some((String::from(*name), std::env::var(name).ok()?)));
+    for (name, value) in passed_variables.chain(mezzo_variables) {
         writeln!(script, "export {name}={}", quoted(&value))?;
     }
     writeln!(script, "export TMPDIR=/run/disk")?;
@@ -232,7 +233,7 @@ fn script(line: &str) -> Result<String> {
     Ok(script)
 }
 
-fn disk(path: &Path) -> Result<()> {
+fn create_disk(path: &Path) -> Result<()> {
     let file = File::create(path).with_context(|| format!("cannot create {path:?}"))?;
     file.set_len(DISK_BYTES).with_context(|| format!("cannot create {path:?}"))?;
     let mut format = Command::new("/sbin/mkfs.ext4");
@@ -262,8 +263,8 @@ fn serve_files(work: &Path) -> Result<KillOnDrop> {
     while !socket.exists() {
         let ended = server.0.try_wait().context("cannot wait for virtiofsd")?;
         if ended.is_some() || begin.elapsed() > SERVER_START {
-            let said = std::fs::read_to_string(&log).unwrap_or_default();
-            bail!("virtiofsd did not start: {}", said.trim());
+            let log_text = std::fs::read_to_string(&log).unwrap_or_default();
+            bail!("virtiofsd did not start: {}", log_text.trim());
         }
         std::thread::sleep(POLL_INTERVAL);
     }
@@ -275,10 +276,10 @@ fn console(work: &Path) -> String {
     let bytes = std::fs::read(work.join("console")).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
     let lines = Vec::from_iter(text.lines());
-    let mut shown = String::from("; its console ends with:");
+    let mut message = String::from("; its console ends with:");
     for line in &lines[lines.len().saturating_sub(30)..] {
-        shown.push_str("\n  ");
-        shown.push_str(line.trim_end());
+        message.push_str("\n  ");
+        message.push_str(line.trim_end());
     }
-    shown
+    message
 }

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use mezzo_agent_accounting::{Access, Device, Devices, Flow, Grant, PortPolicy, Usage};
 
-use crate::rig::{Rig, eventually, ports, python, succeeded, time_scale};
+use crate::rig::{Rig, eventually, expect_success, ports, python, time_scale};
 
 /// The CPU times from eBPF and from the cgroup controller must agree within 1 %. Steal time in a virtual machine can
 /// spoil a measurement (docs/ebpf.md), so the test retries; a systematic error fails every attempt.
@@ -16,22 +16,23 @@ fn processor_time_agrees_with_the_controller() {
     let accounting = rig.open();
     let mut ratios = Vec::new();
     for attempt in 0..ATTEMPTS {
-        let task = rig.counted(&accounting, &format!("task{attempt}"));
+        let task = rig.unrestricted_task(&accounting, &format!("task{attempt}"));
         let stolen = stolen_ns();
         task.python("import time\nwhile time.process_time() < 0.3: pass\n");
         // Poll until the CPU time stops changing. eBPF counts a process's last time slice only when the process leaves
         // the CPU, which can be after its parent has seen the exit.
         let ratio = eventually("the last slice to count", || {
-            let witness = |_| task.usage(&accounting).counters.on_cpu_ns;
-            let before = witness(());
+            let ebpf_cpu_ns = |_| task.usage(&accounting).counters.on_cpu_ns;
+            let before = ebpf_cpu_ns(());
             std::thread::yield_now();
             let stat = std::fs::read_to_string(task.cgroup.join("cpu.stat")).expect("reads");
             let usage = stat.lines().find_map(|line| line.strip_prefix("usage_usec "));
             let controller_ns = usage.expect("usage").parse::<f64>().expect("a number") * 1e3;
             // Subtract the steal time (time that the hypervisor took from this virtual machine). The CPU time from eBPF
             // includes it, but the CPU time from the cgroup controller does not.
-            let taken = (stolen_ns() - stolen).min(before as f64 - controller_ns).max(0.0);
-            (before > 0 && before == witness(())).then(|| (before as f64 - taken) / controller_ns)
+            let steal_ns = (stolen_ns() - stolen).min(before as f64 - controller_ns).max(0.0);
+            (before > 0 && before == ebpf_cpu_ns(()))
+                .then(|| (before as f64 - steal_ns) / controller_ns)
         });
         if (0.99..=1.01).contains(&ratio) {
             return;
@@ -44,7 +45,7 @@ fn processor_time_agrees_with_the_controller() {
 /// Returns the steal time of all CPUs since boot, with a resolution of 10 ms.
 fn stolen_ns() -> f64 {
     let stat = std::fs::read_to_string("/proc/stat").expect("reads");
-    let ticks = stat.lines().next().and_then(|all| all.split_whitespace().nth(8));
+    let ticks = stat.lines().next().and_then(|totals| totals.split_whitespace().nth(8));
     ticks.expect("steal").parse::<f64>().expect("a number") * 1e7
 }
 
@@ -52,7 +53,7 @@ fn stolen_ns() -> f64 {
 fn histogram_counts_each_run_queue_delay() {
     let rig = Rig::new("delay");
     let accounting = rig.open();
-    let task = rig.counted(&accounting, "task");
+    let task = rig.unrestricted_task(&accounting, "task");
     // Two processes share one CPU, so one of them always waits.
     let busy = "import os, time\nos.sched_setaffinity(0, {min(os.sched_getaffinity(0))})\n\
         os.fork()\nb = time.process_time()\nwhile time.process_time() - b < 0.2: pass\n\
@@ -68,8 +69,8 @@ fn histogram_counts_each_run_queue_delay() {
     assert!(usage.counters.run_delay_ns > 100_000_000, "{usage:?}");
     assert!(usage.delay_quantile_ns(1.0) >= usage.delay_quantile_ns(0.5));
 
-    accounting.keep_delays(false).expect("switches");
-    let other = rig.counted(&accounting, "other");
+    accounting.set_delay_histograms(false).expect("switches");
+    let other = rig.unrestricted_task(&accounting, "other");
     other.run(&["sleep", "0.01"]);
     let usage = other.usage(&accounting);
     assert_eq!(usage.delays.buckets.iter().sum::<u64>(), 0);
@@ -82,11 +83,11 @@ fn direct_io_is_counted_to_the_byte() {
     const ATTEMPTS: usize = 10;
     let rig = Rig::new("block");
     let accounting = rig.open();
-    let writer = rig.counted(&accounting, "writer");
+    let writer = rig.unrestricted_task(&accounting, "writer");
     let path = rig.directory.path().join("file");
     let (input, output) = (format!("if={}", path.display()), format!("of={}", path.display()));
     let mut dd = writer.command("a/b", &["dd", "if=/dev/zero", &output, "bs=256k", "count=32"]);
-    succeeded(dd.arg("oflag=direct").output().expect("runs"));
+    expect_success(dd.arg("oflag=direct").output().expect("runs"));
     let written = writer.usage(&accounting).counters;
     assert_eq!((written.written_bytes, written.write_operations), (BYTES, 32));
 
@@ -94,13 +95,13 @@ fn direct_io_is_counted_to_the_byte() {
     // them from disk adds to the task's counts. By the next attempt they are cached.
     let mut seen = Vec::new();
     let exact = (0..ATTEMPTS).any(|attempt| {
-        let reader = rig.counted(&accounting, &format!("reader{attempt}"));
+        let reader = rig.unrestricted_task(&accounting, &format!("reader{attempt}"));
         let mut dd = reader.command("", &["dd", &input, "of=/dev/null", "bs=256k", "iflag=direct"]);
-        succeeded(dd.output().expect("runs"));
-        let read = reader.usage(&accounting).counters;
-        assert!(read.read_bytes >= BYTES && read.read_operations >= 32, "{read:?}");
-        assert_eq!(read.written_bytes, 0);
-        seen.push((read.read_bytes, read.read_operations));
+        expect_success(dd.output().expect("runs"));
+        let counters = reader.usage(&accounting).counters;
+        assert!(counters.read_bytes >= BYTES && counters.read_operations >= 32, "{counters:?}");
+        assert_eq!(counters.written_bytes, 0);
+        seen.push((counters.read_bytes, counters.read_operations));
         seen.ends_with(&[(BYTES, 32)])
     });
     assert!(exact, "{seen:?}");
@@ -118,7 +119,7 @@ fn short_tasks_leave_no_map_entries() {
     let grant = ports(PortPolicy::Enforce, false, &[(31000, 31010)]);
     // The script forks one process per cgroup, and each process sends one UDP datagram. Sending succeeds although no
     // process listens on the destination port.
-    let live = "import os, socket, sys\n\
+    let script = "import os, socket, sys\n\
         for group in sys.stdin.read().split():\n\
         \x20   pid = os.fork()\n\
         \x20   if pid == 0:\n\
@@ -126,19 +127,20 @@ fn short_tasks_leave_no_map_entries() {
         \x20       socket.socket(type=socket.SOCK_DGRAM).sendto(b'x' * 10, ('127.0.0.1', 9))\n\
         \x20       os._exit(3)\n\
         \x20   assert os.waitpid(pid, 0)[1] == 3 << 8\n";
-    let mut whole = Usage::default();
+    let mut total = Usage::default();
     for round in 0..rounds {
         let name = |number| format!("task{}", round * TASKS + number);
-        let tasks = (0..TASKS).map(|number| rig.granted(&accounting, &name(number), &grant));
+        let tasks =
+            (0..TASKS).map(|number| rig.task_with_grant(&accounting, &name(number), &grant));
         let tasks = Vec::from_iter(tasks);
         let groups = Vec::from_iter(tasks.iter().map(|task| task.cgroup.display().to_string()));
-        let mut lives = Command::new(python());
-        lives.args(["-c", live]).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut lives = lives.spawn().expect("starts");
-        let mut input = lives.stdin.take().expect("an input");
+        let mut command = Command::new(python());
+        command.args(["-c", script]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut child = command.spawn().expect("starts");
+        let mut input = child.stdin.take().expect("an input");
         input.write_all(groups.join("\n").as_bytes()).expect("listens");
         drop(input);
-        succeeded(lives.wait_with_output().expect("runs"));
+        expect_success(child.wait_with_output().expect("runs"));
         let mut sum = Usage::default();
         let snapshot = accounting.snapshot().expect("reads");
         assert_eq!(snapshot.len() as u64, TASKS);
@@ -149,15 +151,18 @@ fn short_tasks_leave_no_map_entries() {
             let usage = accounting.remove(task.id).expect("removes").expect("a task");
             assert_eq!(usage.counters.ipv4.udp_out, Flow { bytes: DATAGRAM, packets: 1 });
             assert_eq!(usage.counters.exits, 1);
-            whole += &usage;
+            total += &usage;
             std::fs::remove_dir(&task.cgroup).expect("an empty cgroup");
         }
         assert_eq!(sum.counters.exits, TASKS);
     }
-    let all = rounds * TASKS;
-    assert_eq!(whole.counters.exits, all);
-    assert_eq!(whole.counters.ipv4.udp_out, Flow { bytes: all * DATAGRAM, packets: all });
-    assert_eq!((whole.counters.execs, whole.counters.port_denials), (0, 0));
+    let total_tasks = rounds * TASKS;
+    assert_eq!(total.counters.exits, total_tasks);
+    assert_eq!(
+        total.counters.ipv4.udp_out,
+        Flow { bytes: total_tasks * DATAGRAM, packets: total_tasks }
+    );
+    assert_eq!((total.counters.execs, total.counters.port_denials), (0, 0));
     assert_eq!(accounting.tasks().expect("reads"), []);
     assert!(accounting.delays().expect("reads").is_empty());
 }
@@ -171,21 +176,22 @@ fn admits_every_task_of_a_burst() {
     let rig = Rig::new("burst");
     let accounting = rig.open();
     let grant = ports(PortPolicy::Enforce, false, &[(31000, 31010)]);
-    let taken = std::thread::scope(|scope| {
-        let take = |thread: usize| {
+    let tasks = std::thread::scope(|scope| {
+        let spawn_thread = |thread: usize| {
             let (rig, accounting, grant) = (&rig, &accounting, &grant);
-            let task =
-                move |number: usize| rig.granted(accounting, &format!("task{number}"), grant);
+            let task = move |number: usize| {
+                rig.task_with_grant(accounting, &format!("task{number}"), grant)
+            };
             let numbers = thread * TASKS / THREADS..(thread + 1) * TASKS / THREADS;
             scope.spawn(move || Vec::from_iter(numbers.map(task)))
         };
-        let threads = Vec::from_iter((0..THREADS).map(take));
-        let taken =
+        let threads = Vec::from_iter((0..THREADS).map(spawn_thread));
+        let batches =
             threads.into_iter().map(|thread| thread.join().expect("the thread should not panic"));
-        Vec::from_iter(taken.flatten())
+        Vec::from_iter(batches.flatten())
     });
     assert_eq!(accounting.snapshot().expect("reads").len(), TASKS);
-    for task in &taken {
+    for task in &tasks {
         accounting.remove(task.id).expect("removes").expect("the task should be known");
     }
     assert_eq!(accounting.tasks().expect("reads"), []);
@@ -201,7 +207,7 @@ fn removal_deletes_port_and_device_grants() {
     grant.devices = Devices::Only(vec![device]);
     let (mut execs, mut exits) = (0, 0);
     for number in 0..TASKS {
-        let task = rig.granted(&accounting, &format!("task{number}"), &grant);
+        let task = rig.task_with_grant(&accounting, &format!("task{number}"), &grant);
         task.run(&["true"]);
         let usage = accounting.remove(task.id).expect("removes").expect("a task");
         execs += usage.counters.execs;
@@ -226,7 +232,7 @@ fn removal_deletes_port_and_device_grants() {
 fn a_grant_is_changed_in_place() {
     let rig = Rig::new("change");
     let accounting = rig.open();
-    let task = rig.counted(&accounting, "task");
+    let task = rig.unrestricted_task(&accounting, "task");
     task.run(&["true"]);
     let device = |minor| Device::character(1, minor, Access::READ);
     let only =

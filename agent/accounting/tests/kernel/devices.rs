@@ -13,7 +13,7 @@ const ATTEMPT: &str = "import errno, os, sys\n\
     \x20   except OSError as e: return errno.errorcode[e.errno]\n\
     d = sys.argv[1]\n";
 
-fn node(directory: &Path, name: &str, kind: SFlag, major: u64, minor: u64) {
+fn create_node(directory: &Path, name: &str, kind: SFlag, major: u64, minor: u64) {
     let mode = Mode::S_IRUSR | Mode::S_IWUSR;
     mknod(&directory.join(name), kind, mode, makedev(major, minor)).expect("a node");
 }
@@ -26,15 +26,15 @@ fn allows_only_granted_devices_under_any_name() {
     let directory = rig.directory.path();
     // Create nodes for /dev/zero, /dev/kmsg and /dev/loop0 under other names. The test uses them in place of devices
     // such as GPUs, which the test machine may lack.
-    node(directory, "safe", SFlag::S_IFCHR, 1, 5);
-    node(directory, "messages", SFlag::S_IFCHR, 1, 11);
-    node(directory, "disk", SFlag::S_IFBLK, 7, 0);
+    create_node(directory, "safe", SFlag::S_IFCHR, 1, 5);
+    create_node(directory, "messages", SFlag::S_IFCHR, 1, 11);
+    create_node(directory, "disk", SFlag::S_IFBLK, 7, 0);
     let granted = Device::character(1, 11, Access::READ);
     let grant =
         |devices: &[Device]| Grant { devices: Devices::Only(devices.to_vec()), ..Grant::default() };
-    let none = rig.granted(&accounting, "none", &grant(&[]));
-    let some = rig.granted(&accounting, "some", &grant(&[granted]));
-    let free = rig.counted(&accounting, "free");
+    let none = rig.task_with_grant(&accounting, "none", &grant(&[]));
+    let some = rig.task_with_grant(&accounting, "some", &grant(&[granted]));
+    let unrestricted = rig.unrestricted_task(&accounting, "free");
     let program = format!(
         "{ATTEMPT}print(attempt(d + '/safe', os.O_RDWR), attempt(d + '/messages', os.O_RDONLY), \
          attempt(d + '/messages', os.O_WRONLY), attempt(d + '/disk', os.O_RDONLY))\n\
@@ -45,22 +45,22 @@ fn allows_only_granted_devices_under_any_name() {
     // The restrictions also apply in a child cgroup two levels deep.
     let attempt = |task: &crate::rig::Task, name: &str| {
         let mut command = task.command("x/y", &[python(), "-c", &program, &path, name]);
-        crate::rig::succeeded(command.output().expect("runs"))
+        crate::rig::expect_success(command.output().expect("runs"))
     };
     assert_eq!(attempt(&none, "none"), "ok EPERM EPERM EPERM\nrefused");
     assert_eq!(attempt(&some, "some"), "ok ok EPERM EPERM\nrefused");
-    let unguarded = attempt(&free, "free");
+    let unguarded = attempt(&unrestricted, "free");
     assert!(unguarded.starts_with("ok ok ok ") && unguarded.ends_with("made"), "{unguarded}");
     assert!(!unguarded.contains("EPERM"), "{unguarded}");
 
     assert_eq!(none.usage(&accounting).counters.device_denials, 4);
     assert_eq!(some.usage(&accounting).counters.device_denials, 3);
     let event = eventually("an event", || {
-        events.take().filter(|event| matches!(event.what, EventKind::DeviceDenied(_)))
+        events.take().filter(|event| matches!(event.kind, EventKind::DeviceDenied(_)))
     });
     assert_eq!(event.task, none.id);
-    assert_eq!(event.what, EventKind::DeviceDenied(granted));
-    let disk = eventually("the disk's", || match events.take()?.what {
+    assert_eq!(event.kind, EventKind::DeviceDenied(granted));
+    let disk = eventually("the disk's", || match events.take()?.kind {
         EventKind::DeviceDenied(device) if device.kind == DeviceKind::Block => Some(device),
         _ => None,
     });

@@ -5,9 +5,9 @@ use std::process::Command;
 use mezzo_agent_accounting::{Accounting, AdmitError, Feature, Grant, PortPolicy};
 
 use crate::rig::{Rig, ports};
-use crate::survival::hold;
+use crate::survival::hold_binary;
 
-fn refused(options: &mezzo_agent_accounting::Options) -> String {
+fn open_error(options: &mezzo_agent_accounting::Options) -> String {
     Accounting::open(options, &[]).expect_err("must not open").to_string()
 }
 
@@ -16,22 +16,22 @@ fn reports_missing_requirements() {
     let rig = Rig::new("missing");
     let mut options = rig.options();
     options.pins = rig.directory.path().join("plain/agent");
-    let said = refused(&options);
-    assert!(said.ends_with("plain/agent is not in a bpffs; mount one, for instance with `mount -t bpf -o mode=0700 bpf /sys/fs/bpf`"), "{said}");
+    let message = open_error(&options);
+    assert!(message.ends_with("plain/agent is not in a bpffs; mount one, for instance with `mount -t bpf -o mode=0700 bpf /sys/fs/bpf`"), "{message}");
 
     let mut options = rig.options();
     options.root = rig.directory.path().to_owned();
-    assert!(refused(&options).contains("is not in a cgroup v2 tree"));
+    assert!(open_error(&options).contains("is not in a cgroup v2 tree"));
     options.root = rig.root.parent().expect("the tree").to_owned();
-    assert!(refused(&options).contains("give the agent a cgroup of its own"));
+    assert!(open_error(&options).contains("give the agent a cgroup of its own"));
 
     let mut setpriv = Command::new("setpriv");
-    setpriv.args(["--bounding-set=-cap_39,-cap_21", "--inh-caps=-all"]).arg(hold());
+    setpriv.args(["--bounding-set=-cap_39,-cap_21", "--inh-caps=-all"]).arg(hold_binary());
     setpriv.arg(&rig.root).arg(rig.options().pins).arg("1-2");
     let output = setpriv.output().expect("runs");
-    let said = String::from_utf8_lossy(&output.stderr);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(
-        said.trim(),
+        stderr.trim(),
         "error: eBPF needs CAP_BPF, which the agent lacks; run it as root, or give it these capabilities"
     );
     assert!(!output.status.success());
@@ -44,12 +44,12 @@ fn enforces_ports_and_devices_without_btf() {
     options.kernel_types = rig.directory.path().join("none");
     let accounting = Accounting::open(&options, &[]).expect("opens");
     let state = accounting.state();
-    let on = Feature::ALL.into_iter().filter(|feature| state.is_on(*feature));
-    assert_eq!(Vec::from_iter(on), [Feature::Network, Feature::Devices]);
-    let said = state.warnings();
-    assert_eq!(said.len(), 6);
-    assert!(said.iter().all(|line| line.contains("no type information")), "{said:?}");
-    let task = rig.granted(&accounting, "task", &ports(PortPolicy::Enforce, false, &[]));
+    let enabled = Feature::ALL.into_iter().filter(|feature| state.is_on(*feature));
+    assert_eq!(Vec::from_iter(enabled), [Feature::Network, Feature::Devices]);
+    let warnings = state.warnings();
+    assert_eq!(warnings.len(), 6);
+    assert!(warnings.iter().all(|line| line.contains("no type information")), "{warnings:?}");
+    let task = rig.task_with_grant(&accounting, "task", &ports(PortPolicy::Enforce, false, &[]));
     let bind = "import socket\n\
         try: socket.socket().bind(('', 31880))\n\
         except PermissionError: print('refused')\n";

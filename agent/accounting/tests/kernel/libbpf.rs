@@ -12,17 +12,17 @@ use crate::network::{DATAGRAMS, RECEIVER, send};
 use crate::rig::{Rig, eventually};
 
 /// Returns the ids of the eBPF programs that are attached to the cgroup with the id `root`, keyed by attach type.
-fn attached(root: u64) -> BTreeMap<String, u32> {
-    let of_root = |link: LinkInfo| match link.info {
+fn attached_programs(root: u64) -> BTreeMap<String, u32> {
+    let root_program = |link: LinkInfo| match link.info {
         LinkTypeInfo::Cgroup(cgroup) if cgroup.cgroup_id == root => {
             Some((format!("{:?}", cgroup.attach_type), link.prog_id))
         }
         _ => None,
     };
-    LinkInfoIter::default().filter_map(of_root).collect()
+    LinkInfoIter::default().filter_map(root_program).collect()
 }
 
-fn names() -> BTreeMap<u32, String> {
+fn program_names() -> BTreeMap<u32, String> {
     let name = |program: libbpf_rs::query::ProgramInfo| {
         (program.id, program.name.to_string_lossy().into_owned())
     };
@@ -30,10 +30,10 @@ fn names() -> BTreeMap<u32, String> {
 }
 
 /// Returns the run count of each program.
-fn runs(programs: &BTreeMap<String, u32>) -> BTreeMap<String, u64> {
+fn run_counts(programs: &BTreeMap<String, u32>) -> BTreeMap<String, u64> {
     let counts: BTreeMap<u32, u64> =
         ProgInfoIter::default().map(|program| (program.id, program.run_cnt)).collect();
-    programs.iter().map(|(how, id)| (how.clone(), counts[id])).collect()
+    programs.iter().map(|(attach_type, id)| (attach_type.clone(), counts[id])).collect()
 }
 
 #[test]
@@ -42,9 +42,11 @@ fn libbpf_sees_expected_programs_links_and_pins() {
     let accounting = rig.open();
     let root =
         std::os::unix::fs::MetadataExt::ino(&std::fs::metadata(&rig.root).expect("a cgroup"));
-    let (links, names) = (attached(root), names());
-    let by_type: BTreeMap<&str, &str> =
-        links.iter().map(|(how, program)| (how.as_str(), names[program].as_str())).collect();
+    let (links, names) = (attached_programs(root), program_names());
+    let by_type: BTreeMap<&str, &str> = links
+        .iter()
+        .map(|(attach_type, program)| (attach_type.as_str(), names[program].as_str()))
+        .collect();
     let expected = [
         (ProgramAttachType::CgroupDevice, "device"),
         (ProgramAttachType::CgroupInet4Bind, "bind4"),
@@ -54,9 +56,9 @@ fn libbpf_sees_expected_programs_links_and_pins() {
         (ProgramAttachType::CgroupInetIngress, "ingress"),
         (ProgramAttachType::CgroupInetEgress, "egress"),
     ]
-    .map(|(how, name)| (format!("{how:?}"), name));
+    .map(|(attach_type, name)| (format!("{attach_type:?}"), name));
     let expected: BTreeMap<&str, &str> =
-        expected.iter().map(|(how, name)| (how.as_str(), *name)).collect();
+        expected.iter().map(|(attach_type, name)| (attach_type.as_str(), *name)).collect();
     assert_eq!(by_type, expected);
 
     // Each pinned link refers to the program that it is named after.
@@ -78,7 +80,7 @@ fn libbpf_sees_expected_programs_links_and_pins() {
     assert_eq!(pinned.len(), 15, "{pinned:?}");
 
     accounting.discard().expect("the accounting should be discarded");
-    eventually("the kernel to let go", || attached(root).is_empty().then_some(()));
+    eventually("the kernel to let go", || attached_programs(root).is_empty().then_some(()));
 }
 
 #[test]
@@ -86,29 +88,31 @@ fn libbpf_run_counts_and_map_values_match_usage() {
     let rig = Rig::new("runs");
     let accounting = rig.open();
     let _statistics = bpf_run_time_statistics().expect("statistics");
-    let (sender, receiver) =
-        (rig.counted(&accounting, "sender"), rig.counted(&accounting, "receiver"));
+    let (sender, receiver) = (
+        rig.unrestricted_task(&accounting, "sender"),
+        rig.unrestricted_task(&accounting, "receiver"),
+    );
     let root =
         std::os::unix::fs::MetadataExt::ino(&std::fs::metadata(&rig.root).expect("a cgroup"));
-    let programs = attached(root);
-    let before = runs(&programs);
+    let programs = attached_programs(root);
+    let before = run_counts(&programs);
     let server = receiver.serve(RECEIVER);
-    send(&sender, "127.0.0.1", &server.first);
-    let after = runs(&programs);
-    let ran = |how: ProgramAttachType| {
-        let how = format!("{how:?}");
-        after[&how] - before[&how]
+    send(&sender, "127.0.0.1", &server.first_line);
+    let after = run_counts(&programs);
+    let run_count = |attach_type: ProgramAttachType| {
+        let attach_type = format!("{attach_type:?}");
+        after[&attach_type] - before[&attach_type]
     };
     // The egress and ingress programs each run exactly once per datagram that the task sent. They are attached to this
     // test's root cgroup, so they see no other traffic.
-    assert_eq!(ran(ProgramAttachType::CgroupInetEgress), DATAGRAMS);
-    assert_eq!(ran(ProgramAttachType::CgroupInetIngress), DATAGRAMS);
+    assert_eq!(run_count(ProgramAttachType::CgroupInetEgress), DATAGRAMS);
+    assert_eq!(run_count(ProgramAttachType::CgroupInetIngress), DATAGRAMS);
     assert_eq!(
-        ran(ProgramAttachType::CgroupInet6Bind),
+        run_count(ProgramAttachType::CgroupInet6Bind),
         1,
         "only the receiver binds an IPv6 socket"
     );
-    assert_eq!(ran(ProgramAttachType::CgroupInet4Bind), 0);
+    assert_eq!(run_count(ProgramAttachType::CgroupInet4Bind), 0);
 
     let layout = std::fs::read_dir(rig.options().pins).expect("lists").flatten().next();
     let counters = layout.expect("a layout").path().join("COUNTERS");
@@ -116,10 +120,10 @@ fn libbpf_run_counts_and_map_values_match_usage() {
     assert_eq!(map.value_size() as usize, size_of::<Counters>());
     let key = sender.id.0.to_ne_bytes();
     let copies = map.lookup_percpu(&key, MapFlags::ANY).expect("reads").expect("a task");
-    let place = std::mem::offset_of!(Counters, ipv4.udp_out.packets);
+    let offset = std::mem::offset_of!(Counters, ipv4.udp_out.packets);
     let packets: u64 = copies
         .iter()
-        .map(|copy| u64::from_ne_bytes(copy[place..place + 8].try_into().expect("eight bytes")))
+        .map(|copy| u64::from_ne_bytes(copy[offset..offset + 8].try_into().expect("eight bytes")))
         .sum();
     assert_eq!(packets, DATAGRAMS);
     assert_eq!(sender.usage(&accounting).counters.ipv4.udp_out.packets, packets);

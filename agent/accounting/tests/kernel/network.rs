@@ -2,7 +2,7 @@
 
 use std::process::{Child, Command, Stdio};
 
-use crate::rig::{Rig, Task, eventually, python, succeeded};
+use crate::rig::{Rig, Task, eventually, expect_success, python};
 
 pub const DATAGRAMS: u64 = 500;
 const PAYLOAD: u64 = 100;
@@ -18,7 +18,7 @@ pub fn send(task: &Task, address: &str, port: &str) {
          for _ in range({DATAGRAMS}): s.sendto(b'x' * {PAYLOAD}, a)\n"
     );
     let mut command = task.command("inner/innermost", &[python(), "-c", &program]);
-    succeeded(command.output().expect("runs"));
+    expect_success(command.output().expect("runs"));
 }
 
 pub const RECEIVER: &str = "import socket, time\n\
@@ -32,26 +32,28 @@ pub const RECEIVER: &str = "import socket, time\n\
 fn datagrams_on_loopback_are_counted_to_the_byte_for_both_sides() {
     let rig = Rig::new("loopback");
     let accounting = rig.open();
-    let (sender, receiver) =
-        (rig.counted(&accounting, "sender"), rig.counted(&accounting, "receiver"));
-    let other = rig.counted(&accounting, "other");
+    let (sender, receiver) = (
+        rig.unrestricted_task(&accounting, "sender"),
+        rig.unrestricted_task(&accounting, "receiver"),
+    );
+    let other = rig.unrestricted_task(&accounting, "other");
     let server = receiver.serve(RECEIVER);
-    send(&sender, "127.0.0.1", &server.first);
-    send(&sender, "::1", &server.first);
+    send(&sender, "127.0.0.1", &server.first_line);
+    send(&sender, "::1", &server.first_line);
 
     let (sent, received) = (sender.usage(&accounting), receiver.usage(&accounting));
     let (sent, received) = (sent.counters, received.counters);
-    let of = |bytes, packets| mezzo_agent_accounting::Flow { bytes, packets };
-    let ipv4 = of(DATAGRAMS * (PAYLOAD + IPV4_UDP), DATAGRAMS);
-    let ipv6 = of(DATAGRAMS * (PAYLOAD + IPV6_UDP), DATAGRAMS);
+    let flow = |bytes, packets| mezzo_agent_accounting::Flow { bytes, packets };
+    let ipv4 = flow(DATAGRAMS * (PAYLOAD + IPV4_UDP), DATAGRAMS);
+    let ipv6 = flow(DATAGRAMS * (PAYLOAD + IPV6_UDP), DATAGRAMS);
     assert_eq!((sent.ipv4.udp_out, sent.ipv6.udp_out), (ipv4, ipv6));
     assert_eq!((received.ipv4.udp_in, received.ipv6.udp_in), (ipv4, ipv6));
-    assert_eq!((sent.ipv4.udp_in, received.ipv4.udp_out), (of(0, 0), of(0, 0)));
+    assert_eq!((sent.ipv4.udp_in, received.ipv4.udp_out), (flow(0, 0), flow(0, 0)));
     assert_eq!(other.usage(&accounting).counters, Default::default());
-    let all = accounting.snapshot().expect("reads");
-    assert_eq!(all.len(), 3);
-    let own = all.iter().find(|(task, _)| *task == sender.id).expect("the sender");
-    assert_eq!(own.1.ipv4, sent.ipv4);
+    let snapshot = accounting.snapshot().expect("reads");
+    assert_eq!(snapshot.len(), 3);
+    let sender_entry = snapshot.iter().find(|(task, _)| *task == sender.id).expect("the sender");
+    assert_eq!(sender_entry.1.ipv4, sent.ipv4);
 }
 
 /// A network namespace that an idle process keeps alive.
@@ -78,7 +80,7 @@ impl Namespace {
     fn run<'a>(&self, line: impl IntoIterator<Item = &'a str>) {
         let mut command = Command::new("nsenter");
         command.arg(self.target()).arg("--net").args(line);
-        succeeded(command.output().expect("runs"));
+        expect_success(command.output().expect("runs"));
     }
 }
 
@@ -94,15 +96,18 @@ fn a_stream_over_a_veth_pair_is_counted_to_the_byte() {
     const BYTES: u64 = 4 << 20;
     let rig = Rig::new("veth");
     let accounting = rig.open();
-    let (client, server) = (rig.counted(&accounting, "client"), rig.counted(&accounting, "server"));
-    let (here, there) = (Namespace::new(), Namespace::new());
-    here.ip(&format!("link add v0 type veth peer name v1 netns {}", there.0.id()));
-    here.ip("addr add 10.99.0.1/24 dev v0");
-    here.ip("link set v0 up");
-    there.ip("addr add 10.99.0.2/24 dev v1");
-    there.ip("link set v1 up");
+    let (client, server) = (
+        rig.unrestricted_task(&accounting, "client"),
+        rig.unrestricted_task(&accounting, "server"),
+    );
+    let (client_netns, server_netns) = (Namespace::new(), Namespace::new());
+    client_netns.ip(&format!("link add v0 type veth peer name v1 netns {}", server_netns.0.id()));
+    client_netns.ip("addr add 10.99.0.1/24 dev v0");
+    client_netns.ip("link set v0 up");
+    server_netns.ip("addr add 10.99.0.2/24 dev v1");
+    server_netns.ip("link set v1 up");
     // Disable SACK, whose options would make the header size vary.
-    for side in [&here, &there] {
+    for side in [&client_netns, &server_netns] {
         side.run(["sh", "-c", "echo 0 > /proc/sys/net/ipv4/tcp_sack"]);
     }
 
@@ -112,33 +117,33 @@ fn a_stream_over_a_veth_pair_is_counted_to_the_byte() {
         c, _ = s.accept(); n = 0\n\
         while d := c.recv(1 << 20): n += len(d)\n\
         print(n)\n";
-    let target = there.target();
-    let mut serving = server
+    let target = server_netns.target();
+    let mut server_process = server
         .command("", &["nsenter", &target, "--net", python(), "-c", serve])
         .stdout(Stdio::piped())
         .spawn()
         .expect("starts");
-    let mut output = std::io::BufReader::new(serving.stdout.take().expect("a pipe"));
+    let mut output = std::io::BufReader::new(server_process.stdout.take().expect("a pipe"));
     let mut line = String::new();
     std::io::BufRead::read_line(&mut output, &mut line).expect("reads");
     let connect = format!(
         "import socket\ns = socket.create_connection(('10.99.0.2', 7000))\n\
          s.sendall(b'x' * {BYTES}); s.shutdown(1); s.recv(1)\n"
     );
-    client.run(&["nsenter", &here.target(), "--net", python(), "-c", &connect]);
-    assert!(serving.wait().expect("waits").success());
+    client.run(&["nsenter", &client_netns.target(), "--net", python(), "-c", &connect]);
+    assert!(server_process.wait().expect("waits").success());
     line.clear();
     std::io::BufRead::read_line(&mut output, &mut line).expect("reads");
     assert_eq!(line.trim(), BYTES.to_string());
 
     // Each packet has a 20-byte IP header and a 32-byte TCP header with timestamps. Each side's SYN has 8 more bytes.
     let (sent, received) = (client.usage(&accounting), server.usage(&accounting));
-    let (out, into) = (sent.counters.ipv4.tcp_out, received.counters.ipv4.tcp_in);
+    let (outbound, inbound) = (sent.counters.ipv4.tcp_out, received.counters.ipv4.tcp_in);
     let payload = |flow: mezzo_agent_accounting::Flow| flow.bytes - 52 * flow.packets - 8;
     if sent.counters.tcp_retransmits == 0 {
-        assert_eq!((payload(out), payload(into)), (BYTES, BYTES));
+        assert_eq!((payload(outbound), payload(inbound)), (BYTES, BYTES));
     } else {
-        assert!(payload(out) > BYTES, "{sent:?}");
+        assert!(payload(outbound) > BYTES, "{sent:?}");
     }
     let replies = received.counters.ipv4.tcp_out;
     assert_eq!(payload(replies), 0, "the server sends no payload");
@@ -150,23 +155,23 @@ fn a_stream_over_a_veth_pair_is_counted_to_the_byte() {
 fn a_lossy_link_shows_in_retransmits() {
     let rig = Rig::new("lossy");
     let accounting = rig.open();
-    let client = rig.counted(&accounting, "client");
-    let alone = Namespace::new();
+    let client = rig.unrestricted_task(&accounting, "client");
+    let netns = Namespace::new();
     // No host has the destination address, so packets are retransmitted.
-    alone.ip("link add v0 type veth peer name v1");
-    alone.ip("addr add 10.98.0.1/24 dev v0");
-    alone.ip("link set v1 up");
-    alone.ip("link set v0 arp off up");
+    netns.ip("link add v0 type veth peer name v1");
+    netns.ip("addr add 10.98.0.1/24 dev v0");
+    netns.ip("link set v1 up");
+    netns.ip("link set v0 arp off up");
     let connect = "import socket\ns = socket.socket(); s.setblocking(False)\n\
         s.connect_ex(('10.98.0.2', 7000)); print('trying', flush=True)\nimport time; time.sleep(600)\n";
-    let mut trying = client
-        .command("", &["nsenter", &alone.target(), "--net", python(), "-c", connect])
+    let mut connector = client
+        .command("", &["nsenter", &netns.target(), "--net", python(), "-c", connect])
         .stdout(Stdio::null())
         .spawn()
         .expect("starts");
     eventually("a retransmit", || {
         (client.usage(&accounting).counters.tcp_retransmits > 0).then_some(())
     });
-    trying.kill().expect("kills");
-    trying.wait().expect("waits");
+    connector.kill().expect("kills");
+    connector.wait().expect("waits");
 }

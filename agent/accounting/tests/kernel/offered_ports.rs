@@ -34,13 +34,19 @@ fn open(rig: &Rig, offered: RangeInclusive<u16>) -> Accounting {
     accounting
 }
 
-fn holding(ranges: &[(u16, u16)]) -> Grant {
+fn port_grant(ranges: &[(u16, u16)]) -> Grant {
     ports(PortPolicy::Enforce, true, ranges)
 }
 
 /// Runs the Python code `before` in the task `maker`, then moves the process to the task `holder`. The move simulates
 /// passing the process's sockets to `holder`. Then calls `change`, runs the code `after`, and returns its output.
-fn keep(maker: &Task, before: &str, holder: &Task, change: impl FnOnce(), after: &str) -> String {
+fn run_and_hand_over(
+    maker: &Task,
+    before: &str,
+    holder: &Task,
+    change: impl FnOnce(),
+    after: &str,
+) -> String {
     let program = format!(
         "{HELPERS}{before}\n\
          with open(sys.argv[1] + '/cgroup.procs', 'w') as procs: procs.write('0')\n\
@@ -50,18 +56,18 @@ fn keep(maker: &Task, before: &str, holder: &Task, change: impl FnOnce(), after:
     command.arg(&holder.cgroup).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = command.spawn().expect("starts");
     let mut output = BufReader::new(child.stdout.take().expect("a pipe"));
-    let mut said = String::new();
-    output.read_line(&mut said).expect("reads");
-    assert_eq!(said, "ready\n");
+    let mut stdout = String::new();
+    output.read_line(&mut stdout).expect("reads");
+    assert_eq!(stdout, "ready\n");
     change();
     child.stdin.take().expect("a pipe").write_all(b"\n").expect("writes");
-    said.clear();
-    output.read_to_string(&mut said).expect("reads");
+    stdout.clear();
+    output.read_to_string(&mut stdout).expect("reads");
     assert!(child.wait().expect("waits").success());
-    said.trim().to_owned()
+    stdout.trim().to_owned()
 }
 
-fn end(accounting: &Accounting, task: &Task) {
+fn end_task(accounting: &Accounting, task: &Task) {
     std::fs::remove_dir(&task.cgroup).expect("an empty cgroup");
     accounting.remove(task.id).expect("removes");
 }
@@ -70,45 +76,49 @@ fn end(accounting: &Accounting, task: &Task) {
 fn sockets_of_an_ended_task_receive_nothing_new() {
     let rig = Rig::new("ended");
     let accounting = open(&rig, 31900..=31901);
-    let maker = rig.granted(&accounting, "maker", &holding(&[(31900, 31901)]));
-    let holder = rig.granted(&accounting, "holder", &holding(&[]));
+    let maker = rig.task_with_grant(&accounting, "maker", &port_grant(&[(31900, 31901)]));
+    let holder = rig.task_with_grant(&accounting, "holder", &port_grant(&[]));
     let before = "tcp, udp, idle = listener(31900), bound(UDP, 31900), bound(TCP, 31901)";
     // The task `holder` also tries to open a connection from port 31901, which belonged to the ended task.
     let after = "print(reach(tcp), reach(udp))\n\
         peer = listener(0); idle.setblocking(False); idle.connect_ex(peer.getsockname())\n\
         print(fate(idle, ready=peer))";
-    let said = keep(&maker, before, &holder, || end(&accounting, &maker), after);
-    assert_eq!(said, "dropped dropped\ndropped");
+    let stdout =
+        run_and_hand_over(&maker, before, &holder, || end_task(&accounting, &maker), after);
+    assert_eq!(stdout, "dropped dropped\ndropped");
 }
 
 #[test]
 fn connection_of_an_ended_task_delivers_its_data_and_closes() {
     let rig = Rig::new("flush");
     let accounting = open(&rig, 31910..=31910);
-    let server = rig.granted(&accounting, "server", &holding(&[(31910, 31910)]));
-    let client = rig.granted(&accounting, "client", &holding(&[]));
+    let server = rig.task_with_grant(&accounting, "server", &port_grant(&[(31910, 31910)]));
+    let client = rig.task_with_grant(&accounting, "client", &port_grant(&[]));
     // The server fills its send buffer, which then drains only if the client's acknowledgements arrive.
     let before = "l = listener(31910); c = socket.create_connection((HOST, 31910), 60)\n\
         s = l.accept()[0]; s.setblocking(False); left = s.send(bytes(64 << 20)); s.close()";
     let after = "while data := c.recv(1 << 20): left -= len(data)\nprint(left)";
-    assert_eq!(keep(&server, before, &client, || end(&accounting, &server), after), "0");
+    assert_eq!(
+        run_and_hand_over(&server, before, &client, || end_task(&accounting, &server), after),
+        "0"
+    );
 }
 
 #[test]
 fn executor_receives_nothing_at_ports_that_it_lost() {
     let rig = Rig::new("lost");
     let accounting = open(&rig, 31920..=31922);
-    let executor = rig.granted(&accounting, "executor", &holding(&[(31920, 31922)]));
+    let executor = rig.task_with_grant(&accounting, "executor", &port_grant(&[(31920, 31922)]));
     let before = "lost = listener(31920), bound(UDP, 31920)\n\
         kept = listener(31922), bound(UDP, 31922)\n\
         peer, connected = bound(UDP, 0), bound(UDP, 31921); connected.connect(peer.getsockname())";
-    let shrink = || accounting.admit(executor.id, &holding(&[(31922, 31922)])).expect("changes");
+    let shrink = || accounting.admit(executor.id, &port_grant(&[(31922, 31922)])).expect("changes");
     let after = "peer.sendto(b'x', (HOST, 31921))\n\
         print(*map(reach, lost), fate(connected))\n\
         client = socket.socket(type=UDP); client.sendto(b'x', peer.getsockname())\n\
         print(*map(reach, kept), reach(client))";
-    let said = keep(&executor, before, &executor, shrink, after);
-    assert_eq!(said, "dropped dropped dropped\nreceived received received");
+    let stdout = run_and_hand_over(&executor, before, &executor, shrink, after);
+    assert_eq!(stdout, "dropped dropped dropped\nreceived received received");
     let counters = executor.usage(&accounting).counters;
     assert!(counters.listen_drops > 0 && counters.udp_unassigned == 2, "{counters:?}");
 }
@@ -117,7 +127,7 @@ fn executor_receives_nothing_at_ports_that_it_lost() {
 fn nothing_arrives_at_an_offered_port_that_the_kernel_chose() {
     let rig = Rig::new("offered");
     let accounting = open(&rig, 1..=u16::MAX);
-    let task = rig.granted(&accounting, "task", &holding(&[]));
+    let task = rig.task_with_grant(&accounting, "task", &port_grant(&[]));
     let program = format!(
         "{HELPERS}udp = socket.socket(type=UDP); udp.sendto(b'x', (HOST, 9))\n\
          print(reach(listener(0)), reach(udp))"

@@ -16,11 +16,11 @@ const BIND: &str = "import errno, socket, sys\n\
 fn bind(task: &crate::rig::Task, wanted: &[&str]) -> Vec<String> {
     let arguments = [&[python(), "-c", BIND], wanted].concat();
     let mut command = task.command("deep/deeper", &arguments);
-    let said = crate::rig::succeeded(command.output().expect("runs"));
-    said.lines().map(str::to_owned).collect()
+    let stdout = crate::rig::expect_success(command.output().expect("runs"));
+    stdout.lines().map(str::to_owned).collect()
 }
 
-const ALL_FINE: &str = "ok ok ok ok";
+const ALL_ALLOWED: &str = "ok ok ok ok";
 const ALL_REFUSED: &str = "EPERM EPERM EPERM EPERM";
 
 #[test]
@@ -28,30 +28,36 @@ fn only_owner_can_bind_port() {
     let rig = Rig::new("owner");
     let accounting = rig.open();
     let mut events = accounting.events().expect("a stream");
-    let one =
-        rig.granted(&accounting, "one", &ports(PortPolicy::Enforce, false, &[(31800, 31809)]));
-    let two =
-        rig.granted(&accounting, "two", &ports(PortPolicy::Enforce, false, &[(31810, 31819)]));
-    assert_eq!(bind(&one, &["31800", "31809", "31810"]), [ALL_FINE, ALL_FINE, ALL_REFUSED]);
-    assert_eq!(bind(&two, &["31800", "31809", "31810"]), [ALL_REFUSED, ALL_REFUSED, ALL_FINE]);
+    let one = rig.task_with_grant(
+        &accounting,
+        "one",
+        &ports(PortPolicy::Enforce, false, &[(31800, 31809)]),
+    );
+    let two = rig.task_with_grant(
+        &accounting,
+        "two",
+        &ports(PortPolicy::Enforce, false, &[(31810, 31819)]),
+    );
+    assert_eq!(bind(&one, &["31800", "31809", "31810"]), [ALL_ALLOWED, ALL_ALLOWED, ALL_REFUSED]);
+    assert_eq!(bind(&two, &["31800", "31809", "31810"]), [ALL_REFUSED, ALL_REFUSED, ALL_ALLOWED]);
     assert_eq!(one.usage(&accounting).counters.port_denials, 4);
     assert_eq!(two.usage(&accounting).counters.port_denials, 8);
 
     let denied = std::iter::from_fn(|| events.take())
-        .filter(|event| matches!(event.what, EventKind::PortDenied { .. }));
+        .filter(|event| matches!(event.kind, EventKind::PortDenied { .. }));
     let denied = Vec::from_iter(denied);
     assert_eq!(denied.len(), 12);
     assert!(denied.iter().all(|event| event.process != 0 && python().ends_with(&event.command)));
     let first = EventKind::PortDenied {
-        how: Denial::Bind,
+        denial: Denial::Bind,
         transport: Transport::Tcp,
         ipv6: false,
         port: 31810,
         enforced: true,
     };
-    assert_eq!((denied[0].task, denied[0].what), (one.id, first));
+    assert_eq!((denied[0].task, denied[0].kind), (one.id, first));
     let udp6 = denied.iter().filter(|event| {
-        matches!(event.what, EventKind::PortDenied { transport: Transport::Udp, ipv6: true, .. })
+        matches!(event.kind, EventKind::PortDenied { transport: Transport::Udp, ipv6: true, .. })
     });
     assert_eq!(udp6.count(), 3);
 }
@@ -61,32 +67,39 @@ fn ports_that_the_kernel_chooses_are_guarded_unless_granted() {
     let rig = Rig::new("ephemeral");
     let accounting = rig.open();
     let mut events = accounting.events().expect("a stream");
-    let strict =
-        rig.granted(&accounting, "strict", &ports(PortPolicy::Enforce, false, &[(31820, 31829)]));
-    let lenient =
-        rig.granted(&accounting, "lenient", &ports(PortPolicy::Enforce, true, &[(31820, 31829)]));
-    let seen = rig.granted(&accounting, "seen", &ports(PortPolicy::Observe, false, &[]));
-    let off = rig.granted(&accounting, "off", &ports(PortPolicy::Off, false, &[]));
-    assert_eq!(bind(&strict, &["0", "31820"]), [ALL_REFUSED, ALL_FINE]);
-    assert_eq!(bind(&lenient, &["0", "31830"]), [ALL_FINE, ALL_REFUSED]);
-    assert_eq!(bind(&seen, &["0", "31831"]), [ALL_FINE, ALL_FINE]);
-    assert_eq!(bind(&off, &["0", "31832"]), [ALL_FINE, ALL_FINE]);
+    let strict = rig.task_with_grant(
+        &accounting,
+        "strict",
+        &ports(PortPolicy::Enforce, false, &[(31820, 31829)]),
+    );
+    let lenient = rig.task_with_grant(
+        &accounting,
+        "lenient",
+        &ports(PortPolicy::Enforce, true, &[(31820, 31829)]),
+    );
+    let observed =
+        rig.task_with_grant(&accounting, "seen", &ports(PortPolicy::Observe, false, &[]));
+    let off = rig.task_with_grant(&accounting, "off", &ports(PortPolicy::Off, false, &[]));
+    assert_eq!(bind(&strict, &["0", "31820"]), [ALL_REFUSED, ALL_ALLOWED]);
+    assert_eq!(bind(&lenient, &["0", "31830"]), [ALL_ALLOWED, ALL_REFUSED]);
+    assert_eq!(bind(&observed, &["0", "31831"]), [ALL_ALLOWED, ALL_ALLOWED]);
+    assert_eq!(bind(&off, &["0", "31832"]), [ALL_ALLOWED, ALL_ALLOWED]);
     let denials = |task: &crate::rig::Task| task.usage(&accounting).counters.port_denials;
-    assert_eq!([&strict, &lenient, &seen, &off].map(denials), [4, 4, 8, 0]);
+    assert_eq!([&strict, &lenient, &observed, &off].map(denials), [4, 4, 8, 0]);
     let reported = std::iter::from_fn(|| events.take())
-        .filter(|event| matches!(event.what, EventKind::PortDenied { .. }));
+        .filter(|event| matches!(event.kind, EventKind::PortDenied { .. }));
     let reported = Vec::from_iter(reported);
-    let of = |how, task| {
-        let is = |event: &&mezzo_agent_accounting::Event| matches!(event.what, EventKind::PortDenied { how: found, .. } if found == how);
-        reported.iter().filter(|event| event.task == task).filter(is).count()
+    let count_denials = |denial, task| {
+        let has_denial = |event: &&mezzo_agent_accounting::Event| matches!(event.kind, EventKind::PortDenied { denial: found, .. } if found == denial);
+        reported.iter().filter(|event| event.task == task).filter(has_denial).count()
     };
-    assert_eq!(of(Denial::BindEphemeral, strict.id), 4);
-    assert_eq!(of(Denial::Bind, lenient.id), 4);
+    assert_eq!(count_denials(Denial::BindEphemeral, strict.id), 4);
+    assert_eq!(count_denials(Denial::Bind, lenient.id), 4);
     assert!(
         reported
             .iter()
-            .filter(|event| event.task == seen.id)
-            .all(|event| { matches!(event.what, EventKind::PortDenied { enforced: false, .. }) })
+            .filter(|event| event.task == observed.id)
+            .all(|event| { matches!(event.kind, EventKind::PortDenied { enforced: false, .. }) })
     );
 }
 
@@ -94,8 +107,8 @@ fn ports_that_the_kernel_chooses_are_guarded_unless_granted() {
 fn daemon_ports_are_refused_under_every_policy() {
     let rig = Rig::new("daemons");
     let accounting = rig.open();
-    accounting.refuse_to_all(&[31890]).expect("refuses");
-    accounting.refuse_to_all(&[31891]).expect("refuses");
+    accounting.reserve_daemon_ports(&[31890]).expect("refuses");
+    accounting.reserve_daemon_ports(&[31891]).expect("refuses");
     let grants = [
         ("unlisted", mezzo_agent_accounting::Grant::default()),
         ("off", ports(PortPolicy::Off, false, &[])),
@@ -104,9 +117,9 @@ fn daemon_ports_are_refused_under_every_policy() {
         ("enforce", ports(PortPolicy::Enforce, true, &[(31890, 31892)])),
     ];
     for (name, grant) in &grants {
-        let task = rig.granted(&accounting, name, grant);
-        let said = bind(&task, &["31890", "31891", "31892"]);
-        assert_eq!(said, [ALL_REFUSED, ALL_REFUSED, ALL_FINE], "{name}");
+        let task = rig.task_with_grant(&accounting, name, grant);
+        let results = bind(&task, &["31890", "31891", "31892"]);
+        assert_eq!(results, [ALL_REFUSED, ALL_REFUSED, ALL_ALLOWED], "{name}");
     }
     // The daemon ports stay denied across an agent restart if a task is running. The restarted agent can add more
     // ports.
@@ -123,8 +136,8 @@ fn daemon_ports_are_refused_under_every_policy() {
     drop(accounting);
     options.daemon_ports = vec![31891];
     let accounting = Accounting::open(&options, &[]).expect("accounting should reopen");
-    let later = rig.granted(&accounting, "later", &observed);
-    assert_eq!(bind(&later, &["31890", "31891", "31892"]), [ALL_FINE, ALL_REFUSED, ALL_FINE]);
+    let later = rig.task_with_grant(&accounting, "later", &observed);
+    assert_eq!(bind(&later, &["31890", "31891", "31892"]), [ALL_ALLOWED, ALL_REFUSED, ALL_ALLOWED]);
 }
 
 /// When a socket listens without `bind`, the kernel chooses its port, and a task can narrow that choice to a daemon's
@@ -136,23 +149,23 @@ fn drops_connections_to_a_daemon_port_that_the_kernel_chose() {
         s.listen(); print(s.getsockname()[1])\nwhile True: s.accept()\n";
     let rig = Rig::new("chosen");
     let accounting = rig.open();
-    accounting.refuse_to_all(&[45678]).expect("refuses");
-    let task = rig.granted(&accounting, "task", &ports(PortPolicy::Off, true, &[]));
-    let client = rig.counted(&accounting, "client");
-    let served = task.serve(LISTEN);
-    assert_eq!(served.first, "45678", "this test needs Linux 6.3 and the port to be free");
+    accounting.reserve_daemon_ports(&[45678]).expect("refuses");
+    let task = rig.task_with_grant(&accounting, "task", &ports(PortPolicy::Off, true, &[]));
+    let client = rig.unrestricted_task(&accounting, "client");
+    let server = task.serve(LISTEN);
+    assert_eq!(server.first_line, "45678", "this test needs Linux 6.3 and the port to be free");
     let connect =
         "import socket\nsocket.create_connection(('127.0.0.1', 45678)); print('connected')\n";
-    let mut trying = client.command("", &[python(), "-c", connect]).spawn().expect("starts");
+    let mut connector = client.command("", &[python(), "-c", connect]).spawn().expect("starts");
     eventually("a dropped packet", || {
         (task.usage(&accounting).counters.listen_drops > 1).then_some(())
     });
     assert!(
-        trying.try_wait().expect("a second removal should succeed").is_none(),
+        connector.try_wait().expect("the process status should be readable").is_none(),
         "the client must not have connected"
     );
-    trying.kill().expect("kills");
-    trying.wait().expect("waits");
+    connector.kill().expect("kills");
+    connector.wait().expect("waits");
 }
 
 #[test]
@@ -160,10 +173,14 @@ fn nothing_arrives_at_a_listener_that_never_called_bind() {
     let rig = Rig::new("listen");
     let accounting = rig.open();
     let mut events = accounting.events().expect("a stream");
-    let strict =
-        rig.granted(&accounting, "strict", &ports(PortPolicy::Enforce, false, &[(31840, 31840)]));
-    let lenient = rig.granted(&accounting, "lenient", &ports(PortPolicy::Enforce, true, &[]));
-    let client = rig.counted(&accounting, "client");
+    let strict = rig.task_with_grant(
+        &accounting,
+        "strict",
+        &ports(PortPolicy::Enforce, false, &[(31840, 31840)]),
+    );
+    let lenient =
+        rig.task_with_grant(&accounting, "lenient", &ports(PortPolicy::Enforce, true, &[]));
+    let client = rig.unrestricted_task(&accounting, "client");
     const LISTEN: &str = "import socket\ns = socket.socket(); s.listen(); print(s.getsockname()[1])\n\
         while True: s.accept()\n";
     let (guarded, open) = (strict.serve(LISTEN), lenient.serve(LISTEN));
@@ -173,24 +190,26 @@ fn nothing_arrives_at_a_listener_that_never_called_bind() {
              s.connect(('127.0.0.1', {port})); print('connected')\n"
         )
     };
-    assert_eq!(client.python(&connect(&open.first)), "connected");
-    let mut trying =
-        client.command("", &[python(), "-c", &connect(&guarded.first)]).spawn().expect("starts");
+    assert_eq!(client.python(&connect(&open.first_line)), "connected");
+    let mut connector = client
+        .command("", &[python(), "-c", &connect(&guarded.first_line)])
+        .spawn()
+        .expect("starts");
     eventually("a dropped packet", || {
         (strict.usage(&accounting).counters.listen_drops > 1).then_some(())
     });
     assert!(
-        trying.try_wait().expect("a second removal should succeed").is_none(),
+        connector.try_wait().expect("the process status should be readable").is_none(),
         "the client must not have connected"
     );
-    trying.kill().expect("kills");
-    trying.wait().expect("waits");
+    connector.kill().expect("kills");
+    connector.wait().expect("waits");
     assert_eq!(lenient.usage(&accounting).counters.listen_drops, 0);
     let event = eventually("an event", || {
-        events.take().filter(|event| matches!(event.what, EventKind::PortDenied { .. }))
+        events.take().filter(|event| matches!(event.kind, EventKind::PortDenied { .. }))
     });
-    let EventKind::PortDenied { how, port, .. } = event.what else { panic!("{event:?}") };
-    assert_eq!((event.task, how, port), (strict.id, Denial::Listen, 0));
+    let EventKind::PortDenied { denial, port, .. } = event.kind else { panic!("{event:?}") };
+    assert_eq!((event.task, denial, port), (strict.id, Denial::Listen, 0));
     // The socket option `IP_BIND_ADDRESS_NO_PORT` (24) delays the choice of a port until `listen`. That port must be
     // counted as denied too.
     let late = "import socket\ns = socket.socket()\n\
@@ -203,16 +222,20 @@ fn nothing_arrives_at_a_listener_that_never_called_bind() {
 fn datagrams_to_sockets_that_the_kernel_bound_are_counted() {
     let rig = Rig::new("autobind");
     let accounting = rig.open();
-    let client = rig.granted(&accounting, "client", &ports(PortPolicy::Enforce, false, &[]));
-    let server =
-        rig.granted(&accounting, "server", &ports(PortPolicy::Enforce, false, &[(31850, 31850)]));
+    let client =
+        rig.task_with_grant(&accounting, "client", &ports(PortPolicy::Enforce, false, &[]));
+    let server = rig.task_with_grant(
+        &accounting,
+        "server",
+        &ports(PortPolicy::Enforce, false, &[(31850, 31850)]),
+    );
     let echo = "import socket\ns = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)\n\
         s.bind(('127.0.0.1', 31850)); print('up')\n\
         while True: d, a = s.recvfrom(100); s.sendto(d, a)\n";
     let _server = server.serve(echo);
-    let ask = "import socket\ns = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)\n\
+    let client_script = "import socket\ns = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)\n\
         s.settimeout(60)\nfor _ in range(5): s.sendto(b'x', ('127.0.0.1', 31850)); s.recv(10)\n";
-    client.python(ask);
+    client.python(client_script);
     assert_eq!(client.usage(&accounting).counters.udp_unassigned, 5);
     assert_eq!(server.usage(&accounting).counters.udp_unassigned, 0);
 }
@@ -221,9 +244,12 @@ fn datagrams_to_sockets_that_the_kernel_bound_are_counted() {
 fn passed_listener_stays_attributed_to_its_creator() {
     let rig = Rig::new("handed");
     let accounting = rig.open();
-    let maker =
-        rig.granted(&accounting, "maker", &ports(PortPolicy::Enforce, false, &[(31860, 31860)]));
-    let taker = rig.granted(&accounting, "taker", &ports(PortPolicy::Enforce, false, &[]));
+    let maker = rig.task_with_grant(
+        &accounting,
+        "maker",
+        &ports(PortPolicy::Enforce, false, &[(31860, 31860)]),
+    );
+    let taker = rig.task_with_grant(&accounting, "taker", &ports(PortPolicy::Enforce, false, &[]));
     let path = rig.directory.path().join("socket");
     let give = format!(
         "import socket\nl = socket.socket(); l.bind(('127.0.0.1', 31860)); l.listen()\n\
@@ -240,7 +266,7 @@ fn passed_listener_stays_attributed_to_its_creator() {
     );
     let _giving = maker.serve(&give);
     let _taking = taker.serve(&take);
-    let client = rig.counted(&accounting, "client");
+    let client = rig.unrestricted_task(&accounting, "client");
     let read = "import socket\ns = socket.create_connection(('127.0.0.1', 31860)); s.settimeout(60)\n\
         n = 0\nwhile n < 1000: n += len(s.recv(4096))\nprint(n)\n";
     assert_eq!(client.python(read), "1000");

@@ -8,12 +8,12 @@ use mezzo_agent_accounting::{Event, EventKind, Events};
 use crate::rig::{Rig, Task, eventually, python};
 
 /// Returns the command name that the kernel reports for the Python interpreter.
-fn command() -> String {
+fn python_comm() -> String {
     let name = Path::new(python()).file_name().expect("a name").to_string_lossy().into_owned();
     name.chars().take(15).collect()
 }
 
-fn next(events: &mut Events) -> Event {
+fn next_event(events: &mut Events) -> Event {
     eventually("an event", || events.take())
 }
 
@@ -22,7 +22,7 @@ fn counts_forks_execs_and_exits_and_reports_first_process_exit() {
     let rig = Rig::new("processes");
     let accounting = rig.open();
     let mut events = accounting.events().expect("a stream");
-    let task = rig.counted(&accounting, "task");
+    let task = rig.unrestricted_task(&accounting, "task");
     // The program starts two children that exec, one child that does not, and a thread. The thread must not count as a
     // process.
     let program = "import os, subprocess, threading\n\
@@ -39,16 +39,16 @@ fn counts_forks_execs_and_exits_and_reports_first_process_exit() {
     let counters = task.usage(&accounting).counters;
     assert_eq!((counters.forks, counters.execs, counters.exits), (3, 3, 4));
 
-    let event = next(&mut events);
-    assert_eq!((event.task, event.process, &event.command), (task.id, process, &command()));
-    assert_eq!(event.what, EventKind::FirstExit { status: 7 << 8 });
+    let event = next_event(&mut events);
+    assert_eq!((event.task, event.process, &event.command), (task.id, process, &python_comm()));
+    assert_eq!(event.kind, EventKind::FirstExit { status: 7 << 8 });
     assert_eq!(events.take(), None, "only the first process is reported");
 
-    let task = rig.counted(&accounting, "killed");
+    let task = rig.unrestricted_task(&accounting, "killed");
     let mut sleeping = task.serve("import time; print('up'); time.sleep(600)");
     sleeping.child.kill().expect("kills");
-    let event = next(&mut events);
-    assert_eq!((event.task, event.what), (task.id, EventKind::FirstExit { status: 9 }));
+    let event = next_event(&mut events);
+    assert_eq!((event.task, event.kind), (task.id, EventKind::FirstExit { status: 9 }));
     assert_eq!(accounting.lost().expect("reads"), Default::default());
 }
 
@@ -68,10 +68,10 @@ impl MemoryCgroup {
             return MemoryCgroup { v1: Some(path) };
         }
         // Enable the controller from the root down to the test's cgroup.
-        let above = rig.root.ancestors().take_while(|path| path.join("cgroup.procs").exists());
-        let mut above = Vec::from_iter(above);
-        above.reverse();
-        for directory in above {
+        let ancestors = rig.root.ancestors().take_while(|path| path.join("cgroup.procs").exists());
+        let mut ancestors = Vec::from_iter(ancestors);
+        ancestors.reverse();
+        for directory in ancestors {
             fs::write(directory.join("cgroup.subtree_control"), "+memory").expect("a controller");
         }
         fs::write(task.cgroup.join("memory.max"), bytes.to_string()).expect("a limit");
@@ -89,7 +89,7 @@ impl MemoryCgroup {
         count.expect("a count").parse().expect("a number")
     }
 
-    fn entry(&self) -> String {
+    fn procs_path(&self) -> String {
         self.v1
             .as_deref()
             .map_or("/dev/null".into(), |path| path.join("cgroup.procs").display().to_string())
@@ -110,18 +110,21 @@ fn an_out_of_memory_kill_names_its_victim_and_its_size() {
     let rig = Rig::new("oom");
     let accounting = rig.open();
     let mut events = accounting.events().expect("a stream");
-    let task = rig.counted(&accounting, "task");
+    let task = rig.unrestricted_task(&accounting, "task");
     let limited = MemoryCgroup::new(&rig, &task, LIMIT);
-    let script =
-        format!("echo $$ > {}; exec {} -c 'x = b\"x\" * (256 << 20)'", limited.entry(), python());
+    let script = format!(
+        "echo $$ > {}; exec {} -c 'x = b\"x\" * (256 << 20)'",
+        limited.procs_path(),
+        python()
+    );
     let child = task.command("", &["sh", "-c", &script]).spawn().expect("starts");
     let victim = child.id();
     { child }.wait().expect("waits");
-    let event = next(&mut events);
-    assert_eq!((event.task, event.process, &event.command), (task.id, victim, &command()));
-    let EventKind::OomKill { anonymous, total, .. } = event.what else { panic!("{event:?}") };
+    let event = next_event(&mut events);
+    assert_eq!((event.task, event.process, &event.command), (task.id, victim, &python_comm()));
+    let EventKind::OomKill { anonymous, total, .. } = event.kind else { panic!("{event:?}") };
     assert!((LIMIT / 2..=LIMIT).contains(&(anonymous * 4096)), "{anonymous} pages");
     assert!(total * 4096 > 256 << 20, "{total} pages");
     assert_eq!((task.usage(&accounting).counters.oom_kills, limited.kills(&task)), (1, 1));
-    assert_eq!(next(&mut events).what, EventKind::FirstExit { status: 9 });
+    assert_eq!(next_event(&mut events).kind, EventKind::FirstExit { status: 9 });
 }

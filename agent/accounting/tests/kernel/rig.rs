@@ -15,9 +15,9 @@ use nix::mount::{MntFlags, umount2};
 pub fn python() -> &'static str {
     static PYTHON: OnceLock<String> = OnceLock::new();
     PYTHON.get_or_init(|| {
-        let mut ask = Command::new("python3");
-        ask.args(["-c", "import sys; print(sys.executable)"]);
-        succeeded(ask.output().expect("python3"))
+        let mut command = Command::new("python3");
+        command.args(["-c", "import sys; print(sys.executable)"]);
+        expect_success(command.output().expect("python3"))
     })
 }
 
@@ -44,7 +44,7 @@ impl Rig {
             nix::unistd::geteuid().is_root(),
             "these tests load eBPF programs: run them as root"
         );
-        let root = unified().join(format!("mezzo-kernel-{name}-{}", std::process::id()));
+        let root = cgroup2_mount().join(format!("mezzo-kernel-{name}-{}", std::process::id()));
         fs::create_dir(&root).expect("a cgroup");
         let directory = tempfile::tempdir().expect("a directory");
         let rig = Rig { root, directory };
@@ -73,11 +73,11 @@ impl Rig {
     }
 
     /// Creates and admits a task whose usage is counted, without port or device restrictions.
-    pub fn counted(&self, accounting: &Accounting, name: &str) -> Task {
-        self.granted(accounting, name, &Grant::default())
+    pub fn unrestricted_task(&self, accounting: &Accounting, name: &str) -> Task {
+        self.task_with_grant(accounting, name, &Grant::default())
     }
 
-    pub fn granted(&self, accounting: &Accounting, name: &str, grant: &Grant) -> Task {
+    pub fn task_with_grant(&self, accounting: &Accounting, name: &str, grant: &Grant) -> Task {
         let task = self.task(name);
         accounting.admit(task.id, grant).expect("admits");
         task
@@ -113,7 +113,7 @@ fn remove(cgroup: &Path) -> std::io::Result<()> {
 }
 
 /// Returns the mount point of the v2 tree.
-fn unified() -> PathBuf {
+fn cgroup2_mount() -> PathBuf {
     let mounts = fs::read_to_string("/proc/self/mountinfo").expect("mounts");
     let mut lines = mounts.lines().filter(|line| line.contains(" - cgroup2 "));
     let path = lines.next().and_then(|line| line.split(' ').nth(4)).expect("a cgroup v2 tree");
@@ -140,7 +140,7 @@ impl Task {
 
     /// Runs a command to completion and returns its output.
     pub fn run(&self, command: &[&str]) -> String {
-        succeeded(self.command("", command).output().expect("runs"))
+        expect_success(self.command("", command).output().expect("runs"))
     }
 
     /// Runs a Python program to completion and returns its output.
@@ -156,10 +156,10 @@ impl Task {
             .spawn()
             .expect("starts");
         let mut output = std::io::BufReader::new(child.stdout.take().expect("a pipe"));
-        let mut first = String::new();
-        std::io::BufRead::read_line(&mut output, &mut first).expect("reads");
-        assert!(!first.is_empty(), "the program exited without printing a line");
-        BackgroundProcess { child, first: first.trim().to_owned(), _output: output }
+        let mut first_line = String::new();
+        std::io::BufRead::read_line(&mut output, &mut first_line).expect("reads");
+        assert!(!first_line.is_empty(), "the program exited without printing a line");
+        BackgroundProcess { child, first_line: first_line.trim().to_owned(), _output: output }
     }
 
     pub fn usage(&self, accounting: &Accounting) -> Usage {
@@ -170,7 +170,7 @@ impl Task {
 /// A program that runs until it is dropped.
 pub struct BackgroundProcess {
     pub child: Child,
-    pub first: String,
+    pub first_line: String,
     _output: std::io::BufReader<std::process::ChildStdout>,
 }
 
@@ -181,20 +181,20 @@ impl Drop for BackgroundProcess {
     }
 }
 
-pub fn succeeded(output: Output) -> String {
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{}: {said}", output.status);
+pub fn expect_success(output: Output) -> String {
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{}: {stderr}", output.status);
     String::from_utf8(output.stdout).expect("text").trim().to_owned()
 }
 
-/// Polls `look` until it returns a value.
-pub fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+/// Polls `probe` until it returns a value.
+pub fn eventually<T>(description: &str, mut probe: impl FnMut() -> Option<T>) -> T {
     let begin = Instant::now();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = probe() {
             return found;
         }
-        assert!(begin.elapsed() < wait_timeout(), "timed out waiting for {what}");
+        assert!(begin.elapsed() < wait_timeout(), "timed out waiting for {description}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }

@@ -20,19 +20,21 @@ const PROBER: &str = "import socket\nprint('up')\n\
 
 struct Prober<'a> {
     task: &'a Task,
-    served: BackgroundProcess,
+    process: BackgroundProcess,
 }
 
 impl<'a> Prober<'a> {
     fn new(task: &'a Task) -> Self {
-        Prober { task, served: task.serve(PROBER) }
+        Prober { task, process: task.serve(PROBER) }
     }
 
     /// Waits until the kernel has counted a hundred more denied binds, then asserts that no bind has succeeded.
-    fn goes_on(&mut self, counted: impl Fn(&Task) -> u64) {
-        let before = counted(self.task);
-        eventually("a hundred refusals", || (counted(self.task) >= before + 100).then_some(()));
-        let ended = self.served.child.try_wait().expect("a second removal should succeed");
+    fn assert_still_denied(&mut self, denial_count: impl Fn(&Task) -> u64) {
+        let before = denial_count(self.task);
+        eventually("a hundred refusals", || {
+            (denial_count(self.task) >= before + 100).then_some(())
+        });
+        let ended = self.process.child.try_wait().expect("the process status should be readable");
         assert!(ended.is_none(), "a forbidden port was bound");
     }
 }
@@ -42,9 +44,9 @@ fn denials(accounting: &Accounting) -> impl Fn(&Task) -> u64 {
 }
 
 /// Returns the path of the example program `hold`, which cargo builds with the tests.
-pub fn hold() -> PathBuf {
-    let own = std::env::current_exe().expect("a path");
-    let target = own.parent().and_then(Path::parent).expect("target directory");
+pub fn hold_binary() -> PathBuf {
+    let test_binary = std::env::current_exe().expect("a path");
+    let target = test_binary.parent().and_then(Path::parent).expect("target directory");
     let path = target.join("examples/hold");
     assert!(
         path.exists(),
@@ -58,15 +60,15 @@ struct OwnerProcess(Child);
 impl OwnerProcess {
     fn start(rig: &Rig) -> (Self, String) {
         let options = rig.options();
-        let mut command = Command::new(hold());
+        let mut command = Command::new(hold_binary());
         command.arg(&rig.root).arg(&options.pins).arg("31000-31010").stdout(Stdio::piped());
         let mut child = command.spawn().expect("starts");
         let mut output = std::io::BufReader::new(child.stdout.take().expect("a pipe"));
-        let mut first = String::new();
-        std::io::BufRead::read_line(&mut output, &mut first).expect("reads");
+        let mut first_line = String::new();
+        std::io::BufRead::read_line(&mut output, &mut first_line).expect("reads");
         // Drain the remaining output, so that the process never blocks.
         std::thread::spawn(move || std::io::copy(&mut output, &mut std::io::sink()));
-        (OwnerProcess(child), first.trim().to_owned())
+        (OwnerProcess(child), first_line.trim().to_owned())
     }
 
     fn signal(&self, signal: Signal) {
@@ -91,34 +93,34 @@ impl Drop for OwnerProcess {
 fn enforces_while_owner_is_stopped_killed_and_replaced() {
     let rig = Rig::new("survival");
     let task = rig.task("task");
-    let (owner, said) = OwnerProcess::start(&rig);
-    assert_eq!(said, "Fresh []");
+    let (owner, status_line) = OwnerProcess::start(&rig);
+    assert_eq!(status_line, "Fresh []");
     let mut prober = Prober::new(&task);
     // Read the task's count of denied binds from the pinned eBPF map. `prober` tries to bind a forbidden port in a
     // loop, and only a rising count shows that it is still trying.
-    let maps = |task: &Task| {
+    let pinned_denials = |task: &Task| {
         let path = rig.options().pins;
         let layout = fs::read_dir(path).expect("lists").flatten().next().expect("a layout").path();
         let map = mezzo_agent_sys::BpfMap::open(&layout.join("COUNTERS")).expect("opens");
         let values = map.get(&task.id.0.to_ne_bytes()).expect("reads").expect("a task");
-        let place = std::mem::offset_of!(mezzo_agent_accounting::Counters, port_denials);
+        let offset = std::mem::offset_of!(mezzo_agent_accounting::Counters, port_denials);
         let copies = values.chunks_exact(map.value_length());
-        copies.map(|copy| u64::from_ne_bytes(copy[place..place + 8].try_into().expect("8"))).sum()
+        copies.map(|copy| u64::from_ne_bytes(copy[offset..offset + 8].try_into().expect("8"))).sum()
     };
-    prober.goes_on(maps);
+    prober.assert_still_denied(pinned_denials);
     owner.signal(Signal::SIGSTOP);
-    prober.goes_on(maps);
+    prober.assert_still_denied(pinned_denials);
     owner.kill();
-    prober.goes_on(maps);
+    prober.assert_still_denied(pinned_denials);
 
-    let (owner, said) = OwnerProcess::start(&rig);
-    assert_eq!(said, "Reused []");
-    prober.goes_on(maps);
+    let (owner, status_line) = OwnerProcess::start(&rig);
+    assert_eq!(status_line, "Reused []");
+    prober.assert_still_denied(pinned_denials);
     owner.kill();
     let accounting = rig.open();
-    assert_eq!(accounting.state().take_over, ReuseOutcome::Reused);
+    assert_eq!(accounting.state().reuse, ReuseOutcome::Reused);
     assert_eq!(accounting.tasks().expect("reads"), [task.id]);
-    prober.goes_on(denials(&accounting));
+    prober.assert_still_denied(denials(&accounting));
 }
 
 #[test]
@@ -126,9 +128,9 @@ fn replacing_programs_keeps_enforcement_and_counters() {
     let rig = Rig::new("replace");
     let grant = ports(PortPolicy::Enforce, false, &[]);
     let first = rig.open();
-    let task = rig.granted(&first, "task", &grant);
+    let task = rig.task_with_grant(&first, "task", &grant);
     let mut prober = Prober::new(&task);
-    prober.goes_on(denials(&first));
+    prober.assert_still_denied(denials(&first));
     for round in 1..=5usize {
         // Simulate an upgrade by appending zeros to the eBPF object. The object then has a new digest and counts as a
         // new version, but its programs are unchanged.
@@ -139,10 +141,10 @@ fn replacing_programs_keeps_enforcement_and_counters() {
         let before = task.usage(&first).counters.port_denials;
         let next = Accounting::open(&options, &[(task.id, grant.clone())])
             .expect("accounting should reopen");
-        assert_eq!(next.state().take_over, ReuseOutcome::Replaced);
+        assert_eq!(next.state().reuse, ReuseOutcome::Replaced);
         assert_eq!(next.state().warnings(), Vec::<String>::new());
         assert!(task.usage(&next).counters.port_denials >= before);
-        prober.goes_on(denials(&next));
+        prober.assert_still_denied(denials(&next));
     }
 }
 
@@ -151,17 +153,17 @@ fn another_layout_of_maps_is_replaced_without_a_gap() {
     let rig = Rig::new("layout");
     let grant = ports(PortPolicy::Enforce, false, &[]);
     let old = rig.open();
-    let task = rig.granted(&old, "task", &grant);
+    let task = rig.task_with_grant(&old, "task", &grant);
     let mut prober = Prober::new(&task);
-    prober.goes_on(denials(&old));
+    prober.assert_still_denied(denials(&old));
     let pins = rig.options().pins;
     let layout = fs::read_dir(&pins).expect("lists").flatten().next().expect("a layout").path();
     fs::rename(&layout, pins.join("v0")).expect("renames");
     let new =
         Accounting::open(&rig.options(), &[(task.id, grant)]).expect("accounting should reopen");
-    assert_eq!(new.state().take_over, ReuseOutcome::Renewed);
+    assert_eq!(new.state().reuse, ReuseOutcome::Renewed);
     assert!(!pins.join("v0").exists());
-    prober.goes_on(denials(&new));
+    prober.assert_still_denied(denials(&new));
 }
 
 #[test]
@@ -171,8 +173,8 @@ fn renews_programs_after_root_cgroup_is_recreated() {
     fs::remove_dir(&rig.root).expect("an empty cgroup");
     fs::create_dir(&rig.root).expect("a cgroup");
     let accounting = rig.open();
-    assert_eq!(accounting.state().take_over, ReuseOutcome::Renewed);
-    let task = rig.granted(&accounting, "task", &ports(PortPolicy::Enforce, false, &[]));
+    assert_eq!(accounting.state().reuse, ReuseOutcome::Renewed);
+    let task = rig.task_with_grant(&accounting, "task", &ports(PortPolicy::Enforce, false, &[]));
     let mut prober = Prober::new(&task);
-    prober.goes_on(denials(&accounting));
+    prober.assert_still_denied(denials(&accounting));
 }

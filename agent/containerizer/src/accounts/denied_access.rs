@@ -13,19 +13,19 @@ pub struct DeniedAccess {
     /// Command name of the process, at most 15 bytes.
     pub command: String,
     /// [`EventKind::PortDenied`] or [`EventKind::DeviceDenied`].
-    pub what: EventKind,
+    pub kind: EventKind,
 }
 
 impl DeniedAccess {
     /// Returns `None` if the event is not a denial.
-    pub(super) fn of(event: &Event) -> Option<Self> {
-        let refused =
-            matches!(event.what, EventKind::PortDenied { .. } | EventKind::DeviceDenied(_));
-        refused.then(|| DeniedAccess {
+    pub(super) fn from_event(event: &Event) -> Option<Self> {
+        let is_denial =
+            matches!(event.kind, EventKind::PortDenied { .. } | EventKind::DeviceDenied(_));
+        is_denial.then(|| DeniedAccess {
             time: time_of(event),
             process: event.process,
             command: event.command.clone(),
-            what: event.what,
+            kind: event.kind,
         })
     }
 }

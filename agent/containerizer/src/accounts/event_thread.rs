@@ -20,7 +20,7 @@ use super::table::{AccountOwner, NotableEvent};
 /// The eventfd that tells the event-reading thread to stop, and the stream of eBPF events that this thread reads.
 #[derive(Debug, Default)]
 pub(super) struct ThreadControl {
-    wake: OnceLock<EventFd>,
+    stop_fd: OnceLock<EventFd>,
     events: Mutex<Option<EventStream>>,
 }
 
@@ -35,7 +35,7 @@ impl std::fmt::Debug for EventStream {
 
 impl ThreadControl {
     pub(super) fn signal(&self) {
-        if let Some(wake) = self.wake.get() {
+        if let Some(wake) = self.stop_fd.get() {
             // The write fails only if the eventfd's counter is full, in which case the thread wakes anyway.
             let _ = wake.write(1);
         }
@@ -46,9 +46,9 @@ impl ThreadControl {
 pub(super) fn start(shared: Arc<Shared>, running: RunningContainers) {
     // Create the eventfd before the thread starts, so that the stop signal can be sent right away.
     match EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK) {
-        Ok(wake) => drop(shared.end.wake.set(wake)),
+        Ok(stop_fd) => drop(shared.thread_control.stop_fd.set(stop_fd)),
         Err(errno) => {
-            return absent(
+            return mark_unavailable(
                 &shared,
                 format!("could not create the eventfd that stops the eBPF event thread: {errno}"),
             );
@@ -57,36 +57,36 @@ pub(super) fn start(shared: Arc<Shared>, running: RunningContainers) {
     let thread = std::thread::Builder::new().name("mezzo-accounts".to_owned());
     let thread_shared = Arc::clone(&shared);
     if let Err(error) = thread.spawn(move || run(&thread_shared, &running)) {
-        absent(&shared, format!("could not start the eBPF event thread: {error}"));
+        mark_unavailable(&shared, format!("could not start the eBPF event thread: {error}"));
     }
 }
 
 fn run(shared: &Shared, running: &RunningContainers) {
-    let begun = Instant::now();
+    let start = Instant::now();
     let accounting = match open(shared, running) {
         Ok(opened) => opened,
-        Err(reason) => return absent(shared, reason),
+        Err(reason) => return mark_unavailable(shared, reason),
     };
     let state = accounting.state();
     tracing::info!(
-        take_over = ?state.take_over,
+        take_over = ?state.reuse,
         running = running.len(),
-        ms = begun.elapsed().as_millis() as u64,
+        ms = start.elapsed().as_millis() as u64,
         "eBPF accounting is ready"
     );
-    for complaint in state.warnings() {
-        tracing::warn!("{complaint}");
+    for warning in state.warnings() {
+        tracing::warn!("{warning}");
     }
-    shared.settle(Ok(accounting));
-    listen(shared);
+    shared.finish_init(Ok(accounting));
+    read_events(shared);
 }
 
-fn absent(shared: &Shared, reason: String) {
+fn mark_unavailable(shared: &Shared, reason: String) {
     tracing::warn!(
         "eBPF accounting and enforcement are off, statistics come from cgroups only: {reason}"
     );
     shared.clear_offered_ports();
-    shared.settle(Err(reason));
+    shared.finish_init(Err(reason));
 }
 
 fn open(shared: &Shared, running: &RunningContainers) -> Result<Accounting, String> {
@@ -101,7 +101,7 @@ fn open(shared: &Shared, running: &RunningContainers) -> Result<Accounting, Stri
     if !is_bpffs(&shared.options.bpffs) {
         return Err(describe(OpenError::NoBpffs { path: settings.pins.clone() }));
     }
-    let agents = shared.options.agents();
+    let agents = shared.options.agents_dir();
     pin_directory::claim(&shared.options)
         .map_err(|error| format!("could not create {}: {}", agents.display(), chain(&error)))?;
     if let Err(error) = discard_orphans(&agents, &settings.pins) {
@@ -113,19 +113,20 @@ fn open(shared: &Shared, running: &RunningContainers) -> Result<Accounting, Stri
     }
     let accounting = Accounting::open(settings, running).map_err(describe)?;
     let events = accounting.events().map_err(describe)?;
-    *shared.end.events.lock().unwrap_or_else(PoisonError::into_inner) = Some(EventStream(events));
+    *shared.thread_control.events.lock().unwrap_or_else(PoisonError::into_inner) =
+        Some(EventStream(events));
     Ok(accounting)
 }
 
 /// Reads and processes the events of the eBPF programs, until the agent tells this thread to stop.
-fn listen(shared: &Shared) {
-    let Some(wake) = shared.end.wake.get() else { return };
+fn read_events(shared: &Shared) {
+    let Some(stop_fd) = shared.thread_control.stop_fd.get() else { return };
     let descriptors = {
-        let events = shared.end.events.lock().unwrap_or_else(PoisonError::into_inner);
+        let events = shared.thread_control.events.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(EventStream(events)) = &*events else { return };
         events.descriptors().map(|fd| fd.try_clone_to_owned())
     };
-    let [Ok(endings), Ok(refusals)] = descriptors else {
+    let [Ok(endings), Ok(denials)] = descriptors else {
         tracing::warn!(
             "the agent ran out of file descriptors; ports and devices that eBPF denies to tasks \
              are counted but not logged"
@@ -134,7 +135,7 @@ fn listen(shared: &Shared) {
     };
     loop {
         shared.drain();
-        let mut polled = [endings.as_fd(), refusals.as_fd(), wake.as_fd()]
+        let mut polled = [endings.as_fd(), denials.as_fd(), stop_fd.as_fd()]
             .map(|fd| PollFd::new(fd, PollFlags::POLLIN));
         match poll(&mut polled, PollTimeout::NONE) {
             Ok(_) | Err(Errno::EINTR) => {}
@@ -156,25 +157,25 @@ fn listen(shared: &Shared) {
 impl Shared {
     /// Processes all pending events.
     pub(super) fn drain(&self) {
-        let mut events = self.end.events.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut events = self.thread_control.events.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(EventStream(events)) = &mut *events else { return };
         while let Some(event) = events.take() {
-            let noted = self.table().note(&event);
-            match noted {
-                Some(NotableEvent::Refused(holder, _)) => log_refusal(&holder, &event),
-                Some(NotableEvent::OutOfMemory(holder)) => log_oom_kill(&holder, &event),
+            let notable = self.table().record(&event);
+            match notable {
+                Some(NotableEvent::Denied(owner, _)) => log_denial(&owner, &event),
+                Some(NotableEvent::OutOfMemory(owner)) => log_oom_kill(&owner, &event),
                 None => {}
             }
         }
     }
 }
 
-fn log_refusal(holder: &AccountOwner, event: &Event) {
-    let AccountOwner { framework, task, container } = holder;
+fn log_denial(owner: &AccountOwner, event: &Event) {
+    let AccountOwner { framework, task, container } = owner;
     let Event { process, command, .. } = event;
-    match &event.what {
-        EventKind::PortDenied { how, transport, port, ipv6, enforced } => tracing::warn!(
-            %framework, %task, %container, process, command, port, ?transport, ipv6, ?how, enforced,
+    match &event.kind {
+        EventKind::PortDenied { denial, transport, port, ipv6, enforced } => tracing::warn!(
+            %framework, %task, %container, process, command, port, ?transport, ipv6, ?denial, enforced,
             "a task tried to use a port that it was not allocated"
         ),
         EventKind::DeviceDenied(device) => tracing::warn!(
@@ -185,10 +186,10 @@ fn log_refusal(holder: &AccountOwner, event: &Event) {
     }
 }
 
-fn log_oom_kill(holder: &AccountOwner, event: &Event) {
-    let AccountOwner { framework, task, container } = holder;
+fn log_oom_kill(owner: &AccountOwner, event: &Event) {
+    let AccountOwner { framework, task, container } = owner;
     let Event { process, command, .. } = event;
-    if let EventKind::OomKill { anonymous, file, shared, total } = event.what {
+    if let EventKind::OomKill { anonymous, file, shared, total } = event.kind {
         tracing::info!(
             %framework, %task, %container, process, command, anonymous, file, shared, total,
             "the kernel's out-of-memory killer killed a process of a task"

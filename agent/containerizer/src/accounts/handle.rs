@@ -7,7 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use mezzo_agent_accounting::{
     Accounting, Admission, AdmitError, Delays, Feature, Grant, LostEvents, Options, PortPolicy,
-    ReadError, Status, TaskId as Number, Usage,
+    ReadError, Status, TaskId as CgroupId, Usage,
 };
 use mezzo_types::ContainerId;
 use tokio::sync::watch;
@@ -29,11 +29,11 @@ pub(super) struct Shared {
     pub(super) options: AccountsOptions,
     pub(super) settings: Option<Options>,
     stage: Mutex<Stage>,
-    settled: Condvar,
+    initialized: Condvar,
     pub(super) table: Mutex<AccountTable>,
     /// Becomes true once the initialization of eBPF accounting has finished, with success or failure.
     opened: watch::Sender<bool>,
-    pub(super) end: event_thread::ThreadControl,
+    pub(super) thread_control: event_thread::ThreadControl,
     /// Ports of local daemons to deny to all containers. They are collected here until eBPF accounting is initialized.
     daemon_ports: Mutex<Vec<u16>>,
 }
@@ -45,7 +45,7 @@ enum Stage {
     Opening,
     Open(Arc<Accounting>),
     /// Accounting is unavailable, for the given reason.
-    Absent(String),
+    Unavailable(String),
 }
 
 /// Failure to set up accounting and enforcement for a container.
@@ -68,7 +68,7 @@ pub struct Totals {
     /// Usage of running containers and of containers removed since this agent started.
     pub usage: Usage,
     /// Number of containers removed since this agent started.
-    pub departures: u64,
+    pub removed_containers: u64,
     /// Number of containers in the maps, out of `capacity`.
     pub entries: u64,
     pub capacity: u64,
@@ -87,9 +87,9 @@ impl Accounts {
             ..Options::new(root, pins)
         });
         let stage = if !options.enabled {
-            Stage::Absent("eBPF is disabled with --ebpf=off".to_owned())
+            Stage::Unavailable("eBPF is disabled with --ebpf=off".to_owned())
         } else if settings.is_none() {
-            Stage::Absent(
+            Stage::Unavailable(
                 "this machine has no cgroup v2 hierarchy; mount cgroup2, for example at \
                  /sys/fs/cgroup/unified"
                     .to_owned(),
@@ -102,32 +102,32 @@ impl Accounts {
             options,
             settings,
             stage: Mutex::new(stage),
-            settled: Condvar::new(),
+            initialized: Condvar::new(),
             table: Mutex::default(),
             opened,
-            end: event_thread::ThreadControl::default(),
+            thread_control: event_thread::ThreadControl::default(),
             daemon_ports: Mutex::default(),
         };
         Accounts { shared: Arc::new(shared) }
     }
 
-    /// Starts initializing eBPF accounting in the background, and adopts the programs and maps of the agent's previous
-    /// run, if any. `there` lists the existing containers. Returns immediately; methods that need the outcome wait for
-    /// it.
-    pub(crate) fn begin(&self, there: Vec<(AccountOwner, ContainerCgroup, Grant)>) {
+    /// Starts initializing eBPF accounting in the background, and adopts the programs and maps of the agent's
+    /// previous run, if any. `existing` lists the existing containers. Returns immediately; methods that need
+    /// the outcome wait for it.
+    pub(crate) fn begin(&self, existing: Vec<(AccountOwner, ContainerCgroup, Grant)>) {
         let mut stage = self.shared.stage();
         match &*stage {
             Stage::Idle => *stage = Stage::Opening,
-            Stage::Absent(reason) => {
+            Stage::Unavailable(reason) => {
                 tracing::warn!("eBPF accounting and enforcement are off: {reason}");
                 drop(stage);
                 // Detach the eBPF programs of the agent's previous run only if no container exists, so that running
                 // containers keep their restrictions. Otherwise a later start of the agent detaches the programs.
-                if there.is_empty() {
+                if existing.is_empty() {
                     self.discard();
                 } else {
                     tracing::warn!(
-                        containers = there.len(),
+                        containers = existing.len(),
                         "eBPF is off, but the eBPF programs of the agent's previous run stay attached, so \
                          that the running containers keep their restrictions"
                     );
@@ -140,12 +140,12 @@ impl Accounts {
         drop(stage);
         let mut running = Vec::new();
         let mut table = self.shared.table();
-        for (holder, cgroup, grant) in there {
+        for (owner, cgroup, grant) in existing {
             // If the id of the cgroup cannot be read, the cgroup is being removed. Skip the container, which has no
             // usage left to count.
-            if let Ok(number) = number(&cgroup) {
-                table.enter(holder, number);
-                running.push((number, grant));
+            if let Ok(cgroup_id) = cgroup_id_of(&cgroup) {
+                table.insert(owner, cgroup_id);
+                running.push((cgroup_id, grant));
             }
         }
         drop(table);
@@ -156,22 +156,22 @@ impl Accounts {
     fn wait(&self) -> Option<Arc<Accounting>> {
         let stage = self.shared.stage();
         let opening = |stage: &mut Stage| matches!(stage, Stage::Opening);
-        let stage = self.shared.settled.wait_while(stage, opening);
+        let stage = self.shared.initialized.wait_while(stage, opening);
         stage.unwrap_or_else(PoisonError::into_inner).open()
     }
 
-    fn now(&self) -> Option<Arc<Accounting>> {
+    fn if_open(&self) -> Option<Arc<Accounting>> {
         self.shared.stage().open()
     }
 
     /// Denies a daemon's port to all containers, regardless of `--ports-policy`. Has no effect without eBPF.
-    pub fn refuse_to_all(&self, port: u16) {
+    pub fn reserve_daemon_port(&self, port: u16) {
         match &*self.shared.stage() {
             // Remember the port, and deny it when eBPF accounting has been initialized. No container starts before
             // then.
             Stage::Idle | Stage::Opening => self.shared.daemon_ports().push(port),
-            Stage::Open(accounting) => refuse_to_all(accounting, &[port]),
-            Stage::Absent(_) => {}
+            Stage::Open(accounting) => reserve_daemon_ports(accounting, &[port]),
+            Stage::Unavailable(_) => {}
         }
     }
 
@@ -183,7 +183,7 @@ impl Accounts {
     /// if the grant enforces ports.
     pub(crate) fn admit(
         &self,
-        holder: AccountOwner,
+        owner: AccountOwner,
         cgroup: &ContainerCgroup,
         grant: &Grant,
     ) -> Result<(), AdmitFailed> {
@@ -194,11 +194,11 @@ impl Accounts {
             return Err(AdmitFailed::Unguarded(reason));
         }
         let Some(accounting) = accounting else { return Ok(()) };
-        let number = number(cgroup)?;
-        let container = holder.container.clone();
-        self.shared.table().enter(holder, number);
-        accounting.admit(number, grant).map_err(|error| {
-            self.shared.table().leave(&container);
+        let cgroup_id = cgroup_id_of(cgroup)?;
+        let container = owner.container.clone();
+        self.shared.table().insert(owner, cgroup_id);
+        accounting.admit(cgroup_id, grant).map_err(|error| {
+            self.shared.table().remove(&container);
             AdmitFailed::Admit(error)
         })
     }
@@ -207,21 +207,21 @@ impl Accounts {
     pub(crate) fn remove(&self, container: &ContainerId) {
         // Process pending kernel events first: after the removal they could no longer be attributed to the container.
         self.shared.drain();
-        // If eBPF accounting is still being initialized, only remove the container from the agent's in-memory table.
-        // When initialization ends, `settle` deletes the eBPF map entries of all containers that are not in that table.
+        // If eBPF accounting is still being initialized, only remove the container from the in-memory table.
+        // Later, `finish_init` deletes the eBPF map entries of all containers that are not in that table.
         let stage = self.shared.stage();
-        let Some((holder, number)) = self.shared.table().leave(container) else { return };
+        let Some((owner, cgroup_id)) = self.shared.table().remove(container) else { return };
         let Some(accounting) = stage.open() else { return };
         drop(stage);
-        match accounting.remove(number) {
+        match accounting.remove(cgroup_id) {
             Ok(usage) => {
                 let usage = usage.unwrap_or_default();
-                self.shared.table().depart(&usage);
+                self.shared.table().add_removed_usage(&usage);
                 let counters = usage.counters;
                 tracing::debug!(
-                    framework = %holder.framework,
-                    task = %holder.task,
-                    container = %holder.container,
+                    framework = %owner.framework,
+                    task = %owner.task,
+                    container = %owner.container,
                     read_bytes = counters.read_bytes,
                     written_bytes = counters.written_bytes,
                     execs = counters.execs,
@@ -233,30 +233,30 @@ impl Accounts {
             Err(error) => {
                 // Only log the failure. At its next start, the agent deletes the eBPF map entries of ended containers.
                 let error = mezzo_telemetry::chain(&error).to_string();
-                tracing::warn!(container = %holder.container, error, "could not remove container from eBPF accounting");
+                tracing::warn!(container = %owner.container, error, "could not remove container from eBPF accounting");
             }
         }
     }
 
     /// Returns a container's usage so far, or `None` if the container is not accounted.
     pub fn usage(&self, container: &ContainerId) -> Option<Usage> {
-        let accounting = self.now()?;
-        let number = self.shared.table().number(container)?;
-        let usage = accounting.usage(number).ok()??;
+        let accounting = self.if_open()?;
+        let cgroup_id = self.shared.table().cgroup_id(container)?;
+        let usage = accounting.usage(cgroup_id).ok()??;
         Some(Usage { delays: self.delays(usage.delays), ..usage })
     }
 
     /// Returns the usage of every container. Takes only a few system calls.
     pub fn usages(&self) -> BTreeMap<ContainerId, Usage> {
-        let Some(accounting) = self.now() else { return BTreeMap::new() };
+        let Some(accounting) = self.if_open() else { return BTreeMap::new() };
         let (Ok(counters), Ok(delays)) = (accounting.snapshot(), accounting.delays()) else {
             return BTreeMap::new();
         };
         let delays = BTreeMap::from_iter(delays);
         let table = self.shared.table();
-        let usage = |(number, counters): (Number, _)| {
-            let delays = self.delays(delays.get(&number).copied().unwrap_or_default());
-            Some((table.container(number)?.clone(), Usage { counters, delays }))
+        let usage = |(cgroup_id, counters): (CgroupId, _)| {
+            let delays = self.delays(delays.get(&cgroup_id).copied().unwrap_or_default());
+            Some((table.container(cgroup_id)?.clone(), Usage { counters, delays }))
         };
         counters.into_iter().filter_map(usage).collect()
     }
@@ -274,10 +274,10 @@ impl Accounts {
 
     /// Returns the wait status that eBPF reported for a container's first process (its init). This is the fallback if
     /// init did not save the command's exit status.
-    pub(crate) fn ended(&self, container: &ContainerId) -> Option<i32> {
+    pub(crate) fn exit_status(&self, container: &ContainerId) -> Option<i32> {
         self.wait()?;
         self.shared.drain();
-        self.shared.table().ended(container)
+        self.shared.table().exit_status(container)
     }
 
     /// Returns the status of each eBPF feature on this machine, with the reason if it is off.
@@ -289,7 +289,7 @@ impl Accounts {
         match &*self.shared.stage() {
             Stage::Idle | Stage::Opening => off("eBPF is still being set up"),
             Stage::Open(accounting) => accounting.state().features.clone(),
-            Stage::Absent(reason) => off(reason),
+            Stage::Unavailable(reason) => off(reason),
         }
     }
 
@@ -304,22 +304,22 @@ impl Accounts {
     pub fn usage_snapshot(&self) -> (BTreeMap<ContainerId, Usage>, Totals) {
         // Read the totals of removed containers before the maps. A container that is removed in between is then missed
         // once, but never counted twice.
-        let (departed, departures) = {
+        let (removed_usage, removed_containers) = {
             let table = self.shared.table();
-            (table.departed, table.departures)
+            (table.removed_usage, table.removed_containers)
         };
         let usages = self.usages();
-        let mut totals = Totals { usage: departed, departures, ..Totals::default() };
+        let mut totals = Totals { usage: removed_usage, removed_containers, ..Totals::default() };
         for usage in usages.values() {
             totals.usage += usage;
         }
-        if let Some(open) = self.now() {
-            totals.capacity = u64::from(open.capacity());
-            totals.lost = open.lost().unwrap_or_default();
+        if let Some(accounting) = self.if_open() {
+            totals.capacity = u64::from(accounting.capacity());
+            totals.lost = accounting.lost().unwrap_or_default();
         }
         let mut table = self.shared.table();
         totals.entries = table.len() as u64;
-        totals.usage = table.raise(&totals.usage);
+        totals.usage = table.monotonic_total(&totals.usage);
         (usages, totals)
     }
 
@@ -332,14 +332,14 @@ impl Accounts {
 
     /// Stops reading events. The eBPF programs stay attached.
     pub(crate) fn stop(&self) {
-        self.shared.end.signal();
+        self.shared.thread_control.signal();
     }
 
     /// Detaches all programs. Call it when the agent has left the cluster, or when eBPF was disabled.
     pub(crate) fn discard(&self) {
         let Some(settings) = &self.shared.settings else { return };
         if self.wait().is_some() {
-            self.shared.settle(Err(
+            self.shared.finish_init(Err(
                 "the agent has left the cluster and detached its eBPF programs".to_owned(),
             ));
             self.stop();
@@ -396,49 +396,50 @@ impl Shared {
 
     /// Records the outcome of initializing eBPF accounting. Removes the map entries of containers that are not in the
     /// table: those containers ended while the agent was down, or while accounting was being initialized.
-    pub(super) fn settle(&self, outcome: Result<Accounting, String>) {
+    pub(super) fn finish_init(&self, outcome: Result<Accounting, String>) {
         let mut stage = self.stage();
         let mut stale = None;
         *stage = match outcome {
             Ok(accounting) => {
                 let accounting = Arc::new(accounting);
-                refuse_to_all(&accounting, &std::mem::take(&mut *self.daemon_ports()));
+                reserve_daemon_ports(&accounting, &std::mem::take(&mut *self.daemon_ports()));
                 let table = self.table();
-                let unknown = accounting.tasks().map(|mut there| {
-                    there.retain(|number| !table.knows(*number));
-                    there
+                let unknown = accounting.tasks().map(|mut cgroup_ids| {
+                    cgroup_ids.retain(|cgroup_id| !table.contains(*cgroup_id));
+                    cgroup_ids
                 });
                 stale = Some((Arc::clone(&accounting), unknown));
                 Stage::Open(accounting)
             }
-            Err(reason) => Stage::Absent(reason),
+            Err(reason) => Stage::Unavailable(reason),
         };
         drop(stage);
-        self.settled.notify_all();
+        self.initialized.notify_all();
         self.opened.send_replace(true);
         // Delete the eBPF map entries of ended containers only after waking the waiting launches, because there may be
         // many entries. A new container cannot collide with such an entry: the key is the cgroup id, which the kernel
         // never reuses.
         if let Some((accounting, unknown)) = stale
-            && let Err(error) = unknown.and_then(|there| self.remove_stale(&accounting, &there))
+            && let Err(error) =
+                unknown.and_then(|cgroup_ids| self.remove_stale(&accounting, &cgroup_ids))
         {
             let error = mezzo_telemetry::chain(&error).to_string();
             tracing::warn!(error, "could not remove ended containers from eBPF accounting");
         }
     }
 
-    fn remove_stale(&self, accounting: &Accounting, stale: &[Number]) -> Result<(), ReadError> {
-        for number in stale {
-            if let Some(usage) = accounting.remove(*number)? {
-                self.table().depart(&usage);
+    fn remove_stale(&self, accounting: &Accounting, stale: &[CgroupId]) -> Result<(), ReadError> {
+        for cgroup_id in stale {
+            if let Some(usage) = accounting.remove(*cgroup_id)? {
+                self.table().add_removed_usage(&usage);
             }
         }
         Ok(())
     }
 }
 
-fn refuse_to_all(accounting: &Accounting, ports: &[u16]) {
-    if let Err(error) = accounting.refuse_to_all(ports) {
+fn reserve_daemon_ports(accounting: &Accounting, ports: &[u16]) {
+    if let Err(error) = accounting.reserve_daemon_ports(ports) {
         let error = mezzo_telemetry::chain(&error).to_string();
         tracing::warn!(
             ?ports,
@@ -449,10 +450,10 @@ fn refuse_to_all(accounting: &Accounting, ports: &[u16]) {
 }
 
 /// Returns the cgroup id that identifies a container in the kernel.
-fn number(cgroup: &ContainerCgroup) -> Result<Number, AdmitFailed> {
+fn cgroup_id_of(cgroup: &ContainerCgroup) -> Result<CgroupId, AdmitFailed> {
     let directory: Option<&Path> = cgroup.unified();
     let directory = directory.ok_or(AdmitFailed::NoCgroup(None))?;
-    Number::of(directory).map_err(|error| AdmitFailed::NoCgroup(Some(error)))
+    CgroupId::of(directory).map_err(|error| AdmitFailed::NoCgroup(Some(error)))
 }
 
 /// Containers that are already running when accounting is initialized.

@@ -44,7 +44,7 @@ impl Default for AccountsOptions {
 
 impl AccountsOptions {
     /// Returns the bpffs directory that has one subdirectory of pinned programs and maps per agent.
-    pub(super) fn agents(&self) -> PathBuf {
+    pub(super) fn agents_dir(&self) -> PathBuf {
         self.bpffs.join("mezzo")
     }
 
@@ -54,7 +54,7 @@ impl AccountsOptions {
         // File names in a bpffs cannot contain dots or slashes, so escape them. Escape `_` too, so that different roots
         // never get the same name.
         let name = cgroups_root.trim_matches('/').replace('_', "__").replace('.', "_d");
-        self.agents().join(name.replace('/', "_s"))
+        self.agents_dir().join(name.replace('/', "_s"))
     }
 }
 
@@ -69,7 +69,7 @@ pub(super) fn ensure_bpffs(bpffs: &Path) -> io::Result<()> {
         return Ok(());
     }
     check_bpffs(bpffs, create_owner_writable).map_err(io::Error::other)?;
-    let _turn = lock_directory(bpffs, LOCK_TIMEOUT)?;
+    let _lock = lock_directory(bpffs, LOCK_TIMEOUT)?;
     if is_bpffs(bpffs) {
         return Ok(());
     }
@@ -88,8 +88,8 @@ mod tests {
     fn does_not_mount_over_non_empty_directory() {
         let directory = tempfile::tempdir().expect("a directory");
         std::fs::write(directory.path().join("file"), "").expect("writes");
-        let refused = ensure_bpffs(directory.path()).expect_err("must not mount");
-        assert_eq!(refused.kind(), io::ErrorKind::DirectoryNotEmpty);
+        let error = ensure_bpffs(directory.path()).expect_err("must not mount");
+        assert_eq!(error.kind(), io::ErrorKind::DirectoryNotEmpty);
         assert!(directory.path().join("file").exists());
     }
 

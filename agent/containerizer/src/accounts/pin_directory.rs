@@ -24,13 +24,13 @@ pub(super) fn is_protected(options: &AccountsOptions) -> bool {
     let keeps_entries = |mode: u32| mode & SHARED_WRITE == 0 || mode & STICKY != 0;
     check_bpffs(&options.bpffs, |_| Ok(())).is_ok()
         && fs::metadata(&options.bpffs).is_ok_and(|bpffs| keeps_entries(bpffs.mode()))
-        && is_own_directory(&options.agents())
+        && is_own_directory(&options.agents_dir())
 }
 
 /// Creates the directory for the pins of all agents if it is missing. If another user could control an existing entry
 /// with that name, renames the entry without following or entering it, and creates a new directory.
 pub(super) fn claim(options: &AccountsOptions) -> Result<(), DirectoryError> {
-    let (bpffs, agents) = (&options.bpffs, options.agents());
+    let (bpffs, agents) = (&options.bpffs, options.agents_dir());
     check_bpffs(bpffs, create_owner_writable)?;
     create_if_missing(&agents)?;
     if is_protected(options) {
@@ -47,7 +47,7 @@ pub(super) fn claim(options: &AccountsOptions) -> Result<(), DirectoryError> {
     // Check again: the first `check_bpffs` may have returned at the world-writable mode, without checking the owner.
     check_bpffs(bpffs, |_| Ok(()))?;
     // The lock keeps this agent from renaming the directory that another agent has just created.
-    let _turn = lock_directory(bpffs, LOCK_TIMEOUT)?;
+    let _lock = lock_directory(bpffs, LOCK_TIMEOUT)?;
     create_if_missing(&agents)?;
     if !is_own_directory(&agents) {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
@@ -179,8 +179,8 @@ mod tests {
         let bpffs = host.options.bpffs.join("link");
         symlink("../victim", &bpffs).unwrap();
         lchown(&bpffs, Some(NOBODY), None).unwrap();
-        let refused = claim(&AccountsOptions { bpffs, ..AccountsOptions::default() });
-        assert!(matches!(refused, Err(DirectoryError::Owner { .. })), "{refused:?}");
+        let result = claim(&AccountsOptions { bpffs, ..AccountsOptions::default() });
+        assert!(matches!(result, Err(DirectoryError::Owner { .. })), "{result:?}");
         assert!(!host.directory.path().join("victim/mezzo").exists());
     }
 }

@@ -128,7 +128,7 @@ impl ContainerCgroup {
 
     /// Returns the bytes of shared memory that all containers of the agent have allocated, including removed
     /// containers.
-    pub fn shared_memory_of_all(&self) -> Result<u64, CgroupError> {
+    pub fn total_shared_memory(&self) -> Result<u64, CgroupError> {
         let CgroupDir { dir, version, .. } = self.cgroup_dir(Controller::Memory)?;
         usage::shared_memory(dir.parent().unwrap_or(dir), *version)
     }
@@ -242,8 +242,8 @@ impl ContainerCgroup {
     pub fn populated(&self) -> Result<bool, CgroupError> {
         match self.unified_dir() {
             Some(cgroup_dir) => match files::read_io(&cgroup_dir.dir.join("cgroup.events")) {
-                Ok(events) => Ok(files::keyed(&events, "populated") != 0),
-                Err(e) if gone(&e) => Ok(false),
+                Ok(events) => Ok(files::keyed_value(&events, "populated") != 0),
+                Err(e) if is_removed(&e) => Ok(false),
                 Err(source) => Err(CgroupError::Read { path: cgroup_dir.dir.clone(), source }),
             },
             None => Ok(!self.pids()?.is_empty()),
@@ -269,7 +269,7 @@ impl ContainerCgroup {
             let path = cgroup_dir.dir.join("cgroup.kill");
             match files::write_io(&path, "1") {
                 Ok(()) => return self.kill_strays(),
-                Err(e) if gone(&e) => {}
+                Err(e) if is_removed(&e) => {}
                 Err(source) => return Err(CgroupError::Kill { path, source }),
             }
         }
@@ -300,11 +300,11 @@ impl ContainerCgroup {
         Ok(())
     }
 
-    /// Waits until the cgroup is empty; returns false if `limit` expires first. Uses `cgroup.events` if the v2 tree is
-    /// mounted, and pidfds otherwise.
-    pub async fn wait_empty(&self, limit: Duration) -> Result<bool, CgroupError> {
-        match tokio::time::timeout(limit, self.until_empty()).await {
-            Ok(ended) => ended.map(|()| true),
+    /// Waits until the cgroup is empty; returns false if `timeout` expires first. Uses `cgroup.events` if the v2
+    /// tree is mounted, and pidfds otherwise.
+    pub async fn wait_empty(&self, timeout: Duration) -> Result<bool, CgroupError> {
+        match tokio::time::timeout(timeout, self.until_empty()).await {
+            Ok(result) => result.map(|()| true),
             Err(_) => Ok(false),
         }
     }
@@ -318,15 +318,15 @@ impl ContainerCgroup {
                     let mut events = files::watch(file, Interest::PRIORITY).map_err(failed)?;
                     loop {
                         match files::reread(events.get_mut()) {
-                            Ok(text) if files::keyed(&text, "populated") == 0 => break,
+                            Ok(text) if files::keyed_value(&text, "populated") == 0 => break,
                             Ok(_) => {}
-                            Err(e) if gone(&e) => break,
+                            Err(e) if is_removed(&e) => break,
                             Err(e) => return Err(failed(e)),
                         }
                         events.ready(Interest::PRIORITY).await.map_err(failed)?.clear_ready();
                     }
                 }
-                Err(e) if gone(&e) => {}
+                Err(e) if is_removed(&e) => {}
                 Err(e) => return Err(failed(e)),
             }
         }
@@ -364,7 +364,7 @@ impl ContainerCgroup {
     /// Removes the cgroup and its children from every hierarchy. The cgroup must have no processes.
     pub async fn remove(&self) -> Result<(), CgroupError> {
         for cgroup_dir in &*self.cgroup_dirs {
-            let mut last = None;
+            let mut last_error = None;
             for pause in REMOVE_PAUSES_MS {
                 if pause > 0 {
                     // The previous attempt failed with EBUSY. Wait until the cgroup has no processes. Then pause,
@@ -374,16 +374,16 @@ impl ContainerCgroup {
                 }
                 match remove_tree(&cgroup_dir.dir) {
                     Ok(()) => {
-                        last = None;
+                        last_error = None;
                         break;
                     }
-                    Err(e) => last = Some(e),
+                    Err(e) => last_error = Some(e),
                 }
-                if !matches!(&last, Some(e) if e.kind() == io::ErrorKind::ResourceBusy) {
+                if !matches!(&last_error, Some(e) if e.kind() == io::ErrorKind::ResourceBusy) {
                     break;
                 }
             }
-            if let Some(source) = last {
+            if let Some(source) = last_error {
                 return Err(CgroupError::Remove { path: cgroup_dir.dir.clone(), source });
             }
         }
@@ -400,7 +400,7 @@ impl ContainerCgroup {
     /// Kills all processes and waits until the cgroup is empty. Unlike [`destroy`](Self::destroy), does not remove the
     /// cgroup.
     pub async fn kill_and_wait(&self) -> Result<(), CgroupError> {
-        let begun = Instant::now();
+        let start = Instant::now();
         for _ in 0..KILL_ROUNDS {
             if !self.populated()? && self.v1_pids()?.is_empty() {
                 return Ok(());
@@ -413,7 +413,7 @@ impl ContainerCgroup {
         Err(CgroupError::StillPopulated {
             path: self.cgroup_dirs[0].dir.clone(),
             pids: self.pids()?,
-            waited_ms: u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX),
+            waited_ms: u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX),
         })
     }
 }
@@ -437,14 +437,14 @@ pub(super) fn open_members(
 }
 
 /// Returns whether the error means that the cgroup was removed, before the call (ENOENT) or during it (ENODEV).
-fn gone(e: &io::Error) -> bool {
+fn is_removed(e: &io::Error) -> bool {
     e.kind() == io::ErrorKind::NotFound || e.raw_os_error() == Some(libc::ENODEV)
 }
 
 fn collect_pids(dir: &Path, pids: &mut Vec<i32>) -> io::Result<()> {
     match files::read_io(&dir.join("cgroup.procs")) {
         Ok(text) => pids.extend(files::pids(&text)),
-        Err(e) if gone(&e) => return Ok(()),
+        Err(e) if is_removed(&e) => return Ok(()),
         Err(e) => return Err(e),
     }
     for child in children(dir)? {
@@ -456,13 +456,13 @@ fn collect_pids(dir: &Path, pids: &mut Vec<i32>) -> io::Result<()> {
 fn remove_tree(dir: &Path) -> io::Result<()> {
     match fs::remove_dir(dir) {
         Ok(()) => Ok(()),
-        Err(e) if gone(&e) => Ok(()),
+        Err(e) if is_removed(&e) => Ok(()),
         Err(e) if e.kind() == io::ErrorKind::ResourceBusy => {
-            let below = children(dir)?;
-            if below.is_empty() {
+            let subdirs = children(dir)?;
+            if subdirs.is_empty() {
                 return Err(e);
             }
-            for child in below {
+            for child in subdirs {
                 remove_tree(&child)?;
             }
             fs::remove_dir(dir)
@@ -479,7 +479,7 @@ fn children(dir: &Path) -> io::Result<Vec<PathBuf>> {
     }
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
-        Err(e) if gone(&e) => return Ok(Vec::new()),
+        Err(e) if is_removed(&e) => return Ok(Vec::new()),
         Err(e) => return Err(e),
     };
     let mut found = Vec::new();

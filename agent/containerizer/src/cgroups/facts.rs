@@ -31,7 +31,7 @@ impl Controller {
         }
     }
 
-    fn of_name(name: &str) -> Option<Self> {
+    fn from_name(name: &str) -> Option<Self> {
         let all = [
             Controller::Cpu,
             Controller::Cpuacct,
@@ -86,7 +86,7 @@ pub struct CgroupMounts {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum FactsError {
+pub enum DetectError {
     #[error("could not read {path} to detect the cgroup layout")]
     Read {
         path: PathBuf,
@@ -99,24 +99,24 @@ pub enum FactsError {
 
 impl CgroupMounts {
     /// Reads `/proc/self/mountinfo`, `/proc/self/cgroup` and the list of v2 controllers.
-    pub fn probe() -> Result<Self, FactsError> {
+    pub fn probe() -> Result<Self, DetectError> {
         let read = |path: &Path| {
             fs::read_to_string(path)
-                .map_err(|source| FactsError::Read { path: path.to_owned(), source })
+                .map_err(|source| DetectError::Read { path: path.to_owned(), source })
         };
         let table = fs::read(MOUNT_TABLE)
-            .map_err(|source| FactsError::Read { path: MOUNT_TABLE.into(), source })?;
+            .map_err(|source| DetectError::Read { path: MOUNT_TABLE.into(), source })?;
         Self::parse(&table, &read(Path::new("/proc/self/cgroup"))?, read)
     }
 
-    /// Builds the facts from the contents of `/proc/self/mountinfo` and `/proc/self/cgroup`. `read` returns the content of
-    /// a file; it is called for `cgroup.controllers` of the v2 mount.
+    /// Parses the contents of `/proc/self/mountinfo` and `/proc/self/cgroup`. `read` returns the content of a
+    /// file; it is called for `cgroup.controllers` of the v2 mount.
     pub fn parse(
         mountinfo: &[u8],
         cgroup: &str,
-        read: impl Fn(&Path) -> Result<String, FactsError>,
-    ) -> Result<Self, FactsError> {
-        let own = own_paths(cgroup);
+        read: impl Fn(&Path) -> Result<String, DetectError>,
+    ) -> Result<Self, DetectError> {
+        let memberships = own_paths(cgroup);
         let mut hierarchies: Vec<Hierarchy> = Vec::new();
         let mut unified: Option<Hierarchy> = None;
         for mount in mounts(mountinfo) {
@@ -128,27 +128,27 @@ impl CgroupMounts {
                         mount_point: mount.mount_point,
                         controllers: listed
                             .split_whitespace()
-                            .filter_map(Controller::of_name)
+                            .filter_map(Controller::from_name)
                             .collect(),
-                        own_path: own_path(&own, ""),
+                        own_path: own_path(&memberships, ""),
                     });
                 }
                 "cgroup" => {
                     let controllers: Vec<Controller> =
-                        mount.super_options.split(',').filter_map(Controller::of_name).collect();
+                        mount.super_options.split(',').filter_map(Controller::from_name).collect();
                     let first = match controllers.first() {
                         Some(first) => *first,
                         // The agent does not use this hierarchy (freezer, named hierarchies).
                         None => continue,
                     };
                     // The same hierarchy may be mounted several times; use the first mount.
-                    if hierarchies.iter().any(|known| known.controllers.contains(&first)) {
+                    if hierarchies.iter().any(|hierarchy| hierarchy.controllers.contains(&first)) {
                         continue;
                     }
                     hierarchies.push(Hierarchy {
                         version: Version::V1,
                         mount_point: mount.mount_point,
-                        own_path: own_path(&own, first.name()),
+                        own_path: own_path(&memberships, first.name()),
                         controllers,
                     });
                 }
@@ -157,7 +157,7 @@ impl CgroupMounts {
         }
         hierarchies.extend(unified);
         if hierarchies.is_empty() {
-            return Err(FactsError::NoneMounted);
+            return Err(DetectError::NoneMounted);
         }
         Ok(CgroupMounts { hierarchies })
     }
@@ -194,8 +194,9 @@ fn own_paths(cgroup: &str) -> Vec<(&str, &str)> {
         .collect()
 }
 
-fn own_path(own: &[(&str, &str)], controller: &str) -> String {
-    own.iter()
+fn own_path(memberships: &[(&str, &str)], controller: &str) -> String {
+    memberships
+        .iter()
         .find(|(names, _)| names.split(',').any(|name| name == controller))
         .map(|(_, path)| (*path).to_owned())
         .unwrap_or_default()

@@ -50,7 +50,7 @@ pub(super) fn number(text: &str) -> Option<u64> {
 }
 
 /// Returns the value of `key` in a text of `key value` lines, or 0 if the key is absent.
-pub(super) fn keyed(text: &str, key: &str) -> u64 {
+pub(super) fn keyed_value(text: &str, key: &str) -> u64 {
     text.lines()
         .filter_map(|line| line.split_once(' '))
         .find(|(name, _)| *name == key)

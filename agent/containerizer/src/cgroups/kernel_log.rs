@@ -45,8 +45,8 @@ pub(super) fn victim_in(name: &str) -> Option<OomVictim> {
 pub(super) fn parse(record: &str, name: &str) -> Option<OomVictim> {
     let (_, summary) = record.split_once(";oom-kill:")?;
     let summary = summary.lines().next()?;
-    let (_, place) = summary.split_once("task_memcg=")?;
-    let (path, task) = place.split_once(",task=")?;
+    let (_, memcg_and_task) = summary.split_once("task_memcg=")?;
+    let (path, task) = memcg_and_task.split_once(",task=")?;
     if !path.split('/').any(|component| component == name) {
         return None;
     }

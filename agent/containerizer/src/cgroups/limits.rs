@@ -44,7 +44,7 @@ pub struct CpuLimits {
 
 impl CpuLimits {
     /// Derives shares from `request_millis` and the quota from `limit_millis`, both in thousandths of a CPU.
-    pub fn of_millis(request_millis: u64, limit_millis: Option<u64>) -> Self {
+    pub fn from_millis(request_millis: u64, limit_millis: Option<u64>) -> Self {
         CpuLimits {
             shares: (request_millis.saturating_mul(1024) / 1000).max(MIN_CPU_SHARES),
             quota: limit_millis.map(|millis| CpuQuota {
@@ -108,15 +108,15 @@ pub(super) fn set_cpu(dir: &Path, version: Version, limits: &CpuLimits) -> Resul
         Version::V1 => {
             // Write the period first, then the quota that refers to that period.
             let path = dir.join("cpu.cfs_period_us");
-            cpu.set_cfs_period(period_us).map_err(|e| refused(&path, period_us, e))?;
+            cpu.set_cfs_period(period_us).map_err(|e| write_error(&path, period_us, e))?;
             let path = dir.join("cpu.cfs_quota_us");
-            cpu.set_cfs_quota(quota_us).map_err(|e| refused(&path, quota_us, e))?;
+            cpu.set_cfs_quota(quota_us).map_err(|e| write_error(&path, quota_us, e))?;
             (path, (cpu.cfs_quota(), cpu.cfs_period()))
         }
         Version::V2 => {
             let path = dir.join("cpu.max");
             cpu.set_cfs_quota_and_period(Some(quota_us), Some(period_us))
-                .map_err(|e| refused(&path, quota_us, e))?;
+                .map_err(|e| write_error(&path, quota_us, e))?;
             (path, (cpu.cfs_quota(), cpu.cfs_period()))
         }
     };
@@ -125,7 +125,7 @@ pub(super) fn set_cpu(dir: &Path, version: Version, limits: &CpuLimits) -> Resul
         (quota, period) => Err(CgroupError::NotApplied {
             path: quota_file,
             wanted: format!("{quota_us} per {period_us}"),
-            found: format!("{} per {}", shown(quota), shown(period)),
+            found: format!("{} per {}", value_or_error(quota), value_or_error(period)),
         }),
     }
 }
@@ -145,28 +145,28 @@ pub(super) fn set_memory(
     };
     let hard_path = dir.join(hard_file);
     let set_hard = || {
-        memory.set_limit(hard).map_err(|e| refused(&hard_path, hard, e))?;
+        memory.set_limit(hard).map_err(|e| write_error(&hard_path, hard, e))?;
         check_bytes(&hard_path, limits.hard_bytes)
     };
     match version {
         Version::V1 => {
             // The kernel rejects a limit on memory plus swap that is below the memory limit. So write the combined
             // limit first when raising the limits, and last when lowering them.
-            let both = dir.join("memory.memsw.limit_in_bytes");
-            let set_both = || {
-                if !both.exists() {
+            let memsw_path = dir.join("memory.memsw.limit_in_bytes");
+            let set_memsw = || {
+                if !memsw_path.exists() {
                     return Ok(()); // The kernel was built without swap accounting.
                 }
-                memory.set_memswap_limit(hard).map_err(|e| refused(&both, hard, e))?;
-                check_bytes(&both, limits.hard_bytes)
+                memory.set_memswap_limit(hard).map_err(|e| write_error(&memsw_path, hard, e))?;
+                check_bytes(&memsw_path, limits.hard_bytes)
             };
             let raised = limits.hard_bytes.unwrap_or(u64::MAX) > files::read_number(&hard_path)?;
             if raised {
-                set_both()?;
+                set_memsw()?;
                 set_hard()?;
             } else {
                 set_hard()?;
-                set_both()?;
+                set_memsw()?;
             }
             limit_tcp(dir, hard)?;
         }
@@ -182,7 +182,7 @@ pub(super) fn set_memory(
         }
     }
     let soft_path = dir.join(soft_file);
-    memory.set_soft_limit(soft).map_err(|e| refused(&soft_path, soft, e))?;
+    memory.set_soft_limit(soft).map_err(|e| write_error(&soft_path, soft, e))?;
     // Newer kernels accept the v1 soft limit but ignore it, and still report "unlimited" (seen on Linux 7.3). Skip the
     // verification then.
     if version == Version::V1 && files::read_number(&soft_path)? >= UNLIMITED_FROM {
@@ -202,7 +202,7 @@ fn limit_tcp(dir: &Path, bytes: i64) -> Result<(), CgroupError> {
         // The container's TCP buffers already exceed the new limit. Keep the old limit, so that a running container
         // does not fail.
         Err(error) if error.kind() == io::ErrorKind::ResourceBusy => Ok(()),
-        written => written.map_err(|source| CgroupError::Write {
+        result => result.map_err(|source| CgroupError::Write {
             path,
             value: bytes.to_string(),
             source: source.into(),
@@ -220,7 +220,7 @@ pub(super) fn set_pids(
     let value = limit
         .map_or(MaxValue::Max, |limit| MaxValue::Value(i64::try_from(limit).unwrap_or(i64::MAX)));
     let pids = PidController::new(dir.to_owned(), dir.to_owned(), version == Version::V2);
-    pids.set_pid_max(value).map_err(|e| refused(&path, value.to_string(), e))?;
+    pids.set_pid_max(value).map_err(|e| write_error(&path, value.to_string(), e))?;
     let wanted = limit.unwrap_or(u64::MAX);
     check(&path, wanted, |found| found == wanted)
 }
@@ -231,7 +231,7 @@ const TASKS_EIGHTHS: u64 = 7;
 
 /// Returns the limit on the processes and threads of all containers together. It is a fraction of the smaller of the
 /// sysctls `kernel.pid_max` and `kernel.threads-max`.
-pub(super) fn pids_of_all(pid_max: u64, threads_max: u64) -> u64 {
+pub(super) fn total_pids_limit(pid_max: u64, threads_max: u64) -> u64 {
     (pid_max.min(threads_max) / 8 * TASKS_EIGHTHS).max(1)
 }
 
@@ -239,11 +239,15 @@ fn signed(bytes: Option<u64>) -> i64 {
     bytes.map_or(-1, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX))
 }
 
-fn refused(path: &Path, value: impl ToString, cause: cgroups_rs::fs::error::Error) -> CgroupError {
+fn write_error(
+    path: &Path,
+    value: impl ToString,
+    cause: cgroups_rs::fs::error::Error,
+) -> CgroupError {
     CgroupError::Write { path: path.to_owned(), value: value.to_string(), source: cause.into() }
 }
 
-fn shown<T: ToString, E: ToString>(found: Result<T, E>) -> String {
+fn value_or_error<T: ToString, E: ToString>(found: Result<T, E>) -> String {
     found.map_or_else(|e| e.to_string(), |value| value.to_string())
 }
 
@@ -254,9 +258,9 @@ fn check_bytes(path: &Path, wanted: Option<u64>) -> Result<(), CgroupError> {
     }
 }
 
-fn check(path: &Path, wanted: u64, holds: impl Fn(u64) -> bool) -> Result<(), CgroupError> {
+fn check(path: &Path, wanted: u64, is_applied: impl Fn(u64) -> bool) -> Result<(), CgroupError> {
     let found = files::read_number(path)?;
-    if holds(found) {
+    if is_applied(found) {
         return Ok(());
     }
     Err(CgroupError::NotApplied {

@@ -34,7 +34,7 @@ mod tests;
 
 pub use container::ContainerCgroup;
 pub use error::CgroupError;
-pub use facts::{CgroupMounts, Controller, FactsError, Hierarchy, Layout, Version};
+pub use facts::{CgroupMounts, Controller, DetectError, Hierarchy, Layout, Version};
 pub(crate) use files::watch as watch_descriptor;
 pub use kernel_log::OomVictim;
 pub use limits::{

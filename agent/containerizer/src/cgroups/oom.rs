@@ -25,7 +25,7 @@ const V1_POLL_DELAYS_MS: [u64; 14] = [0, 1, 1, 2, 2, 5, 5, 10, 20, 50, 100, 200,
 #[derive(Debug)]
 pub struct OomWatch {
     source: Source,
-    seen: u64,
+    seen_kills: u64,
 }
 
 #[derive(Debug)]
@@ -62,7 +62,7 @@ impl OomWatch {
                 Source::V2 { events, path }
             }
         };
-        Ok(OomWatch { source, seen: 0 })
+        Ok(OomWatch { source, seen_kills: 0 })
     }
 
     /// Waits for a new kill and returns the total number of kills. Fails when the cgroup is removed. Cancel-safe,
@@ -72,9 +72,9 @@ impl OomWatch {
             match &mut self.source {
                 Source::V1 { event, control } => {
                     for pause in V1_POLL_DELAYS_MS {
-                        let kills = files::keyed(&files::read(control)?, "oom_kill");
-                        if kills > self.seen {
-                            self.seen = kills;
+                        let kills = files::keyed_value(&files::read(control)?, "oom_kill");
+                        if kills > self.seen_kills {
+                            self.seen_kills = kills;
                             return Ok(kills);
                         }
                         // Cgroup v1 signals the eventfd before it kills, so the kill counter may lag. If the eventfd
@@ -97,9 +97,9 @@ impl OomWatch {
                     let failed =
                         |source: io::Error| CgroupError::Watch { path: path.clone(), source };
                     let text = files::reread(events.get_mut()).map_err(failed)?;
-                    let kills = files::keyed(&text, "oom_kill");
-                    if kills > self.seen {
-                        self.seen = kills;
+                    let kills = files::keyed_value(&text, "oom_kill");
+                    if kills > self.seen_kills {
+                        self.seen_kills = kills;
                         return Ok(kills);
                     }
                     let mut ready = events.ready(Interest::PRIORITY).await.map_err(failed)?;
@@ -123,9 +123,9 @@ pub(super) fn set_score(
         for pid in pids()? {
             let path = PathBuf::from(format!("/proc/{pid}/oom_score_adj"));
             // An unreadable file means that the process has exited.
-            if std::fs::read_to_string(&path).is_ok_and(|now| now.trim() != score) {
+            if std::fs::read_to_string(&path).is_ok_and(|current| current.trim() != score) {
                 match files::write_io(&path, &score) {
-                    Err(error) if is_ended(&error) => {}
+                    Err(error) if is_process_gone(&error) => {}
                     Err(source) => {
                         let (value, source) = (score, source.into());
                         return Err(CgroupError::Write { path, value, source });
@@ -141,7 +141,7 @@ pub(super) fn set_score(
     Ok(())
 }
 
-fn is_ended(error: &io::Error) -> bool {
+fn is_process_gone(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::NotFound || error.raw_os_error() == Some(nix::libc::ESRCH)
 }
 
@@ -151,7 +151,7 @@ pub(super) fn kills(dir: &Path, version: Version) -> Result<u64, CgroupError> {
         Version::V1 => "memory.oom_control",
         Version::V2 => "memory.events",
     };
-    Ok(files::keyed(&files::read(&dir.join(file))?, "oom_kill"))
+    Ok(files::keyed_value(&files::read(&dir.join(file))?, "oom_kill"))
 }
 
 /// Details of an out-of-memory kill. The `Display` text becomes the message of the task's final status update.

@@ -25,7 +25,7 @@ use super::{CgroupError, ContainerCgroup, Controller, files};
 
 /// Number of free process ids at which a cgroup still counts as full. This margin is needed because the processes of a
 /// check command (`mezzo-check`, a shell and a short pipeline) have freed their ids when the agent reads the cgroup.
-const FREE_WHEN_FULL: u64 = 4;
+const FULL_MARGIN: u64 = 4;
 
 /// Counts of refused forks, as of the previous reading for one container.
 #[derive(Debug, Default)]
@@ -46,12 +46,13 @@ impl RefusedForks {
 
     fn read(&self, dir: &Path) -> Result<bool, CgroupError> {
         let root = dir.parent().unwrap_or(dir);
-        let own = refusals(&dir.join("pids.events"))?;
+        let own_refusals = refusals(&dir.join("pids.events"))?;
         // The launcher has no limit of its own, so only the shared limit refuses its forks.
-        let shared = refusals(&root.join("pids.events.local"))?
+        let shared_refusals = refusals(&root.join("pids.events.local"))?
             .saturating_add(refusals(&root.join(LAUNCHER).join("pids.events"))?);
-        let has_own_risen = self.container.swap(own, Ordering::Relaxed) < own;
-        let has_shared_risen = self.shared.swap(shared, Ordering::Relaxed) < shared;
+        let has_own_risen = self.container.swap(own_refusals, Ordering::Relaxed) < own_refusals;
+        let has_shared_risen =
+            self.shared.swap(shared_refusals, Ordering::Relaxed) < shared_refusals;
         if is_full(dir)? {
             return Ok(false);
         }
@@ -61,7 +62,7 @@ impl RefusedForks {
         if has_own_risen {
             // `pids.peak` came with Linux 6.1. Without that file, ignore the container's counter. Otherwise a task that
             // keeps hitting its own limit would never fail its health check.
-            let peak = optional(files::read_number(&dir.join("pids.peak")))?;
+            let peak = zero_if_missing(files::read_number(&dir.join("pids.peak")))?;
             if peak > 0 {
                 return Ok(peak < files::read_number(&dir.join("pids.max"))?);
             }
@@ -72,15 +73,15 @@ impl RefusedForks {
 
 fn is_full(dir: &Path) -> Result<bool, CgroupError> {
     let current = files::read_number(&dir.join("pids.current"))?;
-    Ok(current.saturating_add(FREE_WHEN_FULL) >= files::read_number(&dir.join("pids.max"))?)
+    Ok(current.saturating_add(FULL_MARGIN) >= files::read_number(&dir.join("pids.max"))?)
 }
 
 fn refusals(path: &Path) -> Result<u64, CgroupError> {
-    optional(files::read(path).map(|events| files::keyed(&events, "max")))
+    zero_if_missing(files::read(path).map(|events| files::keyed_value(&events, "max")))
 }
 
 /// Maps a missing file to 0.
-fn optional(number: Result<u64, CgroupError>) -> Result<u64, CgroupError> {
+fn zero_if_missing(number: Result<u64, CgroupError>) -> Result<u64, CgroupError> {
     match number {
         Err(CgroupError::Read { source, .. }) if source.kind() == io::ErrorKind::NotFound => Ok(0),
         number => number,

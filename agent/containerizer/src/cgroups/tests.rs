@@ -25,8 +25,8 @@ const HYBRID_MOUNTS: &str = "\
 41 31 0:38 / /sys/fs/cgroup/unified rw,relatime - cgroup2 cgroup2 rw
 ";
 
-fn facts(mounts: &str, own: &str, controllers: &'static str) -> CgroupMounts {
-    CgroupMounts::parse(mounts.as_bytes(), own, |path| {
+fn parse_mounts(mounts: &str, proc_cgroup: &str, controllers: &'static str) -> CgroupMounts {
+    CgroupMounts::parse(mounts.as_bytes(), proc_cgroup, |path| {
         assert!(path.ends_with("cgroup.controllers"), "{path:?}");
         Ok(controllers.to_owned())
     })
@@ -35,40 +35,41 @@ fn facts(mounts: &str, own: &str, controllers: &'static str) -> CgroupMounts {
 
 #[test]
 fn detects_hybrid_cgroup_layout() {
-    let facts = facts(HYBRID_MOUNTS, "8:pids:/a\n2:cpu,cpuacct:/b\n0::/u\n", "hugetlb\n");
-    assert_eq!(facts.layout(), Layout::Hybrid);
-    let cpu = facts.hierarchy_of(Controller::Cpu).expect("cpu");
+    let cgroup_mounts =
+        parse_mounts(HYBRID_MOUNTS, "8:pids:/a\n2:cpu,cpuacct:/b\n0::/u\n", "hugetlb\n");
+    assert_eq!(cgroup_mounts.layout(), Layout::Hybrid);
+    let cpu = cgroup_mounts.hierarchy_of(Controller::Cpu).expect("cpu");
     assert_eq!(cpu.mount_point, Path::new("/sys/fs/cgroup/cpu,cpuacct"));
-    assert_eq!(facts.hierarchy_of(Controller::Cpuacct), Some(cpu));
+    assert_eq!(cgroup_mounts.hierarchy_of(Controller::Cpuacct), Some(cpu));
     assert_eq!(cpu.own_path, "/b");
-    let memory = facts.hierarchy_of(Controller::Memory).expect("memory");
+    let memory = cgroup_mounts.hierarchy_of(Controller::Memory).expect("memory");
     assert_eq!(memory.mount_point, Path::new("/sys/fs/cgroup/mem ory"));
-    let unified = facts.unified().expect("v2");
+    let unified = cgroup_mounts.unified().expect("v2");
     assert_eq!(unified.mount_point, Path::new("/sys/fs/cgroup/unified"));
     assert_eq!(unified.own_path, "/u");
-    assert_eq!(facts.hierarchies.len(), 4);
+    assert_eq!(cgroup_mounts.hierarchies.len(), 4);
 }
 
 #[test]
 fn detects_unified_layout_and_missing_cgroups() {
     let mounts = "30 23 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
-    let facts = facts(mounts, "0::/user.slice\n", "cpuset cpu io memory pids\n");
-    assert_eq!(facts.layout(), Layout::Unified);
-    let v2 = facts.hierarchy_of(Controller::Pids).expect("pids");
+    let cgroup_mounts = parse_mounts(mounts, "0::/user.slice\n", "cpuset cpu io memory pids\n");
+    assert_eq!(cgroup_mounts.layout(), Layout::Unified);
+    let v2 = cgroup_mounts.hierarchy_of(Controller::Pids).expect("pids");
     assert_eq!((v2.version, v2.own_path.as_str()), (Version::V2, "/user.slice"));
     let none =
         CgroupMounts::parse(b"23 1 254:0 / / rw - ext4 /dev/root rw\n", "", |_| Ok(String::new()));
-    assert!(matches!(none, Err(FactsError::NoneMounted)));
+    assert!(matches!(none, Err(DetectError::NoneMounted)));
 }
 
 #[test]
 fn cpu_limits_match_mesos() {
-    let of = |request, limit| CpuLimits::of_millis(request, limit);
+    let limits = |request, limit| CpuLimits::from_millis(request, limit);
     let quota = |quota_us| Some(CpuQuota { quota_us, period_us: 100_000 });
-    assert_eq!(of(1_000, Some(1_000)), CpuLimits { shares: 1024, quota: quota(100_000) });
-    assert_eq!(of(100, Some(100)), CpuLimits { shares: 102, quota: quota(10_000) });
-    assert_eq!(of(1, Some(1)), CpuLimits { shares: 2, quota: quota(1_000) });
-    assert_eq!(of(2_500, None), CpuLimits { shares: 2560, quota: None });
+    assert_eq!(limits(1_000, Some(1_000)), CpuLimits { shares: 1024, quota: quota(100_000) });
+    assert_eq!(limits(100, Some(100)), CpuLimits { shares: 102, quota: quota(10_000) });
+    assert_eq!(limits(1, Some(1)), CpuLimits { shares: 2, quota: quota(1_000) });
+    assert_eq!(limits(2_500, None), CpuLimits { shares: 2560, quota: None });
     assert_eq!(weight_of_shares(2), 1);
     assert_eq!(weight_of_shares(1024), 39);
     assert_eq!(weight_of_shares(262_144), 10_000);
@@ -78,14 +79,14 @@ fn cpu_limits_match_mesos() {
 #[test]
 fn writes_v2_limits_to_control_files() {
     let dir = tempfile::tempdir().expect("tempdir");
-    let has = |file: &str| fs::read_to_string(dir.path().join(file)).expect("read");
+    let content = |file: &str| fs::read_to_string(dir.path().join(file)).expect("read");
     for file in ["cpu.weight", "memory.swap.max", "memory.max", "memory.low"] {
         fs::write(dir.path().join(file), "").expect("write");
     }
     fs::write(dir.path().join("cpu.max"), "max 100000\n").expect("write");
-    limits::set_cpu(dir.path(), Version::V2, &CpuLimits::of_millis(1_000, Some(500)))
+    limits::set_cpu(dir.path(), Version::V2, &CpuLimits::from_millis(1_000, Some(500)))
         .expect("cpu limits");
-    assert_eq!((has("cpu.weight"), has("cpu.max")), ("39".into(), "50000 100000".into()));
+    assert_eq!((content("cpu.weight"), content("cpu.max")), ("39".into(), "50000 100000".into()));
     let bytes = 64 << 20;
     limits::set_memory(
         dir.path(),
@@ -93,15 +94,19 @@ fn writes_v2_limits_to_control_files() {
         &MemoryLimits { soft_bytes: bytes, hard_bytes: Some(bytes) },
     )
     .expect("memory limits");
-    assert_eq!((has("memory.max"), has("memory.swap.max")), (bytes.to_string(), "0".into()));
+    assert_eq!(
+        (content("memory.max"), content("memory.swap.max")),
+        (bytes.to_string(), "0".into())
+    );
     limits::set_pids(dir.path(), Version::V2, None).expect("pids limit");
-    assert_eq!(has("pids.max"), "max");
+    assert_eq!(content("pids.max"), "max");
 }
 
 #[test]
 fn one_listing_verifies_a_batch_of_processes() {
-    let own = i32::try_from(std::process::id()).expect("pid");
-    let opened = super::container::open_members(&[1, own], || Ok(vec![own])).expect("listed");
+    let own_pid = i32::try_from(std::process::id()).expect("pid");
+    let opened =
+        super::container::open_members(&[1, own_pid], || Ok(vec![own_pid])).expect("listed");
     assert_eq!(opened.len(), 1, "process 1 is not in the cgroup");
 }
 
@@ -119,35 +124,36 @@ fn finds_oom_victim_by_cgroup_name() {
 struct Root {
     cgroups: Cgroups,
     name: String,
-    facts: CgroupMounts,
+    cgroup_mounts: CgroupMounts,
 }
 
 const ALL: [Controller; 3] = [Controller::Cpu, Controller::Memory, Controller::Pids];
 
 impl Root {
     fn new() -> Self {
-        Self::of(CgroupMounts::probe().expect("this machine has cgroups"))
+        Self::with_mounts(CgroupMounts::probe().expect("this machine has cgroups"))
     }
 
     /// Simulates a machine without the v2 tree. Returns `None` on v2-only machines.
     fn legacy() -> Option<Self> {
-        let mut facts = CgroupMounts::probe().expect("this machine has cgroups");
-        facts.hierarchies.retain(|hierarchy| hierarchy.version == Version::V1);
-        (!facts.hierarchies.is_empty()).then(|| Self::of(facts))
+        let mut cgroup_mounts = CgroupMounts::probe().expect("this machine has cgroups");
+        cgroup_mounts.hierarchies.retain(|hierarchy| hierarchy.version == Version::V1);
+        (!cgroup_mounts.hierarchies.is_empty()).then(|| Self::with_mounts(cgroup_mounts))
     }
 
-    fn of(facts: CgroupMounts) -> Self {
+    fn with_mounts(cgroup_mounts: CgroupMounts) -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let name = format!("mezzo-test-{}-cgroups-{number}/root", std::process::id());
-        let cgroups = Cgroups::open(&facts, &name, &ALL).expect("root and cgroups are writable");
-        Root { cgroups, name, facts }
+        let cgroups =
+            Cgroups::open(&cgroup_mounts, &name, &ALL).expect("root and cgroups are writable");
+        Root { cgroups, name, cgroup_mounts }
     }
 
-    fn limited(&self, id: &str) -> ContainerCgroup {
+    fn create_limited(&self, id: &str) -> ContainerCgroup {
         let group = self.cgroups.create(id).expect("create");
         let bytes = 32 << 20;
-        group.set_cpu(&CpuLimits::of_millis(1_000, Some(1_000))).expect("cpu");
+        group.set_cpu(&CpuLimits::from_millis(1_000, Some(1_000))).expect("cpu");
         group
             .set_memory(&MemoryLimits { soft_bytes: bytes, hard_bytes: Some(bytes) })
             .expect("memory");
@@ -156,7 +162,7 @@ impl Root {
     }
 
     fn directories(&self) -> Vec<PathBuf> {
-        self.facts.hierarchies.iter().map(|h| h.mount_point.join(&self.name)).collect()
+        self.cgroup_mounts.hierarchies.iter().map(|h| h.mount_point.join(&self.name)).collect()
     }
 }
 
@@ -195,7 +201,7 @@ impl Drop for Script {
 }
 
 /// Starts a shell script that joins the cgroup before it runs `script`.
-fn inside(group: &ContainerCgroup, script: &str) -> Script {
+fn spawn_in_cgroup(group: &ContainerCgroup, script: &str) -> Script {
     let entries: String = group
         .directories()
         .map(|dir| format!("echo 0 > {}/cgroup.procs || exit 99\n", dir.display()))
@@ -227,15 +233,17 @@ async fn a_tree_of_processes_is_killed_and_nothing_is_left() {
 }
 
 async fn check_kill(root: Root) {
-    let group = root.limited("tree");
-    let mut child =
-        inside(&group, "for i in 1 2 3; do (setsid sleep 1000 & sleep 1000) & done; echo up; wait");
+    let group = root.create_limited("tree");
+    let mut child = spawn_in_cgroup(
+        &group,
+        "for i in 1 2 3; do (setsid sleep 1000 & sleep 1000) & done; echo up; wait",
+    );
     assert_eq!(first_line(&mut child), "up\n");
     assert!(group.populated().expect("populated"));
     assert_eq!(root.cgroups.list().expect("list"), ["tree"]);
     assert!(!group.wait_empty(Duration::from_millis(1)).await.expect("wait"));
-    let again = root.cgroups.create("tree").expect_err("a duplicate name should fail");
-    assert!(matches!(again, CgroupError::NotFresh { .. }), "{again}");
+    let error = root.cgroups.create("tree").expect_err("a duplicate name should fail");
+    assert!(matches!(error, CgroupError::NotFresh { .. }), "{error}");
 
     group.destroy().await.expect("destroy");
     child.wait().expect("reap");
@@ -247,8 +255,8 @@ async fn check_kill(root: Root) {
 #[tokio::test]
 async fn destroy_empties_and_removes_child_cgroups() {
     let root = Root::new();
-    let group = root.limited("outer");
-    let mut child = inside(&group, "echo up; exec sleep 1000");
+    let group = root.create_limited("outer");
+    let mut child = spawn_in_cgroup(&group, "echo up; exec sleep 1000");
     assert_eq!(first_line(&mut child), "up\n");
     let pid = child.pid();
     assert_eq!(group.pids().expect("pids"), [pid]);
@@ -267,8 +275,8 @@ async fn destroy_empties_and_removes_child_cgroups() {
 async fn enforces_cpu_quota() {
     let root = Root::new();
     let group = root.cgroups.create("quota").expect("create");
-    group.set_cpu(&CpuLimits::of_millis(200, Some(200))).expect("cpu");
-    let mut child = inside(&group, "echo up; while :; do :; done");
+    group.set_cpu(&CpuLimits::from_millis(200, Some(200))).expect("cpu");
+    let mut child = spawn_in_cgroup(&group, "echo up; while :; do :; done");
     assert_eq!(first_line(&mut child), "up\n");
     // Measure time in elapsed CPU quota periods instead of wall-clock time, so that the result does not depend on the
     // machine's load.
@@ -296,13 +304,13 @@ async fn enforces_cpu_quota() {
 #[tokio::test]
 async fn oom_kill_is_reported_with_memory_statistics() {
     let root = Root::new();
-    let group = root.limited("hog");
+    let group = root.create_limited("hog");
     let mut watch = group.watch_oom().expect("watch");
-    let quiet = tokio::time::timeout(Duration::from_millis(10), watch.next()).await;
-    assert!(quiet.is_err(), "no kill yet: {quiet:?}");
+    let result = tokio::time::timeout(Duration::from_millis(10), watch.next()).await;
+    assert!(result.is_err(), "no kill yet: {result:?}");
     // A child process exhausts the memory, so the container's first process survives the kill.
     let mut child =
-        inside(&group, "tail -c 200M /dev/zero | tail -c 200M; echo survived; sleep 1000");
+        spawn_in_cgroup(&group, "tail -c 200M /dev/zero | tail -c 200M; echo survived; sleep 1000");
     let kills = tokio::time::timeout(Duration::from_secs(60), watch.next())
         .await
         .expect("the wait should not time out")
@@ -329,7 +337,7 @@ async fn enforces_pids_limit() {
     let root = Root::new();
     let group = root.cgroups.create("pids").expect("create");
     group.set_pids(Some(5)).expect("pids");
-    let mut child = inside(
+    let mut child = spawn_in_cgroup(
         &group,
         "n=0; while [ $n -lt 50 ]; do sleep 1000 & n=$((n+1)); done 2>/dev/null; echo not reached",
     );
@@ -344,10 +352,10 @@ async fn enforces_pids_limit() {
 /// machine.
 #[test]
 fn total_pids_limit_is_below_the_kernel_limit() {
-    assert_eq!(limits::pids_of_all(32_768, 192_690), 28_672);
-    assert_eq!(limits::pids_of_all(4_194_304, 8_000), 7_000, "a small machine");
+    assert_eq!(limits::total_pids_limit(32_768, 192_690), 28_672);
+    assert_eq!(limits::total_pids_limit(4_194_304, 8_000), 7_000, "a small machine");
     let root = Root::new();
-    let pids = root.facts.hierarchy_of(Controller::Pids).expect("a pids hierarchy");
+    let pids = root.cgroup_mounts.hierarchy_of(Controller::Pids).expect("a pids hierarchy");
     let limit = fs::read_to_string(pids.mount_point.join(&root.name).join("pids.max"));
     let limit: u64 = limit.expect("reads").trim().parse().expect("a number");
     let kernel = fs::read_to_string("/proc/sys/kernel/pid_max").expect("reads");
@@ -375,8 +383,9 @@ input()
 #[tokio::test]
 async fn limits_the_buffers_of_tcp_sockets() {
     let root = Root::new();
-    let group = root.limited("tcp");
-    let mut child = inside(&group, &format!("exec 2>&1; sleep 1000 | python3 -c \"{UNREAD}\""));
+    let group = root.create_limited("tcp");
+    let mut child =
+        spawn_in_cgroup(&group, &format!("exec 2>&1; sleep 1000 | python3 -c \"{UNREAD}\""));
     assert_eq!(first_line(&mut child), "sent\n");
     let used = group.usage().expect("usage").memory.expect("usage should be counted").tcp_bytes;
     group.destroy().await.expect("destroy");
@@ -396,13 +405,13 @@ async fn v1_controller_restricts_devices() {
     assert_eq!(root.cgroups.guard_devices().expect("the second call should succeed"), v1);
     group.destroy().await.expect("destroy");
     let group = root.cgroups.create("guarded").expect("create");
-    let mine = Device::character(195, 240, Access::READ_WRITE);
+    let allowed = Device::character(195, 240, Access::READ_WRITE);
     if !v1 {
-        let refused = group.set_devices(&[mine]).expect_err("no devices controller");
-        assert!(matches!(refused, CgroupError::MissingController { .. }), "{refused}");
+        let error = group.set_devices(&[allowed]).expect_err("no devices controller");
+        assert!(matches!(error, CgroupError::MissingController { .. }), "{error}");
         return group.destroy().await.expect("destroy");
     }
-    group.set_devices(&[mine]).expect("rules");
+    group.set_devices(&[allowed]).expect("rules");
     let directory = tempfile::tempdir().expect("tempdir");
     for (name, minor) in [("mine", 240), ("other", 241)] {
         let mode = Mode::S_IRUSR | Mode::S_IWUSR;
@@ -422,7 +431,7 @@ async fn v1_controller_restricts_devices() {
             .join("deeper")
             .display(),
     );
-    let mut child = inside(&group, &script);
+    let mut child = spawn_in_cgroup(&group, &script);
     let line = first_line(&mut child);
     assert_eq!(line, "No such device or address,Operation not permitted,\n");
     child.wait().expect("reap");
@@ -430,13 +439,13 @@ async fn v1_controller_restricts_devices() {
     // After a restart, the agent finds the cgroups that its previous run created in the devices hierarchy, even if it
     // no longer asks for that controller.
     let name = format!("{}-next", root.name);
-    let first = Cgroups::open(&root.facts, &name, &ALL).expect("root");
+    let first = Cgroups::open(&root.cgroup_mounts, &name, &ALL).expect("root");
     assert!(first.guard_devices().expect("devices should be guarded"));
     let orphan = first.create("orphan").expect("create");
     drop(first);
-    let facts = root.facts.clone();
-    let next = Cgroups::open(&facts, &name, &ALL).expect("root");
-    let next = Root { cgroups: next, name, facts };
+    let cgroup_mounts = root.cgroup_mounts.clone();
+    let next = Cgroups::open(&cgroup_mounts, &name, &ALL).expect("root");
+    let next = Root { cgroups: next, name, cgroup_mounts };
     let found = next.cgroups.find("orphan").expect("find").expect("the cgroup should exist");
     assert!(found.directories().eq(orphan.directories()), "{found:?}");
     found.destroy().await.expect("destroy");
@@ -446,7 +455,7 @@ async fn v1_controller_restricts_devices() {
 #[tokio::test]
 async fn root_is_exclusive_and_rejects_unsafe_names() {
     let root = Root::new();
-    let second = Cgroups::open(&root.facts, &root.name, &ALL).expect_err("in use");
+    let second = Cgroups::open(&root.cgroup_mounts, &root.name, &ALL).expect_err("in use");
     let CgroupError::RootInUse { path } = second else { panic!("{second}") };
     // Other users must not be able to open the agent's root cgroup directory. Otherwise a task could lock the directory
     // after the agent exits, and so keep the agent from restarting.
@@ -457,7 +466,7 @@ async fn root_is_exclusive_and_rejects_unsafe_names() {
         assert!(matches!(root.cgroups.create(bad), Err(CgroupError::BadName { .. })), "{bad:?}");
     }
     for bad in ["", "/", "../x", "a/../b"] {
-        let refused = Cgroups::open(&root.facts, bad, &ALL);
-        assert!(matches!(refused, Err(CgroupError::BadRoot { .. })), "{bad:?}");
+        let result = Cgroups::open(&root.cgroup_mounts, bad, &ALL);
+        assert!(matches!(result, Err(CgroupError::BadRoot { .. })), "{bad:?}");
     }
 }

@@ -14,7 +14,7 @@ use super::{
     CgroupError, CgroupMounts, ContainerCgroup, Controller, Hierarchy, Version, files, limits,
 };
 use crate::host::directory_lock::lock_directory;
-use crate::host::open_directory::create_open;
+use crate::host::open_directory::create_traversable;
 
 /// Name of the launcher's cgroup, a sibling of the containers' cgroups.
 pub(super) const LAUNCHER: &str = "launcher";
@@ -63,7 +63,7 @@ impl Cgroups {
     /// Creates the root (a relative path such as `mezzo`) in each hierarchy that carries one of the `needed`
     /// controllers, and in the v2 tree if it is mounted. Fails when another agent uses the same root.
     pub fn open(
-        facts: &CgroupMounts,
+        mounts: &CgroupMounts,
         root: &str,
         needed: &[Controller],
     ) -> Result<Self, CgroupError> {
@@ -77,7 +77,7 @@ impl Cgroups {
         }
 
         let mut needed: BTreeSet<Controller> = needed.iter().copied().collect();
-        if let Some(cpu) = facts.hierarchy_of(Controller::Cpu)
+        if let Some(cpu) = mounts.hierarchy_of(Controller::Cpu)
             && needed.contains(&Controller::Cpu)
         {
             // v1 has separate controllers for limiting CPU time (`cpu`) and for counting it (`cpuacct`); v2 has one for
@@ -88,13 +88,13 @@ impl Cgroups {
             };
         }
         for controller in &needed {
-            if facts.hierarchy_of(*controller).is_none() {
+            if mounts.hierarchy_of(*controller).is_none() {
                 return Err(CgroupError::MissingController { controller: *controller });
             }
         }
 
         let mut cgroup_dirs = Vec::new();
-        for hierarchy in &facts.hierarchies {
+        for hierarchy in &mounts.hierarchies {
             let mut controllers: Vec<Controller> = hierarchy
                 .controllers
                 .iter()
@@ -120,7 +120,7 @@ impl Cgroups {
         {
             limit_all_pids(cgroup_dir)?;
         }
-        let mut rest = facts.hierarchies.iter().filter(|hierarchy| has_devices(hierarchy));
+        let mut rest = mounts.hierarchies.iter().filter(|hierarchy| has_devices(hierarchy));
         let devices = rest.find(|_| {
             !cgroup_dirs
                 .iter()
@@ -166,7 +166,7 @@ impl Cgroups {
     pub fn create(&self, id: &str) -> Result<ContainerCgroup, CgroupError> {
         check_name(id)?;
         let group = self.group(id);
-        for (made, cgroup_dir) in group.cgroup_dirs().iter().enumerate() {
+        for (index, cgroup_dir) in group.cgroup_dirs().iter().enumerate() {
             let created = fs::create_dir(&cgroup_dir.dir).map_err(|source| {
                 if source.kind() == io::ErrorKind::AlreadyExists {
                     CgroupError::NotFresh { path: cgroup_dir.dir.clone() }
@@ -175,7 +175,7 @@ impl Cgroups {
                 }
             });
             if let Err(e) = created {
-                for cgroup_dir in &group.cgroup_dirs()[..made] {
+                for cgroup_dir in &group.cgroup_dirs()[..index] {
                     // Remove the directories that were already created; they are still empty. If a removal fails, the
                     // agent finds the leftover cgroup at its next start and treats it as an orphan.
                     let _ = fs::remove_dir(&cgroup_dir.dir);
@@ -279,7 +279,8 @@ fn open_cgroup_dir(
         dir.push(part);
         // Create the directory without read access for other users. Otherwise a user could open it before `lock`
         // restricts its mode, and use that descriptor to lock it later.
-        create_open(&dir).map_err(|source| CgroupError::Create { path: dir.clone(), source })?;
+        create_traversable(&dir)
+            .map_err(|source| CgroupError::Create { path: dir.clone(), source })?;
     }
     delegate(&dir, hierarchy.version, &controllers)?;
     Ok(CgroupDir { dir, version: hierarchy.version, controllers })
@@ -289,8 +290,8 @@ fn open_cgroup_dir(
 /// in this cgroup too, so it cannot fork once the limit is reached. That is acceptable, because a new container could
 /// not fork either.
 fn limit_all_pids(root: &CgroupDir) -> Result<(), CgroupError> {
-    let kernel = |name| files::read_number(&Path::new("/proc/sys/kernel").join(name));
-    let limit = limits::pids_of_all(kernel("pid_max")?, kernel("threads-max")?);
+    let sysctl = |name| files::read_number(&Path::new("/proc/sys/kernel").join(name));
+    let limit = limits::total_pids_limit(sysctl("pid_max")?, sysctl("threads-max")?);
     limits::set_pids(&root.dir, root.version, Some(limit))
 }
 
@@ -333,12 +334,12 @@ fn lock(dir: &Path) -> Result<Flock<File>, CgroupError> {
 
 /// Rejects container ids that are unsafe as directory names, or that equal the name of the launcher's cgroup.
 fn check_name(id: &str) -> Result<(), CgroupError> {
-    let harmless = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     if id.is_empty()
         || id.len() > 255
         || id.starts_with('.')
         || id == LAUNCHER
-        || !id.chars().all(harmless)
+        || !id.chars().all(is_allowed)
     {
         return Err(CgroupError::BadName { id: id.to_owned() });
     }

@@ -51,15 +51,15 @@ pub struct MemoryUsage {
 pub(super) fn read_cpu(dir: &Path, version: Version, usage: &mut Usage) -> Result<(), CgroupError> {
     let stat = files::read(&dir.join("cpu.stat"))?;
     let usage = usage.cpu.get_or_insert_default();
-    usage.periods = files::keyed(&stat, "nr_periods");
-    usage.throttled_periods = files::keyed(&stat, "nr_throttled");
+    usage.periods = files::keyed_value(&stat, "nr_periods");
+    usage.throttled_periods = files::keyed_value(&stat, "nr_throttled");
     match version {
-        Version::V1 => usage.throttled_ns = files::keyed(&stat, "throttled_time"),
+        Version::V1 => usage.throttled_ns = files::keyed_value(&stat, "throttled_time"),
         Version::V2 => {
-            usage.throttled_ns = files::keyed(&stat, "throttled_usec").saturating_mul(1000);
-            usage.total_ns = files::keyed(&stat, "usage_usec").saturating_mul(1000);
-            usage.user_ns = files::keyed(&stat, "user_usec").saturating_mul(1000);
-            usage.system_ns = files::keyed(&stat, "system_usec").saturating_mul(1000);
+            usage.throttled_ns = files::keyed_value(&stat, "throttled_usec").saturating_mul(1000);
+            usage.total_ns = files::keyed_value(&stat, "usage_usec").saturating_mul(1000);
+            usage.user_ns = files::keyed_value(&stat, "user_usec").saturating_mul(1000);
+            usage.system_ns = files::keyed_value(&stat, "system_usec").saturating_mul(1000);
         }
     }
     Ok(())
@@ -70,8 +70,8 @@ pub(super) fn read_cpuacct(dir: &Path, usage: &mut Usage) -> Result<(), CgroupEr
     let stat = files::read(&dir.join("cpuacct.stat"))?;
     let usage = usage.cpu.get_or_insert_default();
     usage.total_ns = total_ns;
-    usage.user_ns = files::keyed(&stat, "user").saturating_mul(TICK_NS);
-    usage.system_ns = files::keyed(&stat, "system").saturating_mul(TICK_NS);
+    usage.user_ns = files::keyed_value(&stat, "user").saturating_mul(TICK_NS);
+    usage.system_ns = files::keyed_value(&stat, "system").saturating_mul(TICK_NS);
     Ok(())
 }
 
@@ -86,11 +86,11 @@ pub(super) fn read_memory(
         Version::V1 => {
             usage.bytes = files::read_number(&dir.join("memory.usage_in_bytes"))?;
             usage.peak_bytes = files::read_number(&dir.join("memory.max_usage_in_bytes"))?;
-            usage.anon_bytes = files::keyed(&stat, "total_rss");
-            usage.cache_bytes = files::keyed(&stat, "total_cache");
-            usage.mapped_bytes = files::keyed(&stat, "total_mapped_file");
-            usage.unevictable_bytes = files::keyed(&stat, "total_unevictable");
-            usage.swap_bytes = files::keyed(&stat, "total_swap");
+            usage.anon_bytes = files::keyed_value(&stat, "total_rss");
+            usage.cache_bytes = files::keyed_value(&stat, "total_cache");
+            usage.mapped_bytes = files::keyed_value(&stat, "total_mapped_file");
+            usage.unevictable_bytes = files::keyed_value(&stat, "total_unevictable");
+            usage.swap_bytes = files::keyed_value(&stat, "total_swap");
             // Some kernels are built without TCP memory accounting.
             let tcp = files::read_number(&dir.join("memory.kmem.tcp.usage_in_bytes"));
             usage.tcp_bytes = tcp.unwrap_or(0);
@@ -101,13 +101,13 @@ pub(super) fn read_memory(
             usage.bytes = files::read_number(&dir.join("memory.current"))?;
             // `memory.peak` came with Linux 5.19.
             usage.peak_bytes = files::read_number(&dir.join("memory.peak")).unwrap_or(usage.bytes);
-            usage.anon_bytes = files::keyed(&stat, "anon");
-            usage.cache_bytes = files::keyed(&stat, "file");
-            usage.mapped_bytes = files::keyed(&stat, "file_mapped");
-            usage.unevictable_bytes = files::keyed(&stat, "unevictable");
+            usage.anon_bytes = files::keyed_value(&stat, "anon");
+            usage.cache_bytes = files::keyed_value(&stat, "file");
+            usage.mapped_bytes = files::keyed_value(&stat, "file_mapped");
+            usage.unevictable_bytes = files::keyed_value(&stat, "unevictable");
             // Without swap accounting there is no such file.
             usage.swap_bytes = files::read_number(&dir.join("memory.swap.current")).unwrap_or(0);
-            usage.tcp_bytes = files::keyed(&stat, "sock");
+            usage.tcp_bytes = files::keyed_value(&stat, "sock");
             usage.limit_bytes = limit(dir, "memory.max")?;
             // `memory.low` protects the requested memory; it corresponds to the v1 soft limit.
             usage.soft_limit_bytes = limit(dir, "memory.low")?;
@@ -123,7 +123,7 @@ pub(super) fn shared_memory(dir: &Path, version: Version) -> Result<u64, CgroupE
         Version::V1 => "total_shmem",
         Version::V2 => "shmem",
     };
-    Ok(files::keyed(&files::read(&dir.join("memory.stat"))?, key))
+    Ok(files::keyed_value(&files::read(&dir.join("memory.stat"))?, key))
 }
 
 /// Reads a limit, and maps the kernel's values for "unlimited" to `u64::MAX`.

@@ -18,7 +18,7 @@ use tokio::task;
 
 use super::report_socket::{Permits, ReportSocket};
 use super::{Checks, Target, context, process, timed_out};
-use crate::{CommandLine, chain, value_of};
+use crate::{CommandLine, chain, plain_value};
 
 /// Maximum number of packets that are read from a check's socket. `mezzo-check` sends at most two, but a task can
 /// replace that program and keep the socket full. The reading would then never yield its thread of the runtime, not
@@ -49,17 +49,19 @@ pub(super) async fn run_probe(
 ) -> CheckOutcome {
     let entered = {
         let shared = Arc::clone(&checks);
-        let of_framework =
+        let framework_permit =
             shared.framework_starts.acquire(&target.framework, &target.principal).await;
-        let (Ok(_of_framework), Ok(_turn)) = (of_framework, shared.starts.acquire().await) else {
+        let (Ok(_framework_permit), Ok(_start_permit)) =
+            (framework_permit, shared.starts.acquire().await)
+        else {
             return CheckOutcome::Unavailable("the agent is shutting down".to_owned());
         };
         task::spawn_blocking(move || enter(&checks, &target, &command, permits, launcher)).await
     };
     let socket = match entered {
         Ok(Ok(socket)) => socket,
-        Ok(Err(StartError::Check(why))) => return CheckOutcome::Failed(why),
-        Ok(Err(StartError::Agent(why))) => return CheckOutcome::Unavailable(why),
+        Ok(Err(StartError::Check(reason))) => return CheckOutcome::Failed(reason),
+        Ok(Err(StartError::Agent(reason))) => return CheckOutcome::Unavailable(reason),
         Err(error) => return CheckOutcome::Unavailable(error.to_string()),
     };
     // On a timeout the socket is dropped, which kills the command.
@@ -83,9 +85,10 @@ fn enter(
     launcher: impl FnOnce() -> Option<Arc<LauncherClient>>,
 ) -> Result<ReportSocket, StartError> {
     let failed = |error: &dyn std::error::Error| StartError::Agent(chain(error));
-    let line = CommandLine::of(Some(command)).map_err(|error| StartError::Check(chain(&error)))?;
+    let line = CommandLine::from_command_info(Some(command))
+        .map_err(|error| StartError::Check(chain(&error)))?;
     let pidfd = process::open(target.process)?;
-    let own = variables(command)?;
+    let check_variables = variables(command)?;
     let procs = match &target.cgroup {
         Some(cgroup) => cgroup.procs_files().map_err(|error| failed(&error))?,
         None => {
@@ -102,7 +105,7 @@ fn enter(
     let mut enter = EnterSpec {
         program: line.program,
         arguments: line.arguments,
-        environment: own.clone(),
+        environment: check_variables.clone(),
         run_as: RunAs::Container(target.container.to_string()),
         directory: if target.has_image { SANDBOX_IN_IMAGE.into() } else { target.sandbox.clone() },
         output: Some("stderr".into()),
@@ -114,7 +117,7 @@ fn enter(
     let entered = match client.enter(&enter) {
         Err(ClientError::Refused { code: RefusalCode::Unknown, .. }) => {
             enter.run_as = context::run_as(target)?;
-            enter.environment = [context::environment(target, &pidfd)?, own].concat();
+            enter.environment = [context::environment(target, &pidfd)?, check_variables].concat();
             client.enter(&enter)
         }
         entered => entered,
@@ -127,7 +130,7 @@ fn enter(
 fn variables(command: &v1::CommandInfo) -> Result<Vec<OsString>, StartError> {
     let own = command.environment.iter().flat_map(|own| &own.variables);
     own.map(|variable| {
-        let value = value_of(variable).map_err(|error| StartError::Check(chain(&error)))?;
+        let value = plain_value(variable).map_err(|error| StartError::Check(chain(&error)))?;
         Ok(OsString::from(format!("{}={value}", variable.name)))
     })
     .collect()
@@ -160,13 +163,13 @@ async fn outcome(socket: ReportSocket) -> io::Result<CheckOutcome> {
             Some(CheckReport::Failed(failure)) => {
                 return Ok(CheckOutcome::Failed(failure.to_string()));
             }
-            Some(CheckReport::Ended(status)) => return Ok(ended(status)),
+            Some(CheckReport::Ended(status)) => return Ok(outcome_from_status(status)),
         }
     }
     Ok(CheckOutcome::Failed(format!("mezzo-check sent {REPORTS_MAX} reports, but no exit status")))
 }
 
-fn ended(status: i32) -> CheckOutcome {
+fn outcome_from_status(status: i32) -> CheckOutcome {
     match status & 0x7f {
         0 => CheckOutcome::Exited((status >> 8) & 0xff),
         signal => CheckOutcome::Failed(format!(
@@ -195,13 +198,17 @@ mod tests {
         drop(peer);
 
         let result = outcome(ReportSocket::new(socket, permits)).await.unwrap();
-        assert!(matches!(result, CheckOutcome::Failed(why) if why.ends_with("but no exit status")));
+        assert!(
+            matches!(result, CheckOutcome::Failed(reason) if reason.ends_with("but no exit status"))
+        );
     }
 
     #[test]
     fn maps_wait_status_to_outcome() {
-        assert_eq!(ended(0), CheckOutcome::Exited(0));
-        assert_eq!(ended(3 << 8), CheckOutcome::Exited(3));
-        assert!(matches!(ended(9), CheckOutcome::Failed(why) if why.ends_with("signal Killed")));
+        assert_eq!(outcome_from_status(0), CheckOutcome::Exited(0));
+        assert_eq!(outcome_from_status(3 << 8), CheckOutcome::Exited(3));
+        assert!(
+            matches!(outcome_from_status(9), CheckOutcome::Failed(reason) if reason.ends_with("signal Killed"))
+        );
     }
 }

@@ -41,7 +41,7 @@ pub(super) fn run_as(target: &Target) -> io::Result<RunAs> {
 pub(super) fn environment(target: &Target, pidfd: &PidFd) -> io::Result<Vec<OsString>> {
     let (pid, _) = target.process;
     let mut bytes = Vec::new();
-    process::read_of(pidfd, || {
+    process::read_if_alive(pidfd, || {
         File::open(format!("/proc/{pid}/environ"))?.take(ENVIRONMENT_MAX).read_to_end(&mut bytes)
     })?;
     let entries = bytes.split(|&byte| byte == 0);

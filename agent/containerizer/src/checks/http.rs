@@ -43,19 +43,19 @@ pub(super) async fn run_probe(
     port: u16,
     path: String,
 ) -> CheckOutcome {
-    let mut url = LocalUrl { https, ipv6, port, path: encoded(&path) };
+    let mut url = LocalUrl { https, ipv6, port, path: percent_encode(&path) };
     for _ in 0..=REDIRECTS_MAX {
-        let answer = match ask(target, &url).await {
-            Ok(answer) => answer,
+        let response = match request_head(target, &url).await {
+            Ok(response) => response,
             Err(outcome) => return outcome,
         };
-        let next = answer
+        let next = response
             .location
-            .filter(|_| is_redirect(answer.status))
+            .filter(|_| is_redirect(response.status))
             .and_then(|location| url.redirected(&location));
         match next {
             Some(next) => url = next,
-            None => return CheckOutcome::Answered(answer.status.as_u16()),
+            None => return CheckOutcome::HttpStatus(response.status.as_u16()),
         }
     }
     CheckOutcome::Failed(format!("the HTTP check was redirected more than {REDIRECTS_MAX} times"))
@@ -65,16 +65,16 @@ fn is_redirect(status: StatusCode) -> bool {
     matches!(status.as_u16(), 301 | 302 | 303 | 307 | 308)
 }
 
-async fn ask(target: &Target, url: &LocalUrl) -> Result<ResponseHead, CheckOutcome> {
+async fn request_head(target: &Target, url: &LocalUrl) -> Result<ResponseHead, CheckOutcome> {
     let stream = network::connect(target, url.ipv6, url.port).await;
-    let stream = stream.map_err(|failed| match failed {
-        network::ConnectFailure::Unavailable(why) => CheckOutcome::Unavailable(why),
+    let stream = stream.map_err(|failure| match failure {
+        network::ConnectFailure::Unavailable(reason) => CheckOutcome::Unavailable(reason),
         network::ConnectFailure::Refused(error) => {
             CheckOutcome::Failed(format!("could not connect to port {}: {error}", url.port))
         }
     })?;
     let address = network::address(url.ipv6, url.port);
-    let got = if url.https {
+    let response = if url.https {
         let stream = tls::wrap(stream, address.ip()).await;
         let stream = stream.map_err(|error| {
             CheckOutcome::Failed(format!("the TLS handshake with the task failed: {error}"))
@@ -83,7 +83,7 @@ async fn ask(target: &Target, url: &LocalUrl) -> Result<ResponseHead, CheckOutco
     } else {
         get(stream, &address.to_string(), &url.path).await
     };
-    got.map_err(|error| CheckOutcome::Failed(format!("no valid HTTP response: {error}")))
+    response.map_err(|error| CheckOutcome::Failed(format!("no valid HTTP response: {error}")))
 }
 
 /// Sends one request on a new connection. The response body is not read.
@@ -137,11 +137,11 @@ impl LocalUrl {
                 Some(b'?') => format!("{}{location}", without_query(&self.path)),
                 _ => {
                     let path = without_query(&self.path);
-                    let directory = path.rfind('/').map_or("/", |at| &path[..=at]);
+                    let directory = path.rfind('/').map_or("/", |index| &path[..=index]);
                     format!("{directory}{location}")
                 }
             };
-            return Some(LocalUrl { path: encoded(&path), ..self.clone() });
+            return Some(LocalUrl { path: percent_encode(&path), ..self.clone() });
         };
         let (origin, path) = absolute.split_at(path_start(&absolute));
         let uri: Uri = format!("{origin}/").parse().ok()?;
@@ -158,14 +158,14 @@ impl LocalUrl {
         };
         let port = uri.port_u16().unwrap_or(if https { 443 } else { 80 });
         let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
-        Some(LocalUrl { https, ipv6, port, path: encoded(&path) })
+        Some(LocalUrl { https, ipv6, port, path: percent_encode(&path) })
     }
 }
 
 /// Returns the index of an absolute URL's path, or of its query if it has no path.
 fn path_start(absolute: &str) -> usize {
-    let authority = absolute.find("://").map_or(0, |at| at + 3);
-    absolute[authority..].find(['/', '?']).map_or(absolute.len(), |at| authority + at)
+    let authority = absolute.find("://").map_or(0, |index| index + 3);
+    absolute[authority..].find(['/', '?']).map_or(absolute.len(), |index| authority + index)
 }
 
 fn without_query(path: &str) -> &str {
@@ -173,7 +173,7 @@ fn without_query(path: &str) -> &str {
 }
 
 /// Percent-encodes the bytes that are invalid in a request line. Existing escapes are kept.
-fn encoded(path: &str) -> String {
+fn percent_encode(path: &str) -> String {
     let mut text = String::with_capacity(path.len());
     for byte in path.bytes() {
         match byte {
@@ -200,30 +200,31 @@ mod tests {
 
     #[test]
     fn resolves_only_local_redirects() {
-        let here = url("/a/b?q=1");
+        let base = url("/a/b?q=1");
         for (location, path) in
             [("/x", "/x"), ("c", "/a/c"), ("?r=2", "/a/b?r=2"), ("/x y#z", "/x%20y"), ("", "/a/")]
         {
-            assert_eq!(here.redirected(location), Some(url(path)), "{location}");
+            assert_eq!(base.redirected(location), Some(url(path)), "{location}");
         }
         let secure = LocalUrl { https: true, port: 443, ..url("/l?x") };
-        assert_eq!(here.redirected("https://localhost/l?x"), Some(secure.clone()));
+        assert_eq!(base.redirected("https://localhost/l?x"), Some(secure.clone()));
         assert_eq!(
             secure.redirected("//127.0.0.1:8080"),
             Some(LocalUrl { https: true, ..url("/") })
         );
-        let six = LocalUrl { ipv6: true, port: 1, ..url("/?q") };
-        assert_eq!(here.redirected("http://[::1]:1?q"), Some(six));
-        for away in ["http://example.com/", "ftp://127.0.0.1/", "http://10.0.0.1:8080/", "https://"]
+        let ipv6 = LocalUrl { ipv6: true, port: 1, ..url("/?q") };
+        assert_eq!(base.redirected("http://[::1]:1?q"), Some(ipv6));
+        for remote in
+            ["http://example.com/", "ftp://127.0.0.1/", "http://10.0.0.1:8080/", "https://"]
         {
-            assert_eq!(here.redirected(away), None, "{away}");
+            assert_eq!(base.redirected(remote), None, "{remote}");
         }
     }
 
     #[test]
     fn percent_encodes_paths() {
-        assert_eq!(encoded("/a%20b?x=[1]&y='ä'"), "/a%20b?x=[1]&y='%C3%A4'");
-        assert_eq!(encoded("/a b\r\nHost: x"), "/a%20b%0D%0AHost:%20x");
-        assert!(Request::get(encoded("/\"<>\\^`{|}\u{7f}[]!'()*;")).body(()).is_ok());
+        assert_eq!(percent_encode("/a%20b?x=[1]&y='ä'"), "/a%20b?x=[1]&y='%C3%A4'");
+        assert_eq!(percent_encode("/a b\r\nHost: x"), "/a%20b%0D%0AHost:%20x");
+        assert!(Request::get(percent_encode("/\"<>\\^`{|}\u{7f}[]!'()*;")).body(()).is_ok());
     }
 }

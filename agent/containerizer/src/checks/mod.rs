@@ -109,11 +109,11 @@ impl Checks {
         timeout: Option<Duration>,
         launcher: impl FnOnce() -> Option<Arc<LauncherClient>> + Send + 'static,
     ) -> CheckOutcome {
-        let places = match &probe {
+        let limiter = match &probe {
             Probe::Command(_) => &self.commands,
             Probe::Http { .. } | Probe::Tcp { .. } => &self.connections,
         };
-        let Ok(permits) = places.acquire(&target.framework, &target.principal).await else {
+        let Ok(permits) = limiter.acquire(&target.framework, &target.principal).await else {
             return CheckOutcome::Unavailable("the agent is shutting down".to_owned());
         };
         match probe {
@@ -123,11 +123,11 @@ impl Checks {
             }
             Probe::Tcp { ipv6, port } => {
                 let connected = network::connect(&target, ipv6, port);
-                within(timeout, async {
+                with_timeout(timeout, async {
                     match connected.await {
                         Ok(_) => CheckOutcome::Connected(true),
-                        Err(network::ConnectFailure::Unavailable(why)) => {
-                            CheckOutcome::Unavailable(why)
+                        Err(network::ConnectFailure::Unavailable(reason)) => {
+                            CheckOutcome::Unavailable(reason)
                         }
                         Err(network::ConnectFailure::Refused(_)) => CheckOutcome::Connected(false),
                     }
@@ -135,18 +135,18 @@ impl Checks {
                 .await
             }
             Probe::Http { https, ipv6, port, path } => {
-                within(timeout, http::run_probe(&target, https, ipv6, port, path)).await
+                with_timeout(timeout, http::run_probe(&target, https, ipv6, port, path)).await
             }
         }
     }
 }
 
-async fn within(
+async fn with_timeout(
     timeout: Option<Duration>,
-    look: impl Future<Output = CheckOutcome>,
+    probe: impl Future<Output = CheckOutcome>,
 ) -> CheckOutcome {
-    let Some(timeout) = timeout else { return look.await };
-    match tokio::time::timeout(timeout, look).await {
+    let Some(timeout) = timeout else { return probe.await };
+    match tokio::time::timeout(timeout, probe).await {
         Ok(outcome) => outcome,
         Err(_) => timed_out(timeout),
     }

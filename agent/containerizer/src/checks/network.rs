@@ -7,7 +7,7 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
-use mezzo_agent_sys::{PidFd, tcp_socket_beside};
+use mezzo_agent_sys::{PidFd, tcp_socket_in_namespace};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::task;
 use tokio::time::timeout;
@@ -68,8 +68,9 @@ fn is_out_of_shared_ports(error: &io::Error, target: &Target, ipv6: bool) -> boo
 /// Returns whether the task is in the agent's network namespace.
 fn shares_network(target: &Target, pidfd: &PidFd) -> io::Result<bool> {
     let (pid, _) = target.process;
-    let network = |whose: &str| fs::metadata(format!("/proc/{whose}/ns/net")).map(|n| n.ino());
-    Ok(process::read_of(pidfd, || network(&pid.to_string()))? == network("thread-self")?)
+    let network =
+        |process_name: &str| fs::metadata(format!("/proc/{process_name}/ns/net")).map(|n| n.ino());
+    Ok(process::read_if_alive(pidfd, || network(&pid.to_string()))? == network("thread-self")?)
 }
 
 async fn socket(target: &Target, ipv6: bool) -> io::Result<TcpSocket> {
@@ -77,7 +78,7 @@ async fn socket(target: &Target, ipv6: bool) -> io::Result<TcpSocket> {
     if shares_network(target, &pidfd)? {
         return if ipv6 { TcpSocket::new_v6() } else { TcpSocket::new_v4() };
     }
-    let entered = task::spawn_blocking(move || tcp_socket_beside(pidfd.as_fd(), ipv6));
+    let entered = task::spawn_blocking(move || tcp_socket_in_namespace(pidfd.as_fd(), ipv6));
     let socket = entered.await.map_err(io::Error::other)??;
     Ok(TcpSocket::from_std_stream(socket.into()))
 }

@@ -7,21 +7,24 @@ use mezzo_agent_sys::PidFd;
 
 /// Opens a pidfd for the container's first process. Fails if the process has ended.
 pub(super) fn open((pid, start_time_ticks): (i32, u64)) -> io::Result<PidFd> {
-    PidFd::open_started(pid, start_time_ticks)?.ok_or_else(gone)
+    PidFd::open_started(pid, start_time_ticks)?.ok_or_else(task_ended_error)
 }
 
-fn gone() -> io::Error {
+fn task_ended_error() -> io::Error {
     io::Error::other("the task has ended")
 }
 
 /// Runs `read`, which accesses a process by its pid, and then fails if the process of `pidfd` has exited. If that
 /// process is still alive, its pid cannot have been reused, so `read` accessed the right process.
-pub(super) fn read_of<T>(pidfd: &PidFd, read: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-    let read = read();
+pub(super) fn read_if_alive<T>(
+    pidfd: &PidFd,
+    read: impl FnOnce() -> io::Result<T>,
+) -> io::Result<T> {
+    let result = read();
     if pidfd.wait(Some(Duration::ZERO))? {
-        return Err(gone());
+        return Err(task_ended_error());
     }
-    read
+    result
 }
 
 #[cfg(test)]
@@ -34,10 +37,10 @@ mod tests {
         let pid = i32::try_from(child.id()).expect("pid");
         let ticks = mezzo_agent_sys::start_time(pid).expect("start time");
         let pidfd = open((pid, ticks)).expect("the process should be running");
-        assert_eq!(read_of(&pidfd, || Ok(1)).expect("the process should be running"), 1);
+        assert_eq!(read_if_alive(&pidfd, || Ok(1)).expect("the process should be running"), 1);
         child.kill().expect("kill");
         child.wait().expect("reap");
-        assert!(read_of(&pidfd, || Ok(1)).is_err());
+        assert!(read_if_alive(&pidfd, || Ok(1)).is_err());
         assert!(open((pid, ticks)).is_err());
     }
 }

@@ -46,7 +46,7 @@ impl Task {
     }
 
     /// Starts a process in the test's own network namespace.
-    fn here() -> Task {
+    fn in_host_network() -> Task {
         Task::new(Command::new("sleep").arg("1000"))
     }
 
@@ -75,16 +75,16 @@ impl Drop for Task {
 }
 
 async fn run_probe(task: &Task, probe: Probe) -> CheckOutcome {
-    look_for(task, probe, Duration::from_secs(60)).await
+    run_probe_with_timeout(task, probe, Duration::from_secs(60)).await
 }
 
-async fn look_for(task: &Task, probe: Probe, timeout: Duration) -> CheckOutcome {
+async fn run_probe_with_timeout(task: &Task, probe: Probe, timeout: Duration) -> CheckOutcome {
     let checks = Arc::new(Checks::new().expect("null"));
     checks.run_probe(task.target(), probe, Some(timeout), || None).await
 }
 
-/// Starts an HTTP server and returns its port. `answer` receives the path of each request and returns the raw response.
-async fn server(answer: impl Fn(&str) -> String + Send + Sync + 'static) -> u16 {
+/// Starts an HTTP server and returns its port. `respond` maps the path of each request to the raw response.
+async fn server(respond: impl Fn(&str) -> String + Send + Sync + 'static) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let port = listener.local_addr().expect("address").port();
     tokio::spawn(async move {
@@ -94,7 +94,7 @@ async fn server(answer: impl Fn(&str) -> String + Send + Sync + 'static) -> u16 
             let length = stream.read(&mut request).await.unwrap_or(0);
             let request = String::from_utf8_lossy(&request[..length]).into_owned();
             let path = request.split(' ').nth(1).unwrap_or_default().to_owned();
-            let reply = answer(&path);
+            let reply = respond(&path);
             let _ = stream.write_all(reply.as_bytes()).await;
         }
     });
@@ -107,7 +107,7 @@ fn http(port: u16, path: &str) -> Probe {
 
 #[tokio::test]
 async fn tcp_check_detects_open_and_closed_ports() {
-    let task = Task::here();
+    let task = Task::in_host_network();
     for (ipv6, address) in [(false, "127.0.0.1:0"), (true, "[::1]:0")] {
         let listener = TcpListener::bind(address).await.expect("bind");
         let port = listener.local_addr().expect("address").port();
@@ -138,7 +138,7 @@ async fn reports_status_and_follows_only_local_redirects() {
         )
     })
     .await;
-    let task = Task::here();
+    let task = Task::in_host_network();
     for (path, status) in [
         ("/ok", 200),
         ("/odd path?a=b", 204),
@@ -150,7 +150,7 @@ async fn reports_status_and_follows_only_local_redirects() {
         ("/", 404),
     ] {
         let outcome = run_probe(&task, http(port, path)).await;
-        assert_eq!(outcome, CheckOutcome::Answered(status), "{path}");
+        assert_eq!(outcome, CheckOutcome::HttpStatus(status), "{path}");
     }
     let outcome = run_probe(&task, http(port, "/round")).await;
     assert_eq!(
@@ -161,25 +161,26 @@ async fn reports_status_and_follows_only_local_redirects() {
 
 #[tokio::test]
 async fn fails_without_valid_http_response() {
-    let task = Task::here();
+    let task = Task::in_host_network();
     let port = server(|_| "220 smtp ready\r\n".to_owned()).await;
     let failed = |outcome| match outcome {
-        CheckOutcome::Failed(why) => why,
+        CheckOutcome::Failed(reason) => reason,
         other => panic!("{other:?}"),
     };
-    let why = failed(run_probe(&task, http(port, "/")).await);
-    assert!(why.starts_with("no valid HTTP response: "), "{why}");
+    let reason = failed(run_probe(&task, http(port, "/")).await);
+    assert!(reason.starts_with("no valid HTTP response: "), "{reason}");
     let port = server(|_| "HTTP/1.1 200 OK\r\n".to_owned() + &"X: y\r\n".repeat(100_000)).await;
-    let why = failed(run_probe(&task, http(port, "/")).await);
-    assert!(why.starts_with("no valid HTTP response: "), "{why}");
+    let reason = failed(run_probe(&task, http(port, "/")).await);
+    assert!(reason.starts_with("no valid HTTP response: "), "{reason}");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let port = listener.local_addr().expect("address").port();
     // The kernel accepts the connection, but no response follows.
-    let why = failed(look_for(&task, http(port, "/"), Duration::from_millis(200)).await);
-    assert_eq!(why, "timed out after 0.2 s (timeout_seconds)");
+    let reason =
+        failed(run_probe_with_timeout(&task, http(port, "/"), Duration::from_millis(200)).await);
+    assert_eq!(reason, "timed out after 0.2 s (timeout_seconds)");
     drop(listener);
-    let why = failed(run_probe(&task, http(port, "/")).await);
-    assert!(why.starts_with(&format!("could not connect to port {port}: ")), "{why}");
+    let reason = failed(run_probe(&task, http(port, "/")).await);
+    assert!(reason.starts_with(&format!("could not connect to port {port}: ")), "{reason}");
 }
 
 #[tokio::test]
@@ -204,9 +205,9 @@ async fn https_check_accepts_any_certificate() {
             let _ = stream.write_all(b"HTTP/1.1 201 Created\r\nContent-Length: 0\r\n\r\n").await;
         }
     });
-    let task = Task::here();
+    let task = Task::in_host_network();
     let secure = Probe::Http { https: true, ipv6: false, port, path: "/".to_owned() };
-    assert_eq!(run_probe(&task, secure).await, CheckOutcome::Answered(201));
+    assert_eq!(run_probe(&task, secure).await, CheckOutcome::HttpStatus(201));
     let plain = run_probe(&task, http(port, "/")).await;
     assert!(matches!(plain, CheckOutcome::Failed(_)), "{plain:?}");
 }
@@ -231,32 +232,35 @@ async fn connects_in_network_namespace_of_task() {
         run_probe(&inside, Probe::Tcp { ipv6: false, port }).await,
         CheckOutcome::Connected(true)
     );
-    assert_eq!(run_probe(&inside, http(port, "/status")).await, CheckOutcome::Answered(200));
-    assert_eq!(run_probe(&inside, http(port, "/no-such-file")).await, CheckOutcome::Answered(404));
-    let here = TcpListener::bind("127.0.0.1:0").await.expect("bind");
-    let port = here.local_addr().expect("address").port();
+    assert_eq!(run_probe(&inside, http(port, "/status")).await, CheckOutcome::HttpStatus(200));
+    assert_eq!(
+        run_probe(&inside, http(port, "/no-such-file")).await,
+        CheckOutcome::HttpStatus(404)
+    );
+    let host_listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
+    let port = host_listener.local_addr().expect("address").port();
     assert_eq!(
         run_probe(&inside, Probe::Tcp { ipv6: false, port }).await,
         CheckOutcome::Connected(false),
         "a host port must not be reachable from the task's namespace"
     );
-    let own = std::fs::read_link("/proc/self/ns/net").expect("own namespace");
-    let is_elsewhere = |thread: std::io::Result<std::fs::DirEntry>| {
+    let own_netns = std::fs::read_link("/proc/self/ns/net").expect("own namespace");
+    let is_in_other_netns = |thread: std::io::Result<std::fs::DirEntry>| {
         // A thread may have ended meanwhile.
-        let of = std::fs::read_link(thread.expect("thread").path().join("ns/net"));
-        of.is_ok_and(|of| of != own)
+        let netns = std::fs::read_link(thread.expect("thread").path().join("ns/net"));
+        netns.is_ok_and(|netns| netns != own_netns)
     };
     // The thread that entered the namespace has finished, but the kernel may not have removed it yet.
-    let end = Instant::now() + Duration::from_secs(10);
-    while std::fs::read_dir("/proc/self/task").expect("threads").any(is_elsewhere) {
-        assert!(Instant::now() < end, "a thread remains in the task's namespace");
+    let deadline = Instant::now() + Duration::from_secs(10);
+    while std::fs::read_dir("/proc/self/task").expect("threads").any(is_in_other_netns) {
+        assert!(Instant::now() < deadline, "a thread remains in the task's namespace");
         tokio::task::yield_now().await;
     }
 }
 
 #[tokio::test]
 async fn check_of_ended_task_is_unavailable() {
-    let mut task = Task::here();
+    let mut task = Task::in_host_network();
     let target = task.target();
     task.0.kill().expect("kill");
     task.0.wait().expect("reap");
@@ -267,7 +271,7 @@ async fn check_of_ended_task_is_unavailable() {
 
 #[tokio::test]
 async fn slow_starts_of_one_framework_do_not_delay_other_frameworks() {
-    let task = Task::here();
+    let task = Task::in_host_network();
     let checks = Arc::new(Checks::new().expect("null"));
     let probe = |framework: &str| {
         let target = Target { framework: framework.into(), ..task.target() };
@@ -289,7 +293,7 @@ async fn http_check_stops_reading_a_flood_of_interim_responses() {
             "HTTP/1.1 100 Continue\r\n\r\n".repeat(count) + "HTTP/1.1 200 OK\r\n\r\n"
         })
         .await;
-        let outcome = run_probe(&Task::here(), http(port, "/")).await;
+        let outcome = run_probe(&Task::in_host_network(), http(port, "/")).await;
         assert_eq!(matches!(outcome, CheckOutcome::Failed(_)), !passes, "{outcome:?}");
     }
 }
@@ -297,7 +301,7 @@ async fn http_check_stops_reading_a_flood_of_interim_responses() {
 #[test]
 fn check_is_unavailable_without_ephemeral_ports() {
     let checks = async {
-        let task = Task::here();
+        let task = Task::in_host_network();
         let excused = || async {
             excuse_failure(CheckOutcome::Exited(1), &task.target(), Arc::default()).await
         };

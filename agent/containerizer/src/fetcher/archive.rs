@@ -35,7 +35,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    const ENDINGS: [(&'static str, Kind); 10] = [
+    const EXTENSIONS: [(&'static str, Kind); 10] = [
         (".tar", Kind::Tar),
         (".tar.gz", Kind::Tar),
         (".tgz", Kind::Tar),
@@ -49,9 +49,12 @@ impl Kind {
     ];
 
     /// Returns `None` if the name has no archive extension.
-    pub(super) fn of(path: &Path) -> Option<Kind> {
+    pub(super) fn from_path(path: &Path) -> Option<Kind> {
         let name = path.file_name()?.to_string_lossy();
-        Kind::ENDINGS.iter().find(|(ending, _)| name.ends_with(ending)).map(|(_, kind)| *kind)
+        Kind::EXTENSIONS
+            .iter()
+            .find(|(extension, _)| name.ends_with(extension))
+            .map(|(_, kind)| *kind)
     }
 }
 
@@ -100,16 +103,16 @@ fn unpack_tar(
     evictor: &mut Evictor<'_>,
     context: &Context<'_>,
 ) -> Result<(), FetchFault> {
-    let mut tape = TarReader::new(content);
+    let mut reader = TarReader::new(content);
     let mut entries = 0;
-    while let Some(entry) = tape.next()? {
+    while let Some(entry) = reader.next()? {
         count_entry(&mut entries, context)?;
         let path = entry_path(&entry.path)?;
         if path.as_os_str().is_empty() {
             // Skip the entry `./`, with which many archives begin.
             continue;
         }
-        match entry.what {
+        match entry.kind {
             EntryKind::Directory => tree.make_directory(&path, entry.mode)?,
             EntryKind::Symlink { target } => {
                 tree.make_symlink(&path, &link_target(&entry.path, target)?)?
@@ -119,7 +122,7 @@ fn unpack_tar(
             }
             EntryKind::File => {
                 let file = tree.create_file(&path)?;
-                copy(&mut tape, &file, &path)?;
+                copy(&mut reader, &file, &path)?;
                 let modified =
                     SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(entry.modified));
                 tree.finish_file(&file, &path, entry.mode, modified.filter(is_storable))?;
@@ -139,7 +142,7 @@ fn unpack_zip(
     evictor: &mut Evictor<'_>,
     context: &Context<'_>,
 ) -> Result<(), FetchFault> {
-    let bad = |error: zip::result::ZipError| FetchFault::BadArchive(error.to_string());
+    let bad_archive = |error: zip::result::ZipError| FetchFault::BadArchive(error.to_string());
     // The buffer is small because every seek discards it.
     let open = |input, memory: DecoderLimits| {
         Ok(zip_list::open(BufReader::new(input), memory.zip_list_bytes)?)
@@ -152,8 +155,8 @@ fn unpack_zip(
     let mut unpacked = 0;
     for index in 0..archive.len() {
         context.check_cancelled()?;
-        let entry = archive.by_index(index).map_err(bad)?;
-        let raw_path = entry.name().map_err(bad)?.into_owned().into_bytes();
+        let entry = archive.by_index(index).map_err(bad_archive)?;
+        let raw_path = entry.name().map_err(bad_archive)?.into_owned().into_bytes();
         let path = entry_path(&raw_path)?;
         let (is_directory, is_symlink) = (entry.is_dir(), entry.is_symlink());
         let mode = entry.unix_mode();
@@ -177,7 +180,7 @@ fn unpack_zip(
         // Start the byte counter at the total size of the earlier entries, because the size limit applies to the whole
         // archive.
         let mut content =
-            LimitedDecoder { passed: unpacked, ..LimitedDecoder::new(entry, context) };
+            LimitedDecoder { total_bytes: unpacked, ..LimitedDecoder::new(entry, context) };
         if is_symlink {
             let mut target = Vec::new();
             (&mut content).take(TARGET_MAX + 1).read_to_end(&mut target).map_err(read_fault)?;
@@ -188,7 +191,7 @@ fn unpack_zip(
             tree.finish_file(&file, &path, mode.unwrap_or(0o644), None)?;
             evictor.add(file, &path)?;
         }
-        unpacked = content.passed;
+        unpacked = content.total_bytes;
     }
     Ok(())
 }
@@ -244,7 +247,7 @@ fn copy(from: &mut impl Read, to: &File, path: &Path) -> Result<(), FetchFault> 
 /// also bounds the time spent on an archive.
 struct LimitedDecoder<R> {
     inner: R,
-    passed: u64,
+    total_bytes: u64,
     limit: u64,
     cancel: CancellationToken,
 }
@@ -252,7 +255,7 @@ struct LimitedDecoder<R> {
 impl<R> LimitedDecoder<R> {
     fn new(inner: R, context: &Context<'_>) -> LimitedDecoder<R> {
         let limit = context.limits.unpacked_bytes;
-        LimitedDecoder { inner, passed: 0, limit, cancel: context.cancel.clone() }
+        LimitedDecoder { inner, total_bytes: 0, limit, cancel: context.cancel.clone() }
     }
 }
 
@@ -267,8 +270,8 @@ impl<R: Read> Read for LimitedDecoder<R> {
             return Err(io::Error::other(WrappedFault(FetchFault::Cancelled)));
         }
         let length = self.inner.read(buffer)?;
-        self.passed += length as u64;
-        if self.passed > self.limit {
+        self.total_bytes += length as u64;
+        if self.total_bytes > self.limit {
             let fault = FetchFault::UnpacksTooLarge { limit: self.limit };
             return Err(io::Error::other(WrappedFault(fault)));
         }
@@ -290,7 +293,7 @@ mod tests {
 
     #[test]
     fn longest_extension_selects_format() {
-        let kind = |name: &str| Kind::of(Path::new(name));
+        let kind = |name: &str| Kind::from_path(Path::new(name));
         assert_eq!(kind("d/x.tar.gz"), Some(Kind::Tar));
         assert_eq!(kind("x.gz"), Some(Kind::Gzip));
         assert_eq!(kind("x.tar.zst"), Some(Kind::Tar));

@@ -20,7 +20,7 @@ use super::error::FetchFault;
 use super::input::Input;
 
 /// Interval at which a waiting launch checks for cancellation.
-const CANCEL_PAUSE: Duration = Duration::from_millis(250);
+const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Compression {
@@ -33,14 +33,14 @@ enum Compression {
 
 impl Compression {
     /// Detects a file's compression from its first bytes, as tar(1) does, because file name extensions are often wrong.
-    fn of(content: &[u8]) -> Compression {
-        let beginnings: [(&[u8], Compression); 4] = [
+    fn detect(content: &[u8]) -> Compression {
+        let magic_numbers: [(&[u8], Compression); 4] = [
             (&[0x1f, 0x8b], Compression::Gzip),
             (b"BZh", Compression::Bzip2),
             (&[0xfd, b'7', b'z', b'X', b'Z', 0], Compression::Xz),
             (&[0x28, 0xb5, 0x2f, 0xfd], Compression::Zstd),
         ];
-        let found = beginnings.iter().find(|(beginning, _)| content.starts_with(beginning));
+        let found = magic_numbers.iter().find(|(magic, _)| content.starts_with(magic));
         found.map_or(Compression::None, |(_, compression)| *compression)
     }
 }
@@ -71,7 +71,7 @@ const LARGE: DecoderLimits =
 /// later stream that needs too much memory causes a read error instead.
 pub(super) fn open(input: Input, context: &Context<'_>) -> Result<Box<dyn Read>, FetchFault> {
     let mut input = BufReader::new(input);
-    let compression = Compression::of(input.fill_buf().map_err(unusable)?);
+    let compression = Compression::detect(input.fill_buf().map_err(bad_archive)?);
     Ok(match compression {
         Compression::None => Box::new(input),
         Compression::Gzip => Box::new(MultiGzDecoder::new(input)),
@@ -97,7 +97,7 @@ pub(super) fn with_memory<T>(
         return Ok(OpenArchive { inner, _permit: None });
     }
     let permit = context.large_archives.acquire(context)?;
-    Ok(OpenArchive { inner: attempt(LARGE).map_err(unusable)?, _permit: Some(permit) })
+    Ok(OpenArchive { inner: attempt(LARGE).map_err(bad_archive)?, _permit: Some(permit) })
 }
 
 fn xz(input: Input, memory: DecoderLimits) -> io::Result<impl Read + use<>> {
@@ -119,7 +119,7 @@ fn read_first_block<R: Read>(decoder: R) -> io::Result<BufReader<R>> {
     Ok(decoder)
 }
 
-fn unusable(error: io::Error) -> FetchFault {
+fn bad_archive(error: io::Error) -> FetchFault {
     FetchFault::BadArchive(error.to_string())
 }
 
@@ -144,7 +144,7 @@ pub(super) struct LargeArchives(Arc<PermitHolders>);
 #[derive(Debug, Default)]
 struct PermitHolders {
     principals: Mutex<BTreeSet<Option<String>>>,
-    one_left: Condvar,
+    released: Condvar,
 }
 
 impl PermitHolders {
@@ -161,7 +161,7 @@ impl LargeArchives {
         let mut principals = self.0.principals();
         while !principals.insert(principal.clone()) {
             context.check_cancelled()?;
-            let waited = self.0.one_left.wait_timeout(principals, CANCEL_PAUSE);
+            let waited = self.0.released.wait_timeout(principals, CANCEL_POLL_INTERVAL);
             principals = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
         Ok(Permit { archives: self.clone(), principal })
@@ -178,7 +178,7 @@ struct Permit {
 impl Drop for Permit {
     fn drop(&mut self) {
         self.archives.0.principals().remove(&self.principal);
-        self.archives.0.one_left.notify_all();
+        self.archives.0.released.notify_all();
     }
 }
 

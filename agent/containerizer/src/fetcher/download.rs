@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256, Sha512};
 use super::error::FetchFault;
 use super::source::{Checksum, Location, Source};
 use super::sparse::SparseWriter;
-use super::web::WebAnswer;
+use super::web::WebResponse;
 use super::{Context, local};
 
 /// Size of the copy buffer in bytes.
@@ -59,8 +59,8 @@ pub(super) fn download(
     context: &Context<'_>,
 ) -> Result<u32, FetchFault> {
     context.check_cancelled()?;
-    let mut hasher = Hasher::of(source.checksum.as_ref());
-    let mode = match &source.place {
+    let mut hasher = Hasher::for_checksum(source.checksum.as_ref());
+    let mode = match &source.location {
         Location::Local(path) => {
             let mut content = local::open(path, user, context.hidden)?;
             copy(&mut content, to, &mut hasher, context, |_, error| FetchFault::ReadSource(error))?;
@@ -68,11 +68,11 @@ pub(super) fn download(
             metadata.permissions().mode() & LOCAL_MODES | READABLE
         }
         Location::Web(url) => {
-            let mut content = WebAnswer::to(url, context)?;
+            let mut content = WebResponse::get(url, context)?;
             copy(&mut content, to, &mut hasher, context, |bytes, error| match error.downcast() {
-                Ok(FetchFault::Request(error)) => FetchFault::BrokeOff { bytes, error },
+                Ok(FetchFault::Request(error)) => FetchFault::Interrupted { bytes, error },
                 Ok(fault) => fault,
-                Err(error) => FetchFault::BrokeOff { bytes, error: error.to_string() },
+                Err(error) => FetchFault::Interrupted { bytes, error: error.to_string() },
             })?;
             WEB_MODE
         }
@@ -129,7 +129,7 @@ enum Hasher {
 }
 
 impl Hasher {
-    fn of(checksum: Option<&Checksum>) -> Hasher {
+    fn for_checksum(checksum: Option<&Checksum>) -> Hasher {
         match checksum {
             None => Hasher::None,
             Some(Checksum::Sha256(_)) => Hasher::Sha256(Sha256::new()),

@@ -83,7 +83,7 @@ pub enum FetchFault {
     #[error("the HTTP request failed: {0}")]
     Request(String),
     #[error("the download was interrupted after {bytes} bytes: {error}")]
-    BrokeOff { bytes: u64, error: String },
+    Interrupted { bytes: u64, error: String },
     #[error("the file is larger than the limit of {limit} bytes")]
     TooLarge { limit: u64 },
     #[error(
@@ -94,7 +94,7 @@ pub enum FetchFault {
     #[error("could not {step} `{path}` in the sandbox: {source}")]
     Sandbox { step: &'static str, path: String, source: io::Error },
     #[error("`{path}` leads out of the sandbox through a symbolic link")]
-    LedOut { path: String },
+    EscapesSandbox { path: String },
 
     #[error("the archive cannot be read: {0}")]
     BadArchive(String),

@@ -31,8 +31,8 @@ const ANY_USER: FileAccess<'_> = FileAccess { uid: UNMAPPED_ID, gid: UNMAPPED_ID
 /// Device and inode numbers, which are the same through every bind mount.
 type InodeId = (u64, u64);
 
-fn identity(facts: &Metadata) -> InodeId {
-    (facts.dev(), facts.ino())
+fn inode_id(metadata: &Metadata) -> InodeId {
+    (metadata.dev(), metadata.ino())
 }
 
 /// Opens a regular file as `user` (`None`: as the agent's user), unless it is one of `hidden` or below one of them.
@@ -44,7 +44,7 @@ pub(super) fn open(
     // Look up the inodes of the hidden paths before switching to the task's user, who may lack access to them. Skip
     // paths that do not exist.
     let hidden: Vec<InodeId> =
-        hidden.iter().flat_map(fs::metadata).map(|facts| identity(&facts)).collect();
+        hidden.iter().flat_map(fs::metadata).map(|metadata| inode_id(&metadata)).collect();
     let open = || {
         let file = open_regular(path)?;
         match is_hidden(&file, &hidden).map_err(FetchFault::OpenSource)? {
@@ -98,13 +98,13 @@ fn open_regular(path: &str) -> Result<File, FetchFault> {
 /// Returns whether the file or one of its parent directories is in `hidden`. Runs with the permissions of the task's
 /// user, because root may lack access on a network file system.
 fn is_hidden(file: &File, hidden: &[InodeId]) -> io::Result<bool> {
-    if hidden.contains(&identity(&file.metadata()?)) {
+    if hidden.contains(&inode_id(&file.metadata()?)) {
         return Ok(true);
     }
     // Ask the kernel for the path of the open file, which contains no symbolic links.
     let path = fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))?;
     for directory in path.ancestors().skip(1) {
-        if hidden.contains(&identity(&fs::metadata(directory)?)) {
+        if hidden.contains(&inode_id(&fs::metadata(directory)?)) {
             return Ok(true);
         }
     }

@@ -216,7 +216,7 @@ fn fetch_one(
     tree.finish_file(&file, &name, if executable { 0o755 } else { mode }, None)?;
     if !executable
         && uri.extract()
-        && let Some(kind) = Kind::of(&name)
+        && let Some(kind) = Kind::from_path(&name)
     {
         let input = file.try_clone().map_err(FetchFault::ReadSource)?;
         archive::unpack(kind, input, &name, tree, evictor, context)?;

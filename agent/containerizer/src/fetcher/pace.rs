@@ -28,7 +28,7 @@ impl SpeedCheck {
     }
 
     /// Records that `bytes` arrived after a wait of `waited`. Fails if the download is below the minimum speed.
-    pub(super) fn count(&mut self, waited: Duration, bytes: u64) -> Result<(), FetchFault> {
+    pub(super) fn record(&mut self, waited: Duration, bytes: u64) -> Result<(), FetchFault> {
         if self.received > 0 {
             self.waited += waited;
         }
@@ -54,30 +54,32 @@ mod tests {
 
     #[test]
     fn refuses_a_server_that_sends_single_bytes() {
-        let mut pace = SpeedCheck::new(60 * SECOND, 1024);
+        let mut speed_check = SpeedCheck::new(60 * SECOND, 1024);
         for _ in 0..3 {
-            pace.count(20 * SECOND, 1).expect("a minute has not passed since the first byte");
+            speed_check
+                .record(20 * SECOND, 1)
+                .expect("a minute has not passed since the first byte");
         }
-        let refused = pace.count(20 * SECOND, 1).expect_err("too slow").to_string();
+        let message = speed_check.record(20 * SECOND, 1).expect_err("too slow").to_string();
         assert_eq!(
-            refused,
+            message,
             "the server sent 4 bytes in 60 seconds, and downloads slower than 1024 bytes per second are aborted; use a faster server"
         );
     }
 
     #[test]
     fn accepts_the_minimum_speed_late_answers_and_pauses() {
-        let mut pace = SpeedCheck::new(60 * SECOND, 1024);
-        pace.count(59 * SECOND, 1).expect("a late answer");
+        let mut speed_check = SpeedCheck::new(60 * SECOND, 1024);
+        speed_check.record(59 * SECOND, 1).expect("a late answer");
         for _ in 0..600 {
-            pace.count(SECOND, 1024).expect("the minimum speed");
+            speed_check.record(SECOND, 1024).expect("the minimum speed");
         }
         for _ in 0..10 {
-            pace.count(50 * SECOND, 60 << 10).expect("the minimum speed on average");
+            speed_check.record(50 * SECOND, 60 << 10).expect("the minimum speed on average");
         }
         // A fast period does not make up for a later slow period.
-        pace.count(SECOND, 1 << 40).expect("fast");
-        let slow = (0..10).try_for_each(|_| pace.count(59 * SECOND, 1));
+        speed_check.record(SECOND, 1 << 40).expect("fast");
+        let slow = (0..10).try_for_each(|_| speed_check.record(59 * SECOND, 1));
         assert!(slow.is_err());
     }
 }

@@ -47,7 +47,7 @@ impl<'a> Evictor<'a> {
 
     /// Schedules the eviction of a file that the fetcher no longer reads or writes. `path` names the file in errors.
     pub(super) fn add(&mut self, file: File, path: &Path) -> Result<(), FetchFault> {
-        let metadata = file.metadata().map_err(|error| fault(path, error))?;
+        let metadata = file.metadata().map_err(|error| write_fault(path, error))?;
         let length = metadata.len();
         // Round up, because even a file of one byte occupies a whole page.
         let bytes = length.next_multiple_of(metadata.blksize().max(1));
@@ -56,7 +56,7 @@ impl<'a> Evictor<'a> {
             return Ok(());
         }
         self.evict_down_to(PENDING_MAX - 1)?;
-        start_writeback(&file, 0, STEP_BYTES).map_err(|error| fault(path, error))?;
+        start_writeback(&file, 0, STEP_BYTES).map_err(|error| write_fault(path, error))?;
         self.pending.push_back(PendingFile { file, path: path.to_owned(), length });
         Ok(())
     }
@@ -74,15 +74,16 @@ impl<'a> Evictor<'a> {
                 if self.cancel.is_cancelled() {
                     return Err(FetchFault::Cancelled);
                 }
-                finish_writeback(&file, offset, STEP_BYTES).map_err(|error| fault(&path, error))?;
+                finish_writeback(&file, offset, STEP_BYTES)
+                    .map_err(|error| write_fault(&path, error))?;
             }
             posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)
-                .map_err(|errno| fault(&path, errno.into()))?;
+                .map_err(|errno| write_fault(&path, errno.into()))?;
         }
         Ok(())
     }
 }
 
-fn fault(path: &Path, source: io::Error) -> FetchFault {
+fn write_fault(path: &Path, source: io::Error) -> FetchFault {
     FetchFault::Sandbox { step: "write", path: path.display().to_string(), source }
 }

@@ -5,7 +5,7 @@ use super::error::FetchFault;
 /// A parsed URI.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Source {
-    pub(super) place: Location,
+    pub(super) location: Location,
     pub(super) checksum: Option<Checksum>,
 }
 
@@ -31,7 +31,7 @@ const CHECKSUM_PREFIXES: [&str; 2] = ["sha", "md5"];
 
 impl Source {
     pub(super) fn is_remote(&self) -> bool {
-        matches!(self.place, Location::Web(_))
+        matches!(self.location, Location::Web(_))
     }
 
     pub(super) fn parse(uri: &str) -> Result<Source, FetchFault> {
@@ -44,7 +44,7 @@ impl Source {
             None => (uri, None),
         };
         let checksum = fragment.map(Checksum::parse).transpose()?.flatten();
-        let place = match uri.split_once("://") {
+        let location = match uri.split_once("://") {
             Some((scheme, rest)) => match scheme.to_ascii_lowercase().as_str() {
                 "http" | "https" => Location::Web(base.to_owned()),
                 "file" => Location::Local(local_path(rest, checksum.is_some())?),
@@ -54,15 +54,15 @@ impl Source {
             None if checksum.is_some() => Location::Local(base.to_owned()),
             None => Location::Local(uri.to_owned()),
         };
-        match &place {
+        match &location {
             Location::Local(path) if !path.starts_with('/') => Err(FetchFault::RelativePath),
-            _ => Ok(Source { place, checksum }),
+            _ => Ok(Source { location, checksum }),
         }
     }
 
     /// The last component of the path.
     pub(super) fn file_name(&self) -> Result<&str, FetchFault> {
-        let path = match &self.place {
+        let path = match &self.location {
             Location::Local(path) => path.as_str(),
             Location::Web(url) => {
                 let path = url.split_once("://").map_or(url.as_str(), |(_, rest)| rest);
@@ -115,7 +115,7 @@ const SHOWN_CHARS_MAX: usize = 300;
 /// Returns a shortened URI that is safe for messages and logs. Omits the user name, the password and the query string,
 /// because the query of a signed URL is a credential.
 pub(super) fn redacted(uri: &str) -> String {
-    let shown = match uri.split_once("://") {
+    let text = match uri.split_once("://") {
         None => uri.to_owned(),
         Some((scheme, rest)) => {
             let authority_end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
@@ -123,7 +123,7 @@ pub(super) fn redacted(uri: &str) -> String {
             format!("{scheme}://{}", rest[host_start..].split('?').next().unwrap_or_default())
         }
     };
-    shown.chars().take(SHOWN_CHARS_MAX).collect()
+    text.chars().take(SHOWN_CHARS_MAX).collect()
 }
 
 #[cfg(test)]
@@ -157,11 +157,11 @@ mod tests {
                 true,
             ),
         ];
-        for (uri, place, name, has_checksum) in cases {
+        for (uri, location, name, has_checksum) in cases {
             let source = Source::parse(&uri).unwrap();
             assert_eq!(source.file_name().unwrap(), name, "{uri}");
             assert_eq!(source.checksum.is_some(), has_checksum, "{uri}");
-            assert_eq!(source.place, place, "{uri}");
+            assert_eq!(source.location, location, "{uri}");
         }
         let lower = Source::parse(&format!("/x#SHA256={hash}")).unwrap().checksum;
         assert_eq!(lower, Some(Checksum::Sha256("ab".repeat(32))));
@@ -169,34 +169,42 @@ mod tests {
 
     #[test]
     fn explains_invalid_uris() {
-        let say = |uri: &str| {
+        let error_message = |uri: &str| {
             let fault = match Source::parse(uri) {
                 Ok(source) => source.file_name().map(str::to_owned).unwrap_err(),
                 Err(fault) => fault,
             };
             fault.to_string()
         };
-        assert_eq!(say(" "), "the URI is empty");
-        assert!(say("a/b").starts_with("the URI is a relative path; give an absolute path"));
+        assert_eq!(error_message(" "), "the URI is empty");
+        assert!(
+            error_message("a/b").starts_with("the URI is a relative path; give an absolute path")
+        );
         assert_eq!(
-            say("hdfs://x/y"),
+            error_message("hdfs://x/y"),
             "the scheme `hdfs` is not supported; use an absolute path, file://, http:// or https://"
         );
         assert_eq!(
-            say("file://other/x"),
+            error_message("file://other/x"),
             "the host of a `file://` URI must be empty or `localhost`, not `other`"
         );
-        assert_eq!(say("http://host"), "the URI does not end in a file name; set `output_file`");
         assert_eq!(
-            say("http://host/a/?x=/b"),
+            error_message("http://host"),
             "the URI does not end in a file name; set `output_file`"
         );
-        assert_eq!(say("/opt/.."), "the URI does not end in a file name; set `output_file`");
+        assert_eq!(
+            error_message("http://host/a/?x=/b"),
+            "the URI does not end in a file name; set `output_file`"
+        );
+        assert_eq!(
+            error_message("/opt/.."),
+            "the URI does not end in a file name; set `output_file`"
+        );
         for bad in ["sha256=12", "md5=d41d8cd98f00b204e9800998ecf8427e", "sha1=00"] {
-            let sentence = format!(
+            let expected = format!(
                 "invalid checksum `{bad}`; use #sha256= with 64 or #sha512= with 128 hexadecimal digits"
             );
-            assert_eq!(say(&format!("http://h/x#{bad}")), sentence);
+            assert_eq!(error_message(&format!("http://h/x#{bad}")), expected);
         }
     }
 

@@ -31,7 +31,7 @@ pub(super) struct Entry {
     pub(super) mode: u32,
     /// Modification time in seconds since the Unix epoch.
     pub(super) modified: u64,
-    pub(super) what: EntryKind,
+    pub(super) kind: EntryKind,
 }
 
 pub(super) enum EntryKind {
@@ -65,16 +65,16 @@ impl<R: Read> TarReader<R> {
         let mut extensions = Extensions::default();
         for _ in 0..=EXTENSIONS_MAX {
             self.skip_rest()?;
-            let Some(header) = self.header()? else {
+            let Some(header) = self.read_header()? else {
                 return Ok(None);
             };
             let kind = header.entry_type();
-            let size = header.entry_size().map_err(damaged)?;
+            let size = header.entry_size().map_err(bad_archive)?;
             match kind {
-                EntryType::GNULongName => extensions.path = Some(self.metadata(size)?),
-                EntryType::GNULongLink => extensions.link = Some(self.metadata(size)?),
+                EntryType::GNULongName => extensions.path = Some(self.read_extension(size)?),
+                EntryType::GNULongLink => extensions.link = Some(self.read_extension(size)?),
                 EntryType::XHeader => {
-                    let records = self.metadata(size)?;
+                    let records = self.read_extension(size)?;
                     extensions.read(&records)?;
                 }
                 // Ignore global PAX headers, which set defaults for all following entries.
@@ -103,7 +103,7 @@ impl<R: Read> TarReader<R> {
             let path = String::from_utf8_lossy(&path).into_owned();
             Err(FetchFault::Entry { path, rule })
         };
-        let what = match (kind, link) {
+        let entry_kind = match (kind, link) {
             // The oldest tar format (V7) marks a directory with a trailing slash.
             (EntryType::Regular, _) if path.ends_with(b"/") => EntryKind::Directory,
             (EntryType::Regular | EntryType::Continuous, _) => EntryKind::File,
@@ -123,7 +123,7 @@ impl<R: Read> TarReader<R> {
             _ => return refuse("has an unsupported type"),
         };
         // Only regular files have content. Some tools write a size for links, which must be ignored.
-        if matches!(what, EntryKind::File) {
+        if matches!(entry_kind, EntryKind::File) {
             self.set_content(extensions.size.unwrap_or(size))?;
         }
         Ok(Entry {
@@ -131,12 +131,12 @@ impl<R: Read> TarReader<R> {
             // Some writers leave the mode blank, especially for links.
             mode: header.mode().unwrap_or(0o644),
             modified: extensions.modified.or_else(|| header.mtime().ok()).unwrap_or(0),
-            what,
+            kind: entry_kind,
         })
     }
 
     /// The next header block; `None` at the end.
-    fn header(&mut self) -> Result<Option<Header>, FetchFault> {
+    fn read_header(&mut self) -> Result<Option<Header>, FetchFault> {
         let mut block = [0; BLOCK];
         let mut filled = 0;
         while filled < BLOCK {
@@ -166,7 +166,7 @@ impl<R: Read> TarReader<R> {
     }
 
     /// The content of an extension header, without the NUL that ends it.
-    fn metadata(&mut self, size: u64) -> Result<Vec<u8>, FetchFault> {
+    fn read_extension(&mut self, size: u64) -> Result<Vec<u8>, FetchFault> {
         check_metadata(size)?;
         self.set_content(size)?;
         let mut bytes = Vec::with_capacity(size as usize);
@@ -232,7 +232,7 @@ impl Extensions {
     /// Parses PAX records, which have the form `LENGTH KEY=VALUE\n`.
     fn read(&mut self, records: &[u8]) -> Result<(), FetchFault> {
         for record in tar::PaxExtensions::new(records) {
-            let record = record.map_err(damaged)?;
+            let record = record.map_err(bad_archive)?;
             let key = record.key_bytes();
             let value = record.value_bytes();
             let number =
@@ -263,7 +263,7 @@ impl Extensions {
     }
 }
 
-fn damaged(error: io::Error) -> FetchFault {
+fn bad_archive(error: io::Error) -> FetchFault {
     FetchFault::BadArchive(error.to_string())
 }
 

@@ -21,19 +21,19 @@ use super::*;
 type PathHandler = dyn Fn(&str, &mut TcpStream) + Send + Sync;
 
 /// Starts an HTTP server on the loopback interface that answers one request per connection until the test ends.
-fn serve(answer: impl Fn(&str, &mut TcpStream) + Send + Sync + 'static) -> String {
+fn serve(handler: impl Fn(&str, &mut TcpStream) + Send + Sync + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let answer: Arc<PathHandler> = Arc::new(answer);
+    let handler: Arc<PathHandler> = Arc::new(handler);
     thread::spawn(move || {
         for stream in listener.incoming() {
             let mut stream = stream.unwrap();
-            let answer = answer.clone();
+            let handler = handler.clone();
             thread::spawn(move || {
                 let mut lines = BufReader::new(stream.try_clone().unwrap()).lines();
                 let request = lines.next().unwrap().unwrap();
                 while lines.next().is_some_and(|line| !line.unwrap().is_empty()) {}
-                answer(request.split(' ').nth(1).unwrap(), &mut stream);
+                handler(request.split(' ').nth(1).unwrap(), &mut stream);
             });
         }
     });
@@ -60,16 +60,16 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Fixture {
-        Fixture::with(Limits::default())
+        Fixture::with_limits(Limits::default())
     }
 
-    fn with(limits: Limits) -> Fixture {
-        let place = Fixture {
+    fn with_limits(limits: Limits) -> Fixture {
+        let fixture = Fixture {
             directory: TempDir::new().unwrap(),
             fetcher: Fetcher::new(limits, Vec::new()),
         };
-        fs::create_dir(place.sandbox()).unwrap();
-        place
+        fs::create_dir(fixture.sandbox()).unwrap();
+        fixture
     }
 
     fn sandbox(&self) -> PathBuf {
@@ -97,7 +97,7 @@ impl Fixture {
         )
     }
 
-    fn refuse(&self, uri: Uri) -> String {
+    fn fetch_error(&self, uri: Uri) -> String {
         self.fetch(uri).unwrap_err().fault.to_string()
     }
 
@@ -112,8 +112,8 @@ impl Fixture {
 
 #[test]
 fn write_errors_name_the_destination() {
-    let place = Fixture::new();
-    let source = place.source("source", b"content");
+    let fixture = Fixture::new();
+    let source = fixture.source("source", b"content");
     // Open the destination with `O_PATH`, so that every attempt to write to it or change its mode fails.
     let file = File::options().read(true).custom_flags(nix::libc::O_PATH).open(&source).unwrap();
     let path = Path::new("bin/tool");
@@ -132,27 +132,27 @@ fn write_errors_name_the_destination() {
         let fault = download::copy_file(&mut from, to, &context).unwrap_err();
         assert!(fault.to_string().starts_with(expected), "{fault}");
     }
-    let tree = Tree::open(&place.sandbox(), None).unwrap();
+    let tree = Tree::open(&fixture.sandbox(), None).unwrap();
     let fault = tree.finish_file(&file, path, 0o644, None).unwrap_err();
     assert!(fault.to_string().contains("the permissions of `bin/tool`"), "{fault}");
 }
 
 #[test]
 fn copies_local_files_and_marks_executables() {
-    let place = Fixture::new();
-    let tool = place.source("tool.sh", b"#!/bin/sh\n");
-    assert_eq!(place.fetch(uri(&tool)).unwrap(), [PathBuf::from("tool.sh")]);
-    assert_eq!((place.read("tool.sh").as_str(), place.mode("tool.sh")), ("#!/bin/sh\n", 0o644));
+    let fixture = Fixture::new();
+    let tool = fixture.source("tool.sh", b"#!/bin/sh\n");
+    assert_eq!(fixture.fetch(uri(&tool)).unwrap(), [PathBuf::from("tool.sh")]);
+    assert_eq!((fixture.read("tool.sh").as_str(), fixture.mode("tool.sh")), ("#!/bin/sh\n", 0o644));
     let executable = Uri { executable: Some(true), ..uri(&format!("file://{tool}")) };
-    place.fetch(executable).unwrap();
-    assert_eq!(place.mode("tool.sh"), 0o755);
+    fixture.fetch(executable).unwrap();
+    assert_eq!(fixture.mode("tool.sh"), 0o755);
     let renamed = Uri { output_file: Some("bin/./deep/t".into()), ..uri(&tool) };
-    assert_eq!(place.fetch(renamed).unwrap(), [PathBuf::from("bin/deep/t")]);
-    assert_eq!(place.read("bin/deep/t"), "#!/bin/sh\n");
+    assert_eq!(fixture.fetch(renamed).unwrap(), [PathBuf::from("bin/deep/t")]);
+    assert_eq!(fixture.read("bin/deep/t"), "#!/bin/sh\n");
     fs::set_permissions(&tool, fs::Permissions::from_mode(0o775)).unwrap();
-    place.fetch(uri(&tool)).unwrap();
+    fixture.fetch(uri(&tool)).unwrap();
     assert_eq!(
-        place.mode("tool.sh"),
+        fixture.mode("tool.sh"),
         0o755,
         "permissions are kept, except write access for group and others"
     );
@@ -160,34 +160,34 @@ fn copies_local_files_and_marks_executables() {
 
 #[test]
 fn counts_only_non_empty_fetches() {
-    let place = Fixture::new();
-    let file = place.source("x", b"x");
-    place.fetcher.fetch(&[], &place.sandbox(), None, None, &CancellationToken::new()).unwrap();
+    let fixture = Fixture::new();
+    let file = fixture.source("x", b"x");
+    fixture.fetcher.fetch(&[], &fixture.sandbox(), None, None, &CancellationToken::new()).unwrap();
     let two = [uri(&file), Uri { output_file: Some("y".into()), ..uri(&file) }];
-    place.fetcher.fetch(&two, &place.sandbox(), None, None, &CancellationToken::new()).unwrap();
-    place.refuse(uri("/nonexistent/x"));
-    let fetches = place.fetcher.fetches();
+    fixture.fetcher.fetch(&two, &fixture.sandbox(), None, None, &CancellationToken::new()).unwrap();
+    fixture.fetch_error(uri("/nonexistent/x"));
+    let fetches = fixture.fetcher.fetches();
     assert_eq!((fetches.succeeded.get(), fetches.failed.get()), (1, 1));
 }
 
 #[test]
 fn explains_why_local_file_cannot_be_fetched() {
-    let place = Fixture::new();
+    let fixture = Fixture::new();
     assert_eq!(
-        place.fetch(uri("/nonexistent/x")).unwrap_err().to_string(),
+        fixture.fetch(uri("/nonexistent/x")).unwrap_err().to_string(),
         "failed to fetch `/nonexistent/x`: could not open the file: No such file or directory (os error 2)"
     );
-    assert_eq!(place.refuse(uri("/dev/null")), "the path is not a regular file");
-    assert_eq!(place.refuse(uri("/etc")), "the path is not a regular file");
-    let small = Fixture::with(Limits { fetched_bytes: 4, ..Limits::default() });
+    assert_eq!(fixture.fetch_error(uri("/dev/null")), "the path is not a regular file");
+    assert_eq!(fixture.fetch_error(uri("/etc")), "the path is not a regular file");
+    let small = Fixture::with_limits(Limits { fetched_bytes: 4, ..Limits::default() });
     let five = small.source("five", b"12345");
-    assert_eq!(small.refuse(uri(&five)), "the file is larger than the limit of 4 bytes");
+    assert_eq!(small.fetch_error(uri(&five)), "the file is larger than the limit of 4 bytes");
 }
 
 #[test]
 fn output_files_stay_in_the_sandbox() {
-    let place = Fixture::new();
-    let file = place.source("x", b"x");
+    let fixture = Fixture::new();
+    let file = fixture.source("x", b"x");
     let to = |name: &str| Uri { output_file: Some(name.into()), ..uri(&file) };
     for (name, rule) in [
         ("/etc/x", "is an absolute path"),
@@ -195,41 +195,41 @@ fn output_files_stay_in_the_sandbox() {
         ("", "is empty"),
         (".", "names no file"),
     ] {
-        let sentence = format!(
+        let expected = format!(
             "`output_file` is `{name}`, which {rule}; give a relative path inside the sandbox"
         );
-        assert_eq!(place.refuse(to(name)), sentence);
+        assert_eq!(fixture.fetch_error(to(name)), expected);
     }
-    let outside = place.directory.path().join("outside");
+    let outside = fixture.directory.path().join("outside");
     fs::create_dir(&outside).unwrap();
-    symlink(&outside, place.sandbox().join("link")).unwrap();
+    symlink(&outside, fixture.sandbox().join("link")).unwrap();
     assert_eq!(
-        place.refuse(to("link/x")),
+        fixture.fetch_error(to("link/x")),
         "`link` leads out of the sandbox through a symbolic link"
     );
     assert!(fs::read_dir(&outside).unwrap().next().is_none());
     // A symbolic link at the destination is replaced, not followed.
-    let target = place.source("target", b"keep");
-    symlink(&target, place.sandbox().join("y")).unwrap();
-    place.fetch(to("y")).unwrap();
+    let target = fixture.source("target", b"keep");
+    symlink(&target, fixture.sandbox().join("y")).unwrap();
+    fixture.fetch(to("y")).unwrap();
     assert_eq!(
-        (place.read("y").as_str(), fs::read(&target).unwrap().as_slice()),
+        (fixture.read("y").as_str(), fs::read(&target).unwrap().as_slice()),
         ("x", &b"keep"[..])
     );
 }
 
 #[test]
 fn verifies_checksums() {
-    let place = Fixture::new();
-    let file = place.source("data", b"content");
+    let fixture = Fixture::new();
+    let file = fixture.source("data", b"content");
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let sha256 = hex(&Sha256::digest(b"content"));
     let sha512 = hex(&Sha512::digest(b"content"));
-    place.fetch(uri(&format!("{file}#sha256={}", sha256.to_uppercase()))).unwrap();
-    place.fetch(uri(&format!("file://{file}#sha512={sha512}"))).unwrap();
+    fixture.fetch(uri(&format!("{file}#sha256={}", sha256.to_uppercase()))).unwrap();
+    fixture.fetch(uri(&format!("file://{file}#sha512={sha512}"))).unwrap();
     let wrong = "0".repeat(64);
     assert_eq!(
-        place.refuse(uri(&format!("{file}#sha256={wrong}"))),
+        fixture.fetch_error(uri(&format!("{file}#sha256={wrong}"))),
         format!(
             "the file's SHA-256 is {sha256}, not {wrong}; the content has changed or is damaged"
         )
@@ -248,26 +248,26 @@ fn fetches_over_http_and_follows_redirects() {
         }
         _ => respond(stream, "404 Not Found", "", b"no"),
     });
-    let place = Fixture::new();
+    let fixture = Fixture::new();
     assert_eq!(
-        place.fetch(uri(&format!("{server}/a/file?q=1#top"))).unwrap(),
+        fixture.fetch(uri(&format!("{server}/a/file?q=1#top"))).unwrap(),
         [PathBuf::from("file")]
     );
-    assert_eq!(place.read("file"), "over http");
-    place.fetch(uri(&format!("{server}/moved"))).unwrap();
-    assert_eq!(place.read("moved"), "over http");
-    place.fetch(uri(&format!("{server}/chunked"))).unwrap();
-    assert_eq!(place.read("chunked"), "hello");
+    assert_eq!(fixture.read("file"), "over http");
+    fixture.fetch(uri(&format!("{server}/moved"))).unwrap();
+    assert_eq!(fixture.read("moved"), "over http");
+    fixture.fetch(uri(&format!("{server}/chunked"))).unwrap();
+    assert_eq!(fixture.read("chunked"), "hello");
     assert_eq!(
-        place.refuse(uri(&format!("{server}/none"))),
+        fixture.fetch_error(uri(&format!("{server}/none"))),
         "the server answered with status 404 (Not Found)"
     );
     assert_eq!(
-        place.refuse(uri(&format!("{server}/round"))),
+        fixture.fetch_error(uri(&format!("{server}/round"))),
         "the server redirected more than 10 times"
     );
     let secret = server.replace("http://", "http://user:secret@");
-    let error = place.fetch(uri(&format!("{secret}/none"))).unwrap_err().to_string();
+    let error = fixture.fetch(uri(&format!("{secret}/none"))).unwrap_err().to_string();
     assert!(!error.contains("secret"), "{error}");
 }
 
@@ -322,107 +322,111 @@ fn asks_proxies_for_whole_urls() {
 #[test]
 fn reports_stalled_interrupted_and_refused_downloads() {
     let limits = Limits { stall: Duration::from_millis(300), ..Limits::default() };
-    let place = Fixture::with(limits);
-    let (hold, held) = mpsc::channel::<()>();
-    let held = std::sync::Mutex::new(held);
+    let fixture = Fixture::with_limits(limits);
+    let (release_tx, release_rx) = mpsc::channel::<()>();
+    let release_rx = std::sync::Mutex::new(release_rx);
     let server = serve(move |path, stream| {
         let head = b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\nConnection: close\r\n\r\n12345";
         stream.write_all(head).unwrap();
         if path == "/silent" {
             // Keep the connection open and silent until the test drops the sender of this channel.
-            let _ = held.lock().unwrap().recv();
+            let _ = release_rx.lock().unwrap().recv();
         }
     });
     assert_eq!(
-        place.refuse(uri(&format!("{server}/silent"))),
+        fixture.fetch_error(uri(&format!("{server}/silent"))),
         "the server sent nothing for 0 seconds"
     );
-    drop(hold);
-    let broken = place.refuse(uri(&format!("{server}/short")));
+    drop(release_tx);
+    let broken = fixture.fetch_error(uri(&format!("{server}/short")));
     assert!(broken.starts_with("the download was interrupted after 5 bytes: "), "{broken}");
     let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let refused = place.refuse(uri(&format!("http://{closed}/x")));
+    let message = fixture.fetch_error(uri(&format!("http://{closed}/x")));
     assert!(
-        refused.starts_with("the HTTP request failed: ") && refused.contains("refused"),
-        "{refused}"
+        message.starts_with("the HTTP request failed: ") && message.contains("refused"),
+        "{message}"
     );
 }
 
 #[test]
 fn a_cancelled_fetch_ends_though_the_server_is_silent() {
-    let (reached, wait_reached) = mpsc::channel::<()>();
-    let (hold, held) = mpsc::channel::<()>();
-    let (reached, held) = (std::sync::Mutex::new(reached), std::sync::Mutex::new(held));
+    let (request_tx, request_rx) = mpsc::channel::<()>();
+    let (release_tx, release_rx) = mpsc::channel::<()>();
+    let (request_tx, release_rx) =
+        (std::sync::Mutex::new(request_tx), std::sync::Mutex::new(release_rx));
     let server = serve(move |_, _| {
-        reached.lock().unwrap().send(()).unwrap();
-        let _ = held.lock().unwrap().recv();
+        request_tx.lock().unwrap().send(()).unwrap();
+        let _ = release_rx.lock().unwrap().recv();
     });
-    let place = Fixture::new();
+    let fixture = Fixture::new();
     let cancel = CancellationToken::new();
     thread::scope(|scope| {
         let fetch = scope.spawn(|| {
-            place.fetcher.fetch(
+            fixture.fetcher.fetch(
                 &[uri(&format!("{server}/x"))],
-                &place.sandbox(),
+                &fixture.sandbox(),
                 None,
                 None,
                 &cancel,
             )
         });
-        wait_reached.recv().unwrap();
-        let since = Instant::now();
+        request_rx.recv().unwrap();
+        let start = Instant::now();
         cancel.cancel();
         let error = fetch.join().unwrap().unwrap_err();
         assert!(matches!(error.fault, FetchFault::Cancelled), "{error}");
-        assert!(since.elapsed() < Limits::default().stall / 2);
+        assert!(start.elapsed() < Limits::default().stall / 2);
     });
-    drop(hold);
+    drop(release_tx);
     assert!(
-        place.fetcher.fetch(&[uri("/etc/hosts")], &place.sandbox(), None, None, &cancel).is_err()
+        fixture
+            .fetcher
+            .fetch(&[uri("/etc/hosts")], &fixture.sandbox(), None, None, &cancel)
+            .is_err()
     );
 }
 
 /// Needs root to change file owners and to assume a user's permissions.
 #[test]
 fn files_belong_to_the_task_and_are_read_with_its_permissions() {
-    let place = Fixture::new();
-    fs::set_permissions(place.directory.path(), PermissionsExt::from_mode(0o755)).unwrap();
-    let open = place.source("open.tar", &archives::usual());
-    let closed = place.source("closed", b"secret");
-    fs::set_permissions(&open, PermissionsExt::from_mode(0o644)).unwrap();
-    fs::set_permissions(&closed, PermissionsExt::from_mode(0o640)).unwrap();
-    place.fetch_as(&open, TASK).unwrap();
+    let fixture = Fixture::new();
+    fs::set_permissions(fixture.directory.path(), PermissionsExt::from_mode(0o755)).unwrap();
+    let readable = fixture.source("open.tar", &archives::sample_tar());
+    let private = fixture.source("closed", b"secret");
+    fs::set_permissions(&readable, PermissionsExt::from_mode(0o644)).unwrap();
+    fs::set_permissions(&private, PermissionsExt::from_mode(0o640)).unwrap();
+    fixture.fetch_as(&readable, TASK).unwrap();
     for name in ["open.tar", "dir", "dir/run", "made", "made/on/the/way", "link", "away"] {
-        let metadata = fs::symlink_metadata(place.sandbox().join(name)).unwrap();
+        let metadata = fs::symlink_metadata(fixture.sandbox().join(name)).unwrap();
         assert_eq!((metadata.uid(), metadata.gid()), (TASK.uid, TASK.gid), "{name}");
     }
-    place.fetch_as(&closed, FileAccess { uid: 0, gid: 0, groups: &[] }).unwrap();
-    let sentence = format!(
-        "failed to fetch `{closed}`: the task's user (uid 12345) has no permission to read the file"
+    fixture.fetch_as(&private, FileAccess { uid: 0, gid: 0, groups: &[] }).unwrap();
+    let expected = format!(
+        "failed to fetch `{private}`: the task's user (uid 12345) has no permission to read the file"
     );
-    assert_eq!(place.fetch_as(&closed, TASK).unwrap_err().to_string(), sentence);
-    std::os::unix::fs::chown(&closed, None, Some(12_347)).unwrap();
-    place.fetch_as(&closed, FileAccess { groups: &[12_347], ..TASK }).unwrap();
+    assert_eq!(fixture.fetch_as(&private, TASK).unwrap_err().to_string(), expected);
+    std::os::unix::fs::chown(&private, None, Some(12_347)).unwrap();
+    fixture.fetch_as(&private, FileAccess { groups: &[12_347], ..TASK }).unwrap();
     // Only a temporary thread assumed the user's permissions; this thread is still root.
-    fs::read(&closed).unwrap();
+    fs::read(&private).unwrap();
 }
 
 /// Regression test: a task with an image chose the user that owned a private file, and fetched the file.
 #[test]
 fn task_with_image_fetches_only_world_readable_files() {
-    let place = Fixture::new();
-    fs::set_permissions(place.directory.path(), PermissionsExt::from_mode(0o755)).unwrap();
+    let fixture = Fixture::new();
+    fs::set_permissions(fixture.directory.path(), PermissionsExt::from_mode(0o755)).unwrap();
     let id = HOST_ID_OF_ROOT;
     let user = FileAccess { uid: id, gid: id, groups: &[id] };
-    let file = place.source("file", b"content");
+    let file = fixture.source("file", b"content");
     std::os::unix::fs::chown(&file, Some(id), Some(id)).unwrap();
 
     fs::set_permissions(&file, PermissionsExt::from_mode(0o644)).unwrap();
-    place.fetch_as(&file, user).unwrap();
-    assert_eq!(fs::metadata(place.sandbox().join("file")).unwrap().uid(), id);
+    fixture.fetch_as(&file, user).unwrap();
+    assert_eq!(fs::metadata(fixture.sandbox().join("file")).unwrap().uid(), id);
 
     fs::set_permissions(&file, PermissionsExt::from_mode(0o640)).unwrap();
-    let fault = place.fetch_as(&file, user).unwrap_err().fault;
+    let fault = fixture.fetch_as(&file, user).unwrap_err().fault;
     assert!(matches!(fault, FetchFault::NotWorldReadable), "{fault}");
 }
 
@@ -431,8 +435,8 @@ const TASK: FileAccess<'_> = FileAccess { uid: 12_345, gid: 12_346, groups: &[] 
 /// Regression test: a task fetched the environment and the secrets of another task of the same user.
 #[test]
 fn refuses_files_on_procfs_and_links_of_procfs() {
-    let place = Fixture::new();
-    fs::set_permissions(place.directory.path(), PermissionsExt::from_mode(0o755)).unwrap();
+    let fixture = Fixture::new();
+    fs::set_permissions(fixture.directory.path(), PermissionsExt::from_mode(0o755)).unwrap();
     let mut victim = std::process::Command::new("/bin/sleep")
         .arg("1000")
         .env("PASSWORD", "secret")
@@ -441,9 +445,9 @@ fn refuses_files_on_procfs_and_links_of_procfs() {
         .spawn()
         .unwrap();
     let process = format!("/proc/{}", victim.id());
-    let link = place.directory.path().join("link");
+    let link = fixture.directory.path().join("link");
     symlink(&process, &link).unwrap();
-    let elsewhere = place.directory.path().join("elsewhere");
+    let elsewhere = fixture.directory.path().join("elsewhere");
     fs::create_dir(&elsewhere).unwrap();
     mount(Some("/proc"), &elsewhere, None::<&str>, MsFlags::MS_BIND, None::<&str>).unwrap();
     let paths = [
@@ -469,7 +473,13 @@ fn refuses_files_on_procfs_and_links_of_procfs() {
             let uris = [Uri { output_file: Some("x".into()), ..uri(path) }];
             (
                 path,
-                place.fetcher.fetch(&uris, &place.sandbox(), user, None, &CancellationToken::new()),
+                fixture.fetcher.fetch(
+                    &uris,
+                    &fixture.sandbox(),
+                    user,
+                    None,
+                    &CancellationToken::new(),
+                ),
             )
         })
         .collect();
@@ -493,27 +503,34 @@ fn refuses_files_on_procfs_and_links_of_procfs() {
 fn refuses_files_of_the_agent_by_every_path() {
     let directory = TempDir::new().unwrap();
     fs::set_permissions(directory.path(), PermissionsExt::from_mode(0o755)).unwrap();
-    let at = |path: &str| directory.path().join(path);
-    for made in ["work/slaves/other", "bound", "public", "sandbox"] {
-        fs::create_dir_all(at(made)).unwrap();
+    let path_of = |path: &str| directory.path().join(path);
+    for subdir in ["work/slaves/other", "bound", "public", "sandbox"] {
+        fs::create_dir_all(path_of(subdir)).unwrap();
     }
     for file in ["work/slaves/other/stdout", "key", "public/file", "working"] {
-        fs::write(at(file), "text").unwrap();
+        fs::write(path_of(file), "text").unwrap();
     }
-    symlink(at("work/slaves"), at("public/directory")).unwrap();
-    symlink(at("work/slaves/other/stdout"), at("public/link")).unwrap();
-    let hidden = vec![at("work"), at("work/slaves"), at("key"), at("none")];
+    symlink(path_of("work/slaves"), path_of("public/directory")).unwrap();
+    symlink(path_of("work/slaves/other/stdout"), path_of("public/link")).unwrap();
+    let hidden = vec![path_of("work"), path_of("work/slaves"), path_of("key"), path_of("none")];
     let fetcher = Fetcher::new(Limits::default(), hidden);
     let fetch = |path: &str| {
-        let uris = [uri(at(path).to_str().unwrap())];
+        let uris = [uri(path_of(path).to_str().unwrap())];
         fetcher
-            .fetch(&uris, &at("sandbox"), Some(TASK), None, &CancellationToken::new())
+            .fetch(&uris, &path_of("sandbox"), Some(TASK), None, &CancellationToken::new())
             .map_err(|e| e.fault)
     };
     let bind = |from: &str, path: &str| {
-        mount(Some(&at(from)), &at("bound"), None::<&str>, MsFlags::MS_BIND, None::<&str>).unwrap();
+        mount(
+            Some(&path_of(from)),
+            &path_of("bound"),
+            None::<&str>,
+            MsFlags::MS_BIND,
+            None::<&str>,
+        )
+        .unwrap();
         let fetched = fetch(path);
-        umount(&at("bound")).unwrap();
+        umount(&path_of("bound")).unwrap();
         fetched
     };
     let refused = [
@@ -534,12 +551,12 @@ fn refuses_files_of_the_agent_by_every_path() {
 
 #[test]
 fn refuses_paths_in_any_bpffs() {
-    let place = Fixture::new();
-    let bpffs = place.directory.path().join("bpf");
+    let fixture = Fixture::new();
+    let bpffs = fixture.directory.path().join("bpf");
     mezzo_agent_accounting::mount_bpffs(&bpffs).unwrap();
     let uris = [uri(bpffs.to_str().unwrap())];
     let fetched =
-        place.fetcher.fetch(&uris, &place.sandbox(), None, None, &CancellationToken::new());
+        fixture.fetcher.fetch(&uris, &fixture.sandbox(), None, None, &CancellationToken::new());
     umount(&bpffs).unwrap();
     let fault = fetched.unwrap_err().fault;
     assert!(matches!(fault, FetchFault::Hidden), "{fault}");
@@ -549,25 +566,25 @@ fn refuses_paths_in_any_bpffs() {
 /// side effects.
 #[test]
 fn rejects_special_files_without_opening_them() {
-    let place = Fixture::new();
-    let pipe = place.directory.path().join("pipe");
+    let fixture = Fixture::new();
+    let pipe = fixture.directory.path().join("pipe");
     nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
     for path in [pipe.to_str().unwrap(), "/dev/null", "/dev", "/dev/full"] {
-        assert_eq!(place.refuse(uri(path)), "the path is not a regular file", "{path}");
+        assert_eq!(fixture.fetch_error(uri(path)), "the path is not a regular file", "{path}");
     }
 }
 
 #[test]
 fn copies_zeros_as_sparse_holes() {
-    let place = Fixture::new();
-    let source = place.source("zeros", b"begin");
+    let fixture = Fixture::new();
+    let source = fixture.source("zeros", b"begin");
     File::options().append(true).open(&source).unwrap().set_len(256 << 20).unwrap();
-    place.fetch(uri(&source)).unwrap();
-    let fetched = fs::metadata(place.sandbox().join("zeros")).unwrap();
+    fixture.fetch(uri(&source)).unwrap();
+    let fetched = fs::metadata(fixture.sandbox().join("zeros")).unwrap();
     assert_eq!(fetched.len(), 256 << 20);
     assert!(fetched.blocks() * 512 < 1 << 20, "{} blocks", fetched.blocks());
     let mut begin = [0; 6];
-    File::open(place.sandbox().join("zeros")).unwrap().read_exact(&mut begin).unwrap();
+    File::open(fixture.sandbox().join("zeros")).unwrap().read_exact(&mut begin).unwrap();
     assert_eq!(&begin, b"begin\0");
 }
 
@@ -575,32 +592,33 @@ fn copies_zeros_as_sparse_holes() {
 #[test]
 fn ends_a_download_that_is_slower_than_the_minimum_speed() {
     let limits = Limits { stall: Duration::from_secs(1), ..Limits::default() };
-    let place = Fixture::with(limits);
+    let fixture = Fixture::with_limits(limits);
     let server = serve(|path, stream| {
         let head = b"HTTP/1.1 200 OK\r\nContent-Length: 1000\r\n\r\n";
-        let at_once = if path == "/head" { 0 } else { head.len() };
-        stream.write_all(&head[..at_once]).unwrap();
-        for byte in head[at_once..].iter().chain(&[b'x'; 1000]) {
+        let initial_bytes = if path == "/head" { 0 } else { head.len() };
+        stream.write_all(&head[..initial_bytes]).unwrap();
+        for byte in head[initial_bytes..].iter().chain(&[b'x'; 1000]) {
             thread::sleep(Duration::from_millis(100));
             if stream.write_all(&[*byte]).is_err() {
                 break;
             }
         }
     });
-    for (path, sentence) in [
+    for (path, expected) in [
         ("head", "the server did not answer within 1 seconds"),
         ("body", "downloads slower than 1024 bytes per second"),
     ] {
-        let refused = place.refuse(uri(&format!("{server}/{path}")));
-        assert!(refused.contains(sentence), "{refused}");
+        let message = fixture.fetch_error(uri(&format!("{server}/{path}")));
+        assert!(message.contains(expected), "{message}");
     }
 }
 
 #[test]
 fn ends_a_download_that_gets_only_interim_responses() {
-    let place = Fixture::with(Limits { stall: Duration::from_secs(1), ..Limits::default() });
+    let fixture =
+        Fixture::with_limits(Limits { stall: Duration::from_secs(1), ..Limits::default() });
     let server =
         serve(|_, stream| while stream.write_all(b"HTTP/1.1 100 Continue\r\n\r\n").is_ok() {});
-    let refused = place.refuse(uri(&format!("{server}/x")));
-    assert!(refused.contains("the server did not answer within 1 seconds"), "{refused}");
+    let message = fixture.fetch_error(uri(&format!("{server}/x")));
+    assert!(message.contains("the server did not answer within 1 seconds"), "{message}");
 }

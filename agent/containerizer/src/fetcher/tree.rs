@@ -84,10 +84,10 @@ impl Tree {
         let flags = OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW;
         let directory = match openat2(&parent, name, beneath(flags)) {
             Ok(directory) => directory,
-            Err(Errno::ENOENT) => self.make(&parent, name, path)?,
+            Err(Errno::ENOENT) => self.create_directory(&parent, name, path)?,
             Err(Errno::ENOTDIR) => {
                 remove(&parent, name, path)?;
-                self.make(&parent, name, path)?
+                self.create_directory(&parent, name, path)?
             }
             Err(errno) => return Err(fault("open", path, errno)),
         };
@@ -127,8 +127,8 @@ impl Tree {
     }
 
     fn directory(&self, path: &Path) -> Result<OwnedFd, FetchFault> {
-        let whole = if path.as_os_str().is_empty() { Path::new(".") } else { path };
-        match self.enter(&self.root, whole) {
+        let full_path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
+        match self.open_directory(&self.root, full_path) {
             Ok(directory) => return Ok(directory),
             Err(Errno::ENOENT) => {}
             Err(errno) => return Err(fault("open", path, errno)),
@@ -136,29 +136,37 @@ impl Tree {
         // Part of the path does not exist, so walk it and create each missing directory. Open each prefix from the
         // sandbox's root, not from its parent, so that `RESOLVE_BENEATH` allows symbolic links to other parts of the
         // sandbox.
-        let mut so_far = PathBuf::new();
-        let mut at =
-            self.enter(&self.root, Path::new(".")).map_err(|errno| fault("open", path, errno))?;
+        let mut prefix = PathBuf::new();
+        let mut current = self
+            .open_directory(&self.root, Path::new("."))
+            .map_err(|errno| fault("open", path, errno))?;
         for component in path.components() {
-            so_far.push(component);
-            at = match self.enter(&self.root, &so_far) {
+            prefix.push(component);
+            current = match self.open_directory(&self.root, &prefix) {
                 Ok(next) => next,
-                Err(Errno::ENOENT) => self.make(&at, component.as_os_str(), &so_far)?,
-                Err(errno) => return Err(fault("open", &so_far, errno)),
+                Err(Errno::ENOENT) => {
+                    self.create_directory(&current, component.as_os_str(), &prefix)?
+                }
+                Err(errno) => return Err(fault("open", &prefix, errno)),
             };
         }
-        Ok(at)
+        Ok(current)
     }
 
-    fn enter(&self, at: &OwnedFd, path: &Path) -> Result<OwnedFd, Errno> {
-        openat2(at, path, beneath(OFlag::O_PATH | OFlag::O_DIRECTORY))
+    fn open_directory(&self, parent: &OwnedFd, path: &Path) -> Result<OwnedFd, Errno> {
+        openat2(parent, path, beneath(OFlag::O_PATH | OFlag::O_DIRECTORY))
     }
 
-    fn make(&self, parent: &OwnedFd, name: &OsStr, path: &Path) -> Result<OwnedFd, FetchFault> {
+    fn create_directory(
+        &self,
+        parent: &OwnedFd,
+        name: &OsStr,
+        path: &Path,
+    ) -> Result<OwnedFd, FetchFault> {
         let failed = |errno| fault("create the directory", path, errno);
         mkdirat(parent, name, Mode::from_bits_truncate(0o755)).map_err(failed)?;
         self.set_owner(parent, name, path)?;
-        self.enter(parent, Path::new(name)).map_err(failed)
+        self.open_directory(parent, Path::new(name)).map_err(failed)
     }
 
     /// Changes the owner of an entry, without following links.
@@ -190,7 +198,7 @@ fn fault(step: &'static str, path: &Path, errno: Errno) -> FetchFault {
     let path = path.display().to_string();
     match errno {
         // With `RESOLVE_BENEATH`, `EXDEV` means that the path leads out of the sandbox.
-        Errno::EXDEV => FetchFault::LedOut { path },
+        Errno::EXDEV => FetchFault::EscapesSandbox { path },
         errno => FetchFault::Sandbox { step, path, source: io::Error::from(errno) },
     }
 }

@@ -24,25 +24,25 @@ use super::pace::SpeedCheck;
 const REDIRECTS_MAX: u32 = 10;
 
 /// Interval at which a wait for the server checks whether the fetch was cancelled.
-const CANCEL_CHECK: Duration = Duration::from_millis(250);
+const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The limits on name lookups. All fetches share them, because a lookup can outlive its fetch.
 static LOOKUPS: LazyLock<LookupLimits> = LazyLock::new(LookupLimits::default);
 
 /// A response body with blocking reads. Read errors wrap [`FetchFault`]s.
-pub(super) struct WebAnswer<'a> {
+pub(super) struct WebResponse<'a> {
     context: &'a Context<'a>,
     /// Always `Some`, until `drop` takes the runtime to shut it down in the background.
     runtime: Option<Runtime>,
     response: Response,
-    pace: SpeedCheck,
+    speed_check: SpeedCheck,
     /// Bytes that were received but not read yet.
-    rest: Bytes,
+    buffered: Bytes,
 }
 
-impl<'a> WebAnswer<'a> {
+impl<'a> WebResponse<'a> {
     /// Requests `url` and waits for the response head.
-    pub(super) fn to(url: &str, context: &'a Context<'a>) -> Result<WebAnswer<'a>, FetchFault> {
+    pub(super) fn get(url: &str, context: &'a Context<'a>) -> Result<WebResponse<'a>, FetchFault> {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| FetchFault::Request(error.to_string()))?;
         let request = async { client()?.get(url).send().await.map_err(fault) };
@@ -60,38 +60,44 @@ impl<'a> WebAnswer<'a> {
                 return Err(fault);
             }
         };
-        let pace = SpeedCheck::new(context.limits.stall, context.limits.minimum_speed);
-        Ok(WebAnswer { context, runtime: Some(runtime), response, pace, rest: Bytes::new() })
+        let speed_check = SpeedCheck::new(context.limits.stall, context.limits.minimum_speed);
+        Ok(WebResponse {
+            context,
+            runtime: Some(runtime),
+            response,
+            speed_check,
+            buffered: Bytes::new(),
+        })
     }
 
     /// Waits for the next chunk of the body. Returns `None` at the end.
     fn next(&mut self) -> Result<Option<Bytes>, FetchFault> {
         let Some(runtime) = &self.runtime else { return Ok(None) };
-        let since = Instant::now();
+        let start = Instant::now();
         let chunk = async { self.response.chunk().await.map_err(fault) };
         let chunk = runtime.block_on(with_stall_timeout(self.context, chunk))?;
         if let Some(bytes) = &chunk {
-            self.pace.count(since.elapsed(), bytes.len() as u64)?;
+            self.speed_check.record(start.elapsed(), bytes.len() as u64)?;
         }
         Ok(chunk)
     }
 }
 
-impl Read for WebAnswer<'_> {
+impl Read for WebResponse<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.rest.is_empty() {
+        while self.buffered.is_empty() {
             match self.next().map_err(io::Error::other)? {
-                Some(bytes) => self.rest = bytes,
+                Some(bytes) => self.buffered = bytes,
                 None => return Ok(0),
             }
         }
-        let length = self.rest.len().min(buffer.len());
-        self.rest.copy_to_slice(&mut buffer[..length]);
+        let length = self.buffered.len().min(buffer.len());
+        self.buffered.copy_to_slice(&mut buffer[..length]);
         Ok(length)
     }
 }
 
-impl Drop for WebAnswer<'_> {
+impl Drop for WebResponse<'_> {
     fn drop(&mut self) {
         // Do not wait: a DNS lookup can take long and cannot be interrupted.
         if let Some(runtime) = self.runtime.take() {
@@ -126,16 +132,16 @@ async fn with_stall_timeout<T>(
     work: impl Future<Output = Result<T, FetchFault>>,
 ) -> Result<T, FetchFault> {
     let stall = context.limits.stall;
-    let end = Instant::now() + stall;
+    let deadline = Instant::now() + stall;
     let mut work = pin!(work);
     loop {
-        let left = end.saturating_duration_since(Instant::now());
+        let left = deadline.saturating_duration_since(Instant::now());
         tokio::select! {
             // Cancel-safe: `work` is pinned outside the loop, so it keeps its progress if the `sleep` finishes first.
             result = &mut work => return result,
-            () = sleep(left.min(CANCEL_CHECK)) => context.check_cancelled()?,
+            () = sleep(left.min(CANCEL_POLL_INTERVAL)) => context.check_cancelled()?,
         }
-        if Instant::now() >= end {
+        if Instant::now() >= deadline {
             return Err(FetchFault::Stalled { seconds: stall.as_secs() });
         }
     }

@@ -13,8 +13,8 @@ use zip::result::ZipError;
 /// Layout of the record that ends a ZIP64 archive's list of entries: the record's signature, the offset of the field
 /// with the record's size, and the offset of the field with the number of entries. Both fields are eight bytes long.
 const END_SIGNATURE: &[u8] = b"PK\x06\x06";
-const END_SIZE_AT: usize = 4;
-const END_ENTRIES_AT: usize = 32;
+const END_SIZE_OFFSET: usize = 4;
+const END_ENTRIES_OFFSET: usize = 32;
 
 /// Minimum size in bytes of an entry in the list.
 const ENTRY_BYTES_MIN: u64 = 46;
@@ -80,7 +80,7 @@ impl<R: Read + Seek> Seek for LimitedReader<R> {
         self.charge(SEEK_BYTES)?;
         let offset = self.input.seek(position)?;
         if self.left.get().is_some() && matches!(position, SeekFrom::Start(_)) {
-            let mut record = [0; END_ENTRIES_AT + 8];
+            let mut record = [0; END_ENTRIES_OFFSET + 8];
             let is_complete = self.input.read_exact(&mut record).is_ok();
             if is_complete && announced_bytes(&record) > self.bytes_max {
                 self.left.set(Some(0));
@@ -97,8 +97,9 @@ fn announced_bytes(record: &[u8]) -> u64 {
     if !record.starts_with(END_SIGNATURE) {
         return 0;
     }
-    let field = |at: usize| record[at..].first_chunk().copied().map_or(0, u64::from_le_bytes);
-    field(END_ENTRIES_AT).saturating_mul(ENTRY_BYTES_MIN).saturating_add(field(END_SIZE_AT))
+    let field =
+        |offset: usize| record[offset..].first_chunk().copied().map_or(0, u64::from_le_bytes);
+    field(END_ENTRIES_OFFSET).saturating_mul(ENTRY_BYTES_MIN).saturating_add(field(END_SIZE_OFFSET))
 }
 
 #[cfg(test)]
@@ -124,8 +125,8 @@ mod tests {
         let mut content = String::new();
         short.by_index(9).unwrap().read_to_string(&mut content).unwrap();
         assert_eq!(content, "content");
-        let refused = open(archive(300), 16 << 20).err().expect("18 MB of names");
-        assert!(refused.to_string().contains("more than 16 MiB"), "{refused}");
+        let error = open(archive(300), 16 << 20).err().expect("18 MB of names");
+        assert!(error.to_string().contains("more than 16 MiB"), "{error}");
     }
 
     /// Regression test: searching a file full of zip signatures took three seconds of CPU time per megabyte.
@@ -134,8 +135,8 @@ mod tests {
         // An end record that announces one entry in a list of zero bytes at offset 0.
         let end = b"PK\x05\x06\0\0\0\0\x01\0\x01\0\0\0\0\0\0\0\0\0\0\0";
         let mut file = Cursor::new([b"PK\x01\x02".repeat(100_000), end.repeat(100)].concat());
-        let refused = open(&mut file, 2 << 20).err().expect("too many signatures");
-        assert!(refused.to_string().contains("more than 2 MiB"), "{refused}");
+        let error = open(&mut file, 2 << 20).err().expect("too many signatures");
+        assert!(error.to_string().contains("more than 2 MiB"), "{error}");
         assert!(file.position() < 20_000, "searched up to {}", file.position());
     }
 
@@ -158,7 +159,7 @@ mod tests {
         archive.extend(b"\x01\0\0\0PK\x05\x06\0\0\0\0");
         archive.extend([0xff_u8; 12]);
         archive.extend([0_u8; 2]);
-        let refused = open(Cursor::new(archive), 2 << 20).err().expect("2.3 MB of entries");
-        assert!(refused.to_string().contains("more than 2 MiB"), "{refused}");
+        let error = open(Cursor::new(archive), 2 << 20).err().expect("2.3 MB of entries");
+        assert!(error.to_string().contains("more than 2 MiB"), "{error}");
     }
 }

@@ -49,7 +49,7 @@ impl Assignments {
         container: &ContainerId,
         wanted: usize,
     ) -> Result<Vec<String>, NotEnoughGpus> {
-        let held = self.of(container);
+        let held = self.gpus_of(container);
         if wanted == 0 || !held.is_empty() {
             return Ok(held);
         }
@@ -66,9 +66,9 @@ impl Assignments {
         }
         // Prefer the GPUs with the fewest waiting containers. The sort is stable, so ties keep their order.
         free.sort_by_key(|slot| slot.containers.len());
-        let mut given: Vec<&mut Slot> = free.into_iter().take(wanted).collect();
-        given.iter_mut().for_each(|slot| slot.containers.push_back(container.clone()));
-        Ok(self.of(container))
+        let mut chosen: Vec<&mut Slot> = free.into_iter().take(wanted).collect();
+        chosen.iter_mut().for_each(|slot| slot.containers.push_back(container.clone()));
+        Ok(self.gpus_of(container))
     }
 
     /// Changes the number of a running container's GPUs to `wanted`. When the number shrinks, the container keeps the
@@ -78,13 +78,13 @@ impl Assignments {
         container: &ContainerId,
         wanted: usize,
     ) -> Result<Vec<String>, NotEnoughGpus> {
-        let held = self.of(container);
+        let held = self.gpus_of(container);
         if wanted < held.len() {
-            let last: Vec<String> = held.iter().skip(wanted).cloned().collect();
-            for slot in self.slots.iter_mut().filter(|slot| last.contains(&slot.id)) {
+            let excess: Vec<String> = held.iter().skip(wanted).cloned().collect();
+            for slot in self.slots.iter_mut().filter(|slot| excess.contains(&slot.id)) {
                 slot.containers.retain(|other| other != container);
             }
-            return Ok(self.of(container));
+            return Ok(self.gpus_of(container));
         }
         // Add only GPUs that no other container holds or waits for. Unlike a launch, a running container cannot wait
         // for a GPU to be released.
@@ -98,7 +98,7 @@ impl Assignments {
         for slot in free.iter_mut().take(missing) {
             slot.containers.push_back(container.clone());
         }
-        Ok(self.of(container))
+        Ok(self.gpus_of(container))
     }
 
     /// Assigns the GPUs `ids` to a container again after a restart of the agent.
@@ -107,13 +107,13 @@ impl Assignments {
     /// `container` may already be using the GPUs, so it goes to the front of their queues.
     pub(super) fn recover(&mut self, container: &ContainerId, ids: &[String], started: bool) {
         for id in ids {
-            let known = self.slots.iter().position(|slot| slot.id == *id);
-            let at = known.unwrap_or_else(|| {
+            let existing = self.slots.iter().position(|slot| slot.id == *id);
+            let index = existing.unwrap_or_else(|| {
                 let containers = VecDeque::new();
                 self.slots.push(Slot { id: id.clone(), assignable: false, containers });
                 self.slots.len() - 1
             });
-            let containers = &mut self.slots[at].containers;
+            let containers = &mut self.slots[index].containers;
             match (containers.contains(container), started) {
                 (true, _) => {}
                 (false, true) => containers.push_front(container.clone()),
@@ -123,19 +123,19 @@ impl Assignments {
     }
 
     /// Returns the GPUs that a container holds or waits for, in inventory order.
-    pub(super) fn of(&self, container: &ContainerId) -> Vec<String> {
-        let has = |slot: &&Slot| slot.containers.contains(container);
-        self.slots.iter().filter(has).map(|slot| slot.id.clone()).collect()
+    pub(super) fn gpus_of(&self, container: &ContainerId) -> Vec<String> {
+        let is_assigned = |slot: &&Slot| slot.containers.contains(container);
+        self.slots.iter().filter(is_assigned).map(|slot| slot.id.clone()).collect()
     }
 
     /// Returns whether all GPUs of a container are ready for it, because no earlier container still uses them.
-    pub(super) fn has_all(&self, container: &ContainerId) -> bool {
-        let mine = self.slots.iter().filter(|slot| slot.containers.contains(container));
-        mine.into_iter().all(|slot| slot.containers.front() == Some(container))
+    pub(super) fn is_ready(&self, container: &ContainerId) -> bool {
+        let slots = self.slots.iter().filter(|slot| slot.containers.contains(container));
+        slots.into_iter().all(|slot| slot.containers.front() == Some(container))
     }
 
     /// Marks the container as being destroyed, so that other containers can queue for its GPUs.
-    pub(super) fn end(&mut self, container: &ContainerId) {
+    pub(super) fn mark_ending(&mut self, container: &ContainerId) {
         if self.slots.iter().any(|slot| slot.containers.contains(container)) {
             self.ending.insert(container.clone());
         }
@@ -144,13 +144,13 @@ impl Assignments {
     /// Releases a container's GPUs. Returns whether it had any.
     pub(super) fn release(&mut self, container: &ContainerId) -> bool {
         self.ending.remove(container);
-        let mut had = false;
+        let mut had_gpus = false;
         for slot in &mut self.slots {
             let before = slot.containers.len();
             slot.containers.retain(|other| other != container);
-            had |= slot.containers.len() < before;
+            had_gpus |= slot.containers.len() < before;
         }
         self.slots.retain(|slot| slot.assignable || !slot.containers.is_empty());
-        had
+        had_gpus
     }
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::nvml::NvmlOutcome;
-use super::{Inventory, NamedError, named, nvml};
+use super::{GpuDevicesError, Inventory, named, nvml};
 
 /// Options for GPU discovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub struct GpuOptions {
 #[derive(Debug, thiserror::Error)]
 pub enum DiscoverError {
     #[error("invalid --gpu-devices")]
-    Named(#[source] NamedError),
+    Devices(#[source] GpuDevicesError),
     #[error(
         "--nvml-library {0} does not exist; correct the path, or omit the flag to use the library search path"
     )]
@@ -27,20 +27,21 @@ pub enum DiscoverError {
         "NVML did not answer within {0} s: a GPU or its driver hangs; see the kernel log (dmesg), or remove \
          'gpus' from --isolation to run without GPUs"
     )]
-    Stuck(u64),
+    Timeout(u64),
 }
 
 /// Discovers the GPUs. If NVML is missing or fails, logs that and returns an empty inventory. Can block for seconds
 /// while the driver wakes up.
 pub fn discover(options: &GpuOptions) -> Result<Inventory, DiscoverError> {
     if !options.devices.is_empty() {
-        let inventory = named::named(&options.devices).map_err(DiscoverError::Named)?;
+        let inventory =
+            named::inventory_from_paths(&options.devices).map_err(DiscoverError::Devices)?;
         tracing::info!(gpus = inventory.len(), "using the GPUs from --gpu-devices");
         return Ok(inventory);
     }
     let library = options.nvml_library.as_ref();
     tracing::debug!("querying the NVIDIA Management Library (NVML) for GPUs");
-    match nvml::ask(library.map(|path| path.as_os_str()), Path::new("/dev")) {
+    match nvml::query(library.map(|path| path.as_os_str()), Path::new("/dev")) {
         NvmlOutcome::Found(inventory) => {
             tracing::info!(gpus = inventory.len(), "detected GPUs with NVML");
             Ok(inventory)

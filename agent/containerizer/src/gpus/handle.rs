@@ -44,9 +44,9 @@ impl Gpus {
         wanted: usize,
     ) -> Result<Vec<String>, NotEnoughGpus> {
         let mut assignments = self.assignments();
-        let new = assignments.of(container).is_empty();
+        let is_new = assignments.gpus_of(container).is_empty();
         let gpus = assignments.assign(container, wanted)?;
-        if new && !gpus.is_empty() {
+        if is_new && !gpus.is_empty() {
             tracing::info!(%container, gpus = gpus.join(","), "assigned GPUs to a container");
         }
         Ok(gpus)
@@ -58,7 +58,7 @@ impl Gpus {
         container: &ContainerId,
         wanted: usize,
     ) -> Result<Vec<String>, NotEnoughGpus> {
-        let before = self.of(container).len();
+        let before = self.gpus_of(container).len();
         let gpus = self.assignments().resize(container, wanted)?;
         if gpus.len() < before {
             self.inner.changed.notify_waiters();
@@ -85,8 +85,8 @@ impl Gpus {
     }
 
     /// Ids of a container's GPUs.
-    pub fn of(&self, container: &ContainerId) -> Vec<String> {
-        self.assignments().of(container)
+    pub fn gpus_of(&self, container: &ContainerId) -> Vec<String> {
+        self.assignments().gpus_of(container)
     }
 
     /// Returns the GPU with this id, if the machine has it.
@@ -96,15 +96,15 @@ impl Gpus {
 
     /// Waits until the container can use all GPUs that were assigned to it. A container that is being destroyed may
     /// still hold some of those GPUs. Cancel-safe.
-    pub(crate) async fn turn(&self, container: &ContainerId) {
+    pub(crate) async fn wait_until_ready(&self, container: &ContainerId) {
         loop {
             let mut changed = std::pin::pin!(self.inner.changed.notified());
             // Register for the notification before checking, so that no change is missed.
             changed.as_mut().enable();
-            if self.assignments().has_all(container) {
+            if self.assignments().is_ready(container) {
                 return;
             }
-            let gpus = self.of(container).join(",");
+            let gpus = self.gpus_of(container).join(",");
             tracing::info!(
                 %container, gpus,
                 "a launch is waiting for a GPU until the GPU's previous container has been \
@@ -115,8 +115,8 @@ impl Gpus {
     }
 
     /// Marks the container as being destroyed, so that other containers can queue for its GPUs.
-    pub(crate) fn ending(&self, container: &ContainerId) {
-        self.assignments().end(container);
+    pub(crate) fn mark_ending(&self, container: &ContainerId) {
+        self.assignments().mark_ending(container);
     }
 
     /// Releases a container's GPUs. Call it after the container is destroyed and its checkpoint record is deleted.

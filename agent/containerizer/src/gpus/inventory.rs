@@ -47,15 +47,15 @@ impl Inventory {
     /// Builds an inventory. GPUs with a duplicate id or device are left out and returned separately.
     pub(crate) fn new(found: Vec<Gpu>) -> (Self, Vec<Gpu>) {
         let mut gpus: Vec<Gpu> = Vec::new();
-        let mut twice = Vec::new();
+        let mut duplicates = Vec::new();
         for gpu in found {
-            if gpus.iter().any(|known| known.id == gpu.id || known.device == gpu.device) {
-                twice.push(gpu);
+            if gpus.iter().any(|other| other.id == gpu.id || other.device == gpu.device) {
+                duplicates.push(gpu);
             } else {
                 gpus.push(gpu);
             }
         }
-        (Inventory { gpus }, twice)
+        (Inventory { gpus }, duplicates)
     }
 
     pub fn gpus(&self) -> &[Gpu] {
@@ -72,8 +72,8 @@ impl Inventory {
 
     /// Finds a GPU by id. If `id` is a path, it also matches a GPU whose configured path leads to the same device.
     pub fn find(&self, id: &str) -> Option<&Gpu> {
-        let named = self.gpus.iter().find(|gpu| gpu.id == id);
-        named.or_else(|| {
+        let by_id = self.gpus.iter().find(|gpu| gpu.id == id);
+        by_id.or_else(|| {
             let path = Path::new(id);
             let device = path.is_absolute().then(|| device_at(path, Access::READ_WRITE).ok())??;
             self.gpus.iter().find(|gpu| gpu.device == device)

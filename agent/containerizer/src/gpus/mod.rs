@@ -22,4 +22,4 @@ pub use control::control_devices;
 pub use discover::{DiscoverError, GpuOptions, discover};
 pub use handle::Gpus;
 pub use inventory::{Gpu, Inventory, Vendor};
-pub use named::NamedError;
+pub use named::GpuDevicesError;

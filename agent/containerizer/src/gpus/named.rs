@@ -9,7 +9,7 @@ use crate::host::device_node::{NodeError, device_at};
 
 /// Why `--gpu-devices` cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum NamedError {
+pub enum GpuDevicesError {
     #[error("'{path}' is not an absolute path; list device nodes such as /dev/dri/renderD128")]
     Relative { path: PathBuf },
     #[error(
@@ -17,21 +17,23 @@ pub enum NamedError {
     )]
     Node(#[source] NodeError),
     #[error("{path} is the same device as another entry of --gpu-devices; list each GPU once")]
-    Twice { path: PathBuf },
+    Duplicate { path: PathBuf },
 }
 
 /// Builds an inventory with one GPU per path. The path is the GPU's id.
-pub(super) fn named(paths: &[PathBuf]) -> Result<Inventory, NamedError> {
+pub(super) fn inventory_from_paths(paths: &[PathBuf]) -> Result<Inventory, GpuDevicesError> {
     let gpus = paths.iter().map(|path| gpu(path)).collect::<Result<_, _>>()?;
     match Inventory::new(gpus) {
-        (inventory, twice) if twice.is_empty() => Ok(inventory),
-        (_, mut twice) => Err(NamedError::Twice { path: twice.swap_remove(0).path }),
+        (inventory, duplicates) if duplicates.is_empty() => Ok(inventory),
+        (_, mut duplicates) => {
+            Err(GpuDevicesError::Duplicate { path: duplicates.swap_remove(0).path })
+        }
     }
 }
 
-fn gpu(path: &Path) -> Result<Gpu, NamedError> {
+fn gpu(path: &Path) -> Result<Gpu, GpuDevicesError> {
     let id = path.to_str().filter(|_| path.is_absolute());
-    let id = id.ok_or_else(|| NamedError::Relative { path: path.to_owned() })?;
-    let device = device_at(path, Access::READ_WRITE).map_err(NamedError::Node)?;
+    let id = id.ok_or_else(|| GpuDevicesError::Relative { path: path.to_owned() })?;
+    let device = device_at(path, Access::READ_WRITE).map_err(GpuDevicesError::Node)?;
     Ok(Gpu { id: id.to_owned(), path: path.to_owned(), device, vendor: Vendor::Unknown })
 }

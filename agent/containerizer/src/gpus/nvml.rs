@@ -28,12 +28,12 @@ pub(super) enum NvmlOutcome {
 
 /// Queries the library at `path`, or the default library. `nodes` is the directory of the device nodes. Can take
 /// seconds while the driver wakes up.
-pub(super) fn ask(path: Option<&OsStr>, nodes: &Path) -> NvmlOutcome {
+pub(super) fn query(path: Option<&OsStr>, nodes: &Path) -> NvmlOutcome {
     let path = path.unwrap_or(OsStr::new(LIBRARY));
     match list(path, nodes) {
         Ok(gpus) => {
-            let (inventory, twice) = Inventory::new(gpus);
-            for gpu in twice {
+            let (inventory, duplicates) = Inventory::new(gpus);
+            for gpu in duplicates {
                 tracing::warn!(
                     id = gpu.id, path = %gpu.path.display(),
                     "NVML reported the same GPU twice; ignoring the duplicate"

@@ -17,7 +17,7 @@ use super::*;
 const NVIDIA: u32 = 195;
 
 /// The stub of NVML, compiled into `directory`.
-fn library(directory: &Path, variant: &str) -> PathBuf {
+fn build_stub_library(directory: &Path, variant: &str) -> PathBuf {
     let path = directory.join(format!("libnvidia-ml-{variant}.so"));
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/gpus/stub_nvml.c");
     let built = Command::new("cc")
@@ -29,7 +29,7 @@ fn library(directory: &Path, variant: &str) -> PathBuf {
     path
 }
 
-fn node(directory: &Path, name: &str, minor: u32) -> PathBuf {
+fn create_node(directory: &Path, name: &str, minor: u32) -> PathBuf {
     let path = directory.join(name);
     let numbers = makedev(u64::from(NVIDIA), u64::from(minor));
     mknod(&path, SFlag::S_IFCHR, Mode::S_IRUSR | Mode::S_IWUSR, numbers)
@@ -37,8 +37,8 @@ fn node(directory: &Path, name: &str, minor: u32) -> PathBuf {
     path
 }
 
-fn asked(path: impl AsRef<OsStr>, nodes: &Path) -> Inventory {
-    match nvml::ask(Some(path.as_ref()), nodes) {
+fn query_inventory(path: impl AsRef<OsStr>, nodes: &Path) -> Inventory {
+    match nvml::query(Some(path.as_ref()), nodes) {
         NvmlOutcome::Found(inventory) => inventory,
         other => panic!("{other:?}"),
     }
@@ -48,56 +48,56 @@ fn asked(path: impl AsRef<OsStr>, nodes: &Path) -> Inventory {
 fn detects_only_gpus_with_device_nodes() {
     let directory = tempfile::tempdir().expect("tempdir");
     let nodes = directory.path();
-    let whole = library(nodes, "WHOLE");
-    assert!(asked(&whole, nodes).is_empty(), "GPUs without nodes are unusable");
-    let paths = [node(nodes, "nvidia0", 0), node(nodes, "nvidia1", 1)];
-    let found = asked(&whole, nodes);
-    let of = |id: &str, minor: u32| Gpu {
+    let working_library = build_stub_library(nodes, "WHOLE");
+    assert!(query_inventory(&working_library, nodes).is_empty(), "GPUs without nodes are unusable");
+    let paths = [create_node(nodes, "nvidia0", 0), create_node(nodes, "nvidia1", 1)];
+    let found = query_inventory(&working_library, nodes);
+    let gpu = |id: &str, minor: u32| Gpu {
         id: id.to_owned(),
         path: paths[minor as usize].clone(),
         device: Device::character(NVIDIA, minor, Access::READ_WRITE),
         vendor: Vendor::Nvidia,
     };
-    let first = of("GPU-8932f937-d72c-4106-c12f-20bd9faed9f6", 0);
-    assert_eq!(found.gpus(), [first.clone(), of("GPU-02c7b2e0-3d4a-4f0b-9b67-5c2f6e1a7d11", 1)]);
-    assert_eq!(asked(library(nodes, "HALF"), nodes).gpus(), [first]);
+    let first = gpu("GPU-8932f937-d72c-4106-c12f-20bd9faed9f6", 0);
+    assert_eq!(found.gpus(), [first.clone(), gpu("GPU-02c7b2e0-3d4a-4f0b-9b67-5c2f6e1a7d11", 1)]);
+    assert_eq!(query_inventory(build_stub_library(nodes, "HALF"), nodes).gpus(), [first]);
 }
 
 #[test]
 fn distinguishes_failing_library_from_missing_library() {
     let directory = tempfile::tempdir().expect("tempdir");
-    let broken = library(directory.path(), "BROKEN");
+    let broken = build_stub_library(directory.path(), "BROKEN");
     assert!(matches!(
-        nvml::ask(Some(broken.as_os_str()), directory.path()),
+        nvml::query(Some(broken.as_os_str()), directory.path()),
         NvmlOutcome::Failed(_)
     ));
     let no_library = directory.path().join("empty.so");
     std::fs::write(&no_library, "").expect("writes");
     assert!(matches!(
-        nvml::ask(Some(no_library.as_os_str()), directory.path()),
+        nvml::query(Some(no_library.as_os_str()), directory.path()),
         NvmlOutcome::Failed(_)
     ));
     // Use a library that does not exist, to simulate a machine without `libnvidia-ml.so.1`.
-    let absent = nvml::ask(Some(OsStr::new("libmezzo-nowhere.so.1")), directory.path());
+    let absent = nvml::query(Some(OsStr::new("libmezzo-nowhere.so.1")), directory.path());
     assert!(matches!(absent, NvmlOutcome::Absent), "{absent:?}");
     // If the NVML library fails, discovery succeeds and finds no GPUs.
     let options = GpuOptions { nvml_library: Some(broken), ..GpuOptions::default() };
     assert!(discover(&options).expect("discovery should not fail").is_empty());
     let options = GpuOptions { nvml_library: Some("/no/such.so".into()), ..GpuOptions::default() };
-    let refused =
+    let error =
         discover(&options).expect_err("a missing configured library should fail").to_string();
-    assert!(refused.starts_with("--nvml-library /no/such.so does not exist"), "{refused}");
+    assert!(error.starts_with("--nvml-library /no/such.so does not exist"), "{error}");
 }
 
 #[test]
 fn builds_inventory_from_gpu_devices_flag() {
     let directory = tempfile::tempdir().expect("tempdir");
-    let paths = [node(directory.path(), "a", 240), node(directory.path(), "b", 241)];
-    let named = |paths: &[PathBuf]| {
+    let paths = [create_node(directory.path(), "a", 240), create_node(directory.path(), "b", 241)];
+    let discover_devices = |paths: &[PathBuf]| {
         let options = GpuOptions { devices: paths.to_vec(), ..GpuOptions::default() };
         discover(&options).map_err(|error| crate::chain(&error))
     };
-    let found = named(&paths).expect("the devices should exist");
+    let found = discover_devices(&paths).expect("the devices should exist");
     let ids: Vec<&str> = found.gpus().iter().map(|gpu| gpu.id.as_str()).collect();
     assert_eq!(ids, [paths[0].to_str().unwrap(), paths[1].to_str().unwrap()]);
     assert_eq!(found.gpus()[1].device, Device::character(NVIDIA, 241, Access::READ_WRITE));
@@ -109,20 +109,17 @@ fn builds_inventory_from_gpu_devices_flag() {
     assert_eq!(found.find(link.to_str().unwrap()), Some(&found.gpus()[1]));
     assert_eq!(found.find("/dev/null"), None);
 
-    let again = node(directory.path(), "again", 240);
+    let duplicate = create_node(directory.path(), "again", 240);
     let file = directory.path().join("file");
     std::fs::write(&file, "").expect("writes");
-    for (path, words) in [
+    for (path, expected) in [
         (PathBuf::from("nvidia0"), "'nvidia0' is not an absolute path"),
         (directory.path().join("missing"), "missing cannot be accessed"),
         (file, "file is not a device node"),
-        (again, "again is the same device as another"),
+        (duplicate, "again is the same device as another"),
     ] {
-        let refused = named(&[paths[0].clone(), path]).expect_err(words);
-        assert!(
-            refused.starts_with("invalid --gpu-devices") && refused.contains(words),
-            "{refused}"
-        );
+        let error = discover_devices(&[paths[0].clone(), path]).expect_err(expected);
+        assert!(error.starts_with("invalid --gpu-devices") && error.contains(expected), "{error}");
     }
 }
 
@@ -152,40 +149,40 @@ fn gpu_is_exclusive_until_released() {
         "the container should keep its GPUs"
     );
     assert_eq!(gpus.assign(&two, 1), Ok(vec!["c".to_owned()]));
-    let refused = gpus.assign(&three, 1).expect_err("no GPU should be free");
-    assert_eq!(refused.to_string(), "1 GPUs were requested, but only 0 of 3 are free");
-    assert_eq!(gpus.of(&three), [""; 0]);
+    let error = gpus.assign(&three, 1).expect_err("no GPU should be free");
+    assert_eq!(error.to_string(), "1 GPUs were requested, but only 0 of 3 are free");
+    assert_eq!(gpus.gpus_of(&three), [""; 0]);
     // The master may give an ended task's GPU to a new task while the old container is still being destroyed. So
     // `three` is assigned GPU "a", but has to wait until `one` releases it.
-    gpus.end(&one);
+    gpus.mark_ending(&one);
     assert_eq!(gpus.assign(&three, 1), Ok(vec!["a".to_owned()]));
-    assert!(!gpus.has_all(&three) && gpus.has_all(&one));
+    assert!(!gpus.is_ready(&three) && gpus.is_ready(&one));
     assert_eq!(gpus.assign(&four, 2).expect_err("one GPU is already assigned").free, 1);
     assert!(gpus.release(&one) && !gpus.release(&one));
-    assert!(gpus.has_all(&three));
+    assert!(gpus.is_ready(&three));
     assert_eq!(gpus.assign(&four, 1), Ok(vec!["b".to_owned()]));
     // A container that ends while waiting leaves the queue.
-    gpus.end(&three);
+    gpus.mark_ending(&three);
     assert_eq!(gpus.assign(&one, 1), Ok(vec!["a".to_owned()]));
-    gpus.end(&one);
+    gpus.mark_ending(&one);
     gpus.release(&one);
-    assert_eq!(gpus.of(&three), ["a"]);
+    assert_eq!(gpus.gpus_of(&three), ["a"]);
 }
 
 #[test]
 fn recovers_assignments_from_records() {
-    let [runs, waited, new] = ["z-runs", "a-waited", "new"].map(ContainerId::from);
+    let [running, waiting, new] = ["z-runs", "a-waited", "new"].map(ContainerId::from);
     let mut gpus = assignments(&["a", "b"]);
     // Two recovered containers claim GPU "a". The container that had started gets the GPU, even though it is recovered
     // second.
-    gpus.recover(&waited, &["a".to_owned()], false);
-    gpus.recover(&runs, &["a".to_owned(), "gone".to_owned()], true);
-    assert!(gpus.has_all(&runs) && !gpus.has_all(&waited));
+    gpus.recover(&waiting, &["a".to_owned()], false);
+    gpus.recover(&running, &["a".to_owned(), "gone".to_owned()], true);
+    assert!(gpus.is_ready(&running) && !gpus.is_ready(&waiting));
     assert_eq!(gpus.assign(&new, 1), Ok(vec!["b".to_owned()]), "the GPU should be free and known");
-    assert_eq!(gpus.of(&runs), ["a", "gone"]);
-    gpus.release(&runs);
+    assert_eq!(gpus.gpus_of(&running), ["a", "gone"]);
+    gpus.release(&running);
     gpus.release(&new);
-    gpus.release(&waited);
+    gpus.release(&waiting);
     assert_eq!(gpus.assign(&new, 3).expect_err("only two GPUs exist").all, 2);
 }
 
@@ -196,13 +193,13 @@ async fn next_container_waits_until_gpu_is_released() {
     let gpu = Gpu { id: "a".into(), path: "/dev/a".into(), device, vendor: Vendor::Unknown };
     let gpus = Gpus::new(Inventory::new(vec![gpu]).0, 1);
     gpus.assign(&one, 1).expect("the GPU should be free");
-    gpus.turn(&one).await;
-    gpus.ending(&one);
+    gpus.wait_until_ready(&one).await;
+    gpus.mark_ending(&one);
     gpus.assign(&two, 1).expect("the GPU of an ending container should be assignable");
-    let mut turn = std::pin::pin!(gpus.turn(&two));
-    assert!(futures::poll!(&mut turn).is_pending());
+    let mut ready = std::pin::pin!(gpus.wait_until_ready(&two));
+    assert!(futures::poll!(&mut ready).is_pending());
     gpus.release(&one);
-    turn.await;
+    ready.await;
 }
 
 proptest! {
@@ -213,22 +210,22 @@ proptest! {
         let ids: Vec<ContainerId> = (0..6).map(|n| format!("c{n}").as_str().into()).collect();
         let mut ending = [false; 6];
         for (step, n, wanted) in steps {
-            let had = gpus.of(&ids[n]).len();
+            let held_before = gpus.gpus_of(&ids[n]).len();
             match step {
                 0 if !ending[n] => match gpus.assign(&ids[n], wanted) {
-                    Ok(given) => prop_assert_eq!(given.len(), if had > 0 { had } else { wanted }),
-                    Err(few) => prop_assert!(few.free < wanted && gpus.of(&ids[n]).is_empty()),
+                    Ok(given) => prop_assert_eq!(given.len(), if held_before > 0 { held_before } else { wanted }),
+                    Err(error) => prop_assert!(error.free < wanted && gpus.gpus_of(&ids[n]).is_empty()),
                 },
-                1 => { gpus.end(&ids[n]); ending[n] = had > 0; }
+                1 => { gpus.mark_ending(&ids[n]); ending[n] = held_before > 0; }
                 2 => { gpus.release(&ids[n]); ending[n] = false; }
                 _ => {}
             }
             for (n, one) in ids.iter().enumerate() {
                 for (m, other) in ids.iter().enumerate().skip(n + 1) {
-                    let mine = gpus.of(one);
-                    let shared = gpus.of(other).iter().any(|id| mine.contains(id));
+                    let held = gpus.gpus_of(one);
+                    let shared = gpus.gpus_of(other).iter().any(|id| held.contains(id));
                     prop_assert!(!shared || ending[n] || ending[m]);
-                    prop_assert!(!shared || !gpus.has_all(one) || !gpus.has_all(other));
+                    prop_assert!(!shared || !gpus.is_ready(one) || !gpus.is_ready(other));
                 }
             }
         }

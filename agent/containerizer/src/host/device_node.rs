@@ -12,33 +12,33 @@ use nix::sys::stat::{major, minor};
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     #[error("{path} cannot be accessed")]
-    Look {
+    Stat {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
     #[error("{path} is not a device node")]
-    NoDevice { path: PathBuf },
+    NotADevice { path: PathBuf },
     #[error("the device numbers of {path} are out of range")]
-    Numbers { path: PathBuf },
+    OutOfRange { path: PathBuf },
 }
 
 /// Returns the device that the node at `path` refers to, with the given access.
 pub(crate) fn device_at(path: &Path, access: Access) -> Result<Device, NodeError> {
-    let facts = std::fs::metadata(path)
-        .map_err(|source| NodeError::Look { path: path.to_owned(), source })?;
-    let kind = facts.file_type();
+    let metadata = std::fs::metadata(path)
+        .map_err(|source| NodeError::Stat { path: path.to_owned(), source })?;
+    let kind = metadata.file_type();
     let kind = if kind.is_char_device() {
         DeviceKind::Character
     } else if kind.is_block_device() {
         DeviceKind::Block
     } else {
-        return Err(NodeError::NoDevice { path: path.to_owned() });
+        return Err(NodeError::NotADevice { path: path.to_owned() });
     };
     let number = |number: u64| {
-        u32::try_from(number).map_err(|_| NodeError::Numbers { path: path.to_owned() })
+        u32::try_from(number).map_err(|_| NodeError::OutOfRange { path: path.to_owned() })
     };
-    let (major, minor) = (number(major(facts.rdev()))?, number(minor(facts.rdev()))?);
+    let (major, minor) = (number(major(metadata.rdev()))?, number(minor(metadata.rdev()))?);
     Ok(Device { kind, major, minor: Some(minor), access })
 }
 
@@ -54,16 +54,17 @@ pub(crate) fn nodes_of(devices: &[Device]) -> Vec<PathBuf> {
         return Vec::new();
     }
     let entries = |directory: &Path| std::fs::read_dir(directory).into_iter().flatten().flatten();
-    let has_type =
-        |entry: &DirEntry, is: fn(&FileType) -> bool| entry.file_type().is_ok_and(|kind| is(&kind));
+    let has_type = |entry: &DirEntry, predicate: fn(&FileType) -> bool| {
+        entry.file_type().is_ok_and(|kind| predicate(&kind))
+    };
     let directories = entries(Path::new("/dev"))
         .filter(|entry| has_type(entry, FileType::is_dir) && is_in_device_directory(&entry.path()));
-    let all = entries(Path::new("/dev"))
+    let candidates = entries(Path::new("/dev"))
         .chain(directories.flat_map(|directory| entries(&directory.path())));
     let is_wanted = |path: &PathBuf| {
         let Ok(node) = device_at(path, Access::default()) else { return false };
         devices.iter().any(|device| Device { access: node.access, ..*device } == node)
     };
-    let nodes = all.filter(|entry| !has_type(entry, FileType::is_symlink));
+    let nodes = candidates.filter(|entry| !has_type(entry, FileType::is_symlink));
     nodes.map(|entry| entry.path()).filter(is_wanted).collect()
 }

@@ -14,12 +14,12 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// Locks a directory for this process. Returns `None` if another process still has the lock after `timeout`. Every
 /// user who can open the directory can lock it.
 pub(crate) fn lock_directory(path: &Path, timeout: Duration) -> io::Result<Option<Flock<File>>> {
-    let end = Instant::now() + timeout;
+    let deadline = Instant::now() + timeout;
     let mut directory = File::open(path)?;
     loop {
         directory = match Flock::lock(directory, FlockArg::LockExclusiveNonblock) {
             Ok(lock) => return Ok(Some(lock)),
-            Err((directory, Errno::EWOULDBLOCK)) if Instant::now() < end => directory,
+            Err((directory, Errno::EWOULDBLOCK)) if Instant::now() < deadline => directory,
             Err((_, Errno::EWOULDBLOCK)) => return Ok(None),
             Err((_, errno)) => return Err(errno.into()),
         };

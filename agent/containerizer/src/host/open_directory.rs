@@ -10,14 +10,14 @@ const MODE: u32 = 0o711;
 
 /// Creates a directory and its missing parents, like `mkdir -p`. All users can traverse them regardless of the agent's
 /// umask; otherwise tasks could not open their sandbox files by absolute path.
-pub fn create_open(path: &Path) -> io::Result<()> {
+pub fn create_traversable(path: &Path) -> io::Result<()> {
     match DirBuilder::new().mode(MODE).create(path) {
         Ok(()) => fs::set_permissions(path, Permissions::from_mode(MODE)),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => match path.parent() {
             Some(parent) => {
-                create_open(parent)?;
-                create_open(path)
+                create_traversable(parent)?;
+                create_traversable(path)
             }
             None => Err(error),
         },
@@ -26,12 +26,12 @@ pub fn create_open(path: &Path) -> io::Result<()> {
 }
 
 /// Returns the first directory on the way to `path` that other users have no permission to traverse.
-pub fn closed_above(path: &Path) -> Option<PathBuf> {
-    let above: Vec<&Path> = path.ancestors().collect();
+pub fn untraversable_ancestor(path: &Path) -> Option<PathBuf> {
+    let ancestors: Vec<&Path> = path.ancestors().collect();
     let is_closed = |path: &&&Path| {
         fs::metadata(path).is_ok_and(|metadata| metadata.permissions().mode() & 0o001 == 0)
     };
-    above.iter().rev().find(is_closed).map(|path| path.to_path_buf())
+    ancestors.iter().rev().find(is_closed).map(|path| path.to_path_buf())
 }
 
 #[cfg(test)]
@@ -47,14 +47,14 @@ mod tests {
             .mode(0o700)
             .create(directory.path().join("a"))
             .expect("the directory should be created");
-        create_open(&path).expect("the directory should be created");
-        create_open(&path).expect("an existing directory should be accepted");
+        create_traversable(&path).expect("the directory should be created");
+        create_traversable(&path).expect("an existing directory should be accepted");
         let mode = |path: &Path| fs::metadata(path).expect("exists").permissions().mode() & 0o777;
         assert_eq!((mode(&path), mode(&directory.path().join("a/b"))), (MODE, MODE));
         fs::set_permissions(directory.path(), Permissions::from_mode(MODE))
             .expect("the mode should be set");
-        assert_eq!(closed_above(&path), Some(directory.path().join("a")));
+        assert_eq!(untraversable_ancestor(&path), Some(directory.path().join("a")));
         fs::write(directory.path().join("file"), "").expect("the file should be written");
-        create_open(&directory.path().join("file")).expect_err("a file is in the way");
+        create_traversable(&directory.path().join("file")).expect_err("a file is in the way");
     }
 }

@@ -112,7 +112,7 @@ fn open_without_links(
 }
 
 fn is_procfs(directory: BorrowedFd<'_>) -> bool {
-    fstatfs(directory).is_ok_and(|facts| facts.filesystem_type() == PROC_SUPER_MAGIC)
+    fstatfs(directory).is_ok_and(|file_system| file_system.filesystem_type() == PROC_SUPER_MAGIC)
 }
 
 #[cfg(test)]
@@ -127,15 +127,15 @@ mod tests {
     #[test]
     fn follows_only_the_permitted_links() {
         let top = tempfile::tempdir().unwrap();
-        let at = |name: &str| top.path().join(name);
-        fs::create_dir_all(at("a/b")).unwrap();
-        fs::write(at("file"), "").unwrap();
-        symlink("./../../file", at("a/b/up")).unwrap();
-        symlink(at("file"), at("absolute")).unwrap();
-        symlink("/proc/self/root", at("magic")).unwrap();
-        symlink("loop", at("loop")).unwrap();
+        let path_of = |name: &str| top.path().join(name);
+        fs::create_dir_all(path_of("a/b")).unwrap();
+        fs::write(path_of("file"), "").unwrap();
+        symlink("./../../file", path_of("a/b/up")).unwrap();
+        symlink(path_of("file"), path_of("absolute")).unwrap();
+        symlink("/proc/self/root", path_of("magic")).unwrap();
+        symlink("loop", path_of("loop")).unwrap();
         let directory = File::open(top.path()).unwrap();
-        let file = Ok(fs::metadata(at("file")).unwrap().ino());
+        let file = Ok(fs::metadata(path_of("file")).unwrap().ino());
 
         for (path, links, expected) in [
             ("./file", Links::Never, file),
@@ -150,7 +150,7 @@ mod tests {
             ("loop", Links::Anywhere, Err(Errno::ELOOP)),
         ] {
             let opened = open_path(directory.as_fd(), Path::new(path), links);
-            let inode = opened.and_then(fstat).map(|facts| facts.st_ino);
+            let inode = opened.and_then(fstat).map(|stat| stat.st_ino);
             assert_eq!(inode, expected, "{path} with {links:?}");
         }
     }

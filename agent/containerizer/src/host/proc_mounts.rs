@@ -56,8 +56,8 @@ impl ProcMounts {
         let (mut file, mut table) = (&self.table, Vec::new());
         file.rewind()?;
         file.read_to_end(&mut table)?;
-        let of_procfs = mounts(&table).filter(|mount| mount.kind == "proc");
-        let mount_points = of_procfs.map(|mount| mount.mount_point);
+        let procfs_mounts = mounts(&table).filter(|mount| mount.kind == "proc");
+        let mount_points = procfs_mounts.map(|mount| mount.mount_point);
         Ok(mount_points.filter(|path| !path.starts_with("/proc")).collect())
     }
 }

@@ -60,23 +60,24 @@ fn entry(text: &str) -> Result<Device, AllowedDevicesError> {
 
 /// Parses the JSON form of Mesos' `DeviceWhitelist`.
 fn json(text: &str) -> Result<Vec<Device>, AllowedDevicesError> {
-    let unreadable = || AllowedDevicesError::Json { json: text.to_owned() };
-    let value: Value = serde_json::from_str(text).map_err(|_| unreadable())?;
-    let list = value["allowed_devices"].as_array().ok_or_else(unreadable)?;
-    let one = |entry: &Value| {
-        let path = entry["device"]["path"].as_str().ok_or_else(unreadable)?;
-        let may = |name: &str| entry["access"][name].as_bool().unwrap_or(false);
-        let access = Access { read: may("read"), write: may("write"), mknod: may("mknod") };
+    let invalid_json = || AllowedDevicesError::Json { json: text.to_owned() };
+    let value: Value = serde_json::from_str(text).map_err(|_| invalid_json())?;
+    let list = value["allowed_devices"].as_array().ok_or_else(invalid_json)?;
+    let parse_entry = |entry: &Value| {
+        let path = entry["device"]["path"].as_str().ok_or_else(invalid_json)?;
+        let allows = |name: &str| entry["access"][name].as_bool().unwrap_or(false);
+        let access =
+            Access { read: allows("read"), write: allows("write"), mknod: allows("mknod") };
         device(Path::new(path), access)
     };
-    list.iter().map(one).collect()
+    list.iter().map(parse_entry).collect()
 }
 
 fn device(path: &Path, access: Access) -> Result<Device, AllowedDevicesError> {
     device_at(path, access).map_err(|error| match error {
-        NodeError::Look { path, source } => AllowedDevicesError::Missing { path, source },
-        NodeError::NoDevice { path } => AllowedDevicesError::NoDevice { path },
-        error @ NodeError::Numbers { .. } => AllowedDevicesError::Node(error),
+        NodeError::Stat { path, source } => AllowedDevicesError::Missing { path, source },
+        NodeError::NotADevice { path } => AllowedDevicesError::NoDevice { path },
+        error @ NodeError::OutOfRange { .. } => AllowedDevicesError::Node(error),
     })
 }
 
@@ -97,7 +98,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_devices() {
-        for (text, told) in [
+        for (text, expected) in [
             ("null", "'null' is not a device path; use PATH"),
             ("/dev/null:x", "invalid access 'x'"),
             ("/dev/null:", "invalid access ''"),
@@ -107,7 +108,7 @@ mod tests {
             (r#"{"allowed_devices":[{}]}"#, "is not a device list"),
         ] {
             let error = allowed_devices(text).expect_err(text).to_string();
-            assert!(error.contains(told), "{text}: {error}");
+            assert!(error.contains(expected), "{text}: {error}");
         }
     }
 }

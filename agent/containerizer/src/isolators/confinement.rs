@@ -13,7 +13,7 @@ pub const DEFAULT_CAPABILITIES: &str = "AUDIT_WRITE,CHOWN,DAC_OVERRIDE,FOWNER,FS
 ///
 /// # Errors
 /// Fails on an unknown capability name.
-pub fn capabilities(text: &str) -> Result<u64, String> {
+pub fn parse_capabilities(text: &str) -> Result<u64, String> {
     let text = text.trim();
     if text == "ALL" {
         return Ok(u64::MAX);
@@ -67,12 +67,12 @@ mod tests {
 
     #[test]
     fn parses_common_capability_spellings() {
-        assert_eq!(capabilities("CHOWN, CAP_KILL"), Ok(1 | 1 << 5));
-        assert_eq!(capabilities(r#"{"capabilities": ["SYS_ADMIN"]}"#), Ok(1 << 21));
-        assert_eq!(capabilities(""), Ok(0));
-        assert_eq!(capabilities("ALL"), Ok(u64::MAX));
-        assert_eq!(capabilities(DEFAULT_CAPABILITIES).map(u64::count_ones), Ok(13));
-        assert!(capabilities("CHOWN,FLY").expect_err("none").contains("`FLY`"));
-        capabilities(r#"{"capabilities": 3}"#).expect_err("no list");
+        assert_eq!(parse_capabilities("CHOWN, CAP_KILL"), Ok(1 | 1 << 5));
+        assert_eq!(parse_capabilities(r#"{"capabilities": ["SYS_ADMIN"]}"#), Ok(1 << 21));
+        assert_eq!(parse_capabilities(""), Ok(0));
+        assert_eq!(parse_capabilities("ALL"), Ok(u64::MAX));
+        assert_eq!(parse_capabilities(DEFAULT_CAPABILITIES).map(u64::count_ones), Ok(13));
+        assert!(parse_capabilities("CHOWN,FLY").expect_err("none").contains("`FLY`"));
+        parse_capabilities(r#"{"capabilities": 3}"#).expect_err("no list");
     }
 }

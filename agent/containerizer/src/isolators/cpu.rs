@@ -25,7 +25,7 @@ impl CpuIsolator {
             super::Limit::Request if !self.hard => None,
             _ => demand.cpu_limit_millis(),
         };
-        CpuLimits::of_millis(demand.cpu_millis(), limit)
+        CpuLimits::from_millis(demand.cpu_millis(), limit)
     }
 }
 

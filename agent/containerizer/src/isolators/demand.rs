@@ -62,9 +62,9 @@ impl ContainerDemand {
 
     /// Adds the assigned GPUs. Fails unless their number matches the request.
     pub fn with_gpus(self, gpu_ids: Vec<String>) -> Result<Self, DemandError> {
-        let asked = self.resources.gpus();
-        let fraction = || DemandError::FractionOfGpu(asked);
-        let thousandths = usize::try_from(asked.thousandths()).map_err(|_| fraction())?;
+        let requested = self.resources.gpus();
+        let fraction = || DemandError::FractionOfGpu(requested);
+        let thousandths = usize::try_from(requested.thousandths()).map_err(|_| fraction())?;
         if thousandths % 1000 != 0 {
             return Err(fraction());
         }
@@ -113,10 +113,11 @@ fn limit(
     if limit.value == f64::INFINITY {
         return Ok(Limit::Infinite);
     }
-    let bad = || DemandError::BadLimit { name: name.to_owned(), value: limit.value.to_string() };
-    let value = Scalar::from_f64(limit.value).map_err(|_| bad())?;
+    let invalid =
+        || DemandError::BadLimit { name: name.to_owned(), value: limit.value.to_string() };
+    let value = Scalar::from_f64(limit.value).map_err(|_| invalid())?;
     if value <= Scalar::ZERO {
-        return Err(bad());
+        return Err(invalid());
     }
     if value < request {
         return Err(DemandError::BelowRequest {

@@ -43,7 +43,7 @@ impl Isolator for GpusIsolator {
 /// `CUDA_VISIBLE_DEVICES` and `NVIDIA_VISIBLE_DEVICES`.
 fn variables(gpus: &[&Gpu]) -> Vec<(String, String)> {
     let list =
-        |of: fn(&Gpu) -> String| gpus.iter().map(|gpu| of(gpu)).collect::<Vec<_>>().join(",");
+        |field: fn(&Gpu) -> String| gpus.iter().map(|gpu| field(gpu)).collect::<Vec<_>>().join(",");
     let ids = list(|gpu| gpu.id.clone());
     let mut variables = vec![
         ("MEZZO_GPUS", ids.clone()),

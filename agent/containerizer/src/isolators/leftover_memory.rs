@@ -90,7 +90,7 @@ mod tests {
         leftovers
     }
 
-    fn leave(leftovers: &mut LeftoverMemory<&'static str>, bytes: u64) {
+    fn end_donor(leftovers: &mut LeftoverMemory<&'static str>, bytes: u64) {
         leftovers.add("eve", &"donor".into(), "donor");
         leftovers.remove("eve", &"donor".into(), bytes);
     }
@@ -98,10 +98,10 @@ mod tests {
     #[test]
     fn small_leftovers_add_up_for_their_principal() {
         let mut leftovers = with_holder();
-        (0..64).for_each(|_| leave(&mut leftovers, 1 << 20));
+        (0..64).for_each(|_| end_donor(&mut leftovers, 1 << 20));
         leftovers.remove("eve", &"donor".into(), 1 << 20);
         assert!(!leftovers.is_over_limit("eve"), "a repeated removal must not count");
-        leave(&mut leftovers, 1);
+        end_donor(&mut leftovers, 1);
         assert!(leftovers.is_over_limit("eve") && !leftovers.is_over_limit("ann"));
         assert_eq!(leftovers.take_suspects("eve"), ["holder"]);
         assert_eq!(leftovers.take_suspects("eve"), [""; 0]);
@@ -110,11 +110,11 @@ mod tests {
     #[test]
     fn forgets_leftovers_that_were_freed_or_have_no_holder() {
         let mut leftovers = with_holder();
-        leave(&mut leftovers, 1 << 30);
+        end_donor(&mut leftovers, 1 << 30);
         leftovers.cap("eve", 1 << 20);
         assert!(!leftovers.is_over_limit("eve"));
 
-        leave(&mut leftovers, 1 << 30);
+        end_donor(&mut leftovers, 1 << 30);
         leftovers.remove("eve", &"holder".into(), 0);
         assert!(!leftovers.is_over_limit("eve"));
         assert_eq!(leftovers.by_principal.len(), 1);

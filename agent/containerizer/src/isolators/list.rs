@@ -24,7 +24,10 @@ pub struct IsolatorError {
     pub source: BoxError,
 }
 
-fn failed(isolator: &'static str, action: &'static str) -> impl Fn(BoxError) -> IsolatorError {
+fn isolator_error(
+    isolator: &'static str,
+    action: &'static str,
+) -> impl Fn(BoxError) -> IsolatorError {
     move |source| IsolatorError { isolator, action, source }
 }
 
@@ -48,7 +51,9 @@ impl Isolators {
     pub(crate) fn prepare(&self, demand: &ContainerDemand) -> Result<IsolationPlan, IsolatorError> {
         let mut plan = IsolationPlan::default();
         for isolator in &*self.0 {
-            isolator.prepare(demand, &mut plan).map_err(failed(isolator.name(), "prepare"))?;
+            isolator
+                .prepare(demand, &mut plan)
+                .map_err(isolator_error(isolator.name(), "prepare"))?;
         }
         if demand.privileged {
             plan.process.confinement = None;
@@ -63,14 +68,20 @@ impl Isolators {
         plan: &mut IsolationPlan,
     ) -> Result<(), IsolatorError> {
         for isolator in &*self.0 {
-            isolator.isolate(container, plan).await.map_err(failed(isolator.name(), "isolate"))?;
+            isolator
+                .isolate(container, plan)
+                .await
+                .map_err(isolator_error(isolator.name(), "isolate"))?;
         }
         Ok(())
     }
 
     pub(crate) async fn attach(&self, container: &Container) -> Result<(), IsolatorError> {
         for isolator in &*self.0 {
-            isolator.attach(container).await.map_err(failed(isolator.name(), "attach to"))?;
+            isolator
+                .attach(container)
+                .await
+                .map_err(isolator_error(isolator.name(), "attach to"))?;
         }
         Ok(())
     }
@@ -80,7 +91,7 @@ impl Isolators {
     pub(crate) fn watch(&self, container: &Container) -> BoxFuture<'static, Limitation> {
         let mut watches = FuturesUnordered::from_iter(self.0.iter().filter_map(|isolator| {
             let breach = isolator.watch(container).transpose()?;
-            Some(async { breach?.await }.map_err(failed(isolator.name(), "watch")))
+            Some(async { breach?.await }.map_err(isolator_error(isolator.name(), "watch")))
         }));
         let id = container.id.clone();
         Box::pin(async move {
@@ -98,14 +109,15 @@ impl Isolators {
     /// error is logged and otherwise ignored.
     pub(crate) fn breached(&self, container: &Container) -> Option<Limitation> {
         self.0.iter().find_map(|isolator| {
-            let breach = isolator.breached(container).map_err(failed(isolator.name(), "watch"));
+            let breach =
+                isolator.breached(container).map_err(isolator_error(isolator.name(), "watch"));
             breach.inspect_err(|error| log_unchecked_limit(&container.id, error)).ok()?
         })
     }
 
     pub(crate) async fn update(&self, container: &Container) -> Result<(), IsolatorError> {
         for isolator in &*self.0 {
-            isolator.update(container).await.map_err(failed(isolator.name(), "update"))?;
+            isolator.update(container).await.map_err(isolator_error(isolator.name(), "update"))?;
         }
         Ok(())
     }
@@ -113,15 +125,19 @@ impl Isolators {
     pub(crate) fn usage(&self, container: &Container) -> Result<Usage, IsolatorError> {
         let mut usage = Usage::default();
         for isolator in &*self.0 {
-            isolator.usage(container, &mut usage).map_err(failed(isolator.name(), "measure"))?;
+            isolator
+                .usage(container, &mut usage)
+                .map_err(isolator_error(isolator.name(), "measure"))?;
         }
         Ok(usage)
     }
 
     pub(crate) async fn recover(&self, containers: &[Arc<Container>]) -> Result<(), IsolatorError> {
         for isolator in &*self.0 {
-            retry(|| isolator.recover(containers).map_err(failed(isolator.name(), "recover")))
-                .await?;
+            retry(|| {
+                isolator.recover(containers).map_err(isolator_error(isolator.name(), "recover"))
+            })
+            .await?;
         }
         Ok(())
     }
@@ -131,7 +147,7 @@ impl Isolators {
         let mut result = Ok(());
         for isolator in self.0.iter().rev() {
             let cleanup =
-                || isolator.cleanup(container).map_err(failed(isolator.name(), "clean up"));
+                || isolator.cleanup(container).map_err(isolator_error(isolator.name(), "clean up"));
             result = result.and(retry(cleanup).await);
         }
         result

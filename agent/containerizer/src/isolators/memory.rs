@@ -46,7 +46,7 @@ impl MemoryIsolator {
     /// tolerated. If so, this container is suspected of keeping that memory alive.
     fn may_hold_leftovers(&self, Container { principal, cgroup, .. }: &Container) -> bool {
         self.leftovers().is_over_limit(principal) && {
-            let total = cgroup.shared_memory_of_all().unwrap_or(u64::MAX);
+            let total = cgroup.total_shared_memory().unwrap_or(u64::MAX);
             let mut leftovers = self.leftovers();
             leftovers.cap(principal, total);
             leftovers.is_over_limit(principal)
@@ -114,23 +114,23 @@ impl Isolator for MemoryIsolator {
     async fn update(&self, container: &Container) -> Result<(), BoxError> {
         let Container { demand, cgroup, .. } = container;
         let mut limits = Self::limits(demand);
-        let now = cgroup.memory_limit()?;
-        limits.hard_bytes = match (limits.hard_bytes, now) {
-            (Some(wanted), Some(now)) if wanted < now => {
+        let current_limit = cgroup.memory_limit()?;
+        limits.hard_bytes = match (limits.hard_bytes, current_limit) {
+            (Some(wanted), Some(current_limit)) if wanted < current_limit => {
                 let in_use = cgroup.memory_in_use()?;
-                Some(wanted.max(now.min(in_use + SPARE_BYTES)))
+                Some(wanted.max(current_limit.min(in_use + SPARE_BYTES)))
             }
             (Some(wanted), Some(_)) => Some(wanted),
             _ => None,
         };
-        let set = cgroup.set_memory(&limits);
-        if set.is_err() && limits.hard_bytes < now {
+        let result = cgroup.set_memory(&limits);
+        if result.is_err() && limits.hard_bytes < current_limit {
             // Lowering the hard limit failed: usage has grown since it was read, and the kernel rejects a limit below
             // the usage. Keep the current hard limit.
-            limits.hard_bytes = now;
+            limits.hard_bytes = current_limit;
             cgroup.set_memory(&limits)?;
         } else {
-            set?;
+            result?;
         }
         let requested = demand.memory_bytes().max(MIN_MEMORY_BYTES);
         let exceeds = limits.hard_bytes.is_none_or(|limit| limit > requested);
@@ -196,8 +196,8 @@ fn machine_bytes() -> u64 {
 /// formula is that of Mesos (`MemorySubsystemProcess`) and Kubernetes ("burstable" pods). As in Kubernetes, the result
 /// stays within 2 to 999: above protected processes, and below the processes to kill first (1000).
 fn oom_score_adj(requested_bytes: u64, machine_bytes: u64) -> u32 {
-    let part = requested_bytes.saturating_mul(1000) / machine_bytes.max(1);
-    u32::try_from(1000_u64.saturating_sub(part)).unwrap_or(0).clamp(2, 999)
+    let per_mille = requested_bytes.saturating_mul(1000) / machine_bytes.max(1);
+    u32::try_from(1000_u64.saturating_sub(per_mille)).unwrap_or(0).clamp(2, 999)
 }
 
 fn limitation(report: &OomReport) -> Limitation {

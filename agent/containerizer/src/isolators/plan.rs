@@ -24,25 +24,28 @@ pub struct IsolationPlan {
 impl IsolationPlan {
     /// Restricts device access, and adds `devices` to those that other isolators allowed.
     pub(crate) fn allow_devices(&mut self, devices: &[Device]) {
-        let mut all = match std::mem::take(&mut self.grant.devices) {
+        let mut allowed = match std::mem::take(&mut self.grant.devices) {
             Devices::Only(granted) => granted,
             Devices::Unguarded => Vec::new(),
         };
         for Device { kind, major, minor, access } in devices {
-            let same = |other: &&mut Device| {
+            let is_same_device = |other: &&mut Device| {
                 (other.kind, other.major, other.minor) == (*kind, *major, *minor)
             };
-            match all.iter_mut().find(same) {
-                Some(known) => {
-                    known.access.read |= access.read;
-                    known.access.write |= access.write;
-                    known.access.mknod |= access.mknod;
+            match allowed.iter_mut().find(is_same_device) {
+                Some(existing) => {
+                    existing.access.read |= access.read;
+                    existing.access.write |= access.write;
+                    existing.access.mknod |= access.mknod;
                 }
-                None => {
-                    all.push(Device { kind: *kind, major: *major, minor: *minor, access: *access })
-                }
+                None => allowed.push(Device {
+                    kind: *kind,
+                    major: *major,
+                    minor: *minor,
+                    access: *access,
+                }),
             }
         }
-        self.grant.devices = Devices::Only(all);
+        self.grant.devices = Devices::Only(allowed);
     }
 }

@@ -31,7 +31,7 @@ pub struct Profiles {
     /// Directory with one file per profile. The file name is the profile name.
     pub directory: Option<PathBuf>,
     /// Name of the default profile. `None` selects the built-in profile.
-    pub usual: Option<String>,
+    pub default: Option<String>,
 }
 
 /// Failure to load a seccomp profile.
@@ -73,7 +73,7 @@ impl Profiles {
 pub struct SeccompIsolator {
     profiles: Profiles,
     capabilities: u64,
-    usual: Filter,
+    default_filter: Filter,
     root: Filter,
     minimal: Filter,
 }
@@ -81,12 +81,18 @@ pub struct SeccompIsolator {
 impl SeccompIsolator {
     /// Creates the isolator for containers with these `capabilities`. Reads the default profile if it is a file.
     pub fn new(profiles: Profiles, capabilities: u64) -> Result<SeccompIsolator, SeccompError> {
-        let usual = match &profiles.usual {
+        let default_filter = match &profiles.default {
             Some(name) => profiles.filter(name, capabilities)?,
             None => Filter::of_tasks(capabilities)?,
         };
         let root = Filter::of_root(capabilities)?;
-        Ok(SeccompIsolator { profiles, capabilities, usual, root, minimal: Filter::minimal()? })
+        Ok(SeccompIsolator {
+            profiles,
+            capabilities,
+            default_filter,
+            root,
+            minimal: Filter::minimal()?,
+        })
     }
 }
 
@@ -98,13 +104,13 @@ impl Isolator for SeccompIsolator {
     fn prepare(&self, demand: &ContainerDemand, plan: &mut IsolationPlan) -> Result<(), BoxError> {
         let filter = match &demand.system_calls {
             SystemCalls::All => return Ok(()),
-            SystemCalls::Default => &self.usual,
+            SystemCalls::Default => &self.default_filter,
             SystemCalls::AllButTakingDescriptors => &self.minimal,
             SystemCalls::AllButUserNamespaces => &self.root,
             SystemCalls::Profile(name) => &self.profiles.filter(name, self.capabilities)?,
         };
         plan.process.system_calls = filter.program().to_vec();
-        plan.process.use_zygote = filter.is_usual();
+        plan.process.use_zygote = filter.is_default();
         Ok(())
     }
 }
@@ -118,33 +124,36 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let profile = r#"{"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [{"names": ["mkdir"], "action": "SCMP_ACT_ERRNO"}]}"#;
         fs::write(directory.path().join("own.json"), profile).expect("written");
-        let profiles = Profiles { directory: Some(directory.path().to_owned()), usual: None };
+        let profiles = Profiles { directory: Some(directory.path().to_owned()), default: None };
         let isolator = SeccompIsolator::new(profiles.clone(), 0).expect("valid");
-        let planned = |system_calls| {
+        let plan_filter = |system_calls| {
             let mut plan = IsolationPlan::default();
             let demand = ContainerDemand { system_calls, ..ContainerDemand::default() };
             isolator
                 .prepare(&demand, &mut plan)
                 .map(|()| (plan.process.system_calls, plan.process.use_zygote))
         };
-        let named = |name: &str| SystemCalls::Profile(name.to_owned());
+        let profile_named = |name: &str| SystemCalls::Profile(name.to_owned());
         assert_eq!(
-            planned(SystemCalls::Default).expect("the default profile"),
+            plan_filter(SystemCalls::Default).expect("the default profile"),
             (Filter::of_tasks(0).expect("valid").program().to_vec(), true)
         );
-        assert_eq!(planned(SystemCalls::All).expect("none"), (Vec::new(), false));
-        let own = Filter::new(profile, 0).expect("valid");
+        assert_eq!(plan_filter(SystemCalls::All).expect("none"), (Vec::new(), false));
+        let custom_filter = Filter::new(profile, 0).expect("valid");
         assert_eq!(
-            planned(named("own.json")).expect("the named profile should load"),
-            (own.program().to_vec(), false)
+            plan_filter(profile_named("own.json")).expect("the named profile should load"),
+            (custom_filter.program().to_vec(), false)
         );
         for name in ["none.json", "../own.json", "/etc/passwd", ""] {
-            planned(named(name)).expect_err(name);
+            plan_filter(profile_named(name)).expect_err(name);
         }
-        let usual = Profiles { usual: Some("own.json".to_owned()), ..profiles };
-        assert_eq!(SeccompIsolator::new(usual, 0).expect("valid").usual, own);
-        let nowhere = Profiles { directory: None, usual: Some("own.json".to_owned()) };
-        let error = SeccompIsolator::new(nowhere, 0).expect_err("no directory is set");
+        let with_default = Profiles { default: Some("own.json".to_owned()), ..profiles };
+        assert_eq!(
+            SeccompIsolator::new(with_default, 0).expect("valid").default_filter,
+            custom_filter
+        );
+        let without_directory = Profiles { directory: None, default: Some("own.json".to_owned()) };
+        let error = SeccompIsolator::new(without_directory, 0).expect_err("no directory is set");
         assert!(error.to_string().contains("--seccomp-config-dir"), "{error}");
     }
 }

@@ -8,7 +8,7 @@ use mezzo_agent_container::Namespaces;
 use super::{
     ConfinementIsolator, CpuIsolator, DEFAULT_CAPABILITIES, DEFAULT_PIDS_LIMIT, DevicesIsolator,
     GpusIsolator, Isolator, Isolators, MemoryIsolator, NamespacesIsolator, PidsIsolator,
-    PortsIsolator, Profiles, SeccompError, SeccompIsolator, capabilities,
+    PortsIsolator, Profiles, SeccompError, SeccompIsolator, parse_capabilities,
 };
 use crate::gpus::Gpus;
 
@@ -57,7 +57,7 @@ impl Default for IsolationOptions {
             ports_ephemeral: false,
             allowed_devices: Vec::new(),
             gpus: Gpus::default(),
-            capabilities: capabilities(DEFAULT_CAPABILITIES).unwrap_or_default(),
+            capabilities: parse_capabilities(DEFAULT_CAPABILITIES).unwrap_or_default(),
             allow_privilege_escalation: false,
             profiles: Profiles::default(),
             additional: Vec::new(),
@@ -70,7 +70,7 @@ pub enum IsolationError {
     #[error("--isolation names '{name}', which is unknown; valid isolators are {KNOWN}")]
     Unknown { name: String },
     #[error("--isolation names '{name}' twice")]
-    Twice { name: &'static str },
+    Duplicate { name: &'static str },
     #[error("--ports-policy=enforce needs the isolator 'ports'; add it to --isolation")]
     PortsNotIsolated,
     #[error(
@@ -129,7 +129,7 @@ impl Isolators {
                 }
             };
             if isolators.iter().any(|other| other.name() == isolator.name()) {
-                return Err(IsolationError::Twice { name: isolator.name() });
+                return Err(IsolationError::Duplicate { name: isolator.name() });
             }
             isolators.push(isolator);
         }
@@ -153,7 +153,7 @@ impl Isolators {
     }
 
     /// Returns whether the list includes the GPU isolator, which needs GPU discovery first.
-    pub fn with_gpus(list: &str) -> bool {
+    pub fn includes_gpus(list: &str) -> bool {
         list.split(',').any(|name| matches!(name.trim(), "gpus" | "gpu/nvidia"))
     }
 }

@@ -33,12 +33,12 @@ fn a_demand_has_the_limits_of_its_task() {
     let half = demand(0.1, 32.5, &[]).expect("demand");
     assert_eq!(half.memory_bytes(), 65 << 19);
     for (name, value) in [("cpus", -1.0), ("cpus", f64::NAN), ("mem", 0.0)] {
-        let refused = demand(0.5, 64.0, &[(name, value)]).expect_err("must be refused");
-        assert!(matches!(refused, DemandError::BadLimit { .. }), "{name}={value}: {refused}");
+        let error = demand(0.5, 64.0, &[(name, value)]).expect_err("must be refused");
+        assert!(matches!(error, DemandError::BadLimit { .. }), "{name}={value}: {error}");
     }
-    let refused = demand(0.5, 64.0, &[("mem", 63.0)]).expect_err("must be refused");
+    let error = demand(0.5, 64.0, &[("mem", 63.0)]).expect_err("must be refused");
     assert_eq!(
-        refused.to_string(),
+        error.to_string(),
         "resource limit 'mem' is 63, less than the 64 that the task asks for"
     );
 }
@@ -57,11 +57,11 @@ fn parses_isolation_list() {
     assert_eq!(parse("").expect("nothing").names(), [""; 0]);
     let unknown = parse("cpu,gpu/amd").expect_err("unknown").to_string();
     assert!(unknown.contains("'gpu/amd'") && unknown.contains("memory (cgroups/mem)"), "{unknown}");
-    let twice = parse("cpu,cgroups/cpu").expect_err("twice").to_string();
-    assert_eq!(twice, "--isolation names 'cpu' twice");
+    let message = parse("cpu,cgroups/cpu").expect_err("twice").to_string();
+    assert_eq!(message, "--isolation names 'cpu' twice");
     assert_eq!(parse("gpu/nvidia,cgroups/devices").expect("aliases").names(), ["gpus", "devices"]);
-    let alone = parse("cpu,gpus").expect_err("unguarded");
-    assert!(matches!(alone, IsolationError::GpusWithoutDevices), "{alone}");
+    let error = parse("cpu,gpus").expect_err("unguarded");
+    assert!(matches!(error, IsolationError::GpusWithoutDevices), "{error}");
 }
 
 #[test]
@@ -107,19 +107,19 @@ fn plans_only_assigned_gpus() {
     );
     // Listing `gpus` before `devices` allows the same devices. The GPU `/dev/dri` is not from NVIDIA, so the CUDA and
     // NVIDIA variables are not set.
-    let named = plan("gpus,devices", &["/dev/dri", "gone"]);
+    let other_vendor = plan("gpus,devices", &["/dev/dri", "gone"]);
     let render = Device::character(226, 128, Access::READ_WRITE);
     let expected = vec![render, options.allowed_devices[0]];
-    assert_eq!(named.grant.devices, Devices::Only(expected));
+    assert_eq!(other_vendor.grant.devices, Devices::Only(expected));
     assert_eq!(
-        named.environment,
+        other_vendor.environment,
         [variable("MEZZO_GPUS", "/dev/dri"), variable("MEZZO_GPU_DEVICES", "/dev/of-/dev/dri"),]
     );
 }
 
 #[test]
 fn rejects_fractional_or_missing_gpus() {
-    let with = |gpus: f64, ids: &[&str]| {
+    let gpu_count = |gpus: f64, ids: &[&str]| {
         let resource = v1::Resource {
             name: "gpus".to_owned(),
             r#type: v1::value::Type::Scalar as i32,
@@ -131,11 +131,11 @@ fn rejects_fractional_or_missing_gpus() {
         let demand = ContainerDemand { resources, ..ContainerDemand::default() }.with_gpus(ids);
         demand.map(|demand| demand.gpu_ids.len()).map_err(|error| error.to_string())
     };
-    assert_eq!(with(2.0, &["a", "b"]), Ok(2));
-    let refused = with(2.0, &[]).expect_err("too few");
+    assert_eq!(gpu_count(2.0, &["a", "b"]), Ok(2));
+    let error = gpu_count(2.0, &[]).expect_err("too few");
     assert!(
-        refused.starts_with("the task asks for 2 GPUs but was assigned 0: this agent has too few"),
-        "{refused}"
+        error.starts_with("the task asks for 2 GPUs but was assigned 0: this agent has too few"),
+        "{error}"
     );
 }
 
@@ -173,8 +173,8 @@ fn a_plan_grants_the_ports_and_devices_of_its_task() {
     assert_eq!(granted.ports.ranges, [(31000, 31002), (31005, 31005), (65535, 65535)]);
     assert_eq!((granted.ports.policy, granted.ports.ephemeral), (PortPolicy::Enforce, true));
     assert_eq!(granted.devices, Devices::Only(options.allowed_devices.clone()));
-    let refused = Isolators::parse("cpu,memory", &options).expect_err("must be refused");
-    assert!(matches!(refused, IsolationError::PortsNotIsolated), "{refused}");
+    let error = Isolators::parse("cpu,memory", &options).expect_err("must be refused");
+    assert!(matches!(error, IsolationError::PortsNotIsolated), "{error}");
     let isolators = Isolators::parse("cpu,memory", &IsolationOptions::default()).expect("list");
     assert_eq!(isolators.prepare(&demand).expect("plan").grant, Grant::default());
 }

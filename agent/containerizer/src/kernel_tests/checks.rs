@@ -63,10 +63,10 @@ async fn check_runs_in_context_of_command() {
     task.user = "nobody".to_owned();
     f.containers.launch(task);
     let (pid, ticks) = f.started().await;
-    let world = "until pgrep sleep >/dev/null; do :; done; \
+    let script = "until pgrep sleep >/dev/null; do :; done; \
                  whoami; pwd; echo $A; echo $B; cat /proc/1/comm; pgrep -c sleep; \
                  cat /proc/self/cgroup > mine; cat /proc/2/cgroup > its; cmp mine its; exit 3";
-    assert_eq!(f.check("c1", world).await, CheckOutcome::Exited(3));
+    assert_eq!(f.check("c1", script).await, CheckOutcome::Exited(3));
     let sandbox = f.sandbox("c1").display().to_string();
     let expected = ["nobody", &sandbox, "of the task", "of the check", "mezzo-init", "1", ""];
     assert_eq!(f.output("c1", "stderr"), expected.join("\n"));
@@ -127,7 +127,7 @@ async fn check_runs_as_the_task_even_if_its_init_was_attacked() {
     task.user = "nobody".to_owned();
     f.containers.launch(task);
     f.started().await;
-    f.until("the attack is over", |f| f.sandbox("c1").join("tried").exists()).await;
+    f.wait_until("the attack is over", |f| f.sandbox("c1").join("tried").exists()).await;
     assert_eq!(f.check("c1", "exit $(id -u | grep -cx 0)").await, CheckOutcome::Exited(0));
     f.containers.destroy(&"c1".into());
     f.exited().await;
@@ -156,13 +156,13 @@ async fn check_ignores_path_that_the_task_planted() {
     let mut f = Fixture::new().await;
     // Let user `nobody` traverse the test's directory, because the planted `PATH` names the sandbox by its absolute
     // path.
-    let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-    fs::set_permissions(f.home.path(), open).expect("mode");
+    let traversable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
+    fs::set_permissions(f.home.path(), traversable).expect("mode");
     let mut task = spec("c1", &format!("exec python3 - <<'END'{REPLACE_PATH}END"));
     task.user = "nobody".to_owned();
     f.containers.launch(with_command_check(task));
     f.started().await;
-    f.until("the attack is over", |f| f.output("c1", "stdout").ends_with('\n')).await;
+    f.wait_until("the attack is over", |f| f.output("c1", "stdout").ends_with('\n')).await;
     assert_eq!(f.output("c1", "stdout"), "True\n", "the task changed its own environment");
     assert_eq!(f.check("c1", "id").await, CheckOutcome::Exited(0));
     // Kill the launcher. Its replacement does not know the task's environment, and the check must still not use the
@@ -197,14 +197,14 @@ async fn check_ignores_sandbox_owner_that_the_task_chose() {
     let task = spec("c1", "chown nobody . && touch tried; exec sleep 1000");
     f.containers.launch(with_command_check(task));
     f.started().await;
-    f.until("the attack is over", |f| f.sandbox("c1").join("tried").exists()).await;
+    f.wait_until("the attack is over", |f| f.sandbox("c1").join("tried").exists()).await;
     f.kill_launcher().await;
     assert_eq!(f.check("c1", "test $(whoami) = root").await, CheckOutcome::Exited(0));
     f.containers.destroy(&"c1".into());
     f.exited().await;
     f.destroyed("c1").await;
     let file = f.home.path().join("work/slaves/.contexts/c1");
-    f.until("the context file is removed", |_| !file.exists()).await;
+    f.wait_until("the context file is removed", |_| !file.exists()).await;
     f.finish().await;
 }
 
@@ -250,8 +250,11 @@ async fn check_without_context_file_runs_only_until_the_launcher_is_killed() {
     assert_eq!(f.check("c1", "true").await, CheckOutcome::Exited(0));
     f.kill_launcher().await;
     let outcome = f.check("c1", "true").await;
-    let is_explained = |why: &str| why.contains("could not read the task's user");
-    assert!(matches!(&outcome, CheckOutcome::Unavailable(why) if is_explained(why)), "{outcome:?}");
+    let is_explained = |reason: &str| reason.contains("could not read the task's user");
+    assert!(
+        matches!(&outcome, CheckOutcome::Unavailable(reason) if is_explained(reason)),
+        "{outcome:?}"
+    );
     f.containers.destroy(&"c1".into());
     f.exited().await;
     f.destroyed("c1").await;
@@ -271,13 +274,13 @@ async fn timeout_kills_check_and_descendants() {
     let line = "setsid sh -c 'sleep 1000 & exec sleep 1000' & sleep 1000 & wait";
     assert!(f.containers.check(&"c1".into(), check(line, Some(Duration::from_millis(500)))));
     let outcome = f.checked("c1").await;
-    let why = "timed out after 0.5 s (timeout_seconds)";
-    assert_eq!(outcome, CheckOutcome::Failed(why.to_owned()));
-    f.until("all of it ends", |f| processes(f) == before).await;
+    let reason = "timed out after 0.5 s (timeout_seconds)";
+    assert_eq!(outcome, CheckOutcome::Failed(reason.to_owned()));
+    f.wait_until("all of it ends", |f| processes(f) == before).await;
 
     // Destroying the container cancels its running checks, which report no result.
     assert!(f.containers.check(&"c1".into(), check("touch here; exec sleep 1000", None)));
-    f.until("it runs", |f| f.sandbox("c1").join("here").exists()).await;
+    f.wait_until("it runs", |f| f.sandbox("c1").join("here").exists()).await;
     f.containers.destroy(&"c1".into());
     assert_eq!(f.exited().await, CommandExit::Status(nix::libc::SIGKILL));
     f.destroyed("c1").await;
@@ -294,8 +297,8 @@ async fn a_check_that_cannot_be_run_says_why() {
         command.shell = Some(false);
     }
     assert!(f.containers.check(&"c1".into(), program));
-    let why = "cannot execute the command: No such file or directory";
-    assert_eq!(f.checked("c1").await, CheckOutcome::Failed(why.to_owned()));
+    let reason = "cannot execute the command: No such file or directory";
+    assert_eq!(f.checked("c1").await, CheckOutcome::Failed(reason.to_owned()));
     f.containers.destroy(&"c1".into());
     f.exited().await;
     f.destroyed("c1").await;

@@ -22,7 +22,7 @@ async fn runs_isolated_command_and_reports_status() {
     );
     assert_eq!(f.output("c1", "stderr"), "nobody\n");
     assert_eq!(
-        groups(&f.root),
+        container_cgroups(&f.root),
         ["c1"],
         "the cgroup should remain until the container is destroyed"
     );
@@ -47,7 +47,7 @@ async fn signals_reach_the_command_and_destruction_ends_all_of_it() {
         "trap '' TERM; (setsid sleep 1000 &); echo up; while :; do sleep 1000; done",
     ));
     f.started().await;
-    f.until("the trap is set", |f| f.output("deaf", "stdout") == "up\n").await;
+    f.wait_until("the trap is set", |f| f.output("deaf", "stdout") == "up\n").await;
     f.containers.signal(&"deaf".into(), nix::libc::SIGTERM);
     f.containers.destroy(&"deaf".into());
     assert_eq!(f.exited().await, CommandExit::Status(nix::libc::SIGKILL));
@@ -72,7 +72,7 @@ async fn failed_launch_reports_reason() {
         });
     });
     cases.push((argv, LaunchStage::Launch, "No such file or directory"));
-    let fetch = fetching("fetch", "/no/such/file");
+    let fetch = spec_with_uri("fetch", "/no/such/file");
     cases.push((fetch, LaunchStage::Fetch, "/no/such/file"));
     let docker = with_task(spec("docker", "true"), |task| {
         task.container = Some(v1::ContainerInfo {
@@ -86,13 +86,13 @@ async fn failed_launch_reports_reason() {
     });
     cases.push((limit, LaunchStage::Task, "resource limit 'mem' is 16, less than the 32"));
     cases.push((spec("../up", "true"), LaunchStage::Sandbox, "cannot name a directory"));
-    for (spec, expected, part) in cases {
+    for (spec, expected, expected_message) in cases {
         let id = spec.container_id.clone();
         f.containers.launch(spec);
         match f.event().await {
             ContainerEvent::LaunchFailed { container, stage, message } => {
                 assert_eq!((&container, stage), (&id, expected), "{message}");
-                assert!(message.contains(part), "{message}");
+                assert!(message.contains(expected_message), "{message}");
             }
             other => panic!("{id}: {other:?}"),
         }
@@ -136,9 +136,9 @@ async fn a_gpu_is_waited_for_until_its_last_container_is_gone() {
     let assign = |f: &Fixture, spec: &ContainerSpec| {
         f.containers.assign_gpus(&spec.container_id, &spec.resources).ok()
     };
-    let it = Some(vec!["/dev/full".to_owned()]);
+    let the_gpu = Some(vec!["/dev/full".to_owned()]);
     let first = with_gpu("first", "sleep 1000");
-    assert_eq!(assign(&f, &first), it);
+    assert_eq!(assign(&f, &first), the_gpu);
     f.containers.launch(first);
     f.started().await;
     // The only GPU cannot be assigned to "early", because "first" holds it and is not being destroyed yet.
@@ -152,7 +152,7 @@ async fn a_gpu_is_waited_for_until_its_last_container_is_gone() {
 
     f.containers.destroy(&"first".into());
     let next = with_gpu("next", "echo $MEZZO_GPUS");
-    assert_eq!(assign(&f, &next), it);
+    assert_eq!(assign(&f, &next), the_gpu);
     f.containers.launch(next);
     assert_eq!(f.exited().await, CommandExit::Status(nix::libc::SIGKILL));
     // The container "next" needs the GPU of "first", so it starts only after "first" is destroyed and forgotten.
@@ -166,7 +166,7 @@ async fn a_gpu_is_waited_for_until_its_last_container_is_gone() {
     // The container "last" waits for the GPU that "next" still holds. Destroying "last" must not wait for that GPU.
     f.containers.destroy(&"next".into());
     let last = with_gpu("last", "true");
-    assert_eq!(assign(&f, &last), it);
+    assert_eq!(assign(&f, &last), the_gpu);
     f.containers.launch(last);
     assert_eq!(f.event().await, ContainerEvent::Destroyed { container: "next".into() });
     f.containers.destroy(&"last".into());
@@ -185,11 +185,11 @@ async fn fifty_concurrent_containers_each_report_one_exit() {
     let mut destroyed = 0;
     while destroyed < COUNT {
         let event = f.event().await;
-        let (container, what) = match event {
+        let (container, event_name) = match event {
             ContainerEvent::Started { container, .. } => (container, "started"),
-            ContainerEvent::Exited { container, ending } => {
+            ContainerEvent::Exited { container, exit } => {
                 let number: i32 = container.as_str()[1..].parse().expect("number");
-                assert_eq!(ending, CommandExit::Status((number % 5) << 8), "{container}");
+                assert_eq!(exit, CommandExit::Status((number % 5) << 8), "{container}");
                 f.containers.destroy(&container);
                 (container, "exited")
             }
@@ -200,7 +200,7 @@ async fn fifty_concurrent_containers_each_report_one_exit() {
             }
             other => panic!("{other:?}"),
         };
-        seen.entry(container).or_default().push(what);
+        seen.entry(container).or_default().push(event_name);
     }
     assert_eq!(seen.len(), COUNT);
     assert!(seen.values().all(|seen| *seen == ["started", "exited", "destroyed"]), "{seen:?}");
@@ -213,8 +213,8 @@ async fn start_error_names_the_invalid_setting() {
         let mut config = ContainerizerConfig::new("/tmp/w", "/tmp/r", "/no/launcher");
         change(&mut config);
         let (sender, _events) = mpsc::channel(1);
-        let refused = Containerizer::start(config, sender).await.expect_err("must be refused");
-        chain(&refused)
+        let error = Containerizer::start(config, sender).await.expect_err("must be refused");
+        chain(&error)
     };
     let relative = start(|config| config.work_dir = "here".into()).await;
     assert_eq!(relative, "work directory 'here' must be an absolute path");
@@ -224,7 +224,7 @@ async fn start_error_names_the_invalid_setting() {
     assert!(root.contains("cgroup root '../x' is not usable"), "{root}");
 }
 
-fn fetching(id: &str, uri: &str) -> ContainerSpec {
+fn spec_with_uri(id: &str, uri: &str) -> ContainerSpec {
     with_task(spec(id, "true"), |task| {
         let uri = v1::command_info::Uri { value: uri.to_owned(), ..Default::default() };
         task.command.as_mut().expect("command").uris.push(uri);
@@ -247,7 +247,7 @@ async fn refuses_to_fetch_files_of_other_tasks_and_of_the_agent() {
     ];
     for (number, (path, reason)) in cases.iter().enumerate() {
         let id = format!("thief-{number}");
-        f.containers.launch(fetching(&id, path.to_str().expect("a path")));
+        f.containers.launch(spec_with_uri(&id, path.to_str().expect("a path")));
         match f.event().await {
             ContainerEvent::LaunchFailed { stage: LaunchStage::Fetch, message, .. } => {
                 assert!(message.contains(reason), "{message}");
@@ -271,13 +271,13 @@ async fn slow_downloads_delay_only_their_own_framework() {
     let uri = format!("http://{}/x", server.local_addr().expect("an address"));
     let slow: Vec<String> = (0..9).map(|number| format!("slow-{number}")).collect();
     for id in &slow {
-        f.containers.launch(fetching(id, &uri));
+        f.containers.launch(spec_with_uri(id, &uri));
     }
-    let mut silent = Vec::new();
+    let mut stalled_connections = Vec::new();
     for _ in 0..8 {
-        silent.push(server.accept().await.expect("a download"));
+        stalled_connections.push(server.accept().await.expect("a download"));
     }
-    let mut other = fetching("other", "/etc/hosts");
+    let mut other = spec_with_uri("other", "/etc/hosts");
     other.framework_id = "other".into();
     f.containers.launch(other);
     f.started().await;
@@ -302,12 +302,13 @@ async fn destroys_a_task_that_keeps_its_output_pipe_locked() {
                    os.mkdir('ready'); os.splice(ends[0].fileno(), 1, 1)";
     f.containers.launch(spec("c1", &format!("exec python3 -c \"{program}\"")));
     f.started().await;
-    f.until("the task is about to lock its pipe", |f| f.sandbox("c1").join("ready").exists()).await;
+    f.wait_until("the task is about to lock its pipe", |f| f.sandbox("c1").join("ready").exists())
+        .await;
     tokio::time::sleep(Duration::from_millis(200)).await;
-    let begun = std::time::Instant::now();
+    let start = std::time::Instant::now();
     f.containers.destroy(&"c1".into());
     assert_eq!(f.exited().await, CommandExit::Status(nix::libc::SIGKILL));
-    assert!(begun.elapsed() < Duration::from_secs(20), "the kill waited for the task's alarm");
+    assert!(start.elapsed() < Duration::from_secs(20), "the kill waited for the task's alarm");
     f.destroyed("c1").await;
     f.finish().await;
 }

@@ -28,8 +28,8 @@ impl Fixture {
     /// Creates a volume with a file that only user `nobody` can read.
     fn make_volume(&self, role: &str) -> PathBuf {
         // Tasks must be able to traverse the directories that lead to the volume.
-        let open = PermissionsExt::from_mode(0o755);
-        fs::set_permissions(self.home.path(), open).expect("mode");
+        let traversable = PermissionsExt::from_mode(0o755);
+        fs::set_permissions(self.home.path(), traversable).expect("mode");
         let volume = self.home.path().join("work/volumes/roles").join(role).join("v");
         fs::create_dir_all(&volume).expect("directory");
         let file = volume.join("file");
@@ -76,12 +76,12 @@ async fn task_sees_no_volumes_but_its_own() {
         web = web.display(),
         roles = f.home.path().join("work/volumes/roles").display(),
     );
-    let said = f.run_as_nobody("c1", &line, &[volume("batch")]).await;
-    assert_eq!(said, "batch\nof batch\n");
+    let stdout = f.run_as_nobody("c1", &line, &[volume("batch")]).await;
+    assert_eq!(stdout, "batch\nof batch\n");
     assert_eq!(fs::read_to_string(&web).expect("file"), "of web\n");
     assert_eq!(fs::read_to_string(&batch).expect("file"), "of batch\nmore\n");
-    let said = f.run_as_nobody("c2", &line, &[]).await;
-    assert_eq!(said, "");
+    let stdout = f.run_as_nobody("c2", &line, &[]).await;
+    assert_eq!(stdout, "");
     f.finish().await;
 }
 
@@ -96,14 +96,16 @@ async fn executor_sees_volumes_when_it_gets_them() {
     );
     let mut spec = executor("e1", &line);
     spec.user = "nobody".to_owned();
-    let given = Resources::from_proto(&[volume("batch")]).expect("valid") + spec.resources.clone();
+    let resources =
+        Resources::from_proto(&[volume("batch")]).expect("valid") + spec.resources.clone();
     f.containers.launch(spec);
     f.started().await;
-    f.until("it looks", |f| f.sandbox("e1").join("ready").exists()).await;
+    f.wait_until("it looks", |f| f.sandbox("e1").join("ready").exists()).await;
     // The first update adds the volume. The second update has the same resources, and must leave the volume mounted.
-    for grant in [1, 2] {
-        f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), given.clone(), grant);
-        let updated = ContainerEvent::Updated { container: "e1".into(), grant, result: Ok(()) };
+    for resize_seq in [1, 2] {
+        f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources.clone(), resize_seq);
+        let updated =
+            ContainerEvent::Updated { container: "e1".into(), resize_seq, result: Ok(()) };
         assert_eq!(f.event().await, updated);
     }
     fs::write(f.sandbox("e1").join("go"), "").expect("go");
@@ -153,7 +155,7 @@ print("listening", flush=True); signal.pause()'"#
     );
     f.containers.launch(as_nobody(spec("victim", &listen)));
     f.started().await;
-    f.until("the victim listens", |f| f.output("victim", "stdout") == "listening\n").await;
+    f.wait_until("the victim listens", |f| f.output("victim", "stdout") == "listening\n").await;
     let take = format!("/usr/bin/python3 -c '{TAKE_DESCRIPTOR}' {name}");
     for (id, task) in [("c1", spec("c1", &take)), ("c2", unconfined(spec("c2", &take)))] {
         let output = f.run_for_output(id, as_nobody(task)).await;
@@ -217,7 +219,8 @@ print(os.ttyname(os.openpty()[1]), *sorted(os.listdir("/dev/pts"))); {then}'"#
     };
     f.containers.launch(as_nobody(spec("victim", &open_terminal("signal.pause()"))));
     f.started().await;
-    f.until("the victim has a terminal", |f| f.output("victim", "stdout").ends_with('\n')).await;
+    f.wait_until("the victim has a terminal", |f| f.output("victim", "stdout").ends_with('\n'))
+        .await;
     assert_eq!(f.run_as_nobody("c1", &open_terminal("pass"), &[]).await, "/dev/pts/0 0 ptmx\n");
     f.containers.destroy(&"victim".into());
     f.exited().await;
@@ -231,7 +234,7 @@ print(os.ttyname(os.openpty()[1]), *sorted(os.listdir("/dev/pts"))); {then}'"#
 async fn set_uid_program_runs_as_the_task() {
     for (allow_privilege_escalation, uid) in [(false, "65534"), (true, "0")] {
         let options = IsolationOptions { allow_privilege_escalation, ..Default::default() };
-        let mut f = Fixture::with(options).await;
+        let mut f = Fixture::with_options(options).await;
         let mode = PermissionsExt::from_mode;
         fs::set_permissions(f.home.path(), mode(0o755)).expect("mode");
         let program = f.home.path().join("id-as-root");
@@ -242,7 +245,7 @@ async fn set_uid_program_runs_as_the_task() {
         task.user = "nobody".to_owned();
         f.containers.launch(super::checks::with_command_check(task));
         f.started().await;
-        f.until("it has tried", |f| f.output("c1", "stdout").ends_with('\n')).await;
+        f.wait_until("it has tried", |f| f.output("c1", "stdout").ends_with('\n')).await;
         assert_eq!(f.output("c1", "stdout").trim(), uid);
         let check = format!("test $({id}) = {uid}");
         assert_eq!(f.check("c1", &check).await, CheckOutcome::Exited(0));

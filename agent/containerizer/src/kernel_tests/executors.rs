@@ -6,14 +6,14 @@ use super::*;
 use crate::isolators::BoxError;
 
 pub(super) fn executor(id: &str, line: &str) -> ContainerSpec {
-    let mut of = v1::ExecutorInfo {
+    let mut info = v1::ExecutorInfo {
         executor_id: v1::ExecutorId { value: id.to_owned() },
         command: Some(v1::CommandInfo { value: Some(line.to_owned()), ..Default::default() }),
         ..Default::default()
     };
-    of.resources = vec![scalar("cpus", 0.5), scalar("mem", 32.0)];
-    let resources = Resources::from_proto(&of.resources).expect("resources");
-    ContainerSpec { workload: Workload::Executor(Arc::new(of)), resources, ..spec(id, "") }
+    info.resources = vec![scalar("cpus", 0.5), scalar("mem", 32.0)];
+    let resources = Resources::from_proto(&info.resources).expect("resources");
+    ContainerSpec { workload: Workload::Executor(Arc::new(info)), resources, ..spec(id, "") }
 }
 
 fn resources(cpus: f64, mem: f64) -> Resources {
@@ -32,7 +32,7 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
     while !(started && updated) {
         match f.event().await {
             ContainerEvent::Started { .. } => started = true,
-            ContainerEvent::Updated { grant: 1, result: Ok(()), .. } => updated = true,
+            ContainerEvent::Updated { resize_seq: 1, result: Ok(()), .. } => updated = true,
             other => panic!("expected a start and a change: {other:?}"),
         }
     }
@@ -48,12 +48,18 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
     let has_soft = soft.is_some();
     assert_eq!((soft, hard), (has_soft.then_some(64), 64));
     f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources(2.0, 128.0), 2);
-    assert!(matches!(f.event().await, ContainerEvent::Updated { grant: 2, result: Ok(()), .. }));
+    assert!(matches!(
+        f.event().await,
+        ContainerEvent::Updated { resize_seq: 2, result: Ok(()), .. }
+    ));
     assert_eq!(limits(&f), (has_soft.then_some(128), 128));
     f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources(0.5, 32.0), 3);
-    assert!(matches!(f.event().await, ContainerEvent::Updated { grant: 3, result: Ok(()), .. }));
+    assert!(matches!(
+        f.event().await,
+        ContainerEvent::Updated { resize_seq: 3, result: Ok(()), .. }
+    ));
     assert_eq!(limits(&f), (has_soft.then_some(32), 32));
-    f.until("the environment", |f| f.output("e1", "stdout").contains("LIBPROCESS_PORT")).await;
+    f.wait_until("the environment", |f| f.output("e1", "stdout").contains("LIBPROCESS_PORT")).await;
     let environment = f.output("e1", "stdout");
     for line in [
         "MESOS_FRAMEWORK_ID=f",
@@ -69,7 +75,7 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
         &format!("MESOS_DIRECTORY={}", f.sandbox("e1").display()),
         &format!("MESOS_SANDBOX={}", f.sandbox("e1").display()),
     ] {
-        assert!(environment.lines().any(|has| has == line), "{line} in {environment}");
+        assert!(environment.lines().any(|actual| actual == line), "{line} in {environment}");
     }
     assert!(!environment.contains("MESOS_TASK_ID"), "an executor should have no task id");
     f.containers.signal(&"e1".into(), nix::libc::SIGTERM);
@@ -101,11 +107,11 @@ async fn raises_oom_score_of_executor_that_keeps_memory() {
     };
     assert_eq!(change(&mut f, 512.0, 1).await, (512, 0));
     std::fs::write(f.sandbox("e1").join("go"), "").expect("writes");
-    f.until("the memory is held", |f| f.output("e1", "stdout").contains("held")).await;
+    f.wait_until("the memory is held", |f| f.output("e1", "stdout").contains("held")).await;
     let (limit, score) = change(&mut f, 32.0, 2).await;
     assert!((57..512).contains(&limit) && score > 0, "{limit} MB, {score}");
     f.containers.signal(&"e1".into(), nix::libc::SIGTERM);
-    f.until("the memory is given back", |f| f.output("e1", "stdout").contains("back")).await;
+    f.wait_until("the memory is given back", |f| f.output("e1", "stdout").contains("back")).await;
     assert_eq!(change(&mut f, 32.0, 3).await, (32, 0));
     f.containers.destroy(&"e1".into());
     f.exited().await;
@@ -122,7 +128,8 @@ async fn reports_failed_update() {
         Resources::from_proto(&[scalar("cpus", 1.0), scalar("mem", 32.0), scalar("gpus", 1.0)]);
     let gpus = gpus.expect("resources");
     f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), gpus, 7);
-    let ContainerEvent::Updated { grant: 7, result: Err(message), .. } = f.event().await else {
+    let ContainerEvent::Updated { resize_seq: 7, result: Err(message), .. } = f.event().await
+    else {
         panic!("there is no GPU")
     };
     assert!(message.contains("asks for 1 GPUs but was assigned 0"), "{message}");
@@ -151,12 +158,12 @@ impl Isolator for BlockedUpdates {
 #[tokio::test(flavor = "multi_thread")]
 async fn destroy_kills_executor_that_blocks_its_update() {
     let additional: Vec<Arc<dyn Isolator>> = vec![Arc::new(BlockedUpdates)];
-    let mut f = Fixture::with(IsolationOptions { additional, ..Default::default() }).await;
+    let mut f = Fixture::with_options(IsolationOptions { additional, ..Default::default() }).await;
     f.containers.launch(executor("e1", "sleep 1000"));
     f.started().await;
     f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources(1.0, 64.0), 1);
     f.containers.destroy(&"e1".into());
-    assert!(matches!(f.event().await, ContainerEvent::Updated { grant: 1, .. }));
+    assert!(matches!(f.event().await, ContainerEvent::Updated { resize_seq: 1, .. }));
     assert_eq!(f.exited().await, CommandExit::Status(9));
     f.destroyed("e1").await;
     f.finish().await;

@@ -72,7 +72,8 @@ impl Isolator for FaultyIsolator {
 
 impl Fixture {
     async fn with_isolator(isolator: Arc<dyn Isolator>) -> Self {
-        Self::with(IsolationOptions { additional: vec![isolator], ..Default::default() }).await
+        Self::with_options(IsolationOptions { additional: vec![isolator], ..Default::default() })
+            .await
     }
 
     async fn with_faulty() -> (Self, Arc<FaultyIsolator>) {
@@ -94,7 +95,7 @@ impl Fixture {
     async fn until_empty(&self, id: &str) {
         let is_empty =
             |f: &Self| hierarchies().all(|dir| pids_in(&dir.join(&*f.root).join(id)).is_empty());
-        self.until("all processes end", is_empty).await;
+        self.wait_until("all processes end", is_empty).await;
     }
 }
 
@@ -127,7 +128,7 @@ async fn waiting_isolator_delays_no_other_launch_and_can_be_cancelled() {
     for id in &ids {
         f.containers.launch(spec(id, "echo ran"));
     }
-    f.until("all launches wait", |_| faulty.hanging.load(Ordering::SeqCst) == 12).await;
+    f.wait_until("all launches wait", |_| faulty.hanging.load(Ordering::SeqCst) == 12).await;
     f.run_to_end("other", "true").await;
     f.destroy("other").await;
     for id in &ids {
@@ -159,7 +160,7 @@ async fn command_does_not_start_if_attach_fails() {
 async fn command_does_not_start_if_the_agent_stops_during_attach() {
     let (f, faulty) = Fixture::with_faulty().await;
     f.containers.launch(spec("hangs", "echo ran"));
-    f.until("the launch waits", |_| faulty.hanging.load(Ordering::SeqCst) == 1).await;
+    f.wait_until("the launch waits", |_| faulty.hanging.load(Ordering::SeqCst) == 1).await;
     let (mut f, observed) = f.restart(Vec::new()).await;
     match &observed[&ContainerId::from("hangs")] {
         ObservedState::Launching => {
@@ -202,7 +203,11 @@ async fn cleanup_that_keeps_failing_is_repeated_after_a_restart() {
     f.containers.destroy(&"c".into());
     assert_eq!(f.event().await, ContainerEvent::Destroyed { container: "c".into() });
     assert_eq!(f.containers.destroy_errors().get(), 1);
-    assert_eq!(groups(&f.root), ["c"], "the cgroup stays, so that the next start finds it");
+    assert_eq!(
+        container_cgroups(&f.root),
+        ["c"],
+        "the cgroup stays, so that the next start finds it"
+    );
 
     faulty.fail_next(0);
     let (mut f, _) = f.restart(Vec::new()).await;
@@ -240,7 +245,7 @@ async fn launch_survives_a_launcher_that_dies_before_the_request() {
     let launcher = mezzo_agent_sys::PidFd::open(launchers.next().expect("a launcher"));
     drop(launchers);
     launcher.and_then(|launcher| launcher.signal(nix::libc::SIGKILL)).expect("killed");
-    f.until("the loss is noticed", |f| !f.containers.has_launcher()).await;
+    f.wait_until("the loss is noticed", |f| !f.containers.has_launcher()).await;
     slow.0.notify_one();
     f.started().await;
     assert_eq!(f.exited().await, CommandExit::Status(0));

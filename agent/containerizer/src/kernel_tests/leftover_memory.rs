@@ -36,8 +36,8 @@ fn python(f: &Fixture, id: &str, principal: &str, mem: f64, program: &str) -> Co
 
 /// Limits all containers together, to imitate a small machine.
 fn limit_machine(f: &Fixture, bytes: u64) {
-    let facts = CgroupMounts::probe().expect("facts");
-    let hierarchy = facts.hierarchy_of(Controller::Memory).expect("a memory controller");
+    let mounts = CgroupMounts::probe().expect("facts");
+    let hierarchy = mounts.hierarchy_of(Controller::Memory).expect("a memory controller");
     let root = hierarchy.mount_point.join(&*f.root);
     let (memory, swap) = match hierarchy.version {
         Version::V1 => ("memory.limit_in_bytes", ("memory.memsw.limit_in_bytes", bytes)),
@@ -57,7 +57,7 @@ async fn oom_killer_takes_the_task_that_holds_memory_of_ended_tasks() {
     limit_machine(&f, 320 << 20);
     f.containers.launch(python(&f, "holder", "eve", 32.0, HOLDER));
     let (pid, start_time_ticks) = f.started().await;
-    f.until("the holder listens", |f| f.output("holder", "stdout").contains("ready")).await;
+    f.wait_until("the holder listens", |f| f.output("holder", "stdout").contains("ready")).await;
     let record = ContainerRecord {
         principal: "eve".to_owned(),
         ..f.record("holder", pid, start_time_ticks)
@@ -71,19 +71,16 @@ async fn oom_killer_takes_the_task_that_holds_memory_of_ended_tasks() {
     f.destroyed("donor").await;
 
     f.containers.launch(python(&f, "bystander", "ann", 256.0, BYSTANDER));
-    let mut endings = BTreeMap::new();
-    while endings.len() < 2 {
-        if let ContainerEvent::Exited { container, ending } = f.event().await {
+    let mut exits = BTreeMap::new();
+    while exits.len() < 2 {
+        if let ContainerEvent::Exited { container, exit } = f.event().await {
             // The holder ends only if it is killed. The bystander may die too: the kernel can choose a second victim
             // before the holder has closed its files.
-            assert!(
-                container.as_str() != "holder" || ending != CommandExit::Status(0),
-                "{ending:?}"
-            );
-            endings.insert(container, ending);
+            assert!(container.as_str() != "holder" || exit != CommandExit::Status(0), "{exit:?}");
+            exits.insert(container, exit);
         }
     }
-    for id in endings.keys() {
+    for id in exits.keys() {
         f.containers.destroy(id);
         f.destroyed(id.as_str()).await;
     }

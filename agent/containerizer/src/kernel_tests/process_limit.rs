@@ -49,7 +49,7 @@ impl Fixture {
     }
 
     async fn file_created(&self, id: &str, name: &str) {
-        self.until(name, |f| f.sandbox(id).join(name).exists()).await;
+        self.wait_until(name, |f| f.sandbox(id).join(name).exists()).await;
     }
 
     async fn use_up_processes(&mut self) {
@@ -71,7 +71,7 @@ async fn health_check_is_unavailable_while_another_task_holds_all_process_ids() 
     let mut f = Fixture::new().await;
     f.containers.launch(spec("victim", &python(SERVER)));
     f.started().await;
-    f.until("the port", |f| f.output("victim", "stdout").ends_with('\n')).await;
+    f.wait_until("the port", |f| f.output("victim", "stdout").ends_with('\n')).await;
     let port = f.output("victim", "stdout").trim().parse().expect("a port");
     let http = || Check {
         probe: Probe::Http { https: false, ipv6: false, port, path: "/".to_owned() },

@@ -58,11 +58,12 @@ impl Isolator for PrivateTmp {
     }
 
     async fn recover(&self, containers: &[Arc<Container>]) -> Result<(), BoxError> {
-        let known =
-            BTreeSet::from_iter(containers.iter().map(|known| OsStr::new(known.id.as_str())));
+        let known_ids = BTreeSet::from_iter(
+            containers.iter().map(|container| OsStr::new(container.id.as_str())),
+        );
         for entry in fs::read_dir(&self.root)? {
             let entry = entry?;
-            if !known.contains(entry.file_name().as_os_str()) {
+            if !known_ids.contains(entry.file_name().as_os_str()) {
                 fs::remove_dir_all(entry.path())?;
             }
         }

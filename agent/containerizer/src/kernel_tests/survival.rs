@@ -17,8 +17,8 @@ async fn containers_outlive_the_agent() {
     f.containers.stop().await;
     fs::write(f.sandbox("ends").join("go"), "").expect("go");
     let (pid, ticks) = processes["ends"];
-    let gone = mezzo_agent_sys::PidFd::open_started(pid, ticks).expect("open");
-    if let Some(process) = gone {
+    let pidfd = mezzo_agent_sys::PidFd::open_started(pid, ticks).expect("open");
+    if let Some(process) = pidfd {
         assert!(process.wait(Some(WAIT_TIMEOUT)).expect("wait"));
     }
     let (mut f, observed) = f.restart(records).await;
@@ -32,7 +32,7 @@ async fn containers_outlive_the_agent() {
     assert_eq!(observed[&ContainerId::from("orphan")], running(processes["orphan"]));
     assert_eq!(
         observed[&ContainerId::from("ends")],
-        ObservedState::Ended { ending: CommandExit::Status(3 << 8), limitation: None }
+        ObservedState::Ended { exit: CommandExit::Status(3 << 8), limitation: None }
     );
     assert_eq!(observed[&ContainerId::from("prepared")], ObservedState::NotStarted);
     assert_eq!(observed.len(), 4);
@@ -71,7 +71,7 @@ impl Fixture {
         assert!(process.wait(Some(WAIT_TIMEOUT)).expect("wait"));
         // Wait until the containerizer notices that the launcher is dead. Until then it would send requests over the
         // dead connection, and they would fail.
-        self.until("the launcher's end is noticed", |f| !f.containers.has_launcher()).await;
+        self.wait_until("the launcher's end is noticed", |f| !f.containers.has_launcher()).await;
         *launcher
     }
 }
@@ -86,14 +86,14 @@ async fn containers_outlive_the_launcher() {
     // The agent starts a new launcher for the container "new". That launcher does not know the container "old", so the
     // agent detects the exit of "old" through a pidfd and reads the status from its exit status file.
     f.containers.launch(spec("new", "exit 5"));
-    let mut endings = BTreeMap::new();
+    let mut exits = BTreeMap::new();
     f.started().await;
-    endings.insert("new", f.exited().await);
+    exits.insert("new", f.exited().await);
     assert_ne!(launcher_pids(&f.root), [first]);
     fs::write(f.sandbox("old").join("go"), "").expect("go");
-    endings.insert("old", f.exited().await);
-    assert_eq!(endings["new"], CommandExit::Status(5 << 8));
-    assert_eq!(endings["old"], CommandExit::Status(4 << 8));
+    exits.insert("old", f.exited().await);
+    assert_eq!(exits["new"], CommandExit::Status(5 << 8));
+    assert_eq!(exits["old"], CommandExit::Status(4 << 8));
     for id in ["old", "new"] {
         f.containers.destroy(&id.into());
         f.destroyed(id).await;
@@ -128,7 +128,7 @@ async fn new_agent_upgrades_the_running_launcher() {
     assert!(matches!(observed[&ContainerId::from("stays")], ObservedState::Running { .. }));
     match observed[&ContainerId::from("ends")] {
         ObservedState::Running { .. } => assert_eq!(f.exited().await, CommandExit::Status(8 << 8)),
-        ObservedState::Ended { ending, .. } => assert_eq!(ending, CommandExit::Status(8 << 8)),
+        ObservedState::Ended { exit, .. } => assert_eq!(exit, CommandExit::Status(8 << 8)),
         ObservedState::NotStarted | ObservedState::Launching | ObservedState::Failed { .. } => {
             panic!("the container should have started")
         }
@@ -169,7 +169,7 @@ async fn containers_outlive_both_agent_and_launcher() {
     let (mut f, observed) = f.restart(records).await;
     assert_eq!(
         observed[&ContainerId::from("ended")],
-        ObservedState::Ended { ending: CommandExit::Status(6 << 8), limitation: None }
+        ObservedState::Ended { exit: CommandExit::Status(6 << 8), limitation: None }
     );
     assert!(matches!(observed[&ContainerId::from("runs")], ObservedState::Running { .. }));
     fs::write(f.sandbox("runs").join("go"), "").expect("go");

@@ -31,7 +31,9 @@ pub(crate) enum CommandError {
 impl CommandLine {
     /// Builds the command line as Mesos does. If `shell` is true (the default), `value` is a shell command and `arguments` are
     /// ignored. Otherwise `value` is the program, looked up in PATH if it has no slash, and `arguments` is its whole argv.
-    pub(crate) fn of(command: Option<&v1::CommandInfo>) -> Result<Self, CommandError> {
+    pub(crate) fn from_command_info(
+        command: Option<&v1::CommandInfo>,
+    ) -> Result<Self, CommandError> {
         let command = command.ok_or(CommandError::Missing)?;
         let value = command
             .value
@@ -39,8 +41,8 @@ impl CommandLine {
             .filter(|value| !value.is_empty())
             .ok_or(CommandError::NoValue)?;
         let texts = std::iter::once(("command.value".to_owned(), value)).chain(
-            (0..).zip(&command.arguments).map(|(at, argument): (usize, &String)| {
-                (format!("command.arguments[{at}]"), argument.as_str())
+            (0..).zip(&command.arguments).map(|(index, argument): (usize, &String)| {
+                (format!("command.arguments[{index}]"), argument.as_str())
             }),
         );
         for (field, text) in texts {
@@ -73,7 +75,7 @@ impl CommandLine {
         let info = command.ok_or(CommandError::Missing)?;
         let value = info.value.as_ref().filter(|value| !value.is_empty());
         if info.shell() || (value.is_some() && !request.is_docker) {
-            return CommandLine::of(command);
+            return CommandLine::from_command_info(command);
         }
         // Like `docker run --entrypoint`, a new entrypoint also removes the image's Cmd.
         let (entrypoint, default) = match &request.overrides.entrypoint {
@@ -81,18 +83,19 @@ impl CommandLine {
             Some(program) => (std::slice::from_ref(program), &[][..]),
             None => (&image.entrypoint[..], &image.cmd[..]),
         };
-        let given = Vec::from_iter(value.into_iter().chain(&info.arguments));
-        let kept = match (given.is_empty(), entrypoint.is_empty() && !request.is_docker) {
-            (true, _) => default.len(),
-            // The task gives arguments and there is no Entrypoint. As in Mesos, the first word of the image's Cmd stays
-            // the program, and the task's arguments replace the rest. Without a Cmd there is no program.
-            (false, true) if default.is_empty() => {
-                return Err(CommandError::missing_command(request));
-            }
-            (false, true) => 1,
-            (false, false) => 0,
-        };
-        let arguments = entrypoint.iter().chain(&default[..kept]).chain(given);
+        let task_arguments = Vec::from_iter(value.into_iter().chain(&info.arguments));
+        let kept_cmd_words =
+            match (task_arguments.is_empty(), entrypoint.is_empty() && !request.is_docker) {
+                (true, _) => default.len(),
+                // The task gives arguments and there is no Entrypoint. As in Mesos, the first word of the image's Cmd stays
+                // the program, and the task's arguments replace the rest. Without a Cmd there is no program.
+                (false, true) if default.is_empty() => {
+                    return Err(CommandError::missing_command(request));
+                }
+                (false, true) => 1,
+                (false, false) => 0,
+            };
+        let arguments = entrypoint.iter().chain(&default[..kept_cmd_words]).chain(task_arguments);
         let arguments = Vec::from_iter(arguments.map(OsString::from));
         let program =
             arguments.first().cloned().ok_or_else(|| CommandError::missing_command(request))?;
@@ -121,7 +124,7 @@ mod tests {
     }
 
     fn line(command: &v1::CommandInfo) -> (String, Vec<String>) {
-        let line = CommandLine::of(Some(command)).expect("a command line");
+        let line = CommandLine::from_command_info(Some(command)).expect("a command line");
         let text = |text: OsString| text.into_string().expect("utf-8");
         (text(line.program), line.arguments.into_iter().map(text).collect())
     }
@@ -177,15 +180,19 @@ mod tests {
 
     #[test]
     fn rejects_invalid_commands() {
-        assert_eq!(CommandLine::of(None), Err(CommandError::Missing));
-        assert_eq!(CommandLine::of(Some(&command(None, None, &[]))), Err(CommandError::NoValue));
+        assert_eq!(CommandLine::from_command_info(None), Err(CommandError::Missing));
         assert_eq!(
-            CommandLine::of(Some(&command(None, Some(""), &[]))),
+            CommandLine::from_command_info(Some(&command(None, None, &[]))),
             Err(CommandError::NoValue)
         );
-        let refused = CommandLine::of(Some(&command(Some(false), Some("a"), &["a", "b\0"])));
         assert_eq!(
-            refused.expect_err("must be refused").to_string(),
+            CommandLine::from_command_info(Some(&command(None, Some(""), &[]))),
+            Err(CommandError::NoValue)
+        );
+        let result =
+            CommandLine::from_command_info(Some(&command(Some(false), Some("a"), &["a", "b\0"])));
+        assert_eq!(
+            result.expect_err("must be refused").to_string(),
             "command.arguments[1] must not contain a zero byte"
         );
     }

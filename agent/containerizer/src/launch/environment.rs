@@ -70,7 +70,7 @@ const SECRET_OVERHEAD_BYTES: usize = 256;
 const VARIABLE_BYTES_MAX: usize = (128 << 10) - 1;
 /// The kernel's cap on the total size of a program's environment and arguments. The kernel allows a quarter of the
 /// stack size limit, but never more than this cap.
-const ALL_BYTES_MAX: usize = 6 << 20;
+const TOTAL_BYTES_MAX: usize = 6 << 20;
 
 /// Builds a container's environment from these sources, of which later ones override earlier ones:
 ///
@@ -92,11 +92,11 @@ pub(super) fn environment(
     set("HOME", user.home.clone().into());
     set("USER", user.name.clone().into());
     set("LOGNAME", user.name.clone().into());
-    let operator = match spec.executor() {
+    let operator_variables = match spec.executor() {
         None => &config.task_environment,
         Some(_) => &config.executors.variables,
     };
-    for (name, value) in operator {
+    for (name, value) in operator_variables {
         set(name, value.into());
     }
     set("MESOS_FRAMEWORK_ID", spec.framework_id.as_str().into());
@@ -114,7 +114,9 @@ pub(super) fn environment(
     }
     set("MESOS_ALLOCATION_ROLE", spec.role().into());
     if let Some(executor) = spec.executor() {
-        for (name, value) in config.executors.of(executor, spec, &config.agent_endpoint) {
+        for (name, value) in
+            config.executors.environment_for(executor, spec, &config.agent_endpoint)
+        {
             set(name, value.into());
         }
     }
@@ -135,9 +137,9 @@ pub(super) fn environment(
     for (name, value) in added {
         set(name, value.into());
     }
-    let own = spec.command().and_then(|command| command.environment.as_ref());
+    let command_environment = spec.command().and_then(|command| command.environment.as_ref());
     let mut secret_bytes = 0;
-    for variable in own.map(|own| own.variables.as_slice()).unwrap_or_default() {
+    for variable in command_environment.map(|own| own.variables.as_slice()).unwrap_or_default() {
         let value = match (variable.r#type(), &variable.secret) {
             (Type::Secret, Some(secret)) => {
                 let value = resolve(&variable.name, secret, spec, &config.secrets, cancellation)?;
@@ -147,7 +149,7 @@ pub(super) fn environment(
                 }
                 value
             }
-            _ => value_of(variable)?.into(),
+            _ => plain_value(variable)?.into(),
         };
         set(&variable.name, value);
     }
@@ -166,8 +168,10 @@ pub(super) fn image_variables(image: &Image) -> impl Iterator<Item = (String, St
 fn check_size(variables: &BTreeMap<String, OsString>) -> Result<(), EnvironmentError> {
     // The size includes `=` and the final zero byte.
     let size = |(name, value): (&String, &OsString)| name.len() + value.len() + 2;
-    let Some((name, longest)) =
-        variables.iter().map(|of| (of.0, size(of))).max_by_key(|(_, bytes)| *bytes)
+    let Some((name, longest)) = variables
+        .iter()
+        .map(|variable| (variable.0, size(variable)))
+        .max_by_key(|(_, bytes)| *bytes)
     else {
         return Ok(());
     };
@@ -176,9 +180,9 @@ fn check_size(variables: &BTreeMap<String, OsString>) -> Result<(), EnvironmentE
         return Err(EnvironmentError::LongVariable { name, bytes: longest - 1 });
     }
     // The kernel counts a pointer for each variable, too.
-    let bytes: usize = variables.iter().map(|of| size(of) + size_of::<usize>()).sum();
+    let bytes: usize = variables.iter().map(|variable| size(variable) + size_of::<usize>()).sum();
     let (stack, _) = getrlimit(Resource::RLIMIT_STACK).unwrap_or((u64::MAX, u64::MAX));
-    let limit = usize::try_from(stack / 4).unwrap_or(usize::MAX).min(ALL_BYTES_MAX);
+    let limit = usize::try_from(stack / 4).unwrap_or(usize::MAX).min(TOTAL_BYTES_MAX);
     match bytes > limit {
         true => Err(EnvironmentError::LongEnvironment { bytes, limit, name, longest }),
         false => Ok(()),
@@ -189,12 +193,12 @@ fn resolve(
     name: &str,
     secret: &v1::Secret,
     spec: &ContainerSpec,
-    all: &Secrets,
+    secrets: &Secrets,
     cancellation: &CancellationToken,
 ) -> Result<OsString, EnvironmentError> {
     let unresolved = |source| EnvironmentError::Unresolved { name: name.to_owned(), source };
     let recipient = Recipient { framework: &spec.framework, role: &spec.role() };
-    let value = all.resolve(secret, recipient, cancellation).map_err(unresolved)?;
+    let value = secrets.resolve(secret, recipient, cancellation).map_err(unresolved)?;
     check_name(name)?;
     match value.contains(&0) {
         true => Err(EnvironmentError::ZeroByte { name: name.to_owned() }),
@@ -209,7 +213,7 @@ fn check_name(name: &str) -> Result<(), EnvironmentError> {
     }
 }
 
-pub(crate) fn value_of(variable: &v1::environment::Variable) -> Result<&str, EnvironmentError> {
+pub(crate) fn plain_value(variable: &v1::environment::Variable) -> Result<&str, EnvironmentError> {
     let name = || variable.name.clone();
     check_name(&variable.name)?;
     match variable.r#type() {
@@ -243,8 +247,8 @@ mod tests {
         }
     }
 
-    fn of(
-        own: Vec<v1::environment::Variable>,
+    fn build_environment(
+        command_variables: Vec<v1::environment::Variable>,
         ports: &[(u64, u64)],
     ) -> Result<BTreeMap<String, String>, EnvironmentError> {
         let range = ports.iter().map(|(begin, end)| v1::value::Range { begin: *begin, end: *end });
@@ -263,7 +267,7 @@ mod tests {
             workload: Workload::Task(Arc::new(v1::TaskInfo {
                 task_id: v1::TaskId { value: "t".to_owned() },
                 command: Some(v1::CommandInfo {
-                    environment: Some(v1::Environment { variables: own }),
+                    environment: Some(v1::Environment { variables: command_variables }),
                     ..Default::default()
                 }),
                 ..Default::default()
@@ -294,9 +298,10 @@ mod tests {
 
     #[test]
     fn environment_describes_task_location() {
-        let own =
+        let command_variables =
             vec![variable("A", None, Some("1")), variable("HOME", Some(Type::Value), Some("/h"))];
-        let got = of(own, &[(31000, 31001), (31005, 31005)]).expect("environment");
+        let variables = build_environment(command_variables, &[(31000, 31001), (31005, 31005)])
+            .expect("environment");
         for (name, value) in [
             ("MESOS_TASK_ID", "t"),
             ("MESOS_SLAVE_ID", "a"),
@@ -313,16 +318,19 @@ mod tests {
             ("A", "1"),
             ("HOME", "/h"),
         ] {
-            assert_eq!(got.get(name).map(String::as_str), Some(value), "{name}");
+            assert_eq!(variables.get(name).map(String::as_str), Some(value), "{name}");
         }
-        assert!(!got.contains_key("PORT3") && !got.contains_key("CARGO_MANIFEST_DIR"), "{got:?}");
+        assert!(
+            !variables.contains_key("PORT3") && !variables.contains_key("CARGO_MANIFEST_DIR"),
+            "{variables:?}"
+        );
     }
 
     #[test]
     fn port_variables_are_bounded() {
-        let got = of(Vec::new(), &[(1, 60000)]).expect("environment");
-        assert!(got.contains_key("PORT511") && !got.contains_key("PORT512"));
-        assert!(!of(Vec::new(), &[]).expect("environment").contains_key("PORT"));
+        let variables = build_environment(Vec::new(), &[(1, 60000)]).expect("environment");
+        assert!(variables.contains_key("PORT511") && !variables.contains_key("PORT512"));
+        assert!(!build_environment(Vec::new(), &[]).expect("environment").contains_key("PORT"));
     }
 
     /// A task must not be able to exhaust the agent's memory with thousands of variables that refer to the same secret.
@@ -337,25 +345,30 @@ mod tests {
             secret: Some(secret.clone()),
             ..variable(&format!("S{number}"), Some(Type::Secret), None)
         });
-        let error = of(repeated.collect(), &[]).expect_err("too large").to_string();
+        let error = build_environment(repeated.collect(), &[]).expect_err("too large").to_string();
         assert!(error.contains("'S51' exceeds the total limit"), "{error}");
     }
 
     #[test]
     fn errors_name_the_invalid_variable() {
-        let refused = |v| of(vec![v], &[]).expect_err("must be refused").to_string();
+        let error_message =
+            |v| build_environment(vec![v], &[]).expect_err("must be refused").to_string();
         assert!(
-            refused(variable("S", Some(Type::Secret), None)).contains("'S' has the type SECRET")
+            error_message(variable("S", Some(Type::Secret), None))
+                .contains("'S' has the type SECRET")
         );
-        assert_eq!(refused(variable("N", None, None)), "environment variable 'N' has no value");
-        assert!(refused(variable("A=B", None, Some(""))).contains("'A=B'"));
-        assert!(refused(variable("Z", None, Some("\0"))).contains("'Z' holds a zero byte"));
-        let long = refused(variable("LONG", None, Some(&"x".repeat(131_067))));
+        assert_eq!(
+            error_message(variable("N", None, None)),
+            "environment variable 'N' has no value"
+        );
+        assert!(error_message(variable("A=B", None, Some(""))).contains("'A=B'"));
+        assert!(error_message(variable("Z", None, Some("\0"))).contains("'Z' holds a zero byte"));
+        let long = error_message(variable("LONG", None, Some(&"x".repeat(131_067))));
         assert!(long.contains("'LONG' has 131072 bytes"), "{long}");
         let many = |count: usize| {
             let value = "x".repeat(100_000);
             let variables = (0..count).map(|n| variable(&format!("V{n:02}"), None, Some(&value)));
-            of(variables.collect(), &[])
+            build_environment(variables.collect(), &[])
         };
         many(15).expect("the kernel takes 2 MB");
         let error = many(70).expect_err("the kernel takes 6 MiB at most").to_string();

@@ -41,21 +41,22 @@ impl Default for ExecutorSettings {
 
 impl ExecutorSettings {
     /// Returns the environment variables that an executor gets in addition to those of every container.
-    pub(super) fn of(
+    pub(super) fn environment_for(
         &self,
         executor: &v1::ExecutorInfo,
         spec: &ContainerSpec,
         agent_endpoint: &str,
     ) -> Vec<(&'static str, String)> {
-        let own = executor.shutdown_grace_period.as_ref();
-        let own = own.map(|own| Duration::from_nanos(u64::try_from(own.nanoseconds).unwrap_or(0)));
+        let grace_period = executor.shutdown_grace_period.as_ref();
+        let grace_period = grace_period
+            .map(|own| Duration::from_nanos(u64::try_from(own.nanoseconds).unwrap_or(0)));
         let mut variables = vec![
             // Always 0: this variable selects Mesos' HTTP command executor, and this agent runs command tasks without
             // an executor.
             ("MESOS_HTTP_COMMAND_EXECUTOR", "0".to_owned()),
             (
                 "MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD",
-                format_duration(own.unwrap_or(self.shutdown_grace)),
+                format_duration(grace_period.unwrap_or(self.shutdown_grace)),
             ),
             ("MESOS_RECOVERY_TIMEOUT", format_duration(self.recovery_timeout)),
             ("MESOS_SUBSCRIPTION_BACKOFF_MAX", format_duration(self.backoff_max)),
@@ -90,7 +91,7 @@ mod tests {
     use super::*;
     use mezzo_agent_container::Workload;
 
-    fn of(
+    fn environment_of(
         executor: v1::ExecutorInfo,
         settings: &ExecutorSettings,
     ) -> BTreeMap<&'static str, String> {
@@ -104,14 +105,14 @@ mod tests {
             user: "root".to_owned(),
             resources: Resources::default(),
         };
-        settings.of(&executor, &spec, "10.0.0.2:5051").into_iter().collect()
+        settings.environment_for(&executor, &spec, "10.0.0.2:5051").into_iter().collect()
     }
 
     #[test]
     fn executor_environment_matches_mesos() {
         let settings =
             ExecutorSettings { ip: Some([10, 0, 0, 2].into()), ..ExecutorSettings::default() };
-        let told = of(v1::ExecutorInfo::default(), &settings);
+        let variables = environment_of(v1::ExecutorInfo::default(), &settings);
         for (name, value) in [
             ("MESOS_HTTP_COMMAND_EXECUTOR", "0"),
             ("MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD", "5secs"),
@@ -122,14 +123,14 @@ mod tests {
             ("LIBPROCESS_IP", "10.0.0.2"),
             ("LIBPROCESS_PORT", "0"),
         ] {
-            assert_eq!(told.get(name).map(String::as_str), Some(value), "{name}");
+            assert_eq!(variables.get(name).map(String::as_str), Some(value), "{name}");
         }
-        let own = v1::ExecutorInfo {
+        let executor = v1::ExecutorInfo {
             shutdown_grace_period: Some(v1::DurationInfo { nanoseconds: 90_000_000_000 }),
             ..v1::ExecutorInfo::default()
         };
-        let told = of(own, &ExecutorSettings::default());
-        assert_eq!(told["MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD"], "1.5mins");
-        assert!(!told.contains_key("MESOS_CONTAINER_IP"));
+        let variables = environment_of(executor, &ExecutorSettings::default());
+        assert_eq!(variables["MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD"], "1.5mins");
+        assert!(!variables.contains_key("MESOS_CONTAINER_IP"));
     }
 }

@@ -52,7 +52,7 @@ struct Queue {
 
 impl Queue {
     /// Adds a launch to the queue.
-    fn enter(&mut self, framework: &FrameworkId, principal: Option<&str>, ticket: Ticket) {
+    fn enqueue(&mut self, framework: &FrameworkId, principal: Option<&str>, ticket: Ticket) {
         let launches = self.frameworks.entry(framework.clone()).or_insert_with(|| Launches {
             principal: principal.map(str::to_owned),
             ..Launches::default()
@@ -64,7 +64,7 @@ impl Queue {
     }
 
     /// Removes a launch, whether it waits or has a slot.
-    fn leave(&mut self, framework: &FrameworkId, ticket: Ticket) {
+    fn remove(&mut self, framework: &FrameworkId, ticket: Ticket) {
         let Some(launches) = self.frameworks.get_mut(framework) else { return };
         if !launches.waiting.remove(&ticket) {
             launches.running = launches.running.saturating_sub(1);
@@ -87,13 +87,13 @@ impl Queue {
     fn poll_start(&mut self) -> Option<Ticket> {
         let running = |framework: &FrameworkId| {
             let launches = self.frameworks.get(framework)?;
-            let of_principal = self.principals.get(&launches.principal).copied().unwrap_or(0);
-            (of_principal < PRINCIPAL_SLOTS).then_some((of_principal > 0, launches.running))
+            let principal_slots = self.principals.get(&launches.principal).copied().unwrap_or(0);
+            (principal_slots < PRINCIPAL_SLOTS).then_some((principal_slots > 0, launches.running))
         };
         let waiting = self.order.iter().enumerate();
-        let ((principal_runs, running), index) =
+        let ((principal_has_slot, running), index) =
             waiting.filter_map(|(index, framework)| Some((running(framework)?, index))).min()?;
-        let slots = match (principal_runs, running) {
+        let slots = match (principal_has_slot, running) {
             (false, _) => SLOTS,
             (true, 0) => FRAMEWORK_SLOTS,
             (true, _) => SHARED_SLOTS,
@@ -122,12 +122,12 @@ pub(super) struct FetchSlots(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     queue: Queue,
-    next: Ticket,
+    next_ticket: Ticket,
     waiting: BTreeMap<Ticket, oneshot::Sender<()>>,
 }
 
 impl State {
-    fn start(&mut self) {
+    fn grant_slots(&mut self) {
         while let Some(ticket) = self.queue.poll_start() {
             // The send fails if the launch was cancelled. Dropping that launch's `Slot` then releases the slot.
             let _ = self.waiting.remove(&ticket).map(|waiting| waiting.send(()));
@@ -150,11 +150,11 @@ impl FetchSlots {
         let (start, started) = oneshot::channel();
         let slot = {
             let mut state = self.state();
-            let ticket = state.next;
-            state.next += 1;
+            let ticket = state.next_ticket;
+            state.next_ticket += 1;
             state.waiting.insert(ticket, start);
-            state.queue.enter(framework, principal, ticket);
-            state.start();
+            state.queue.enqueue(framework, principal, ticket);
+            state.grant_slots();
             Slot { slots: self.clone(), framework: framework.clone(), ticket }
         };
         // This cannot fail: the sender is dropped only after it was used, or when `slot` is dropped.
@@ -171,8 +171,8 @@ impl Drop for Slot {
     fn drop(&mut self) {
         let mut state = self.slots.state();
         state.waiting.remove(&self.ticket);
-        state.queue.leave(&self.framework, self.ticket);
-        state.start();
+        state.queue.remove(&self.framework, self.ticket);
+        state.grant_slots();
     }
 }
 
@@ -215,33 +215,33 @@ mod tests {
                 match step {
                     Step::Enter(framework) => {
                         let principal = principal(framework).to_string();
-                        queue.enter(&framework.to_string().into(), Some(&principal), ticket);
+                        queue.enqueue(&framework.to_string().into(), Some(&principal), ticket);
                         launches.push((ticket, framework, false));
                     }
                     Step::Leave(_) if launches.is_empty() => {}
                     Step::Leave(index) => {
                         let (ticket, framework, _) =
                             launches.remove(index.index(launches.len()));
-                        queue.leave(&framework.to_string().into(), ticket);
+                        queue.remove(&framework.to_string().into(), ticket);
                     }
                 }
                 while let Some(started) = queue.poll_start() {
                     let running = launches.iter().filter(|(.., runs)| *runs).count();
-                    let of = launches.iter().find(|(ticket, ..)| *ticket == started);
-                    let framework = of.expect("the started launch should be known").1;
-                    let mut own = launches.iter_mut().filter(|(_, of, _)| *of == framework);
+                    let launch = launches.iter().find(|(ticket, ..)| *ticket == started);
+                    let framework = launch.expect("the started launch should be known").1;
+                    let mut own = launches.iter_mut().filter(|(_, owner, _)| *owner == framework);
                     let oldest = own.find(|(.., runs)| !*runs).expect("waits");
                     prop_assert_eq!(oldest.0, started);
                     oldest.2 = true;
                     let now_running = launches.iter().filter(|(.., runs)| *runs);
-                    let own = now_running.clone().filter(|(_, of, _)| *of == framework);
-                    let own_principal =
-                        now_running.filter(|(_, of, _)| principal(*of) == principal(framework));
-                    prop_assert!(running < SHARED_SLOTS || own.count() == 1);
-                    prop_assert!(running < FRAMEWORK_SLOTS || own_principal.count() == 1);
+                    let framework_running = now_running.clone().filter(|(_, owner, _)| *owner == framework);
+                    let principal_running =
+                        now_running.filter(|(_, owner, _)| principal(*owner) == principal(framework));
+                    prop_assert!(running < SHARED_SLOTS || framework_running.count() == 1);
+                    prop_assert!(running < FRAMEWORK_SLOTS || principal_running.count() == 1);
                 }
                 let running: Vec<u8> =
-                    launches.iter().filter(|(.., runs)| *runs).map(|of| of.1).collect();
+                    launches.iter().filter(|(.., runs)| *runs).map(|launch| launch.1).collect();
                 let frameworks = BTreeSet::from_iter(running.iter().copied());
                 let principals = BTreeSet::from_iter(running.iter().copied().map(principal));
                 let running = running.len();
@@ -249,10 +249,10 @@ mod tests {
                 prop_assert_eq!(running, queue.running);
                 for (_, framework, _) in launches.iter().filter(|(.., runs)| !*runs) {
                     prop_assert!(running >= SHARED_SLOTS, "a slot is free");
-                    let has_place = frameworks.contains(framework);
-                    prop_assert!(has_place || running >= FRAMEWORK_SLOTS, "framework has no slot");
-                    let has_place = principals.contains(&principal(*framework));
-                    prop_assert!(has_place || running == SLOTS, "principal has no slot");
+                    let has_slot = frameworks.contains(framework);
+                    prop_assert!(has_slot || running >= FRAMEWORK_SLOTS, "framework has no slot");
+                    let has_slot = principals.contains(&principal(*framework));
+                    prop_assert!(has_slot || running == SLOTS, "principal has no slot");
                 }
                 if launches.is_empty() {
                     prop_assert!(queue.frameworks.is_empty() && queue.order.is_empty());
@@ -262,7 +262,7 @@ mod tests {
         }
     }
 
-    async fn soon(slots: &FetchSlots, framework: &FrameworkId) -> Result<Slot, Elapsed> {
+    async fn try_acquire(slots: &FetchSlots, framework: &FrameworkId) -> Result<Slot, Elapsed> {
         tokio::time::timeout(Duration::from_millis(20), slots.acquire(framework, None)).await
     }
 
@@ -272,7 +272,7 @@ mod tests {
     async fn a_principal_with_many_frameworks_does_not_delay_another_principal() {
         let slots = FetchSlots::default();
         let framework = |number: usize| FrameworkId::new(number.to_string());
-        let soon = async |number, principal| {
+        let try_acquire_as = async |number, principal| {
             let (framework, wait) = (framework(number), Duration::from_millis(20));
             tokio::time::timeout(wait, slots.acquire(&framework, Some(principal))).await
         };
@@ -280,11 +280,13 @@ mod tests {
         for number in 0..PRINCIPAL_SLOTS {
             held.push(slots.acquire(&framework(number), Some("slow")).await);
         }
-        soon(PRINCIPAL_SLOTS, "slow").await.expect_err("the principal has its slots");
+        try_acquire_as(PRINCIPAL_SLOTS, "slow").await.expect_err("the principal has its slots");
         for number in PRINCIPAL_SLOTS..FRAMEWORK_SLOTS {
-            held.push(soon(number, "other").await.expect("the first slot of a framework"));
+            held.push(
+                try_acquire_as(number, "other").await.expect("the first slot of a framework"),
+            );
         }
-        soon(FRAMEWORK_SLOTS, "third").await.expect("the first slot of a principal");
+        try_acquire_as(FRAMEWORK_SLOTS, "third").await.expect("the first slot of a principal");
     }
 
     /// A framework whose downloads never end must not take all download slots.
@@ -296,14 +298,14 @@ mod tests {
         for _ in 0..SHARED_SLOTS {
             held.push(slots.acquire(&slow, None).await);
         }
-        soon(&slots, &slow).await.expect_err("all slots are taken");
+        try_acquire(&slots, &slow).await.expect_err("all slots are taken");
         let first =
-            soon(&slots, &other).await.expect("another framework should get its first slot");
-        soon(&slots, &other).await.expect_err("the framework's second launch should wait");
+            try_acquire(&slots, &other).await.expect("another framework should get its first slot");
+        try_acquire(&slots, &other).await.expect_err("the framework's second launch should wait");
         drop(first);
-        soon(&slots, &other).await.expect("the slot was given back");
+        try_acquire(&slots, &other).await.expect("the slot was given back");
         held.pop();
-        soon(&slots, &slow).await.expect("a cancelled launch should release its slot");
+        try_acquire(&slots, &slow).await.expect("a cancelled launch should release its slot");
         drop(held);
         assert!(slots.state().queue.frameworks.is_empty() && slots.state().waiting.is_empty());
     }

@@ -67,7 +67,7 @@ impl Sources<'_> {
                         self.sandbox_path(path)
                     })
                 }
-                VolumeSource::Named(name) => self.named(name),
+                VolumeSource::Named(name) => self.named_volume(name),
                 VolumeSource::Device(path) => self.device(path),
                 VolumeSource::Image(_) => self.image(images.next()),
                 VolumeSource::Tmpfs { bytes } => Ok(MountSource::Tmpfs(bytes.unwrap_or(0))),
@@ -127,7 +127,7 @@ impl Sources<'_> {
         Ok(MountSource::Path(path_bytes(path)))
     }
 
-    fn named(&self, name: &str) -> Result<MountSource, BoxError> {
+    fn named_volume(&self, name: &str) -> Result<MountSource, BoxError> {
         let work_dir = &self.shared.config.work_dir;
         let path = volumes::open_named(work_dir, &self.spec.role(), name, self.owner)?;
         Ok(MountSource::Path(path_bytes(path)))

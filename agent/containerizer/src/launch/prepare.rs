@@ -56,7 +56,10 @@ pub(super) fn prepare(
             CommandLine::in_image(spec.command(), request, image.config()),
             User::in_image(spec, request, image),
         ),
-        None => (CommandLine::of(spec.command()), User::of_task(&spec.user, config.master_user)),
+        None => (
+            CommandLine::from_command_info(spec.command()),
+            User::of_task(&spec.user, config.master_user),
+        ),
     };
     let (command, user) = (command.map_err(invalid_task)?, user.map_err(invalid_task)?);
     let demand = demand(shared, spec, request, &user)?;
@@ -75,7 +78,7 @@ pub(super) fn prepare(
     // path that leads out of the sandbox.
     add_file_systems(shared, spec, launch, &sandbox, owner, &mut plan)?;
     let visible_path = if image.is_some() { Path::new(SANDBOX_IN_IMAGE) } else { &sandbox.path };
-    plan.process.secrets = secret_files::place(
+    plan.process.secrets = secret_files::set_up(
         spec,
         request,
         &config.secrets,
@@ -118,7 +121,7 @@ fn demand(
     // container `limits` is empty, so its limits equal its requests.
     let limits = spec.task().map(|task| task.limits.clone()).unwrap_or_default();
     let demand = ContainerDemand::new(spec.resources.clone(), &limits)
-        .and_then(|demand| demand.with_gpus(shared.gpus().of(&spec.container_id)))
+        .and_then(|demand| demand.with_gpus(shared.gpus().gpus_of(&spec.container_id)))
         .map_err(invalid_task)?;
     let system_calls = match &request.seccomp {
         _ if request.privileged => SystemCalls::All,
@@ -143,7 +146,7 @@ fn create_sandbox(
         container: spec.container_id.clone(),
     };
     let principal = short_principal(&spec.framework);
-    let sandbox = shared.sandboxes.create(&ids, principal, Some(owner)).map_err(no_sandbox)?;
+    let sandbox = shared.sandboxes.create(&ids, principal, Some(owner)).map_err(sandbox_error)?;
     mezzo_fault_points::hit!("agent.launch.sandboxed");
     Ok(sandbox)
 }
@@ -162,15 +165,15 @@ fn add_file_systems(
     let (id, request, (image, images)) =
         (&spec.container_id, &launch.request, launch.split_images());
     let persistent =
-        volumes::claim(&config.work_dir, &spec.resources, owner).map_err(no_sandbox)?;
+        volumes::claim(&config.work_dir, &spec.resources, owner).map_err(sandbox_error)?;
     match (image, &mut plan.process.confinement) {
         (Some(image), _) => {
-            sandbox.open_to_container().map_err(no_sandbox)?;
+            sandbox.open_to_container().map_err(sandbox_error)?;
             rootfs::add(provisioner, id, request, image, plan)
-                .map_err(LaunchError::at(LaunchStage::Image))?;
+                .map_err(LaunchError::at_stage(LaunchStage::Image))?;
         }
         (None, confinement) => {
-            volumes::link(&sandbox.directory, &persistent, owner).map_err(no_sandbox)?;
+            volumes::link(&sandbox.directory, &persistent, owner).map_err(sandbox_error)?;
             if let Some(confinement) = confinement {
                 visibility::restrict(confinement, shared, &spec.resources, &sandbox.path)?;
             }
@@ -184,9 +187,9 @@ fn add_file_systems(
 }
 
 pub(super) fn invalid_task(error: impl std::error::Error) -> LaunchError {
-    LaunchError::at(LaunchStage::Task)(error)
+    LaunchError::at_stage(LaunchStage::Task)(error)
 }
 
-fn no_sandbox(error: impl std::error::Error) -> LaunchError {
-    LaunchError::at(LaunchStage::Sandbox)(error)
+fn sandbox_error(error: impl std::error::Error) -> LaunchError {
+    LaunchError::at_stage(LaunchStage::Sandbox)(error)
 }

@@ -49,7 +49,7 @@ impl ProvisionJob {
             // Ignore failed sends: if the agent is stopping, the launch no longer waits for the results.
             if let Some(created) = created {
                 let cgroup = shared.cgroups.create(id.as_str());
-                let _ = created.send(cgroup.map_err(LaunchError::at(LaunchStage::Isolate)));
+                let _ = created.send(cgroup.map_err(LaunchError::at_stage(LaunchStage::Isolate)));
             }
             let _ = provisioned.send(provision(&shared, &id, &launch));
             if launch.request.has_user_namespace() {
@@ -84,7 +84,7 @@ fn provision(
     id: &ContainerId,
     ValidatedLaunch { request, images }: &ValidatedLaunch,
 ) -> Result<Option<OwnedFd>, LaunchError> {
-    let failed = LaunchError::at(LaunchStage::Image);
+    let failed = LaunchError::at_stage(LaunchStage::Image);
     provisioner.hold(id, images).map_err(&failed)?;
     if request.image.is_some() {
         let root = if request.has_user_namespace() { HOST_ID_OF_ROOT } else { 0 };

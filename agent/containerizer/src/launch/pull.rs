@@ -48,7 +48,8 @@ async fn pull(
     spec: &Arc<ContainerSpec>,
     image: &ImageRequest,
 ) -> Result<Image, LaunchError> {
-    let reference: Reference = image.name.parse().map_err(LaunchError::at(LaunchStage::Image))?;
+    let reference: Reference =
+        image.name.parse().map_err(LaunchError::at_stage(LaunchStage::Image))?;
     let (progress, updates) = watch::channel(Progress::default());
     let request = PullRequest {
         reference: reference.clone(),
@@ -77,7 +78,7 @@ async fn credentials(
     let Some(secret) = image.credentials.clone() else { return Ok(None) };
     // Count this lookup towards the limit on concurrent downloads, because a secret resolver may be just as slow.
     let slots = &shared.launch_limits.fetches;
-    let _turn = slots.acquire(&spec.framework_id, spec.framework.principal.as_deref()).await;
+    let _fetch_slot = slots.acquire(&spec.framework_id, spec.framework.principal.as_deref()).await;
     let (secrets, spec) = (shared.config.secrets.clone(), Arc::clone(spec));
     // End the lookup when this future is dropped. Otherwise the lookup would occupy a thread without holding a slot.
     let cancellation = CancellationToken::new();
@@ -86,7 +87,10 @@ async fn credentials(
         let recipient = Recipient { framework: &spec.framework, role: &spec.role() };
         secrets.resolve(&secret, recipient, &cancellation)
     };
-    task::spawn_blocking(resolve).await?.map(Some).map_err(LaunchError::at(LaunchStage::Image))
+    task::spawn_blocking(resolve)
+        .await?
+        .map(Some)
+        .map_err(LaunchError::at_stage(LaunchStage::Image))
 }
 
 /// Emits an event when the pull has begun, and then whenever it has made progress, at growing intervals.

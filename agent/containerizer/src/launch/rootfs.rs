@@ -11,7 +11,7 @@ use mezzo_types::{ContainerId, ContainerRequest};
 
 use crate::host::device_node::nodes_of;
 use crate::isolators::IsolationPlan;
-use crate::provisioner::{NETWORK_FILES, ProvisionError, Provisioner, creating};
+use crate::provisioner::{NETWORK_FILES, ProvisionError, Provisioner, create_error};
 
 /// Length of the default host name of a container with its own network. As in Docker, the host name is the beginning of
 /// the container id.
@@ -41,10 +41,11 @@ pub(super) fn add(
         process.hostname.get_or_insert_with(|| id.as_str().chars().take(HOSTNAME_LENGTH).collect());
     }
     for target in NETWORK_FILES {
-        let source = match generated(target, process.hostname.as_deref(), request.no_network) {
-            Some(content) => write(&provisioner.create_directory(id)?, target, &content)?,
-            None => target.into(),
-        };
+        let source =
+            match generated_content(target, process.hostname.as_deref(), request.no_network) {
+                Some(content) => write(&provisioner.create_directory(id)?, target, &content)?,
+                None => target.into(),
+            };
         // If the host lacks the file, skip the mount. The container then sees the empty file that is the mount point.
         if let Ok(source) = source.canonicalize() {
             let source = Some(MountSource::Path(path_bytes(source)));
@@ -69,14 +70,14 @@ pub(super) fn add(
 }
 
 /// Returns the content of one of the [`NETWORK_FILES`], or `None` if the host's file is right for the container.
-fn generated(path: &str, hostname: Option<&str>, has_own_network: bool) -> Option<String> {
+fn generated_content(path: &str, hostname: Option<&str>, has_own_network: bool) -> Option<String> {
     let hostname = hostname?;
     match path {
         "/etc/hostname" => Some(format!("{hostname}\n")),
         "/etc/hosts" => {
-            let of_host = (!has_own_network).then(|| fs::read_to_string(path).ok()).flatten();
-            let known = of_host.as_deref().unwrap_or(LOOPBACK_HOSTS).trim_end();
-            Some(format!("{known}\n127.0.0.1\t{hostname}\n"))
+            let host_file = (!has_own_network).then(|| fs::read_to_string(path).ok()).flatten();
+            let entries = host_file.as_deref().unwrap_or(LOOPBACK_HOSTS).trim_end();
+            Some(format!("{entries}\n127.0.0.1\t{hostname}\n"))
         }
         // The remaining file is `/etc/resolv.conf`. Leave it empty for a container with its own network, which has only
         // a loopback interface and can reach no name server.
@@ -88,6 +89,6 @@ fn write(directory: &Path, target: &str, content: &str) -> Result<PathBuf, Provi
     let path = directory.join(Path::new(target).file_name().unwrap_or_default());
     fs::write(&path, content)
         .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(0o644)))
-        .map_err(creating(&path))?;
+        .map_err(create_error(&path))?;
     Ok(path)
 }

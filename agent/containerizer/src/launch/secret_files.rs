@@ -30,7 +30,7 @@ pub(super) enum SecretFileError {
         "the secret at '{path}' exceeds the total limit of {ALL_BYTES} bytes for a container's \
          secret files; use fewer or smaller secrets"
     )]
-    Many { path: String },
+    TooLarge { path: String },
     #[error("could not link the secret at '{path}' in the sandbox")]
     Link {
         path: String,
@@ -42,7 +42,7 @@ pub(super) enum SecretFileError {
 /// Resolves the container's secret volumes and returns their contents. For each volume with a relative path, creates a
 /// symbolic link in the sandbox to the secret's file. `visible_path` is the sandbox's path as the container sees it.
 /// Blocks until the secrets are resolved or the launch is cancelled.
-pub(super) fn place(
+pub(super) fn set_up(
     spec: &ContainerSpec,
     request: &ContainerRequest,
     secrets: &Secrets,
@@ -66,14 +66,14 @@ pub(super) fn place(
         }
         contents.push(content);
         if contents.iter().map(Vec::len).sum::<usize>() > ALL_BYTES {
-            return Err(SecretFileError::Many { path: path() });
+            return Err(SecretFileError::TooLarge { path: path() });
         }
     }
     if !contents.is_empty() {
-        let made = mkdirat(&sandbox.directory, SECRETS, Mode::S_IRWXU);
+        let created = mkdirat(&sandbox.directory, SECRETS, Mode::S_IRWXU);
         let failed =
             |errno: Errno| SecretFileError::Link { path: SECRETS.to_owned(), source: errno.into() };
-        made.map_err(failed)?;
+        created.map_err(failed)?;
     }
     Ok(contents)
 }

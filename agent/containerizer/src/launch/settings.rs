@@ -216,8 +216,8 @@ mod tests {
             ContainerRequest { rlimits: vec![real_time], ..none() },
             with_capabilities(CapabilityRequest { effective: Some(1), ..Default::default() }),
         ] {
-            let refused = plan(&request, STRICT).unwrap_err();
-            assert!(refused.contains("--allow-privileged"), "{refused}");
+            let error = plan(&request, STRICT).unwrap_err();
+            assert!(error.contains("--allow-privileged"), "{error}");
             assert_ne!(plan(&request, PERMISSIVE).unwrap(), plan(&none(), PERMISSIVE).unwrap());
         }
     }
@@ -257,8 +257,8 @@ mod tests {
                 "`confinement`",
             ),
         ] {
-            let refused = apply(&request, STRICT, &mut ProcessSpec::default()).unwrap_err();
-            assert!(refused.rule.contains(isolator), "{refused}");
+            let error = apply(&request, STRICT, &mut ProcessSpec::default()).unwrap_err();
+            assert!(error.rule.contains(isolator), "{error}");
         }
     }
 }

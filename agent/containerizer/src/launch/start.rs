@@ -43,8 +43,8 @@ pub(super) async fn start(
         return Err(LaunchError::cancelled());
     }
     let sockets = plan.process.pause.then(UnixStream::pair).transpose();
-    let (agent_end, container_end) = sockets.map_err(not_isolated)?.unzip();
-    let client = shared.link.client().map_err(LaunchError::at(LaunchStage::Launch))?;
+    let (agent_end, container_end) = sockets.map_err(isolation_error)?.unzip();
+    let client = shared.link.client().map_err(LaunchError::at_stage(LaunchStage::Launch))?;
     let pid = request(shared, &client, &container, plan, &sandbox, container_end, user_namespace)?;
     if let Some(socket) = agent_end {
         attach(shared, &container, pid, socket).await?;
@@ -63,13 +63,13 @@ pub(super) async fn isolate(
 ) -> Result<IsolatedContainer, LaunchError> {
     // Decide between eBPF and cgroup v1 for device access control before creating the container's cgroup. If cgroup v1
     // is chosen, the cgroup must also be created in the v1 devices hierarchy.
-    shared.guard_of(&plan.grant.devices);
+    shared.guard_for(&plan.grant.devices);
     let cgroup = cgroup.map_or_else(|| shared.cgroups.create(spec.container_id.as_str()), Ok);
     let container = shared.containers.insert(Container {
         id: spec.container_id.clone(),
         principal: short_principal(&spec.framework),
         demand,
-        cgroup: cgroup.map_err(not_isolated)?,
+        cgroup: cgroup.map_err(isolation_error)?,
         sandbox: Some(sandbox.path.clone()),
         rootfs: match plan.process.rootfs {
             Some(_) => shared.provisioner.directory_of(&spec.container_id).join(OVERLAY_UPPER),
@@ -79,15 +79,15 @@ pub(super) async fn isolate(
         process: None,
     });
     mezzo_fault_points::hit!("agent.launch.grouped");
-    shared.isolators.isolate(&container, &mut plan).await.map_err(not_isolated)?;
-    shared.limit_devices(&container.cgroup, &plan.grant.devices).map_err(not_isolated)?;
+    shared.isolators.isolate(&container, &mut plan).await.map_err(isolation_error)?;
+    shared.limit_devices(&container.cgroup, &plan.grant.devices).map_err(isolation_error)?;
     mezzo_fault_points::hit!("agent.launch.limited");
-    let holder = AccountOwner {
+    let owner = AccountOwner {
         framework: spec.framework_id.clone(),
         task: spec.executor_id.as_str().into(),
         container: spec.container_id.clone(),
     };
-    shared.accounts.admit(holder, &container.cgroup, &plan.grant).map_err(not_isolated)?;
+    shared.accounts.admit(owner, &container.cgroup, &plan.grant).map_err(isolation_error)?;
     // Hide the agent's pinned eBPF objects from the container. This must come after `admit`, which waits until the
     // bpffs is mounted: `hide_pins` does nothing for a directory that is not a bpffs.
     if let Some(confinement) = &mut plan.process.confinement {
@@ -117,7 +117,7 @@ fn request(
     pause: Option<UnixStream>,
     user_namespace: Option<OwnedFd>,
 ) -> Result<oneshot::Receiver<i32>, LaunchError> {
-    let cgroup_procs = container.cgroup.procs_files().map_err(not_isolated)?;
+    let cgroup_procs = container.cgroup.procs_files().map_err(isolation_error)?;
     let path = shared.exit_path(&container.id);
     let exit_file = create_exit_file(&path).map_err(|error| LaunchError {
         stage: LaunchStage::Isolate,
@@ -139,7 +139,7 @@ fn request(
     let (mailboxes, id) = (shared.mailboxes.clone(), container.id.clone());
     let (sender, receiver) = oneshot::channel();
     mezzo_fault_points::hit!("agent.launch.asking");
-    client.launch_then(plan.process, &files, move |answer| match answer {
+    client.launch_then(plan.process, &files, move |response| match response {
         Ok(pid) => {
             // The receiver may be gone: only a launch that pauses for isolators waits for the pid.
             let _ = sender.send(pid);
@@ -160,17 +160,17 @@ async fn attach(
     pid: oneshot::Receiver<i32>,
     socket: UnixStream,
 ) -> Result<(), LaunchError> {
-    socket.set_nonblocking(true).map_err(not_isolated)?;
-    let mut socket = tokio::net::UnixStream::from_std(socket).map_err(not_isolated)?;
+    socket.set_nonblocking(true).map_err(isolation_error)?;
+    let mut socket = tokio::net::UnixStream::from_std(socket).map_err(isolation_error)?;
     // Wait until the container's process has paused for the isolators. If the process fails before that, return `Ok`:
     // the launcher reports the failure as an event.
-    let Ok(process) = paused(pid, &mut socket).await else { return Ok(()) };
+    let Ok(process) = wait_until_paused(pid, &mut socket).await else { return Ok(()) };
     let container = Container { process: Some(process), ..container.clone() };
-    shared.isolators.attach(&container).await.map_err(not_isolated)?;
-    socket.write_u8(0).await.map_err(not_isolated)
+    shared.isolators.attach(&container).await.map_err(isolation_error)?;
+    socket.write_u8(0).await.map_err(isolation_error)
 }
 
-async fn paused(
+async fn wait_until_paused(
     pid: oneshot::Receiver<i32>,
     socket: &mut tokio::net::UnixStream,
 ) -> io::Result<Process> {
@@ -179,6 +179,6 @@ async fn paused(
     Ok(Process { pid, start_time_ticks: mezzo_agent_sys::start_time(pid)? })
 }
 
-fn not_isolated(error: impl std::error::Error) -> LaunchError {
-    LaunchError::at(LaunchStage::Isolate)(error)
+fn isolation_error(error: impl std::error::Error) -> LaunchError {
+    LaunchError::at_stage(LaunchStage::Isolate)(error)
 }

@@ -65,9 +65,9 @@ impl User {
         request: &ContainerRequest,
         image: &Image,
     ) -> Result<Self, UserError> {
-        let of_command = spec.command().and_then(|command| command.user.as_ref());
-        let of_image = Some(&image.config().user).filter(|user| !user.is_empty());
-        let mut user = match request.overrides.user.as_ref().or(of_command).or(of_image) {
+        let command_user = spec.command().and_then(|command| command.user.as_ref());
+        let image_user = Some(&image.config().user).filter(|user| !user.is_empty());
+        let mut user = match request.overrides.user.as_ref().or(command_user).or(image_user) {
             Some(name) => User::from(image.resolve_user(name)?),
             None => match image.resolve_user(&spec.user) {
                 // The framework's user is an account on the agent's host, so most images do not know it. In that case,
@@ -142,9 +142,9 @@ mod tests {
     fn refuses_the_user_of_the_master() {
         let nobody = User::find("nobody").expect("user 'nobody' should exist").uid;
         assert!(User::of_task("nobody", Some(0)).is_ok());
-        let refused =
+        let error =
             User::of_task("nobody", Some(nobody)).expect_err("the master's user should be refused");
-        assert!(refused.to_string().contains("'nobody' runs the master"), "{refused}");
+        assert!(error.to_string().contains("'nobody' runs the master"), "{error}");
         assert!(User::of_task("root", Some(0)).is_ok());
     }
 
@@ -153,8 +153,8 @@ mod tests {
     #[test]
     fn refuses_other_names_of_root() {
         let toor = User { name: "toor".to_owned(), ..User::find("root").expect("exists") };
-        let refused = toor.for_task(None).expect_err("an alias of root should be refused");
-        assert!(refused.to_string().contains("use the name root"), "{refused}");
+        let error = toor.for_task(None).expect_err("an alias of root should be refused");
+        assert!(error.to_string().contains("use the name root"), "{error}");
     }
 
     #[test]

@@ -39,10 +39,10 @@ pub(crate) fn unfetchable_paths(config: &ContainerizerConfig, is_confined: bool)
 pub(super) fn private_paths(config: &ContainerizerConfig) -> Vec<PathBuf> {
     // Include the directory of the sandboxes although it is inside `work_dir`. It may be a separate disk with a second
     // mount point, and a path through that mount point would not pass through `work_dir`.
-    let own =
+    let agent_dirs =
         [config.work_dir.clone(), config.work_dir.join(SANDBOXES), config.runtime_dir.clone()];
     let volumes = config.volume_roots.iter().map(|root| root.path().to_owned());
-    own.into_iter().chain(volumes).chain(config.hidden.iter().cloned()).collect()
+    agent_dirs.into_iter().chain(volumes).chain(config.hidden.iter().cloned()).collect()
 }
 
 /// Creates a top-level directory for sandboxes or volumes. With the `confinement` isolator (`is_confined`), only root
@@ -66,14 +66,15 @@ pub(super) fn restrict(
 ) -> Result<(), LaunchError> {
     let work_dir = &config.work_dir;
     let volumes = Visibility::new(work_dir, &config.volume_roots, resources)
-        .map_err(LaunchError::at(LaunchStage::Sandbox))?;
+        .map_err(LaunchError::at_stage(LaunchStage::Sandbox))?;
     // Hide `/sys/fs/bpf`, although `/sys` is read-only: a process that can open a pinned eBPF map can change the map
     // even on a read-only mount.
-    let own = ["/sys/fs/bpf".into(), config.runtime_dir.clone(), work_dir.join(REMOVING)];
+    let agent_dirs = ["/sys/fs/bpf".into(), config.runtime_dir.clone(), work_dir.join(REMOVING)];
     confinement
         .hidden
-        .extend(own.iter().chain(&config.hidden).chain(&volumes.hidden).map(path_bytes));
-    let proc_mounts = proc_mounts.mount_points().map_err(LaunchError::at(LaunchStage::Sandbox))?;
+        .extend(agent_dirs.iter().chain(&config.hidden).chain(&volumes.hidden).map(path_bytes));
+    let proc_mounts =
+        proc_mounts.mount_points().map_err(LaunchError::at_stage(LaunchStage::Sandbox))?;
     confinement.hidden.extend(proc_mounts.iter().map(path_bytes));
     confinement.hidden.extend(hidden_sockets(work_dir).map(path_bytes));
     confinement.read_only.push(path_bytes("/sys"));

@@ -29,9 +29,9 @@ pub(super) async fn destroy(shared: &Arc<Shared>, id: &ContainerId) {
 }
 
 async fn remove(shared: Arc<Shared>, id: ContainerId) {
-    let counted = Once::new();
+    let error_counted = Once::new();
     let count_error = || {
-        counted.call_once(|| {
+        error_counted.call_once(|| {
             shared.destroy_errors.inc();
         })
     };
@@ -59,7 +59,7 @@ async fn remove_cgroup(
         return Ok(());
     };
     mezzo_fault_points::hit!("agent.destroy.killed");
-    retry(|| empty(&cgroup, count_error)).await?;
+    retry(|| kill_until_empty(&cgroup, count_error)).await?;
     if let Some(container) = container {
         shared.isolators.cleanup(&container).await?;
     }
@@ -74,7 +74,10 @@ async fn remove_cgroup(
 
 /// Kills all processes of the cgroup. Waits without a time limit for processes that are stuck in the kernel, because
 /// their resources cannot be reused until they exit.
-async fn empty(cgroup: &ContainerCgroup, count_error: &impl Fn()) -> Result<(), CgroupError> {
+async fn kill_until_empty(
+    cgroup: &ContainerCgroup,
+    count_error: &impl Fn(),
+) -> Result<(), CgroupError> {
     loop {
         match cgroup.kill_and_wait().await {
             Err(error @ CgroupError::StillPopulated { .. }) => {

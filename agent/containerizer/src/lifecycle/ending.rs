@@ -8,19 +8,19 @@ use tokio::task;
 
 use super::output_saver::OutputSaver;
 use super::{ContainerTask, Message, State, destroy};
-use crate::process::{ExitWatch, recorded_ending};
+use crate::process::{ExitWatch, recorded_exit};
 use crate::{Process, chain};
 
 impl ContainerTask {
-    pub(super) fn recorded_ending(&self) -> CommandExit {
-        recorded_ending(&self.shared.exit_path(&self.id))
+    pub(super) fn recorded_exit(&self) -> CommandExit {
+        recorded_exit(&self.shared.exit_path(&self.id))
     }
 
     /// Watches the process through a pidfd, because its launcher has died.
     pub(super) async fn watch_exit(&mut self, process: Process) {
-        match ExitWatch::on(process) {
+        match ExitWatch::start(process) {
             Ok(Some(watch)) => self.exit = watch,
-            Ok(None) => self.exited(self.recorded_ending()).await,
+            Ok(None) => self.exited(self.recorded_exit()).await,
             Err(error) => {
                 tracing::error!(container = %self.id, %error, "could not watch for the exit of a container");
                 self.exited(CommandExit::Unknown).await;
@@ -29,10 +29,10 @@ impl ContainerTask {
     }
 
     /// Reports the exit of the command. A limitation that caused the exit is reported first.
-    pub(super) async fn exited(&mut self, ending: CommandExit) {
-        let ending = match ending {
-            CommandExit::Unknown => self.ending_seen_by_ebpf().await,
-            known => known,
+    pub(super) async fn exited(&mut self, exit: CommandExit) {
+        let exit = match exit {
+            CommandExit::Unknown => self.exit_seen_by_ebpf().await,
+            exit => exit,
         };
         if let Some(output) = self.last_output.take()
             && let Err(error) = output.finish().await
@@ -42,7 +42,7 @@ impl ContainerTask {
                 "could not write the last output of a killed container to its log files"
             );
         }
-        self.enter(State::Ended);
+        self.set_state(State::Ended);
         self.exit = ExitWatch::none();
         if !self.limitation_reported
             && let Some(container) = self.container()
@@ -50,12 +50,13 @@ impl ContainerTask {
         {
             self.report_limitation(limitation).await;
         }
-        self.shared.emit(ContainerEvent::Exited { container: self.id.clone(), ending }).await;
+        self.shared.emit(ContainerEvent::Exited { container: self.id.clone(), exit }).await;
     }
 
-    async fn ending_seen_by_ebpf(&mut self) -> CommandExit {
+    async fn exit_seen_by_ebpf(&mut self) -> CommandExit {
         let (shared, id) = (Arc::clone(&self.shared), self.id.clone());
-        let status = task::spawn_blocking(move || shared.accounts.ended(&id)).await.ok().flatten();
+        let status =
+            task::spawn_blocking(move || shared.accounts.exit_status(&id)).await.ok().flatten();
         status.map_or(CommandExit::Unknown, |status| CommandExit::from_wait_status(status, false))
     }
 
@@ -98,9 +99,9 @@ impl ContainerTask {
                     Some(Message::Signal(_) | Message::Update(_) | Message::Destroy) => {}
                     Some(message) => self.handle(message).await,
                 },
-                () = self.exit.ended() => match self.recorded_ending() {
+                () = self.exit.ended() => match self.recorded_exit() {
                     CommandExit::Unknown => self.exited(CommandExit::Status(SIGKILL)).await,
-                    ending => self.exited(ending).await,
+                    exit => self.exited(exit).await,
                 },
             }
         }

@@ -21,7 +21,7 @@ impl ContainerTask {
         let cancellation = CancellationToken::new();
         match self.run_pipeline(spec, &cancellation).await {
             Ok(reports) => {
-                self.enter(State::Requested);
+                self.set_state(State::Requested);
                 for report in reports {
                     self.handle(report).await;
                 }
@@ -74,15 +74,15 @@ impl ContainerTask {
     }
 
     /// Queues a resource update until the container is ready for it. The update replaces a queued update with the same
-    /// sequence number (`grant`). All other queued updates stay, because the agent expects an `Updated` event for each
-    /// number.
+    /// sequence number (`resize_seq`). All other queued updates stay, because the agent expects an `Updated` event for
+    /// each number.
     pub(super) fn defer_update(&mut self, update: Update) {
-        self.deferred_updates.retain(|earlier| earlier.grant != update.grant);
+        self.deferred_updates.retain(|earlier| earlier.resize_seq != update.resize_seq);
         self.deferred_updates.push(update);
     }
 
     pub(super) async fn started(&mut self, process: Process) {
-        self.enter(State::Running(process));
+        self.set_state(State::Running(process));
         let (container, Process { pid, start_time_ticks }) = (self.id.clone(), process);
         self.shared.emit(ContainerEvent::Started { container, pid, start_time_ticks }).await;
         for signal in take(&mut self.deferred_signals) {
@@ -94,7 +94,7 @@ impl ContainerTask {
     }
 
     pub(super) async fn failed(&mut self, LaunchError { stage, message }: LaunchError) {
-        self.enter(State::NotStarted);
+        self.set_state(State::NotStarted);
         let message = shortened(message);
         self.shared
             .emit(ContainerEvent::LaunchFailed { container: self.id.clone(), stage, message })
@@ -107,11 +107,13 @@ impl ContainerTask {
     /// The launch counts as failed if the cgroup has no `mezzo-init` process and no exit status was recorded. A process
     /// that was still starting is killed later, when the failed container is destroyed.
     pub(super) async fn find_launch_outcome(&mut self) {
-        if let Some(process) = self.container().and_then(|found| Process::first_of(&found.cgroup)) {
+        if let Some(process) =
+            self.container().and_then(|container| Process::find_init(&container.cgroup))
+        {
             self.started(process).await;
             return self.watch_exit(process).await;
         }
-        match self.recorded_ending() {
+        match self.recorded_exit() {
             CommandExit::Unknown => {
                 let message =
                     "mezzo-launcher was killed while it was starting the container; launch the \
@@ -119,7 +121,7 @@ impl ContainerTask {
                         .to_owned();
                 self.failed(LaunchError { stage: LaunchStage::Launch, message }).await;
             }
-            ending => self.exited(ending).await,
+            exit => self.exited(exit).await,
         }
     }
 }

@@ -42,13 +42,13 @@ pub(crate) struct Mailboxes(Arc<Mutex<Table>>);
 #[derive(Debug, Default)]
 struct Table {
     /// Each container's mailbox, and the token that a destroy request cancels.
-    known: HashMap<ContainerId, (mpsc::Sender<Message>, CancellationToken)>,
+    by_container: HashMap<ContainerId, (mpsc::Sender<Message>, CancellationToken)>,
     /// Launcher events that arrived during recovery, for containers that have no mailbox yet.
     early: HashMap<ContainerId, Vec<Message>>,
     /// True if the connection to the launcher was lost during recovery. Containers that are registered later must be
     /// notified too.
-    lost: bool,
-    settled: bool,
+    launcher_lost: bool,
+    recovery_ended: bool,
 }
 
 impl Mailboxes {
@@ -60,35 +60,35 @@ impl Mailboxes {
         destroy_requested: CancellationToken,
     ) -> Option<mpsc::Receiver<Message>> {
         let mut table = self.lock();
-        if table.known.contains_key(&id) {
+        if table.by_container.contains_key(&id) {
             return None;
         }
         let (mailbox, receiver) = mpsc::channel(MAILBOX_SIZE);
         for message in table.early.remove(&id).unwrap_or_default() {
             push(&mailbox, message);
         }
-        if table.lost && !table.settled {
+        if table.launcher_lost && !table.recovery_ended {
             push(&mailbox, Message::LauncherLost);
         }
-        table.known.insert(id, (mailbox, destroy_requested));
+        table.by_container.insert(id, (mailbox, destroy_requested));
         Some(receiver)
     }
 
     /// Ends recovery. Events for unknown containers are dropped from now on.
-    pub(crate) fn settle(&self) {
+    pub(crate) fn end_recovery(&self) {
         let mut table = self.lock();
-        table.settled = true;
+        table.recovery_ended = true;
         table.early = HashMap::new();
     }
 
     pub(crate) fn remove(&self, id: &ContainerId) {
-        self.lock().known.remove(id);
+        self.lock().by_container.remove(id);
     }
 
     /// Returns `false` if the container is unknown or does not accept the message.
     pub(crate) fn send(&self, id: &str, message: Message) -> bool {
         let table = self.lock();
-        let Some((mailbox, destroy_requested)) = table.known.get(id) else { return false };
+        let Some((mailbox, destroy_requested)) = table.by_container.get(id) else { return false };
         if matches!(message, Message::Destroy) {
             destroy_requested.cancel();
         }
@@ -99,21 +99,21 @@ impl Mailboxes {
     /// no mailbox yet.
     fn send_to(&self, id: String, message: Message) {
         let mut table = self.lock();
-        match table.known.get(id.as_str()) {
+        match table.by_container.get(id.as_str()) {
             // Ignore the result: `push` fails for a closed mailbox, but then the container has ended and needs no more
             // events.
             Some((mailbox, _)) => {
                 push(mailbox, message);
             }
-            None if table.settled => {}
+            None if table.recovery_ended => {}
             None => table.early.entry(id.into()).or_default().push(message),
         }
     }
 
     fn report_launcher_lost(&self) {
         let mut table = self.lock();
-        table.lost = true;
-        for (mailbox, _) in table.known.values() {
+        table.launcher_lost = true;
+        for (mailbox, _) in table.by_container.values() {
             push(mailbox, Message::LauncherLost);
         }
     }

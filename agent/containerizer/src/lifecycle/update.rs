@@ -24,7 +24,7 @@ pub(crate) struct Update {
     pub(crate) executor: ExecutorId,
     pub(crate) resources: Resources,
     /// Sequence number of the update, which `ContainerEvent::Updated` repeats.
-    pub(crate) grant: u64,
+    pub(crate) resize_seq: u64,
 }
 
 impl Update {
@@ -51,18 +51,18 @@ impl Update {
             show_volumes(&shared, container.process, &self.resources)?;
         }
         let demand = ContainerDemand::new(self.resources, &BTreeMap::new())?
-            .with_gpus(shared.gpus().of(&id))?;
+            .with_gpus(shared.gpus().gpus_of(&id))?;
         let demand = ContainerDemand { privileged: container.demand.privileged, ..demand };
         let grant = shared.isolators.prepare(&demand)?.grant;
         let container = Container { demand, ..Arc::unwrap_or_clone(container) };
         shared.isolators.update(&container).await?;
         shared.limit_devices(&container.cgroup, &grant.devices)?;
-        let holder = AccountOwner {
+        let owner = AccountOwner {
             framework: self.framework,
             task: self.executor.as_str().into(),
             container: id,
         };
-        shared.accounts.admit(holder, &container.cgroup, &grant)?;
+        shared.accounts.admit(owner, &container.cgroup, &grant)?;
         shared.containers.insert(container);
         Ok(())
     }
@@ -74,8 +74,8 @@ fn link_volumes(shared: &Shared, sandbox: &Path, resources: &Resources) -> Resul
     let failed = |e: &dyn std::error::Error| format!("could not open {}: {e}", sandbox.display());
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let directory = File::from(open(sandbox, flags, Mode::empty()).map_err(|e| failed(&e))?);
-    let facts = directory.metadata().map_err(|e| failed(&e))?;
-    let owner = FileOwner { uid: facts.uid(), gid: facts.gid() };
+    let metadata = directory.metadata().map_err(|e| failed(&e))?;
+    let owner = FileOwner { uid: metadata.uid(), gid: metadata.gid() };
     volumes::claim(&shared.config.work_dir, resources, owner)
         .and_then(|claimed| volumes::link(&directory, &claimed, owner))
         .map_err(|e| chain(&e))
@@ -94,8 +94,9 @@ fn show_volumes(
         return Ok(());
     };
     for volume in resources.persistent_volumes().iter() {
-        let place = volumes::place(&shared.config.work_dir, volume).map_err(|e| chain(&e))?;
-        volumes::show(&place.path, &shared.config.volume_roots, &process).map_err(failed)?;
+        let location = volumes::locate(&shared.config.work_dir, volume).map_err(|e| chain(&e))?;
+        volumes::mount_into_container(&location.path, &shared.config.volume_roots, &process)
+            .map_err(failed)?;
     }
     Ok(())
 }

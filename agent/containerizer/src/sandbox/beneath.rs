@@ -34,11 +34,11 @@ pub enum SandboxPathError {
     )]
     TooLong,
     #[error("the path is {file_type}, and only regular files can be read", file_type = .0)]
-    Kind(&'static str),
+    NotRegularFile(&'static str),
     #[error("the file is a hard link to a file of another user, and such links may not be read")]
-    Foreign,
+    ForeignHardLink,
     #[error("the path is not a directory")]
-    NoDirectory,
+    NotADirectory,
     #[error("the directory has more than {ENTRIES_MAX} entries, too many to list")]
     TooMany,
     #[error("could not access the file or directory")]
@@ -66,7 +66,7 @@ impl From<io::Error> for SandboxPathError {
 #[derive(Debug)]
 pub struct Entry {
     pub name: String,
-    pub facts: FileStat,
+    pub stat: FileStat,
 }
 
 /// An opened file or directory.
@@ -95,7 +95,7 @@ pub(super) fn open_file(
 ) -> Result<File, SandboxPathError> {
     match find_beneath(directory, path, links)? {
         OpenEntry::File(file) => Ok(file),
-        OpenEntry::Directory(_) => Err(SandboxPathError::Kind("a directory")),
+        OpenEntry::Directory(_) => Err(SandboxPathError::NotRegularFile("a directory")),
     }
 }
 
@@ -106,25 +106,25 @@ pub(crate) fn find_beneath(
     links: Links,
 ) -> Result<OpenEntry, SandboxPathError> {
     let found = File::from(open_path(directory.as_fd(), Path::new(path), links)?);
-    let facts = found.metadata()?;
-    let kind = SFlag::from_bits_truncate(facts.mode() & SFlag::S_IFMT.bits());
-    let directory_wanted = match kind {
+    let metadata = found.metadata()?;
+    let kind = SFlag::from_bits_truncate(metadata.mode() & SFlag::S_IFMT.bits());
+    let directory_flag = match kind {
         SFlag::S_IFREG => OFlag::empty(),
         SFlag::S_IFDIR => OFlag::O_DIRECTORY,
-        kind => return Err(SandboxPathError::Kind(kind_name(kind))),
+        kind => return Err(SandboxPathError::NotRegularFile(kind_name(kind))),
     };
-    if kind == SFlag::S_IFREG && facts.nlink() > 1 {
+    if kind == SFlag::S_IFREG && metadata.nlink() > 1 {
         // Refuse a hard-linked file that does not belong to the sandbox's owner, unless that owner is root. If the
         // sysctl `fs.protected_hardlinks` is off, a task can link any user's file into its sandbox.
         let owner = nix::sys::stat::fstat(&directory)?.st_uid;
-        if owner != 0 && owner != facts.uid() {
-            return Err(SandboxPathError::Foreign);
+        if owner != 0 && owner != metadata.uid() {
+            return Err(SandboxPathError::ForeignHardLink);
         }
     }
     // Reopen the same file, even if the path has changed.
-    let again = format!("/proc/self/fd/{}", found.as_raw_fd());
+    let proc_path = format!("/proc/self/fd/{}", found.as_raw_fd());
     let flags = OFlag::O_RDONLY | OFlag::O_NONBLOCK | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
-    let opened = open(again.as_str(), flags | directory_wanted, Mode::empty())?;
+    let opened = open(proc_path.as_str(), flags | directory_flag, Mode::empty())?;
     Ok(if kind == SFlag::S_IFDIR {
         OpenEntry::Directory(opened)
     } else {
@@ -144,7 +144,7 @@ fn list(
     links_deadline: Instant,
 ) -> Result<Vec<Entry>, SandboxPathError> {
     let OpenEntry::Directory(found) = find_beneath(&directory, path, Links::Beneath)? else {
-        return Err(SandboxPathError::NoDirectory);
+        return Err(SandboxPathError::NotADirectory);
     };
     let mut entries = Vec::new();
     for entry in std::fs::read_dir(format!("/proc/self/fd/{}", found.as_raw_fd()))? {
@@ -154,14 +154,14 @@ fn list(
         }
         // The entry may have been removed meanwhile.
         let flags = AtFlags::AT_SYMLINK_NOFOLLOW;
-        let Ok(mut facts) = fstatat(&found, name.as_os_str(), flags) else { continue };
-        if facts.st_mode & SFlag::S_IFMT.bits() == SFlag::S_IFLNK.bits()
+        let Ok(mut stat) = fstatat(&found, name.as_os_str(), flags) else { continue };
+        if stat.st_mode & SFlag::S_IFMT.bits() == SFlag::S_IFLNK.bits()
             && Instant::now() < links_deadline
         {
             let target = open_path(directory.as_fd(), &Path::new(path).join(&name), Links::Beneath);
-            facts = target.and_then(nix::sys::stat::fstat).unwrap_or(facts);
+            stat = target.and_then(nix::sys::stat::fstat).unwrap_or(stat);
         }
-        entries.push(Entry { name: name.to_string_lossy().into_owned(), facts });
+        entries.push(Entry { name: name.to_string_lossy().into_owned(), stat });
     }
     entries.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(entries)
@@ -206,18 +206,25 @@ mod tests {
         for path in ["file", "inside", "deep/../file"] {
             open_beneath(&directory, path).unwrap_or_else(|e| panic!("{path}: {e}"));
         }
-        let said = |path: &str| open_beneath(&directory, path).expect_err(path).to_string();
+        let error_message =
+            |path: &str| open_beneath(&directory, path).expect_err(path).to_string();
         for path in ["absolute", "up", "magic/etc/passwd", "/etc/passwd", "../secret"] {
-            assert_eq!(said(path), "the path leads out of the sandbox", "{path}");
+            assert_eq!(error_message(path), "the path leads out of the sandbox", "{path}");
         }
-        assert_eq!(said("pipe"), "the path is a pipe, and only regular files can be read");
-        assert_eq!(said("null"), "the path is a device, and only regular files can be read");
-        assert_eq!(said("deep"), "the path is a directory, and only regular files can be read");
+        assert_eq!(error_message("pipe"), "the path is a pipe, and only regular files can be read");
         assert_eq!(
-            said("hard"),
+            error_message("null"),
+            "the path is a device, and only regular files can be read"
+        );
+        assert_eq!(
+            error_message("deep"),
+            "the path is a directory, and only regular files can be read"
+        );
+        assert_eq!(
+            error_message("hard"),
             "the file is a hard link to a file of another user, and such links may not be read"
         );
-        assert_eq!(said("none"), "no such file or directory");
+        assert_eq!(error_message("none"), "no such file or directory");
 
         let names = |path: &str| {
             let entries = list_beneath(&directory, path).unwrap_or_else(|e| panic!("{path}: {e}"));
@@ -232,13 +239,13 @@ mod tests {
                 .into_iter()
                 .find(|entry| entry.name == name)
                 .expect("the entry should exist");
-            SFlag::from_bits_truncate(entry.facts.st_mode & SFlag::S_IFMT.bits())
+            SFlag::from_bits_truncate(entry.stat.st_mode & SFlag::S_IFMT.bits())
         };
         assert_eq!(kind("", "inside"), SFlag::S_IFREG);
         assert_eq!(kind("deep/er", "parent"), SFlag::S_IFDIR);
         assert_eq!(kind("", "up"), SFlag::S_IFLNK);
         assert!(matches!(list_beneath(&directory, "up"), Err(SandboxPathError::Outside)));
-        assert!(matches!(list_beneath(&directory, "file"), Err(SandboxPathError::NoDirectory)));
+        assert!(matches!(list_beneath(&directory, "file"), Err(SandboxPathError::NotADirectory)));
     }
 
     #[test]
@@ -259,6 +266,6 @@ mod tests {
 
         let directory = File::open(sandbox.path()).expect("opens");
         let entries = list(directory, "", Instant::now()).expect("lists");
-        assert_eq!(entries[0].facts.st_mode & SFlag::S_IFMT.bits(), SFlag::S_IFLNK.bits());
+        assert_eq!(entries[0].stat.st_mode & SFlag::S_IFMT.bits(), SFlag::S_IFLNK.bits());
     }
 }

@@ -29,8 +29,8 @@ impl AsyncInotify {
     )]
     pub(super) fn open() -> io::Result<AsyncInotify> {
         let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
-        let waited_on = inotify.as_fd().try_clone_to_owned()?;
-        let ready = AsyncFd::with_interest(waited_on, Interest::READABLE)?;
+        let duplicate = inotify.as_fd().try_clone_to_owned()?;
+        let ready = AsyncFd::with_interest(duplicate, Interest::READABLE)?;
         Ok(AsyncInotify { inotify, ready })
     }
 
@@ -51,11 +51,11 @@ impl AsyncInotify {
         let mut ready = self.ready.readable().await?;
         // Clear the readiness before reading, so that an event that arrives in between makes the descriptor ready again.
         ready.clear_ready();
-        self.now()
+        self.read_pending()
     }
 
     /// Returns the pending events without waiting.
-    pub(super) fn now(&self) -> io::Result<Vec<InotifyEvent>> {
+    pub(super) fn read_pending(&self) -> io::Result<Vec<InotifyEvent>> {
         match self.inotify.read_events() {
             Ok(events) => Ok(events),
             Err(Errno::EAGAIN) => Ok(Vec::new()),
@@ -69,19 +69,19 @@ impl AsyncInotify {
 pub struct Changes(Arc<Shared>);
 
 struct Shared {
-    hub: Arc<Broadcaster>,
-    pump: AbortHandle,
+    broadcaster: Arc<Broadcaster>,
+    reader_task: AbortHandle,
 }
 
 struct Broadcaster {
-    notices: AsyncInotify,
+    inotify: AsyncInotify,
     /// Maps the inotify watch of each followed file to the channel that wakes the file's readers.
     followed: Mutex<BTreeMap<WatchDescriptor, watch::Sender<()>>>,
 }
 
 /// One reader's subscription to one file; ends on drop.
 pub struct FileSubscription {
-    hub: Arc<Broadcaster>,
+    broadcaster: Arc<Broadcaster>,
     watch: WatchDescriptor,
     /// Always `Some`, until `drop` takes the receiver.
     changed: Option<watch::Receiver<()>>,
@@ -102,31 +102,31 @@ impl std::fmt::Debug for Changes {
 impl Changes {
     /// Creates the inotify instance. Must be called within a tokio runtime.
     pub fn start() -> io::Result<Changes> {
-        let hub =
-            Arc::new(Broadcaster { notices: AsyncInotify::open()?, followed: Mutex::default() });
-        let pumped = Arc::clone(&hub);
-        let pump = tokio::spawn(async move {
-            while let Ok(events) = pumped.notices.next().await {
-                pumped.notify(&events);
+        let broadcaster =
+            Arc::new(Broadcaster { inotify: AsyncInotify::open()?, followed: Mutex::default() });
+        let notifier = Arc::clone(&broadcaster);
+        let reader_task = tokio::spawn(async move {
+            while let Ok(events) = notifier.inotify.next().await {
+                notifier.notify(&events);
             }
         });
-        Ok(Changes(Arc::new(Shared { hub, pump: pump.abort_handle() })))
+        Ok(Changes(Arc::new(Shared { broadcaster, reader_task: reader_task.abort_handle() })))
     }
 
     /// Subscribes to all future writes to a file.
     pub fn follow(&self, file: &File) -> io::Result<FileSubscription> {
-        let hub = Arc::clone(&self.0.hub);
-        let mut followed = hub.followed.lock().unwrap_or_else(PoisonError::into_inner);
-        let watch = hub.notices.add(file, AddWatchFlags::IN_MODIFY)?;
+        let broadcaster = Arc::clone(&self.0.broadcaster);
+        let mut followed = broadcaster.followed.lock().unwrap_or_else(PoisonError::into_inner);
+        let watch = broadcaster.inotify.add(file, AddWatchFlags::IN_MODIFY)?;
         let changed = followed.entry(watch).or_insert_with(|| watch::Sender::new(())).subscribe();
         drop(followed);
-        Ok(FileSubscription { hub, watch, changed: Some(changed) })
+        Ok(FileSubscription { broadcaster, watch, changed: Some(changed) })
     }
 }
 
 impl Drop for Shared {
     fn drop(&mut self) {
-        self.pump.abort();
+        self.reader_task.abort();
     }
 }
 
@@ -163,11 +163,11 @@ impl FileSubscription {
 
 impl Drop for FileSubscription {
     fn drop(&mut self) {
-        let mut followed = self.hub.followed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut followed = self.broadcaster.followed.lock().unwrap_or_else(PoisonError::into_inner);
         self.changed = None;
         if followed.get(&self.watch).is_some_and(|file| file.receiver_count() == 0) {
             followed.remove(&self.watch);
-            self.hub.notices.remove(self.watch);
+            self.broadcaster.inotify.remove(self.watch);
         }
     }
 }
@@ -191,6 +191,6 @@ mod tests {
         file.write_all(b"y").expect("writes");
         two.changed().await;
         drop(two);
-        assert!(changes.0.hub.followed.lock().expect("lock").is_empty());
+        assert!(changes.0.broadcaster.followed.lock().expect("lock").is_empty());
     }
 }

@@ -32,10 +32,11 @@ use crate::host::clock::Clock;
 const REMOVALS_AT_ONCE: usize = 2;
 /// Subdirectory of the work directory that holds the sandboxes. It may be a separate file system.
 pub(crate) const SANDBOXES: &str = "slaves";
-/// Subdirectory of the work directory to which sandboxes are moved for deletion. A rename cannot cross file systems. So
-/// if the sandboxes are on a separate file system, they are moved to [`REMOVING_OF_OWN`] on that file system instead.
+/// Subdirectory of the work directory to which sandboxes are moved for deletion. A rename cannot cross file
+/// systems. So if the sandboxes are on a separate file system, they are moved to
+/// [`REMOVING_ON_SEPARATE_DISK`] on that file system instead.
 pub(crate) const REMOVING: &str = "removing";
-const REMOVING_OF_OWN: &str = ".removing";
+const REMOVING_ON_SEPARATE_DISK: &str = ".removing";
 
 /// Removal counts for the `gc/…` metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +64,7 @@ pub(super) struct Collector {
     /// need.
     moving: Mutex<()>,
     changed: Notify,
-    turns: Arc<Semaphore>,
+    removal_permits: Arc<Semaphore>,
     removing: AtomicU64,
     succeeded: AtomicU64,
     failed: AtomicU64,
@@ -74,15 +75,15 @@ pub(super) struct Collector {
 #[derive(Debug, Default)]
 struct State {
     /// Containers that have not ended, with their sandboxes if those are known.
-    living: BTreeMap<ContainerId, Option<SandboxId>>,
+    live: BTreeMap<ContainerId, Option<SandboxId>>,
     ended: Collection<SandboxId>,
     /// Sandboxes that could not be moved to `removing/` for deletion. They are retried after the next check of disk
     /// usage, because an immediate retry rarely helps.
-    refused: Vec<SandboxId>,
+    unmoved: Vec<SandboxId>,
     /// Names of the sandboxes in `removing/` that could not be fully deleted. The deletion is retried at each check of
     /// disk usage.
     stuck: BTreeSet<String>,
-    next: u64,
+    next_number: u64,
 }
 
 impl Collector {
@@ -101,7 +102,7 @@ impl Collector {
             layout: RwLock::default(),
             moving: Mutex::default(),
             changed: Notify::new(),
-            turns: Arc::new(Semaphore::new(REMOVALS_AT_ONCE)),
+            removal_permits: Arc::new(Semaphore::new(REMOVALS_AT_ONCE)),
             removing: AtomicU64::new(0),
             succeeded: AtomicU64::new(0),
             failed: AtomicU64::new(0),
@@ -112,22 +113,22 @@ impl Collector {
     /// Protects a sandbox from garbage collection. Called for a container that is about to run, or that was still
     /// running when the agent restarted.
     pub(super) fn begin(&self, container: &ContainerId, sandbox: Option<SandboxId>) {
-        self.state().living.insert(container.clone(), sandbox);
+        self.state().live.insert(container.clone(), sandbox);
     }
 
     /// Starts the retention period of an ended container's sandbox. Blocks for as long as the sandbox is locked in the
     /// kernel. A task that still runs can keep it locked, if the container passed the sandbox's descriptor to that
     /// task.
     pub(super) fn ended(&self, container: &ContainerId) {
-        let sandbox = self.state().living.remove(container);
+        let sandbox = self.state().live.remove(container);
         // A recovered container may have no known sandbox path yet. In that case `scan` finds the sandbox on disk and
         // schedules its removal.
         if let Some(Some(sandbox)) = sandbox {
-            self.age_from_now(sandbox);
+            self.start_retention(sandbox);
         }
     }
 
-    fn age_from_now(&self, sandbox: SandboxId) {
+    fn start_retention(&self, sandbox: SandboxId) {
         let Ok(path) = sandbox_path(&self.work_dir, &sandbox) else { return };
         match record_end_time(&path) {
             Ok(()) => {}
@@ -154,21 +155,21 @@ impl Collector {
                 return;
             }
             let mut state = self.state();
-            if let Some(living) = state.living.get_mut(&sandbox.container) {
-                *living = Some(sandbox);
+            if let Some(entry) = state.live.get_mut(&sandbox.container) {
+                *entry = Some(sandbox);
                 continue;
             }
             found += 1;
             if recorded.contains(&sandbox.container) {
                 drop(state);
-                self.age_from_now(sandbox);
+                self.start_retention(sandbox);
             } else {
                 state.ended.add(self.clock.now(), sandbox, modified_unix_ns);
             }
         }
-        let left = fs::read_dir(&self.removing_dir).into_iter().flatten().flatten();
-        let left = left.filter_map(|entry| entry.file_name().into_string().ok());
-        self.state().stuck.extend(left);
+        let leftovers = fs::read_dir(&self.removing_dir).into_iter().flatten().flatten();
+        let leftovers = leftovers.filter_map(|entry| entry.file_name().into_string().ok());
+        self.state().stuck.extend(leftovers);
         tracing::debug!(found, "scanned the work directory for old sandboxes to garbage-collect");
         self.changed.notify_one();
     }
@@ -179,7 +180,7 @@ impl Collector {
 
     pub(super) fn removals(&self) -> Removals {
         let state = self.state();
-        let waiting = state.ended.len() + state.refused.len() + state.stuck.len();
+        let waiting = state.ended.len() + state.unmoved.len() + state.stuck.len();
         Removals {
             pending: waiting as u64 + self.removing.load(Ordering::Relaxed),
             succeeded: self.succeeded.load(Ordering::Relaxed),
@@ -199,33 +200,33 @@ impl Collector {
 
     /// Runs the collector forever. Sets no timer while no sandbox awaits removal.
     pub(super) async fn collect(self: Arc<Self>) {
-        let mut allowed = self.allowed_age();
+        let mut allowed_age = self.allowed_age();
         let mut measured = self.clock.now();
         loop {
             if self.clock.now().since(measured.mono_ns) >= self.interval {
-                allowed = self.allowed_age();
+                allowed_age = self.allowed_age();
                 measured = self.clock.now();
-                self.retry_refused();
+                self.retry_unmoved();
                 self.retry_stuck();
-            } else if allowed.is_zero() {
+            } else if allowed_age.is_zero() {
                 // Measure the disk again, because recent removals may have freed enough space.
-                allowed = self.allowed_age();
+                allowed_age = self.allowed_age();
             }
-            self.remove_older(allowed);
+            self.remove_older(allowed_age);
             let next = {
                 let state = self.state();
-                let due = state.ended.poll_timeout(allowed);
-                let left = !state.refused.is_empty() || !state.stuck.is_empty();
-                let waiting = due.is_some() || left;
-                let look = waiting.then(|| measured.plus(self.interval));
+                let due = state.ended.poll_timeout(allowed_age);
+                let has_retries = !state.unmoved.is_empty() || !state.stuck.is_empty();
+                let waiting = due.is_some() || has_retries;
+                let next_disk_check = waiting.then(|| measured.plus(self.interval));
                 // Set no timer for the next expiry while the maximum number of removals is running. Each removal wakes
                 // this loop when it finishes.
-                let due = due.filter(|_| self.turns.available_permits() > 0);
-                look.into_iter().chain(due).min()
+                let due = due.filter(|_| self.removal_permits.available_permits() > 0);
+                next_disk_check.into_iter().chain(due).min()
             };
             let sleep = async {
                 match next {
-                    Some(at) => tokio::time::sleep_until(self.clock.instant(at)).await,
+                    Some(deadline) => tokio::time::sleep_until(self.clock.instant(deadline)).await,
                     None => std::future::pending().await,
                 }
             };
@@ -237,16 +238,16 @@ impl Collector {
         }
     }
 
-    fn remove_older(self: &Arc<Self>, allowed: Duration) {
-        while let Ok(turn) = Arc::clone(&self.turns).try_acquire_owned() {
+    fn remove_older(self: &Arc<Self>, allowed_age: Duration) {
+        while let Ok(permit) = Arc::clone(&self.removal_permits).try_acquire_owned() {
             let (sandbox, name) = {
                 let mut state = self.state();
-                let Some(sandbox) = state.ended.take_older(self.clock.now(), allowed) else {
+                let Some(sandbox) = state.ended.take_older(self.clock.now(), allowed_age) else {
                     return;
                 };
                 // The timestamp keeps this name distinct from names that a previous run of the agent left behind.
-                let name = format!("{}.{}", self.clock.now().unix_ns, state.next);
-                state.next += 1;
+                let name = format!("{}.{}", self.clock.now().unix_ns, state.next_number);
+                state.next_number += 1;
                 (sandbox, name)
             };
             self.removing.fetch_add(1, Ordering::Relaxed);
@@ -263,11 +264,11 @@ impl Collector {
                             %error,
                             "a sandbox could not be removed; will retry"
                         );
-                        this.state().refused.push(sandbox);
+                        this.state().unmoved.push(sandbox);
                     }
                 }
                 this.removing.fetch_sub(1, Ordering::Relaxed);
-                drop(turn);
+                drop(permit);
                 this.changed.notify_one();
             });
         }
@@ -275,37 +276,37 @@ impl Collector {
 
     /// Schedules another removal of the sandboxes that could not be moved to `removing/`. Their retention period starts
     /// again.
-    fn retry_refused(&self) {
+    fn retry_unmoved(&self) {
         let now = self.clock.now();
         let mut state = self.state();
-        for sandbox in std::mem::take(&mut state.refused) {
+        for sandbox in std::mem::take(&mut state.unmoved) {
             state.ended.add(now, sandbox, now.unix_ns);
         }
     }
 
     fn retry_stuck(self: &Arc<Self>) {
-        while let Ok(turn) = Arc::clone(&self.turns).try_acquire_owned() {
+        while let Ok(permit) = Arc::clone(&self.removal_permits).try_acquire_owned() {
             let Some(name) = self.state().stuck.pop_first() else { return };
             self.removing.fetch_add(1, Ordering::Relaxed);
             let this = Arc::clone(self);
             tokio::task::spawn_blocking(move || {
                 this.remove(name, true);
                 this.removing.fetch_sub(1, Ordering::Relaxed);
-                drop(turn);
+                drop(permit);
                 this.changed.notify_one();
             });
         }
     }
 
     /// Deletes an entry of `removing/`. Blocks until done.
-    fn remove(&self, name: String, again: bool) {
+    fn remove(&self, name: String, is_retry: bool) {
         match remove_tree(&self.removing_dir, &name, &self.stop) {
             Ok(()) => {
                 self.succeeded.fetch_add(1, Ordering::Relaxed);
             }
             Err(RemovalError::Stopped) => {}
             Err(error) => {
-                if !again {
+                if !is_retry {
                     self.failed.fetch_add(1, Ordering::Relaxed);
                     let error = mezzo_telemetry::chain(&error).to_string();
                     tracing::warn!(error, "a sandbox could not be removed entirely; will retry");
@@ -370,22 +371,22 @@ fn disk_of_sandboxes(work_dir: &Path) -> PathBuf {
 }
 
 fn removing_dir(work_dir: &Path) -> PathBuf {
-    let disk = |path: &Path| fs::metadata(path).ok().map(|facts| facts.dev());
+    let disk = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.dev());
     let sandboxes = disk_of_sandboxes(work_dir);
     match disk(&sandboxes) == disk(work_dir) {
         true => work_dir.join(REMOVING),
-        false => sandboxes.join(REMOVING_OF_OWN),
+        false => sandboxes.join(REMOVING_ON_SEPARATE_DISK),
     }
 }
 
 /// Returns the used fraction (0 to 1) of blocks or inodes, taking the higher value. NaN if it cannot be measured.
 fn disk_usage(path: &Path) -> f64 {
-    let Ok(facts) = statvfs(path) else { return f64::NAN };
+    let Ok(stats) = statvfs(path) else { return f64::NAN };
     let used = |total: u64, free: u64| {
         // Some file systems report a total of 0 inodes.
         if total == 0 { 0.0 } else { total.saturating_sub(free) as f64 / total as f64 }
     };
-    used(facts.blocks(), facts.blocks_free()).max(used(facts.files(), facts.files_free()))
+    used(stats.blocks(), stats.blocks_free()).max(used(stats.files(), stats.files_free()))
 }
 
 fn open_directory(path: &Path) -> io::Result<File> {
@@ -400,21 +401,21 @@ fn record_end_time(path: &Path) -> io::Result<()> {
 
 /// Lists the sandboxes under all agent ids, with their modification times.
 fn sandboxes(work_dir: &Path) -> impl Iterator<Item = (SandboxId, i64)> {
-    below(work_dir.join(SANDBOXES)).flat_map(|(agent, path)| {
-        below(path.join("frameworks")).flat_map(move |(framework, path)| {
+    subdirectories(work_dir.join(SANDBOXES)).flat_map(|(agent, path)| {
+        subdirectories(path.join("frameworks")).flat_map(move |(framework, path)| {
             let agent = agent.clone();
-            below(path.join("executors")).flat_map(move |(executor, path)| {
+            subdirectories(path.join("executors")).flat_map(move |(executor, path)| {
                 let (agent, framework) = (agent.clone(), framework.clone());
-                below(path.join("runs")).filter_map(move |(container, path)| {
-                    let facts = fs::symlink_metadata(path).ok()?;
-                    let modified = facts.mtime().saturating_mul(1_000_000_000);
-                    let of = SandboxId {
+                subdirectories(path.join("runs")).filter_map(move |(container, path)| {
+                    let metadata = fs::symlink_metadata(path).ok()?;
+                    let modified = metadata.mtime().saturating_mul(1_000_000_000);
+                    let ids = SandboxId {
                         agent: agent.as_str().into(),
                         framework: framework.as_str().into(),
                         executor: executor.as_str().into(),
                         container: container.as_str().into(),
                     };
-                    Some((of, modified.saturating_add(facts.mtime_nsec())))
+                    Some((ids, modified.saturating_add(metadata.mtime_nsec())))
                 })
             })
         })
@@ -422,7 +423,7 @@ fn sandboxes(work_dir: &Path) -> impl Iterator<Item = (SandboxId, i64)> {
 }
 
 /// Lists subdirectories, ignoring symbolic links.
-fn below(path: PathBuf) -> impl Iterator<Item = (String, PathBuf)> {
+fn subdirectories(path: PathBuf) -> impl Iterator<Item = (String, PathBuf)> {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     entries
         .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
@@ -443,7 +444,7 @@ mod tests {
     const AT_ONCE: Retention = Retention { delay: Duration::ZERO, headroom: 0.0 };
     const NEVER: Retention = Retention { delay: Duration::from_secs(1 << 32), headroom: 0.0 };
 
-    fn of(agent: &str, executor: &str, container: &str) -> SandboxId {
+    fn sandbox_id(agent: &str, executor: &str, container: &str) -> SandboxId {
         SandboxId {
             agent: agent.into(),
             framework: "f".into(),
@@ -471,18 +472,20 @@ mod tests {
                 Collector::new(self.work.path(), retention, Duration::from_millis(100));
         }
 
-        fn create(&self, of: &SandboxId) -> PathBuf {
-            Sandbox::create(self.work.path(), of, None).expect("creates").path
+        fn create(&self, ids: &SandboxId) -> PathBuf {
+            Sandbox::create(self.work.path(), ids, None).expect("creates").path
         }
 
-        async fn collect_until(&self, what: &str, done: impl Fn(&Fixture) -> bool) {
+        async fn collect_until(&self, description: &str, done: impl Fn(&Fixture) -> bool) {
             let collecting = tokio::spawn(Arc::clone(&self.collector).collect());
             let waited = tokio::time::timeout(Duration::from_secs(30), async {
                 while !done(self) {
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 }
             });
-            waited.await.unwrap_or_else(|_| panic!("waited for {what}: {:?}", self.collector));
+            waited
+                .await
+                .unwrap_or_else(|_| panic!("waited for {description}: {:?}", self.collector));
             collecting.abort();
         }
     }
@@ -490,18 +493,18 @@ mod tests {
     #[tokio::test]
     async fn retries_failed_move_at_next_disk_check() {
         let mut fixture = Fixture::new(AT_ONCE);
-        let of = of("a", "e", "c");
-        let path = fixture.create(&of);
+        let ids = sandbox_id("a", "e", "c");
+        let path = fixture.create(&ids);
         let removing = fixture.work.path().join(REMOVING);
         fs::remove_dir(&removing).expect("the directory should exist from the start");
         fs::write(&removing, "in the way").expect("writes");
         fixture.restart(AT_ONCE);
-        fixture.collector.begin(&of.container, Some(of.clone()));
-        fixture.collector.ended(&of.container);
-        let began = std::time::Instant::now();
+        fixture.collector.begin(&ids.container, Some(ids.clone()));
+        fixture.collector.ended(&ids.container);
+        let start = std::time::Instant::now();
         let failed = |fixture: &Fixture| fixture.collector.removals().failed >= 3;
         fixture.collect_until("three attempts", failed).await;
-        assert!(began.elapsed() >= fixture.collector.interval * 2, "no attempt follows at once");
+        assert!(start.elapsed() >= fixture.collector.interval * 2, "no attempt follows at once");
         assert!(path.exists() && fixture.collector.removals().pending == 1);
         fs::remove_file(&removing).expect("removes");
         fixture.collect_until("the sandbox to go", |_| !path.exists()).await;
@@ -510,10 +513,10 @@ mod tests {
     #[tokio::test]
     async fn removes_ended_runs_with_empty_parents_and_keeps_live_runs() {
         let fixture = Fixture::new(AT_ONCE);
-        let (ended, lives) = (of("a", "e1", "c1"), of("a", "e2", "c2"));
-        for of in [&ended, &lives] {
-            fixture.collector.begin(&of.container, Some(of.clone()));
-            fixture.create(of);
+        let (ended, live) = (sandbox_id("a", "e1", "c1"), sandbox_id("a", "e2", "c2"));
+        for ids in [&ended, &live] {
+            fixture.collector.begin(&ids.container, Some(ids.clone()));
+            fixture.create(ids);
         }
         // The scan for old sandboxes may run after new containers have started. It must not schedule their sandboxes
         // for removal.
@@ -523,7 +526,7 @@ mod tests {
         fixture.collect_until("one removal", |f| f.collector.removals().succeeded == 1).await;
         let executors = fixture.work.path().join("slaves/a/frameworks/f/executors");
         assert!(!executors.join("e1").exists() && executors.join("e2/runs/c2/stdout").exists());
-        fixture.collector.ended(&lives.container);
+        fixture.collector.ended(&live.container);
         fixture.collect_until("the other", |f| f.collector.removals().succeeded == 2).await;
         assert!(!fixture.work.path().join("slaves/a").exists(), "all parents were empty");
         assert_eq!(fixture.collector.removals().failed, 0);
@@ -532,14 +535,14 @@ mod tests {
     #[test]
     fn moves_sandbox_without_the_lock_that_launches_need() {
         let fixture = Fixture::new(AT_ONCE);
-        let of = of("a", "e", "c");
-        let path = fixture.create(&of);
+        let ids = sandbox_id("a", "e", "c");
+        let path = fixture.create(&ids);
         std::thread::scope(|scope| {
             let _launch = fixture.collector.layout.read().unwrap();
-            scope.spawn(|| fixture.collector.move_to_trash(&of, "1.0").unwrap());
-            let began = std::time::Instant::now();
+            scope.spawn(|| fixture.collector.move_to_trash(&ids, "1.0").unwrap());
+            let start = std::time::Instant::now();
             while path.exists() {
-                assert!(began.elapsed() < Duration::from_secs(30), "the sandbox should be moved");
+                assert!(start.elapsed() < Duration::from_secs(30), "the sandbox should be moved");
                 std::thread::sleep(Duration::from_millis(5));
             }
         });
@@ -559,10 +562,10 @@ mod tests {
     struct SmallDisk(PathBuf);
 
     impl SmallDisk {
-        fn mount(at: &Path) -> SmallDisk {
+        fn mount(path: &Path) -> SmallDisk {
             let (kind, options) = (Some("tmpfs"), Some("size=64m"));
-            mount(kind, at, kind, MsFlags::empty(), options).expect("root");
-            SmallDisk(at.to_owned())
+            mount(kind, path, kind, MsFlags::empty(), options).expect("root");
+            SmallDisk(path.to_owned())
         }
     }
 
@@ -582,11 +585,11 @@ mod tests {
         let retention = Retention { delay: week, headroom: 0.1 };
         let collector = Collector::new(work.path(), retention, Duration::from_millis(100));
         let fixture = Fixture { work, collector };
-        let of = of("a", "e", "c");
-        fixture.collector.begin(&of.container, Some(of.clone()));
-        let sandbox = fixture.create(&of);
+        let ids = sandbox_id("a", "e", "c");
+        fixture.collector.begin(&ids.container, Some(ids.clone()));
+        let sandbox = fixture.create(&ids);
         fs::write(sandbox.join("file"), vec![1; 5 << 20]).expect("writes");
-        fixture.collector.ended(&of.container);
+        fixture.collector.ended(&ids.container);
         let before = fixture.collector.allowed_age();
         let filler = fixture.work.path().join("filler");
         fs::write(filler, vec![1; 51 << 20]).expect("writes");
@@ -600,9 +603,10 @@ mod tests {
     #[tokio::test]
     async fn restart_finds_sandboxes_of_all_agent_ids_with_end_times() {
         let mut fixture = Fixture::new(NEVER);
-        let (old, new, crashed) = (of("a", "e", "c1"), of("b", "e", "c2"), of("b", "e", "c3"));
-        for of in [&old, &new, &crashed] {
-            let path = fixture.create(of);
+        let (old, new, crashed) =
+            (sandbox_id("a", "e", "c1"), sandbox_id("b", "e", "c2"), sandbox_id("b", "e", "c3"));
+        for ids in [&old, &new, &crashed] {
+            let path = fixture.create(ids);
             let hour_ago = SystemTime::now() - Duration::from_secs(3600);
             let directory = open_directory(&path).expect("opens");
             directory.set_modified(hour_ago).expect("sets");
@@ -612,8 +616,8 @@ mod tests {
         fixture.collector.ended(&new.container);
         // The allowed age of a sandbox is the retention delay times a factor that depends on disk usage. Measure that
         // factor, and choose the delay so that the allowed age is half an hour.
-        let fixed = fixture.collector.allowed_age().as_secs_f64() / NEVER.delay.as_secs_f64();
-        let half_an_hour = Duration::from_secs_f64(1800.0 / fixed);
+        let factor = fixture.collector.allowed_age().as_secs_f64() / NEVER.delay.as_secs_f64();
+        let half_an_hour = Duration::from_secs_f64(1800.0 / factor);
         fixture.restart(Retention { delay: half_an_hour, headroom: 0.0 });
         // Tell the scan that the container `crashed` was running when the machine went down. The retention period of
         // its sandbox then starts now.
@@ -622,7 +626,9 @@ mod tests {
         fixture.collect_until("the old one", |f| f.collector.removals().succeeded == 1).await;
         let runs = |agent: &str| {
             let path = format!("slaves/{agent}/frameworks/f/executors/e/runs");
-            below(fixture.work.path().join(path)).map(|(name, _)| name).collect::<BTreeSet<_>>()
+            subdirectories(fixture.work.path().join(path))
+                .map(|(name, _)| name)
+                .collect::<BTreeSet<_>>()
         };
         assert!(runs("a").is_empty());
         assert_eq!(runs("b"), BTreeSet::from(["c2".to_owned(), "c3".to_owned()]));
@@ -633,7 +639,7 @@ mod tests {
         let mut fixture = Fixture::new(NEVER);
         let outside = tempfile::tempdir().expect("tempdir");
         fs::write(outside.path().join("data"), "precious").expect("writes");
-        let gone = of("a", "e", "c");
+        let gone = sandbox_id("a", "e", "c");
         let path = fixture.create(&gone);
         symlink(outside.path(), path.join("link")).expect("links");
         assert!(fixture.collector.move_to_trash(&gone, "1.0").expect("moves"));
@@ -654,11 +660,11 @@ mod tests {
             let sandboxes = sandboxes.clone();
             tokio::task::spawn_blocking(move || {
                 for run in 0..200 {
-                    let of = of("a", "e", &format!("c{maker}-{run}"));
+                    let ids = sandbox_id("a", "e", &format!("c{maker}-{run}"));
                     sandboxes
-                        .create(&of, String::new(), None)
+                        .create(&ids, String::new(), None)
                         .expect("creation should succeed during removals");
-                    Handle::current().block_on(sandboxes.ended(&of.container));
+                    Handle::current().block_on(sandboxes.ended(&ids.container));
                 }
             })
         });

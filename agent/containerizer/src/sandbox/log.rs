@@ -126,9 +126,9 @@ fn is_out_of_space(error: &io::Error) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
     /// Position of the oldest byte that rotation has not deleted.
-    pub kept: u64,
+    pub oldest: u64,
     /// Position of the first byte that has not been rotated yet.
-    pub held: u64,
+    pub unrotated: u64,
     /// Position just after the newest byte.
     pub end: u64,
 }
@@ -211,31 +211,31 @@ impl Log {
         // task can hold that lock forever.
         let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
         let found = File::from(openat(&directory, name, flags, Mode::empty())?);
-        let facts = found.metadata()?;
+        let metadata = found.metadata()?;
         // The task may have replaced the file with a hard link to another user's file.
-        let made = match inode {
-            Some(inode) => facts.ino() == inode,
+        let is_original = match inode {
+            Some(inode) => metadata.ino() == inode,
             None => {
                 let owner = nix::sys::stat::fstat(&directory)?.st_uid;
-                facts.nlink() == 1 && facts.uid() == owner
+                metadata.nlink() == 1 && metadata.uid() == owner
             }
         };
-        if !facts.is_file() || !made {
+        if !metadata.is_file() || !is_original {
             return Err(io::Error::other(format!(
                 "the log file '{name}' was replaced; it is not the file that the agent created"
             )));
         }
         // Reopen the same file, even if the path has changed.
-        let again = format!("/proc/self/fd/{}", found.as_raw_fd());
+        let proc_path = format!("/proc/self/fd/{}", found.as_raw_fd());
         let flags = OFlag::O_RDWR | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
-        let file = File::from(open(again.as_str(), flags, Mode::empty())?);
-        Ok(Log { directory, file, name: name.to_owned(), lock: locks.of(facts.ino()) })
+        let file = File::from(open(proc_path.as_str(), flags, Mode::empty())?);
+        Ok(Log { directory, file, name: name.to_owned(), lock: locks.for_inode(metadata.ino()) })
     }
 
     /// Wraps an already opened output file for reading.
     pub fn reader(directory: OwnedFd, file: File, name: &str, locks: LogLocks) -> io::Result<Log> {
         let inode = file.metadata()?.ino();
-        Ok(Log { directory, file, name: name.to_owned(), lock: locks.of(inode) })
+        Ok(Log { directory, file, name: name.to_owned(), lock: locks.for_inode(inode) })
     }
 
     pub fn file(&self) -> &File {
@@ -252,7 +252,7 @@ impl Log {
                 && first_data(&self.file, draft.offset())?
                     >= draft.offset().saturating_add(draft.length)
             {
-                self.make_room()?;
+                self.shift_pieces()?;
                 self.rename(&self.draft_name(), &self.piece_name(1))?;
             }
             self.close_gaps()?;
@@ -274,10 +274,10 @@ impl Log {
 
     /// Returns whether the file exceeds its size limit. Reports no I/O errors: if the file is long enough but its
     /// unrotated part cannot be measured, returns `true`, so that the rotation runs and reports the error.
-    pub fn is_over(&self, limits: LogLimits) -> bool {
+    pub fn exceeds_limit(&self, limits: LogLimits) -> bool {
         // Check the file's length first, because that is cheap. The data that has not been rotated yet cannot be longer
         // than the file.
-        let length = self.file.metadata().map_or(0, |facts| facts.len());
+        let length = self.file.metadata().map_or(0, |metadata| metadata.len());
         length > limits.max_bytes
             && self
                 .head()
@@ -288,34 +288,34 @@ impl Log {
     ///
     /// Fails with `UnexpectedEof` if the task removed data while it was being copied. The copy is then discarded.
     pub(crate) fn rotate(&self, limits: LogLimits, method: Method) -> io::Result<u32> {
-        let mut times = 0;
+        let mut rotations = 0;
         // Limit the number of rotations, so that a task that writes faster than the agent copies cannot starve other
         // files.
-        while times < limits.pieces && self.rotate_once(limits, method)? {
-            times += 1;
+        while rotations < limits.pieces && self.rotate_once(limits, method)? {
+            rotations += 1;
         }
-        Ok(times)
+        Ok(rotations)
     }
 
     fn rotate_once(&self, limits: LogLimits, method: Method) -> io::Result<bool> {
-        let facts = self.file.metadata()?;
+        let metadata = self.file.metadata()?;
         // Do not rotate a file that the task has deleted, so that its content does not reappear in rotated files.
-        if facts.nlink() == 0 {
+        if metadata.nlink() == 0 {
             return Ok(false);
         }
         let head = self.head()?;
-        let held = facts.len().saturating_sub(head.offset);
-        if held <= limits.max_bytes {
+        let unrotated_bytes = metadata.len().saturating_sub(head.offset);
+        if unrotated_bytes <= limits.max_bytes {
             return Ok(false);
         }
         let limit = head.offset.saturating_add(limits.max_bytes.max(method.align));
         // Find the end of the range to rotate. It normally ends at the size limit. If that offset is inside a hole of a
         // sparse file, include the whole hole, because a hole takes no disk space.
-        let most = first_data(&self.file, limit)?.max(limit);
+        let range_end = first_data(&self.file, limit)?.max(limit);
         // Leave at least one byte in the output file. Otherwise the hole that rotation punches at the start of the file
         // could not be distinguished from the end of the file.
-        let most = most.saturating_sub(head.offset).min(held - 1);
-        let length = most - most % method.align;
+        let max_length = range_end.saturating_sub(head.offset).min(unrotated_bytes - 1);
+        let length = max_length - max_length % method.align;
         if length == 0 {
             return Ok(false);
         }
@@ -324,7 +324,7 @@ impl Log {
             self.remove(&self.piece_name(number))?;
         }
         self.remove(&self.draft_name())?;
-        let copied = self.draft(head, length, &facts)?;
+        let copied = self.write_draft(head, length, &metadata)?;
 
         let _guard = self.lock().write().unwrap_or_else(PoisonError::into_inner);
         let draft = self.draft_name();
@@ -336,7 +336,7 @@ impl Log {
             self.remove(&draft)?;
             return Err(data_removed());
         }
-        self.make_room()?;
+        self.shift_pieces()?;
         punch(&self.file, head.offset, length)?;
         self.rename(&draft, &self.piece_name(1))?;
         if method.collapse {
@@ -347,7 +347,12 @@ impl Log {
 
     /// Copies the oldest `length` unrotated bytes to a temporary file (the draft), and syncs that file. The rotation
     /// later renames the draft to `.1`. Returns the number of copied bytes, without holes.
-    fn draft(&self, head: Head, length: u64, like: &std::fs::Metadata) -> io::Result<u64> {
+    fn write_draft(
+        &self,
+        head: Head,
+        length: u64,
+        original: &std::fs::Metadata,
+    ) -> io::Result<u64> {
         let flags =
             OFlag::O_RDWR | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
         let draft = openat(
@@ -357,7 +362,7 @@ impl Log {
             Mode::from_bits_truncate(0o644),
         )?;
         let draft = File::from(draft);
-        let copied = self.fill(&draft, head, length, like);
+        let copied = self.fill(&draft, head, length, original);
         if copied.is_err() {
             self.remove(&self.draft_name())?;
         }
@@ -369,9 +374,9 @@ impl Log {
         mut draft: &File,
         head: Head,
         length: u64,
-        like: &std::fs::Metadata,
+        original: &std::fs::Metadata,
     ) -> io::Result<u64> {
-        fchown(draft, Some(like.uid()), Some(like.gid()))?;
+        fchown(draft, Some(original.uid()), Some(original.gid()))?;
         let end = head.offset.saturating_add(length);
         // Find all data before reading any. In space that a task has only preallocated, ext4 and XFS report cached
         // pages as data. The read-ahead of this copy would otherwise keep turning the next part of such a hole into data.
@@ -393,7 +398,7 @@ impl Log {
 
     /// Frees the suffix `.1` for a new rotated file, by renaming `.1` to `.2`, `.2` to `.3` and so on, up to the first
     /// unused suffix.
-    fn make_room(&self) -> io::Result<()> {
+    fn shift_pieces(&self) -> io::Result<()> {
         let mut free = 1;
         while free < PIECES_MAX && self.exists(&self.piece_name(free))? {
             free += 1;
@@ -451,11 +456,11 @@ impl Log {
         let _guard = self.lock().read().unwrap_or_else(PoisonError::into_inner);
         let head = self.head()?;
         let oldest = self.pieces()?.pop().map_or(head.position, |oldest| oldest.start);
-        let held = self.file.metadata()?.len().saturating_sub(head.offset);
+        let unrotated_bytes = self.file.metadata()?.len().saturating_sub(head.offset);
         Ok(Span {
-            kept: oldest.min(head.position),
-            held: head.position,
-            end: head.position.saturating_add(held),
+            oldest: oldest.min(head.position),
+            unrotated: head.position,
+            end: head.position.saturating_add(unrotated_bytes),
         })
     }
 
@@ -472,8 +477,8 @@ impl Log {
         if length == 0 && found.piece.is_none() {
             // Limit the returned position to the end of the output. A reader can be beyond the end if the task has
             // truncated its file.
-            let held = self.file.metadata()?.len().saturating_sub(head.offset);
-            let end = head.position.saturating_add(held);
+            let unrotated_bytes = self.file.metadata()?.len().saturating_sub(head.offset);
+            let end = head.position.saturating_add(unrotated_bytes);
             return Ok((found.position.min(end), Bytes::new()));
         }
         Ok((found.position, Bytes::from(buffer)))
@@ -594,7 +599,7 @@ fn data_removed() -> io::Error {
 fn seek(file: &File, offset: u64, whence: Whence) -> io::Result<u64> {
     let from = i64::try_from(offset).map_err(io::Error::other)?;
     match lseek(file, from, whence) {
-        Ok(at) => Ok(u64::try_from(at).unwrap_or(0)),
+        Ok(found) => Ok(u64::try_from(found).unwrap_or(0)),
         Err(Errno::ENXIO) => Ok(file.metadata()?.len()),
         Err(errno) => Err(errno.into()),
     }
@@ -611,14 +616,14 @@ fn parse_attribute(value: &[u8]) -> Option<(u64, u64)> {
 
 fn punch(file: &File, offset: u64, length: u64) -> io::Result<()> {
     let flags = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
-    change(file, flags, offset, length)
+    fallocate_range(file, flags, offset, length)
 }
 
 fn collapse(file: &File, offset: u64, length: u64) -> io::Result<()> {
-    change(file, FallocateFlags::FALLOC_FL_COLLAPSE_RANGE, offset, length)
+    fallocate_range(file, FallocateFlags::FALLOC_FL_COLLAPSE_RANGE, offset, length)
 }
 
-fn change(file: &File, flags: FallocateFlags, offset: u64, length: u64) -> io::Result<()> {
+fn fallocate_range(file: &File, flags: FallocateFlags, offset: u64, length: u64) -> io::Result<()> {
     let offset = i64::try_from(offset).map_err(io::Error::other)?;
     let length = i64::try_from(length).map_err(io::Error::other)?;
     Ok(fallocate(file, flags, offset, length)?)

@@ -49,17 +49,17 @@ pub(crate) fn remove_tree(
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let parent = open(parent, flags, Mode::empty()).map_err(failed)?;
     let root = openat(&parent, name, flags, Mode::empty()).map_err(failed)?;
-    let mut removal = Removal { root: &root, stop, moved: 0, failed: None };
-    removal.contents(&root, &path, 0)?;
+    let mut removal = Removal { root: &root, stop, moved: 0, first_error: None };
+    removal.remove_contents(&root, &path, 0)?;
     // Directories that were nested too deeply have been moved to the tree's root under numbered names. Remove them by
     // those names instead of listing the root again. A listing can be slow even if the root is almost empty now,
     // because ext4 never shrinks a directory.
     let mut next = 0;
     while next < removal.moved {
-        removal.entry(&root, &path, OsStr::new(&moved_name(next)), 0)?;
+        removal.remove_entry(&root, &path, OsStr::new(&moved_name(next)), 0)?;
         next += 1;
     }
-    if let Some(error) = removal.failed {
+    if let Some(error) = removal.first_error {
         return Err(error);
     }
     unlink(&parent, OsStr::new(name), UnlinkatFlags::RemoveDir).map_err(failed)
@@ -71,12 +71,12 @@ struct Removal<'a> {
     /// Counts the directories that were nested deeper than [`DEPTH_MAX`] and were moved to the root of the tree, to be
     /// removed later.
     moved: u64,
-    failed: Option<RemovalError>,
+    first_error: Option<RemovalError>,
 }
 
 impl Removal<'_> {
     /// Removes the entries of a directory. Returns an error only if the removal is asked to stop.
-    fn contents(
+    fn remove_contents(
         &mut self,
         directory: &OwnedFd,
         path: &Path,
@@ -86,15 +86,15 @@ impl Removal<'_> {
         let entries = match fs::read_dir(format!("/proc/self/fd/{}", directory.as_raw_fd())) {
             Ok(entries) => entries,
             Err(error) => {
-                self.note(path, errno_of(&error));
+                self.record_error(path, errno_of(&error));
                 return Ok(());
             }
         };
         for entry in entries {
             match entry {
-                Ok(entry) => self.entry(directory, path, &entry.file_name(), depth)?,
+                Ok(entry) => self.remove_entry(directory, path, &entry.file_name(), depth)?,
                 Err(error) => {
-                    self.note(path, errno_of(&error));
+                    self.record_error(path, errno_of(&error));
                     break;
                 }
             }
@@ -103,7 +103,7 @@ impl Removal<'_> {
     }
 
     /// Removes the entry `name` of the directory at `parent`. Returns an error only if the removal is asked to stop.
-    fn entry(
+    fn remove_entry(
         &mut self,
         directory: &OwnedFd,
         parent: &Path,
@@ -124,14 +124,14 @@ impl Removal<'_> {
             Err(errno) => Err(errno),
         };
         match opened {
-            Err(errno) => self.note(&path(), errno),
+            Err(errno) => self.record_error(&path(), errno),
             Ok(_) if depth >= DEPTH_MAX => self.move_up(directory, name, &path()),
             Ok(inner) => {
-                self.contents(&inner, &path(), depth + 1)?;
+                self.remove_contents(&inner, &path(), depth + 1)?;
                 match unlink(directory, name, UnlinkatFlags::RemoveDir) {
                     // Ignore "directory not empty": the failure to remove an entry was already recorded.
                     Ok(()) | Err(Errno::ENOENT | Errno::ENOTEMPTY | Errno::EEXIST) => {}
-                    Err(errno) => self.note(&path(), errno),
+                    Err(errno) => self.record_error(&path(), errno),
                 }
             }
         }
@@ -149,16 +149,16 @@ impl Removal<'_> {
                 Err(Errno::EEXIST | Errno::ENOTEMPTY | Errno::ENOTDIR) => {}
                 Err(errno) => {
                     self.moved -= 1;
-                    return self.note(path, errno);
+                    return self.record_error(path, errno);
                 }
             }
         }
     }
 
-    fn note(&mut self, path: &Path, errno: Errno) {
-        if self.failed.is_none() {
+    fn record_error(&mut self, path: &Path, errno: Errno) {
+        if self.first_error.is_none() {
             let path = path.to_owned();
-            self.failed = Some(match errno {
+            self.first_error = Some(match errno {
                 Errno::EXDEV | Errno::EBUSY => RemovalError::Mounted { path },
                 errno => RemovalError::Remove { path, source: errno.into() },
             });
@@ -176,7 +176,7 @@ fn moved_name(number: u64) -> String {
 pub(super) fn unlink(directory: &OwnedFd, name: &OsStr, flags: UnlinkatFlags) -> Result<(), Errno> {
     match unlinkat(directory, name, flags) {
         Err(Errno::EPERM) => {}
-        done => return done,
+        result => return result,
     }
     // The directory or the entry may be immutable. If clearing fails, the final unlink reports the error.
     let _ = clear_protection(directory);
@@ -185,8 +185,8 @@ pub(super) fn unlink(directory: &OwnedFd, name: &OsStr, flags: UnlinkatFlags) ->
         .resolve(ResolveFlag::RESOLVE_NO_SYMLINKS | ResolveFlag::RESOLVE_BENEATH);
     // Open only regular files and directories. Pipes and devices have no immutable or append-only flag, and opening
     // them can have side effects.
-    let facts = fstatat(directory, name, AtFlags::AT_SYMLINK_NOFOLLOW)?;
-    let kind = SFlag::from_bits_truncate(facts.st_mode & SFlag::S_IFMT.bits());
+    let stat = fstatat(directory, name, AtFlags::AT_SYMLINK_NOFOLLOW)?;
+    let kind = SFlag::from_bits_truncate(stat.st_mode & SFlag::S_IFMT.bits());
     if matches!(kind, SFlag::S_IFREG | SFlag::S_IFDIR)
         && let Ok(file) = openat2(directory, name, how)
     {
@@ -220,7 +220,7 @@ mod tests {
 
     use super::*;
 
-    static GO: AtomicBool = AtomicBool::new(false);
+    static NOT_STOPPED: AtomicBool = AtomicBool::new(false);
 
     struct Fixture {
         parent: tempfile::TempDir,
@@ -238,7 +238,7 @@ mod tests {
         }
 
         fn remove(&self) -> Result<(), RemovalError> {
-            remove_tree(self.parent.path(), "tree", &GO)
+            remove_tree(self.parent.path(), "tree", &NOT_STOPPED)
         }
     }
 
@@ -266,12 +266,12 @@ mod tests {
     fn removes_tree_deeper_than_path_max() {
         let fixture = Fixture::new();
         let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY;
-        let mut at = open(&fixture.path("tree"), flags, Mode::empty()).expect("opens");
+        let mut directory = open(&fixture.path("tree"), flags, Mode::empty()).expect("opens");
         for _ in 0..3000 {
-            mkdirat(&at, "deeper", Mode::S_IRWXU).expect("creates");
-            at = openat(&at, "deeper", flags, Mode::empty()).expect("opens");
+            mkdirat(&directory, "deeper", Mode::S_IRWXU).expect("creates");
+            directory = openat(&directory, "deeper", flags, Mode::empty()).expect("opens");
         }
-        drop(at);
+        drop(directory);
         fixture.remove().expect("removes");
         assert!(!fixture.path("tree").exists());
     }
@@ -285,8 +285,8 @@ mod tests {
         for (flag, name) in
             [("+i", "tree/a/b/file"), ("+a", "tree/a/log"), ("+i", "tree/a/b"), ("+i", "tree/a")]
         {
-            let set = Command::new("chattr").arg(flag).arg(fixture.path(name)).status();
-            assert!(set.expect("chattr").success(), "{name}");
+            let status = Command::new("chattr").arg(flag).arg(fixture.path(name)).status();
+            assert!(status.expect("chattr").success(), "{name}");
         }
         fs::remove_file(fixture.path("tree/a/b/file")).expect_err("protected");
         fixture.remove().expect("removes");
@@ -300,17 +300,17 @@ mod tests {
         fs::create_dir(fixture.path("elsewhere")).expect("creates");
         fs::write(fixture.path("elsewhere/data"), "precious").expect("writes");
         fs::write(fixture.path("tree/a/file"), "").expect("writes");
-        let at = fixture.path("tree/a/mounted");
+        let mount_point = fixture.path("tree/a/mounted");
         // Bind-mount a directory of the same file system into the tree. The removal must detect this mount point,
         // although it has the same device number as its parent.
         let nothing = None::<&str>;
-        mount(Some(&fixture.path("elsewhere")), &at, nothing, MsFlags::MS_BIND, nothing)
+        mount(Some(&fixture.path("elsewhere")), &mount_point, nothing, MsFlags::MS_BIND, nothing)
             .expect("root");
-        let refused = fixture.remove();
+        let result = fixture.remove();
         let data = fs::read(fixture.path("elsewhere/data"));
-        umount(&at).expect("unmounts");
-        let refused = refused.expect_err("a mount").to_string();
-        assert!(refused.contains("tree/a/mounted is a mount point"), "{refused}");
+        umount(&mount_point).expect("unmounts");
+        let message = result.expect_err("a mount").to_string();
+        assert!(message.contains("tree/a/mounted is a mount point"), "{message}");
         assert_eq!(data.expect("the file should be kept"), b"precious");
         assert!(!fixture.path("tree/a/file").exists());
         fixture.remove().expect("the remaining files should be removed");

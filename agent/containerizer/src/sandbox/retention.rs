@@ -22,8 +22,8 @@ impl Retention {
     /// early.
     pub fn allowed_age(&self, disk_usage: f64) -> Duration {
         let usage = if disk_usage.is_finite() { disk_usage.clamp(0.0, 1.0) } else { 0.0 };
-        let part = (1.0 - self.headroom - usage).clamp(0.0, 1.0);
-        Duration::try_from_secs_f64(self.delay.as_secs_f64() * part).unwrap_or(Duration::MAX)
+        let fraction = (1.0 - self.headroom - usage).clamp(0.0, 1.0);
+        Duration::try_from_secs_f64(self.delay.as_secs_f64() * fraction).unwrap_or(Duration::MAX)
     }
 }
 
@@ -47,13 +47,13 @@ impl<K: Ord + Clone> Collection<K> {
     /// wins.
     pub fn add(&mut self, now: Now, run: K, ended_unix_ns: i64) {
         let age = now.unix_ns.saturating_sub(ended_unix_ns).max(0);
-        let mut at = monotonic(now).saturating_sub(age);
-        if let Some(known) = self.ended.get(&run) {
-            self.by_time.remove(&(*known, run.clone()));
-            at = at.max(*known);
+        let mut end_time = monotonic(now).saturating_sub(age);
+        if let Some(previous) = self.ended.get(&run) {
+            self.by_time.remove(&(*previous, run.clone()));
+            end_time = end_time.max(*previous);
         }
-        self.by_time.insert((at, run.clone()));
-        self.ended.insert(run, at);
+        self.by_time.insert((end_time, run.clone()));
+        self.ended.insert(run, end_time);
     }
 
     /// Returns the number of sandboxes awaiting collection.
@@ -164,8 +164,8 @@ mod tests {
             prop_assert!((age.as_secs_f64() - expected).abs() <= 1e-6 + expected * 1e-9);
             prop_assert!(age <= delay);
             let fuller = Retention { delay, headroom }.allowed_age(usage.max(more));
-            let roomier = Retention { delay, headroom: headroom.max(more) }.allowed_age(usage);
-            prop_assert!(fuller <= age && roomier <= age);
+            let more_headroom = Retention { delay, headroom: headroom.max(more) }.allowed_age(usage);
+            prop_assert!(fuller <= age && more_headroom <= age);
         }
 
         /// `take_older` returns each expired run exactly once, oldest first.

@@ -55,7 +55,7 @@ pub(crate) struct Rotation(Arc<Shared>);
 
 struct Shared {
     rotator: Arc<Rotator>,
-    pump: Option<AbortHandle>,
+    loop_task: Option<AbortHandle>,
     /// Set when the first container is recovered.
     recovery_deadline: OnceLock<Instant>,
 }
@@ -65,22 +65,22 @@ struct Rotator {
     /// `None` if the file system does not support rotation.
     method: Option<Method>,
     locks: LogLocks,
-    notices: AsyncInotify,
+    inotify: AsyncInotify,
     state: Mutex<State>,
     /// Wakes the rotation loop when a file needs a size check without an inotify event, for example a newly added file.
     due: Notify,
-    turns: Arc<Semaphore>,
-    /// Limits how many rotations of each framework and principal may hold or wait for a permit of `turns`. Otherwise
-    /// the files of a thousand tasks would delay the rotations of all other frameworks.
+    rotation_permits: Arc<Semaphore>,
+    /// Limits how many rotations of each framework and principal may hold or wait for one of
+    /// `rotation_permits`. Otherwise the files of a thousand tasks would delay all other frameworks' rotations.
     per_framework: FrameworkPermits,
 }
 
 #[derive(Default)]
 struct State {
-    next: u64,
+    next_key: u64,
     /// One entry per output file of a running container.
     logs: BTreeMap<u64, Arc<WatchedFile>>,
-    of: BTreeMap<ContainerId, Vec<u64>>,
+    keys_by_container: BTreeMap<ContainerId, Vec<u64>>,
     armed: BTreeMap<WatchDescriptor, u64>,
     watches: BTreeMap<u64, WatchDescriptor>,
     due: BTreeSet<u64>,
@@ -136,14 +136,14 @@ impl Rotation {
             limits,
             method,
             locks,
-            notices: AsyncInotify::open()?,
+            inotify: AsyncInotify::open()?,
             state: Mutex::default(),
             due: Notify::new(),
-            turns: Arc::new(Semaphore::new(ROTATIONS_AT_ONCE)),
+            rotation_permits: Arc::new(Semaphore::new(ROTATIONS_AT_ONCE)),
             per_framework: FrameworkPermits::new(ROTATIONS_AT_ONCE),
         });
-        let pump = method.map(|_| tokio::spawn(Arc::clone(&rotator).keep()).abort_handle());
-        Ok(Rotation(Arc::new(Shared { rotator, pump, recovery_deadline: OnceLock::new() })))
+        let loop_task = method.map(|_| tokio::spawn(Arc::clone(&rotator).run()).abort_handle());
+        Ok(Rotation(Arc::new(Shared { rotator, loop_task, recovery_deadline: OnceLock::new() })))
     }
 
     /// Starts rotating the output of a container that is about to run.
@@ -158,10 +158,10 @@ impl Rotation {
         if rotator.method.is_none() {
             return;
         }
-        rotator.state().of.entry(container.clone()).or_default();
+        rotator.state().keys_by_container.entry(container.clone()).or_default();
         for (name, output) in OUTPUTS.into_iter().zip(outputs) {
             match nix::sys::stat::fstat(output) {
-                Ok(facts) => rotator.take(container, owner, sandbox, name, facts.st_ino),
+                Ok(stat) => rotator.add_file(container, owner, sandbox, name, stat.st_ino),
                 Err(error) => {
                     tracing::warn!(
                         %container, name, %error,
@@ -174,10 +174,10 @@ impl Rotation {
 
     /// Resumes rotating the output of a recovered container, and completes any interrupted rotation. Blocks for at most
     /// [`CHECK_TIMEOUT`]; all calls together block for at most [`RECOVERY_TIMEOUT`].
-    pub(crate) fn watch_again(&self, container: &ContainerId, owner: LogOwner, sandbox: &Path) {
+    pub(crate) fn resume(&self, container: &ContainerId, owner: LogOwner, sandbox: &Path) {
         let rotator = &self.0.rotator;
         let Some(method) = rotator.method else { return };
-        rotator.state().of.entry(container.clone()).or_default();
+        rotator.state().keys_by_container.entry(container.clone()).or_default();
         let (rotator, id, sandbox) = (Arc::clone(rotator), container.clone(), sandbox.to_owned());
         // Use a separate channel to wait for the thread, because the receiver that `start_thread` returns has no
         // `recv_timeout`.
@@ -194,12 +194,12 @@ impl Rotation {
     /// Stops watching the output of an ended container.
     pub(crate) fn forget(&self, container: &ContainerId) {
         let mut state = self.0.rotator.state();
-        for key in state.of.remove(container).unwrap_or_default() {
+        for key in state.keys_by_container.remove(container).unwrap_or_default() {
             state.logs.remove(&key);
             state.due.remove(&key);
             if let Some(watch) = state.watches.remove(&key) {
                 state.armed.remove(&watch);
-                self.0.rotator.notices.remove(watch);
+                self.0.rotator.inotify.remove(watch);
             }
         }
     }
@@ -207,7 +207,7 @@ impl Rotation {
 
 impl Drop for Shared {
     fn drop(&mut self) {
-        if let Some(pump) = &self.pump {
+        if let Some(pump) = &self.loop_task {
             pump.abort();
         }
     }
@@ -242,7 +242,7 @@ impl Rotator {
                 Ok(log.file().metadata()?.ino())
             });
             match opened {
-                Ok(inode) => self.take(container, owner, sandbox, name, inode),
+                Ok(inode) => self.add_file(container, owner, sandbox, name, inode),
                 // The launch failed before it created the output files.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => {
@@ -256,7 +256,7 @@ impl Rotator {
         }
     }
 
-    fn take(
+    fn add_file(
         &self,
         container: &ContainerId,
         owner: &LogOwner,
@@ -275,10 +275,10 @@ impl Rotator {
             discarded: AtomicU32::new(0),
         };
         let mut state = self.state();
-        let key = state.next;
-        state.next += 1;
+        let key = state.next_key;
+        state.next_key += 1;
         // The container may have ended while its recovery was delayed.
-        let Some(keys) = state.of.get_mut(container) else { return };
+        let Some(keys) = state.keys_by_container.get_mut(container) else { return };
         keys.push(key);
         state.logs.insert(key, Arc::new(watched));
         // Schedule a size check right away, because the file may already exceed its limit. The size check also adds the
@@ -288,13 +288,13 @@ impl Rotator {
         self.due.notify_one();
     }
 
-    async fn keep(self: Arc<Self>) {
+    async fn run(self: Arc<Self>) {
         loop {
             let nothing_due = self.state().is_idle();
             tokio::select! {
                 // Cancel-safe: events stay in the kernel until they are read.
-                events = self.notices.next(), if nothing_due => match events {
-                    Ok(events) => self.note(&events),
+                events = self.inotify.next(), if nothing_due => match events {
+                    Ok(events) => self.handle_events(&events),
                     Err(error) => {
                         tracing::error!(%error, "could not read inotify events; task output is no longer rotated");
                         return;
@@ -303,8 +303,8 @@ impl Rotator {
                 // Cancel-safe: `Notify` keeps the notification until it is received.
                 () = self.due.notified(), if nothing_due => {}
                 () = tokio::time::sleep(CHECK_DELAY), if !nothing_due => {
-                    let events = self.notices.now().unwrap_or_default();
-                    self.note(&events);
+                    let events = self.inotify.read_pending().unwrap_or_default();
+                    self.handle_events(&events);
                     self.state().start_round();
                     let (this, runtime) = (Arc::clone(&self), Handle::current());
                     if let Some(ended) = start_thread(move || this.check_due(&runtime)) {
@@ -316,7 +316,7 @@ impl Rotator {
         }
     }
 
-    fn note(&self, events: &[InotifyEvent]) {
+    fn handle_events(&self, events: &[InotifyEvent]) {
         let mut state = self.state();
         for event in events {
             if event.mask.contains(AddWatchFlags::IN_Q_OVERFLOW) {
@@ -350,14 +350,14 @@ impl Rotator {
             };
             // Watch before measuring, so that no write is missed.
             let flags = AddWatchFlags::IN_MODIFY | AddWatchFlags::IN_ONESHOT;
-            match self.notices.add(log.file(), flags) {
+            match self.inotify.add(log.file(), flags) {
                 Ok(watch) => {
                     let mut state = self.state();
                     if state.logs.contains_key(&key) {
                         state.armed.insert(watch, key);
                         state.watches.insert(key, watch);
                     } else {
-                        self.notices.remove(watch);
+                        self.inotify.remove(watch);
                     }
                 }
                 Err(error) => {
@@ -373,20 +373,22 @@ impl Rotator {
             if watched.rotating.swap(true, Ordering::AcqRel) {
                 continue;
             }
-            if log.is_over(self.limits) {
-                runtime.spawn(Arc::clone(self).rotate_in_turn(key, watched));
+            if log.exceeds_limit(self.limits) {
+                runtime.spawn(Arc::clone(self).rotate_with_permits(key, watched));
             } else {
                 watched.rotating.store(false, Ordering::Release);
             }
         }
     }
 
-    async fn rotate_in_turn(self: Arc<Self>, key: u64, watched: Arc<WatchedFile>) {
+    async fn rotate_with_permits(self: Arc<Self>, key: u64, watched: Arc<WatchedFile>) {
         tokio::time::sleep(watched.backoff()).await;
         let LogOwner { framework, principal } = &watched.owner;
         // The semaphores are never closed.
-        let Ok(_own) = self.per_framework.acquire(framework, principal).await else { return };
-        let Ok(_turn) = Arc::clone(&self.turns).acquire_owned().await else { return };
+        let Ok(_framework_permits) = self.per_framework.acquire(framework, principal).await else {
+            return;
+        };
+        let Ok(_permit) = Arc::clone(&self.rotation_permits).acquire_owned().await else { return };
         let file = Arc::clone(&watched);
         if let Some(ended) = start_thread(move || self.rotate(key, &file)) {
             let _ = timeout(ROTATION_TIMEOUT, ended).await;
@@ -399,7 +401,7 @@ impl Rotator {
         let rotated = self
             .open(&watched.sandbox, watched.name, Some(watched.inode))
             .and_then(|log| self.method.map_or(Ok(0), |method| log.rotate(self.limits, method)));
-        let again = match rotated {
+        let needs_recheck = match rotated {
             Ok(times) => {
                 watched.failed.store(false, Ordering::Release);
                 tracing::debug!(container = %watched.container, times, "rotated a task's log file");
@@ -417,7 +419,7 @@ impl Rotator {
             }
         };
         watched.rotating.store(false, Ordering::Release);
-        if again {
+        if needs_recheck {
             // Schedule another size check of the file, because the task may have written more during the rotation.
             let mut state = self.state();
             if state.logs.contains_key(&key) {
@@ -438,9 +440,9 @@ impl WatchedFile {
     }
 
     /// Logs a warning once, until a rotation succeeds again.
-    fn warn_once(&self, error: &io::Error, what: &str) {
+    fn warn_once(&self, error: &io::Error, message: &str) {
         if !self.failed.swap(true, Ordering::AcqRel) {
-            tracing::warn!(container = %self.container, %error, "{what}");
+            tracing::warn!(container = %self.container, %error, "{message}");
         }
     }
 }

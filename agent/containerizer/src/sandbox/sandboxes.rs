@@ -73,30 +73,30 @@ impl Sandboxes {
     /// Creates the sandbox of a new run. Its retention period starts when the run has [`ended`](Self::ended).
     pub(crate) fn create(
         &self,
-        of: &SandboxId,
+        ids: &SandboxId,
         principal: String,
         owner: Option<FileOwner>,
     ) -> Result<Sandbox, SandboxError> {
-        self.collector.begin(&of.container, Some(of.clone()));
+        self.collector.begin(&ids.container, Some(ids.clone()));
         let sandbox = {
             let _guard = self.collector.layout.read().unwrap_or_else(PoisonError::into_inner);
-            Sandbox::create(&self.work_dir, of, owner)?
+            Sandbox::create(&self.work_dir, ids, owner)?
         };
-        let log_owner = LogOwner { framework: of.framework.clone(), principal };
+        let log_owner = LogOwner { framework: ids.framework.clone(), principal };
         let outputs = [&sandbox.stdout, &sandbox.stderr];
-        self.rotation.watch(&of.container, &log_owner, &sandbox.path, outputs);
+        self.rotation.watch(&ids.container, &log_owner, &sandbox.path, outputs);
         Ok(sandbox)
     }
 
     /// Resumes log rotation in the sandbox of a recovered container, and protects the sandbox from garbage collection.
     /// `sandbox` is empty if the path is unknown. Blocks briefly.
     pub(crate) fn adopt(&self, container: &ContainerId, principal: String, sandbox: &Path) {
-        let of = SandboxId::of_path(&self.work_dir, sandbox);
-        if let Some(of) = &of {
-            let owner = LogOwner { framework: of.framework.clone(), principal };
-            self.rotation.watch_again(container, owner, sandbox);
+        let ids = SandboxId::from_path(&self.work_dir, sandbox);
+        if let Some(ids) = &ids {
+            let owner = LogOwner { framework: ids.framework.clone(), principal };
+            self.rotation.resume(container, owner, sandbox);
         }
-        self.collector.begin(container, of);
+        self.collector.begin(container, ids);
     }
 
     /// Schedules garbage collection for all sandboxes on disk that belong to no live container. Call

@@ -29,7 +29,7 @@ const AGENT: &str = include_str!("agent.json");
 #[derive(Clone, PartialEq, Eq)]
 pub struct Filter {
     program: Arc<[u8]>,
-    is_usual: bool,
+    is_default: bool,
 }
 
 impl fmt::Debug for Filter {
@@ -78,12 +78,12 @@ impl Filter {
         let mut program = Vec::new();
         file.rewind()?;
         file.read_to_end(&mut program)?;
-        Ok(Filter { program: program.into(), is_usual: false })
+        Ok(Filter { program: program.into(), is_default: false })
     }
 
     /// Compiles the default filter for tasks that may have these capabilities.
     pub fn of_tasks(capabilities: u64) -> Result<Filter, ProfileError> {
-        Ok(Filter { is_usual: true, ..Filter::new(TASKS, capabilities)? })
+        Ok(Filter { is_default: true, ..Filter::new(TASKS, capabilities)? })
     }
 
     /// Compiles the minimal filter that a root task gets if it asks to run without seccomp. The filter blocks the
@@ -108,7 +108,7 @@ impl Filter {
 
     /// Returns whether this is the built-in default filter for tasks. Only this filter is known to allow every system
     /// call that the launcher needs to set up a container, so only this filter may be installed before that setup.
-    pub fn is_usual(&self) -> bool {
-        self.is_usual
+    pub fn is_default(&self) -> bool {
+        self.is_default
     }
 }

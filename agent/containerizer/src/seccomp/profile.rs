@@ -7,12 +7,12 @@ use libseccomp::{
 use serde::Deserialize;
 
 use super::ProfileError;
-use crate::isolators::capabilities;
+use crate::isolators::parse_capabilities;
 
 /// EPERM, the default errno of a denied call.
-const REFUSED: i32 = 1;
+const DEFAULT_ERRNO: i32 = 1;
 /// The libseccomp optimization level that builds a binary search tree instead of a list.
-const TREE: u32 = 2;
+const OPTIMIZE_BINARY_TREE: u32 = 2;
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -87,21 +87,23 @@ impl Profile {
     pub(super) fn filter(&self, capabilities: u64) -> Result<ScmpFilterContext, ProfileError> {
         let default = action(&self.default_action, self.default_errno_ret)?;
         let mut filter = ScmpFilterContext::new(default)?;
-        filter.set_ctl_optimize(TREE)?;
+        filter.set_ctl_optimize(OPTIMIZE_BINARY_TREE)?;
         let native = ScmpArch::native();
-        let of = |names: &[String]| names.iter().map(|name| name.parse()).collect::<Vec<_>>();
+        let parse_all =
+            |names: &[String]| names.iter().map(|name| name.parse()).collect::<Vec<_>>();
         let map = self.arch_map.iter();
-        let is_native = |name: &str| name.parse().is_ok_and(|named: ScmpArch| named == native);
-        let own = map.filter(|entry| is_native(&entry.architecture));
-        let subs = own.flat_map(|entry| of(entry.sub_architectures.as_deref().unwrap_or_default()));
-        for architecture in subs.chain(of(&self.architectures)) {
+        let is_native = |name: &str| name.parse().is_ok_and(|arch: ScmpArch| arch == native);
+        let native_entries = map.filter(|entry| is_native(&entry.architecture));
+        let subs = native_entries
+            .flat_map(|entry| parse_all(entry.sub_architectures.as_deref().unwrap_or_default()));
+        for architecture in subs.chain(parse_all(&self.architectures)) {
             filter.add_arch(architecture?)?;
         }
-        let counts = |rule: &&Rule| {
-            rule.includes.evaluate(capabilities).all(|is_so| is_so)
-                && !rule.excludes.evaluate(capabilities).any(|is_so| is_so)
+        let applies = |rule: &&Rule| {
+            rule.includes.evaluate(capabilities).all(|holds| holds)
+                && !rule.excludes.evaluate(capabilities).any(|holds| holds)
         };
-        for rule in self.syscalls.iter().filter(counts) {
+        for rule in self.syscalls.iter().filter(applies) {
             rule.add(default, &mut filter)
                 .map_err(|source| ProfileError::Rule { names: rule.names.join(", "), source })?;
         }
@@ -153,10 +155,10 @@ impl Argument {
 }
 
 impl Conditions {
-    /// Returns for each condition of a seccomp rule whether it holds. Conditions test the machine's architecture, the
-    /// kernel version, or the container's capability set `own`.
-    fn evaluate(&self, own: u64) -> impl Iterator<Item = bool> {
-        let has = move |name: &String| capabilities(name).is_ok_and(|named| own & named != 0);
+    /// Returns for each condition of a seccomp rule whether it holds. Conditions test the machine's
+    /// architecture, the kernel version, or the container's capability set `granted`.
+    fn evaluate(&self, granted: u64) -> impl Iterator<Item = bool> {
+        let has = move |name: &String| parse_capabilities(name).is_ok_and(|bit| granted & bit != 0);
         let caps = self.caps.iter().flatten().map(has);
         let architecture = match std::env::consts::ARCH {
             "x86_64" => "amd64",
@@ -166,7 +168,7 @@ impl Conditions {
         let arches =
             self.arches.iter().map(move |names| names.iter().any(|name| name == architecture));
         let kernel =
-            self.min_kernel.iter().map(|least| version(&running_kernel()) >= version(least));
+            self.min_kernel.iter().map(|minimum| version(&running_kernel()) >= version(minimum));
         caps.chain(arches).chain(kernel)
     }
 }
@@ -183,7 +185,7 @@ fn version(text: &str) -> Option<(u32, u32)> {
 }
 
 fn action(name: &str, errno: Option<i32>) -> Result<ScmpAction, SeccompError> {
-    ScmpAction::from_str(name, Some(errno.unwrap_or(REFUSED)))
+    ScmpAction::from_str(name, Some(errno.unwrap_or(DEFAULT_ERRNO)))
 }
 
 #[cfg(test)]
@@ -215,7 +217,7 @@ mod tests {
         let some = r#"{"names": ["mount"], "action": "SCMP_ACT_ALLOW", "args": [], "includes": {"caps": ["CAP_SYS_ADMIN"]}}"#;
         assert_eq!(size(some, 0), nothing);
         assert!(size(some, 1 << 21) > nothing);
-        for passed_over in [
+        for ignored in [
             r#"{"names": ["of_next_year"], "action": "SCMP_ACT_ALLOW"}"#,
             r#"{"names": ["read"], "action": "SCMP_ACT_ERRNO"}"#,
             r#"{"names": ["pidfd_getfd"], "action": "SCMP_ACT_ALLOW"}"#,
@@ -224,7 +226,7 @@ mod tests {
             r#"{"names": ["read"], "action": "SCMP_ACT_ALLOW", "excludes": {"minKernel": "3.0"}}"#,
             r#"{"names": ["read"], "action": "SCMP_ACT_ALLOW", "includes": {"arches": ["s390x"]}}"#,
         ] {
-            assert_eq!(size(passed_over, 0), nothing, "{passed_over}");
+            assert_eq!(size(ignored, 0), nothing, "{ignored}");
         }
         filter(r#"{"names": ["read"], "action": "SCMP_ACT_WISH"}"#, 0).expect_err("no action");
         Filter::new("{}", 0).expect_err("no default action");

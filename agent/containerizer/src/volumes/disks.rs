@@ -14,7 +14,7 @@ use mezzo_types::Resources;
 use nix::unistd::geteuid;
 
 use super::{REMOVED, disk_root};
-use crate::host::open_directory::create_open;
+use crate::host::open_directory::create_traversable;
 
 const WORLD_WRITABLE: u32 = 0o002;
 
@@ -51,7 +51,7 @@ pub enum DiskError {
 /// Fails if another user could redirect the path of a volume, or could have done so earlier.
 pub fn check_disks(work_dir: &Path, resources: &Resources) -> Result<(), DiskError> {
     for root in additional_roots(work_dir, resources) {
-        protected_directory(&root, create_open).map_err(|error| match error {
+        protected_directory(&root, create_traversable).map_err(|error| match error {
             // Replace this error, because its message advises a recursive `chown`. That command would also change the
             // owners of the files in volumes.
             DirectoryError::Owner { path, owner, .. } => DiskError::Owner { path, owner },
@@ -146,7 +146,7 @@ mod tests {
                     Some(kind) => (other.path(), disk(kind, other.path())),
                 };
                 let path = root.join(part);
-                create_open(path.parent().unwrap()).unwrap();
+                create_traversable(path.parent().unwrap()).unwrap();
                 let expected = plant(path);
                 let error = check_disks(work.path(), &resources).unwrap_err();
                 assert_eq!(error.to_string(), expected.to_string());
@@ -179,12 +179,12 @@ mod tests {
     #[test]
     fn rejects_directory_above_volumes_that_another_user_can_change() {
         assert_rejected(|path| {
-            create_open(&path).unwrap();
+            create_traversable(&path).unwrap();
             chown(&path, Some(NOBODY), None).unwrap();
             DiskError::Owner { path, owner: NOBODY }
         });
         assert_rejected(|path| {
-            create_open(&path).unwrap();
+            create_traversable(&path).unwrap();
             fs::set_permissions(&path, Permissions::from_mode(0o1777)).unwrap();
             DiskError::WorldWritable(path)
         });
@@ -196,7 +196,7 @@ mod tests {
         let resources = disk("PATH", Path::new("disk"));
         check_disks(work.path(), &resources).unwrap();
         let volume = work.path().join("disk/volumes/roles/web/v");
-        create_open(&volume).unwrap();
+        create_traversable(&volume).unwrap();
         chown(&volume, Some(NOBODY), None).unwrap();
         check_disks(work.path(), &resources).unwrap();
     }

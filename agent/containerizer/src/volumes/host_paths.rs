@@ -81,20 +81,20 @@ impl AllowedHostPaths {
     ) -> Result<HostPath, HostPathError> {
         // Compare the path with `--allowed-host-paths` before resolving symbolic links. Otherwise the error would
         // reveal whether a file outside the allowed paths exists.
-        let named = self.0.iter().filter(|entry| path.starts_with(&entry.path));
-        let Some(named) = named.max_by_key(|entry| entry.path.as_os_str().len()) else {
+        let matching = self.0.iter().filter(|entry| path.starts_with(&entry.path));
+        let Some(matching) = matching.max_by_key(|entry| entry.path.as_os_str().len()) else {
             return Err(HostPathError::NotAllowed(path.to_owned()));
         };
         let failed = |source| HostPathError::Open { path: path.to_owned(), source };
         // Look the path up with the task user's permissions before resolving it as root, so that errors do not reveal
         // files that the user cannot see.
-        named.look_up(&named.path, path, user, Links::Anywhere).map_err(failed)?;
+        matching.look_up(&matching.path, path, user, Links::Anywhere).map_err(failed)?;
         let real = real_path(path).map_err(failed)?;
         let entries =
             self.0.iter().filter_map(|entry| Some((entry.path.canonicalize().ok()?, entry)));
         let (entries, contained): (Vec<_>, Vec<_>) =
             entries.partition(|(allowed, _)| real.starts_with(allowed));
-        let Some((top, closest)) =
+        let Some((allowed_path, closest)) =
             entries.iter().max_by_key(|(allowed, _)| allowed.as_os_str().len())
         else {
             return Err(HostPathError::NotAllowed(path.to_owned()));
@@ -108,32 +108,32 @@ impl AllowedHostPaths {
         if private.any(|private| real.starts_with(&private) || private.starts_with(&real)) {
             return Err(HostPathError::Private(path.to_owned()));
         }
-        let inode = closest.look_up(top, &real, user, Links::Never).map_err(failed)?;
+        let inode = closest.look_up(allowed_path, &real, user, Links::Never).map_err(failed)?;
         Ok(HostPath { path: real, maps_ids: closest.maps_ids, inode })
     }
 }
 
 impl Entry {
-    /// Returns the inode number of `path`, which is at or below the allowed host path `top`. Opens `top` with root's
-    /// permissions. Resolves the rest of the path with the permissions that `user` would have if `top` were mounted
-    /// into the container.
+    /// Returns the inode number of `path`, which is at or below `allowed_path`. Opens `allowed_path` with root's
+    /// permissions. Resolves the rest of the path with the permissions that `user` would have if `allowed_path`
+    /// were mounted into the container.
     fn look_up(
         &self,
-        top: &Path,
+        allowed_path: &Path,
         path: &Path,
         user: FileAccess<'_>,
         links: Links,
     ) -> io::Result<u64> {
         let flags = OFlag::O_PATH | OFlag::O_CLOEXEC;
-        let rest = path.strip_prefix(top).map_err(io::Error::other)?;
-        let top = open(top, flags, Mode::empty())?;
+        let rest = path.strip_prefix(allowed_path).map_err(io::Error::other)?;
+        let allowed_fd = open(allowed_path, flags, Mode::empty())?;
         if rest.as_os_str().is_empty() {
-            return Ok(fstat(&top)?.st_ino);
+            return Ok(fstat(&allowed_fd)?.st_ino);
         }
         let on_mount = |id: u32| id_in_container(id).filter(|_| self.maps_ids).unwrap_or(id);
         let groups = Vec::from_iter(user.groups.iter().copied().map(on_mount));
         let user = FileAccess { uid: on_mount(user.uid), gid: on_mount(user.gid), groups: &groups };
-        let opened = with_file_access(user, || open_path(top.as_fd(), rest, links))??;
+        let opened = with_file_access(user, || open_path(allowed_fd.as_fd(), rest, links))??;
         Ok(fstat(&opened)?.st_ino)
     }
 }
@@ -194,14 +194,14 @@ mod tests {
     #[test]
     fn needs_permission_to_search_the_directories_below_the_allowed_path() {
         let directory = tempfile::tempdir().unwrap();
-        let at = |name: &str| directory.path().join(name);
-        fs::create_dir_all(at("data/private/open")).unwrap();
-        fs::set_permissions(at("data/private"), fs::Permissions::from_mode(0o700)).unwrap();
-        symlink("private/open", at("data/link")).unwrap();
+        let path_of = |name: &str| directory.path().join(name);
+        fs::create_dir_all(path_of("data/private/open")).unwrap();
+        fs::set_permissions(path_of("data/private"), fs::Permissions::from_mode(0o700)).unwrap();
+        symlink("private/open", path_of("data/link")).unwrap();
         let resolve = |options: &str, name, id| {
             let allowed: AllowedHostPaths =
-                format!("{}{options}", at("data").display()).parse().unwrap();
-            allowed.resolve(&at(name), true, &[], user(id))
+                format!("{}{options}", path_of("data").display()).parse().unwrap();
+            allowed.resolve(&path_of(name), true, &[], user(id))
         };
 
         for name in ["data/private/open", "data/private/missing", "data/link"] {
@@ -223,45 +223,54 @@ mod tests {
     #[test]
     fn resolves_links_without_looking_up_each_prefix() {
         let directory = tempfile::tempdir().unwrap();
-        let at = |name: &str| directory.path().join(name);
+        let path_of = |name: &str| directory.path().join(name);
         let deep = format!("{}/", "d".repeat(200)).repeat(12);
-        fs::create_dir_all(at(&deep)).unwrap();
-        symlink(&deep, at("down")).unwrap();
-        let twice_as_deep = at("down").join(&deep);
+        fs::create_dir_all(path_of(&deep)).unwrap();
+        symlink(&deep, path_of("down")).unwrap();
+        let twice_as_deep = path_of("down").join(&deep);
         fs::create_dir_all(&twice_as_deep).unwrap();
-        fs::create_dir(at("data")).unwrap();
+        fs::create_dir(path_of("data")).unwrap();
         let link = twice_as_deep.join("up");
-        symlink(at("data"), &link).unwrap();
+        symlink(path_of("data"), &link).unwrap();
         link.canonicalize().expect_err("the prefix is too long");
 
         let allowed: AllowedHostPaths = directory.path().to_str().unwrap().parse().unwrap();
         let resolved = allowed.resolve(&link, true, &[], user(0)).unwrap();
-        assert_eq!(resolved.path, at("data").canonicalize().unwrap());
+        assert_eq!(resolved.path, path_of("data").canonicalize().unwrap());
     }
 
     #[test]
     fn checks_the_path_that_links_lead_to() {
         let directory = tempfile::tempdir().unwrap();
-        let at = |name: &str| directory.path().join(name);
+        let path_of = |name: &str| directory.path().join(name);
         for name in ["data/a", "data/b/config", "data/c/agent/keys", "data-2"] {
-            fs::create_dir_all(at(name)).unwrap();
+            fs::create_dir_all(path_of(name)).unwrap();
         }
-        symlink("/etc", at("data/a/out")).unwrap();
-        symlink("../b/config", at("data/a/config")).unwrap();
-        let text = format!("{}:idmap,{}:ro", at("data").display(), at("data/b/config").display());
+        symlink("/etc", path_of("data/a/out")).unwrap();
+        symlink("../b/config", path_of("data/a/config")).unwrap();
+        let text = format!(
+            "{}:idmap,{}:ro",
+            path_of("data").display(),
+            path_of("data/b/config").display()
+        );
         let allowed: AllowedHostPaths = text.parse().unwrap();
         assert_eq!(allowed.to_string(), text);
-        let resolve =
-            |name, read_only| allowed.resolve(&at(name), read_only, &[at("data/c/agent")], user(0));
-        let inode = |name| fs::metadata(at(name)).unwrap().ino();
+        let resolve = |name, read_only| {
+            allowed.resolve(&path_of(name), read_only, &[path_of("data/c/agent")], user(0))
+        };
+        let inode = |name| fs::metadata(path_of(name)).unwrap().ino();
 
         assert_eq!(
             resolve("data/a", false).unwrap(),
-            HostPath { path: at("data/a"), maps_ids: true, inode: inode("data/a") }
+            HostPath { path: path_of("data/a"), maps_ids: true, inode: inode("data/a") }
         );
         assert_eq!(
             resolve("data/a/config", true).unwrap(),
-            HostPath { path: at("data/b/config"), maps_ids: false, inode: inode("data/b/config") }
+            HostPath {
+                path: path_of("data/b/config"),
+                maps_ids: false,
+                inode: inode("data/b/config")
+            }
         );
         for name in ["data/a/config", "data/b"] {
             assert!(matches!(resolve(name, false), Err(HostPathError::ReadOnly(_))), "{name}");

@@ -19,7 +19,7 @@ use nix::fcntl::{OFlag, OpenHow, ResolveFlag, open, openat2, readlinkat};
 use nix::sys::stat::{Mode, fstat, mkdirat};
 use nix::unistd::symlinkat;
 
-use super::{VolumeError, place};
+use super::{VolumeError, locate};
 use crate::sandbox::FileOwner;
 
 /// Failure to link a volume into a sandbox.
@@ -98,7 +98,7 @@ pub(crate) fn claim(
         if let Err(rule) = validate_container_path(&container_path) {
             return Err(LinkError::Path { path: container_path, rule });
         }
-        let path = place(work_dir, volume)?.path;
+        let path = locate(work_dir, volume)?.path;
         set_owner(&path, volume.shared, owner)
             .map_err(|source| LinkError::Volume { path: path.clone(), source })?;
         let read_only = mount.mode == v1::volume::Mode::Ro as i32;
@@ -124,8 +124,8 @@ pub(super) fn set_owner(volume: &Path, shared: bool, owner: FileOwner) -> io::Re
     let directory = File::from(open(volume, flags, Mode::empty())?);
     // Do not change the volume's owner if the task runs as root, because root has access anyway. Also do not change it
     // if the volume is shared and already belongs to a non-root user.
-    let taken = shared && directory.metadata()?.uid() != 0;
-    if owner.uid == 0 || taken {
+    let has_owner = shared && directory.metadata()?.uid() != 0;
+    if owner.uid == 0 || has_owner {
         return Ok(());
     }
     fchown(&directory, Some(owner.uid), Some(owner.gid))
@@ -143,8 +143,8 @@ pub(crate) fn put_link(
     let mut directory: Option<OwnedFd> = None;
     for part in parts {
         let inner = match &directory {
-            Some(directory) => step(directory, part, owner)?,
-            None => step(&sandbox, part, owner)?,
+            Some(directory) => open_or_create_directory(directory, part, owner)?,
+            None => open_or_create_directory(&sandbox, part, owner)?,
         };
         directory = Some(inner);
     }
@@ -152,13 +152,17 @@ pub(crate) fn put_link(
     match symlinkat(target, directory, name) {
         // The link already exists if a running executor's resources are being updated.
         Err(Errno::EEXIST) if readlinkat(directory, name).is_ok_and(|old| old == *target) => Ok(()),
-        made => Ok(made?),
+        result => Ok(result?),
     }
 }
 
 /// Opens or creates a subdirectory without following links.
-fn step(directory: impl AsFd, name: &str, owner: FileOwner) -> io::Result<OwnedFd> {
-    let made = match mkdirat(&directory, name, Mode::from_bits_truncate(0o700)) {
+fn open_or_create_directory(
+    directory: impl AsFd,
+    name: &str,
+    owner: FileOwner,
+) -> io::Result<OwnedFd> {
+    let created = match mkdirat(&directory, name, Mode::from_bits_truncate(0o700)) {
         Ok(()) => true,
         Err(Errno::EEXIST) => false,
         Err(errno) => return Err(errno.into()),
@@ -167,7 +171,7 @@ fn step(directory: impl AsFd, name: &str, owner: FileOwner) -> io::Result<OwnedF
         .flags(OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
     let inner = openat2(&directory, name, how)?;
-    if made {
+    if created {
         fchown(&inner, Some(owner.uid), Some(owner.gid))?;
     }
     Ok(inner)

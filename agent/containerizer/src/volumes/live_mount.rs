@@ -18,7 +18,11 @@ use super::VolumeRoot;
 const READABLE: Mode = Mode::from_bits_truncate(0o755);
 
 /// Mounts the volume at `path` in the mount namespace of `process`, unless it is already visible. Blocks briefly.
-pub(crate) fn show(path: &Path, roots: &[VolumeRoot], process: &PidFd) -> io::Result<()> {
+pub(crate) fn mount_into_container(
+    path: &Path,
+    roots: &[VolumeRoot],
+    process: &PidFd,
+) -> io::Result<()> {
     let Some(root) = roots.iter().map(VolumeRoot::path).find(|root| path.starts_with(root)) else {
         // The volume is not below a hidden directory, so the container can see it already.
         return Ok(());
@@ -28,7 +32,8 @@ pub(crate) fn show(path: &Path, roots: &[VolumeRoot], process: &PidFd) -> io::Re
     let mount = copy_mount(directory.as_fd())?;
     let target = CString::new(path.as_os_str().as_bytes())?;
     in_mount_namespace(process.as_fd(), || {
-        if stat(path).is_ok_and(|seen| (seen.st_dev, seen.st_ino) == (volume.st_dev, volume.st_ino))
+        if stat(path)
+            .is_ok_and(|current| (current.st_dev, current.st_ino) == (volume.st_dev, volume.st_ino))
         {
             return Ok(());
         }
@@ -45,11 +50,11 @@ pub(crate) fn show(path: &Path, roots: &[VolumeRoot], process: &PidFd) -> io::Re
 /// The same file system is mounted over the container's other hidden directories, so the new, empty directories may
 /// appear there too.
 fn make_mount_point(root: &Path, path: &Path) -> io::Result<()> {
-    let way = path.strip_prefix(root).map_err(io::Error::other)?;
+    let relative = path.strip_prefix(root).map_err(io::Error::other)?;
     let cover = copy_mount(open_directory(root)?.as_fd())?;
     allow_writing(cover.as_fd())?;
     let mut directory = PathBuf::new();
-    for name in way {
+    for name in relative {
         directory.push(name);
         match mkdirat(&cover, &directory, READABLE) {
             Ok(()) | Err(Errno::EEXIST) => {}

@@ -17,9 +17,9 @@ pub(crate) fn open_named(
     owner: FileOwner,
 ) -> io::Result<PathBuf> {
     // The role and the volume's name were validated, so the path built from them cannot lead out of `volumes/named`.
-    let of_role = work_dir.join("volumes/named").join(role.replace('/', " "));
-    DirBuilder::new().recursive(true).mode(0o700).create(&of_role)?;
-    let path = of_role.join(name);
+    let role_dir = work_dir.join("volumes/named").join(role.replace('/', " "));
+    DirBuilder::new().recursive(true).mode(0o700).create(&role_dir)?;
+    let path = role_dir.join(name);
     DirBuilder::new().recursive(true).mode(0o755).create(&path)?;
     set_owner(&path, true, owner)?;
     path.canonicalize()

@@ -12,13 +12,13 @@ use crate::sandbox::remove_tree;
 #[derive(Debug)]
 pub(super) struct Remover {
     /// Queue of the directories whose contents the thread deletes.
-    orders: mpsc::Sender<PathBuf>,
+    queue: mpsc::Sender<PathBuf>,
     stop: Arc<AtomicBool>,
 }
 
 impl Remover {
     pub(super) fn start() -> Self {
-        let (orders, received) = mpsc::channel::<PathBuf>();
+        let (queue, received) = mpsc::channel::<PathBuf>();
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
         // A single thread leaves disk bandwidth to tasks. The queue stays short: one entry per destroyed volume.
@@ -27,7 +27,7 @@ impl Remover {
                 if stopped.load(Ordering::Relaxed) {
                     return;
                 }
-                empty(&directory, &stopped);
+                remove_contents(&directory, &stopped);
             }
         };
         if let Err(error) = std::thread::Builder::new().name("volumes".to_owned()).spawn(work) {
@@ -37,14 +37,14 @@ impl Remover {
                  the agent's next start"
             );
         }
-        Remover { orders, stop }
+        Remover { queue, stop }
     }
 
     /// Schedules the deletion of the directory's contents.
     pub(super) fn remove(&self, directory: PathBuf) {
         // The send fails if the deletion thread could not be started. The agent then deletes the data at its next
         // start.
-        let _ = self.orders.send(directory);
+        let _ = self.queue.send(directory);
     }
 }
 
@@ -54,13 +54,13 @@ impl Drop for Remover {
     }
 }
 
-fn empty(directory: &Path, stop: &AtomicBool) {
+fn remove_contents(directory: &Path, stop: &AtomicBool) {
     let Ok(entries) = directory.read_dir() else { return };
     for entry in entries.flatten() {
         let name = entry.file_name();
         let is_directory = entry.file_type().is_ok_and(|kind| kind.is_dir());
         let path = entry.path();
-        let done = if is_directory {
+        let result = if is_directory {
             remove_tree(directory, &name.to_string_lossy(), stop).map_err(|error| error.to_string())
         } else {
             std::fs::remove_file(&path).map_err(|error| error.to_string())
@@ -68,7 +68,7 @@ fn empty(directory: &Path, stop: &AtomicBool) {
         if stop.load(Ordering::Relaxed) {
             return;
         }
-        if let Err(error) = done {
+        if let Err(error) = result {
             tracing::warn!(path = %path.display(), error, "could not remove the data of a destroyed volume");
         }
     }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use mezzo_types::{DiskKind, Resources};
 
-use super::{VolumeError, disk_root, place};
+use super::{VolumeError, disk_root, locate};
 
 /// A directory with volumes, to be hidden from containers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,13 +18,13 @@ pub struct VolumeRoot {
 
 impl VolumeRoot {
     /// Returns `<work_dir>/volumes`, which holds the volumes that are not on a separate PATH or MOUNT disk.
-    pub(crate) fn own(work_dir: &Path) -> VolumeRoot {
+    pub(crate) fn in_work_dir(work_dir: &Path) -> VolumeRoot {
         VolumeRoot { path: work_dir.join("volumes"), is_whole_disk: false }
     }
 
     /// Returns the directories that hold volumes, for all disks in the agent's resources.
     pub fn all(work_dir: &Path, resources: &Resources) -> Vec<VolumeRoot> {
-        let mut all = vec![VolumeRoot::own(work_dir)];
+        let mut all = vec![VolumeRoot::in_work_dir(work_dir)];
         for resource in resources.iter() {
             let root = match disk_root(work_dir, resource) {
                 Ok(Some((path, DiskKind::Mount))) => VolumeRoot { path, is_whole_disk: true },
@@ -60,15 +60,15 @@ pub(crate) struct Visibility {
 }
 
 impl Visibility {
-    /// Hides all `roots`, except for the persistent volumes in the container's `resources`. Volumes that the container
-    /// gets after its launch are mounted by [`show`](super::show()).
+    /// Hides all `roots`, except for the persistent volumes in the container's `resources`. Volumes that the
+    /// container gets after its launch are mounted by [`mount_into_container`](super::mount_into_container()).
     pub(crate) fn new(
         work_dir: &Path,
         roots: &[VolumeRoot],
         resources: &Resources,
     ) -> Result<Visibility, VolumeError> {
         let volumes = resources.persistent_volumes();
-        let visible = volumes.iter().map(|volume| Ok(place(work_dir, volume)?.path));
+        let visible = volumes.iter().map(|volume| Ok(locate(work_dir, volume)?.path));
         let mut visible = visible.collect::<Result<Vec<_>, VolumeError>>()?;
         visible.sort();
         visible.dedup();
@@ -101,7 +101,7 @@ mod tests {
         let path = r#""source": {"type": "PATH", "path": {"root": "/disk2"}}"#;
         let total = resources(mount, "") + resources(path, "");
         let roots = VolumeRoot::all(work_dir, &total);
-        let seen = |resources: &Resources| {
+        let visible = |resources: &Resources| {
             let visibility = Visibility::new(work_dir, &roots, resources).expect("valid");
             assert_eq!(visibility.hidden.len(), 3);
             for root in ["/work/volumes", "/disk1", "/disk2/volumes"] {
@@ -109,12 +109,12 @@ mod tests {
             }
             visibility.visible
         };
-        assert_eq!(seen(&Resources::new()), [""; 0].map(PathBuf::from));
-        let own = |source: &str| {
+        assert_eq!(visible(&Resources::new()), [""; 0].map(PathBuf::from));
+        let volume_on = |source: &str| {
             resources(&format!("{source}{}", if source.is_empty() { "" } else { "," }), VOLUME)
         };
-        assert_eq!(seen(&own("")), [PathBuf::from("/work/volumes/roles/web/v")]);
-        assert_eq!(seen(&own(mount)), [PathBuf::from("/disk1/volumes/roles/web/v")]);
-        assert_eq!(seen(&own(path)), [PathBuf::from("/disk2/volumes/roles/web/v")]);
+        assert_eq!(visible(&volume_on("")), [PathBuf::from("/work/volumes/roles/web/v")]);
+        assert_eq!(visible(&volume_on(mount)), [PathBuf::from("/disk1/volumes/roles/web/v")]);
+        assert_eq!(visible(&volume_on(path)), [PathBuf::from("/disk2/volumes/roles/web/v")]);
     }
 }

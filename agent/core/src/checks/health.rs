@@ -14,7 +14,7 @@ pub(crate) struct Health {
     /// Number of consecutive failures that kills the task; at least 1.
     limit: u32,
     /// Time on the monotonic clock at which the grace period ends; `None` if the check has no grace period.
-    grace_over_ns: Option<u64>,
+    grace_end_ns: Option<u64>,
 }
 
 /// The action to take after a health check has returned a result.
@@ -46,7 +46,7 @@ impl Health {
             passed: reported.is_some(),
             failures: if reported == Some(false) { failures.max(1) } else { 0 },
             limit: check.consecutive_failures().max(1),
-            grace_over_ns: (grace > 0.0).then(|| started.plus(grace)),
+            grace_end_ns: (grace > 0.0).then(|| started.plus(grace)),
         }
     }
 
@@ -61,7 +61,7 @@ impl Health {
             self.failures = 0;
             return if reported { HealthAction::Nothing } else { HealthAction::Healthy };
         }
-        let in_grace = self.grace_over_ns.is_some_and(|over| now.mono_ns <= over);
+        let in_grace = self.grace_end_ns.is_some_and(|end| now.mono_ns <= end);
         if !self.passed && in_grace {
             return HealthAction::Nothing;
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mezzo_types::Now;
 
-use super::{CommandStart, seconds_of};
+use super::{CommandStart, duration_from_secs};
 
 /// Minimum interval between runs. A zero interval would be a busy loop.
 pub(crate) const INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -30,9 +30,9 @@ enum Phase {
 
 impl Schedule {
     pub(super) fn new(started: CommandStart, delay: f64, interval: f64, timeout: f64) -> Schedule {
-        let timeout = seconds_of(timeout);
+        let timeout = duration_from_secs(timeout);
         Schedule {
-            interval: seconds_of(interval).max(INTERVAL_MIN),
+            interval: duration_from_secs(interval).max(INTERVAL_MIN),
             timeout: (!timeout.is_zero()).then_some(timeout),
             phase: Phase::Due(started.plus(delay)),
         }

@@ -29,7 +29,7 @@ pub(crate) fn status_of(
         (Type::Command, CheckOutcome::Exited(code)) => {
             status.command = Some(Command { exit_code: Some(*code) });
         }
-        (Type::Http, CheckOutcome::Answered(code)) => {
+        (Type::Http, CheckOutcome::HttpStatus(code)) => {
             status.http = Some(Http { status_code: Some((*code).into()) });
         }
         (Type::Tcp, CheckOutcome::Connected(connected)) => {

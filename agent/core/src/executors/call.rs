@@ -24,7 +24,7 @@ pub enum ExecutorRefusal {
         "the executor token is no longer valid: it belongs to an earlier run of the executor, \
          whose container '{0}' has ended"
     )]
-    Earlier(ContainerId),
+    StaleToken(ContainerId),
     /// The framework has too many unacknowledged status updates (HTTP 503).
     #[error(
         "the agent cannot queue this status update, because the framework has not acknowledged {} \
@@ -42,7 +42,7 @@ impl ExecutorRefusal {
     pub fn http_code(&self) -> u16 {
         match self {
             Self::BadRequest(_) => 400,
-            Self::NotSubscribed | Self::Earlier(_) => 403,
+            Self::NotSubscribed | Self::StaleToken(_) => 403,
             Self::Unknown(_) => 501,
             Self::FullBacklog { .. } => 503,
         }
@@ -107,18 +107,18 @@ impl Core {
         if kind == call::Type::Heartbeat {
             return Ok(None);
         }
-        let bad = |message: &str| Err(ExecutorRefusal::BadRequest(message.to_owned()));
+        let bad_request = |message: &str| Err(ExecutorRefusal::BadRequest(message.to_owned()));
         let key: ExecutorKey = ((&call.framework_id).into(), (&call.executor_id).into());
         if !self.frameworks.contains(&key.0) {
-            return bad("Framework cannot be found");
+            return bad_request("Framework cannot be found");
         }
         let Some(executor) = self.executors.get(&key) else {
-            return bad("Executor cannot be found");
+            return bad_request("Executor cannot be found");
         };
         // Reject a token that was issued for an earlier container of this executor. Leftover processes of that
         // container still have the token.
         if let Some(container) = container.filter(|id| id != executor.container()) {
-            return Err(ExecutorRefusal::Earlier(container));
+            return Err(ExecutorRefusal::StaleToken(container));
         }
         if executor.must_subscribe() && kind != call::Type::Subscribe {
             return Err(ExecutorRefusal::NotSubscribed);

@@ -45,27 +45,33 @@ impl Core {
     /// resize. The container's record can be large, so it is written once per resize instead of once per added or
     /// removed task.
     fn run_pending_resize(&mut self, key: &ExecutorKey) {
-        let Some(grant) = self.executors.update(key, Executor::begin_resize).flatten() else {
+        let Some(resize_seq) = self.executors.update(key, Executor::begin_resize).flatten() else {
             return;
         };
         let Some(executor) = self.executors.get(key) else { return };
         let (container, resources) = (executor.container().clone(), executor.resources().clone());
         self.persist_container(&container);
-        let of = key.clone();
-        self.output.when_durable(|after| Effect::Update { container, of, resources, grant, after });
+        let executor_key = key.clone();
+        self.output.when_durable(|after| Effect::Update {
+            container,
+            executor: executor_key,
+            resources,
+            resize_seq,
+            after,
+        });
     }
 
     pub(crate) fn executor_resized(
         &mut self,
         key: &ExecutorKey,
-        grant: u64,
+        resize_seq: u64,
         result: Result<(), String>,
     ) {
         if let Err(cause) = result {
             let message = format!("Failed to update resources for container: {cause}");
             return self.fail_executor(key, Failure::gone(Reason::ContainerUpdateFailed, message));
         }
-        self.executors.update(key, |executor| executor.confirm_resize(grant));
+        self.executors.update(key, |executor| executor.confirm_resize(resize_seq));
         self.deliver_tasks(key);
         self.run_pending_resize(key);
     }
@@ -78,12 +84,12 @@ impl Core {
     }
 
     /// Removes an executor, ends its tasks, and notifies the master.
-    pub(crate) fn executor_exited(&mut self, now: Now, key: &ExecutorKey, ending: CommandExit) {
+    pub(crate) fn executor_exited(&mut self, now: Now, key: &ExecutorKey, exit: CommandExit) {
         let Some(mut executor) = self.executors.remove(key, &mut self.frameworks) else { return };
         self.output.view(ViewChange::ExecutorGone(key.0.clone(), key.1.clone()));
         self.statistics.executors_ended += 1;
         executor.close_stream("the executor ended", &mut self.output);
-        let cause = executor.exit_cause(&self.containers, ending);
+        let cause = executor.exit_cause(&self.containers, exit);
         for task in executor.task_keys(key) {
             let status = match &cause {
                 ExitCause::Limitation(limitation) => self.limitation_status(now, &task, limitation),
@@ -94,7 +100,7 @@ impl Core {
         let mut deletions = vec![Change::DeleteExecutor(key.0.clone(), key.1.clone())];
         deletions.extend(self.descriptions.remove_executor(key));
         self.output.persist(deletions);
-        self.send_executor_exited(key, ending);
+        self.send_executor_exited(key, exit);
         if let Some(deletion) = self.remove_framework_if_idle(&key.0) {
             self.output.persist(vec![deletion]);
         }
@@ -102,8 +108,8 @@ impl Core {
 
     /// Tells the master that an executor exited. As in Mesos, the message is not retried; if it is lost, the master
     /// sees in the next registration that the executor is gone.
-    pub(super) fn send_executor_exited(&mut self, key: &ExecutorKey, ending: CommandExit) {
-        let wait_status = match ending {
+    pub(super) fn send_executor_exited(&mut self, key: &ExecutorKey, exit: CommandExit) {
+        let wait_status = match exit {
             CommandExit::Status(status) => status,
             CommandExit::Unknown => -1,
         };

@@ -57,18 +57,18 @@ pub(crate) struct Executor {
     resources: Resources,
     queue: Queue,
     /// True once the agent has sent at least one task to the executor.
-    used: bool,
+    has_received_task: bool,
     /// The agent's reason for destroying the container.
     failure: Option<Failure>,
 }
 
 impl Executor {
     fn new(info: Arc<v1::ExecutorInfo>, role: String, container: ContainerId) -> Self {
-        let mut own = info.resources.clone();
-        allocate(&mut own, &role);
+        let mut own_resources = info.resources.clone();
+        allocate(&mut own_resources, &role);
         Executor {
             // Parsing cannot fail, because the resources were validated when the executor was launched.
-            resources: Resources::from_proto(&own).unwrap_or_default(),
+            resources: Resources::from_proto(&own_resources).unwrap_or_default(),
             info_bytes: memory_of(&*info),
             info,
             role,
@@ -79,7 +79,7 @@ impl Executor {
             pulling: false,
             tasks: BTreeMap::new(),
             queue: Queue::default(),
-            used: false,
+            has_received_task: false,
             failure: None,
         }
     }
@@ -106,7 +106,7 @@ impl Executor {
         };
         let new =
             Self::new(Arc::new(record.executor_info?), record.role, record.container_id.into());
-        Some(Executor { phase, used: phase != ExecutorPhase::Registering, ..new })
+        Some(Executor { phase, has_received_task: phase != ExecutorPhase::Registering, ..new })
     }
 
     /// Returns the executor's checkpoint record, with `framework_info` unset. A large `ExecutorInfo` is stored in a
@@ -181,7 +181,7 @@ impl Executor {
     /// Returns whether all of the executor's tasks ended before any was delivered to it. The agent shuts such an
     /// executor down, because the executor might otherwise wait forever for its first task.
     pub(super) fn is_unneeded(&self) -> bool {
-        !self.used && self.tasks.is_empty()
+        !self.has_received_task && self.tasks.is_empty()
     }
 
     /// Makes `stream` the executor's event stream, and closes the previous stream, if any.
@@ -247,8 +247,8 @@ impl Executor {
             ExecutorPhase::Recovering => config.executor_reregistration_timeout,
             ExecutorPhase::Subscribed => return,
             ExecutorPhase::Terminating => {
-                let own = self.info.shutdown_grace_period.as_ref();
-                own.map_or(config.executor_shutdown_grace, duration)
+                let grace_period = self.info.shutdown_grace_period.as_ref();
+                grace_period.map_or(config.executor_shutdown_grace, duration)
             }
         };
         self.due_ns = Some(now.plus(timeout));
@@ -291,10 +291,10 @@ impl Executor {
     }
 
     /// Returns the cause of the executor's exit. An exceeded limit takes precedence.
-    pub(super) fn exit_cause(&self, containers: &Containers, ending: CommandExit) -> ExitCause {
+    pub(super) fn exit_cause(&self, containers: &Containers, exit: CommandExit) -> ExitCause {
         let terminated =
             |message| ExitCause::Failure(Failure::failed(Reason::ExecutorTerminated, message));
-        match (containers.limitation(&self.container), &self.failure, ending) {
+        match (containers.limitation(&self.container), &self.failure, exit) {
             (Some(limitation), _, _) => ExitCause::Limitation(limitation.clone()),
             (None, Some(failure), _) => ExitCause::Failure(failure.clone()),
             (None, None, CommandExit::Status(status)) => {

@@ -41,7 +41,7 @@ enum Target {
 }
 
 impl ExecutorLaunch {
-    fn task(&self, ReceivedTask { mut info, raw }: ReceivedTask) -> (TaskKey, Task) {
+    fn new_task(&self, ReceivedTask { mut info, raw }: ReceivedTask) -> (TaskKey, Task) {
         let raw = with_framework(&info, raw, &self.framework_id);
         if let Some(executor) = &mut info.executor {
             executor.framework_id.get_or_insert_with(|| (&self.framework_id).into());
@@ -107,7 +107,7 @@ impl Core {
         self.statistics.launches += ids.len() as u64;
         let target =
             self.validate_launch(&launch, &tasks).and_then(|()| self.choose_target(&key, &launch));
-        let tasks: Vec<_> = tasks.into_iter().map(|task| launch.task(task)).collect();
+        let tasks: Vec<_> = tasks.into_iter().map(|task| launch.new_task(task)).collect();
         let bytes = tasks.iter().map(|(_, task)| task.bytes()).sum();
         let batch = Batch { tasks: ids.clone(), group: launch.group };
         let count = ids.len() + usize::from(launch.launch_executor);
@@ -139,7 +139,7 @@ impl Core {
             task.place_in(container.clone(), self.containers.pid(container));
             if let Some(executor) = task.executor_key(&key) {
                 let resources = &task.info().resources;
-                self.executors.update(&executor, |of| of.adopt(key.1.clone(), resources));
+                self.executors.update(&executor, |entry| entry.adopt(key.1.clone(), resources));
             }
             self.insert_task(key.clone(), task, framework.clone());
             self.record_task(&key, &mut changes);

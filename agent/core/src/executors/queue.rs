@@ -12,8 +12,8 @@ pub(crate) struct Batch {
 }
 
 /// The undelivered tasks of an executor. Each task waits until the container has been resized to include its resources.
-/// Resizes are numbered from 1; the number is the `grant` field of effects and events. Number 0 stands for the
-/// container's initial size.
+/// Resizes are numbered from 1; the number is the `resize_seq` field of effects and events. Number 0 stands
+/// for the container's initial size.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     /// Batches in the order of their arrival. Each has the number of the container resize that it must wait for.

@@ -82,8 +82,8 @@ impl Core {
             self.executors.update(&key, |executor| executor.rebuild_queue(&key, &self.tasks));
             self.publish_executor(&key);
             if let Some(id) = self.executors.get(&key).map(Executor::container).cloned() {
-                let found = observed.get(&id).cloned().unwrap_or(ObservedState::NotStarted);
-                self.resume_executor(now, &key, &id, found);
+                let state = observed.get(&id).cloned().unwrap_or(ObservedState::NotStarted);
+                self.resume_executor(now, &key, &id, state);
             }
         }
     }
@@ -93,10 +93,10 @@ impl Core {
         now: Now,
         key: &ExecutorKey,
         id: &ContainerId,
-        found: ObservedState,
+        state: ObservedState,
     ) {
         let was_started = self.containers.pid(id).is_some();
-        match found {
+        match state {
             ObservedState::NotStarted | ObservedState::Failed { .. } if was_started => {
                 self.container_exited(now, id, CommandExit::Unknown);
             }
@@ -117,9 +117,9 @@ impl Core {
                 self.await_executor(now, key);
                 self.recover_limitation(id, limitation);
             }
-            ObservedState::Ended { ending, limitation } => {
+            ObservedState::Ended { exit, limitation } => {
                 self.recover_limitation(id, limitation);
-                self.container_exited(now, id, ending);
+                self.container_exited(now, id, exit);
             }
         }
     }

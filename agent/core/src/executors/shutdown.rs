@@ -41,7 +41,7 @@ impl Core {
     /// Kills a queued task together with its task group.
     fn kill_queued(&mut self, now: Now, key: &ExecutorKey, id: &TaskId, cause: KillCause) {
         let Some(executor) = self.executors.get(key) else { return };
-        for task in executor.queued_with(key, |queued| queued == id) {
+        for task in executor.queued_with_groups(key, |queued| queued == id) {
             let mut status = self.killed_during_launch(now, &task);
             if cause == KillCause::Draining {
                 status.reason = Some(Reason::AgentDraining as i32);
@@ -121,7 +121,8 @@ impl Core {
         // Extend the deadline after an overload of the agent's port, which may have kept the executor from subscribing.
         // Otherwise any task could get other frameworks' executors killed by flooding the port.
         if executor.must_subscribe()
-            && let Some(due_ns) = self.overloaded_at.map(|at| at.plus(OVERLOAD_GRACE))
+            && let Some(due_ns) =
+                self.overloaded_at.map(|overloaded_at| overloaded_at.plus(OVERLOAD_GRACE))
             && !now.reached(due_ns)
         {
             self.executors.update(key, |executor| executor.set_deadline(due_ns));

@@ -81,7 +81,7 @@ impl Core {
         let lost = executor.task_keys(key).filter(|task| {
             !received.contains(&task.1) && self.tasks.get(task).is_some_and(unconfirmed)
         });
-        let incomplete = executor.queued_with(key, |id| {
+        let incomplete = executor.queued_with_groups(key, |id| {
             let task = self.tasks.get(&(key.0.clone(), id.clone()));
             task.is_some_and(|task| task.spec().has_lost_secrets())
         });

@@ -82,12 +82,12 @@ impl Core {
 
     /// Overwrites the fields that the agent is responsible for, and fills in the fields that the executor omitted.
     fn complete_status(&self, now: Now, key: &TaskKey, status: &mut v1::TaskStatus) {
-        let own = self.status(now, key, status.state(), Source::Executor);
-        status.source = own.source;
-        status.agent_id = own.agent_id;
-        status.executor_id = own.executor_id;
-        status.timestamp = status.timestamp.or(own.timestamp);
-        let container = own.container_status.unwrap_or_default();
+        let generated = self.status(now, key, status.state(), Source::Executor);
+        status.source = generated.source;
+        status.agent_id = generated.agent_id;
+        status.executor_id = generated.executor_id;
+        status.timestamp = status.timestamp.or(generated.timestamp);
+        let container = generated.container_status.unwrap_or_default();
         let reported = status.container_status.get_or_insert_default();
         // As in Mesos, an executor may report a container that is nested in its own container.
         if reported.container_id.as_ref().map(root_container) != container.container_id.as_ref() {
@@ -117,29 +117,29 @@ impl Core {
         key: &ExecutorKey,
         updates: Vec<call::Update>,
     ) -> bool {
-        let mut known: BTreeMap<TaskId, usize> = BTreeMap::new();
-        for (at, update) in updates.iter().enumerate() {
+        let mut last_processed: BTreeMap<TaskId, usize> = BTreeMap::new();
+        for (index, update) in updates.iter().enumerate() {
             let id = TaskId::from(&update.status.task_id);
             let task = self.tasks.get(&(key.0.clone(), id.clone()));
             let newest = task.and_then(Task::latest);
             if newest.is_some_and(|newest| newest.uuid == update.status.uuid) {
-                known.insert(id, at);
+                last_processed.insert(id, index);
             }
         }
         let mut acknowledged = 0;
-        for (at, update) in updates.into_iter().enumerate() {
+        for (index, update) in updates.into_iter().enumerate() {
             if acknowledged == REPLAYED_UPDATES_MAX {
                 return false;
             }
             let id = TaskId::from(&update.status.task_id);
             let uuid = update.status.uuid.as_deref().and_then(Uuid16::from_slice);
-            match (known.get(&id), uuid) {
-                (Some(last), Some(uuid)) if at <= *last => {
+            match (last_processed.get(&id), uuid) {
+                (Some(last), Some(uuid)) if index <= *last => {
                     self.acknowledge_to_executor(key, &id, uuid);
                     acknowledged += 1;
                 }
                 // Skip an invalid update, so that it does not make the whole SUBSCRIBE call fail.
-                _ if super::validation::update(&update.status, &key.1).is_err() => {
+                _ if super::validation::validate_update(&update.status, &key.1).is_err() => {
                     self.statistics.updates_invalid += 1;
                 }
                 // Ignore the error for a full backlog. The update stays unacknowledged, so the executor sends it again

@@ -17,32 +17,35 @@ pub fn validate_call(call: &Call) -> Result<(), String> {
     let Some(number) = call.r#type else {
         return Err("Expecting 'type' to be present".to_owned());
     };
-    let absent = |part: &str| Err(format!("Expecting '{part}' to be present"));
+    let missing_field = |part: &str| Err(format!("Expecting '{part}' to be present"));
     match call::Type::try_from(number).unwrap_or(call::Type::Unknown) {
-        call::Type::Subscribe if call.subscribe.is_none() => absent("subscribe"),
-        call::Type::Message if call.message.is_none() => absent("message"),
+        call::Type::Subscribe if call.subscribe.is_none() => missing_field("subscribe"),
+        call::Type::Message if call.message.is_none() => missing_field("message"),
         call::Type::Update => match &call.update {
-            None => absent("update"),
-            Some(sent) => update(&sent.status, &(&call.executor_id).into()),
+            None => missing_field("update"),
+            Some(call_update) => validate_update(&call_update.status, &(&call.executor_id).into()),
         },
         _ => Ok(()),
     }
 }
 
 /// Validates a status update that an executor sent.
-pub(super) fn update(status: &v1::TaskStatus, executor: &ExecutorId) -> Result<(), String> {
+pub(super) fn validate_update(
+    status: &v1::TaskStatus,
+    executor: &ExecutorId,
+) -> Result<(), String> {
     let Some(uuid) = status.uuid.as_deref() else {
         return Err("Expecting 'uuid' to be present".to_owned());
     };
     if Uuid16::from_slice(uuid).is_none() {
         return Err(format!("update.status.uuid has {} bytes but a UUID has 16", uuid.len()));
     }
-    if let Some(named) = &status.executor_id
-        && named.value != executor.as_str()
+    if let Some(status_executor) = &status.executor_id
+        && status_executor.value != executor.as_str()
     {
         return Err(format!(
             "ExecutorID in Call: {executor} does not match ExecutorID in TaskStatus: {}",
-            named.value
+            status_executor.value
         ));
     }
     // A missing source is rejected too, because its protobuf default is SOURCE_MASTER.

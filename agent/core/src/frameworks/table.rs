@@ -74,7 +74,9 @@ impl Frameworks {
     }
 
     pub(crate) fn has_capability(&self, id: &FrameworkId, wanted: capability::Type) -> bool {
-        self.info(id).is_some_and(|info| info.capabilities.iter().any(|has| has.r#type() == wanted))
+        self.info(id).is_some_and(|info| {
+            info.capabilities.iter().any(|capability| capability.r#type() == wanted)
+        })
     }
 
     /// Returns `precise` for a partition-aware framework, and `TASK_LOST` for any other or unknown framework.
@@ -93,7 +95,7 @@ impl Frameworks {
         id: &FrameworkId,
         info: &v1::FrameworkInfo,
     ) -> Result<(), String> {
-        if self.info(id).is_none_or(|known| known.user == info.user) {
+        if self.info(id).is_none_or(|existing| existing.user == info.user) {
             return Ok(());
         }
         Err(format!(
@@ -138,7 +140,8 @@ impl Frameworks {
 
     pub(crate) fn resize_member(&mut self, id: &FrameworkId, old_bytes: usize, new_bytes: usize) {
         if old_bytes != new_bytes {
-            let principal = self.by_id.get(id).and_then(|of| of.info.principal.as_deref());
+            let principal =
+                self.by_id.get(id).and_then(|framework| framework.info.principal.as_deref());
             self.memory.release(id, old_bytes);
             self.memory.take(id, principal, new_bytes);
         }
@@ -165,7 +168,7 @@ impl Frameworks {
             "the framework's task descriptions already use {} MiB of the agent's memory, and \
              another {} KiB would exceed the limit; launch the task again when other tasks have \
              ended or have been delivered to their executors",
-            self.memory.of(id) >> 20,
+            self.memory.usage(id) >> 20,
             bytes.div_ceil(1024)
         ))
     }
@@ -178,13 +181,15 @@ impl Frameworks {
         if self.members + count <= free {
             return Ok(());
         }
-        let of_principal = self.by_id.values().filter(|of| of.info.principal == info.principal);
-        let own: usize = of_principal.map(|framework| framework.members).sum();
-        if own + count <= free {
+        let principal_frameworks =
+            self.by_id.values().filter(|framework| framework.info.principal == info.principal);
+        let principal_members: usize =
+            principal_frameworks.map(|framework| framework.members).sum();
+        if principal_members + count <= free {
             return Ok(());
         }
         Err(format!(
-            "the framework's principal already has {own} tasks and executors on this agent, and \
+            "the framework's principal already has {principal_members} tasks and executors on this agent, and \
              {count} more would exceed its share of the agent's task limit; launch the task again \
              when other tasks have ended and their status updates are acknowledged"
         ))
@@ -242,7 +247,7 @@ impl Frameworks {
                     tasks: sizes.len(),
                 });
             }
-            let counted = self.memory.of(id);
+            let counted = self.memory.usage(id);
             let bytes = entry.info_bytes + sizes.iter().sum::<usize>();
             if counted != bytes {
                 return Err(Violation::Memory {

@@ -12,26 +12,26 @@ use crate::config::ReconfigurationPolicy;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecoverError {
     #[error(
-        "the agent's {field} changed from '{was}' to '{is}' since it joined the cluster; restore the old \
+        "the agent's {field} changed from '{old_value}' to '{new_value}' since it joined the cluster; restore the old \
          value, {other_fix}or remove the work directory to join as a new agent (its tasks are lost then)"
     )]
     Incompatible {
         /// The changed field: `hostname`, `port`, `domain`, `resources`, `attributes`, or a named resource or attribute.
         field: String,
-        was: String,
-        is: String,
+        old_value: String,
+        new_value: String,
         /// An additional suggestion that is inserted into the error message. It is empty or ends with ", ".
         other_fix: &'static str,
     },
     /// A checkpointed reservation or volume does not fit into the configured resources.
     #[error(
-        "the checkpointed reservation or volume {kept} needs {wanted}, but the configured \
-         resources have only {left} after applying the preceding reservations and volumes. Restore \
+        "the checkpointed reservation or volume {checkpointed} needs {needed}, but the configured \
+         resources have only {remaining} after applying the preceding reservations and volumes. Restore \
          the old --resources. To reduce the resources, first destroy the volume or release the \
          reservation. Or remove the work directory to join as a new agent, which loses all tasks and \
          volumes"
     )]
-    Reservations { kept: String, wanted: String, left: String },
+    Reservations { checkpointed: String, needed: String, remaining: String },
     /// The resources record is invalid. The agent does not guess, because volumes may hold data.
     #[error("could not read the checkpoint record of the agent's reservations and volumes: {0}")]
     Record(String),
@@ -42,24 +42,25 @@ pub(crate) fn reapply(
     configured: &[v1::Resource],
     record: Option<&ResourcesRecord>,
 ) -> Result<Resources, RecoverError> {
-    let read = |resources: &[v1::Resource]| {
+    let parse = |resources: &[v1::Resource]| {
         Resources::from_proto(resources).map_err(|error| RecoverError::Record(error.to_string()))
     };
-    let mut total = read(configured)?;
+    let mut total = parse(configured)?;
     let Some(record) = record else { return Ok(total) };
-    for kept in read(&record.total)?.filter(Resource::is_made_by_operation).iter() {
+    for checkpointed in parse(&record.total)?.filter(Resource::is_made_by_operation).iter() {
         // The volume may already be part of the configured resources, because `--resources` in JSON can declare
         // volumes.
-        if total.contains_resource(kept) {
+        if total.contains_resource(checkpointed) {
             continue;
         }
-        let step = kept.made_of_configured();
-        total =
-            total.convert(std::slice::from_ref(&step)).map_err(|_| RecoverError::Reservations {
-                kept: kept.to_string(),
-                wanted: step.consumed.to_string(),
-                left: resources_text(&total),
-            })?;
+        let conversion = checkpointed.conversion_from_configured();
+        total = total.convert(std::slice::from_ref(&conversion)).map_err(|_| {
+            RecoverError::Reservations {
+                checkpointed: checkpointed.to_string(),
+                needed: conversion.consumed.to_string(),
+                remaining: resources_text(&total),
+            }
+        })?;
     }
     Ok(total)
 }
@@ -67,10 +68,10 @@ pub(crate) fn reapply(
 /// Checks the current configuration against the registered configuration.
 pub(crate) fn check(
     policy: ReconfigurationPolicy,
-    was: &v1::AgentInfo,
-    is: &v1::AgentInfo,
+    before: &v1::AgentInfo,
+    after: &v1::AgentInfo,
 ) -> Result<(), RecoverError> {
-    let additive = check_additive(was, is);
+    let additive = check_additive(before, after);
     match policy {
         ReconfigurationPolicy::Additive => additive,
         ReconfigurationPolicy::Equal => {
@@ -78,65 +79,75 @@ pub(crate) fn check(
                 Ok(()) => "allow additions with --reconfiguration-policy=additive, ",
                 Err(_) => "",
             };
-            check_equal(was, is).map_err(|error| match error {
-                RecoverError::Incompatible { field, was, is, .. } => {
-                    RecoverError::Incompatible { field, was, is, other_fix }
-                }
+            check_equal(before, after).map_err(|error| match error {
+                RecoverError::Incompatible {
+                    field, old_value: before, new_value: after, ..
+                } => RecoverError::Incompatible {
+                    field,
+                    old_value: before,
+                    new_value: after,
+                    other_fix,
+                },
                 other => other,
             })
         }
     }
 }
 
-fn differs(field: impl Into<String>, was: String, is: String) -> RecoverError {
-    RecoverError::Incompatible { field: field.into(), was, is, other_fix: "" }
+fn incompatible(field: impl Into<String>, before: String, after: String) -> RecoverError {
+    RecoverError::Incompatible {
+        field: field.into(),
+        old_value: before,
+        new_value: after,
+        other_fix: "",
+    }
 }
 
 /// Checks the hostname and the port, which no policy allows to change.
-fn check_address(was: &v1::AgentInfo, is: &v1::AgentInfo) -> Result<(), RecoverError> {
-    if was.hostname != is.hostname {
-        return Err(differs("hostname", was.hostname.clone(), is.hostname.clone()));
+fn check_address(before: &v1::AgentInfo, after: &v1::AgentInfo) -> Result<(), RecoverError> {
+    if before.hostname != after.hostname {
+        return Err(incompatible("hostname", before.hostname.clone(), after.hostname.clone()));
     }
-    if was.port != is.port {
-        return Err(differs("port", was.port().to_string(), is.port().to_string()));
+    if before.port != after.port {
+        return Err(incompatible("port", before.port().to_string(), after.port().to_string()));
     }
     Ok(())
 }
 
-fn check_equal(was: &v1::AgentInfo, is: &v1::AgentInfo) -> Result<(), RecoverError> {
-    check_address(was, is)?;
-    if was.domain != is.domain {
-        return Err(differs("domain", domain_text(was), domain_text(is)));
+fn check_equal(before: &v1::AgentInfo, after: &v1::AgentInfo) -> Result<(), RecoverError> {
+    check_address(before, after)?;
+    if before.domain != after.domain {
+        return Err(incompatible("domain", domain_text(before), domain_text(after)));
     }
-    let same = |field, was: String, is: String| {
-        if was == is { Ok(()) } else { Err(differs(field, was, is)) }
+    let check_same = |field, before: String, after: String| {
+        if before == after { Ok(()) } else { Err(incompatible(field, before, after)) }
     };
-    same("resources", resources(was).to_string(), resources(is).to_string())?;
-    same("attributes", attributes(was).to_string(), attributes(is).to_string())
+    check_same("resources", resources(before).to_string(), resources(after).to_string())?;
+    check_same("attributes", attributes(before).to_string(), attributes(after).to_string())
 }
 
 /// Allows a new domain, new resources and new attributes. Existing values may grow, but must keep their type.
-fn check_additive(was: &v1::AgentInfo, is: &v1::AgentInfo) -> Result<(), RecoverError> {
-    check_address(was, is)?;
-    if was.domain.is_some() && was.domain != is.domain {
-        return Err(differs("domain", domain_text(was), domain_text(is)));
+fn check_additive(before: &v1::AgentInfo, after: &v1::AgentInfo) -> Result<(), RecoverError> {
+    check_address(before, after)?;
+    if before.domain.is_some() && before.domain != after.domain {
+        return Err(incompatible("domain", domain_text(before), domain_text(after)));
     }
-    let (old, new) = (resources(was), resources(is));
+    let (old, new) = (resources(before), resources(after));
     for resource in old.iter() {
         if !new.contains(&old.filter(|other| other == resource)) {
             let alike = |other: &Resource| {
                 other.name == resource.name && other.reservations == resource.reservations
             };
             let field = format!("resource {}", resource.name.as_str());
-            let now = new.filter(alike);
-            return Err(differs(
+            let current = new.filter(alike);
+            return Err(incompatible(
                 field,
                 Resources::from(resource.clone()).to_string(),
-                resources_text(&now),
+                resources_text(&current),
             ));
         }
     }
-    let (old, new) = (attributes(was), attributes(is));
+    let (old, new) = (attributes(before), attributes(after));
     for attribute in old.iter() {
         if !new
             .iter()
@@ -144,18 +155,22 @@ fn check_additive(was: &v1::AgentInfo, is: &v1::AgentInfo) -> Result<(), Recover
         {
             let field = format!("attribute {}", attribute.name);
             let alike = new.iter().filter(|other| other.name == attribute.name);
-            let now: Vec<String> = alike.map(|other| other.value.to_string()).collect();
-            return Err(differs(field, attribute.value.to_string(), or_none(now.join("; "))));
+            let current: Vec<String> = alike.map(|other| other.value.to_string()).collect();
+            return Err(incompatible(
+                field,
+                attribute.value.to_string(),
+                or_none(current.join("; ")),
+            ));
         }
     }
     Ok(())
 }
 
-fn is_same_or_larger(was: &Attribute, is: &Attribute) -> bool {
-    match (&was.value, &is.value) {
-        (AttributeValue::Scalar(was), AttributeValue::Scalar(is)) => is >= was,
-        (AttributeValue::Ranges(was), AttributeValue::Ranges(is)) => is.contains(was),
-        (AttributeValue::Text(was), AttributeValue::Text(is)) => is == was,
+fn is_same_or_larger(before: &Attribute, after: &Attribute) -> bool {
+    match (&before.value, &after.value) {
+        (AttributeValue::Scalar(before), AttributeValue::Scalar(after)) => after >= before,
+        (AttributeValue::Ranges(before), AttributeValue::Ranges(after)) => after.contains(before),
+        (AttributeValue::Text(before), AttributeValue::Text(after)) => after == before,
         _ => false,
     }
 }
@@ -195,11 +210,11 @@ mod tests {
         }
     }
 
-    /// Checks the change from `was` to `is` under the policies `Equal` and `Additive`, in that order. For each policy,
-    /// returns the name of the rejected field, or `None` if the policy accepts the change.
-    fn rejected_fields(was: &v1::AgentInfo, is: &v1::AgentInfo) -> [Option<String>; 2] {
+    /// Checks the change from `before` to `after` under the policies `Equal` and `Additive`, in that order. For each
+    /// policy, returns the name of the rejected field, or `None` if the policy accepts the change.
+    fn rejected_fields(before: &v1::AgentInfo, after: &v1::AgentInfo) -> [Option<String>; 2] {
         [ReconfigurationPolicy::Equal, ReconfigurationPolicy::Additive].map(|policy| {
-            check(policy, was, is).err().map(|error| match error {
+            check(policy, before, after).err().map(|error| match error {
                 RecoverError::Incompatible { field, .. } => field,
                 other => other.to_string(),
             })
@@ -207,8 +222,14 @@ mod tests {
     }
 
     #[track_caller]
-    fn check_change(was: [&str; 2], is: [&str; 2], equal: Option<&str>, additive: Option<&str>) {
-        let rejected_fields = rejected_fields(&info(was[0], was[1]), &info(is[0], is[1]));
+    fn check_change(
+        before: [&str; 2],
+        after: [&str; 2],
+        equal: Option<&str>,
+        additive: Option<&str>,
+    ) {
+        let rejected_fields =
+            rejected_fields(&info(before[0], before[1]), &info(after[0], after[1]));
         assert_eq!(rejected_fields, [equal, additive].map(|field| field.map(str::to_owned)));
     }
 
@@ -237,7 +258,7 @@ mod tests {
         check_change(old, reordered, None, None);
         let grown = ["cpus:5;mem:1024;ports:[1-20];labels:{a,b,c};gpus:1", ""];
         check_change(old, grown, Some("resources"), None);
-        for (less, name) in [
+        for (reduced, name) in [
             ("cpus:3;mem:1024;ports:[1-10];labels:{a,b}", "resource cpus"),
             ("cpus:4;mem:1024;ports:[2-20];labels:{a,b}", "resource ports"),
             ("cpus:4;mem:1024;ports:[1-10];labels:{b,c}", "resource labels"),
@@ -245,7 +266,7 @@ mod tests {
             ("cpus:4;mem:1024;ports:[1-10];labels:3", "resource labels"),
             ("cpus(eng):4;mem:1024;ports:[1-10];labels:{a,b}", "resource cpus"),
         ] {
-            check_change(old, [less, ""], Some("resources"), Some(name));
+            check_change(old, [reduced, ""], Some("resources"), Some(name));
         }
     }
 
@@ -258,14 +279,14 @@ mod tests {
             Some("attributes"),
             None,
         );
-        for (less, name) in [
+        for (reduced, name) in [
             ("rack:a2;level:2;slots:[1-4]", "attribute rack"),
             ("rack:a1;level:1;slots:[1-4]", "attribute level"),
             ("rack:a1;level:2;slots:[1-3]", "attribute slots"),
             ("rack:a1;level:high;slots:[1-4]", "attribute level"),
             ("rack:a1;slots:[1-4]", "attribute level"),
         ] {
-            check_change(old, ["cpus:1", less], Some("attributes"), Some(name));
+            check_change(old, ["cpus:1", reduced], Some("attributes"), Some(name));
         }
     }
 
@@ -293,22 +314,22 @@ mod tests {
     #[test]
     fn error_names_change_and_next_step() {
         let (old, more) = (info("cpus:4", ""), info("cpus:8", ""));
-        let refused = check(ReconfigurationPolicy::Equal, &old, &more).expect_err("grew");
+        let error = check(ReconfigurationPolicy::Equal, &old, &more).expect_err("grew");
         assert_eq!(
-            refused.to_string(),
+            error.to_string(),
             "the agent's resources changed from 'cpus:4' to 'cpus:8' since it joined the cluster; \
              restore the old value, allow additions with --reconfiguration-policy=additive, or remove \
              the work directory to join as a new agent (its tasks are lost then)"
         );
-        let refused = check(ReconfigurationPolicy::Additive, &more, &old).expect_err("shrank");
+        let error = check(ReconfigurationPolicy::Additive, &more, &old).expect_err("shrank");
         assert_eq!(
-            refused.to_string(),
+            error.to_string(),
             "the agent's resource cpus changed from 'cpus:8' to 'cpus:4' since it joined the cluster; \
              restore the old value, or remove the work directory to join as a new agent (its tasks are \
              lost then)"
         );
-        let refused = check(ReconfigurationPolicy::Additive, &more, &info("mem:1", ""));
-        let refused = refused.expect_err("the change should be refused").to_string();
-        assert!(refused.contains("from 'cpus:8' to 'none'"), "{refused}");
+        let error = check(ReconfigurationPolicy::Additive, &more, &info("mem:1", ""));
+        let error = error.expect_err("the change should be refused").to_string();
+        assert!(error.contains("from 'cpus:8' to 'none'"), "{error}");
     }
 }

@@ -67,11 +67,12 @@ impl Dependencies {
 
     fn of_operation(framework: Option<FrameworkId>, info: Option<&v1::offer::Operation>) -> Self {
         let operation = info.and_then(|info| ResourceOperation::from_proto(info).ok());
-        let steps = operation.map(|valid| valid.unallocated().conversions()).unwrap_or_default();
-        let sides = steps.iter().flat_map(|step| [&step.consumed, &step.converted]);
+        let conversions =
+            operation.map(|operation| operation.unallocated().conversions()).unwrap_or_default();
+        let sides = conversions.iter().flat_map(|step| [&step.consumed, &step.converted]);
         let usage = ResourceUse::Operation {
-            consumed: steps.iter().map(|step| plain(&step.consumed)).sum(),
-            converted: steps.iter().map(|step| plain(&step.converted)).sum(),
+            consumed: conversions.iter().map(|step| plain(&step.consumed)).sum(),
+            converted: conversions.iter().map(|step| plain(&step.converted)).sum(),
         };
         Dependencies { framework, roles: sides.flat_map(roles_of).collect(), usage }
     }
@@ -98,6 +99,6 @@ fn plain(resources: &Resources) -> Resources {
 }
 
 fn roles_of(resources: &Resources) -> impl Iterator<Item = String> {
-    let made = resources.iter().filter(|resource| resource.is_made_by_operation());
-    made.filter_map(Resource::reservation_role).map(str::to_owned)
+    let created_by_operations = resources.iter().filter(|resource| resource.is_made_by_operation());
+    created_by_operations.filter_map(Resource::reservation_role).map(str::to_owned)
 }

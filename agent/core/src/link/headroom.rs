@@ -59,7 +59,8 @@ impl Headroom {
     ) -> bool {
         // The master has checked that the launch fits after the last deferred operation. A kind of resource that the
         // operations do not release is at least as plentiful before that point, so check only the released kinds.
-        let uncertain = wanted.filter(|kind| self.released.iter().any(|of| of.is_alike(kind)));
+        let uncertain =
+            wanted.filter(|kind| self.released.iter().any(|released| released.is_alike(kind)));
         if !uncertain.is_empty() {
             let used = self.used.get_or_insert_with(used);
             if !self.floor.without(used).without(&self.deferred).contains(&uncertain) {

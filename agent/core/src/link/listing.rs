@@ -27,7 +27,7 @@ const FULL_BYTES_MAX: usize = 16 << 20;
 /// Returns a `Register` message in which only the lists of tasks, executors, operations and frameworks are filled in.
 /// Shortens `entries` as needed to stay within the master's limits.
 pub(super) fn lists(entries: &[Entry<'_>]) -> Register {
-    let (full, size) = measured(entries, Detail::Full, FULL_BYTES_MAX);
+    let (full, size) = build_and_measure(entries, Detail::Full, FULL_BYTES_MAX);
     if size.is_some_and(|size| size.dominant_share(FULL_BYTES_MAX) <= 1.0) {
         return full;
     }
@@ -44,7 +44,11 @@ pub(super) fn lists(entries: &[Entry<'_>]) -> Register {
 
 /// Builds a `Register` message that lists all `entries` at the level `detail`, and measures it. The size is `None` if
 /// the lists exceed `bytes_max` or the master would reject them.
-fn measured(entries: &[Entry<'_>], detail: Detail, bytes_max: usize) -> (Register, Option<Size>) {
+fn build_and_measure(
+    entries: &[Entry<'_>],
+    detail: Detail,
+    bytes_max: usize,
+) -> (Register, Option<Size>) {
     let mut register = Register::default();
     let ranges = entries.iter().map(|entry| entry.add_to(&mut register, detail)).sum();
     let size = Size::of(&register, ranges, bytes_max);
@@ -69,21 +73,21 @@ impl<'a> Selection<'a> {
     /// Raises as many entries as possible to the level of detail `detail`, smallest entries first. The registration
     /// stays within `bytes_max` and the master's other limits.
     fn raise(&mut self, detail: Detail, bytes_max: usize) {
-        let candidate = |(at, entry)| Some((at, size_of_entry(entry, detail)?));
+        let candidate = |(index, entry)| Some((index, size_of_entry(entry, detail)?));
         let mut candidates: Vec<_> =
             self.entries.iter().enumerate().filter_map(candidate).collect();
         let share = |size: &Size| size.dominant_share(bytes_max);
         candidates.sort_by(|(_, a), (_, b)| share(a).total_cmp(&share(b)));
-        for (at, size) in candidates {
-            let total = self.total.minus(self.chosen[at].1).plus(size);
+        for (index, size) in candidates {
+            let total = self.total.minus(self.chosen[index].1).plus(size);
             if share(&total) <= 1.0 {
                 self.total = total;
-                self.chosen[at] = (detail, size);
+                self.chosen[index] = (detail, size);
             }
         }
     }
 }
 
 fn size_of_entry(entry: &Entry<'_>, detail: Detail) -> Option<Size> {
-    measured(std::slice::from_ref(entry), detail, FULL_BYTES_MAX).1
+    build_and_measure(std::slice::from_ref(entry), detail, FULL_BYTES_MAX).1
 }

@@ -79,12 +79,12 @@ impl Core {
         }
     }
 
-    pub(super) fn registered(&mut self, now: Now, id: LinkId, message: Registered) {
+    pub(super) fn handle_registered(&mut self, now: Now, id: LinkId, message: Registered) {
         if let Err(reason) = self.identity.verify(&message) {
             return self.close_link(id, reason);
         }
-        let stays = self.departure.stays_registered();
-        if stays {
+        let stays_registered = self.departure.stays_registered();
+        if stays_registered {
             self.identity.confirm(&message, &mut self.output);
         }
         // Registering cancels any drain of this agent. If the agent should keep draining, the master sends `Drain`
@@ -92,7 +92,7 @@ impl Core {
         self.drain.stop(&mut self.output);
         self.link.confirm_registration(now, message, &mut self.output);
         self.statistics.registrations += 1;
-        if stays {
+        if stays_registered {
             for exited in self.link.take_held_exits() {
                 self.output.send(id, agent_to_master::Message::ExecutorExited(exited));
             }
@@ -103,7 +103,7 @@ impl Core {
         }
     }
 
-    pub(super) fn refused(&mut self, now: Now, id: LinkId, refused: Refused) {
+    pub(super) fn handle_refused(&mut self, now: Now, id: LinkId, refused: Refused) {
         self.close_link(id, format!("the master refused: {}", refused.message));
         if refused.shutdown {
             self.leave(now, Some(refused.message));

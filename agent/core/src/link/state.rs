@@ -165,7 +165,7 @@ impl Link {
     pub(crate) fn check_invariants(&self, operations: &Operations) -> Result<(), Violation> {
         let deferred = self.connection.as_ref().map_or(0, |connection| connection.deferred.len());
         if deferred > 0 && !operations.is_creating_volumes() {
-            return Err(Violation::Waiting(deferred));
+            return Err(Violation::StrayDeferredMessages(deferred));
         }
         Ok(())
     }

@@ -91,8 +91,9 @@ impl Operations {
 
     /// Returns the dynamic reservations and persistent volumes among `resources` that the agent does not have.
     pub(crate) fn unknown_resources(&self, resources: &Resources) -> Option<Resources> {
-        let made = resources.unallocated().filter(Resource::is_made_by_operation);
-        let unknown = made.filter(|resource| !self.total.contains_resource(resource));
+        let created_by_operations = resources.unallocated().filter(Resource::is_made_by_operation);
+        let unknown =
+            created_by_operations.filter(|resource| !self.total.contains_resource(resource));
         (!unknown.is_empty()).then_some(unknown)
     }
 
@@ -245,7 +246,7 @@ impl Operations {
         if let Some(uuid) =
             self.by_uuid.keys().find(|uuid| self.updates.pending(uuid).next().is_none())
         {
-            return Err(Violation::SilentOperation(*uuid));
+            return Err(Violation::OperationWithoutUpdate(*uuid));
         }
         if self.updates.len() != self.by_uuid.len() {
             return Err(Violation::StrayOperation);

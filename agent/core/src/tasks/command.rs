@@ -44,8 +44,8 @@ impl Core {
         self.end_task(now, key, status);
     }
 
-    pub(crate) fn command_exited(&mut self, now: Now, key: &TaskKey, ending: CommandExit) {
-        self.end_task(now, key, self.ending_status(now, key, ending));
+    pub(crate) fn command_exited(&mut self, now: Now, key: &TaskKey, exit: CommandExit) {
+        self.end_task(now, key, self.command_terminal_status(now, key, exit));
     }
 
     pub(super) fn run_check(&mut self, key: &TaskKey, kind: CheckKind) {
@@ -62,10 +62,10 @@ impl Core {
         kind: CheckKind,
         outcome: &CheckOutcome,
     ) {
-        let finding = self.update_task(key, |task| task.finish_check(now, kind, outcome));
-        let Some(finding) = finding.flatten() else { return };
+        let action = self.update_task(key, |task| task.finish_check(now, kind, outcome));
+        let Some(action) = action.flatten() else { return };
         self.statistics.count_check(kind, outcome);
-        let CheckAction::Report { message, kill } = finding else { return };
+        let CheckAction::Report { message, kill } = action else { return };
         self.report_check(now, key, kind, message);
         if kill {
             self.kill_task(now, key, None, KillCause::Unhealthy);

@@ -45,7 +45,7 @@ pub(crate) fn exit_message(status: i32) -> String {
 
 impl Core {
     /// Returns the terminal status of a task whose command ran.
-    pub(super) fn ending_status(
+    pub(super) fn command_terminal_status(
         &self,
         now: Now,
         key: &TaskKey,
@@ -77,13 +77,13 @@ impl Core {
 
     fn exit_status(&self, now: Now, key: &TaskKey, exit: Option<Exit>) -> v1::TaskStatus {
         let cause = self.tasks.get(key).and_then(Task::kill_cause);
-        let unknown =
+        let unknown_exit_message =
             "The command ended but its exit status is unknown: its init process was killed";
         let message = match cause {
             Some(KillCause::CompletionTime) => {
                 "Killed because it ran longer than max_completion_time".to_owned()
             }
-            _ => exit.map_or_else(|| unknown.to_owned(), Exit::message),
+            _ => exit.map_or_else(|| unknown_exit_message.to_owned(), Exit::message),
         };
         let (state, reason) = match (cause, exit) {
             (Some(KillCause::CompletionTime), _) => {

@@ -68,9 +68,10 @@ impl Core {
             self.publish_task(key);
             return self.destroy_task_container(key);
         }
-        let wanted = self.frameworks.has_capability(&key.0, capability::Type::TaskKillingState);
+        let has_killing_capability =
+            self.frameworks.has_capability(&key.0, capability::Type::TaskKillingState);
         // Mesos' executor sends no TASK_KILLING when `max_completion_time` expires.
-        if wanted && !task.is_abandoned() && cause != KillCause::CompletionTime {
+        if has_killing_capability && !task.is_abandoned() && cause != KillCause::CompletionTime {
             let mut status = self.status(now, key, TaskState::TaskKilling, Source::Executor);
             status.reason = (cause == KillCause::Draining).then_some(Reason::AgentDraining as i32);
             self.report(now, key, status, Vec::new());

@@ -118,7 +118,7 @@ impl Core {
             let message = "the task arrived while the agent was draining";
             return Err(Failure::dropped(Reason::AgentDraining, message));
         }
-        match &self.shortage {
+        match &self.disk_shortage {
             Some(shortage) => {
                 Err(Failure::dropped(Reason::ContainerLaunchFailed, shortage.clone()))
             }
@@ -154,11 +154,11 @@ impl Core {
         mut changes: Vec<Change>,
     ) {
         task.shrink(|bytes| self.frameworks.check_memory(&key.0, &framework, bytes).is_ok());
-        let may_stay = self.frameworks.check_count(&framework, 1).is_ok();
+        let within_task_limit = self.frameworks.check_count(&framework, 1).is_ok();
         self.insert_task(key.clone(), task, framework);
         let status = self.failure_status(now, key, failure);
         let principal = self.frameworks.principal(&key.0);
-        if may_stay && self.updates.check_capacity(&key.0, principal).is_ok() {
+        if within_task_limit && self.updates.check_capacity(&key.0, principal).is_ok() {
             return self.report(now, key, status, changes);
         }
         // The framework has reached its limit of tasks or unacknowledged updates, so send this rejection once without

@@ -72,15 +72,15 @@ impl Core {
         } else if let Some(container) = task.container().cloned() {
             // The container is normally known from its own checkpoint record. Add it here in case that record was lost.
             self.containers.add(container.clone(), ContainerOwner::Task(key.clone()));
-            let found = observed.get(&container).cloned().unwrap_or(ObservedState::NotStarted);
-            self.resume_command(now, &key, &container, found);
+            let state = observed.get(&container).cloned().unwrap_or(ObservedState::NotStarted);
+            self.resume_command(now, &key, &container, state);
         }
     }
 
-    fn resume_command(&mut self, now: Now, key: &TaskKey, id: &ContainerId, found: ObservedState) {
+    fn resume_command(&mut self, now: Now, key: &TaskKey, id: &ContainerId, state: ObservedState) {
         let Some(task) = self.tasks.get(key) else { return };
         let (was_running, killed) = (task.is_running(), task.is_being_killed());
-        match found {
+        match state {
             ObservedState::NotStarted | ObservedState::Failed { .. } if was_running => {
                 self.container_exited(now, id, CommandExit::Unknown);
             }
@@ -107,9 +107,9 @@ impl Core {
                 }
                 self.recover_limitation(id, limitation);
             }
-            ObservedState::Ended { ending, limitation } => {
+            ObservedState::Ended { exit, limitation } => {
                 self.recover_limitation(id, limitation);
-                self.container_exited(now, id, ending);
+                self.container_exited(now, id, exit);
             }
         }
     }

@@ -108,20 +108,20 @@ impl TaskSpec {
 
     /// Returns a minimal `TaskInfo` that has only the task, agent and executor ids, and the user names.
     pub(crate) fn identification(&self) -> v1::TaskInfo {
-        let user = |command: &v1::CommandInfo| v1::CommandInfo {
+        let user_only = |command: &v1::CommandInfo| v1::CommandInfo {
             user: command.user.clone(),
             ..v1::CommandInfo::default()
         };
         let executor = self.info.executor.as_ref().map(|executor| v1::ExecutorInfo {
             executor_id: executor.executor_id.clone(),
-            command: executor.command.as_ref().map(user),
+            command: executor.command.as_ref().map(user_only),
             ..v1::ExecutorInfo::default()
         });
         v1::TaskInfo {
             name: self.info.task_id.value.clone(),
             task_id: self.info.task_id.clone(),
             agent_id: self.info.agent_id.clone(),
-            command: self.info.command.as_ref().map(user),
+            command: self.info.command.as_ref().map(user_only),
             executor,
             ..v1::TaskInfo::default()
         }

@@ -96,7 +96,7 @@ impl Tasks {
     ) -> Result<(), Violation> {
         for (key, task) in &self.by_key {
             if task.has_ended() != task.latest().is_some_and(|latest| is_terminal(latest.state())) {
-                return Err(Violation::SilentEnding(key.clone()));
+                return Err(Violation::EndedWithoutUpdate(key.clone()));
             }
             if task.has_ended() {
                 continue;

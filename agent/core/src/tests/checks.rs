@@ -26,7 +26,7 @@ fn health() -> v1::HealthCheck {
 }
 
 /// Returns a health check that runs every second, without delay.
-fn quick() -> v1::HealthCheck {
+fn quick_health() -> v1::HealthCheck {
     v1::HealthCheck {
         delay_seconds: Some(0.0),
         interval_seconds: Some(1.0),
@@ -56,11 +56,11 @@ fn running(info: &v1::TaskInfo) -> (World, ContainerId) {
     world.run(info, framework(&[]));
     let container = world.container_of("t");
     world.started(&container);
-    settle(&mut world);
+    acknowledge_all(&mut world);
     (world, container)
 }
 
-fn settle(world: &mut World) {
+fn acknowledge_all(world: &mut World) {
     while world.acknowledge("t").is_some() {}
     world.effects.clear();
 }
@@ -75,7 +75,12 @@ fn requested_checks(world: &mut World) -> Vec<CheckKind> {
     effects.iter().filter_map(kind).collect()
 }
 
-fn found(world: &mut World, container: &ContainerId, kind: CheckKind, outcome: CheckOutcome) {
+fn finish_check(
+    world: &mut World,
+    container: &ContainerId,
+    kind: CheckKind,
+    outcome: CheckOutcome,
+) {
     world.handle(Input::Container(ContainerEvent::Checked {
         container: container.clone(),
         kind,
@@ -84,15 +89,15 @@ fn found(world: &mut World, container: &ContainerId, kind: CheckKind, outcome: C
 }
 
 /// Advances by a second, and finishes the health check with the given outcome.
-fn next(world: &mut World, container: &ContainerId, outcome: CheckOutcome) {
+fn run_health_check(world: &mut World, container: &ContainerId, outcome: CheckOutcome) {
     world.effects.clear();
-    world.pass(1.0);
+    world.advance(1.0);
     assert_eq!(requested_checks(world), [CheckKind::Health]);
-    found(world, container, CheckKind::Health, outcome);
+    finish_check(world, container, CheckKind::Health, outcome);
 }
 
 /// Acknowledges and returns the updates sent since the last call.
-fn reported(world: &mut World) -> Vec<(TaskState, Option<bool>, Option<Reason>)> {
+fn take_updates(world: &mut World) -> Vec<(TaskState, Option<bool>, Option<Reason>)> {
     let mut reported = Vec::new();
     loop {
         let record = &world.records.tasks[&("f".to_owned(), "t".to_owned())];
@@ -111,9 +116,9 @@ const CHECK: Option<Reason> = Some(Reason::TaskCheckStatusUpdated);
 #[test]
 fn check_runs_after_delay_and_then_at_intervals() {
     let (mut world, container) = running(&checked_task(Some(health()), None));
-    world.pass(14.9);
+    world.advance(14.9);
     assert_eq!(requested_checks(&mut world), []);
-    world.pass(0.1);
+    world.advance(0.1);
     let check = world.effects.iter().find_map(|effect| match effect {
         Effect::Check { container, check } => {
             Some((container.clone(), check.kind, check.probe.clone(), check.timeout))
@@ -125,49 +130,56 @@ fn check_runs_after_delay_and_then_at_intervals() {
     assert_eq!(check, Some((container.clone(), CheckKind::Health, probe, limit)));
     world.effects.clear();
     // No new check starts until the running check has a result, however long that takes.
-    world.pass(100.0);
+    world.advance(100.0);
     assert_eq!(requested_checks(&mut world), []);
-    found(&mut world, &container, CheckKind::Health, PASS);
-    world.pass(9.9);
+    finish_check(&mut world, &container, CheckKind::Health, PASS);
+    world.advance(9.9);
     assert_eq!(requested_checks(&mut world), []);
-    world.pass(0.1);
+    world.advance(0.1);
     assert_eq!(requested_checks(&mut world), [CheckKind::Health]);
 }
 
 #[test]
 fn zero_interval_is_clamped_and_zero_timeout_is_unlimited() {
-    let check =
-        v1::HealthCheck { interval_seconds: Some(0.0), timeout_seconds: Some(0.0), ..quick() };
+    let check = v1::HealthCheck {
+        interval_seconds: Some(0.0),
+        timeout_seconds: Some(0.0),
+        ..quick_health()
+    };
     let (mut world, container) = running(&checked_task(Some(check), None));
-    world.pass(0.0);
+    world.advance(0.0);
     assert!(world.transcript().contains("check Health for None"));
-    found(&mut world, &container, CheckKind::Health, PASS);
-    world.pass(0.09);
+    finish_check(&mut world, &container, CheckKind::Health, PASS);
+    world.advance(0.09);
     assert_eq!(requested_checks(&mut world), []);
-    world.pass(0.01);
+    world.advance(0.01);
     assert_eq!(requested_checks(&mut world), [CheckKind::Health]);
 }
 
 #[test]
 fn reports_health_like_mesos() {
-    let (mut world, container) = running(&checked_task(Some(quick()), None));
-    next(&mut world, &container, PASS);
-    assert_eq!(reported(&mut world), [(TaskRunning, Some(true), HEALTH)]);
-    next(&mut world, &container, PASS);
-    assert_eq!(reported(&mut world), []);
+    let (mut world, container) = running(&checked_task(Some(quick_health()), None));
+    run_health_check(&mut world, &container, PASS);
+    assert_eq!(take_updates(&mut world), [(TaskRunning, Some(true), HEALTH)]);
+    run_health_check(&mut world, &container, PASS);
+    assert_eq!(take_updates(&mut world), []);
     // Every failure is reported.
     for count in 1..=2 {
-        next(&mut world, &container, FAIL);
-        assert_eq!(reported(&mut world), [(TaskRunning, Some(false), HEALTH)], "failure {count}");
+        run_health_check(&mut world, &container, FAIL);
+        assert_eq!(
+            take_updates(&mut world),
+            [(TaskRunning, Some(false), HEALTH)],
+            "failure {count}"
+        );
     }
     assert_eq!(
         world.latest("t").message(),
         "The health check failed 2 times in a row: the TCP connection failed"
     );
-    next(&mut world, &container, CheckOutcome::Unavailable("no launcher".into()));
-    assert_eq!(reported(&mut world), []);
-    next(&mut world, &container, PASS);
-    assert_eq!(reported(&mut world), [(TaskRunning, Some(true), HEALTH)]);
+    run_health_check(&mut world, &container, CheckOutcome::Unavailable("no launcher".into()));
+    assert_eq!(take_updates(&mut world), []);
+    run_health_check(&mut world, &container, PASS);
+    assert_eq!(take_updates(&mut world), [(TaskRunning, Some(true), HEALTH)]);
     assert_eq!(world.latest("t").message, None);
     assert!(world.latest("t").container_status.is_some(), "earlier results are repeated");
     let statistics = world.core.statistics();
@@ -177,22 +189,22 @@ fn reports_health_like_mesos() {
 
 #[test]
 fn consecutive_failures_kill_task() {
-    let (mut world, container) = running(&checked_task(Some(quick()), None));
+    let (mut world, container) = running(&checked_task(Some(quick_health()), None));
     for _ in 0..2 {
-        next(&mut world, &container, FAIL);
-        next(&mut world, &container, PASS);
-        next(&mut world, &container, FAIL);
+        run_health_check(&mut world, &container, FAIL);
+        run_health_check(&mut world, &container, PASS);
+        run_health_check(&mut world, &container, FAIL);
     }
-    next(&mut world, &container, CheckOutcome::Failed("it took too long".into()));
-    settle(&mut world);
-    next(&mut world, &container, FAIL);
+    run_health_check(&mut world, &container, CheckOutcome::Failed("it took too long".into()));
+    acknowledge_all(&mut world);
+    run_health_check(&mut world, &container, FAIL);
     let transcript = world.transcript();
     assert!(transcript.contains("signal 15"), "{transcript}");
-    assert_eq!(reported(&mut world), [(TaskRunning, Some(false), HEALTH)]);
-    world.pass(2.9);
+    assert_eq!(take_updates(&mut world), [(TaskRunning, Some(false), HEALTH)]);
+    world.advance(2.9);
     assert_eq!(requested_checks(&mut world), [], "the checks have stopped");
     world.exited(&container, 15);
-    assert_eq!(reported(&mut world), [(TaskKilled, Some(false), None)]);
+    assert_eq!(take_updates(&mut world), [(TaskKilled, Some(false), None)]);
     assert_eq!(world.latest("t").message(), "Command terminated with signal Terminated");
 }
 
@@ -201,47 +213,47 @@ fn consecutive_failures_kill_task() {
 #[test]
 fn unhealthy_task_is_killed_gracefully() {
     let mut world = World::registered();
-    let check = v1::HealthCheck { consecutive_failures: Some(0), ..quick() };
+    let check = v1::HealthCheck { consecutive_failures: Some(0), ..quick_health() };
     let mut info = checked_task(Some(check), Some(readiness()));
     info.kill_policy = Some(grace(7.0));
     world.run(&info, framework(&[capability::Type::TaskKillingState]));
     let container = world.container_of("t");
     world.started(&container);
-    settle(&mut world);
-    world.pass(0.0);
-    found(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(1));
-    assert_eq!(reported(&mut world), [(TaskRunning, None, CHECK)]);
-    found(&mut world, &container, CheckKind::Health, FAIL);
+    acknowledge_all(&mut world);
+    world.advance(0.0);
+    finish_check(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(1));
+    assert_eq!(take_updates(&mut world), [(TaskRunning, None, CHECK)]);
+    finish_check(&mut world, &container, CheckKind::Health, FAIL);
     assert_eq!(
-        reported(&mut world),
+        take_updates(&mut world),
         [(TaskRunning, Some(false), HEALTH), (TaskKilling, None, None)]
     );
     let empty = v1::check_status_info::Command { exit_code: None };
     assert_eq!(world.latest("t").check_status.and_then(|status| status.command), Some(empty));
     world.effects.clear();
-    world.pass(6.9);
+    world.advance(6.9);
     assert_eq!(world.transcript(), "");
-    world.pass(0.1);
+    world.advance(0.1);
     assert!(world.transcript().starts_with("destroy"));
 }
 
 #[test]
 fn failures_do_not_count_in_the_grace_period_before_the_first_success() {
-    let check = v1::HealthCheck { grace_period_seconds: Some(3.5), ..quick() };
+    let check = v1::HealthCheck { grace_period_seconds: Some(3.5), ..quick_health() };
     let (mut world, container) = running(&checked_task(Some(check.clone()), None));
     for _ in 0..3 {
-        next(&mut world, &container, FAIL);
-        assert_eq!(reported(&mut world), []);
+        run_health_check(&mut world, &container, FAIL);
+        assert_eq!(take_updates(&mut world), []);
     }
-    next(&mut world, &container, FAIL);
-    assert_eq!(reported(&mut world), [(TaskRunning, Some(false), HEALTH)]);
+    run_health_check(&mut world, &container, FAIL);
+    assert_eq!(take_updates(&mut world), [(TaskRunning, Some(false), HEALTH)]);
 
     let (mut world, container) = running(&checked_task(Some(check), None));
-    next(&mut world, &container, FAIL);
-    next(&mut world, &container, PASS);
-    next(&mut world, &container, FAIL);
+    run_health_check(&mut world, &container, FAIL);
+    run_health_check(&mut world, &container, PASS);
+    run_health_check(&mut world, &container, FAIL);
     let expected = [(TaskRunning, Some(true), HEALTH), (TaskRunning, Some(false), HEALTH)];
-    assert_eq!(reported(&mut world), expected);
+    assert_eq!(take_updates(&mut world), expected);
 }
 
 #[test]
@@ -255,11 +267,11 @@ fn reports_check_result_when_it_changes() {
     };
     assert_eq!(code(&world), None, "the check has no result yet");
     let mut expect = |outcome: CheckOutcome, changed: bool, exit_code: Option<i32>| {
-        world.pass(1.0);
+        world.advance(1.0);
         assert_eq!(requested_checks(&mut world), [CheckKind::Check]);
-        found(&mut world, &container, CheckKind::Check, outcome);
+        finish_check(&mut world, &container, CheckKind::Check, outcome);
         let expected = if changed { vec![(TaskRunning, None, CHECK)] } else { Vec::new() };
-        assert_eq!(reported(&mut world), expected);
+        assert_eq!(take_updates(&mut world), expected);
         assert_eq!(code(&world), exit_code);
         world.effects.clear();
     };
@@ -274,11 +286,11 @@ fn reports_check_result_when_it_changes() {
 
 #[test]
 fn update_carries_results_of_both_checks() {
-    let (mut world, container) = running(&checked_task(Some(quick()), Some(readiness())));
-    world.pass(0.0);
+    let (mut world, container) = running(&checked_task(Some(quick_health()), Some(readiness())));
+    world.advance(0.0);
     assert_eq!(requested_checks(&mut world), [CheckKind::Health, CheckKind::Check]);
-    found(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(4));
-    found(&mut world, &container, CheckKind::Health, PASS);
+    finish_check(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(4));
+    finish_check(&mut world, &container, CheckKind::Health, PASS);
     let latest = world.latest("t");
     assert_eq!(latest.healthy, Some(true));
     let command = latest.check_status.and_then(|status| status.command);
@@ -293,45 +305,45 @@ fn update_carries_results_of_both_checks() {
 
 #[test]
 fn kill_stops_checks() {
-    let (mut world, container) = running(&checked_task(Some(quick()), Some(readiness())));
-    world.pass(0.0);
-    found(&mut world, &container, CheckKind::Health, PASS);
-    settle(&mut world);
+    let (mut world, container) = running(&checked_task(Some(quick_health()), Some(readiness())));
+    world.advance(0.0);
+    finish_check(&mut world, &container, CheckKind::Health, PASS);
+    acknowledge_all(&mut world);
     world.kill("t", Some(grace(1000.0)));
-    settle(&mut world);
+    acknowledge_all(&mut world);
     // At the time of the kill, the general check was running and the health check was scheduled. Neither has any effect
     // now.
-    found(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(0));
-    world.pass(80.0);
+    finish_check(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(0));
+    world.advance(80.0);
     assert_eq!(world.transcript(), "");
 }
 
 #[test]
 fn health_state_survives_restart() {
-    let check = v1::HealthCheck { consecutive_failures: Some(4), ..quick() };
+    let check = v1::HealthCheck { consecutive_failures: Some(4), ..quick_health() };
     let (mut world, container) = running(&checked_task(Some(check), Some(readiness())));
-    world.pass(0.0);
-    found(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(7));
-    found(&mut world, &container, CheckKind::Health, PASS);
+    world.advance(0.0);
+    finish_check(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(7));
+    finish_check(&mut world, &container, CheckKind::Health, PASS);
     for _ in 0..2 {
-        world.pass(1.0);
-        found(&mut world, &container, CheckKind::Health, FAIL);
-        found(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(7));
+        world.advance(1.0);
+        finish_check(&mut world, &container, CheckKind::Health, FAIL);
+        finish_check(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(7));
     }
-    settle(&mut world);
+    acknowledge_all(&mut world);
     let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(&container, alive)]);
     world.register(super::LINK, super::TERM);
     world.effects.clear();
-    world.pass(0.0);
+    world.advance(0.0);
     assert_eq!(requested_checks(&mut world), [CheckKind::Health, CheckKind::Check]);
-    found(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(7));
-    assert_eq!(reported(&mut world), [], "an unchanged result must not be reported again");
-    found(&mut world, &container, CheckKind::Health, FAIL);
-    assert_eq!(reported(&mut world), [(TaskRunning, Some(false), HEALTH)]);
+    finish_check(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(7));
+    assert_eq!(take_updates(&mut world), [], "an unchanged result must not be reported again");
+    finish_check(&mut world, &container, CheckKind::Health, FAIL);
+    assert_eq!(take_updates(&mut world), [(TaskRunning, Some(false), HEALTH)]);
     world.effects.clear();
-    world.pass(1.0);
-    found(&mut world, &container, CheckKind::Health, FAIL);
+    world.advance(1.0);
+    finish_check(&mut world, &container, CheckKind::Health, FAIL);
     let transcript = world.transcript();
     assert!(
         transcript.contains("signal 15"),
@@ -347,28 +359,28 @@ fn health_state_survives_restart() {
 #[test]
 fn restart_does_not_reset_delay() {
     let (mut world, container) = running(&checked_task(Some(health()), None));
-    world.pass(10.0);
+    world.advance(10.0);
     let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(&container, alive)]);
-    world.pass(4.9);
+    world.advance(4.9);
     assert_eq!(requested_checks(&mut world), []);
-    world.pass(0.1);
+    world.advance(0.1);
     assert_eq!(requested_checks(&mut world), [CheckKind::Health]);
 }
 
 #[test]
 fn slow_framework_eventually_gets_latest_result() {
-    let check = v1::HealthCheck { consecutive_failures: Some(u32::MAX), ..quick() };
+    let check = v1::HealthCheck { consecutive_failures: Some(u32::MAX), ..quick_health() };
     let (mut world, container) = running(&checked_task(Some(check), None));
     for _ in 0..15 {
-        next(&mut world, &container, FAIL);
-        next(&mut world, &container, PASS);
+        run_health_check(&mut world, &container, FAIL);
+        run_health_check(&mut world, &container, PASS);
     }
-    next(&mut world, &container, FAIL);
+    run_health_check(&mut world, &container, FAIL);
     let waiting = world.records.tasks[&("f".to_owned(), "t".to_owned())].updates.len();
     assert_eq!(waiting, PENDING_UPDATES_MAX);
     assert_eq!(world.latest("t").healthy, Some(true));
-    assert_eq!(reported(&mut world).last(), Some(&(TaskRunning, Some(false), HEALTH)));
+    assert_eq!(take_updates(&mut world).last(), Some(&(TaskRunning, Some(false), HEALTH)));
     assert_eq!(world.latest("t").healthy, Some(false));
 }
 
@@ -376,19 +388,19 @@ fn slow_framework_eventually_gets_latest_result() {
 /// change that start time, even after an agent restart.
 #[test]
 fn completion_time_counts_from_the_start_also_after_a_restart() {
-    let mut info = checked_task(Some(quick()), None);
+    let mut info = checked_task(Some(quick_health()), None);
     info.max_completion_time = Some(v1::DurationInfo { nanoseconds: 10_000_000_000 });
     let (mut world, container) = running(&info);
     for _ in 0..4 {
-        next(&mut world, &container, FAIL);
-        next(&mut world, &container, PASS);
+        run_health_check(&mut world, &container, FAIL);
+        run_health_check(&mut world, &container, PASS);
     }
     let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(&container, alive)]);
     world.transcript();
-    world.pass(1.9);
+    world.advance(1.9);
     assert!(!world.transcript().contains("signal"));
-    world.pass(0.1);
+    world.advance(0.1);
     let transcript = world.transcript();
     // A task that exceeds its `max_completion_time` is killed without a grace period.
     assert!(transcript.contains("signal 15") && transcript.contains("destroy"), "{transcript}");
@@ -412,10 +424,10 @@ impl MesosHealthChecker {
             self.consecutive_failures += 1;
             return (Some(false), self.consecutive_failures >= self.limit);
         }
-        let tell = self.initializing || self.consecutive_failures > 0;
+        let should_report = self.initializing || self.consecutive_failures > 0;
         self.initializing = false;
         self.consecutive_failures = 0;
-        (tell.then_some(true), false)
+        (should_report.then_some(true), false)
     }
 }
 
@@ -432,34 +444,34 @@ proptest! {
         let check = v1::HealthCheck {
             consecutive_failures: Some(limit),
             grace_period_seconds: Some(grace_s),
-            ..quick()
+            ..quick_health()
         };
         let (mut world, container) = running(&checked_task(Some(check), None));
         let began = world.now;
         let mut reference =
             MesosHealthChecker { initializing: true, consecutive_failures: 0, limit, grace_s };
-        for (what, takes_s) in steps {
+        for (choice, duration_s) in steps {
             world.effects.clear();
-            world.pass(1.0);
+            world.advance(1.0);
             prop_assert_eq!(requested_checks(&mut world), [CheckKind::Health]);
-            world.pass(takes_s);
-            if what == 0 {
+            world.advance(duration_s);
+            if choice == 0 {
                 // Restart the agent while the check runs, so that its result is lost.
                 let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
                 world.restart(config(), &[(&container, alive)]);
                 world.register(super::LINK, super::TERM);
                 continue;
             }
-            let passes = what > 4;
-            found(&mut world, &container, CheckKind::Health, if passes { PASS } else { FAIL });
-            let since = world.now.since(began.mono_ns).as_secs_f64();
-            let (expected, killed) = reference.result(since, passes);
-            let got: Vec<Option<bool>> = reported(&mut world).iter().map(|status| status.1).collect();
+            let passes = choice > 4;
+            finish_check(&mut world, &container, CheckKind::Health, if passes { PASS } else { FAIL });
+            let elapsed_s = world.now.since(began.mono_ns).as_secs_f64();
+            let (expected, killed) = reference.result(elapsed_s, passes);
+            let got: Vec<Option<bool>> = take_updates(&mut world).iter().map(|status| status.1).collect();
             prop_assert_eq!(got, expected.map(Some).into_iter().collect::<Vec<_>>());
             prop_assert_eq!(world.transcript().contains("signal 15"), killed);
             if killed {
                 world.exited(&container, 15);
-                prop_assert_eq!(reported(&mut world), [(TaskKilled, Some(false), None)]);
+                prop_assert_eq!(take_updates(&mut world), [(TaskKilled, Some(false), None)]);
                 return Ok(());
             }
         }

@@ -10,10 +10,13 @@ use mezzo_proto::v1::task_status::Reason;
 use super::{TERM, World, config, framework, grace, task};
 use crate::LinkId;
 
-pub(super) fn drain(world: &mut World, longest: Option<f64>, mark_gone: bool) {
-    let max_grace_period = longest.and_then(|seconds| grace(seconds).grace_period);
+pub(super) fn drain(world: &mut World, max_grace: Option<f64>, mark_gone: bool) {
+    let max_grace_period = max_grace.and_then(|seconds| grace(seconds).grace_period);
     let config = v1::DrainConfig { max_grace_period, mark_gone: Some(mark_gone) };
-    world.master(master_to_agent::Message::Drain(Drain { config: Some(config), ended: false }));
+    world.send_as_master(master_to_agent::Message::Drain(Drain {
+        config: Some(config),
+        ended: false,
+    }));
 }
 
 #[test]
@@ -39,21 +42,21 @@ fn drain_kills_every_task_with_draining_reason() {
     }
 }
 
-/// Drains the agent, and checks that the task's container is destroyed after `expected` seconds. `own` is the grace
-/// period of the task's kill policy, and `longest` is the drain's maximum grace period.
-fn check_grace(own: Option<f64>, longest: Option<f64>, expected: f64) {
+/// Drains the agent, and checks that the task's container is destroyed after `expected` seconds. `task_grace`
+/// is the grace period of the task's kill policy, and `max_grace` is the drain's maximum grace period.
+fn check_grace(task_grace: Option<f64>, max_grace: Option<f64>, expected: f64) {
     let mut world = World::registered();
     let mut info = task("t");
-    info.kill_policy = own.map(grace);
+    info.kill_policy = task_grace.map(grace);
     world.run(&info, framework(&[]));
     let container = world.container_of("t");
     world.started(&container);
-    drain(&mut world, longest, false);
+    drain(&mut world, max_grace, false);
     world.transcript();
-    world.pass(expected - 0.001);
-    assert_eq!(world.transcript(), "", "own {own:?}, longest {longest:?}");
-    world.pass(0.001);
-    assert!(world.transcript().starts_with("destroy"), "own {own:?}, longest {longest:?}");
+    world.advance(expected - 0.001);
+    assert_eq!(world.transcript(), "", "own {task_grace:?}, longest {max_grace:?}");
+    world.advance(0.001);
+    assert!(world.transcript().starts_with("destroy"), "own {task_grace:?}, longest {max_grace:?}");
 }
 
 #[test]
@@ -74,10 +77,10 @@ fn repeated_drain_shortens_endless_grace_period() {
     let container = world.container_of("t");
     world.started(&container);
     drain(&mut world, None, false);
-    world.pass(30.0);
+    world.advance(30.0);
     assert!(!world.transcript().contains("destroy"));
     drain(&mut world, Some(1.0), false);
-    world.pass(1.0);
+    world.advance(1.0);
     assert!(world.transcript().contains("destroy"));
 }
 
@@ -88,7 +91,7 @@ fn kill_in_progress_becomes_part_of_drain() {
     world.kill("t", Some(grace(60.0)));
     drain(&mut world, Some(1.0), false);
     world.transcript();
-    world.pass(1.0);
+    world.advance(1.0);
     assert!(world.transcript().starts_with("destroy"));
     world.exited(&container, 9);
     assert_eq!(world.latest("t").reason(), Reason::AgentDraining);
@@ -97,8 +100,8 @@ fn kill_in_progress_becomes_part_of_drain() {
 #[test]
 fn capable_framework_gets_drain_reason_and_gone_state() {
     let mut world = World::registered();
-    let tells = [capability::Type::TaskKillingState, capability::Type::PartitionAware];
-    world.run(&task("t"), framework(&tells));
+    let capabilities = [capability::Type::TaskKillingState, capability::Type::PartitionAware];
+    world.run(&task("t"), framework(&capabilities));
     let container = world.container_of("t");
     world.started(&container);
     drain(&mut world, None, true);
@@ -120,7 +123,7 @@ fn drops_launch_during_drain() {
     world.run(&task("t"), framework(&[capability::Type::PartitionAware]));
     let status = world.latest("t");
     assert_eq!((status.state(), status.reason()), (TaskState::TaskDropped, Reason::AgentDraining));
-    world.master(master_to_agent::Message::Drain(Drain { config: None, ended: true }));
+    world.send_as_master(master_to_agent::Message::Drain(Drain { config: None, ended: true }));
     assert_eq!(world.records.drain, None);
     world.launched("u");
     assert!(!world.has_status("u"), "the task must be launched");
@@ -131,8 +134,8 @@ fn drain_survives_restart_and_ends_at_registration() {
     let mut world = World::registered();
     let container = world.running("t");
     drain(&mut world, Some(60.0), true);
-    let found = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
-    world.restart(config(), &[(&container, found)]);
+    let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+    world.restart(config(), &[(&container, alive)]);
     assert!(world.records.drain.is_some());
     world.register(LinkId(2), TERM);
     assert_eq!(world.records.drain, None, "the master must repeat the drain");
@@ -151,15 +154,15 @@ fn applies_and_checkpoints_framework_update() {
         let framework_info = Some(info.clone());
         master_to_agent::Message::UpdateFramework(Box::new(UpdateFramework { framework_info }))
     };
-    world.master(update(&renamed));
+    world.send_as_master(update(&renamed));
     assert_eq!(world.records.tasks, tasks, "an update must not rewrite the records of all tasks");
     world.transcript();
-    world.master(update(&renamed));
+    world.send_as_master(update(&renamed));
     assert_eq!(world.transcript(), "", "a repeated framework update must have no effect");
     let unknown = v1::FrameworkInfo { id: None, ..renamed.clone() };
-    world.master(update(&unknown));
+    world.send_as_master(update(&unknown));
     assert_eq!(world.transcript(), "");
-    let runs = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
-    world.restart(config(), &[(&container, runs)]);
+    let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+    world.restart(config(), &[(&container, alive)]);
     assert_eq!(world.core.frameworks.info(&"f".into()).map(|info| &**info), Some(&renamed));
 }

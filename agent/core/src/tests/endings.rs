@@ -11,27 +11,30 @@ use crate::Input;
 #[derive(Default)]
 struct ExitScenario {
     killed: bool,
-    limited: Option<Reason>,
-    unknown: bool,
+    limitation_reason: Option<Reason>,
+    exit_unknown: bool,
     wait_status: i32,
 }
 
-/// Ends a task as `story` describes, and checks its terminal status. `expected` holds the state, source, reason,
-/// message and `[exit code, signal, oom]`, where -1 means unset.
-fn check(story: ExitScenario, expected: (&str, Source, Option<Reason>, &str, [i32; 3])) {
+/// Ends a task as `scenario` describes, and checks its terminal status. `expected` holds the state, source,
+/// reason, message and `[exit code, signal, oom]`, where -1 means unset.
+fn check(scenario: ExitScenario, expected: (&str, Source, Option<Reason>, &str, [i32; 3])) {
     let mut world = World::registered();
     let container = world.running("t");
-    if story.killed {
+    if scenario.killed {
         world.kill("t", None);
     }
-    if let Some(reason) = story.limited {
+    if let Some(reason) = scenario.limitation_reason {
         let message = "Memory limit exceeded: Requested: 32MB Maximum Used: 32MB".to_owned();
         let resources = vec![v1::Resource { name: "mem".into(), ..Default::default() }];
         world.limited(&container, Limitation { reason, message, resources });
     }
-    let ending =
-        if story.unknown { CommandExit::Unknown } else { CommandExit::Status(story.wait_status) };
-    world.handle(Input::Container(ContainerEvent::Exited { container, ending }));
+    let exit = if scenario.exit_unknown {
+        CommandExit::Unknown
+    } else {
+        CommandExit::Status(scenario.wait_status)
+    };
+    world.handle(Input::Container(ContainerEvent::Exited { container, exit }));
     let status = world.latest("t");
     let termination = status.termination.unwrap_or_default();
     let numbers = [
@@ -43,24 +46,27 @@ fn check(story: ExitScenario, expected: (&str, Source, Option<Reason>, &str, [i3
     let reported =
         (status.state().as_str_name(), status.source(), reason, status.message(), numbers);
     assert_eq!(reported, expected);
-    assert_eq!(status.limitation.is_some(), story.limited.is_some());
+    assert_eq!(status.limitation.is_some(), scenario.limitation_reason.is_some());
 }
 
 #[test]
 fn terminal_statuses_match_mesos() {
     use Source::{Agent, Executor};
-    let story = ExitScenario::default;
-    check(story(), ("TASK_FINISHED", Executor, None, "Command exited with status 0", [0, -1, -1]));
+    let scenario = ExitScenario::default;
     check(
-        ExitScenario { wait_status: 3 << 8, ..story() },
+        scenario(),
+        ("TASK_FINISHED", Executor, None, "Command exited with status 0", [0, -1, -1]),
+    );
+    check(
+        ExitScenario { wait_status: 3 << 8, ..scenario() },
         ("TASK_FAILED", Executor, None, "Command exited with status 3", [3, -1, -1]),
     );
     check(
-        ExitScenario { wait_status: 9, ..story() },
+        ExitScenario { wait_status: 9, ..scenario() },
         ("TASK_FAILED", Executor, None, "Command terminated with signal Killed", [-1, 9, -1]),
     );
     check(
-        ExitScenario { wait_status: 11 | 0x80, ..story() },
+        ExitScenario { wait_status: 11 | 0x80, ..scenario() },
         (
             "TASK_FAILED",
             Executor,
@@ -70,18 +76,18 @@ fn terminal_statuses_match_mesos() {
         ),
     );
     check(
-        ExitScenario { killed: true, wait_status: 15, ..story() },
+        ExitScenario { killed: true, wait_status: 15, ..scenario() },
         ("TASK_KILLED", Executor, None, "Command terminated with signal Terminated", [-1, 15, -1]),
     );
     check(
-        ExitScenario { killed: true, wait_status: 0, ..story() },
+        ExitScenario { killed: true, wait_status: 0, ..scenario() },
         ("TASK_KILLED", Executor, None, "Command exited with status 0", [0, -1, -1]),
     );
     check(
         ExitScenario {
-            limited: Some(Reason::ContainerLimitationMemory),
+            limitation_reason: Some(Reason::ContainerLimitationMemory),
             wait_status: 9,
-            ..story()
+            ..scenario()
         },
         (
             "TASK_FAILED",
@@ -92,7 +98,7 @@ fn terminal_statuses_match_mesos() {
         ),
     );
     check(
-        ExitScenario { unknown: true, ..story() },
+        ExitScenario { exit_unknown: true, ..scenario() },
         (
             "TASK_FAILED",
             Agent,
@@ -125,9 +131,9 @@ fn task_fails_after_max_completion_time() {
     world.run(&info, super::framework(&[]));
     let container = world.container_of("t");
     world.started(&container);
-    world.pass(4.9);
+    world.advance(4.9);
     world.transcript();
-    world.pass(0.1);
+    world.advance(0.1);
     // A task that exceeds its `max_completion_time` is killed without a grace period.
     assert_eq!(
         world.transcript(),
@@ -151,7 +157,7 @@ fn completion_time_skips_task_killing_and_zero_is_unlimited() {
     world.run(&info, super::framework(&[killing]));
     let container = world.container_of("t");
     world.started(&container);
-    world.pass(80.0);
+    world.advance(80.0);
     assert_eq!(world.latest("t").state(), v1::TaskState::TaskRunning);
     info.task_id.value = "u".into();
     info.max_completion_time = Some(v1::DurationInfo { nanoseconds: 1 });
@@ -159,7 +165,7 @@ fn completion_time_skips_task_killing_and_zero_is_unlimited() {
     let container = world.container_of("u");
     world.started(&container);
     world.transcript();
-    world.pass(0.1);
+    world.advance(0.1);
     assert!(world.transcript().contains("destroy"));
     assert_eq!(
         world.latest("u").state(),
@@ -178,10 +184,10 @@ fn earlier_kill_keeps_its_grace_period() {
     world.run(&info, super::framework(&[]));
     let container = world.container_of("t");
     world.started(&container);
-    world.pass(4.0);
+    world.advance(4.0);
     world.kill("t", Some(super::grace(20.0)));
     world.transcript();
-    world.pass(19.0);
+    world.advance(19.0);
     assert!(!world.transcript().contains("destroy"));
     world.exited(&container, 15);
     assert_eq!(world.latest("t").state(), v1::TaskState::TaskKilled);

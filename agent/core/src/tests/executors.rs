@@ -41,7 +41,7 @@ pub(super) fn event_line(event: &ExecutorEvent) -> String {
             let name = event.r#type().as_str_name();
             match (&event.kill, &event.acknowledged) {
                 (Some(kill), _) => format!("{name} {}", kill.task_id.value),
-                (_, Some(known)) => format!("{name} {} {}", known.task_id.value, known.uuid[0]),
+                (_, Some(ack)) => format!("{name} {} {}", ack.task_id.value, ack.uuid[0]),
                 _ => name.to_owned(),
             }
         }
@@ -68,7 +68,7 @@ pub(super) fn executor(id: &str) -> v1::ExecutorInfo {
 }
 
 /// A task of executor `e`.
-pub(super) fn member(id: &str) -> v1::TaskInfo {
+pub(super) fn executor_task(id: &str) -> v1::TaskInfo {
     v1::TaskInfo {
         command: None,
         executor: Some(executor("e")),
@@ -100,7 +100,7 @@ pub(super) fn subscribe_call(tasks: &[&str], updates: Vec<v1::TaskStatus>) -> Ca
     let updates = updates.into_iter().map(|status| call::Update { status });
     Call {
         subscribe: Some(call::Subscribe {
-            unacknowledged_tasks: tasks.iter().map(|id| member(id)).collect(),
+            unacknowledged_tasks: tasks.iter().map(|id| executor_task(id)).collect(),
             unacknowledged_updates: updates.collect(),
         }),
         ..call(call::Type::Subscribe)
@@ -114,7 +114,7 @@ pub(super) fn update_call(status: v1::TaskStatus) -> Call {
 impl World {
     fn run_with(&mut self, info: &v1::TaskInfo, launch_executor: bool, owner: v1::FrameworkInfo) {
         self.sequence += 1;
-        self.master(master_to_agent::Message::RunTask(Box::new(RunTask {
+        self.send_as_master(master_to_agent::Message::RunTask(Box::new(RunTask {
             position: Some(LaunchPosition { term: TERM, sequence: self.sequence }),
             framework_info: Some(owner),
             task_info: info.encode_to_vec().into(),
@@ -124,21 +124,21 @@ impl World {
     }
 
     fn run_first(&mut self, id: &str) -> ContainerId {
-        self.run_with(&member(id), true, framework(&[]));
+        self.run_with(&executor_task(id), true, framework(&[]));
         self.container_of(id)
     }
 
     fn run_next(&mut self, id: &str) {
-        self.run_with(&member(id), false, framework(&[]));
+        self.run_with(&executor_task(id), false, framework(&[]));
     }
 
     fn run_group(&mut self, ids: &[&str], launch_executor: bool) {
         self.sequence += 1;
-        self.master(master_to_agent::Message::RunTaskGroup(Box::new(RunTaskGroup {
+        self.send_as_master(master_to_agent::Message::RunTaskGroup(Box::new(RunTaskGroup {
             position: Some(LaunchPosition { term: TERM, sequence: self.sequence }),
             framework_info: Some(framework(&[])),
             executor_info: Some(executor("e")),
-            task_infos: ids.iter().map(|id| member(id).encode_to_vec().into()).collect(),
+            task_infos: ids.iter().map(|id| executor_task(id).encode_to_vec().into()).collect(),
             launch_executor,
             role: String::new(),
         })));
@@ -172,13 +172,17 @@ impl World {
         self.executor_call(None, update_call(status(id, state, uuid)));
     }
 
-    fn confirm(&mut self, container: &ContainerId, grant: u64) {
+    fn confirm_resize(&mut self, container: &ContainerId, resize_seq: u64) {
         let container = container.clone();
-        self.handle(Input::Container(ContainerEvent::Updated { container, grant, result: Ok(()) }));
+        self.handle(Input::Container(ContainerEvent::Updated {
+            container,
+            resize_seq,
+            result: Ok(()),
+        }));
     }
 
     fn shutdown_executor(&mut self) {
-        self.master(master_to_agent::Message::ShutdownExecutor(ShutdownExecutor {
+        self.send_as_master(master_to_agent::Message::ShutdownExecutor(ShutdownExecutor {
             framework_id: "f".into(),
             executor_id: "e".into(),
         }));
@@ -200,9 +204,9 @@ impl World {
 /// closed streams.
 fn executor_lines(world: &mut World) -> Vec<String> {
     let transcript = world.transcript();
-    let executor_lines = |line: &&str| {
+    let is_executor_line = |line: &&str| {
         line.starts_with("event") || line.starts_with("answer") || line.starts_with("close")
     };
-    let line = |line: &str| line.split(" after").next().unwrap_or_default().to_owned();
-    transcript.lines().filter(executor_lines).map(line).collect()
+    let strip_position = |line: &str| line.split(" after").next().unwrap_or_default().to_owned();
+    transcript.lines().filter(is_executor_line).map(strip_position).collect()
 }

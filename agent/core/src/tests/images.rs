@@ -45,7 +45,7 @@ fn statuses_name_the_image_after_a_restart() {
     let container = world.launched("t");
     let image = world.pulled(&container);
     world.started(&container);
-    let ended = ObservedState::Ended { ending: CommandExit::Status(0), limitation: None };
+    let ended = ObservedState::Ended { exit: CommandExit::Status(0), limitation: None };
     world.restart(config(), &[(&container, ended)]);
     let latest = world.latest("t");
     assert_eq!(latest.state(), v1::TaskState::TaskFinished);

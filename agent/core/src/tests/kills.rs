@@ -15,9 +15,9 @@ fn kill_sends_sigterm_and_destroys_after_three_seconds() {
     world.transcript();
     world.kill("t", None);
     assert_eq!(world.transcript(), "persist t KILLING [STARTING RUNNING]\nsignal 15 after 4");
-    world.pass(2.999);
+    world.advance(2.999);
     assert_eq!(world.transcript(), "");
-    world.pass(0.001);
+    world.advance(0.001);
     assert_eq!(world.transcript(), "destroy after 4");
     world.exited(&container, 9);
     assert_eq!(world.latest("t").state(), v1::TaskState::TaskKilled);
@@ -40,34 +40,34 @@ fn capable_framework_gets_task_killing() {
     );
 }
 
-/// Kills a task at 0 s and again at 1 s, and checks that SIGKILL follows at `expected` seconds. `own` is the grace
-/// period of the task's kill policy; `first` and `second` are the grace periods of the two kills.
-fn check_grace(own: Option<f64>, first: Option<f64>, second: Option<f64>, expected: f64) {
+/// Kills a task at 0 s and again at 1 s, and checks that SIGKILL follows at `expected` seconds. `task_grace`
+/// is the grace period of the task's kill policy; `first` and `second` are those of the two kills.
+fn check_grace(task_grace: Option<f64>, first: Option<f64>, second: Option<f64>, expected: f64) {
     let mut world = World::registered();
     let mut info = task("t");
-    info.kill_policy = own.map(grace);
+    info.kill_policy = task_grace.map(grace);
     world.run(&info, framework(&[]));
     let container = world.container_of("t");
     world.started(&container);
     world.kill("t", first.map(grace));
-    world.pass(1.0);
+    world.advance(1.0);
     world.kill("t", second.map(grace));
     // Advance the time in steps of 0.5 s until the container is destroyed. If the second kill moved the deadline into
     // the past, the container is destroyed at once.
-    let mut passed: f64 = 1.0;
+    let mut elapsed_s: f64 = 1.0;
     world.transcript();
     while world.transcript() != "destroy after 4" && world.transcript() != "destroy after 5" {
-        passed += 0.5;
-        assert!(passed < 100.0, "SIGKILL never followed");
+        elapsed_s += 0.5;
+        assert!(elapsed_s < 100.0, "SIGKILL never followed");
         world.now = world.now.advanced(std::time::Duration::from_millis(500));
         world.core.handle_timeout(world.now);
-        let ended = std::iter::from_fn(|| world.core.poll_effect())
+        let destroyed = std::iter::from_fn(|| world.core.poll_effect())
             .any(|effect| matches!(effect, crate::Effect::Destroy { .. }));
-        if ended {
+        if destroyed {
             break;
         }
     }
-    assert_eq!(passed, expected, "own {own:?}, first {first:?}, second {second:?}");
+    assert_eq!(elapsed_s, expected, "own {task_grace:?}, first {first:?}, second {second:?}");
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn framework_shutdown_leaves_no_records() {
     world.destroyed(&running);
     world.destroyed(&launching);
     assert!(world.records.tasks.is_empty() && world.records.containers.is_empty());
-    assert_eq!(world.sent(), [] as [&str; 0]);
+    assert_eq!(world.take_sent_states(), [] as [&str; 0]);
 }
 
 /// The agent tells the master when all tasks of a removed framework have ended. The master then offers their resources
@@ -286,19 +286,20 @@ fn disconnected_agent_still_leaves() {
 /// allows more.
 #[test]
 fn framework_removal_caps_task_grace_period() {
-    let for_ever =
+    let endless_grace =
         || v1::KillPolicy { grace_period: Some(v1::DurationInfo { nanoseconds: i64::MAX }) };
     for killed_before in [false, true] {
         let mut world = World::registered();
-        world.run(&v1::TaskInfo { kill_policy: Some(for_ever()), ..task("t") }, framework(&[]));
+        world
+            .run(&v1::TaskInfo { kill_policy: Some(endless_grace()), ..task("t") }, framework(&[]));
         let container = world.container_of("t");
         world.started(&container);
         if killed_before {
-            world.kill("t", Some(for_ever()));
+            world.kill("t", Some(endless_grace()));
         }
         world.shutdown_framework();
         world.transcript();
-        world.pass(3.1);
+        world.advance(3.1);
         let transcript = world.transcript();
         assert!(transcript.contains("destroy"), "killed before: {killed_before}: {transcript}");
     }
@@ -314,6 +315,6 @@ fn departure_caps_task_grace_period() {
     world.started(&container);
     world.handle(Input::Leave);
     world.transcript();
-    world.pass(3.1);
+    world.advance(3.1);
     assert!(world.transcript().contains("destroy"));
 }

@@ -52,10 +52,10 @@ fn status_has_ids_address_and_timestamp() {
     assert_eq!(status.agent_id.unwrap().value, "S0");
     assert_eq!(status.timestamp, Some(1_700_000_000.0));
     assert_eq!(status.uuid.unwrap().len(), 16);
-    let place = status.container_status.unwrap();
-    assert_eq!(place.container_id.unwrap().value, container.as_str());
-    assert_eq!(place.executor_pid, Some(42));
-    assert_eq!(place.network_infos[0].ip_addresses[0].ip_address(), "10.0.0.1");
+    let container_status = status.container_status.unwrap();
+    assert_eq!(container_status.container_id.unwrap().value, container.as_str());
+    assert_eq!(container_status.executor_pid, Some(42));
+    assert_eq!(container_status.network_infos[0].ip_addresses[0].ip_address(), "10.0.0.1");
 }
 
 /// The agent takes the task's role from the master's launch message. Secrets are resolved by role, so a task without
@@ -65,7 +65,7 @@ fn task_gets_role_from_master() {
     let mut world = World::registered();
     let resources = Resources::parse("cpus:1", "*").expect("valid").to_proto();
     let task = v1::TaskInfo { resources, ..task("t") };
-    world.master(master_to_agent::Message::RunTask(Box::new(RunTask {
+    world.send_as_master(master_to_agent::Message::RunTask(Box::new(RunTask {
         position: Some(LaunchPosition { term: TERM, sequence: 1 }),
         framework_info: Some(framework(&[])),
         task_info: task.encode_to_vec().into(),
@@ -85,7 +85,7 @@ fn ignores_duplicate_launch() {
     let mut world = World::registered();
     world.launched("t");
     world.transcript();
-    let again = |sequence| {
+    let launch_at = |sequence| {
         master_to_agent::Message::RunTask(Box::new(RunTask {
             position: Some(LaunchPosition { term: TERM, sequence }),
             framework_info: Some(framework(&[])),
@@ -94,9 +94,9 @@ fn ignores_duplicate_launch() {
             role: String::new(),
         }))
     };
-    world.master(again(1));
+    world.send_as_master(launch_at(1));
     assert_eq!(world.transcript(), "");
-    world.master(again(2));
+    world.send_as_master(launch_at(2));
     assert_eq!(world.transcript(), "persist last launch 7.2");
     assert_eq!(world.core.statistics().launches_repeated, 2);
     assert_eq!(world.records.containers.len(), 1);
@@ -130,7 +130,7 @@ fn check_rejected(change: impl Fn(&mut v1::TaskInfo), state: &str, message: &str
     let mut info = task("t");
     change(&mut info);
     world.run(&info, framework(&[capability::Type::PartitionAware]));
-    assert_eq!(world.sent(), [state]);
+    assert_eq!(world.take_sent_states(), [state]);
     assert_eq!(world.latest("t").message(), message);
     world.acknowledge("t");
     assert!(world.records.tasks.is_empty());
@@ -169,8 +169,8 @@ fn updates_carry_position_of_last_launch() {
     let mut world = World::registered();
     world.running("t");
     world.kill("unknown", None);
-    let updates = world.effects.iter().filter_map(super::update);
-    let sequences: Vec<_> = updates.map(|sent| sent.last_launch.unwrap().sequence).collect();
+    let updates = world.effects.iter().filter_map(super::sent_update);
+    let sequences: Vec<_> = updates.map(|update| update.last_launch.unwrap().sequence).collect();
     assert_eq!(sequences, [1, 1]);
 }
 
@@ -182,7 +182,7 @@ fn framework_with_tasks_keeps_its_user() {
     world.running("t");
     let other = v1::FrameworkInfo { user: "bob".into(), ..framework(&[]) };
     let update = UpdateFramework { framework_info: Some(other.clone()) };
-    world.master(master_to_agent::Message::UpdateFramework(Box::new(update)));
+    world.send_as_master(master_to_agent::Message::UpdateFramework(Box::new(update)));
     world.run(&task("u"), other);
     assert!(world.latest("u").message().contains("another user"));
     assert_eq!(world.core.frameworks.info(&"f".into()).unwrap().user, "nobody");

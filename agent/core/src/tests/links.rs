@@ -8,7 +8,7 @@ use prost::Message;
 use super::{LINK, TERM, World, framework, task};
 use crate::{Effect, Input, LinkId};
 
-const SECOND: LinkId = LinkId(2);
+const SECOND_LINK: LinkId = LinkId(2);
 
 #[test]
 fn checkpoints_identity_after_admission() {
@@ -29,7 +29,7 @@ fn checkpoints_identity_after_admission() {
         ping_timeout_ms: 0,
         ..Registered::default()
     };
-    world.master(master_to_agent::Message::Registered(registered));
+    world.send_as_master(master_to_agent::Message::Registered(registered));
     assert_eq!(world.transcript(), "persist synced identity of term 7");
     assert_eq!(world.core.poll_timeout(), None);
     let identity = world.records.identity.clone().unwrap();
@@ -42,7 +42,7 @@ fn reregistration_lists_tasks_and_resends_updates() {
     world.running("t");
     world.handle(Input::LinkDown { link: LINK });
     world.transcript();
-    world.register(SECOND, TERM);
+    world.register(SECOND_LINK, TERM);
     assert_eq!(
         world.transcript(),
         "send register of term 7 [RUNNING] after 3\nsend t STARTING (RUNNING) after 3"
@@ -61,8 +61,8 @@ fn reregistration_uses_digest_if_master_accepts_it() {
         takes_digests: true,
         ..Registered::default()
     };
-    world.handle(Input::LinkUp { link: SECOND });
-    world.master_on(SECOND, master_to_agent::Message::Registered(registered.clone()));
+    world.handle(Input::LinkUp { link: SECOND_LINK });
+    world.send_as_master_on(SECOND_LINK, master_to_agent::Message::Registered(registered.clone()));
     world.transcript();
 
     let third = LinkId(3);
@@ -73,11 +73,11 @@ fn reregistration_uses_digest_if_master_accepts_it() {
          send register of term 7 by digest after 3"
     );
     let list = master_to_agent::Message::ListTasks(ListTasks {});
-    world.master_on(third, list.clone());
+    world.send_as_master_on(third, list.clone());
     assert_eq!(world.transcript(), "send register of term 7 [RUNNING] after 3");
-    world.master_on(third, master_to_agent::Message::Registered(registered));
+    world.send_as_master_on(third, master_to_agent::Message::Registered(registered));
     assert_eq!(world.transcript(), "send t STARTING (RUNNING) after 3");
-    world.master_on(third, list);
+    world.send_as_master_on(third, list);
     assert_eq!(world.transcript(), "send tasks [RUNNING] after 3");
 
     let container = world.container_of("t");
@@ -94,7 +94,7 @@ fn reregistration_uses_digest_if_master_accepts_it() {
 #[test]
 fn older_terms_are_refused() {
     let mut world = World::registered();
-    world.register(SECOND, TERM - 1);
+    world.register(SECOND_LINK, TERM - 1);
     assert_eq!(
         world.transcript(),
         "close link 1: a newer link to the master is in use\n\
@@ -107,7 +107,7 @@ fn older_terms_are_refused() {
         "send register of term 7 [] after 1\npersist synced identity of term 8"
     );
     // A launch with the old master's term arrives on the new master's link.
-    world.master_on(
+    world.send_as_master_on(
         LinkId(3),
         master_to_agent::Message::RunTask(Box::new(RunTask {
             position: Some(LaunchPosition { term: TERM, sequence: 1 }),
@@ -127,11 +127,11 @@ fn older_terms_are_refused() {
 #[test]
 fn rejects_messages_before_registration_and_from_old_links() {
     let mut world = World::registered();
-    world.handle(Input::LinkUp { link: SECOND });
+    world.handle(Input::LinkUp { link: SECOND_LINK });
     world.transcript();
     world.kill("t", None);
     assert_eq!(world.transcript(), "");
-    world.master_on(SECOND, master_to_agent::Message::Ping(Ping {}));
+    world.send_as_master_on(SECOND_LINK, master_to_agent::Message::Ping(Ping {}));
     assert_eq!(
         world.transcript(),
         "close link 2: the master sent a request before it confirmed the registration"
@@ -141,7 +141,7 @@ fn rejects_messages_before_registration_and_from_old_links() {
 #[test]
 fn closes_link_on_wrong_agent_id() {
     let mut world = World::registered();
-    world.handle(Input::LinkUp { link: SECOND });
+    world.handle(Input::LinkUp { link: SECOND_LINK });
     world.transcript();
     let registered = Registered {
         agent_id: "S9".into(),
@@ -149,7 +149,7 @@ fn closes_link_on_wrong_agent_id() {
         ping_timeout_ms: 0,
         ..Registered::default()
     };
-    world.master_on(SECOND, master_to_agent::Message::Registered(registered));
+    world.send_as_master_on(SECOND_LINK, master_to_agent::Message::Registered(registered));
     assert_eq!(
         world.transcript(),
         "close link 2: the master assigned the agent id 'S9', but this agent's id is 'S0'"
@@ -159,12 +159,12 @@ fn closes_link_on_wrong_agent_id() {
 #[test]
 fn closes_link_to_silent_master() {
     let mut world = World::registered();
-    world.pass(60.0);
-    world.master(master_to_agent::Message::Ping(Ping {}));
+    world.advance(60.0);
+    world.send_as_master(master_to_agent::Message::Ping(Ping {}));
     assert_eq!(world.transcript(), "send pong after 0");
-    world.pass(89.0);
+    world.advance(89.0);
     assert_eq!(world.transcript(), "");
-    world.pass(1.0);
+    world.advance(1.0);
     assert_eq!(world.transcript(), "close link 1: the master was silent for 90 s");
     assert_eq!(world.core.poll_timeout(), None);
 }
@@ -176,12 +176,12 @@ fn closes_link_after_registration_timeout() {
     let mut world = World::new();
     world.handle(Input::LinkUp { link: LINK });
     world.transcript();
-    world.pass(59.0);
+    world.advance(59.0);
     assert_eq!(world.transcript(), "");
-    world.pass(1.0);
+    world.advance(1.0);
     assert_eq!(world.transcript(), "close link 1: the master was silent for 60 s");
     world.handle(Input::LinkDown { link: LINK });
-    world.register(SECOND, TERM);
+    world.register(SECOND_LINK, TERM);
     assert!(world.core.statistics().registrations == 1);
 }
 
@@ -191,7 +191,7 @@ fn refused_agent_kills_tasks_and_leaves() {
     let container = world.running("t");
     world.transcript();
     let refused = Refused { message: "marked gone".into(), shutdown: true };
-    world.master(master_to_agent::Message::Refused(refused));
+    world.send_as_master(master_to_agent::Message::Refused(refused));
     assert_eq!(
         world.transcript(),
         "close link 1: the master refused: marked gone\n\
@@ -209,6 +209,6 @@ fn agent_does_not_register_after_leaving() {
     world.handle(Input::Leave);
     world.handle(Input::LinkDown { link: LINK });
     world.transcript();
-    world.handle(Input::LinkUp { link: SECOND });
+    world.handle(Input::LinkUp { link: SECOND_LINK });
     assert_eq!(world.transcript(), "close link 2: the agent left the cluster");
 }

@@ -178,7 +178,7 @@ impl World {
             starts: 1,
             effects: Vec::new(),
         };
-        world.drain();
+        world.collect_effects();
         world.effects.clear();
         world
     }
@@ -199,26 +199,26 @@ impl World {
             ping_timeout_ms: 90_000,
             ..Registered::default()
         };
-        self.master_on(link, master_to_agent::Message::Registered(registered));
+        self.send_as_master_on(link, master_to_agent::Message::Registered(registered));
     }
 
     pub fn handle(&mut self, input: Input) {
         self.core.handle(self.now, input);
-        self.drain();
+        self.collect_effects();
     }
 
-    pub fn master(&mut self, message: master_to_agent::Message) {
-        self.master_on(LINK, message);
+    pub fn send_as_master(&mut self, message: master_to_agent::Message) {
+        self.send_as_master_on(LINK, message);
     }
 
-    pub fn master_on(&mut self, link: LinkId, message: master_to_agent::Message) {
+    pub fn send_as_master_on(&mut self, link: LinkId, message: master_to_agent::Message) {
         let message = Box::new(MasterToAgent { message: Some(message) });
         self.handle(Input::Master { link, message });
     }
 
     pub fn run(&mut self, info: &v1::TaskInfo, owner: v1::FrameworkInfo) {
         self.sequence += 1;
-        self.master(master_to_agent::Message::RunTask(Box::new(RunTask {
+        self.send_as_master(master_to_agent::Message::RunTask(Box::new(RunTask {
             position: Some(LaunchPosition { term: TERM, sequence: self.sequence }),
             framework_info: Some(owner),
             task_info: info.encode_to_vec().into(),
@@ -254,10 +254,10 @@ impl World {
     }
 
     pub fn exited(&mut self, container: &ContainerId, status: i32) {
-        let ending = CommandExit::Status(status);
+        let exit = CommandExit::Status(status);
         self.handle(Input::Container(ContainerEvent::Exited {
             container: container.clone(),
-            ending,
+            exit,
         }));
     }
 
@@ -266,7 +266,7 @@ impl World {
     }
 
     pub fn kill(&mut self, id: &str, kill_policy: Option<v1::KillPolicy>) {
-        self.master(master_to_agent::Message::KillTask(KillTask {
+        self.send_as_master(master_to_agent::Message::KillTask(KillTask {
             framework_id: "f".into(),
             task_id: id.into(),
             kill_policy,
@@ -275,7 +275,7 @@ impl World {
 
     pub fn shutdown_framework(&mut self) {
         let shutdown = ShutdownFramework { framework_id: "f".into() };
-        self.master(master_to_agent::Message::ShutdownFramework(shutdown));
+        self.send_as_master(master_to_agent::Message::ShutdownFramework(shutdown));
     }
 
     /// Acknowledges the task's oldest pending update, and returns the name of that update's state.
@@ -287,7 +287,7 @@ impl World {
     }
 
     pub fn acknowledge_uuid(&mut self, id: &str, uuid: Bytes) {
-        self.master(master_to_agent::Message::Acknowledge(Acknowledge {
+        self.send_as_master(master_to_agent::Message::Acknowledge(Acknowledge {
             framework_id: "f".into(),
             task_id: id.into(),
             uuid,
@@ -308,24 +308,24 @@ impl World {
         self.records.tasks[&("f".to_owned(), id.to_owned())].latest.is_some()
     }
 
-    pub fn pass(&mut self, seconds: f64) {
+    pub fn advance(&mut self, seconds: f64) {
         self.now = self.now.advanced(Duration::from_secs_f64(seconds));
         self.core.handle_timeout(self.now);
-        self.drain();
+        self.collect_effects();
     }
 
     /// Crashes and restarts the agent.
     pub fn restart(&mut self, config: Config, observed: &[(&ContainerId, ObservedState)]) {
-        let observed = observed.iter().map(|(id, seen)| ((*id).clone(), seen.clone())).collect();
+        let observed = observed.iter().map(|(id, state)| ((*id).clone(), state.clone())).collect();
         let checkpoint = self.records.checkpoint();
         self.starts += 1;
         let seed = [self.starts, 2];
         self.core = Core::recover(self.now, config, checkpoint, &observed, seed).unwrap();
         self.effects.clear();
-        self.drain();
+        self.collect_effects();
     }
 
-    fn drain(&mut self) {
+    fn collect_effects(&mut self) {
         self.core.check_invariants().unwrap();
         while let Some(effect) = self.core.poll_effect() {
             if let Effect::Persist(persist) = &effect {
@@ -338,19 +338,19 @@ impl World {
     /// Consumes the effects and formats them, without view changes.
     pub fn transcript(&mut self) -> String {
         let effects = std::mem::take(&mut self.effects);
-        let lines: Vec<String> = effects.iter().filter_map(line).collect();
+        let lines: Vec<String> = effects.iter().filter_map(effect_line).collect();
         lines.join("\n")
     }
 
     /// Consumes the effects and returns the states of the updates that were sent.
-    pub fn sent(&mut self) -> Vec<String> {
+    pub fn take_sent_states(&mut self) -> Vec<String> {
         let effects = std::mem::take(&mut self.effects);
-        let updates = effects.iter().filter_map(update);
+        let updates = effects.iter().filter_map(sent_update);
         updates.map(|u| u.status.unwrap_or_default().state().as_str_name().to_owned()).collect()
     }
 }
 
-pub(super) fn update(effect: &Effect) -> Option<StatusUpdate> {
+pub(super) fn sent_update(effect: &Effect) -> Option<StatusUpdate> {
     let Effect::Send { message, .. } = effect else { return None };
     match &message.message {
         Some(agent_to_master::Message::StatusUpdate(update)) => Some(*update.clone()),
@@ -358,10 +358,10 @@ pub(super) fn update(effect: &Effect) -> Option<StatusUpdate> {
     }
 }
 
-fn line(effect: &Effect) -> Option<String> {
+fn effect_line(effect: &Effect) -> Option<String> {
     Some(match effect {
         Effect::Persist(persist) => {
-            let changes: Vec<String> = persist.changes.iter().map(change).collect();
+            let changes: Vec<String> = persist.changes.iter().map(change_text).collect();
             let synced = if persist.synced { " synced" } else { "" };
             format!("persist{synced} {}", changes.join(", "))
         }
@@ -380,8 +380,8 @@ fn line(effect: &Effect) -> Option<String> {
         }
         Effect::Left { reason, after } => format!("left {reason:?} after {after}"),
         Effect::Check { check, .. } => format!("check {:?} for {:?}", check.kind, check.timeout),
-        Effect::Update { resources, grant, after, .. } => {
-            format!("update {grant} to {resources} after {after}")
+        Effect::Update { resources, resize_seq, after, .. } => {
+            format!("update {resize_seq} to {resources} after {after}")
         }
         Effect::ExecutorAnswer { request, result, after } => match result {
             Ok(answer) => format!("answer {} {answer:?} after {after}", request.0),
@@ -399,7 +399,7 @@ fn line(effect: &Effect) -> Option<String> {
     })
 }
 
-fn change(change: &Change) -> String {
+fn change_text(change: &Change) -> String {
     match change {
         Change::PutIdentity(identity) => format!("identity of term {}", identity.highest_term),
         Change::DeleteIdentity => "no identity".to_owned(),
@@ -408,7 +408,7 @@ fn change(change: &Change) -> String {
             format!("last launch {}.{}", position.term, position.sequence)
         }
         Change::PutTask(_, id, record) => {
-            let updates = record.updates.iter().map(|u| short(u.state()));
+            let updates = record.updates.iter().map(|u| short_state_name(u.state()));
             let updates: Vec<String> = updates.collect();
             format!("{id} {} [{}]", record.phase().as_str_name(), updates.join(" "))
         }
@@ -435,7 +435,8 @@ fn change(change: &Change) -> String {
 }
 
 fn states(tasks: &[AgentTask]) -> String {
-    let state = |task: &AgentTask| short(task.latest.clone().unwrap_or_default().state());
+    let state =
+        |task: &AgentTask| short_state_name(task.latest.clone().unwrap_or_default().state());
     let states: Vec<String> = tasks.iter().map(state).collect();
     format!("[{}]", states.join(" "))
 }
@@ -445,7 +446,12 @@ fn sent_line(message: &AgentToMaster) -> String {
         Some(agent_to_master::Message::StatusUpdate(update)) => {
             let status = update.status.clone().unwrap_or_default();
             let latest = update.latest_state();
-            format!("{} {} ({})", status.task_id.value, short(status.state()), short(latest))
+            format!(
+                "{} {} ({})",
+                status.task_id.value,
+                short_state_name(status.state()),
+                short_state_name(latest)
+            )
         }
         Some(agent_to_master::Message::Register(register)) => {
             let tasks = match register.task_digest.is_empty() {
@@ -474,6 +480,6 @@ fn sent_line(message: &AgentToMaster) -> String {
     }
 }
 
-fn short(state: v1::TaskState) -> String {
+fn short_state_name(state: v1::TaskState) -> String {
     state.as_str_name().trim_start_matches("TASK_").to_owned()
 }

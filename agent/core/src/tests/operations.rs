@@ -60,23 +60,23 @@ fn volume(id: &str) -> v1::Resource {
     volume
 }
 
-fn of(kind: Type) -> Operation {
+fn empty_operation(kind: Type) -> Operation {
     Operation { r#type: Some(kind as i32), ..Operation::default() }
 }
 
 fn reserve(text: &str) -> Operation {
     let body = operation::Reserve { source: Vec::new(), resources: reserved(text) };
-    Operation { reserve: Some(body), ..of(Type::Reserve) }
+    Operation { reserve: Some(body), ..empty_operation(Type::Reserve) }
 }
 
 fn create(id: &str) -> Operation {
     let body = operation::Create { volumes: vec![volume(id)] };
-    Operation { create: Some(body), ..of(Type::Create) }
+    Operation { create: Some(body), ..empty_operation(Type::Create) }
 }
 
 fn destroy(id: &str) -> Operation {
     let body = operation::Destroy { volumes: vec![volume(id)] };
-    Operation { destroy: Some(body), ..of(Type::Destroy) }
+    Operation { destroy: Some(body), ..empty_operation(Type::Destroy) }
 }
 
 fn uuid(number: u8) -> Uuid16 {
@@ -90,7 +90,7 @@ impl World {
     }
 
     fn apply_at(&mut self, sequence: u64, number: u8, info: Operation) {
-        self.master(master_to_agent::Message::ApplyOperation(Box::new(ApplyOperation {
+        self.send_as_master(master_to_agent::Message::ApplyOperation(Box::new(ApplyOperation {
             position: Some(LaunchPosition { term: TERM, sequence }),
             operation_uuid: uuid(number).as_bytes().to_vec().into(),
             framework_id: "f".into(),
@@ -98,7 +98,7 @@ impl World {
         })));
     }
 
-    fn made(&mut self, number: u8, outcome: Result<(), &str>) {
+    fn volumes_made(&mut self, number: u8, outcome: Result<(), &str>) {
         let outcome = outcome.map_err(str::to_owned);
         self.handle(Input::VolumesMade { operation: uuid(number), outcome });
     }
@@ -107,7 +107,7 @@ impl World {
         self.core.total().to_string()
     }
 
-    fn state(&self, number: u8) -> Option<OperationState> {
+    fn operation_state(&self, number: u8) -> Option<OperationState> {
         let record = self.records.operations.get(&uuid(number))?;
         Some(record.latest.clone().unwrap_or_default().state())
     }
@@ -116,7 +116,7 @@ impl World {
         let record = self.records.operations[&uuid(number)].clone();
         let status =
             record.updates[0].uuid.clone().expect("an operation update from an agent has a uuid");
-        self.master(master_to_agent::Message::AcknowledgeOperation(AcknowledgeOperation {
+        self.send_as_master(master_to_agent::Message::AcknowledgeOperation(AcknowledgeOperation {
             framework_id: "f".into(),
             operation_uuid: uuid(number).as_bytes().to_vec().into(),
             status_uuid: status.value,
@@ -127,7 +127,7 @@ impl World {
     fn with_volume(&mut self) {
         self.apply(1, reserve("disk:300"));
         self.apply(2, create("v"));
-        self.made(2, Ok(()));
+        self.volumes_made(2, Ok(()));
         self.acknowledge_operation(1);
         self.acknowledge_operation(2);
         self.effects.clear();
@@ -163,11 +163,11 @@ fn defers_messages_while_creating_volume() {
     world.run(&info, framework(&[]));
     world.kill("t", None);
     assert_eq!(world.transcript(), "make volumes disk(dynamic web)[volume v]:100 after 2");
-    world.made(2, Ok(()));
+    world.volumes_made(2, Ok(()));
     let lines = world.transcript();
     let lines: Vec<&str> = lines.lines().collect();
     assert!(lines[0].starts_with("persist synced total"), "{lines:?}");
-    let position = |what: &str| lines.iter().position(|line| line.starts_with(what));
+    let position = |prefix: &str| lines.iter().position(|line| line.starts_with(prefix));
     assert!(
         position("launch t") < position("destroy"),
         "the kill came after the launch: {lines:?}"
@@ -185,8 +185,8 @@ fn failed_volume_creation_changes_nothing() {
     world.apply(1, reserve("disk:300"));
     let before = world.total();
     world.apply(2, create("v"));
-    world.made(2, Err("the disk is on fire"));
-    assert_eq!(world.state(2), Some(OperationState::OperationFailed));
+    world.volumes_made(2, Err("the disk is on fire"));
+    assert_eq!(world.operation_state(2), Some(OperationState::OperationFailed));
     assert_eq!(world.total(), before);
     let mut info = task("t");
     info.resources = vec![volume("v")];
@@ -201,7 +201,7 @@ fn refuses_to_create_existing_volume() {
     let mut world = world();
     world.with_volume();
     world.apply(3, create("v"));
-    assert_eq!(world.state(3), Some(OperationState::OperationFailed));
+    assert_eq!(world.operation_state(3), Some(OperationState::OperationFailed));
     assert!(!world.transcript().contains("make volumes"));
 }
 
@@ -209,9 +209,9 @@ fn refuses_to_create_existing_volume() {
 fn drops_requests_for_missing_resources() {
     let mut world = world();
     world.apply(1, create("v"));
-    assert_eq!(world.state(1), Some(OperationState::OperationDropped));
-    world.apply(2, of(Type::Reserve));
-    assert_eq!(world.state(2), Some(OperationState::OperationError));
+    assert_eq!(world.operation_state(1), Some(OperationState::OperationDropped));
+    world.apply(2, empty_operation(Type::Reserve));
+    assert_eq!(world.operation_state(2), Some(OperationState::OperationError));
     assert_eq!(world.total(), "cpus:4; disk:1000");
 }
 
@@ -236,10 +236,10 @@ fn refuses_to_destroy_volume_in_use() {
     let container = world.container_of("t");
     world.started(&container);
     world.apply(3, destroy("v"));
-    assert_eq!(world.state(3), Some(OperationState::OperationFailed));
+    assert_eq!(world.operation_state(3), Some(OperationState::OperationFailed));
     world.exited(&container, 0);
     world.apply(4, destroy("v"));
-    assert_eq!(world.state(4), Some(OperationState::OperationFinished));
+    assert_eq!(world.operation_state(4), Some(OperationState::OperationFinished));
 }
 
 #[test]
@@ -268,7 +268,7 @@ fn restart_recovers_total_and_resends_updates() {
     rebooted.boot_id = "boot-2".into();
     world.restart(rebooted, &[]);
     assert_eq!(world.total(), total);
-    assert_eq!(world.state(3), Some(OperationState::OperationFinished));
+    assert_eq!(world.operation_state(3), Some(OperationState::OperationFinished));
 }
 
 #[test]
@@ -290,7 +290,7 @@ fn restart_completes_interrupted_volume_removal() {
     // A new volume that reuses the name must not be removed.
     world.register(LINK, TERM);
     world.apply(4, create("v"));
-    world.made(4, Ok(()));
+    world.volumes_made(4, Ok(()));
     world.restart(with_disk(), &[]);
     assert!(!world.transcript().contains("remove volumes"));
 }
@@ -308,7 +308,7 @@ fn registration_waits_for_volume_creation() {
         "",
         "the agent must not register while its resources are about to change"
     );
-    world.made(2, Ok(()));
+    world.volumes_made(2, Ok(()));
     assert!(world.transcript().contains("send register of term 7"));
 }
 
@@ -328,10 +328,10 @@ fn new_configuration_must_cover_reservations() {
     let mut smaller = with_disk();
     smaller.info.resources = Resources::parse("cpus:4;disk:250", "*").unwrap().to_proto();
     let checkpoint = world.records.checkpoint();
-    let refused = Core::recover(world.now, smaller, checkpoint, &BTreeMap::new(), [9, 9]);
-    let refused =
-        refused.expect_err("a disk of 250 MB cannot hold a reservation of 300 MB").to_string();
-    assert!(refused.contains("but the configured resources have only"), "{refused}");
+    let result = Core::recover(world.now, smaller, checkpoint, &BTreeMap::new(), [9, 9]);
+    let error =
+        result.expect_err("a disk of 250 MB cannot hold a reservation of 300 MB").to_string();
+    assert!(error.contains("but the configured resources have only"), "{error}");
 }
 
 #[test]
@@ -350,7 +350,7 @@ fn volumes_outlive_the_agents_membership() {
 #[test]
 fn operation_with_wrong_term_closes_link() {
     let mut world = world();
-    world.master(master_to_agent::Message::ApplyOperation(Box::new(ApplyOperation {
+    world.send_as_master(master_to_agent::Message::ApplyOperation(Box::new(ApplyOperation {
         position: Some(LaunchPosition { term: TERM - 1, sequence: 9 }),
         operation_uuid: vec![1; 16].into(),
         info: Some(reserve("cpus:1")),

@@ -11,27 +11,27 @@ use mezzo_types::{ContainerId, IdSource};
 use proptest::prelude::*;
 
 use self::fake_executor::{ExecutorModel, FakeExecutor};
-use super::{World, config, framework, grace, task, update};
+use super::{World, config, framework, grace, sent_update, task};
 use crate::{Effect, Input, LinkId};
 
 /// A container as the host knows it.
 #[derive(Clone, Debug, PartialEq)]
-enum Host {
+enum HostState {
     Launching,
     Running,
     Ended(i32),
 }
 
 struct Scenario {
-    seed: IdSource,
+    random: IdSource,
     world: World,
     link: LinkId,
     connected: bool,
-    host: BTreeMap<ContainerId, Host>,
+    host: BTreeMap<ContainerId, HostState>,
     destroying: BTreeSet<ContainerId>,
     launched: u64,
     /// Ids of all tasks that were launched.
-    names: Vec<String>,
+    task_ids: Vec<String>,
     executors: ExecutorModel,
     /// The uuid and state of each status update that the framework received, by task, in the order of first arrival.
     received: BTreeMap<String, Vec<(Vec<u8>, mezzo_proto::v1::TaskState)>>,
@@ -41,14 +41,14 @@ struct Scenario {
 impl Scenario {
     fn new(seed: u64) -> Self {
         let mut scenario = Scenario {
-            seed: IdSource::new([seed, 1]),
+            random: IdSource::new([seed, 1]),
             world: World::new(),
             link: LinkId(1),
             connected: false,
             host: BTreeMap::new(),
             destroying: BTreeSet::new(),
             launched: 0,
-            names: Vec::new(),
+            task_ids: Vec::new(),
             executors: ExecutorModel::default(),
             received: BTreeMap::new(),
             to_acknowledge: Vec::new(),
@@ -57,8 +57,8 @@ impl Scenario {
         scenario
     }
 
-    fn below(&mut self, n: usize) -> usize {
-        (self.seed.next_u64() % n.max(1) as u64) as usize
+    fn random_below(&mut self, n: usize) -> usize {
+        (self.random.next_u64() % n.max(1) as u64) as usize
     }
 
     fn reconnect(&mut self) {
@@ -77,26 +77,26 @@ impl Scenario {
                         let fake_executor = FakeExecutor::default();
                         self.executors.runs.insert(spec.container_id.clone(), fake_executor);
                     }
-                    self.host.insert(spec.container_id.clone(), Host::Launching);
+                    self.host.insert(spec.container_id.clone(), HostState::Launching);
                 }
                 Effect::Destroy { container, .. } => {
                     self.destroying.insert(container.clone());
                 }
                 Effect::Signal { container, .. } => {
-                    if let Some(host @ Host::Running) = self.host.get_mut(container) {
-                        *host = Host::Ended(15);
+                    if let Some(host @ HostState::Running) = self.host.get_mut(container) {
+                        *host = HostState::Ended(15);
                     }
                 }
                 effect => {
-                    if let Some(container) = self.executors.take(effect) {
+                    if let Some(container) = self.executors.apply_effect(effect) {
                         // The executor obeys SHUTDOWN.
-                        if let Some(host @ Host::Running) = self.host.get_mut(&container) {
-                            *host = Host::Ended(0);
+                        if let Some(host @ HostState::Running) = self.host.get_mut(&container) {
+                            *host = HostState::Ended(0);
                         }
                     }
                 }
             }
-            if let Some(update) = update(&effect) {
+            if let Some(update) = sent_update(&effect) {
                 self.receive(update.status.unwrap_or_default());
             }
         }
@@ -114,26 +114,27 @@ impl Scenario {
         let uuid = status.uuid.as_deref().unwrap_or_default().to_vec();
         let id = status.task_id.value.clone();
         let received = self.received.entry(id.clone()).or_default();
-        if !received.iter().any(|(known, _)| *known == uuid) {
-            let over = received.last().is_some_and(|(_, state)| mezzo_types::is_terminal(*state));
-            assert!(!over, "task {id}: {:?} after its ending", status.state());
+        if !received.iter().any(|(received_uuid, _)| *received_uuid == uuid) {
+            let has_ended =
+                received.last().is_some_and(|(_, state)| mezzo_types::is_terminal(*state));
+            assert!(!has_ended, "task {id}: {:?} after its ending", status.state());
             received.push((uuid.clone(), status.state()));
         }
         self.to_acknowledge.push((id, uuid));
     }
 
-    fn some_container(&mut self, wanted: impl Fn(&Host) -> bool) -> Option<ContainerId> {
+    fn random_container(&mut self, wanted: impl Fn(&HostState) -> bool) -> Option<ContainerId> {
         let ids: Vec<_> =
             self.host.iter().filter(|(_, host)| wanted(host)).map(|(id, _)| id.clone()).collect();
-        let at = self.below(ids.len());
-        ids.get(at).cloned()
+        let index = self.random_below(ids.len());
+        ids.get(index).cloned()
     }
 
     fn step(&mut self) {
-        match self.below(18) {
+        match self.random_below(18) {
             0 | 1 if self.connected => {
                 self.launched += 1;
-                self.names.push(format!("t{}", self.launched));
+                self.task_ids.push(format!("t{}", self.launched));
                 self.world.sequence += 1;
                 let info = task(&format!("t{}", self.launched));
                 let run = mezzo_proto::internal::v1::RunTask {
@@ -148,25 +149,25 @@ impl Scenario {
                 };
                 let message =
                     mezzo_proto::internal::v1::master_to_agent::Message::RunTask(Box::new(run));
-                self.world.master_on(self.link, message);
+                self.world.send_as_master_on(self.link, message);
             }
             2 | 3 => self.progress(),
             4 => {
-                if let Some(id) = self.some_container(|host| *host == Host::Running) {
-                    let status = self.below(3) as i32 * 256;
-                    self.host.insert(id, Host::Ended(status));
+                if let Some(id) = self.random_container(|host| *host == HostState::Running) {
+                    let status = self.random_below(3) as i32 * 256;
+                    self.host.insert(id, HostState::Ended(status));
                 }
             }
             5 if self.connected => {
-                let at = self.below(self.names.len());
-                let id = self.names.get(at).cloned().unwrap_or_default();
+                let index = self.random_below(self.task_ids.len());
+                let id = self.task_ids.get(index).cloned().unwrap_or_default();
                 let kill = mezzo_proto::internal::v1::KillTask {
                     framework_id: "f".into(),
                     task_id: id,
                     kill_policy: Some(grace(1.0)),
                 };
                 let message = mezzo_proto::internal::v1::master_to_agent::Message::KillTask(kill);
-                self.world.master_on(self.link, message);
+                self.world.send_as_master_on(self.link, message);
             }
             6 => {
                 self.world.handle(Input::LinkDown { link: self.link });
@@ -175,11 +176,11 @@ impl Scenario {
             7 => self.reconnect(),
             8 => self.crash(),
             9 => self.clean_up(),
-            10 => self.world.pass(0.7),
+            10 => self.world.advance(0.7),
             12 | 13 if self.connected => self.launch_in_executor(),
             14 => self.subscribe(),
             15 | 16 => self.send_executor_update(),
-            17 => self.confirm(),
+            17 => self.complete_resize(),
             _ => self.acknowledge(),
         }
         self.apply_effects();
@@ -187,9 +188,9 @@ impl Scenario {
 
     /// Advances a random container by one step of its lifecycle, and sends the resulting event to the core.
     fn progress(&mut self) {
-        let Some(id) = self.some_container(|_| true) else { return };
+        let Some(id) = self.random_container(|_| true) else { return };
         match self.host[&id].clone() {
-            Host::Launching if self.below(5) == 0 => {
+            HostState::Launching if self.random_below(5) == 0 => {
                 self.host.remove(&id);
                 let message = "no luck".to_owned();
                 self.world.handle(Input::Container(ContainerEvent::LaunchFailed {
@@ -198,28 +199,30 @@ impl Scenario {
                     message,
                 }));
             }
-            Host::Launching => {
-                self.host.insert(id.clone(), Host::Running);
+            HostState::Launching => {
+                self.host.insert(id.clone(), HostState::Running);
                 self.world.started(&id);
             }
-            Host::Running if self.executors.runs.contains_key(&id) && self.below(4) == 0 => {
+            HostState::Running
+                if self.executors.runs.contains_key(&id) && self.random_below(4) == 0 =>
+            {
                 // The connection breaks, and events in transit are lost.
-                if let Some(stream) = self.executors.cut(&id) {
+                if let Some(stream) = self.executors.disconnect(&id) {
                     self.world.handle(Input::ExecutorGone { stream });
                 }
             }
-            Host::Running => {}
-            Host::Ended(status) => self.world.exited(&id, status),
+            HostState::Running => {}
+            HostState::Ended(status) => self.world.exited(&id, status),
         }
     }
 
     fn clean_up(&mut self) {
-        let at = self.below(self.destroying.len());
-        let Some(id) = self.destroying.iter().nth(at).cloned() else { return };
+        let index = self.random_below(self.destroying.len());
+        let Some(id) = self.destroying.iter().nth(index).cloned() else { return };
         self.destroying.remove(&id);
         match self.host.remove(&id) {
-            Some(Host::Running) => self.world.exited(&id, 9),
-            Some(Host::Ended(status)) => self.world.exited(&id, status),
+            Some(HostState::Running) => self.world.exited(&id, 9),
+            Some(HostState::Ended(status)) => self.world.exited(&id, status),
             _ => {}
         }
         self.world.destroyed(&id);
@@ -229,36 +232,36 @@ impl Scenario {
     fn crash(&mut self) {
         self.connected = false;
         self.destroying.clear();
-        self.executors.lose_agent();
+        self.executors.agent_crashed();
         let observed: Vec<_> = self
             .host
             .iter()
             .map(|(id, host)| {
-                let found = match host {
+                let state = match host {
                     // A launch survives the agent's crash only if `mezzo-launcher` had already received it. The last
                     // character of the random container id serves as a coin toss, so that the test covers both cases.
-                    Host::Launching if id.as_str().ends_with(char::is_alphabetic) => {
+                    HostState::Launching if id.as_str().ends_with(char::is_alphabetic) => {
                         ObservedState::Launching
                     }
-                    Host::Launching => ObservedState::NotStarted,
-                    Host::Running => {
+                    HostState::Launching => ObservedState::NotStarted,
+                    HostState::Running => {
                         ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None }
                     }
-                    Host::Ended(status) => ObservedState::Ended {
-                        ending: CommandExit::Status(*status),
+                    HostState::Ended(status) => ObservedState::Ended {
+                        exit: CommandExit::Status(*status),
                         limitation: None,
                     },
                 };
-                (id.clone(), found)
+                (id.clone(), state)
             })
             .collect();
-        let observed: Vec<_> = observed.iter().map(|(id, found)| (id, found.clone())).collect();
+        let observed: Vec<_> = observed.iter().map(|(id, state)| (id, state.clone())).collect();
         self.world.restart(config(), &observed);
     }
 
     fn acknowledge(&mut self) {
         for (id, uuid) in std::mem::take(&mut self.to_acknowledge) {
-            if self.connected && self.below(3) > 0 {
+            if self.connected && self.random_below(3) > 0 {
                 self.acknowledge_one(&id, uuid);
             }
         }
@@ -271,7 +274,7 @@ impl Scenario {
             uuid: uuid.into(),
         };
         let message = mezzo_proto::internal::v1::master_to_agent::Message::Acknowledge(acknowledge);
-        self.world.master_on(self.link, message);
+        self.world.send_as_master_on(self.link, message);
         self.apply_effects();
     }
 
@@ -287,14 +290,14 @@ impl Scenario {
             }
             for id in self.host.keys().cloned().collect::<Vec<_>>() {
                 match self.host[&id].clone() {
-                    Host::Launching => {
-                        self.host.insert(id.clone(), Host::Running);
+                    HostState::Launching => {
+                        self.host.insert(id.clone(), HostState::Running);
                         self.world.started(&id);
                     }
-                    Host::Running => {
-                        self.host.insert(id, Host::Ended(0));
+                    HostState::Running => {
+                        self.host.insert(id, HostState::Ended(0));
                     }
-                    Host::Ended(status) => self.world.exited(&id, status),
+                    HostState::Ended(status) => self.world.exited(&id, status),
                 }
                 self.apply_effects();
             }
@@ -313,7 +316,7 @@ impl Scenario {
     }
 
     fn check_settled(&self) {
-        for name in &self.names {
+        for name in &self.task_ids {
             let received = &self.received[name];
             let endings = received.iter().filter(|(_, state)| mezzo_types::is_terminal(*state));
             assert_eq!(endings.count(), 1, "task {name}: {received:?}");

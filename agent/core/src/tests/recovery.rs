@@ -15,7 +15,7 @@ fn alive() -> ObservedState {
 }
 
 fn ended(status: i32) -> ObservedState {
-    ObservedState::Ended { ending: CommandExit::Status(status), limitation: None }
+    ObservedState::Ended { exit: CommandExit::Status(status), limitation: None }
 }
 
 fn out_of_memory() -> Limitation {
@@ -23,11 +23,11 @@ fn out_of_memory() -> Limitation {
     Limitation { reason, message: "full".into(), resources: Vec::new() }
 }
 
-/// Sets up a task with `before`, then restarts the agent, which finds the task's container in the state `found`.
+/// Creates a task with `setup`, then restarts the agent, which finds its container in the state `found`.
 /// Asserts that the transcript of the effects equals `expected`.
-fn check(before: impl Fn(&mut World) -> ContainerId, found: Option<ObservedState>, expected: &str) {
+fn check(setup: impl Fn(&mut World) -> ContainerId, found: Option<ObservedState>, expected: &str) {
     let mut world = World::registered();
-    let container = before(&mut world);
+    let container = setup(&mut world);
     let found: Vec<_> = found.into_iter().map(|found| (&container, found)).collect();
     world.restart(config(), &found);
     assert_eq!(world.transcript(), expected);
@@ -57,9 +57,9 @@ fn recovered_view_is_available_before_writes() {
     let is_shown =
         |view: &ViewChange| matches!(view, ViewChange::Task(task) if task.task_id.as_str() == "t");
     assert!(views.iter().any(is_shown), "{views:?}");
-    let left = Vec::from_iter(std::iter::from_fn(|| core.poll_effect()));
-    assert!(matches!(left.first(), Some(Effect::Persist(_))), "{left:?}");
-    assert!(!left.iter().any(|effect| matches!(effect, Effect::View(_))), "{left:?}");
+    let remaining = Vec::from_iter(std::iter::from_fn(|| core.poll_effect()));
+    assert!(matches!(remaining.first(), Some(Effect::Persist(_))), "{remaining:?}");
+    assert!(!remaining.iter().any(|effect| matches!(effect, Effect::View(_))), "{remaining:?}");
 }
 
 #[test]
@@ -76,40 +76,40 @@ fn distinguishes_interrupted_launch_from_completed_launch() {
         Some(ObservedState::Failed { message: "no luck".into() }),
         "persist t ENDED [FAILED]\ndestroy after 1",
     );
-    let aware = |world: &mut World| {
+    let partition_aware = |world: &mut World| {
         world.run(&task("t"), framework(&[capability::Type::PartitionAware]));
         world.container_of("t")
     };
-    check(aware, None, "persist t ENDED [DROPPED]\ndestroy after 1");
+    check(partition_aware, None, "persist t ENDED [DROPPED]\ndestroy after 1");
 }
 
 /// `mezzo agent repair` may drop a container's checkpoint record. The agent still recovers the container, because the
 /// task's record names it.
 #[test]
 fn recovers_container_without_record_through_its_task() {
-    let lost = |before: fn(&mut World, &str) -> ContainerId| {
+    let without_record = |setup: fn(&mut World, &str) -> ContainerId| {
         move |world: &mut World| {
-            let container = before(world, "t");
+            let container = setup(world, "t");
             world.records.containers.clear();
             container
         }
     };
-    check(lost(World::running), Some(alive()), "persist container with pid 42");
+    check(without_record(World::running), Some(alive()), "persist container with pid 42");
     let failed = "persist t ENDED [STARTING RUNNING FAILED]\ndestroy after 1";
-    check(lost(World::running), Some(ended(7 << 8)), failed);
-    check(lost(World::running), None, failed);
+    check(without_record(World::running), Some(ended(7 << 8)), failed);
+    check(without_record(World::running), None, failed);
     check(
-        lost(World::launched),
+        without_record(World::launched),
         Some(alive()),
         "persist container with pid 42, t RUNNING [STARTING RUNNING]",
     );
     let dropped = "persist t ENDED [LOST]\ndestroy after 1";
-    check(lost(World::launched), None, dropped);
+    check(without_record(World::launched), None, dropped);
 
     // Even if the container's checkpoint record was lost, the container's exit ends the task as usual. After the
     // updates are acknowledged, no task or container record remains.
     let mut world = World::registered();
-    let container = lost(World::running)(&mut world);
+    let container = without_record(World::running)(&mut world);
     world.restart(config(), &[(&container, alive())]);
     world.register(LINK, TERM);
     world.exited(&container, 7 << 8);
@@ -140,14 +140,18 @@ fn kill_continues_after_restart() {
     };
     check(killing, Some(alive()), "signal 15 after 0");
     check(killing, Some(ended(15)), "persist t ENDED [STARTING RUNNING KILLED]\ndestroy after 1");
-    let stopped = |world: &mut World| {
+    let killed_during_launch = |world: &mut World| {
         let container = world.launched("t");
         world.kill("t", None);
         container
     };
-    check(stopped, None, "persist t ENDED [KILLED]\ndestroy after 1");
-    check(stopped, Some(ObservedState::Launching), "destroy after 0");
-    check(stopped, Some(alive()), "persist container with pid 42, t KILLING []\ndestroy after 1");
+    check(killed_during_launch, None, "persist t ENDED [KILLED]\ndestroy after 1");
+    check(killed_during_launch, Some(ObservedState::Launching), "destroy after 0");
+    check(
+        killed_during_launch,
+        Some(alive()),
+        "persist container with pid 42, t KILLING []\ndestroy after 1",
+    );
 }
 
 #[test]
@@ -158,9 +162,9 @@ fn grace_period_runs_while_agent_is_down() {
     world.now = world.now.advanced(std::time::Duration::from_secs(2));
     world.restart(config(), &[(&container, alive())]);
     world.transcript();
-    world.pass(0.9);
+    world.advance(0.9);
     assert_eq!(world.transcript(), "");
-    world.pass(0.1);
+    world.advance(0.1);
     assert_eq!(world.transcript(), "destroy after 0");
 }
 
@@ -168,8 +172,8 @@ fn grace_period_runs_while_agent_is_down() {
 fn reports_limit_exceeded_while_agent_was_down() {
     let mut world = World::registered();
     let container = world.running("t");
-    let (ending, limitation) = (CommandExit::Status(9), Some(out_of_memory()));
-    world.restart(config(), &[(&container, ObservedState::Ended { ending, limitation })]);
+    let (exit, limitation) = (CommandExit::Status(9), Some(out_of_memory()));
+    world.restart(config(), &[(&container, ObservedState::Ended { exit, limitation })]);
     assert_eq!(world.latest("t").reason(), Reason::ContainerLimitationMemory);
 }
 
@@ -260,7 +264,7 @@ fn destroys_orphans() {
     assert_eq!(world.transcript(), "persist no container");
 }
 
-fn elsewhere() -> Config {
+fn config_with_other_hostname() -> Config {
     let mut other = config();
     other.info.hostname = "elsewhere".into();
     other
@@ -270,8 +274,14 @@ fn elsewhere() -> Config {
 fn rejects_incompatible_configuration() {
     let world = World::registered();
     let checkpoint = world.records.checkpoint();
-    let error =
-        Core::recover(world.now, elsewhere(), checkpoint, &Default::default(), [0, 0]).unwrap_err();
+    let error = Core::recover(
+        world.now,
+        config_with_other_hostname(),
+        checkpoint,
+        &Default::default(),
+        [0, 0],
+    )
+    .unwrap_err();
     assert_eq!(
         error.to_string(),
         "the agent's hostname changed from 'host' to 'elsewhere' since it joined the cluster; restore \
@@ -299,7 +309,7 @@ fn port_may_change_with_any_port() {
 fn reconfigured_agent_gets_new_id_after_reboot() {
     let mut world = World::registered();
     world.running("t");
-    let rebooted = Config { boot_id: "boot-2".into(), ..elsewhere() };
+    let rebooted = Config { boot_id: "boot-2".into(), ..config_with_other_hostname() };
     world.restart(rebooted, &[]);
     assert_eq!(world.records.identity, None);
     assert!(world.records.tasks.is_empty());
@@ -315,14 +325,14 @@ fn reconfigured_agent_gets_new_id_after_reboot() {
 #[test]
 fn reports_only_durable_state_after_power_loss() {
     let mut world = World::registered();
-    let mut left = vec![world.records.clone()];
+    let mut snapshots = vec![world.records.clone()];
     let container = world.launched("t");
-    left.push(world.records.clone());
+    snapshots.push(world.records.clone());
     world.started(&container);
-    left.push(world.records.clone());
+    snapshots.push(world.records.clone());
     world.exited(&container, 7 << 8);
-    left.push(world.records.clone());
-    for records in left {
+    snapshots.push(world.records.clone());
+    for records in snapshots {
         let ended = records.tasks.values().any(|task| task.phase() == task_record::Phase::Ended);
         let mut world = World::registered();
         world.records = records;
@@ -339,33 +349,33 @@ fn reports_only_durable_state_after_power_loss() {
 
 #[test]
 fn detects_broken_invariants() {
-    let broken = |ruin: fn(&mut Core)| {
+    let check_after = |corrupt: fn(&mut Core)| {
         let mut world = World::registered();
         world.running("t");
-        ruin(&mut world.core);
+        corrupt(&mut world.core);
         world.core.check_invariants()
     };
-    assert_eq!(broken(|_| {}), Ok(()));
-    let lost = broken(|core| core.containers = Default::default());
-    assert!(matches!(lost, Err(Violation::NoContainer(_))));
-    let silent = broken(|core| {
+    assert_eq!(check_after(|_| {}), Ok(()));
+    let no_container = check_after(|core| core.containers = Default::default());
+    assert!(matches!(no_container, Err(Violation::NoContainer(_))));
+    let no_update = check_after(|core| {
         let key = ("f".into(), "t".into());
         let status =
             v1::TaskStatus { state: v1::TaskState::TaskFailed as i32, ..Default::default() };
         core.update_task(&key, |task| task.apply_status(&status));
         core.updates.discard(&key);
     });
-    assert!(matches!(silent, Err(Violation::SilentEnding(_))));
-    let newest = broken(|core| {
+    assert!(matches!(no_update, Err(Violation::EndedWithoutUpdate(_))));
+    let wrong_latest = check_after(|core| {
         let status = v1::TaskStatus::default();
         core.update_task(&("f".into(), "t".into()), |task| task.apply_status(&status));
     });
-    assert!(matches!(newest, Err(Violation::NewestUpdate(_))));
-    let count = broken(|core| core.frameworks.add_member(&"f".into(), 0));
-    assert!(matches!(count, Err(Violation::FrameworkCount { .. })));
-    let promise = broken(|core| {
+    assert!(matches!(wrong_latest, Err(Violation::NewestUpdate(_))));
+    let wrong_count = check_after(|core| core.frameworks.add_member(&"f".into(), 0));
+    assert!(matches!(wrong_count, Err(Violation::FrameworkCount { .. })));
+    let future_position = check_after(|core| {
         let after = core.output.position().next();
         core.output.push(crate::Effect::Left { reason: None, after });
     });
-    assert!(matches!(promise, Err(Violation::Position(_))));
+    assert!(matches!(future_position, Err(Violation::Position(_))));
 }

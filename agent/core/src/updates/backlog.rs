@@ -76,7 +76,7 @@ impl Updates {
     }
 
     pub(crate) fn backlog_bytes(&self, framework: &FrameworkId) -> usize {
-        self.memory.of(framework)
+        self.memory.usage(framework)
     }
 
     pub(crate) fn fits(
@@ -187,10 +187,10 @@ impl Updates {
         }
         let separate = separate.into_iter().map(|(number, status)| (Some(number), status));
         let inline = inline.into_iter().map(|status| (None, status));
-        let (terminal, first): (Vec<_>, Vec<_>) =
+        let (terminal, non_terminal): (Vec<_>, Vec<_>) =
             inline.partition(|(_, status)| is_terminal(status.state()));
         let mut invalid = 0;
-        for (number, status) in first.into_iter().chain(separate).chain(terminal) {
+        for (number, status) in non_terminal.into_iter().chain(separate).chain(terminal) {
             invalid +=
                 u64::from(!self.enqueue(now, key, principal, status, Position::NONE, number));
         }
@@ -277,7 +277,7 @@ impl Updates {
         let mut used: BTreeMap<&FrameworkId, usize> = BTreeMap::new();
         for (key, task) in tasks.iter() {
             match self.pending(key).last() {
-                None if task.has_ended() => return Err(Violation::SilentEnding(key.clone())),
+                None if task.has_ended() => return Err(Violation::EndedWithoutUpdate(key.clone())),
                 Some(last) if task.latest().is_none_or(|latest| latest.uuid != last.uuid) => {
                     return Err(Violation::NewestUpdate(key.clone()));
                 }
@@ -287,7 +287,7 @@ impl Updates {
             *used.entry(&key.0).or_default() += bytes;
         }
         for (id, bytes) in used {
-            let counted = self.memory.of(id);
+            let counted = self.memory.usage(id);
             if counted != bytes {
                 return Err(Violation::Memory {
                     item_kind: "updates",

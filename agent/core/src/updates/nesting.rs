@@ -10,7 +10,8 @@ const PARENTS_MAX: usize = 8;
 /// Cuts the chain of `parent` ids in the status's container id after [`PARENTS_MAX`] levels. No other part of a status
 /// can nest without limit.
 pub(crate) fn limit_nesting(status: &mut v1::TaskStatus) {
-    let mut id = status.container_status.as_mut().and_then(|of| of.container_id.as_mut());
+    let mut id =
+        status.container_status.as_mut().and_then(|container| container.container_id.as_mut());
     for _ in 0..PARENTS_MAX {
         id = id.and_then(|id| id.parent.as_deref_mut());
     }

@@ -37,7 +37,7 @@ pub(crate) struct Flights {
     /// Requests share a pull if they have the same reference, the same credentials ([`Access`]) and the same
     /// `always_pull`.
     flights: WeakMap<(Arc<Reference>, Access, bool), Flight>,
-    turns: WeakMap<String, Semaphore>,
+    permits_by_owner: WeakMap<String, Semaphore>,
 }
 
 #[derive(Default)]
@@ -58,11 +58,12 @@ impl Flights {
     ) -> Result<Image, PullError> {
         let key = (pull.reference.clone(), pull.access, pull.always_pull);
         let flight = self.flights.share(key, |flight| !flight.is_finished(), Flight::default);
-        let turns = self.turns.share(owner, |_| true, || Semaphore::new(PULLS_PER_OWNER));
-        let Some(progress) = progress else { return flight.result(pull, turns).await };
+        let permits =
+            self.permits_by_owner.share(owner, |_| true, || Semaphore::new(PULLS_PER_OWNER));
+        let Some(progress) = progress else { return flight.result(pull, permits).await };
         let mut updates = flight.reporter.subscribe();
         let result = tokio::select! {
-            result = flight.result(pull, turns) => result,
+            result = flight.result(pull, permits) => result,
             never = forward(&mut updates, &progress) => match never {},
         };
         report(&mut updates, &progress);
@@ -75,25 +76,25 @@ impl Flight {
         self.outcome.borrow().as_ref().is_some_and(|outcome| outcome.peek().is_some())
     }
 
-    /// Waits for the result of the shared pull. If no other request has started the pull yet, starts it once `turns`,
-    /// the semaphore that limits this tenant's concurrent pulls, grants a permit.
-    async fn result(&self, pull: Pull, turns: Arc<Semaphore>) -> Result<Image, PullError> {
+    /// Waits for the result of the shared pull. If no other request has started the pull yet, starts it once
+    /// `permits`, the semaphore that limits this tenant's concurrent pulls, grants a permit.
+    async fn result(&self, pull: Pull, permits: Arc<Semaphore>) -> Result<Image, PullError> {
         let mut outcome = self.outcome.subscribe();
         let started = async { outcome.wait_for(Option::is_some).await.is_ok() };
         tokio::select! {
             biased;
             true = started => {}
-            Ok(turn) = turns.acquire_owned() => self.start(pull, turn),
+            Ok(permit) = permits.acquire_owned() => self.start(pull, permit),
         }
         let outcome = self.outcome.borrow().clone();
         outcome.ok_or(PullError::Interrupted)?.await
     }
 
-    fn start(&self, pull: Pull, turn: OwnedSemaphorePermit) {
+    fn start(&self, pull: Pull, permit: OwnedSemaphorePermit) {
         self.outcome.send_modify(|outcome| {
             outcome.get_or_insert_with(|| {
                 let reporter = self.reporter.clone();
-                let run = with_permit(turn, pull.run(reporter));
+                let run = with_permit(permit, pull.run(reporter));
                 let task = AbortOnDropHandle::new(tokio::spawn(run));
                 task.map(|result| result.unwrap_or(Err(PullError::Interrupted))).boxed().shared()
             });

@@ -108,7 +108,7 @@ impl<'a> Pipeline<'a> {
         };
         let mut meter = self.reporter.meter();
         if let Some(layer) = self.pull.store.layer_from(step.ids.chain_id, *origin) {
-            repository.confirm(descriptor).await?;
+            repository.check_access(descriptor).await?;
             meter.advance_to(descriptor.size);
             return Ok(Input::Stored { layer });
         }
@@ -126,7 +126,7 @@ impl<'a> Pipeline<'a> {
         let allow_devices = self.pull.config.allow_devices;
         let mut layers = Vec::new();
         for (step, input) in fetched {
-            let unpacking = UnpackJob {
+            let job = UnpackJob {
                 store: self.pull.store.clone(),
                 ids: step.ids,
                 lower: layers.clone(),
@@ -135,9 +135,9 @@ impl<'a> Pipeline<'a> {
             };
             layers.push(match input.await.map_err(|_| PullError::Interrupted)? {
                 Input::Stored { layer } => layer,
-                Input::Download { blob, origin } => unpacking.download(blob, origin).await?,
+                Input::Download { blob, origin } => job.unpack_download(blob, origin).await?,
                 Input::Local { files, layer } => {
-                    let layer = blocking(move || unpacking.local(&files, &layer)).await?;
+                    let layer = blocking(move || job.unpack_local(&files, &layer)).await?;
                     self.reporter.meter().advance_to(step.size());
                     layer
                 }
@@ -149,7 +149,7 @@ impl<'a> Pipeline<'a> {
 }
 
 impl UnpackJob {
-    async fn download(self, blob: Blob, origin: Origin) -> Result<Arc<Layer>, PullError> {
+    async fn unpack_download(self, blob: Blob, origin: Origin) -> Result<Arc<Layer>, PullError> {
         let blob = blob.lock_owned().await;
         blocking(move || {
             // Another pull may have unpacked the blob while this pull waited for the lock.
@@ -170,7 +170,7 @@ impl UnpackJob {
         .await
     }
 
-    fn local(self, files: &LocalFiles, layer: &LocalLayer) -> Result<Arc<Layer>, PullError> {
+    fn unpack_local(self, files: &LocalFiles, layer: &LocalLayer) -> Result<Arc<Layer>, PullError> {
         let file = files.file(&layer.name)?;
         if file.len() != layer.size {
             return Err(files.invalid(&layer.name, "has the wrong size").into());

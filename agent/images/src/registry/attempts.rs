@@ -74,7 +74,8 @@ impl<'a> Attempts<'a> {
 
     fn start_round(&mut self) {
         let endpoints = self.repository.endpoints.iter();
-        self.round = endpoints.filter(|endpoint| endpoint.can(self.capability)).collect();
+        self.round =
+            endpoints.filter(|endpoint| endpoint.has_capability(self.capability)).collect();
     }
 }
 

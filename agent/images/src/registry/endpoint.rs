@@ -71,7 +71,7 @@ impl Endpoint {
         &self.settings.host
     }
 
-    pub(super) fn can(&self, capability: Capability) -> bool {
+    pub(super) fn has_capability(&self, capability: Capability) -> bool {
         self.settings.capabilities.contains(&capability)
     }
 
@@ -100,8 +100,8 @@ impl Endpoint {
         };
         // Log in only if the 401 response came from the registry itself, not from a host that it redirected to. Such a
         // host could name its own token service in the response, and so steal the credentials.
-        let is_own = response.url().origin() == self.url(path).origin();
-        if response.status() == StatusCode::UNAUTHORIZED && is_own {
+        let is_from_registry = response.url().origin() == self.url(path).origin();
+        if response.status() == StatusCode::UNAUTHORIZED && is_from_registry {
             let mut current = self.session.lock().await;
             if *current == session {
                 *current = self.login(&response).await?;

@@ -201,12 +201,13 @@ impl Section {
         let mut headers = HeaderMap::new();
         for (name, values) in &self.header {
             for value in values.items() {
-                let (Ok(parsed), Ok(value)) = (name.parse::<HeaderName>(), value.parse()) else {
+                let (Ok(header_name), Ok(value)) = (name.parse::<HeaderName>(), value.parse())
+                else {
                     return Err(format!(
                         "the name or a value of the HTTP header {name:?} is invalid"
                     ));
                 };
-                headers.append(parsed, value);
+                headers.append(header_name, value);
             }
         }
         Ok(headers)

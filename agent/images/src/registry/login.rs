@@ -20,7 +20,7 @@ const TOKEN_RESPONSE_BYTES_MAX: u64 = 64 << 10;
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Session {
     pub(super) authorization: Option<HeaderValue>,
-    identity: LoginState,
+    login_state: LoginState,
 }
 
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -44,7 +44,7 @@ struct TokenResponse {
 impl Session {
     /// Returns the error to report when the registry denies a request of this session.
     pub(super) fn denial(&self) -> RegistryFault {
-        match self.identity.clone() {
+        match self.login_state.clone() {
             LoginState::Anonymous => RegistryFault::LoginRequired,
             LoginState::Authenticated => RegistryFault::Denied,
             LoginState::Withheld { service } => RegistryFault::ForeignTokenService { service },
@@ -64,21 +64,21 @@ impl Endpoint {
                 return Err(RegistryFault::LoginRequired);
             };
             let authorization = Some(basic(&user, &password)?);
-            return Ok(Session { authorization, identity: LoginState::Authenticated });
+            return Ok(Session { authorization, login_state: LoginState::Authenticated });
         };
         let realm = Url::parse(&realm).ok().filter(|realm| is_as_secure(realm, unauthorized.url()));
         let realm = realm.ok_or(RegistryFault::Protocol(
             "its token service has an invalid or insecure address",
         ))?;
         let service_host = realm.host_str().unwrap_or_default();
-        let (credentials, identity) = match credentials {
+        let (credentials, login_state) = match credentials {
             None => (None, LoginState::Anonymous),
             credentials if self.trusts(service_host) => (credentials, LoginState::Authenticated),
             Some(_) => (None, LoginState::Withheld { service: quote([service_host]) }),
         };
         let scope = scope.unwrap_or_else(|| format!("repository:{}:pull", self.repository));
         let response = self.request_token(realm, service, &scope, credentials).await?;
-        let mut session = Session { authorization: None, identity };
+        let mut session = Session { authorization: None, login_state };
         match response.status() {
             StatusCode::OK if !self.may_forward_token(response.url()) => {
                 let service = quote([response.url().host_str().unwrap_or_default()]);
@@ -166,12 +166,12 @@ fn sensitive(value: String) -> Result<HeaderValue, RegistryFault> {
 /// Returns whether `service` lies in the registry's parent domain, as `auth.docker.io` does for `registry-1.docker.io`.
 /// A top-level domain, or a public suffix such as `co.uk`, does not count as a parent.
 fn is_same_domain(registry: &str, service: &str) -> bool {
-    let is_private = |domain: &&str| match Vec::from_iter(domain.split('.'))[..] {
+    let is_registrable = |domain: &&str| match Vec::from_iter(domain.split('.'))[..] {
         [_] => false,
         [name, country] => name.len() > 3 || country.len() > 2,
         _ => true,
     };
-    let parent = registry.split_once('.').map(|(_, parent)| parent).filter(is_private);
+    let parent = registry.split_once('.').map(|(_, parent)| parent).filter(is_registrable);
     let prefix = service.strip_suffix(parent.unwrap_or(registry));
     prefix.is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('.'))
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use mezzo_store::{Batch, Ticket};
 use rustix::fs::syncfs;
 
-use super::index::{ImageEntry, Index, is_leased, now_micros, remember};
+use super::index::{ImageEntry, Index, is_leased, now_micros, push_bounded};
 use super::records::{IMAGES, ImageRecord, LAYERS, LayerRecord, USES, encode};
 use super::{ImageStore, StoreError};
 use crate::digest::Digest;
@@ -148,7 +148,7 @@ impl Index {
         let was_public = entry.is_public;
         match access {
             Access::Public => entry.is_public = true,
-            Access::Task(digest) => remember(&mut entry.credentials, digest, CREDENTIALS_MAX),
+            Access::Task(digest) => push_bounded(&mut entry.credentials, digest, CREDENTIALS_MAX),
         }
         entry.last_used_micros = now_micros();
         if is_new || entry.is_public != was_public {
@@ -160,7 +160,7 @@ impl Index {
     fn move_tag(&mut self, tag: &Option<String>, image: &ImageKey, batch: &mut Batch) {
         for entry in self.images_at(&image.location) {
             match (entry.content.key == *image, entry.tags.contains(tag)) {
-                (true, false) => remember(&mut entry.tags, tag.clone(), TAGS_MAX),
+                (true, false) => push_bounded(&mut entry.tags, tag.clone(), TAGS_MAX),
                 (false, true) => entry.tags.retain(|other| other != tag),
                 _ => continue,
             }

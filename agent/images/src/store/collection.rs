@@ -43,7 +43,7 @@ impl ImageStore {
 
     /// Runs garbage collection if writing `bytes` would leave less free space than the configured `disk_headroom`.
     /// Returns whether the bytes fit on the disk.
-    pub(super) fn make_room(&self, bytes: u64) -> Result<bool, StoreError> {
+    pub(super) fn ensure_free_space(&self, bytes: u64) -> Result<bool, StoreError> {
         let mut space = self.space()?;
         if self.missing_bytes(space, bytes) > 0 {
             self.collect(bytes);
@@ -73,7 +73,7 @@ impl ImageStore {
             }
             Some(entry) => {
                 let key = entry.content.key.clone();
-                removal.image(&key);
+                removal.remove_image(&key);
             }
         }
         removal.finish()?;
@@ -83,8 +83,8 @@ impl ImageStore {
     /// Removes the given blobs and layers, unless an image or a pull still uses them. Logs a failure.
     pub(crate) fn discard(&self, blobs: &[Origin], layers: &[Digest]) {
         let mut removal = Removal::new(self);
-        blobs.iter().for_each(|origin| removal.blob(*origin));
-        layers.iter().for_each(|chain_id| removal.layer(*chain_id));
+        blobs.iter().for_each(|origin| removal.remove_blob(*origin));
+        layers.iter().for_each(|chain_id| removal.remove_layer(*chain_id));
         if let Err(error) = removal.finish() {
             tracing::warn!(
                 error = &error as &dyn Error,
@@ -99,15 +99,15 @@ impl ImageStore {
         excluded: &[Reference],
     ) -> Result<PruneSummary, StoreError> {
         let _collecting = lock(&self.collecting);
-        let is_short = missing_bytes()? > 0;
+        let is_short_of_space = missing_bytes()? > 0;
         let mut removal = Removal::new(self);
-        removal.leftovers(is_short);
+        removal.remove_leftovers(is_short_of_space);
         let leftovers = removal.finish()?;
 
         let missing_bytes = missing_bytes()?;
         let mut removal = Removal::new(self);
-        removal.largest_in_memory(excluded);
-        removal.least_recently_used(missing_bytes, excluded);
+        removal.remove_largest_in_memory(excluded);
+        removal.remove_least_recently_used(missing_bytes, excluded);
         let removed = removal.finish()?;
         Ok(PruneSummary { images: removed.images, bytes: leftovers.bytes + removed.bytes })
     }

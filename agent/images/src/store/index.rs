@@ -82,7 +82,7 @@ pub(super) fn is_leased<T>(item: &Arc<T>) -> bool {
 }
 
 /// Appends `item` unless the list contains it. Drops the oldest item if the list exceeds `limit`.
-pub(super) fn remember<T: PartialEq>(list: &mut Vec<T>, item: T, limit: usize) {
+pub(super) fn push_bounded<T: PartialEq>(list: &mut Vec<T>, item: T, limit: usize) {
     if !list.contains(&item) {
         list.push(item);
         list.drain(..list.len().saturating_sub(limit));

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::blobs::Origin;
-use super::index::{LayerEntry, now_micros, remember};
+use super::index::{LayerEntry, now_micros, push_bounded};
 use super::paths::{TemporaryPath, delete};
 use super::{ImageStore, StoreError};
 use crate::digest::Digest;
@@ -40,7 +40,7 @@ impl ImageStore {
     /// Notes that the blob `origin` was verified to contain `layer`.
     pub(crate) fn add_origin(&self, layer: &Layer, origin: Origin) {
         if let Some(entry) = self.index().layers.get_mut(&layer.chain_id) {
-            remember(&mut entry.origins, origin, ORIGINS_MAX);
+            push_bounded(&mut entry.origins, origin, ORIGINS_MAX);
         }
     }
 

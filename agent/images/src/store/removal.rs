@@ -60,7 +60,7 @@ impl Removal<'_> {
         }
     }
 
-    pub(super) fn leftovers(&mut self, is_short_of_space: bool) {
+    pub(super) fn remove_leftovers(&mut self, is_short_of_space: bool) {
         let Index { blobs, layers, .. } = &*self.index;
         let remove_all = is_short_of_space || blobs.len().max(layers.len()) > LEFTOVER_THRESHOLD;
         let expiry = now_micros().saturating_sub(LEFTOVER_MICROS);
@@ -69,15 +69,15 @@ impl Removal<'_> {
         let blobs = Vec::from_iter(blobs.map(|(origin, _)| *origin));
         let layers = layers.iter().filter(|(_, entry)| is_due(entry.last_used_micros));
         let layers = Vec::from_iter(layers.map(|(chain_id, _)| *chain_id));
-        blobs.into_iter().for_each(|origin| self.blob(origin));
-        layers.into_iter().for_each(|chain_id| self.layer(chain_id));
+        blobs.into_iter().for_each(|origin| self.remove_blob(origin));
+        layers.into_iter().for_each(|chain_id| self.remove_layer(chain_id));
     }
 
     /// Limits the RAM that the metadata of unused images takes, by removing images until the total is within
     /// [`UNUSED_BYTES_MAX`]. The images with the largest metadata go first, so that a tenant who pulls images with huge
     /// configurations cannot evict other tenants' images. Images that are excluded from garbage collection count
     /// towards the total, but are never removed.
-    pub(super) fn largest_in_memory(&mut self, excluded: &[Reference]) {
+    pub(super) fn remove_largest_in_memory(&mut self, excluded: &[Reference]) {
         let contents = self.index.images.values().map(|entry| &entry.content);
         let unused = contents.filter(|content| !is_leased(content));
         let mut bytes: usize = unused.map(|content| content.memory_bytes).sum();
@@ -91,7 +91,7 @@ impl Removal<'_> {
         while bytes > UNUSED_BYTES_MAX
             && let Some((size, key)) = candidates.pop()
         {
-            self.image(&key);
+            self.remove_image(&key);
             bytes -= size;
         }
     }
@@ -110,7 +110,11 @@ impl Removal<'_> {
         images.filter(move |(key, entry)| !is_leased(&entry.content) && !excluded.contains(key))
     }
 
-    pub(super) fn least_recently_used(&mut self, missing_bytes: u64, excluded: &[Reference]) {
+    pub(super) fn remove_least_recently_used(
+        &mut self,
+        missing_bytes: u64,
+        excluded: &[Reference],
+    ) {
         let Index { images, files, .. } = &*self.index;
         if missing_bytes == 0 && images.len() <= IMAGES_MAX && files.len() <= FILES_MAX {
             return;
@@ -126,13 +130,15 @@ impl Removal<'_> {
         candidates.extend(files);
         candidates.sort_by_key(|(last_used_micros, _)| *last_used_micros);
         for (_, candidate) in candidates {
-            let is_short = self.removed.bytes < missing_bytes;
+            let is_short_of_space = self.removed.bytes < missing_bytes;
             match candidate {
-                Candidate::Image(key) if is_short || self.index.images.len() > IMAGES_MAX => {
-                    self.image(&key);
+                Candidate::Image(key)
+                    if is_short_of_space || self.index.images.len() > IMAGES_MAX =>
+                {
+                    self.remove_image(&key);
                 }
-                Candidate::File(key) if is_short || self.index.files.len() > FILES_MAX => {
-                    self.file(key);
+                Candidate::File(key) if is_short_of_space || self.index.files.len() > FILES_MAX => {
+                    self.remove_file(key);
                 }
                 _ => {}
             }
@@ -141,18 +147,18 @@ impl Removal<'_> {
 
     /// Removes an image, and the layers that only this image uses. The caller must have checked that the image is not
     /// in use.
-    pub(super) fn image(&mut self, key: &ImageKey) {
+    pub(super) fn remove_image(&mut self, key: &ImageKey) {
         let Some(entry) = self.index.images.remove(key) else { return };
         let layers = Vec::from_iter(entry.content.layers.iter().map(|layer| layer.chain_id));
         drop(entry);
         self.batch.add_delete(IMAGES, key.to_string());
         self.batch.add_delete(USES, key.to_string());
         self.removed.images += 1;
-        layers.into_iter().for_each(|chain_id| self.layer(chain_id));
+        layers.into_iter().for_each(|chain_id| self.remove_layer(chain_id));
     }
 
     /// Removes a cached file. The caller must have checked that the file is not in use.
-    fn file(&mut self, key: Digest) {
+    fn remove_file(&mut self, key: Digest) {
         let Some(entry) = self.index.files.remove(&key) else { return };
         self.batch.add_delete(FILES, key.to_string());
         self.removed.bytes += entry.file.size_bytes();
@@ -160,7 +166,7 @@ impl Removal<'_> {
     }
 
     /// Removes a layer, unless an image or a pull uses it.
-    pub(super) fn layer(&mut self, chain_id: Digest) {
+    pub(super) fn remove_layer(&mut self, chain_id: Digest) {
         if self.index.layers.get(&chain_id).is_some_and(|entry| !is_leased(&entry.layer))
             && let Some(entry) = self.index.layers.remove(&chain_id)
         {
@@ -171,7 +177,7 @@ impl Removal<'_> {
     }
 
     /// Removes a blob, unless a pull uses it.
-    pub(super) fn blob(&mut self, origin: Origin) {
+    pub(super) fn remove_blob(&mut self, origin: Origin) {
         if self.index.blobs.get(&origin).is_some_and(|entry| !is_leased(&entry.blob))
             && let Some(entry) = self.index.blobs.remove(&origin)
             && let Some(file) = Arc::into_inner(entry.blob)

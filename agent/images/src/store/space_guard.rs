@@ -28,7 +28,7 @@ impl<'a> SpaceGuard<'a> {
     pub(crate) fn take(&mut self, bytes: u64) -> io::Result<()> {
         if bytes > self.granted_bytes {
             self.granted_bytes = bytes.max(STEP_BYTES);
-            if !self.store.make_room(self.granted_bytes).map_err(io::Error::other)? {
+            if !self.store.ensure_free_space(self.granted_bytes).map_err(io::Error::other)? {
                 return Err(ErrorKind::StorageFull.into());
             }
         }

@@ -37,15 +37,15 @@ pub enum UnpackError {
 
 impl UnpackError {
     pub(crate) fn entry(path: &Path, source: io::Error) -> UnpackError {
-        UnpackError::Entry { path: shown(path), source }
+        UnpackError::Entry { path: truncated_path(path), source }
     }
 
     pub(crate) fn refused(path: &Path, rule: &'static str) -> UnpackError {
-        UnpackError::Refused { path: shown(path), rule }
+        UnpackError::Refused { path: truncated_path(path), rule }
     }
 }
 
-fn shown(path: &Path) -> String {
+fn truncated_path(path: &Path) -> String {
     path.to_string_lossy().chars().take(SHOWN_PATH_MAX).collect()
 }
 

@@ -70,7 +70,7 @@ impl<'a> LayerWriter<'a> {
         };
         let inherited = inherited_attributes(&MergedView::new(lower.to_vec()), Path::new(""));
         let inherited = inherited.map_err(|source| UnpackError::entry(root, source))?;
-        layer.describe_root(&inherited).map_err(|fault| fault.at(root))?;
+        layer.set_root_attributes(&inherited).map_err(|fault| fault.at(root))?;
         Ok(layer)
     }
 
@@ -85,7 +85,7 @@ impl<'a> LayerWriter<'a> {
 
     /// Completes the layer and returns its disk usage in bytes.
     pub(super) fn finish(mut self) -> Result<u64, UnpackError> {
-        let finished = self.finish_opaque_root().and_then(|()| self.leave());
+        let finished = self.finish_opaque_root().and_then(|()| self.close_current_directory());
         finished.map(|()| self.bytes).map_err(|fault| fault.at(Path::new("/")))
     }
 
@@ -97,7 +97,7 @@ impl<'a> LayerWriter<'a> {
         }
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
             return match entry.kind {
-                Kind::Directory => self.describe_root(&entry.attributes),
+                Kind::Directory => self.set_root_attributes(&entry.attributes),
                 _ => {
                     Err(Fault::Refused("is not a directory, but would replace the root directory"))
                 }
@@ -109,22 +109,23 @@ impl<'a> LayerWriter<'a> {
         let attributes = &entry.attributes;
         match &entry.kind {
             Kind::HardLink { target } => self.hard_link(parent, name, target),
-            Kind::Directory => self
-                .within(parent, |layer, parent| layer.create_directory(parent, name, attributes)),
-            Kind::File { size, extents } => self.within(parent, |layer, parent| {
+            Kind::Directory => self.with_directory(parent, |layer, parent| {
+                layer.create_directory(parent, name, attributes)
+            }),
+            Kind::File { size, extents } => self.with_directory(parent, |layer, parent| {
                 layer.create_file(parent, name, attributes, *size, extents, content)
             }),
-            Kind::Symlink { target } => self.within(parent, |layer, parent| {
+            Kind::Symlink { target } => self.with_directory(parent, |layer, parent| {
                 layer.create_symlink(parent, name, attributes, target)
             }),
-            Kind::Special { file_type, device } => self.within(parent, |layer, parent| {
+            Kind::Special { file_type, device } => self.with_directory(parent, |layer, parent| {
                 layer.create_special(parent, name, attributes, *file_type, *device)
             }),
         }
     }
 
     /// Calls `change` with the directory at `path`, and creates that directory first if needed.
-    fn within(
+    fn with_directory(
         &mut self,
         path: &Path,
         change: impl FnOnce(&mut Self, &Directory) -> Result<(), Fault>,
@@ -132,7 +133,7 @@ impl<'a> LayerWriter<'a> {
         let directory = match self.current.take_if(|current| current.path == path) {
             Some(current) => current,
             None => {
-                self.leave()?;
+                self.close_current_directory()?;
                 self.root.enter(path).or_else(|_| self.create_parents(path))?
             }
         };
@@ -141,7 +142,7 @@ impl<'a> LayerWriter<'a> {
         Ok(())
     }
 
-    fn leave(&mut self) -> Result<(), Fault> {
+    fn close_current_directory(&mut self) -> Result<(), Fault> {
         Ok(self.current.take().map_or(Ok(()), Directory::close)?)
     }
 
@@ -149,14 +150,14 @@ impl<'a> LayerWriter<'a> {
     /// omits. A created directory copies the attributes of the same directory in the lower layers, because overlayfs
     /// shows only the attributes of the topmost directory.
     fn create_parents(&mut self, path: &Path) -> Result<Directory, Fault> {
-        let mut walk = PathResolver::new(path);
-        while walk.advance()? {
-            let path = walk.current();
+        let mut resolver = PathResolver::new(path);
+        while resolver.advance()? {
+            let path = resolver.current();
             let location = self.root.location.join(path);
             match fs::symlink_metadata(&location) {
                 Ok(metadata) if metadata.is_dir() => continue,
                 Ok(metadata) if metadata.is_symlink() => {
-                    walk.follow(&fs::read_link(location)?)?;
+                    resolver.follow(&fs::read_link(location)?)?;
                     continue;
                 }
                 Ok(metadata) if is_whiteout(&metadata) => {}
@@ -170,11 +171,11 @@ impl<'a> LayerWriter<'a> {
             self.create_directory(&parent, path.file_name().unwrap_or_default(), &attributes)?;
             parent.close()?;
         }
-        Ok(self.root.enter(walk.current())?)
+        Ok(self.root.enter(resolver.current())?)
     }
 
-    fn describe_root(&mut self, attributes: &Attributes) -> Result<(), Fault> {
-        self.leave()?;
+    fn set_root_attributes(&mut self, attributes: &Attributes) -> Result<(), Fault> {
+        self.close_current_directory()?;
         self.set_attributes(&self.root.directory(Path::new(""))?, attributes, true)
     }
 

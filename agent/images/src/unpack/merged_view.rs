@@ -39,10 +39,10 @@ impl MergedView {
 
     /// Looks up a path and follows all its links inside the view.
     pub(super) fn resolve(&self, path: &Path) -> io::Result<Option<Node<'_>>> {
-        let mut walk = PathResolver::new(path);
+        let mut resolver = PathResolver::new(path);
         let mut node = self.lookup(Path::new(""))?;
-        while walk.advance()? {
-            let path = walk.current();
+        while resolver.advance()? {
+            let path = resolver.current();
             node = match (node, path.file_name()) {
                 (Some(parent), Some(name)) if path.parent() == Some(&parent.path) => {
                     parent.child(name)?
@@ -51,14 +51,16 @@ impl MergedView {
                 _ => self.lookup(path)?,
             };
             match &node {
-                Some(link) if link.metadata.is_symlink() => walk.follow(&link.link_target()?)?,
+                Some(link) if link.metadata.is_symlink() => {
+                    resolver.follow(&link.link_target()?)?
+                }
                 Some(_) => {}
                 None => return Ok(None),
             }
         }
         match node {
-            Some(node) if node.path == walk.current() => Ok(Some(node)),
-            _ => self.lookup(walk.current()),
+            Some(node) if node.path == resolver.current() => Ok(Some(node)),
+            _ => self.lookup(resolver.current()),
         }
     }
 

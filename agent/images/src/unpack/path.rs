@@ -60,10 +60,10 @@ pub(super) struct PathResolver {
 
 impl PathResolver {
     pub(super) fn new(path: &Path) -> PathResolver {
-        let mut walk =
+        let mut resolver =
             PathResolver { current: PathBuf::new(), remaining: Vec::new(), links: 0, names: 0 };
-        walk.prepend(path);
-        walk
+        resolver.prepend(path);
+        resolver
     }
 
     /// Appends the next file name of the remaining path to the current path, after applying any `/`, `.` and `..`

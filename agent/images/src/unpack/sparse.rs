@@ -124,8 +124,8 @@ pub(super) fn read_gnu_map(header: &Header, input: &mut impl Read) -> Result<Map
     Ok((header.real_size().map_err(|_| BAD_MAP)?, extents))
 }
 
-/// Checks that the extents are in order, lie within the file, and contain exactly `stored` bytes.
-pub(super) fn check(size: u64, extents: &[Extent], stored: u64) -> Result<(), UnpackError> {
+/// Checks that the extents are in order, lie within the file, and contain exactly `stored_bytes` bytes.
+pub(super) fn check(size: u64, extents: &[Extent], stored_bytes: u64) -> Result<(), UnpackError> {
     let (mut end, mut total) = (0, 0);
     for extent in extents {
         if extent.offset < end || extent.offset > size || extent.length > size - extent.offset {
@@ -134,5 +134,5 @@ pub(super) fn check(size: u64, extents: &[Extent], stored: u64) -> Result<(), Un
         end = extent.end();
         total += extent.length;
     }
-    if total == stored { Ok(()) } else { Err(BAD_MAP) }
+    if total == stored_bytes { Ok(()) } else { Err(BAD_MAP) }
 }

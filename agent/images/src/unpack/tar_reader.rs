@@ -138,17 +138,20 @@ impl<R: BufRead> TarReader<R> {
     }
 
     fn file(&mut self, header: &Header, overrides: &mut Overrides) -> Result<Kind, UnpackError> {
-        let stored = overrides.size.map_or_else(|| stored_size(header), Ok)?;
+        let stored_bytes = overrides.size.map_or_else(|| stored_size(header), Ok)?;
         let map = if header.entry_type() == EntryType::GNUSparse {
             let map = sparse::read_gnu_map(header, self.content.get_mut())?;
-            self.set_content(stored);
+            self.set_content(stored_bytes);
             Some(map)
         } else {
-            self.set_content(stored);
+            self.set_content(stored_bytes);
             std::mem::take(&mut overrides.sparse).into_map(&mut self.content)?
         };
         let Some((size, extents)) = map else {
-            return Ok(Kind::File { size: stored, extents: vec![Extent::whole(stored)] });
+            return Ok(Kind::File {
+                size: stored_bytes,
+                extents: vec![Extent::whole(stored_bytes)],
+            });
         };
         sparse::check(size, &extents, self.content.limit())?;
         Ok(Kind::File { size, extents })

@@ -24,14 +24,14 @@ pub(super) enum Marker<'a> {
     /// Hides the file or directory with this name in the lower layers.
     Whiteout(&'a OsStr),
     /// The marker has no valid file name after `.wh.`, and is ignored.
-    Meaningless,
+    Invalid,
 }
 
 impl Marker<'_> {
     pub(super) fn parse(name: &OsStr) -> Option<Marker<'_>> {
         Some(match name.as_bytes().strip_prefix(b".wh.")? {
             b".wh..opq" => Marker::Opaque,
-            b"" | b"." | b".." => Marker::Meaningless,
+            b"" | b"." | b".." => Marker::Invalid,
             hidden => Marker::Whiteout(OsStr::from_bytes(hidden)),
         })
     }

@@ -10,7 +10,7 @@ use crate::support::archive::{archive, file};
 use crate::support::image::{Compression, TestImage};
 use crate::support::mount::Mount;
 use crate::support::registry::Registry;
-use crate::support::{Agent, assert_fails, until};
+use crate::support::{Agent, assert_fails, wait_until};
 
 const MIB: usize = 1 << 20;
 
@@ -21,7 +21,7 @@ fn zeros(name: &str, mebibytes: usize) -> TestImage {
 
 /// Returns an agent whose store has about 45 MiB for images.
 fn on_small_disk(disk: &Mount) -> Agent {
-    Agent::with(|config| config.directory = disk.path().join("store"))
+    Agent::with_config(|config| config.directory = disk.path().join("store"))
 }
 
 fn repositories(agent: &Agent) -> Vec<String> {
@@ -42,14 +42,15 @@ async fn prune_keeps_the_layers_and_blobs_of_a_running_pull() {
         // Prune in the middle of the pull, when it holds each kind of data: layer 1 is shared with the unused image
         // `base`, and layer 2 is new. The fourth blob is downloaded but not unpacked, because it must wait for the
         // third, which the registry holds back.
-        until(|| agent.stored("layers") == ["1", "2"] && registry.connections() == 1).await;
+        wait_until(|| agent.list_store_dir("layers") == ["1", "2"] && registry.connections() == 1)
+            .await;
         assert_eq!(agent.images.prune(&[]).unwrap().images, 1);
         gate.call_once(|| ());
     });
     let image = image.unwrap();
     for (layer, (path, content)) in files.into_iter().enumerate() {
         assert_eq!(agent.read(&image, path), content);
-        assert_eq!(registry.gets(&source.layer_digest(layer)), 1);
+        assert_eq!(registry.get_count(&source.layer_digest(layer)), 1);
     }
 }
 
@@ -75,7 +76,7 @@ async fn leases_and_unused_images_survive_a_restart() {
     assert_eq!((recovered.len(), describe(&recovered["live"])), (1, describe(&live)));
     drop(recovered);
     assert_eq!(agent.images.prune(&[]).unwrap().images, 1);
-    assert_eq!(agent.stored("layers"), ["1", "2"]);
+    assert_eq!(agent.list_store_dir("layers"), ["1", "2"]);
 
     agent.images.release("live");
     agent.images.prune(&[]).unwrap();
@@ -98,16 +99,16 @@ async fn remove_keeps_used_images_shared_layers_and_other_tags() {
 
     agent.images.remove(&reference).unwrap();
     assert!(matches!(agent.images.remove(&reference), Err(RemoveError::NotFound { .. })));
-    assert_eq!(agent.stored("layers"), ["1", "2"]);
+    assert_eq!(agent.list_store_dir("layers"), ["1", "2"]);
     agent.images.remove(&untagged.parse().unwrap()).unwrap();
-    assert_eq!(agent.stored("layers"), ["1"]);
+    assert_eq!(agent.list_store_dir("layers"), ["1"]);
     assert_eq!(agent.image_names(), [base.reference().to_string()]);
 }
 
 #[tokio::test]
 async fn prune_keeps_excluded_images() {
     let registry = Registry::start();
-    let agent = Agent::with(|config| {
+    let agent = Agent::with_config(|config| {
         config.default_registry = registry.host();
         config.excluded_images = vec!["configured".to_owned()];
     });
@@ -130,7 +131,10 @@ async fn start_deletes_unrecorded_data_but_not_layer_zero() {
     fs::remove_dir_all(agent.path("store/layers/2")).unwrap();
     agent.restart();
     assert_eq!(repositories(&agent), ["kept"]);
-    assert_eq!(["layers", "files", "blobs"].map(|name| agent.stored(name)).concat(), ["0", "1"]);
+    assert_eq!(
+        ["layers", "files", "blobs"].map(|name| agent.list_store_dir(name)).concat(),
+        ["0", "1"]
+    );
 }
 
 #[tokio::test]
@@ -192,7 +196,7 @@ async fn image_larger_than_the_disk_is_refused_before_any_download_or_eviction()
     let mut image = zeros("b", 0);
     image.manifest["layers"][0]["size"] = (1_u64 << 60).into();
     assert_fails(agent.pull(&registry.push("app", &image)).await, "needs 1099511627776 MiB");
-    assert_eq!(registry.gets(&image.layer_digest(0)), 0);
+    assert_eq!(registry.get_count(&image.layer_digest(0)), 0);
     assert_eq!(repositories(&agent), ["cached"]);
 }
 
@@ -223,12 +227,12 @@ async fn sizes_that_an_image_only_claims_evict_nothing() {
 async fn inflated_images_take_limited_memory_and_displace_only_each_other() {
     let agent = Agent::new();
     agent.load("typical", &zeros("a", 0)).await.unwrap();
-    let ballast = "x".repeat(250_000);
+    let padding = "x".repeat(250_000);
     let inflated = TestImage::of_files(&[
-        ("etc/passwd", ballast.as_bytes()),
-        ("etc/group", ballast.as_bytes()),
+        ("etc/passwd", padding.as_bytes()),
+        ("etc/group", padding.as_bytes()),
     ])
-    .configure(|config| config["config"] = json!({"Env": [ballast]}));
+    .configure(|config| config["config"] = json!({"Env": [padding]}));
     let load = async |number| agent.load(&format!("inflated-{number}"), &inflated).await;
 
     let mut used = Vec::new();
@@ -249,17 +253,17 @@ async fn inflated_images_take_limited_memory_and_displace_only_each_other() {
 #[tokio::test]
 async fn memory_limit_keeps_excluded_images() {
     let registry = Registry::start();
-    let agent = Agent::with(|config| {
+    let agent = Agent::with_config(|config| {
         config.default_registry = registry.host();
         config.excluded_images = vec!["excluded".to_owned()];
     });
     let inflated = |bytes| {
-        let ballast = "x".repeat(bytes);
+        let padding = "x".repeat(bytes);
         TestImage::of_files(&[
-            ("etc/passwd", ballast.as_bytes()),
-            ("etc/group", ballast.as_bytes()),
+            ("etc/passwd", padding.as_bytes()),
+            ("etc/group", padding.as_bytes()),
         ])
-        .configure(|config| config["config"] = json!({"Env": [ballast]}))
+        .configure(|config| config["config"] = json!({"Env": [padding]}))
     };
     // Make the image that is excluded from garbage collection the largest. If the exclusion were ignored, this image
     // would be removed first.

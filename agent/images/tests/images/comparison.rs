@@ -229,7 +229,7 @@ async fn both_architectures_of_a_debian_index_equal_the_result_of_umoci() {
     let (amd64, arm64) = (build("busybox-static", "amd64"), build("base-files", "arm64"));
     let index = TestImage::index(&[&arm64, &amd64]);
     for (architecture, expected) in [("amd64", &amd64), ("arm64", &arm64)] {
-        let agent = Agent::with(|config| config.architecture = architecture.to_owned());
+        let agent = Agent::with_config(|config| config.architecture = architecture.to_owned());
         let image = agent.load("index", &index).await.unwrap();
         assert_eq!(image.digest(), index.digest());
         compare(&agent, &image, expected, architecture);

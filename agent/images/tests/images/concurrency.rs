@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use crate::support::http::Delivery;
 use crate::support::image::TestImage;
 use crate::support::registry::Registry;
-use crate::support::{Agent, forced, request, until};
+use crate::support::{Agent, always_pull_request, request, wait_until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn thousand_concurrent_requests_need_one_pull() {
@@ -34,8 +34,8 @@ async fn images_with_repeated_and_shared_layers_download_each_blob_once() {
     let references = [registry.push("repeated", &repeated), registry.push("shared", &shared)];
     let images = try_join_all(references.iter().map(|name| agent.pull(name))).await.unwrap();
     assert_eq!(images[0].layers(), &images[1].layers()[..8]);
-    assert_eq!((agent.stored("layers").len(), agent.stored("blobs").len()), (9, 0));
-    assert_eq!([0, 1].map(|layer| registry.gets(&repeated.layer_digest(layer))), [1, 1]);
+    assert_eq!((agent.list_store_dir("layers").len(), agent.list_store_dir("blobs").len()), (9, 0));
+    assert_eq!([0, 1].map(|layer| registry.get_count(&repeated.layer_digest(layer))), [1, 1]);
 }
 
 #[tokio::test]
@@ -56,13 +56,13 @@ async fn pull_continues_after_its_first_request_is_cancelled() {
     let (mut first, mut second) = (agent.pull(&reference).boxed(), agent.pull(&reference).boxed());
     tokio::select! {
         _ = &mut first => unreachable!(),
-        () = until(|| registry.gets("/manifests/") == 1) => {}
+        () = wait_until(|| registry.get_count("/manifests/") == 1) => {}
     }
     assert!((&mut second).now_or_never().is_none());
     drop(first);
     gate.call_once(|| ());
     second.await.unwrap();
-    assert_eq!(registry.gets("/manifests/"), 1);
+    assert_eq!(registry.get_count("/manifests/"), 1);
 }
 
 #[tokio::test]
@@ -71,22 +71,24 @@ async fn stalled_pulls_of_one_owner_do_not_block_another_owner() {
     let image = TestImage::of_files(&[("a", b"1")]);
     let wanted = registry.push("wanted", &image);
     let stalled = Vec::from_iter((0..20).map(|n| registry.push(&format!("stalled{n}"), &image)));
-    registry.filter(|request, response| match request.gets("stalled") {
+    registry.filter(|request, response| match request.is_get_of("stalled") {
         true => response.deliver(Delivery::Stall(0)),
         false => response,
     });
-    let of = |owner: &str, name| agent.send(PullRequest { owner: owner.into(), ..request(name) });
-    let greedy = join_all(stalled.iter().map(|name| of("greedy", name)));
+    let pull_as =
+        |owner: &str, name| agent.send(PullRequest { owner: owner.into(), ..request(name) });
+    let greedy = join_all(stalled.iter().map(|name| pull_as("greedy", name)));
     let modest = async {
-        until(|| registry.gets("stalled") == 4).await;
+        wait_until(|| registry.get_count("stalled") == 4).await;
         // The tenant "greedy" asks for the image first, but cannot start the pull, because it has reached its limit of
         // concurrent pulls. The request of "modest" must start the pull for both.
-        let (first, second) = tokio::join!(biased; of("greedy", &wanted), of("modest", &wanted));
+        let (first, second) =
+            tokio::join!(biased; pull_as("greedy", &wanted), pull_as("modest", &wanted));
         first.and(second).unwrap();
     };
     tokio::select! {
         _ = greedy => unreachable!(),
-        () = modest => assert_eq!(registry.gets("stalled"), 4),
+        () = modest => assert_eq!(registry.get_count("stalled"), 4),
     }
 }
 
@@ -95,9 +97,9 @@ async fn reports_progress_only_if_the_image_is_not_cached() {
     let (agent, registry) = (Agent::new(), Registry::start());
     let source = TestImage::of_files(&[("a", b"1"), ("b", b"2")]);
     let reference = registry.push("app", &source);
-    let watched = |sender| PullRequest { progress: Some(sender), ..request(&reference) };
+    let with_progress = |sender| PullRequest { progress: Some(sender), ..request(&reference) };
     let (sender, progress) = watch::channel(Progress::default());
-    agent.send(watched(sender)).await.unwrap();
+    agent.send(with_progress(sender)).await.unwrap();
     let total_bytes = 2 * source.blobs[&source.layer_digest(0)].len() as u64;
     let done = Progress { total_bytes, total_layers: 2, ..Progress::default() };
     assert_eq!(
@@ -106,7 +108,7 @@ async fn reports_progress_only_if_the_image_is_not_cached() {
     );
 
     let (sender, progress) = watch::channel(Progress::default());
-    let cached = agent.images.pull(watched(sender.clone())).now_or_never();
+    let cached = agent.images.pull(with_progress(sender.clone())).now_or_never();
     cached.expect("a cached image needs no waiting").unwrap();
     assert!(!progress.has_changed().unwrap());
 }
@@ -117,13 +119,13 @@ async fn forced_pull_follows_the_tag_and_downloads_only_new_layers() {
     let [old, new] = [b"1", b"2"].map(|version| TestImage::of_files(&[("a", b""), ("v", version)]));
     let reference = registry.push("app", &old);
     agent.pull(&reference).await.unwrap();
-    agent.send(forced(&reference)).await.unwrap();
+    agent.send(always_pull_request(&reference)).await.unwrap();
     assert_eq!(registry.requests().len(), 5, "an unchanged image needs only its manifest");
 
     registry.push("app", &new);
     assert_eq!(agent.pull(&reference).await.unwrap().digest(), old.digest());
-    assert_eq!(agent.send(forced(&reference)).await.unwrap().digest(), new.digest());
-    assert_eq!(registry.gets(&old.layer_digest(0)), 1);
+    assert_eq!(agent.send(always_pull_request(&reference)).await.unwrap().digest(), new.digest());
+    assert_eq!(registry.get_count(&old.layer_digest(0)), 1);
 
     drop(registry);
     assert_eq!(agent.pull(&reference).await.unwrap().digest(), new.digest());

@@ -65,9 +65,9 @@ impl Host {
         for archive in archives {
             let target = self.0.path().join(lower.len().to_string());
             fs::create_dir(&target).unwrap();
-            let before = self.state(&target);
+            let before = self.snapshot_outside(&target);
             let _ = unpack(&archive[..], &target, &lower, LIMITS);
-            assert_eq!(self.state(&target), before);
+            assert_eq!(self.snapshot_outside(&target), before);
             let leaks = |description: &String| description.contains(&digest(SECRET));
             assert!(!snapshot(&target).values().any(leaks), "the layer contains the secret");
             lower.push(target);
@@ -75,7 +75,7 @@ impl Host {
     }
 
     /// Returns a description of every file outside the directory `target`, including its link count and ctime.
-    fn state(&self, target: &Path) -> Vec<String> {
+    fn snapshot_outside(&self, target: &Path) -> Vec<String> {
         let root = self.0.path();
         let files = snapshot(root).into_iter().map(|(path, text)| (root.join(path), text));
         let files = files.chain([(root.to_owned(), names(root).join(" "))]);
@@ -131,9 +131,9 @@ proptest! {
     ) {
         let host = Host::new();
         let mut archive = host.archive(&layer);
-        let used = Vec::from_iter((0..archive.len()).filter(|position| archive[*position] != 0));
+        let nonzero_positions = Vec::from_iter((0..archive.len()).filter(|position| archive[*position] != 0));
         for (position, byte) in changes {
-            archive[*position.get(&used)] = byte;
+            archive[*position.get(&nonzero_positions)] = byte;
         }
         // Correct the header checksums, so that the corrupted headers get past the checksum test and reach the
         // unpacker.

@@ -85,10 +85,10 @@ async fn crash_at_every_step(directory: &Path, after_kill: impl Fn()) -> usize {
         assert_eq!(status.signal(), Some(Signal::KILL.as_raw()));
         after_kill();
 
-        let agent = Agent::with(|config| config.directory = store);
+        let agent = Agent::with_config(|config| config.directory = store);
         leases += agent.images.recover(&["container".to_owned()].into()).unwrap().len();
         let images = agent.image_names().len();
-        assert_eq!(agent.stored("layers").len(), images * files.len(), "step {step}");
+        assert_eq!(agent.list_store_dir("layers").len(), images * files.len(), "step {step}");
         complete += images;
         let image = agent.pull(&reference).await.unwrap();
         for (path, content) in files {

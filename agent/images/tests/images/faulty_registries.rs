@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use crate::support::http::{Delivery, Response};
 use crate::support::image::{TestImage, digest};
 use crate::support::registry::Registry;
-use crate::support::{Agent, Random, assert_fails, request, until};
+use crate::support::{Agent, Random, assert_fails, request, wait_until};
 
 /// A registry with an image of one layer, which contains the file `data`.
 struct RegistryFixture {
@@ -32,7 +32,7 @@ impl RegistryFixture {
     /// Changes the responses for the layer. `change` also receives the number of earlier responses.
     fn on_layer(&self, change: impl Fn(usize, Response) -> Response + Send + Sync + 'static) {
         let (layer, count) = (self.image.layer_digest(0), AtomicUsize::new(0));
-        self.registry.filter(move |request, response| match request.gets(&layer) {
+        self.registry.filter(move |request, response| match request.is_get_of(&layer) {
             true => change(count.fetch_add(1, Ordering::SeqCst), response),
             false => response,
         });
@@ -46,7 +46,7 @@ impl RegistryFixture {
     async fn assert_pulls(&self, agent: &Agent) {
         let image = agent.pull(&self.reference).await.unwrap();
         assert!(agent.read(&image, "data") == self.data);
-        assert_eq!(agent.stored("blobs"), [""; 0]);
+        assert_eq!(agent.list_store_dir("blobs"), [""; 0]);
     }
 
     /// Starts a pull, and cancels it after 30,000 bytes of the layer.
@@ -59,81 +59,82 @@ impl RegistryFixture {
             }
             _ = progress.wait_for(|progress| progress.downloaded_bytes == 30_000) => {}
         }
-        until(|| self.registry.connections() == 0).await;
+        wait_until(|| self.registry.connections() == 0).await;
         let length = || fs::metadata(partial_blob(agent)).unwrap().len();
-        until(|| length() == 30_000).await;
-        self.registry.behave();
+        wait_until(|| length() == 30_000).await;
+        self.registry.clear_filter();
     }
 }
 
 fn partial_blob(agent: &Agent) -> PathBuf {
-    agent.config.directory.join("blobs").join(&agent.stored("blobs")[0])
+    agent.config.directory.join("blobs").join(&agent.list_store_dir("blobs")[0])
 }
 
 #[tokio::test]
 async fn cancelled_pull_stops_and_resumes_after_a_restart() {
-    let (mut agent, scene) = (Agent::new(), RegistryFixture::new());
-    scene.abandon_pull(&agent).await;
+    let (mut agent, fixture) = (Agent::new(), RegistryFixture::new());
+    fixture.abandon_pull(&agent).await;
     agent.restart();
-    scene.assert_pulls(&agent).await;
-    assert_eq!(scene.ranges(), ["bytes=30000-"]);
+    fixture.assert_pulls(&agent).await;
+    assert_eq!(fixture.ranges(), ["bytes=30000-"]);
 }
 
 #[tokio::test]
 async fn damaged_partial_download_starts_again() {
-    let (mut agent, scene) = (Agent::new(), RegistryFixture::new());
-    scene.abandon_pull(&agent).await;
+    let (mut agent, fixture) = (Agent::new(), RegistryFixture::new());
+    fixture.abandon_pull(&agent).await;
     fs::write(partial_blob(&agent), [0; 30_000]).unwrap();
     agent.restart();
-    scene.assert_pulls(&agent).await;
+    fixture.assert_pulls(&agent).await;
 }
 
 #[tokio::test]
 async fn download_starts_again_if_the_registry_cannot_resume() {
     for status in [200, 206, 416] {
-        let (agent, scene) = (Agent::new(), RegistryFixture::new());
-        scene.abandon_pull(&agent).await;
-        let blob = scene.image.blobs[&scene.image.layer_digest(0)].clone();
-        scene.on_layer(move |count, response| match count {
+        let (agent, fixture) = (Agent::new(), RegistryFixture::new());
+        fixture.abandon_pull(&agent).await;
+        let blob = fixture.image.blobs[&fixture.image.layer_digest(0)].clone();
+        fixture.on_layer(move |count, response| match count {
             0 => Response::new(status, &blob[..]).header("content-range", "bytes 0-1/2"),
             _ => response,
         });
-        scene.assert_pulls(&agent).await;
+        fixture.assert_pulls(&agent).await;
     }
 }
 
 #[tokio::test]
 async fn prune_reclaims_an_abandoned_download() {
-    let (agent, scene) = (Agent::new(), RegistryFixture::new());
-    scene.abandon_pull(&agent).await;
-    until(|| agent.images.prune(&[]).unwrap().bytes == 30_000).await;
+    let (agent, fixture) = (Agent::new(), RegistryFixture::new());
+    fixture.abandon_pull(&agent).await;
+    wait_until(|| agent.images.prune(&[]).unwrap().bytes == 30_000).await;
     agent.assert_empty();
 }
 
 #[tokio::test]
 async fn download_survives_more_interruptions_than_it_has_retries() {
-    let (agent, scene) = (Agent::new(), RegistryFixture::new());
-    scene.on_layer(|_, response| response.deliver(Delivery::Cut(10_000)));
-    scene.assert_pulls(&agent).await;
-    assert_eq!(scene.ranges(), Vec::from_iter((1..=10).map(|n| format!("bytes={n}0000-"))));
+    let (agent, fixture) = (Agent::new(), RegistryFixture::new());
+    fixture.on_layer(|_, response| response.deliver(Delivery::Cut(10_000)));
+    fixture.assert_pulls(&agent).await;
+    assert_eq!(fixture.ranges(), Vec::from_iter((1..=10).map(|n| format!("bytes={n}0000-"))));
 }
 
 #[tokio::test]
 async fn slow_download_may_outlast_the_stall_timeout() {
-    let agent = Agent::with(|config| config.stall_timeout = Duration::from_secs(2));
-    let scene = RegistryFixture::new();
-    scene.on_layer(|_, response| response.deliver(Delivery::Slow(30, Duration::from_millis(100))));
-    scene.assert_pulls(&agent).await;
-    assert_eq!(scene.ranges(), [""; 0]);
+    let agent = Agent::with_config(|config| config.stall_timeout = Duration::from_secs(2));
+    let fixture = RegistryFixture::new();
+    fixture
+        .on_layer(|_, response| response.deliver(Delivery::Slow(30, Duration::from_millis(100))));
+    fixture.assert_pulls(&agent).await;
+    assert_eq!(fixture.ranges(), [""; 0]);
 }
 
 #[tokio::test]
 async fn stalled_download_reports_its_retries_and_then_fails() {
-    let agent = Agent::with(|config| config.stall_timeout = Duration::from_millis(300));
-    let scene = RegistryFixture::new();
-    scene.on_layer(|_, response| response.deliver(Delivery::Stall(0)));
+    let agent = Agent::with_config(|config| config.stall_timeout = Duration::from_millis(300));
+    let fixture = RegistryFixture::new();
+    fixture.on_layer(|_, response| response.deliver(Delivery::Stall(0)));
     let (sender, mut progress) = watch::channel(Progress::default());
-    let pull = agent.send(PullRequest { progress: Some(sender), ..request(&scene.reference) });
+    let pull = agent.send(PullRequest { progress: Some(sender), ..request(&fixture.reference) });
     let (result, reported) = tokio::join!(pull, async {
         let progress = progress.wait_for(|progress| progress.retrying_because.is_some()).await;
         progress.unwrap().retrying_because.clone().unwrap()
@@ -144,20 +145,20 @@ async fn stalled_download_reports_its_retries_and_then_fails() {
 
 #[tokio::test]
 async fn retries_while_the_registry_is_overloaded() {
-    let (agent, scene) = (Agent::new(), RegistryFixture::new());
-    scene.on_layer(|count, response| match count {
+    let (agent, fixture) = (Agent::new(), RegistryFixture::new());
+    fixture.on_layer(|count, response| match count {
         0 => Response::new(503, ""),
         1 => Response::new(429, ""),
         _ => response,
     });
-    scene.assert_pulls(&agent).await;
+    fixture.assert_pulls(&agent).await;
 }
 
 #[tokio::test]
 async fn cached_image_outlives_its_registry() {
-    let (agent, scene) = (Agent::new(), RegistryFixture::new());
-    scene.assert_pulls(&agent).await;
-    let RegistryFixture { registry, reference, .. } = scene;
+    let (agent, fixture) = (Agent::new(), RegistryFixture::new());
+    fixture.assert_pulls(&agent).await;
+    let RegistryFixture { registry, reference, .. } = fixture;
     drop(registry);
     agent.pull(&reference).await.unwrap();
     let forced = PullRequest { always_pull: true, ..request(&reference) };
@@ -169,29 +170,29 @@ async fn refuses_wrong_layers_and_keeps_nothing() {
     let changes: [fn(&mut Vec<u8>); 3] =
         [|body| body[5000] ^= 1, |body| body.truncate(5000), |body| body.resize(1 << 20, 0)];
     for change in changes {
-        let (agent, scene) = (Agent::new(), RegistryFixture::new());
-        scene.on_layer(move |_, mut response| {
+        let (agent, fixture) = (Agent::new(), RegistryFixture::new());
+        fixture.on_layer(move |_, mut response| {
             change(&mut response.body);
             response
         });
-        assert_fails(agent.pull(&scene.reference).await, "does not match its digest or size");
+        assert_fails(agent.pull(&fixture.reference).await, "does not match its digest or size");
         agent.assert_empty();
     }
 }
 
 #[tokio::test]
 async fn refuses_wrong_manifests_without_quoting_them() {
-    let (agent, scene) = (Agent::new(), RegistryFixture::new());
-    let pinned = format!("{}@{}", scene.reference, digest("other"));
+    let (agent, fixture) = (Agent::new(), RegistryFixture::new());
+    let pinned = format!("{}@{}", fixture.reference, digest("other"));
     let internal = r#"{"schemaVersion": "internal secret"}"#;
     for (reference, status, body, expected) in [
-        (&pinned, 200, scene.image.manifest_bytes(), "does not match its digest"),
-        (&scene.reference, 200, internal.into(), "manifest is invalid at line 1"),
-        (&scene.reference, 200, vec![b' '; 5 << 20], "too large"),
-        (&scene.reference, 404, internal.into(), "has no app/manifests/latest"),
-        (&scene.reference, 500, internal.into(), "HTTP status 500"),
+        (&pinned, 200, fixture.image.manifest_bytes(), "does not match its digest"),
+        (&fixture.reference, 200, internal.into(), "manifest is invalid at line 1"),
+        (&fixture.reference, 200, vec![b' '; 5 << 20], "too large"),
+        (&fixture.reference, 404, internal.into(), "has no app/manifests/latest"),
+        (&fixture.reference, 500, internal.into(), "HTTP status 500"),
     ] {
-        scene.registry.filter(move |_, _| Response::new(status, &body[..]));
+        fixture.registry.filter(move |_, _| Response::new(status, &body[..]));
         let result = agent.pull(reference).await;
         assert!(!format!("{result:?}").contains("secret"), "{result:?}");
         assert_fails(result, expected);
@@ -200,12 +201,12 @@ async fn refuses_wrong_manifests_without_quoting_them() {
 
 #[tokio::test]
 async fn refuses_endless_and_invalid_redirects() {
-    let (agent, scene) = (Agent::new(), RegistryFixture::new());
+    let (agent, fixture) = (Agent::new(), RegistryFixture::new());
     for (location, expected) in
         [("?again", "more than 10 times"), ("file:///etc/passwd", "invalid")]
     {
-        scene.on_layer(move |_, _| Response::new(302, "").header("location", location));
-        assert_fails(agent.pull(&scene.reference).await, expected);
+        fixture.on_layer(move |_, _| Response::new(302, "").header("location", location));
+        assert_fails(agent.pull(&fixture.reference).await, expected);
         agent.assert_empty();
     }
 }

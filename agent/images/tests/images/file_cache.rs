@@ -75,7 +75,7 @@ fn waiting_caller_can_cancel_or_take_over_a_failed_fill() {
         assert!(matches!(failing.join().unwrap(), Err(CacheError::Fill("failed"))));
         assert_eq!((read(&second.unwrap()), other.size_bytes()), ("all".to_owned(), 22));
     });
-    assert_eq!(agent.stored("files").len(), 2);
+    assert_eq!(agent.list_store_dir("files").len(), 2);
 }
 
 #[test]
@@ -87,6 +87,6 @@ fn files_survive_a_restart_and_are_collected_unless_leased() {
     agent.restart();
     let leased = get(&agent, "leased", "second");
     agent.images.collect();
-    assert_eq!((read(&leased), agent.stored("files").len()), ("first".to_owned(), 1));
+    assert_eq!((read(&leased), agent.list_store_dir("files").len()), ("first".to_owned(), 1));
     assert_eq!(read(&get(&agent, "unused", "second")), "second");
 }

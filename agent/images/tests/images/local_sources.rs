@@ -9,7 +9,7 @@ use mezzo_agent_images::ImageConfig;
 use serde_json::json;
 
 use crate::support::image::TestImage;
-use crate::support::{Agent, assert_fails, forced, run};
+use crate::support::{Agent, always_pull_request, assert_fails, run};
 
 fn sample() -> TestImage {
     TestImage::of_files(&[("a", b"same"), ("b", b"other"), ("a", b"same")])
@@ -53,7 +53,10 @@ async fn reads_the_configuration_of_a_layout() {
 
     let layout = format!("oci:{}", agent.path("image").display());
     for reference in [layout.clone(), format!("{layout}:ignored@{}", source.digest())] {
-        assert_eq!(agent.send(forced(&reference)).await.unwrap().digest(), source.digest());
+        assert_eq!(
+            agent.send(always_pull_request(&reference)).await.unwrap().digest(),
+            source.digest()
+        );
     }
     assert_fails(
         agent.pull(&format!("{layout}:v2")).await,
@@ -70,7 +73,10 @@ async fn reads_archives_of_skopeo() {
         let image = agent.pull(&format!("{archive}:{tag}")).await.unwrap();
         assert_eq!((image.layers().len(), agent.read(&image, "b")), (3, b"other".to_vec()));
         for reference in [archive.clone(), format!("{archive}@{}", image.digest())] {
-            assert_eq!(agent.send(forced(&reference)).await.unwrap().layers(), image.layers());
+            assert_eq!(
+                agent.send(always_pull_request(&reference)).await.unwrap().layers(),
+                image.layers()
+            );
         }
         assert_fails(agent.pull(&format!("{archive}:other:v2")).await, "contains no image");
     }
@@ -78,7 +84,7 @@ async fn reads_archives_of_skopeo() {
 
 #[tokio::test]
 async fn default_registry_may_be_a_directory_of_archives() {
-    let agent = Agent::with(|config| {
+    let agent = Agent::with_config(|config| {
         config.default_registry = config.local_dirs.remove(0).display().to_string();
     });
     let save = |file, name| format!("docker-archive:{}:{name}", agent.path(file).display());

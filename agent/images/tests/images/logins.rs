@@ -13,7 +13,7 @@ use crate::support::docker_registry::{DockerRegistry, token_service};
 use crate::support::http::{Request, Response, Server};
 use crate::support::image::{Compression, TestImage};
 use crate::support::registry::{Registry, challenge, only_for_alice};
-use crate::support::{Agent, assert_fails, docker_config, forced, run};
+use crate::support::{Agent, always_pull_request, assert_fails, docker_config, run};
 
 /// A second loopback address. The tests use it for a host that is not the registry.
 const FOREIGN: &str = "127.0.0.2";
@@ -23,7 +23,7 @@ fn sample() -> TestImage {
 }
 
 fn with_secret(reference: &str, secret: impl Into<Vec<u8>>) -> PullRequest {
-    PullRequest { credentials: Some(secret.into()), ..forced(reference) }
+    PullRequest { credentials: Some(secret.into()), ..always_pull_request(reference) }
 }
 
 #[track_caller]
@@ -47,9 +47,9 @@ async fn logs_in_at_the_token_service_of_a_real_registry() {
     let private = registry.push("team/private", &TestImage::index(&[&sample()]), "v2s2");
     let public = registry.push("public", &sample(), "oci");
 
-    let tokens = service.gets("/token");
+    let tokens = service.get_count("/token");
     agent.pull(&public).await.unwrap();
-    assert_eq!(service.gets("/token"), tokens + 1, "a pull needs one token");
+    assert_eq!(service.get_count("/token"), tokens + 1, "a pull needs one token");
     assert_fails(agent.pull(&private).await, "denied access without credentials");
     let wrong = docker_config(&registry.host, "alice", "wrong");
     assert_fails(agent.send(with_secret(&private, wrong)).await, "with the given credentials");
@@ -88,7 +88,7 @@ async fn sends_no_credentials_to_a_redirect_or_to_a_url_in_the_manifest() {
     storage.push("app", &image);
     let (reference, storage_host) = (registry.push("app", &image), storage.host());
     registry.filter(move |request, mut response| {
-        if request.gets("/blobs/") {
+        if request.is_get_of("/blobs/") {
             let location = format!("http://{storage_host}{}", request.target);
             response = Response::new(307, "").header("location", &location);
         }
@@ -96,7 +96,7 @@ async fn sends_no_credentials_to_a_redirect_or_to_a_url_in_the_manifest() {
     });
     agent.write("config.json", docker_config(&registry.host(), "alice", "secret"));
     agent.pull(&reference).await.unwrap();
-    assert_eq!(storage.gets("/foreign"), 0);
+    assert_eq!(storage.get_count("/foreign"), 0);
 
     // Now the host that the registry redirects to sends its own authentication challenge. The agent must not answer it,
     // because that would reveal the credentials.
@@ -104,7 +104,7 @@ async fn sends_no_credentials_to_a_redirect_or_to_a_url_in_the_manifest() {
     let realm = format!("Bearer realm=\"http://{}/token\"", storage.host());
     storage.filter(move |_, _| challenge(&realm));
     assert_fails(agent.pull(&reference).await, "denied access");
-    assert_eq!(storage.gets("/token"), 0);
+    assert_eq!(storage.get_count("/token"), 0);
     assert_asked_without_credentials(&storage);
 }
 
@@ -187,6 +187,6 @@ async fn runs_the_credential_helpers_of_the_agent_but_not_of_a_task() {
 
     let helpers = json!({"credsStore": "absent", "credHelpers": {known.host(): "test"}});
     agent.write("config.json", helpers.to_string());
-    agent.send(forced(&reference)).await.unwrap();
+    agent.send(always_pull_request(&reference)).await.unwrap();
     assert_fails(agent.pull(&other).await, "docker-credential-absent could not be run");
 }

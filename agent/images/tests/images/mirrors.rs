@@ -7,7 +7,7 @@ use crate::support::docker_registry::{DockerRegistry, certificate_authority};
 use crate::support::http::Response;
 use crate::support::image::TestImage;
 use crate::support::registry::{Registry, only_for_alice};
-use crate::support::{Agent, assert_fails, docker_config, forced};
+use crate::support::{Agent, always_pull_request, assert_fails, docker_config};
 
 fn sample() -> TestImage {
     TestImage::of_files(&[("a", b"content")])
@@ -48,7 +48,7 @@ async fn falls_back_to_the_registry_and_keeps_its_credentials_from_mirrors() {
     agent.write("config.json", docker_config(&registry.host(), "alice", "secret"));
 
     assert_eq!(agent.read(&agent.pull(&reference).await.unwrap(), "a"), b"content");
-    assert_eq!((lying.gets("/manifests/"), lying.gets("/blobs/")), (0, 2));
+    assert_eq!((lying.get_count("/manifests/"), lying.get_count("/blobs/")), (0, 2));
     assert!(locked.requests().iter().all(|request| request.header("authorization").is_none()));
 }
 
@@ -72,7 +72,7 @@ async fn trusts_a_private_ca_only_if_it_is_configured() {
     agent.pull(&reference).await.unwrap();
 
     agent.write(&hosts, "skip_verify = true");
-    agent.send(forced(&reference)).await.unwrap();
+    agent.send(always_pull_request(&reference)).await.unwrap();
 }
 
 #[tokio::test]

@@ -33,10 +33,10 @@ pub struct Agent {
 
 impl Agent {
     pub fn new() -> Agent {
-        Agent::with(|_| {})
+        Agent::with_config(|_| {})
     }
 
-    pub fn with(configure: impl FnOnce(&mut ImagesConfig)) -> Agent {
+    pub fn with_config(configure: impl FnOnce(&mut ImagesConfig)) -> Agent {
         let directory = TempDir::new().unwrap();
         let mut config = config(&directory.path().join("store"));
         config.local_dirs = vec![directory.path().to_owned()];
@@ -83,7 +83,7 @@ impl Agent {
     }
 
     /// Lists a subdirectory of the store.
-    pub fn stored(&self, directory: &str) -> Vec<String> {
+    pub fn list_store_dir(&self, directory: &str) -> Vec<String> {
         names(&self.config.directory.join(directory))
     }
 
@@ -93,7 +93,8 @@ impl Agent {
 
     #[track_caller]
     pub fn assert_empty(&self) {
-        let all = [self.image_names(), self.stored("layers"), self.stored("blobs")].concat();
+        let all = [self.image_names(), self.list_store_dir("layers"), self.list_store_dir("blobs")]
+            .concat();
         assert_eq!(all, [""; 0]);
     }
 }
@@ -113,7 +114,7 @@ pub fn request(reference: &str) -> PullRequest {
     PullRequest::new(reference.parse().unwrap())
 }
 
-pub fn forced(reference: &str) -> PullRequest {
+pub fn always_pull_request(reference: &str) -> PullRequest {
     PullRequest { always_pull: true, ..request(reference) }
 }
 
@@ -149,7 +150,7 @@ pub fn run(command: &mut Command) -> Vec<u8> {
     output.stdout
 }
 
-pub async fn until(mut condition: impl FnMut() -> bool) {
+pub async fn wait_until(mut condition: impl FnMut() -> bool) {
     let start = Instant::now();
     while !condition() {
         assert!(start.elapsed() < WAIT_TIMEOUT, "the condition never became true");

@@ -20,7 +20,7 @@ const ACCEPTS_PER_TURN: usize = 16;
 
 /// Maximum number of pending requests that are read from an existing connection before a new connection is accepted.
 /// A socket's buffer holds fewer requests than this limit, so all pending requests are read.
-const REQUESTS_WAITING: usize = 4096;
+const PENDING_REQUESTS_MAX: usize = 4096;
 
 /// Maximum time in milliseconds for which the launcher stops accepting connections after running out of descriptors. A
 /// timeout is needed because the kernel does not report when a descriptor becomes free.
@@ -46,7 +46,7 @@ impl Server {
                     self.log_limited(format_args!(
                         "cannot accept a connection, will retry shortly: {error}"
                     ));
-                    return self.pause();
+                    return self.pause_accepting();
                 }
             };
             mezzo_fault_points::hit!("launcher.accept");
@@ -94,10 +94,10 @@ impl Server {
     /// Closes the oldest connection that has sent no request. It is unlikely to belong to an agent, because agents send
     /// a request right after connecting. Returns whether a connection was closed.
     fn evict_idle(&mut self) -> bool {
-        let mut silent = self.sources.iter().filter(|(_, source)| {
+        let mut idle = self.sources.iter().filter(|(_, source)| {
             matches!(source, Source::Connection(connection) if !connection.has_sent_request())
         });
-        let oldest = silent.next().map(|(token, _)| *token);
+        let oldest = idle.next().map(|(token, _)| *token);
         if let Some(token) = oldest {
             self.close(token);
         }
@@ -112,25 +112,25 @@ impl Server {
         };
         let tokens: Vec<u64> = self.sources.iter().filter_map(connection).collect();
         for token in tokens {
-            self.read_requests(token, REQUESTS_WAITING);
+            self.read_requests(token, PENDING_REQUESTS_MAX);
         }
     }
 
     /// Stops polling the listening socket while accepting is impossible. Otherwise epoll would report it as ready all
     /// the time.
-    fn pause(&mut self) {
-        self.pausing = self.listen_for(EpollFlags::empty()).is_ok();
+    fn pause_accepting(&mut self) {
+        self.accept_paused = self.listen_for(EpollFlags::empty()).is_ok();
     }
 
     /// Returns the timeout for epoll.
     pub(super) fn accepting_timeout(&self) -> EpollTimeout {
-        if self.pausing { EpollTimeout::from(ACCEPT_PAUSE_MS) } else { EpollTimeout::NONE }
+        if self.accept_paused { EpollTimeout::from(ACCEPT_PAUSE_MS) } else { EpollTimeout::NONE }
     }
 
     /// Resumes polling the listener after an event or the end of the pause.
-    pub(super) fn accept_again(&mut self) {
-        if self.pausing && self.listen_for(EpollFlags::EPOLLIN).is_ok() {
-            self.pausing = false;
+    pub(super) fn resume_accepting(&mut self) {
+        if self.accept_paused && self.listen_for(EpollFlags::EPOLLIN).is_ok() {
+            self.accept_paused = false;
         }
     }
 

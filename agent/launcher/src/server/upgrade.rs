@@ -56,7 +56,7 @@ impl Server {
                 "an upgrade request must carry exactly one file descriptor, that of the new binary",
             );
         };
-        if self.ending {
+        if self.shutting_down {
             return refuse("the launcher is shutting down");
         }
         log_line(format_args!("upgrading in place"));
@@ -76,10 +76,10 @@ impl Server {
     ) -> io::Result<Infallible> {
         // Open the running binary, so that the new binary can roll back to it. `/proc/self/exe` works even if the file
         // was replaced on disk.
-        let own = File::open("/proc/self/exe")?;
-        let (state, mut kept) = self.state(requester, sequence, own.as_fd());
+        let current_binary = File::open("/proc/self/exe")?;
+        let (state, mut kept) = self.state(requester, sequence, current_binary.as_fd());
         let memfd = sealed_memfd(c"mezzo-launcher-state", &state.encode_to_vec())?;
-        kept.extend([own.as_fd(), memfd.as_fd()]);
+        kept.extend([current_binary.as_fd(), memfd.as_fd()]);
         let arguments = arguments(&self.endpoint.socket, memfd.as_fd(), None)?;
         let outcome = execute_keeping(program, &arguments, &kept);
         // The exec failed. Restore close-on-exec, so that no descriptor leaks into a container.
@@ -118,7 +118,7 @@ impl Server {
             }
             let socket = connection.as_fd();
             kept.push(socket);
-            let waiting = connection.waiting().cloned().collect();
+            let waiting = connection.queued_packets().cloned().collect();
             state.connections.push(Peer { socket: socket.as_raw_fd(), waiting });
         }
         for LiveEntry { container, exit_file, failure, context } in self.table.live_containers() {
@@ -170,17 +170,21 @@ impl Server {
     }
 
     /// Replies to the upgrade request and reaps the children that exited meanwhile.
-    pub fn resumed(&mut self, requester: Requester, refused: Option<String>) -> io::Result<()> {
+    pub fn finish_upgrade(
+        &mut self,
+        requester: Requester,
+        rollback_reason: Option<String>,
+    ) -> io::Result<()> {
         let Requester { token, sequence } = requester;
-        match refused {
+        match rollback_reason {
             None => {
-                log_line(format_args!("upgraded with {} live containers", self.table.live()));
+                log_line(format_args!("upgraded with {} live containers", self.table.live_count()));
                 self.send(token, Body::Done(Done { sequence, pid: 0 }));
             }
             Some(reason) => {
                 log_line(format_args!(
                     "rolled back with {} live containers: {reason}",
-                    self.table.live()
+                    self.table.live_count()
                 ));
                 let message = format!(
                     "the new launcher binary could not resume from the saved state: {reason}"
@@ -216,13 +220,13 @@ impl Server {
         let pipes = state.live.iter().filter_map(|live| live.status_pipe);
         let watched: Vec<RawFd> = connections.chain(pipes).collect();
         let others = state.live.iter().map(|live| live.exit_file).chain(state.port);
-        let mut named: Vec<RawFd> =
+        let mut listed_fds: Vec<RawFd> =
             watched.iter().copied().chain(others).chain([state.listener, state.lock]).collect();
-        named.sort_unstable();
-        if named.windows(2).any(|pair| pair[0] == pair[1]) {
+        listed_fds.sort_unstable();
+        if listed_fds.windows(2).any(|pair| pair[0] == pair[1]) {
             return Err("the saved launcher state lists a file descriptor twice".to_owned());
         }
-        if let Some(number) = named.iter().find(|number| !inherited.contains_key(*number)) {
+        if let Some(number) = listed_fds.iter().find(|number| !inherited.contains_key(*number)) {
             return Err(format!(
                 "file descriptor {number}, which the saved launcher state lists, is not open"
             ));
@@ -259,8 +263,8 @@ impl Server {
         }
         let mut table = Table::default();
         let mut launching = BTreeMap::new();
-        for (container, left) in live.into_iter().zip(state.live) {
-            if let Some(pipe) = left.status_pipe {
+        for (container, saved) in live.into_iter().zip(state.live) {
+            if let Some(pipe) = saved.status_pipe {
                 let container = container.id.clone();
                 let source = Source::Launching { pipe: take(pipe)?, container: container.clone() };
                 if let Some(token) = tokens.next() {
@@ -268,8 +272,8 @@ impl Server {
                     sources.insert(token, source);
                 }
             }
-            let failure = left.failure.as_ref().map(failure_of);
-            table.insert(container, take(left.exit_file)?, failure, left.context);
+            let failure = saved.failure.as_ref().map(failure_of);
+            table.insert(container, take(saved.exit_file)?, failure, saved.context);
         }
         for container in ended {
             table.restore_ended(container);
@@ -287,10 +291,10 @@ impl Server {
             port: state.port.map(&mut take).transpose()?,
             table,
             buffer: vec![0; PACKET_BUFFER],
-            asked: 0,
+            request_length: 0,
             rate_limited_log: RateLimitedLog::default(),
-            pausing: false,
-            ending: false,
+            accept_paused: false,
+            shutting_down: false,
         };
         for token in FIRST_SOURCE..server.next_source {
             server.flush(token);
@@ -337,13 +341,13 @@ fn execute_keeping(
 fn arguments(
     socket: &Path,
     memfd: BorrowedFd<'_>,
-    refused: Option<&str>,
+    rollback_reason: Option<&str>,
 ) -> io::Result<Vec<CString>> {
     let number = memfd.as_raw_fd().to_string();
     let mut arguments =
         vec![OsStr::new("mezzo-launcher"), OsStr::new("--socket"), socket.as_os_str()];
     arguments.extend([OsStr::new("--resume"), OsStr::new(&number)]);
-    if let Some(reason) = refused {
+    if let Some(reason) = rollback_reason {
         arguments.extend([OsStr::new("--refused"), OsStr::new(reason)]);
     }
     arguments.into_iter().map(|text| Ok(CString::new(text.as_bytes())?)).collect()

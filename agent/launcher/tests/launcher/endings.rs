@@ -12,7 +12,7 @@ use mezzo_agent_launcher::{
 use mezzo_agent_sys::PidFd;
 use nix::libc::{EACCES, ENOENT, SIGKILL, SIGSTOP, SIGTERM, SIGUSR1};
 
-use crate::fixture::{Fixture, Setup, WAIT_TIMEOUT, line};
+use crate::fixture::{Fixture, Setup, WAIT_TIMEOUT, next_line};
 
 #[test]
 fn statuses_are_exact_in_event_list_and_file() {
@@ -57,9 +57,9 @@ fn handlers_of_the_command_are_honoured() {
                   while :; do sleep 0.01; done";
     let (_, mut output) = fixture.shell("handler", script).launch();
     fixture.expect_started("handler");
-    assert_eq!(line(&mut output), "ready");
+    assert_eq!(next_line(&mut output), "ready");
     fixture.client().signal("handler", SIGUSR1).expect("signal");
-    assert_eq!(line(&mut output), "usr1");
+    assert_eq!(next_line(&mut output), "usr1");
     fixture.client().signal("handler", SIGTERM).expect("signal");
     assert_eq!(fixture.expect_exited("handler"), 7 << 8);
 }
@@ -72,9 +72,9 @@ fn signals_reach_the_whole_process_group() {
                   trap 'wait; exit 5' TERM; wait";
     let (_, mut output) = fixture.shell("group", script).launch();
     fixture.expect_started("group");
-    assert_eq!(line(&mut output), "ready");
+    assert_eq!(next_line(&mut output), "ready");
     fixture.client().signal("group", SIGTERM).expect("signal");
-    assert_eq!(line(&mut output), "child");
+    assert_eq!(next_line(&mut output), "child");
     assert_eq!(fixture.expect_exited("group"), 5 << 8);
 }
 
@@ -92,12 +92,12 @@ fn all_processes_have_time_to_end() {
     ] {
         let (_, mut output) = fixture.shell(id, &script).launch();
         fixture.expect_started(id);
-        assert_eq!(line(&mut output), "ready");
+        assert_eq!(next_line(&mut output), "ready");
         fixture.client().signal(id, SIGTERM).expect("signal");
-        assert_eq!(line(&mut output), "asked");
-        assert_eq!(line(&mut output), "ended");
+        assert_eq!(next_line(&mut output), "asked");
+        assert_eq!(next_line(&mut output), "ended");
         assert_eq!(fixture.expect_exited(id), SIGTERM, "the status is that of the shell");
-        assert_eq!(line(&mut output), "");
+        assert_eq!(next_line(&mut output), "");
     }
 }
 
@@ -107,7 +107,7 @@ fn processes_that_do_not_end_are_killed_with_the_container() {
     let script = "setsid sh -c \"trap '' TERM; echo ready; while :; do sleep 1000; done\" & wait";
     let (_, mut output) = fixture.shell("stubborn", script).launch();
     fixture.expect_started("stubborn");
-    assert_eq!(line(&mut output), "ready");
+    assert_eq!(next_line(&mut output), "ready");
     fixture.client().signal("stubborn", SIGTERM).expect("signal");
     let exit_file = File::open(Setup::exit_path(&fixture, "stubborn")).expect("exit file");
     let deadline = Instant::now() + WAIT_TIMEOUT;
@@ -117,7 +117,7 @@ fn processes_that_do_not_end_are_killed_with_the_container() {
     }
     fixture.client().kill("stubborn").expect("kill");
     assert_eq!(fixture.expect_exited("stubborn"), SIGTERM);
-    assert_eq!(line(&mut output), "");
+    assert_eq!(next_line(&mut output), "");
 }
 
 /// Regression test: a command that redirected to `/dev/stdout` with `>` truncated its log file.
@@ -154,11 +154,11 @@ fn output_of_a_killed_container_is_not_lost() {
         std::thread::sleep(Duration::from_millis(5));
     }
     assert_eq!(fs::read_to_string(&log).expect("log"), "");
-    let rest = LastOutput::of(pid);
+    let last_output = LastOutput::of(pid);
     fixture.client().kill("killed").expect("kill");
     let exited = fixture.next_event();
     assert!(matches!(exited, Event::Exited { status: SIGKILL, .. }), "{exited:?}");
-    rest.flush_to_logs().expect("written");
+    last_output.flush_to_logs().expect("written");
     assert_eq!(fs::read_to_string(&log).expect("log"), "last\n");
 }
 
@@ -168,13 +168,13 @@ fn kill_ends_everything_in_the_pid_namespace() {
     let script = "trap '' TERM; setsid sleep 1000 & echo ready; wait; sleep 1000";
     let (_, mut output) = fixture.shell("stubborn", script).launch();
     fixture.expect_started("stubborn");
-    assert_eq!(line(&mut output), "ready");
+    assert_eq!(next_line(&mut output), "ready");
     fixture.client().kill("stubborn").expect("kill");
     let event = fixture.next_event();
     let container = "stubborn".to_owned();
     assert_eq!(event, Event::Exited { container, status: SIGKILL, recorded: false });
     // End of file on the output proves that all processes of the container have exited.
-    assert_eq!(line(&mut output), "");
+    assert_eq!(next_line(&mut output), "");
     match fixture.client().kill("stubborn") {
         Err(ClientError::Refused { code: RefusalCode::Ended, .. }) => {}
         other => panic!("should be refused as ended: {other:?}"),
@@ -195,8 +195,8 @@ fn orphans_are_reaped_with_and_without_a_pid_namespace() {
         setup.spec.set_namespaces(namespaces);
         let (pid, mut output) = setup.launch();
         let parent = if namespaces.pid { 1 } else { pid };
-        assert_eq!(line(&mut output), format!("PPid:\t{parent}"), "{id}");
-        assert_eq!(line(&mut output), "gone", "{id}");
+        assert_eq!(next_line(&mut output), format!("PPid:\t{parent}"), "{id}");
+        assert_eq!(next_line(&mut output), "gone", "{id}");
         fixture.expect_started(id);
         assert_eq!(fixture.expect_exited(id), 0, "{id}");
     }
@@ -238,7 +238,7 @@ fn programs_are_found_in_the_path_of_the_container_and_scripts_go_to_the_shell()
     let mut setup = fixture.container("script", &["greet", "you"]);
     setup.spec.environment = vec![format!("PATH=/nowhere:{}", directory.display()).into()];
     let (_, mut output) = setup.launch();
-    assert_eq!(line(&mut output), "hello you");
+    assert_eq!(next_line(&mut output), "hello you");
     fixture.expect_started("script");
     assert_eq!(fixture.expect_exited("script"), 0);
 }

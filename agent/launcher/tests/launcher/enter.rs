@@ -14,7 +14,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{MsgFlags, recv};
 use nix::unistd::Pid;
 
-use crate::fixture::{Fixture, Setup, WAIT_TIMEOUT, children, line, without};
+use crate::fixture::{Fixture, Setup, WAIT_TIMEOUT, children, filter_denying, next_line};
 
 /// A command that entered a container.
 pub struct EnteredCommand {
@@ -24,20 +24,20 @@ pub struct EnteredCommand {
 impl EnteredCommand {
     /// Runs a shell script as user `nobody` in the container whose init is `pid`, in the fixture's directory.
     pub fn run(fixture: &Fixture, pid: i32, script: &str) -> EnteredCommand {
-        EnteredCommand::with(fixture, pid, |enter| enter.arguments.push(script.into()))
+        EnteredCommand::try_run(fixture, pid, |enter| enter.arguments.push(script.into()))
             .expect("entered")
     }
 
-    fn with(
+    fn try_run(
         fixture: &Fixture,
         pid: i32,
         change: impl FnOnce(&mut EnterSpec<'_>),
     ) -> Result<EnteredCommand, ClientError> {
         let pidfd = PidFd::open(pid).expect("the process should be running");
-        EnteredCommand::within(fixture, pidfd.as_fd(), &[], change)
+        EnteredCommand::try_run_with_pidfd(fixture, pidfd.as_fd(), &[], change)
     }
 
-    fn within(
+    fn try_run_with_pidfd(
         fixture: &Fixture,
         pidfd: BorrowedFd<'_>,
         cgroup_procs: &[BorrowedFd<'_>],
@@ -103,8 +103,8 @@ pub fn output(fixture: &Fixture) -> String {
 /// Starts a container that has all namespaces and runs as user `nobody`. Creates the output file, and returns the pid
 /// of init.
 pub fn container(fixture: &Fixture) -> i32 {
-    let open = fs::Permissions::from_mode(0o755);
-    fs::set_permissions(fixture.directory.path(), open).expect("mode");
+    let permissions = fs::Permissions::from_mode(0o755);
+    fs::set_permissions(fixture.directory.path(), permissions).expect("mode");
     let file = File::create(fixture.path("stderr")).expect("file");
     nix::unistd::fchown(&file, Some(65_534.into()), None).expect("owner");
     let mut setup: Setup<'_> = fixture.shell("c", "exec sleep 1000");
@@ -166,12 +166,12 @@ fn command_gets_oom_score_of_container() {
 fn applies_requested_restrictions() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
-    let beside = EnteredCommand::with(&fixture, pid, |enter| {
+    let command = EnteredCommand::try_run(&fixture, pid, |enter| {
         let root = CommandContext { uid: 0, capabilities: 1 << 5, ..CommandContext::default() };
         enter.run_as = RunAs::Context(root);
         enter.arguments.push("grep CapEff /proc/self/status >&2".into());
     });
-    assert_eq!(beside.expect("entered").expect_ended(), 0);
+    assert_eq!(command.expect("entered").expect_ended(), 0);
     assert_eq!(output(&fixture), "CapEff:\t0000000000000020\n");
 }
 
@@ -183,11 +183,11 @@ fn runs_as_the_container_was_launched() {
     setup.run_as(65_534, 65_532, vec![65_532, 101]);
     setup.spec.environment.extend(["A=launch".into(), "WHO=launch".into()]);
     // This filter makes umask(2) fail.
-    setup.spec.system_calls = without(95, 166);
+    setup.spec.system_calls = filter_denying(95, 166);
     let (pid, _) = setup.launch();
     fixture.expect_started("d");
     let enter = |id: &str| {
-        EnteredCommand::with(&fixture, pid, |enter| {
+        EnteredCommand::try_run(&fixture, pid, |enter| {
             enter.run_as = RunAs::Container(id.to_owned());
             enter.environment.remove(0);
             let script = "id -u; id -G; echo $A $WHO; grep Seccomp: /proc/self/status";
@@ -213,18 +213,18 @@ fn reports_command_that_cannot_run() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
     let missing =
-        EnteredCommand::with(&fixture, pid, |enter| enter.program = "no-such-program".into());
+        EnteredCommand::try_run(&fixture, pid, |enter| enter.program = "no-such-program".into());
     match missing.expect("entered").next() {
         Some(CheckReport::Failed(failure)) => assert_eq!(failure.step, Step::Exec),
         other => panic!("{other:?}"),
     }
     let nowhere =
-        EnteredCommand::with(&fixture, pid, |enter| enter.directory = "/no/such/place".into());
+        EnteredCommand::try_run(&fixture, pid, |enter| enter.directory = "/no/such/place".into());
     match nowhere.expect("entered").next() {
         Some(CheckReport::Failed(failure)) => assert_eq!(failure.step, Step::Directory),
         other => panic!("{other:?}"),
     }
-    let bad = EnteredCommand::with(&fixture, pid, |enter| enter.directory = "x".into());
+    let bad = EnteredCommand::try_run(&fixture, pid, |enter| enter.directory = "x".into());
     match bad.map(|_| ()) {
         Err(ClientError::Refused { code, .. }) => assert_eq!(code, RefusalCode::Invalid),
         other => panic!("{other:?}"),
@@ -233,7 +233,7 @@ fn reports_command_that_cannot_run() {
     let pidfd = PidFd::open(pid).expect("the process should be running");
     fixture.client().kill("c").expect("kill");
     fixture.next_event();
-    let late = EnteredCommand::within(&fixture, pidfd.as_fd(), &[], |enter| {
+    let late = EnteredCommand::try_run_with_pidfd(&fixture, pidfd.as_fd(), &[], |enter| {
         enter.arguments.push("true".into());
     });
     match late.expect("the request should be sent").next() {
@@ -253,17 +253,17 @@ fn extra_processes(pid: i32) -> Vec<i32> {
         let other: i32 = entry.file_name().to_str()?.parse().ok()?;
         (fs::read_link(entry.path().join("ns/pid")).ok()? == namespace).then_some(other)
     };
-    let own = children(pid);
+    let init_children = children(pid);
     let all = fs::read_dir("/proc").expect("/proc").filter_map(|e| inside(e.expect("entry")));
-    // Exclude init (`pid`) and its only child, the container's command (`own`).
-    all.filter(|other| *other != pid && !own.contains(other)).collect()
+    // Exclude init (`pid`) and its only child, the container's command.
+    all.filter(|other| *other != pid && !init_children.contains(other)).collect()
 }
 
 /// Polls until no extra process is left. One snapshot is not enough, because the processes may fork.
 fn wait_for_no_extra_processes(pid: i32) {
-    let end = std::time::Instant::now() + WAIT_TIMEOUT;
+    let deadline = std::time::Instant::now() + WAIT_TIMEOUT;
     while !extra_processes(pid).is_empty() {
-        assert!(std::time::Instant::now() < end, "{:?}", extra_processes(pid));
+        assert!(std::time::Instant::now() < deadline, "{:?}", extra_processes(pid));
         std::thread::yield_now();
     }
 }
@@ -272,15 +272,15 @@ fn wait_for_no_extra_processes(pid: i32) {
 fn closing_socket_kills_all_descendants() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
-    let mut beside = EnteredCommand::run(&fixture, pid, &format!("{STRAY} echo ready >&2; wait"));
-    assert_eq!(beside.next(), Some(CheckReport::Started));
-    let end = std::time::Instant::now() + WAIT_TIMEOUT;
+    let mut command = EnteredCommand::run(&fixture, pid, &format!("{STRAY} echo ready >&2; wait"));
+    assert_eq!(command.next(), Some(CheckReport::Started));
+    let deadline = std::time::Instant::now() + WAIT_TIMEOUT;
     // Wait for seven processes: the shell, its parent `mezzo-check`, and five `sleep` processes.
     while extra_processes(pid).len() < 7 || !output(&fixture).contains("ready") {
-        assert!(std::time::Instant::now() < end, "{:?}", extra_processes(pid));
+        assert!(std::time::Instant::now() < deadline, "{:?}", extra_processes(pid));
         std::thread::yield_now();
     }
-    beside.socket = None;
+    command.socket = None;
     wait_for_no_extra_processes(pid);
     kill(Pid::from_raw(pid), None).expect("the container should still be running");
     assert!(fixture.state("c").is_some());
@@ -290,9 +290,9 @@ fn closing_socket_kills_all_descendants() {
 fn exit_kills_remaining_descendants() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
-    let beside = EnteredCommand::run(&fixture, pid, STRAY);
-    assert_eq!(beside.expect_ended(), 0);
-    assert_eq!(beside.next(), None, "the keeper should exit after the last process");
+    let command = EnteredCommand::run(&fixture, pid, STRAY);
+    assert_eq!(command.expect_ended(), 0);
+    assert_eq!(command.next(), None, "the keeper should exit after the last process");
     wait_for_no_extra_processes(pid);
 }
 
@@ -302,14 +302,14 @@ fn killed_supervisor_closes_socket_and_leaks_nothing() {
     let pid = container(&fixture);
     let launcher = fixture.launcher_pid();
     let before = (crate::fixture::descriptors(launcher), children(launcher));
-    let beside = EnteredCommand::run(&fixture, pid, "kill -KILL $PPID; exec sleep 1000");
+    let command = EnteredCommand::run(&fixture, pid, "kill -KILL $PPID; exec sleep 1000");
     // The script kills its parent, `mezzo-check`, which may or may not have sent `Started` by then.
-    let first = beside.next();
+    let first = command.next();
     assert!(matches!(first, None | Some(CheckReport::Started)), "{first:?}");
-    assert!(first.is_none() || beside.next().is_none());
-    let end = std::time::Instant::now() + WAIT_TIMEOUT;
+    assert!(first.is_none() || command.next().is_none());
+    let deadline = std::time::Instant::now() + WAIT_TIMEOUT;
     while (crate::fixture::descriptors(launcher), children(launcher)) != before {
-        assert!(std::time::Instant::now() < end, "{:?}", children(launcher));
+        assert!(std::time::Instant::now() < deadline, "{:?}", children(launcher));
         std::thread::yield_now();
     }
 }
@@ -322,14 +322,18 @@ fn output_goes_only_where_the_user_may_write() {
     fs::write(&secret, "untouched").expect("file");
     fs::set_permissions(&secret, fs::Permissions::from_mode(0o600)).expect("mode");
     fs::remove_file(fixture.path("stderr")).expect("remove");
-    for (what, lie) in [("link", 0), ("hard link", 1), ("pipe", 2)] {
+    for (description, file_kind) in [("link", 0), ("hard link", 1), ("pipe", 2)] {
         let path = fixture.path("stderr");
-        match lie {
+        match file_kind {
             0 => std::os::unix::fs::symlink(&secret, &path).expect("link"),
             1 => fs::hard_link(&secret, &path).expect("link"),
             _ => nix::unistd::mkfifo(&path, nix::sys::stat::Mode::all()).expect("pipe"),
         }
-        assert_eq!(EnteredCommand::run(&fixture, pid, "echo lost").expect_ended(), 0, "{what}");
+        assert_eq!(
+            EnteredCommand::run(&fixture, pid, "echo lost").expect_ended(),
+            0,
+            "{description}"
+        );
         fs::remove_file(&path).expect("remove");
     }
     assert_eq!(fs::read_to_string(&secret).expect("read"), "untouched");
@@ -339,20 +343,20 @@ fn output_goes_only_where_the_user_may_write() {
 fn survives_launcher_upgrade() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
-    let beside =
+    let command =
         EnteredCommand::run(&fixture, pid, "while test ! -e go; do sleep 0.05; done; exit 3");
-    assert_eq!(beside.next(), Some(CheckReport::Started));
+    assert_eq!(command.next(), Some(CheckReport::Started));
     let program = File::open(&fixture.launcher.program).expect("program");
     fixture.client().upgrade(program.as_fd()).expect("upgraded");
     fs::write(fixture.path("go"), "").expect("file");
-    assert_eq!(beside.next(), Some(CheckReport::Ended(3 << 8)));
+    assert_eq!(command.next(), Some(CheckReport::Ended(3 << 8)));
 }
 
 #[test]
 fn the_socket_does_not_block() {
-    let (own, _report) = check_socket().expect("socket");
+    let (socket, _report) = check_socket().expect("socket");
     let mut packet = [0; CheckReport::SIZE];
-    let error = recv(own.as_raw_fd(), &mut packet, MsgFlags::empty())
+    let error = recv(socket.as_raw_fd(), &mut packet, MsgFlags::empty())
         .expect_err("no report should be queued");
     assert_eq!(std::io::Error::from(error).kind(), ErrorKind::WouldBlock);
 }
@@ -376,17 +380,18 @@ fn control_groups_are_joined() {
     nix::unistd::mkfifo(&pipe, mode).expect("pipe");
     fs::set_permissions(&pipe, fs::Permissions::from_mode(0o666)).expect("mode");
     let pidfd = PidFd::open(pid).expect("the process should be running");
-    let beside = EnteredCommand::within(&fixture, pidfd.as_fd(), &[procs.as_fd()], |enter| {
-        enter.arguments.push("read line < pipe".into());
-    });
-    let beside = beside.expect("entered");
-    assert_eq!(beside.next(), Some(CheckReport::Started));
+    let command =
+        EnteredCommand::try_run_with_pidfd(&fixture, pidfd.as_fd(), &[procs.as_fd()], |enter| {
+            enter.arguments.push("read line < pipe".into());
+        });
+    let command = command.expect("entered");
+    assert_eq!(command.next(), Some(CheckReport::Started));
     let members = fs::read_to_string(group.join("cgroup.procs")).expect("members");
     assert!(members.lines().count() >= 1, "{members:?}");
-    drop(beside);
-    let end = std::time::Instant::now() + WAIT_TIMEOUT;
+    drop(command);
+    let deadline = std::time::Instant::now() + WAIT_TIMEOUT;
     while fs::remove_dir(&group).is_err() {
-        assert!(std::time::Instant::now() < end, "nothing may be left in the group");
+        assert!(std::time::Instant::now() < deadline, "nothing may be left in the group");
         std::thread::yield_now();
     }
 }
@@ -394,16 +399,16 @@ fn control_groups_are_joined() {
 #[test]
 fn output_of_container_and_entered_command_is_interleaved() {
     let fixture = Fixture::new();
-    let open = fs::Permissions::from_mode(0o755);
-    fs::set_permissions(fixture.directory.path(), open).expect("mode");
+    let permissions = fs::Permissions::from_mode(0o755);
+    fs::set_permissions(fixture.directory.path(), permissions).expect("mode");
     let file = File::create(fixture.path("stderr")).expect("file");
     nix::unistd::fchown(&file, Some(65_534.into()), None).expect("owner");
     let (pid, mut out) = fixture.shell("c", "echo up; read line; exec sleep 1000").launch();
-    assert_eq!(line(&mut out), "up");
+    assert_eq!(next_line(&mut out), "up");
     fixture.expect_started("c");
     for number in 0..3 {
-        let beside = EnteredCommand::run(&fixture, pid, &format!("echo {number}"));
-        assert_eq!(beside.expect_ended(), 0);
+        let command = EnteredCommand::run(&fixture, pid, &format!("echo {number}"));
+        assert_eq!(command.expect_ended(), 0);
     }
     assert_eq!(output(&fixture), "0\n1\n2\n");
     kill(Pid::from_raw(pid), Signal::SIGKILL).expect("kill");

@@ -225,7 +225,7 @@ impl<'a> Setup<'a> {
 
 /// Returns a seccomp filter that makes one system call fail with EPERM. The arguments are the call's numbers on each
 /// architecture.
-pub fn without(x86_64: u32, aarch64: u32) -> Vec<u8> {
+pub fn filter_denying(x86_64: u32, aarch64: u32) -> Vec<u8> {
     // Classic BPF: load the system call number, return EPERM if it matches, otherwise allow.
     let instruction = |code: u16, jt: u8, jf: u8, k: u32| {
         [&code.to_ne_bytes()[..], &[jt, jf], &k.to_ne_bytes()].concat()
@@ -240,7 +240,7 @@ pub fn without(x86_64: u32, aarch64: u32) -> Vec<u8> {
     filter.concat()
 }
 
-pub fn line(output: &mut BufReader<File>) -> String {
+pub fn next_line(output: &mut BufReader<File>) -> String {
     let mut line = String::new();
     output.read_line(&mut line).expect("output");
     line.trim_end().to_owned()
@@ -268,13 +268,13 @@ pub fn descriptors(pid: i32) -> Vec<i32> {
 
 /// Returns the pids of the children of `parent`, including zombies.
 pub fn children(parent: i32) -> Vec<i32> {
-    let of_process = |entry: fs::DirEntry| {
+    let child_pid = |entry: fs::DirEntry| {
         let pid: i32 = entry.file_name().to_str()?.parse().ok()?;
         let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
         let ppid: i32 = stat.rsplit_once(')')?.1.split_whitespace().nth(1)?.parse().ok()?;
         (ppid == parent).then_some(pid)
     };
-    fs::read_dir("/proc").expect("/proc").filter_map(|e| of_process(e.expect("entry"))).collect()
+    fs::read_dir("/proc").expect("/proc").filter_map(|e| child_pid(e.expect("entry"))).collect()
 }
 
 /// A number of kilobytes from a file of `Name: n kB` lines.

@@ -10,7 +10,7 @@ use nix::libc::SIGTERM;
 
 use crate::fixture::{Fixture, children, descriptors, kilobytes};
 
-const MANY: usize = 200;
+const LAUNCH_COUNT: usize = 200;
 
 #[test]
 fn many_launches_leave_nothing_behind() {
@@ -23,12 +23,12 @@ fn many_launches_leave_nothing_behind() {
     let before = descriptors(launcher);
     let null = fs::File::options().write(true).open("/dev/null").expect("/dev/null");
     let start = Instant::now();
-    for number in 0..MANY {
+    for number in 0..LAUNCH_COUNT {
         let script = format!("exit {}", number % 100);
         fixture.shell(&format!("c{number}"), &script).launch_to(std::os::fd::AsFd::as_fd(&null));
     }
     let (mut started, mut exited) = (BTreeSet::new(), BTreeSet::new());
-    while exited.len() < MANY {
+    while exited.len() < LAUNCH_COUNT {
         match fixture.next_event() {
             Event::Started { container, .. } => {
                 assert!(started.insert(container), "duplicate event")
@@ -42,10 +42,10 @@ fn many_launches_leave_nothing_behind() {
             other => panic!("unexpected: {other:?}"),
         }
     }
-    println!("{MANY} containers in {:?}", start.elapsed());
+    println!("{LAUNCH_COUNT} containers in {:?}", start.elapsed());
     assert_eq!(descriptors(launcher), before, "no descriptor is left");
     assert_eq!(children(launcher), [0; 0], "no zombie is left");
-    assert_eq!(fixture.client().list().expect("list").len(), MANY + 1);
+    assert_eq!(fixture.client().list().expect("list").len(), LAUNCH_COUNT + 1);
     for id in &exited {
         fixture.client().forget(id).expect("forget");
     }

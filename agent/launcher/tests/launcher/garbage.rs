@@ -23,8 +23,8 @@ const LIST: [u8; 2] = [0x1a, 0];
 const HELLO: [u8; 2] = [0x42, 0];
 
 /// Limits in kB on the launcher's peak and retained memory.
-const PEAK: u64 = 64 * 1024;
-const KEPT: u64 = 32 * 1024;
+const MAX_PEAK_KB: u64 = 64 * 1024;
+const MAX_RETAINED_KB: u64 = 32 * 1024;
 
 fn raw_connection(path: &Path) -> OwnedFd {
     let flags = SockFlag::SOCK_CLOEXEC;
@@ -47,7 +47,7 @@ fn field(number: u32, payload: &[u8]) -> Vec<u8> {
 }
 
 /// Receives the next packet. Returns `None` if the connection was closed.
-fn answer(peer: &OwnedFd) -> Option<Vec<u8>> {
+fn receive_reply(peer: &OwnedFd) -> Option<Vec<u8>> {
     let mut buffer = vec![0; 64 * 1024];
     match receive_packet(peer.as_fd(), &mut buffer, true) {
         Ok(packet) if packet.length > 0 => Some(buffer[..packet.length].to_vec()),
@@ -58,14 +58,14 @@ fn answer(peer: &OwnedFd) -> Option<Vec<u8>> {
 }
 
 /// Sends a call and returns the reply.
-fn asks(peer: &OwnedFd, call: &[u8]) -> Vec<u8> {
+fn round_trip(peer: &OwnedFd, call: &[u8]) -> Vec<u8> {
     send_packet(peer.as_fd(), &packet(call), &[], true).expect("sent");
-    answer(peer).expect("an answer")
+    receive_reply(peer).expect("an answer")
 }
 
-fn log_lines(fixture: &Fixture, with: &str) -> usize {
+fn count_log_lines(fixture: &Fixture, needle: &str) -> usize {
     let log = fs::read_to_string(fixture.path("launcher.log")).expect("log");
-    log.lines().filter(|line| line.contains(with)).count()
+    log.lines().filter(|line| line.contains(needle)).count()
 }
 
 /// Sets the soft limit of another process' open files.
@@ -76,18 +76,18 @@ fn limit_files(pid: i32, files: i32) {
 }
 
 /// Waits until the process sleeps, which proves that it does not spin.
-fn await_rest(pid: i32) {
-    let end = Instant::now() + WAIT_TIMEOUT;
+fn wait_until_idle(pid: i32) {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     let state = || {
         let stat =
             fs::read_to_string(format!("/proc/{pid}/stat")).expect("the process should exist");
         stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next())
     };
     // Require 20 consecutive samples in the sleeping state, because a busy process can sleep briefly too.
-    let mut rests = 0;
-    while rests < 20 {
-        assert!(Instant::now() < end, "process {pid} should become idle");
-        rests = if state() == Some('S') { rests + 1 } else { 0 };
+    let mut idle_samples = 0;
+    while idle_samples < 20 {
+        assert!(Instant::now() < deadline, "process {pid} should become idle");
+        idle_samples = if state() == Some('S') { idle_samples + 1 } else { 0 };
         std::thread::yield_now();
     }
 }
@@ -96,16 +96,16 @@ fn await_rest(pid: i32) {
 /// `before`, and its memory use is within the limits.
 fn check_unharmed(fixture: &Fixture, launcher: i32, before: &[i32]) {
     assert_eq!(fixture.state("c"), Some(ContainerState::Running));
-    let end = Instant::now() + WAIT_TIMEOUT;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while descriptors(launcher) != before {
         let now = descriptors(launcher);
-        assert!(Instant::now() < end, "descriptors are left: {now:?}, before {before:?}");
+        assert!(Instant::now() < deadline, "descriptors are left: {now:?}, before {before:?}");
         std::thread::yield_now();
     }
     let status = PathBuf::from(format!("/proc/{launcher}/status"));
     let (now, peak) = (kilobytes(&status, "VmRSS"), kilobytes(&status, "VmHWM"));
     println!("launcher: {now} kB resident, {peak} kB at most");
-    assert!(now <= KEPT && peak <= PEAK, "{now} kB resident, {peak} kB at most");
+    assert!(now <= MAX_RETAINED_KB && peak <= MAX_PEAK_KB, "{now} kB resident, {peak} kB at most");
 }
 
 fn with_a_container() -> (Fixture, i32, Vec<i32>) {
@@ -136,11 +136,11 @@ fn malformed_packets_affect_only_their_connection() {
         let descriptors = vec![null.as_fd(); usize::from(byte()) % 4];
         send_packet(peer.as_fd(), &packet, &descriptors, true).expect("send");
         // Expect a refusal or a disconnect, but no hang.
-        answer(&peer);
+        receive_reply(&peer);
     }
     check_unharmed(&fixture, launcher, &before);
     // The log is rate-limited.
-    assert!(log_lines(&fixture, "closed a connection") < 20);
+    assert!(count_log_lines(&fixture, "closed a connection") < 20);
 }
 
 #[test]
@@ -165,11 +165,11 @@ fn oversized_or_truncated_packet_closes_connection() {
     }
     let large = sealed_memfd(c"large", &vec![0; 2 << 20]).expect("memfd");
     rounds.push(("a message that is too large", vec![1], vec![large]));
-    for (what, bytes, files) in rounds {
+    for (description, bytes, files) in rounds {
         let peer = raw_connection(socket);
         let files: Vec<_> = files.iter().map(AsFd::as_fd).collect();
         send_packet(peer.as_fd(), &bytes, &files, true).expect("sent");
-        assert_eq!(answer(&peer), None, "{what}");
+        assert_eq!(receive_reply(&peer), None, "{description}");
     }
     // Send more descriptors than the launcher accepts in one packet, up to the kernel's limit of 253.
     for count in [33, 60, 253] {
@@ -180,7 +180,7 @@ fn oversized_or_truncated_packet_closes_connection() {
         let control = [ControlMessage::ScmRights(&numbers)];
         let flags = MsgFlags::empty();
         sendmsg::<UnixAddr>(peer.as_raw_fd(), &parts, &control, flags, None).expect("sent");
-        assert_eq!(answer(&peer), None, "{count} descriptors");
+        assert_eq!(receive_reply(&peer), None, "{count} descriptors");
     }
     // A well-formed launch with half a million arguments.
     let launch = [field(1, b"crowd"), [0x1a, 0].repeat(500_000)].concat();
@@ -189,15 +189,15 @@ fn oversized_or_truncated_packet_closes_connection() {
         let peer = raw_connection(socket);
         let memfd = sealed_memfd(c"crowd", &message).expect("memfd");
         send_packet(peer.as_fd(), &[1], &[memfd.as_fd()], true).expect("sent");
-        let refused = answer(&peer).expect("an answer");
+        let refused = receive_reply(&peer).expect("an answer");
         assert!(String::from_utf8_lossy(&refused).contains("the launch request has"));
     }
     // The error message does not quote a huge request in full.
     let peer = raw_connection(socket);
-    let refused = asks(&peer, &field(4, &field(1, &[b'\n'; 30_000])));
+    let refused = round_trip(&peer, &field(4, &field(1, &[b'\n'; 30_000])));
     assert!(refused.len() < 1200, "{} bytes", refused.len());
     assert!(String::from_utf8_lossy(&refused).contains("unknown container"));
-    asks(&peer, &LIST);
+    round_trip(&peer, &LIST);
     drop(peer);
     check_unharmed(&fixture, launcher, &before);
 }
@@ -206,11 +206,15 @@ fn oversized_or_truncated_packet_closes_connection() {
 fn a_client_that_reads_nothing_is_dropped() {
     let (fixture, launcher, before) = with_a_container();
     let peer = raw_connection(&fixture.launcher.socket);
-    let question = packet(&field(4, &field(1, &[b'x'; 900])));
-    let lost = (0..100_000).find_map(|_| send_packet(peer.as_fd(), &question, &[], true).err());
-    let lost = lost.expect("the peer should be disconnected").kind();
-    assert!(matches!(lost, ErrorKind::BrokenPipe | ErrorKind::ConnectionReset), "{lost}");
-    assert_eq!(log_lines(&fixture, "reads too slowly"), 1);
+    let request = packet(&field(4, &field(1, &[b'x'; 900])));
+    let send_error =
+        (0..100_000).find_map(|_| send_packet(peer.as_fd(), &request, &[], true).err());
+    let error_kind = send_error.expect("the peer should be disconnected").kind();
+    assert!(
+        matches!(error_kind, ErrorKind::BrokenPipe | ErrorKind::ConnectionReset),
+        "{error_kind}"
+    );
+    assert_eq!(count_log_lines(&fixture, "reads too slowly"), 1);
     check_unharmed(&fixture, launcher, &before);
 }
 
@@ -221,7 +225,7 @@ fn evicts_connections_without_requests() {
     let silent: Vec<OwnedFd> = (0..100).map(|_| raw_connection(socket)).collect();
     let other = LauncherClient::connect(socket, |_| {}).expect("connect");
     assert_eq!(other.list().expect("the new client should be served").len(), 1);
-    assert_eq!(answer(&silent[0]), None, "the oldest connection should be closed");
+    assert_eq!(receive_reply(&silent[0]), None, "the oldest connection should be closed");
     assert_eq!(
         fixture.state("c"),
         Some(ContainerState::Running),
@@ -234,16 +238,16 @@ fn evicts_connections_without_requests() {
     // of them and refuses further connections.
     let busy: Vec<OwnedFd> = (0..15).map(|_| raw_connection(socket)).collect();
     for peer in &busy {
-        asks(peer, &HELLO);
+        round_trip(peer, &HELLO);
     }
     let more: Vec<OwnedFd> = (0..100).map(|_| raw_connection(socket)).collect();
-    assert!(more.iter().all(|peer| answer(peer).is_none()));
+    assert!(more.iter().all(|peer| receive_reply(peer).is_none()));
     for peer in &busy {
-        asks(peer, &LIST);
+        round_trip(peer, &LIST);
     }
     drop(busy);
     check_unharmed(&fixture, launcher, &before);
-    assert!(log_lines(&fixture, "a connection") < 20);
+    assert!(count_log_lines(&fixture, "a connection") < 20);
 }
 
 #[test]
@@ -253,7 +257,7 @@ fn rejects_other_users() {
     let mode = |path: &Path, mode| {
         fs::set_permissions(path, Permissions::from_mode(mode)).expect("mode");
     };
-    let knock = || {
+    let try_connect = || {
         let script = "import socket, sys
 for _ in range(300):
     s = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
@@ -271,12 +275,20 @@ for _ in range(300):
         (output.status.success(), String::from_utf8_lossy(&output.stderr).trim().to_owned())
     };
     mode(fixture.directory.path(), 0o755);
-    assert_eq!(knock(), (false, "kept out".to_owned()), "the directory's mode should deny access");
+    assert_eq!(
+        try_connect(),
+        (false, "kept out".to_owned()),
+        "the directory's mode should deny access"
+    );
     mode(socket.parent().expect("directory"), 0o755);
-    assert_eq!(knock(), (false, "kept out".to_owned()), "the socket's mode should deny access");
+    assert_eq!(
+        try_connect(),
+        (false, "kept out".to_owned()),
+        "the socket's mode should deny access"
+    );
     mode(socket, 0o666);
-    assert_eq!(knock(), (true, String::new()), "another user should not be served");
-    assert_eq!(log_lines(&fixture, "refused a connection of user Ok(65534)"), 1);
+    assert_eq!(try_connect(), (true, String::new()), "another user should not be served");
+    assert_eq!(count_log_lines(&fixture, "refused a connection of user Ok(65534)"), 1);
     check_unharmed(&fixture, launcher, &before);
 }
 
@@ -290,21 +302,21 @@ fn without_descriptors_connections_wait_and_are_served_later() {
     limit_files(launcher, last + 1);
     let mut busy: Vec<OwnedFd> = (0..3).map(|_| raw_connection(socket)).collect();
     for peer in &busy {
-        asks(peer, &HELLO);
+        round_trip(peer, &HELLO);
     }
     let waiting = raw_connection(socket);
     send_packet(waiting.as_fd(), &packet(&HELLO), &[], true).expect("sent");
     for _ in 0..20 {
         assert_eq!(fixture.state("c"), Some(ContainerState::Running));
     }
-    await_rest(launcher);
-    assert_eq!(log_lines(&fixture, "cannot accept a connection, will retry"), 1);
+    wait_until_idle(launcher);
+    assert_eq!(count_log_lines(&fixture, "cannot accept a connection, will retry"), 1);
     // Send a request with a descriptor, which the launcher cannot receive at its open file limit. The launcher closes
     // that connection, and can then accept the waiting connection.
     let unlucky = busy.pop().expect("a connection");
     send_packet(unlucky.as_fd(), &packet(&LIST), &[null_file().as_fd()], true).expect("sent");
-    assert_eq!(answer(&unlucky), None);
-    answer(&waiting).expect("the waiting client should be served");
+    assert_eq!(receive_reply(&unlucky), None);
+    receive_reply(&waiting).expect("the waiting client should be served");
     limit_files(launcher, last + 20);
     drop((busy, waiting));
     fixture.shell("d", "exit 3").launch();
@@ -352,7 +364,7 @@ fn refuses_launch_with_unknown_feature() {
     // Field 17 (`features`) of this launch requires feature 63, which no launcher supports.
     let mut features = Vec::new();
     prost::encoding::uint64::encode(17, &(1 << 63), &mut features);
-    let refused = asks(&peer, &field(14, &[field(1, b"new"), features].concat()));
+    let refused = round_trip(&peer, &field(14, &[field(1, b"new"), features].concat()));
     let refused = String::from_utf8_lossy(&refused).into_owned();
     assert!(refused.contains("this launcher does not support feature 63"), "{refused}");
     drop(peer);
@@ -372,8 +384,8 @@ fn request_is_answered_while_exited_children_wait() {
     let children = Vec::from_iter((0..40).map(start));
     let launcher = fixture.launcher_pid();
     let peer = raw_connection(&fixture.launcher.socket);
-    let hello = asks(&peer, &HELLO);
-    await_rest(launcher);
+    let hello = round_trip(&peer, &HELLO);
+    wait_until_idle(launcher);
 
     kill(Pid::from_raw(launcher), Signal::SIGSTOP).expect("stop");
     for &child in &children {
@@ -384,7 +396,7 @@ fn request_is_answered_while_exited_children_wait() {
     kill(Pid::from_raw(launcher), Signal::SIGCONT).expect("continue");
 
     // Every connection gets one event for each exit. The reply must overtake the last of these events.
-    assert!(children.iter().any(|_| answer(&peer).as_ref() == Some(&hello)));
+    assert!(children.iter().any(|_| receive_reply(&peer).as_ref() == Some(&hello)));
     for _ in &children {
         let event = fixture.next_event();
         assert!(matches!(event, Event::Exited { .. }), "{event:?}");

@@ -8,7 +8,7 @@ use mezzo_agent_container::{Confinement, Namespaces, path_bytes};
 use mezzo_agent_launcher::{Event, SECRETS};
 use nix::libc::SIGTERM;
 
-use crate::fixture::{Fixture, descriptors, line, without};
+use crate::fixture::{Fixture, descriptors, filter_denying, next_line};
 
 const KINDS: [&str; 4] = ["pid", "mnt", "ipc", "uts"];
 
@@ -26,7 +26,7 @@ fn namespaces_are_the_containers_own_unless_shared() {
         setup.spec.set_namespaces(namespaces);
         let (_, mut output) = setup.launch();
         for host in own_namespaces() {
-            assert_eq!(line(&mut output) == host, id == "shared", "{host}");
+            assert_eq!(next_line(&mut output) == host, id == "shared", "{host}");
         }
         fixture.expect_started(id);
         assert_eq!(fixture.expect_exited(id), 0);
@@ -40,9 +40,9 @@ fn process_one_is_init_and_the_host_name_is_set() {
     let mut setup = fixture.shell("c", "cat /proc/1/comm; uname -n; echo $$; ls /proc");
     setup.spec.hostname = Some("task-1.mezzo".to_owned());
     let (_, mut output) = setup.launch();
-    assert_eq!(line(&mut output), "mezzo-init");
-    assert_eq!(line(&mut output), "task-1.mezzo");
-    assert_eq!(line(&mut output), "2");
+    assert_eq!(next_line(&mut output), "mezzo-init");
+    assert_eq!(next_line(&mut output), "task-1.mezzo");
+    assert_eq!(next_line(&mut output), "2");
     let mut names = String::new();
     output.read_to_string(&mut names).expect("output");
     let processes: Vec<i32> = names.lines().filter_map(|name| name.parse().ok()).collect();
@@ -61,7 +61,7 @@ fn each_container_has_its_own_session_keyring() {
     let script = format!("import ctypes; print(ctypes.CDLL(None).syscall({keyctl}, 0, -3, 0))");
     let [first, second] = ["first", "second"].map(|id| {
         let (_, mut output) = fixture.container(id, &["python3", "-c", &script]).launch();
-        let keyring: i32 = line(&mut output).parse().expect("the id of a keyring");
+        let keyring: i32 = next_line(&mut output).parse().expect("the id of a keyring");
         fixture.expect_started(id);
         assert_eq!(fixture.expect_exited(id), 0);
         keyring
@@ -76,7 +76,7 @@ fn mounts_do_not_propagate_to_the_host() {
     fs::create_dir(&inside).expect("directory");
     let script = "mount -t tmpfs none inside && echo x >inside/file && cat $PWD/inside/file";
     let (_, mut output) = fixture.shell("c", script).launch();
-    assert_eq!(line(&mut output), "x");
+    assert_eq!(next_line(&mut output), "x");
     assert_eq!(fs::read_dir(&inside).expect("directory").count(), 0);
     fixture.expect_started("c");
     assert_eq!(fixture.expect_exited("c"), 0);
@@ -99,16 +99,16 @@ fn user_groups_directory_and_mask_are_as_asked() {
     setup.run_as(65_534, 65_533, vec![65_533, 100]);
     setup.spec.environment.push("A=a b=c".into());
     let (_, mut output) = setup.launch();
-    assert_eq!(line(&mut output), "65534");
-    assert_eq!(line(&mut output), "65533");
-    assert_eq!(line(&mut output), "65533 100");
-    assert_eq!(PathBuf::from(line(&mut output)), fixture.directory.path());
-    assert_eq!(line(&mut output), "0022");
-    assert_eq!(line(&mut output), "a b=c");
+    assert_eq!(next_line(&mut output), "65534");
+    assert_eq!(next_line(&mut output), "65533");
+    assert_eq!(next_line(&mut output), "65533 100");
+    assert_eq!(PathBuf::from(next_line(&mut output)), fixture.directory.path());
+    assert_eq!(next_line(&mut output), "0022");
+    assert_eq!(next_line(&mut output), "a b=c");
     // The command has three environment variables: `PATH`, `A`, and the `PWD` that the shell adds.
-    assert_eq!(line(&mut output), "3");
-    assert_eq!(line(&mut output), "CapPrm:CapEff:CapAmb:");
-    assert_eq!(line(&mut output), "denied");
+    assert_eq!(next_line(&mut output), "3");
+    assert_eq!(next_line(&mut output), "CapPrm:CapEff:CapAmb:");
+    assert_eq!(next_line(&mut output), "denied");
     fixture.expect_started("c");
     assert_eq!(fixture.expect_exited("c"), 0);
 }
@@ -122,13 +122,13 @@ fn no_descriptor_signal_or_limit_leaks_in() {
     let (pid, mut output) = fixture.shell("c", script).launch();
     fixture.expect_started("c");
     for number in ["0", "1", "2", "/dev/null"] {
-        assert_eq!(line(&mut output), number);
+        assert_eq!(next_line(&mut output), number);
     }
-    assert_eq!(line(&mut output), "SigBlk: 0000000000000000 SigIgn: 0000000000000000");
+    assert_eq!(next_line(&mut output), "SigBlk: 0000000000000000 SigIgn: 0000000000000000");
     let (soft, _) =
         nix::sys::resource::getrlimit(nix::sys::resource::Resource::RLIMIT_NOFILE).expect("limit");
-    assert_eq!(line(&mut output), soft.to_string());
-    assert_eq!(line(&mut output), "ready");
+    assert_eq!(next_line(&mut output), soft.to_string());
+    assert_eq!(next_line(&mut output), "ready");
     // Init holds the two log files, the two output pipes and the signalfd, but not the exit file.
     assert_eq!(descriptors(pid), [1, 2, 3, 6, 8]);
     assert_eq!(fs::read_link(format!("/proc/{pid}/cwd")).expect("cwd"), PathBuf::from("/"));
@@ -144,7 +144,7 @@ fn large_environments_pass() {
         setup.spec.environment.push(format!("V{number}={}", "x".repeat(60_000)).into());
     }
     let (_, mut output) = setup.launch();
-    assert_eq!(line(&mut output), "60000 60000");
+    assert_eq!(next_line(&mut output), "60000 60000");
     fixture.expect_started("c");
     assert_eq!(fixture.expect_exited("c"), 0);
 }
@@ -186,7 +186,7 @@ fn all_cgroups_are_joined_by_init_and_command() {
     };
     setup.cgroup_procs = cgroups.0.iter().map(procs).collect();
     let (pid, mut output) = setup.launch();
-    assert_eq!(line(&mut output), "ready");
+    assert_eq!(next_line(&mut output), "ready");
     for path in &cgroups.0 {
         let members = fs::read_to_string(path.join("cgroup.procs")).expect("members");
         let members: Vec<i32> = members.lines().map(|pid| pid.parse().expect("pid")).collect();
@@ -201,13 +201,13 @@ fn all_cgroups_are_joined_by_init_and_command() {
 #[test]
 fn confines_root() {
     let fixture = Fixture::new();
-    let place = |name: &str| fixture.path(name);
+    let path = |name: &str| fixture.path(name);
     for directory in ["all/own/run", "all/other", "hidden"] {
-        fs::create_dir_all(place(directory)).expect("directories");
+        fs::create_dir_all(path(directory)).expect("directories");
     }
-    fs::write(place("all/other/file"), "x").expect("written");
-    fs::write(place("hidden/file"), "x").expect("written");
-    fs::write(place("key"), "x").expect("written");
+    fs::write(path("all/other/file"), "x").expect("written");
+    fs::write(path("hidden/file"), "x").expect("written");
+    fs::write(path("key"), "x").expect("written");
     let script = "ls ../../..; ls ../../../all; ls ../../../hidden | wc -l; cat ../../../key; \
                   touch here && ls; touch ../there 2>/dev/null || echo refused; \
                   grep CapEff /proc/self/status | tr -s '\\t' ' '; \
@@ -215,26 +215,26 @@ fn confines_root() {
                   (echo 1 >/proc/sys/vm/overcommit_memory) 2>/dev/null || echo refused; \
                   mkdir /sys/fs/cgroup/x 2>/dev/null || echo refused";
     let mut setup = fixture.shell("c", script);
-    setup.directory = place("all/own/run");
+    setup.directory = path("all/own/run");
     setup.spec.confinement = Some(Confinement {
         capabilities: 1 << 1,
         no_new_privileges: false,
         read_only: vec!["/sys".into(), "/nonexistent".into()],
-        hidden: vec![path_bytes(place("hidden")), path_bytes(place("key"))],
+        hidden: vec![path_bytes(path("hidden")), path_bytes(path("key"))],
         volumes: Vec::new(),
-        sandboxes: path_bytes(place("all")),
-        sandbox: path_bytes(place("all/own/run")),
+        sandboxes: path_bytes(path("all")),
+        sandbox: path_bytes(path("all/own/run")),
     });
     let (_, mut output) = setup.launch();
-    let mut said = String::new();
-    output.read_to_string(&mut said).expect("output");
-    assert!(said.starts_with("all\n"), "{said}");
-    let rest = said.split_once("own\n").map_or("", |(_, rest)| rest);
+    let mut text = String::new();
+    output.read_to_string(&mut text).expect("output");
+    assert!(text.starts_with("all\n"), "{text}");
+    let rest = text.split_once("own\n").map_or("", |(_, rest)| rest);
     assert_eq!(
         rest, "0\nhere\nrefused\nCapEff: 0000000000000002\nrefused\nrefused\nrefused\n",
-        "{said}"
+        "{text}"
     );
-    assert!(place("all/own/run/here").exists(), "the file should appear in the host's sandbox");
+    assert!(path("all/own/run/here").exists(), "the file should appear in the host's sandbox");
     fixture.expect_started("c");
     assert_eq!(fixture.expect_exited("c"), 0);
 }
@@ -245,8 +245,8 @@ fn shared_memory_is_the_containers_own() {
     let name = format!("mezzo-test-{}", std::process::id());
     let script = format!("ls /dev/shm | wc -l; echo x >/dev/shm/{name}; stat -c %a /dev/shm");
     let (_, mut output) = fixture.shell("c", &script).launch();
-    assert_eq!(line(&mut output), "0");
-    assert_eq!(line(&mut output), "1777");
+    assert_eq!(next_line(&mut output), "0");
+    assert_eq!(next_line(&mut output), "1777");
     fixture.expect_started("c");
     assert_eq!(fixture.expect_exited("c"), 0);
     assert!(!PathBuf::from("/dev/shm").join(name).exists());
@@ -255,40 +255,40 @@ fn shared_memory_is_the_containers_own() {
 #[test]
 fn volumes_are_seen_in_hidden_directories() {
     let fixture = Fixture::new();
-    let place = |name: &str| fixture.path(name);
+    let path = |name: &str| fixture.path(name);
     for directory in ["all/own", "volumes/a/1", "volumes/a/2", "volumes/b/3", "disk", "hidden/x"] {
-        fs::create_dir_all(place(directory)).expect("directories");
+        fs::create_dir_all(path(directory)).expect("directories");
     }
     let script = "cd ../..; find volumes disk hidden | sort | tr '\\n' ' '; echo; \
                   touch volumes/a/1/file disk/file; \
                   touch volumes/a/file 2>/dev/null || echo refused";
     let mut setup = fixture.shell("c", script);
-    setup.directory = place("all/own");
+    setup.directory = path("all/own");
     setup.spec.confinement = Some(Confinement {
         capabilities: 1 << 1,
         no_new_privileges: false,
         read_only: Vec::new(),
         hidden: vec![
-            path_bytes(place("hidden")),
-            path_bytes(place("volumes")),
-            path_bytes(place("disk")),
+            path_bytes(path("hidden")),
+            path_bytes(path("volumes")),
+            path_bytes(path("disk")),
         ],
         volumes: vec![
-            path_bytes(place("volumes/a/1")),
-            path_bytes(place("volumes/b/3")),
-            path_bytes(place("disk")),
+            path_bytes(path("volumes/a/1")),
+            path_bytes(path("volumes/b/3")),
+            path_bytes(path("disk")),
         ],
-        sandboxes: path_bytes(place("all")),
-        sandbox: path_bytes(place("all/own")),
+        sandboxes: path_bytes(path("all")),
+        sandbox: path_bytes(path("all/own")),
     });
     let (_, mut output) = setup.launch();
     let seen = "disk hidden volumes volumes/a volumes/a/1 volumes/b volumes/b/3";
-    assert_eq!(line(&mut output), seen);
-    assert_eq!(line(&mut output), "refused");
+    assert_eq!(next_line(&mut output), seen);
+    assert_eq!(next_line(&mut output), "refused");
     fixture.expect_started("c");
     assert_eq!(fixture.expect_exited("c"), 0);
     for file in ["volumes/a/1/file", "disk/file"] {
-        assert!(place(file).exists(), "{file}");
+        assert!(path(file).exists(), "{file}");
     }
 }
 
@@ -307,9 +307,9 @@ fn secrets_are_seen_in_the_container_alone() {
     setup.run_as(65_534, 65_534, Vec::new());
     setup.spec.secrets = vec![b"one".to_vec(), b"two".to_vec()];
     let (_, mut output) = setup.launch();
-    assert_eq!(line(&mut output), "onetwo");
-    assert_eq!(line(&mut output), "refused");
-    assert_eq!(line(&mut output), "ramfs");
+    assert_eq!(next_line(&mut output), "onetwo");
+    assert_eq!(next_line(&mut output), "refused");
+    assert_eq!(next_line(&mut output), "ramfs");
     assert_eq!(fs::read_dir(fixture.path(SECRETS)).expect("directory").count(), 0);
     fixture.expect_started("c");
     fixture.client().kill("c").expect("kill");
@@ -321,11 +321,11 @@ fn system_calls_are_filtered() {
     let fixture = Fixture::new();
     let mut setup = fixture.shell("c", "umask 077; umask; grep Seccomp: /proc/self/status");
     // Deny umask(2).
-    setup.spec.system_calls = without(95, 166);
+    setup.spec.system_calls = filter_denying(95, 166);
     setup.run_as(65_534, 65_534, Vec::new());
     let (_, mut output) = setup.launch();
-    assert_ne!(line(&mut output), "0077");
-    assert_eq!(line(&mut output), "Seccomp:\t2");
+    assert_ne!(next_line(&mut output), "0077");
+    assert_eq!(next_line(&mut output), "Seccomp:\t2");
     fixture.expect_started("c");
     assert_eq!(fixture.expect_exited("c"), 0);
     let mut setup = fixture.shell("d", "true");
@@ -350,5 +350,5 @@ fn sets_a_late_limit_before_the_command_starts() {
     setup.late_limit = Some(file.into());
     setup.spec.late_limit = "1000 100000".into();
     let (_, mut output) = setup.launch();
-    assert_eq!(line(&mut output), "1000 100000");
+    assert_eq!(next_line(&mut output), "1000 100000");
 }

@@ -10,22 +10,22 @@ use mezzo_agent_launcher::{
 use mezzo_agent_sys::{PidFd, start_time};
 use nix::libc::{SIGKILL, SIGTERM};
 
-use crate::fixture::{Fixture, Setup, WAIT_TIMEOUT, line, wait_gone};
+use crate::fixture::{Fixture, Setup, WAIT_TIMEOUT, next_line, wait_gone};
 
 #[test]
 fn reconnected_agent_sees_missed_changes() {
     let mut fixture = Fixture::new();
     let (live, _) = fixture.shell("live", "sleep 1000").launch();
-    let started = start_time(live).expect("start time");
+    let start_ticks = start_time(live).expect("start time");
     fixture.expect_started("live");
     let (quick, mut output) = fixture.shell("quick", "echo ready; read line; sleep 1000").launch();
     fixture.expect_started("quick");
-    assert_eq!(line(&mut output), "ready");
-    let watch = PidFd::open(quick).expect("pidfd");
+    assert_eq!(next_line(&mut output), "ready");
+    let pidfd = PidFd::open(quick).expect("pidfd");
     fixture.client = None;
-    watch.signal(SIGTERM).expect("signal");
+    pidfd.signal(SIGTERM).expect("signal");
     assert!(
-        watch.wait(Some(WAIT_TIMEOUT)).expect("poll"),
+        pidfd.wait(Some(WAIT_TIMEOUT)).expect("poll"),
         "the launcher should exit without an agent"
     );
     assert!(!fixture.reconnect(), "the launcher should not be replaced");
@@ -33,7 +33,7 @@ fn reconnected_agent_sees_missed_changes() {
     let states: Vec<_> = list.iter().map(|c| (c.id.as_str(), c.pid, c.state)).collect();
     let exited = ContainerState::Exited { status: SIGTERM, recorded: true };
     assert_eq!(states, [("live", live, ContainerState::Running), ("quick", quick, exited)]);
-    assert_eq!(list[0].start_time_ticks, started);
+    assert_eq!(list[0].start_time_ticks, start_ticks);
     // After the reconnect, the client receives the launcher's events again.
     fixture.client().signal("live", SIGTERM).expect("signal");
     assert_eq!(fixture.expect_exited("live"), SIGTERM);
@@ -53,8 +53,11 @@ fn broadcasts_events_but_not_replies() {
     assert_eq!(fixture.expect_exited("c"), 4 << 8);
     let first = events.recv_timeout(WAIT_TIMEOUT).expect("event");
     assert!(matches!(first, Event::Started { .. }), "{first:?}");
-    let then = events.recv_timeout(WAIT_TIMEOUT).expect("event");
-    assert_eq!(then, Event::Exited { container: "c".into(), status: 4 << 8, recorded: true });
+    let second_event = events.recv_timeout(WAIT_TIMEOUT).expect("event");
+    assert_eq!(
+        second_event,
+        Event::Exited { container: "c".into(), status: 4 << 8, recorded: true }
+    );
     drop(second);
     assert_eq!(events.recv_timeout(WAIT_TIMEOUT).expect("event"), Event::Disconnected);
     events.recv_timeout(WAIT_TIMEOUT).expect_err("no event should follow the disconnect");
@@ -83,10 +86,10 @@ fn command_survives_launcher_crash_before_start_report() {
         // shortly afterwards, so poll that file.
         std::io::Read::read_to_end(&mut reader, &mut Vec::new()).expect("output");
         let path = Setup::exit_path(&fixture, id);
-        let end = std::time::Instant::now() + WAIT_TIMEOUT;
+        let deadline = std::time::Instant::now() + WAIT_TIMEOUT;
         let recorded = loop {
             let recorded = read_exit_file(&File::open(&path).expect("exit file")).expect("reads");
-            if recorded.is_some() || std::time::Instant::now() > end {
+            if recorded.is_some() || std::time::Instant::now() > deadline {
                 break recorded;
             }
             std::thread::yield_now();
@@ -102,7 +105,7 @@ fn containers_outlive_a_killed_launcher_and_still_leave_their_status() {
     let (pid, mut output) =
         fixture.shell("c", "trap 'exit 9' TERM; echo ready; sleep 1000 & wait").launch();
     fixture.expect_started("c");
-    assert_eq!(line(&mut output), "ready");
+    assert_eq!(next_line(&mut output), "ready");
     let ticks = start_time(pid).expect("start time");
     let launcher = fixture.launcher_pid();
     PidFd::open(launcher).expect("launcher").signal(SIGKILL).expect("signal");

@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::Instant;
 
 use crate::enter::{EnteredCommand, container, output};
-use crate::fixture::{Fixture, Setup, WAIT_TIMEOUT, children, line, wait_gone};
+use crate::fixture::{Fixture, Setup, WAIT_TIMEOUT, children, next_line, wait_gone};
 
 /// A Python script that tries several ways to access another process of the same user, such as ptrace. Its arguments
 /// name the processes to attack.
@@ -39,8 +39,8 @@ print('done', flush=True)
 
 /// Describes a container that runs as user `nobody` and has permission to enter its working directory.
 fn attacker<'a>(fixture: &'a Fixture, script: &str) -> Setup<'a> {
-    let open = fs::Permissions::from_mode(0o755);
-    fs::set_permissions(fixture.directory.path(), open).expect("mode");
+    let permissions = fs::Permissions::from_mode(0o755);
+    fs::set_permissions(fixture.directory.path(), permissions).expect("mode");
     fs::write(fixture.path("attack.py"), ATTACK).expect("script");
     let mut setup = fixture.shell("c", script);
     setup.run_as(65_534, 65_534, vec![65_534]);
@@ -51,9 +51,9 @@ fn attacker<'a>(fixture: &'a Fixture, script: &str) -> Setup<'a> {
 fn task_cannot_get_into_its_init() {
     let fixture = Fixture::new();
     let (_, mut output) = attacker(&fixture, "exec python3 attack.py 1").launch();
-    let mut said = String::new();
-    output.read_to_string(&mut said).expect("output");
-    assert_eq!(said, "done\n");
+    let mut text = String::new();
+    output.read_to_string(&mut text).expect("output");
+    assert_eq!(text, "done\n");
     fixture.expect_started("c");
     assert_eq!(fixture.expect_exited("c"), 0);
 }
@@ -81,13 +81,13 @@ fn fork_for_check_is_killed_if_task_stops_it() {
     let (pid, _output) = attacker(&fixture, "while :; do kill -STOP -1; done 2>/dev/null").launch();
     fixture.expect_started("c");
     // The task must stop the launcher's fork before its exec. That is a race, so start checks until the task wins.
-    let end = Instant::now() + WAIT_TIMEOUT;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     let stopped = loop {
         EnteredCommand::run(&fixture, pid, "true");
         if let Some(fork) = children(launcher).into_iter().find(|child| is_stopped_fork(*child)) {
             break fork;
         }
-        assert!(Instant::now() < end, "the task should have stopped a fork");
+        assert!(Instant::now() < deadline, "the task should have stopped a fork");
     };
     wait_gone(stopped);
     assert!(fixture.state("c").is_some_and(|state| !state.is_ended()));
@@ -99,7 +99,7 @@ fn task_can_be_traced_by_its_own_user() {
     let script = "sleep 1000 & python3 attack.py $!; kill $!";
     let (_, mut output) = attacker(&fixture, script).launch();
     for expected in ["trace", "take descriptors", "write memory", "read the environment"] {
-        assert_eq!(line(&mut output), expected);
+        assert_eq!(next_line(&mut output), expected);
     }
     fixture.expect_started("c");
     fixture.expect_exited("c");

@@ -13,7 +13,7 @@ use mezzo_agent_launcher::{
 use mezzo_agent_sys::{PidFd, start_time};
 use nix::libc::{ENOEXEC, SIGKILL, SIGTERM};
 
-use crate::fixture::{Fixture, Setup, WAIT_TIMEOUT, children, descriptors, line, wait_gone};
+use crate::fixture::{Fixture, Setup, WAIT_TIMEOUT, children, descriptors, next_line, wait_gone};
 
 /// Creates a modified launcher binary in a subprocess. If this process wrote the file, a concurrent test's fork could
 /// inherit the descriptor and make exec fail with ETXTBSY.
@@ -86,7 +86,7 @@ impl Drop for FrozenCgroup {
 fn upgrade_preserves_state() {
     let frozen = FrozenCgroup::new("upgrade");
     let fixture = Fixture::new();
-    let (own, next) = (fixture.launcher.program.clone(), successor(&fixture, "next"));
+    let (original, next) = (fixture.launcher.program.clone(), successor(&fixture, "next"));
     let pid = fixture.launcher_pid();
     let ticks = start_time(pid).expect("start time");
 
@@ -94,7 +94,7 @@ fn upgrade_preserves_state() {
         .shell("live", "trap 'exit 9' TERM; echo ready; while :; do sleep 0.01; done")
         .launch();
     fixture.expect_started("live");
-    assert_eq!(line(&mut output), "ready");
+    assert_eq!(next_line(&mut output), "ready");
     fixture.shell("ended", "exit 3").launch();
     fixture.expect_started("ended");
     assert_eq!(fixture.expect_exited("ended"), 3 << 8);
@@ -106,16 +106,16 @@ fn upgrade_preserves_state() {
     launching.launch();
     let list = fixture.client().list().expect("list");
     assert_eq!(fixture.state("launching"), Some(ContainerState::Launching));
-    let open = descriptors(pid).len();
+    let open_count = descriptors(pid).len();
     let limits = fs::read_to_string(format!("/proc/{pid}/limits")).expect("limits");
 
-    assert_eq!(upgrade(&fixture, &own).expect("the upgrade should succeed"), Upgrade::Current);
-    expect_image(pid, &own);
-    for program in [&next, &own, &next] {
+    assert_eq!(upgrade(&fixture, &original).expect("the upgrade should succeed"), Upgrade::Current);
+    expect_image(pid, &original);
+    for program in [&next, &original, &next] {
         assert_eq!(upgrade(&fixture, program).expect("upgrade"), Upgrade::Done);
         expect_image(pid, program);
         assert_eq!(fixture.client().list().expect("list"), list);
-        assert_eq!(descriptors(pid).len(), open, "no descriptor is left");
+        assert_eq!(descriptors(pid).len(), open_count, "no descriptor is left");
         assert_eq!(children(pid).len(), 2);
     }
     assert_eq!(start_time(pid).expect("start time"), ticks, "the upgrade should keep the process");
@@ -134,8 +134,12 @@ fn upgrade_preserves_state() {
     let (_, mut output) = fixture.shell("new", "ulimit -Sn; ls /proc/self/fd | wc -l").launch();
     let (soft, _) =
         nix::sys::resource::getrlimit(nix::sys::resource::Resource::RLIMIT_NOFILE).expect("limit");
-    assert_eq!(line(&mut output), soft.to_string(), "containers should keep the original limits");
-    assert_eq!(line(&mut output), "4", "three streams and the directory");
+    assert_eq!(
+        next_line(&mut output),
+        soft.to_string(),
+        "containers should keep the original limits"
+    );
+    assert_eq!(next_line(&mut output), "4", "three streams and the directory");
     fixture.expect_started("new");
     assert_eq!(fixture.expect_exited("new"), 0);
 }
@@ -192,16 +196,16 @@ fn upgrade_preserves_connections_and_queued_packets() {
     assert_eq!(list.len(), 40);
     // Send so many concurrent `List` requests that the replies do not fit into the socket's buffer. The replies that
     // the launcher has queued must survive the upgrade.
-    let askers = std::thread::scope(|scope| {
-        let ask = || assert_eq!(second.list().expect("list"), list);
-        let askers: Vec<_> = (0..LISTS).map(|_| scope.spawn(ask)).collect();
+    let succeeded = std::thread::scope(|scope| {
+        let request_list = || assert_eq!(second.list().expect("list"), list);
+        let threads: Vec<_> = (0..LISTS).map(|_| scope.spawn(request_list)).collect();
         assert_eq!(
             upgrade(&fixture, &successor(&fixture, "next")).expect("upgrade"),
             Upgrade::Done
         );
-        askers.into_iter().map(|asker| asker.join()).filter(Result::is_ok).count()
+        threads.into_iter().map(|handle| handle.join()).filter(Result::is_ok).count()
     });
-    assert_eq!(askers, LISTS);
+    assert_eq!(succeeded, LISTS);
     assert_eq!(second.hello().expect("hello"), fixture.client().hello().expect("hello"));
 }
 
@@ -212,7 +216,7 @@ fn incompatible_binary_rolls_back() {
     let pid = fixture.launcher_pid();
     fixture.shell("live", "sleep 1000").launch();
     fixture.expect_started("live");
-    let open = descriptors(pid);
+    let open_descriptors = descriptors(pid);
     match upgrade(&fixture, &incompatible) {
         Err(UpgradeError::Format { format: 1, .. }) => {}
         other => panic!("expected a format error: {other:?}"),
@@ -231,7 +235,7 @@ fn incompatible_binary_rolls_back() {
             other => panic!("the upgrade should fail: {other:?}"),
         }
         expect_image(pid, &fixture.launcher.program);
-        assert_eq!(descriptors(pid).len(), open.len(), "no descriptor is left");
+        assert_eq!(descriptors(pid).len(), open_descriptors.len(), "no descriptor is left");
     }
     assert_eq!(fixture.state("live"), Some(ContainerState::Running));
     fixture.client().signal("live", SIGTERM).expect("signal");
@@ -244,14 +248,14 @@ fn unexecutable_binary_changes_nothing() {
     let pid = fixture.launcher_pid();
     fixture.shell("live", "sleep 1000").launch();
     fixture.expect_started("live");
-    let open = descriptors(pid);
+    let open_descriptors = descriptors(pid);
     let text = build(&fixture, "text", "echo nonsense >\"$2\"");
     assert!(matches!(upgrade(&fixture, &text), Err(UpgradeError::Run { .. })));
     let missing = Path::new("/no/such/launcher");
     assert!(matches!(upgrade(&fixture, missing), Err(UpgradeError::Compare { .. })));
     for other in ["/bin/true", "/bin/false"] {
         match upgrade(&fixture, Path::new(other)) {
-            Err(UpgradeError::Unfit { .. }) => {}
+            Err(UpgradeError::NoFormats { .. }) => {}
             outcome => panic!("{other} should be refused as unfit: {outcome:?}"),
         }
     }
@@ -263,9 +267,9 @@ fn unexecutable_binary_changes_nothing() {
         other => panic!("a text file should be refused: {other:?}"),
     }
     expect_image(pid, &fixture.launcher.program);
-    assert_eq!(descriptors(pid), open);
+    assert_eq!(descriptors(pid), open_descriptors);
     let (_, mut output) = fixture.shell("after", "ls /proc/self/fd | wc -l").launch();
-    assert_eq!(line(&mut output), "4", "descriptors kept for the upgrade should not leak");
+    assert_eq!(next_line(&mut output), "4", "descriptors kept for the upgrade should not leak");
     fixture.expect_started("after");
     assert_eq!(fixture.expect_exited("after"), 0);
     assert_eq!(fixture.state("live"), Some(ContainerState::Running));
@@ -281,7 +285,7 @@ fn kill_during_upgrade_acts_like_a_crash() {
             .shell(&id, "trap 'exit 9' TERM; echo ready; while :; do sleep 0.01; done")
             .launch();
         fixture.expect_started(&id);
-        assert_eq!(line(&mut output), "ready");
+        assert_eq!(next_line(&mut output), "ready");
         let process = PidFd::open(pid).expect("the container");
         let launcher_pid = fixture.client().hello().expect("hello").pid;
         let launcher_process = PidFd::open(launcher_pid).expect("the launcher");

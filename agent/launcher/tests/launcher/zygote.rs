@@ -7,7 +7,7 @@ use mezzo_agent_container::{Confinement, path_bytes};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::fixture::{Fixture, Setup, children, descriptors, line, wait_gone, without};
+use crate::fixture::{Fixture, Setup, children, descriptors, filter_denying, next_line, wait_gone};
 use crate::upgrade::{successor, upgrade};
 
 /// Bit mask of the capabilities `CAP_CHOWN` and `CAP_KILL`.
@@ -15,7 +15,7 @@ const CAPABILITIES: u64 = 1 | 1 << 5;
 
 /// Returns the setup of a container that the launcher can fork from its zygote, a template process that already has the
 /// container's capabilities and seccomp filter.
-fn usual<'a>(fixture: &'a Fixture, id: &str, script: &str, capabilities: u64) -> Setup<'a> {
+fn zygote_setup<'a>(fixture: &'a Fixture, id: &str, script: &str, capabilities: u64) -> Setup<'a> {
     let sandbox = fixture.path("sandboxes/own");
     fs::create_dir_all(&sandbox).expect("sandbox");
     let mut setup = fixture.shell(id, script);
@@ -27,22 +27,22 @@ fn usual<'a>(fixture: &'a Fixture, id: &str, script: &str, capabilities: u64) ->
     });
     setup.directory = sandbox;
     // Deny linkat(2), which the setup of a container does not need.
-    setup.spec.system_calls = without(265, 37);
+    setup.spec.system_calls = filter_denying(265, 37);
     setup.spec.use_zygote = true;
     setup
 }
 
 /// Launches a container and checks its restrictions.
 #[track_caller]
-fn check(fixture: &Fixture, id: &str, capabilities: u64) {
+fn launch_and_check(fixture: &Fixture, id: &str, capabilities: u64) {
     let script = "touch a; ln a b 2>/dev/null || echo refused; \
                   grep -E '^(CapBnd|Seccomp|Seccomp_filters):' /proc/self/status";
-    let (pid, mut output) = usual(fixture, id, script, capabilities).launch();
+    let (pid, mut output) = zygote_setup(fixture, id, script, capabilities).launch();
     assert_eq!(fixture.expect_started(id), pid);
-    assert_eq!(line(&mut output), "refused");
-    let told = [(); 3].map(|()| line(&mut output));
-    let bounds = format!("CapBnd:\t{capabilities:016x}");
-    assert_eq!(told, [&bounds, "Seccomp:\t2", "Seccomp_filters:\t1"]);
+    assert_eq!(next_line(&mut output), "refused");
+    let status_lines = [(); 3].map(|()| next_line(&mut output));
+    let bounding_set = format!("CapBnd:\t{capabilities:016x}");
+    assert_eq!(status_lines, [&bounding_set, "Seccomp:\t2", "Seccomp_filters:\t1"]);
     // The launcher, not the zygote, is the container's parent, so the launcher reports the exit.
     assert_eq!(fixture.expect_exited(id), 0);
 }
@@ -60,16 +60,16 @@ fn zygote(fixture: &Fixture) -> i32 {
 #[test]
 fn default_containers_inherit_restrictions_from_zygote() {
     let fixture = Fixture::new();
-    check(&fixture, "a", CAPABILITIES);
+    launch_and_check(&fixture, "a", CAPABILITIES);
     let first = zygote(&fixture);
-    check(&fixture, "b", CAPABILITIES);
+    launch_and_check(&fixture, "b", CAPABILITIES);
     assert_eq!(zygote(&fixture), first, "the zygote should be reused");
     // The restrictions apply only to the zygote, not to the launcher. So the launcher can still start a container with
     // other capabilities ("c") or without a seccomp filter ("d"). For "c", the launcher starts a new zygote.
-    check(&fixture, "c", 1);
+    launch_and_check(&fixture, "c", 1);
     wait_gone(first);
     let (_, mut output) = fixture.shell("d", "grep -E '^Seccomp:' /proc/self/status").launch();
-    assert_eq!(line(&mut output), "Seccomp:\t0");
+    assert_eq!(next_line(&mut output), "Seccomp:\t0");
     fixture.expect_started("d");
     assert_eq!(fixture.expect_exited("d"), 0);
 }
@@ -77,12 +77,12 @@ fn default_containers_inherit_restrictions_from_zygote() {
 #[test]
 fn containers_are_made_also_when_the_zygote_was_killed() {
     let fixture = Fixture::new();
-    check(&fixture, "a", CAPABILITIES);
+    launch_and_check(&fixture, "a", CAPABILITIES);
     let first = zygote(&fixture);
     kill(Pid::from_raw(first), Signal::SIGKILL).expect("kill");
     wait_gone(first);
-    check(&fixture, "b", CAPABILITIES);
-    check(&fixture, "c", CAPABILITIES);
+    launch_and_check(&fixture, "b", CAPABILITIES);
+    launch_and_check(&fixture, "c", CAPABILITIES);
     assert_ne!(zygote(&fixture), first);
 }
 
@@ -93,7 +93,8 @@ fn launch_is_uncertain_if_zygote_is_killed() {
     let scripts = tempfile::tempdir().expect("directory");
     let fixture = Fixture::dying_at("launcher.zygote.made", scripts.path());
     let (reader, writer) = std::io::pipe().expect("pipe");
-    let launched = usual(&fixture, "a", "echo made", CAPABILITIES).try_launch_to(writer.as_fd());
+    let launched =
+        zygote_setup(&fixture, "a", "echo made", CAPABILITIES).try_launch_to(writer.as_fd());
     let error = launched.expect_err("the launch should fail when the zygote dies");
     assert!(error.is_uncertain(), "{error}");
     drop(writer);
@@ -109,38 +110,39 @@ fn launch_is_uncertain_if_zygote_is_killed() {
 #[test]
 fn a_zygote_that_hangs_is_killed() {
     let fixture = Fixture::new();
-    check(&fixture, "a", CAPABILITIES);
+    launch_and_check(&fixture, "a", CAPABILITIES);
     let first = zygote(&fixture);
     kill(Pid::from_raw(first), Signal::SIGSTOP).expect("stop");
     let (reader, writer) = std::io::pipe().expect("pipe");
-    let launched = usual(&fixture, "b", "echo made", CAPABILITIES).try_launch_to(writer.as_fd());
+    let launched =
+        zygote_setup(&fixture, "b", "echo made", CAPABILITIES).try_launch_to(writer.as_fd());
     assert!(launched.expect_err("the launch should time out").is_uncertain());
     wait_gone(first);
     drop(writer);
     assert_eq!(std::io::read_to_string(reader).expect("output"), "");
-    check(&fixture, "c", CAPABILITIES);
+    launch_and_check(&fixture, "c", CAPABILITIES);
 }
 
 #[test]
 fn another_build_of_the_launcher_has_a_zygote_of_its_own() {
     let fixture = Fixture::new();
-    check(&fixture, "a", CAPABILITIES);
+    launch_and_check(&fixture, "a", CAPABILITIES);
     let first = zygote(&fixture);
     upgrade(&fixture, &successor(&fixture, "next")).expect("upgrades");
     wait_gone(first);
-    check(&fixture, "b", CAPABILITIES);
+    launch_and_check(&fixture, "b", CAPABILITIES);
     assert_ne!(zygote(&fixture), first);
 }
 
 #[test]
 fn many_launches_through_zygote_leak_nothing() {
     let fixture = Fixture::new();
-    check(&fixture, "first", CAPABILITIES);
-    let makers = [fixture.launcher_pid(), zygote(&fixture)];
-    let before = makers.map(descriptors);
+    launch_and_check(&fixture, "first", CAPABILITIES);
+    let pids = [fixture.launcher_pid(), zygote(&fixture)];
+    let before = pids.map(descriptors);
     for number in 0..50 {
-        check(&fixture, &format!("c{number}"), CAPABILITIES);
+        launch_and_check(&fixture, &format!("c{number}"), CAPABILITIES);
     }
-    assert_eq!(makers.map(descriptors), before);
-    assert_eq!(children(makers[0]), [makers[1]]);
+    assert_eq!(pids.map(descriptors), before);
+    assert_eq!(children(pids[0]), [pids[1]]);
 }

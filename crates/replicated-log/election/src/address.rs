@@ -59,7 +59,7 @@ impl Address {
     }
 
     /// Parses a `Location` header: `//host:port/…` as Mesos masters send it, or a full URL.
-    pub fn of_location(location: &str) -> Option<Self> {
+    pub fn from_location(location: &str) -> Option<Self> {
         let rest = location.strip_prefix("http:").unwrap_or(location);
         let authority = rest.strip_prefix("//").unwrap_or(rest).split('/').next()?;
         Self::parse(authority, MASTER_PORT).ok()
@@ -115,9 +115,9 @@ mod tests {
 
     use super::*;
 
-    fn check(text: &str, expect: Result<&str, &str>) {
+    fn check(text: &str, expected: Result<&str, &str>) {
         let got = Address::parse(text, MASTER_PORT);
-        match expect {
+        match expected {
             Ok(address) => assert_eq!(got.expect(text).as_str(), address),
             Err(part) => {
                 let message = got.expect_err(text).to_string();
@@ -154,12 +154,12 @@ mod tests {
 
     #[test]
     fn parses_location_headers() {
-        let of = |text| Address::of_location(text).map(|address| address.to_string());
-        assert_eq!(of("//10.0.0.1:5050/api/v1/scheduler").as_deref(), Some("10.0.0.1:5050"));
-        assert_eq!(of("http://m:80/x").as_deref(), Some("m:80"));
-        assert_eq!(of("10.0.0.1:5050").as_deref(), Some("10.0.0.1:5050"));
-        assert_eq!(of("///x"), None);
-        assert_eq!(of("https://m:80/x"), None);
+        let parse = |text| Address::from_location(text).map(|address| address.to_string());
+        assert_eq!(parse("//10.0.0.1:5050/api/v1/scheduler").as_deref(), Some("10.0.0.1:5050"));
+        assert_eq!(parse("http://m:80/x").as_deref(), Some("m:80"));
+        assert_eq!(parse("10.0.0.1:5050").as_deref(), Some("10.0.0.1:5050"));
+        assert_eq!(parse("///x"), None);
+        assert_eq!(parse("https://m:80/x"), None);
     }
 
     proptest! {
@@ -169,7 +169,7 @@ mod tests {
                 prop_assert_eq!(Address::parse(address.as_str(), 1), Ok(address.clone()));
                 prop_assert!(!address.host().is_empty());
             }
-            let _ = Address::of_location(&text);
+            let _ = Address::from_location(&text);
         }
     }
 }

@@ -152,16 +152,16 @@ mod tests {
     fn reads_old_protobuf_content() {
         let old = MasterInfo { address: None, ..info() };
         let node = NodeName::parse("info_0000000001").expect("a name");
-        let read = node.read(&old.encode_to_vec()).expect("a master");
-        assert_eq!(address(&read).expect("an address").as_str(), "10.0.0.1:5050");
+        let decoded = node.read(&old.encode_to_vec()).expect("a master");
+        assert_eq!(address(&decoded).expect("an address").as_str(), "10.0.0.1:5050");
     }
 
     #[test]
     fn rejects_unspecified_address_and_accepts_ipv6() {
-        let nowhere = MasterInfo { ip: 0, address: None, ..info() };
-        assert_eq!(address(&nowhere), None);
-        let mut six = info();
-        six.address = Some(v1::Address { ip: Some("::1".to_owned()), port: 5050, hostname: None });
-        assert_eq!(address(&six).expect("an address").as_str(), "[::1]:5050");
+        let unspecified = MasterInfo { ip: 0, address: None, ..info() };
+        assert_eq!(address(&unspecified), None);
+        let mut ipv6 = info();
+        ipv6.address = Some(v1::Address { ip: Some("::1".to_owned()), port: 5050, hostname: None });
+        assert_eq!(address(&ipv6).expect("an address").as_str(), "[::1]:5050");
     }
 }

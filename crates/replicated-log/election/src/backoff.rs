@@ -29,7 +29,7 @@ impl Backoff {
         let pause = self.next;
         self.next = pause.saturating_mul(2).min(self.pauses.longest);
         let half = u64::try_from(pause.as_nanos() / 2).unwrap_or(u64::MAX);
-        pause.saturating_sub(Duration::from_nanos(self.below(half)))
+        pause.saturating_sub(Duration::from_nanos(self.random_below(half)))
     }
 
     pub fn reset(&mut self) {
@@ -37,7 +37,7 @@ impl Backoff {
     }
 
     /// Returns a random number in `0..limit`, or 0 if `limit` is 0.
-    pub fn below(&mut self, limit: u64) -> u64 {
+    pub fn random_below(&mut self, limit: u64) -> u64 {
         self.random.next_u64() % limit.max(1)
     }
 }

@@ -24,12 +24,12 @@ const MAX_FILE_BYTES: u64 = 64 << 10;
 
 /// Timeout for ZooKeeper's first response.
 #[cfg(feature = "zookeeper")]
-const FIRST_LOOK: Duration = Duration::from_secs(10);
+const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time for which ZooKeeper must name a different leader before a connected client switches to that leader. The old
 /// leader may be healthy and have lost only its znode, and the delay lets it recreate the znode. The delay does not
 /// slow down a real failover, because the client's connection to a dead leader breaks.
-const SETTLE: Duration = Duration::from_secs(1);
+const LEADER_CHANGE_DELAY: Duration = Duration::from_secs(1);
 
 /// Settings for finding masters.
 #[derive(Debug, Clone)]
@@ -124,9 +124,9 @@ impl Detector {
         match &self.inner.locator {
             Locator::File(path) => match self.inner.read(path).await? {
                 Locator::File(_) => Err(DetectError::FileOfFile { path: path.clone() }),
-                locator => self.inner.ask(&locator).await,
+                locator => self.inner.resolve(&locator).await,
             },
-            locator => self.inner.ask(locator).await,
+            locator => self.inner.resolve(locator).await,
         }
     }
 
@@ -153,21 +153,21 @@ impl Detector {
     /// Waits until ZooKeeper has named a leader other than `current` for one second, and returns that leader.
     /// Cancel-safe.
     ///
-    /// Never returns `doubted`, a master that has told this client that it is not the leader. ZooKeeper may still name
-    /// that master if ZooKeeper's data is stale, or if the real leader cannot reach ZooKeeper.
-    pub async fn moved(&self, current: Option<&Address>, doubted: Option<&Address>) -> Address {
+    /// Never returns `non_leader`, a master that has told this client that it is not the leader. ZooKeeper may
+    /// still name that master if ZooKeeper's data is stale, or if the real leader cannot reach ZooKeeper.
+    pub async fn moved(&self, current: Option<&Address>, non_leader: Option<&Address>) -> Address {
         loop {
             let leader = self.leader_other_than(current).await;
-            if doubted == Some(&leader) {
-                self.leader_other_than(doubted).await;
+            if non_leader == Some(&leader) {
+                self.leader_other_than(non_leader).await;
                 continue;
             }
-            tokio::time::sleep(SETTLE).await;
+            tokio::time::sleep(LEADER_CHANGE_DELAY).await;
             // Return `leader` if ZooKeeper still names it after the sleep. The zero timeout polls once, so this checks
             // only the current leader and does not wait for another change.
-            let still = self.leader_other_than(current);
-            if let Ok(now) = tokio::time::timeout(Duration::ZERO, still).await
-                && now == leader
+            let recheck = self.leader_other_than(current);
+            if let Ok(latest) = tokio::time::timeout(Duration::ZERO, recheck).await
+                && latest == leader
             {
                 return leader;
             }
@@ -179,9 +179,9 @@ impl Detector {
         LeaderSearch {
             detector: self.clone(),
             search: Search::new(pauses, entropy()),
-            first: None,
+            likely_leader: None,
             current: None,
-            doubted: None,
+            non_leader: None,
         }
     }
 }
@@ -195,7 +195,7 @@ impl Inner {
             .map_err(|source| DetectError::FileContent { path: path.to_owned(), source })
     }
 
-    async fn ask(&self, locator: &Locator) -> Result<Vec<Address>, DetectError> {
+    async fn resolve(&self, locator: &Locator) -> Result<Vec<Address>, DetectError> {
         match locator {
             Locator::List(addresses) => Ok(addresses.clone()),
             Locator::Srv(name) => self.look_up(name).await,
@@ -229,17 +229,19 @@ impl Inner {
 
     #[cfg(feature = "zookeeper")]
     async fn announced(&self, url: &ZooKeeperUrl) -> Result<Vec<Address>, DetectError> {
-        let silent = |problem: &str| DetectError::ZooKeeper {
+        let zookeeper_error = |problem: &str| DetectError::ZooKeeper {
             servers: url.servers_text(),
             problem: problem.to_owned(),
         };
         let mut master_lists = self.master_lists(url).await;
-        let Ok(master_list) = tokio::time::timeout(FIRST_LOOK, master_lists.first()).await else {
-            return Err(silent("no server answers"));
+        let Ok(master_list) =
+            tokio::time::timeout(FIRST_RESPONSE_TIMEOUT, master_lists.first()).await
+        else {
+            return Err(zookeeper_error("no server answers"));
         };
         match master_list {
             MasterList { masters, .. } if !masters.is_empty() => Ok(masters),
-            MasterList { problem: Some(problem), .. } => Err(silent(&problem)),
+            MasterList { problem: Some(problem), .. } => Err(zookeeper_error(&problem)),
             MasterList { has_unverified: true, .. } => {
                 Err(DetectError::Unverified { url: url.to_string() })
             }
@@ -251,7 +253,7 @@ impl Inner {
     async fn master_lists(&self, url: &ZooKeeperUrl) -> MasterListWatcher {
         let mut watched = self.watched.lock().await;
         match &*watched {
-            Some((known, master_lists)) if known == url => master_lists.clone(),
+            Some((watched_url, master_lists)) if watched_url == url => master_lists.clone(),
             _ => {
                 let settings = self.settings.clone();
                 let master_lists = MasterListWatcher::start(url.clone(), settings, entropy());
@@ -269,12 +271,12 @@ pub struct LeaderSearch {
     search: Search,
     /// The first address in the last fetched list of candidate masters, which was the most likely leader at that time.
     /// If ZooKeeper names a different leader, the client stops its backoff wait and retries.
-    first: Option<Address>,
+    likely_leader: Option<Address>,
     /// The master that the client most recently tried to connect to.
     current: Option<Address>,
     /// The last candidate that denied being the leader. The client does not switch to this master even if ZooKeeper
     /// names it as the leader.
-    doubted: Option<Address>,
+    non_leader: Option<Address>,
 }
 
 impl LeaderSearch {
@@ -291,18 +293,18 @@ impl LeaderSearch {
                     self.current = Some(address.clone());
                     return Ok(address);
                 }
-                SearchStep::Ask { after } => {
+                SearchStep::FetchCandidates { after } => {
                     if !after.is_zero() {
-                        let is_news = tokio::select! {
+                        let leader_changed = tokio::select! {
                             () = tokio::time::sleep(after) => false,
-                            _ = self.detector.leader_other_than(self.first.as_ref()) => true,
+                            _ = self.detector.leader_other_than(self.likely_leader.as_ref()) => true,
                         };
-                        if is_news {
+                        if leader_changed {
                             self.search.candidates_changed();
                         }
                     }
                     let candidates = self.detector.candidates().await?;
-                    self.first = candidates.first().cloned();
+                    self.likely_leader = candidates.first().cloned();
                     self.search.begin_round(candidates);
                 }
             }
@@ -317,7 +319,7 @@ impl LeaderSearch {
     /// Records that the most recently tried master is not the leader. `leader` is the `host:port` to which that master
     /// redirected the client, if any.
     pub fn refused(&mut self, leader: Option<&str>) {
-        self.doubted.clone_from(&self.current);
+        self.non_leader.clone_from(&self.current);
         self.search.refused(leader.and_then(|text| Address::parse(text, MASTER_PORT).ok()));
     }
 
@@ -332,7 +334,7 @@ impl LeaderSearch {
     /// leader. See [`Detector::moved`]. The caller should then close its connection, call [`lost`](Self::lost), and
     /// pass the returned leader to [`refused`](Self::refused), so that this leader is tried next. Cancel-safe.
     pub async fn moved(&self) -> Address {
-        self.detector.moved(self.current.as_ref(), self.doubted.as_ref()).await
+        self.detector.moved(self.current.as_ref(), self.non_leader.as_ref()).await
     }
 }
 
@@ -352,7 +354,7 @@ fn entropy() -> [u64; 2] {
 mod tests {
     use super::*;
 
-    async fn found(text: &str) -> Result<Vec<String>, DetectError> {
+    async fn candidates(text: &str) -> Result<Vec<String>, DetectError> {
         let detector = Detector::parse(text).expect(text);
         let found = detector.candidates().await?;
         Ok(found.iter().map(Address::to_string).collect())
@@ -413,8 +415,9 @@ mod tests {
     #[cfg(not(feature = "zookeeper"))]
     #[tokio::test]
     async fn reports_missing_zookeeper_feature() {
-        let error =
-            found("zk://a/m").await.expect_err("a zk:// URL should need the ZooKeeper feature");
+        let error = candidates("zk://a/m")
+            .await
+            .expect_err("a zk:// URL should need the ZooKeeper feature");
         assert!(error.to_string().contains("without ZooKeeper"), "{error}");
     }
 
@@ -426,7 +429,7 @@ mod tests {
         let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
         socket.bind(([127, 0, 0, 1], 0).into()).expect("bound");
         let address = socket.local_addr().expect("an address");
-        let error = found(&format!("zk://u:hunter2@{address}/m"))
+        let error = candidates(&format!("zk://u:hunter2@{address}/m"))
             .await
             .expect_err("no server should be listening");
         let text = error.to_string();

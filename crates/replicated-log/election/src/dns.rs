@@ -21,19 +21,20 @@ const MAX_TARGETS: usize = 64;
 pub(crate) struct Resolver {
     /// The name servers to query. If empty, `/etc/resolv.conf` is used.
     name_servers: Vec<SocketAddr>,
-    made: OnceCell<TokioResolver>,
+    resolver: OnceCell<TokioResolver>,
 }
 
 impl Resolver {
     pub fn new(name_servers: Vec<SocketAddr>) -> Self {
-        Resolver { name_servers, made: OnceCell::new() }
+        Resolver { name_servers, resolver: OnceCell::new() }
     }
 
     /// Returns the SRV targets of `name`, sorted by ascending priority, then by descending weight.
     pub async fn targets(&self, name: &str) -> Result<Vec<Address>, DetectError> {
         let failed =
             |source: NetError| DetectError::Srv { name: name.to_owned(), source: Box::new(source) };
-        let resolver = self.made.get_or_try_init(|| async { self.make() }).await.map_err(failed)?;
+        let resolver =
+            self.resolver.get_or_try_init(|| async { self.build() }).await.map_err(failed)?;
         let found = match resolver.srv_lookup(absolute(name)).await {
             Ok(found) => found,
             Err(error) if error.is_no_records_found() || error.is_nx_domain() => {
@@ -60,7 +61,7 @@ impl Resolver {
         }
     }
 
-    fn make(&self) -> Result<TokioResolver, NetError> {
+    fn build(&self) -> Result<TokioResolver, NetError> {
         if self.name_servers.is_empty() {
             return TokioResolver::builder_tokio()?.build();
         }
@@ -104,11 +105,11 @@ mod tests {
             let mut buffer = [0; 4096];
             while let Ok((count, client)) = socket.recv_from(&mut buffer).await {
                 let question = Message::from_vec(&buffer[..count]).expect("a question");
-                let asked = question.queries[0].name().clone();
+                let queried_name = question.queries[0].name().clone();
                 let mut answer = question.into_response();
                 for (priority, weight, port, target) in &records {
                     let srv = SRV::new(*priority, *weight, *port, name(target));
-                    answer.add_answer(Record::from_rdata(asked.clone(), 1, RData::SRV(srv)));
+                    answer.add_answer(Record::from_rdata(queried_name.clone(), 1, RData::SRV(srv)));
                 }
                 if records.is_empty() {
                     answer.metadata.response_code = ResponseCode::NXDomain;

@@ -93,7 +93,7 @@ enum State {
     /// This master's znode is first, and the master will campaign at the given time.
     Waiting { until_mono_ns: u64 },
     /// A campaign was requested. `is_under_way` is set once raft has started it.
-    Asking { until_mono_ns: u64, is_under_way: bool },
+    Campaigning { until_mono_ns: u64, is_under_way: bool },
     /// This master is recreating its znode at the end of the masters' list, so that the next master campaigns. If its
     /// znode is still first at the given time, this master prepares to campaign again.
     Leaving { until_mono_ns: u64 },
@@ -106,7 +106,7 @@ pub(crate) struct Election {
     backoff: Backoff,
     /// The position of this master's znode in the sorted list of znodes, and the length of that list. `None` if the
     /// list is unknown or lacks this master's znode.
-    place: Option<(usize, usize)>,
+    position: Option<(usize, usize)>,
     raft: RaftView,
     state: State,
     unanswered: u32,
@@ -119,7 +119,7 @@ impl Election {
         Election {
             settings,
             backoff: Backoff::new(pauses, seed),
-            place: None,
+            position: None,
             raft: RaftView::Leaderless,
             state: State::Idle,
             unanswered: 0,
@@ -130,8 +130,8 @@ impl Election {
     pub fn handle(&mut self, now: Now, input: Input) {
         match input {
             Input::Order(order) => {
-                self.place = order.and_then(|order| {
-                    Some((order.iter().position(|place| place.is_ours)?, order.len()))
+                self.position = order.and_then(|order| {
+                    Some((order.iter().position(|candidate| candidate.is_ours)?, order.len()))
                 });
             }
             Input::Raft(view) => {
@@ -151,7 +151,7 @@ impl Election {
         match self.state {
             State::Idle => None,
             State::Waiting { until_mono_ns }
-            | State::Asking { until_mono_ns, .. }
+            | State::Campaigning { until_mono_ns, .. }
             | State::Leaving { until_mono_ns } => Some(until_mono_ns),
         }
     }
@@ -163,7 +163,7 @@ impl Election {
     /// Updates the state of the campaign (raft election) that this master has requested, from raft's latest `view` of
     /// the leadership. If the campaign was lost, lets the next master campaign.
     fn note_campaign(&mut self, now: Now, view: RaftView) {
-        let State::Asking { is_under_way, .. } = &mut self.state else { return };
+        let State::Campaigning { is_under_way, .. } = &mut self.state else { return };
         match view {
             RaftView::Campaigning => *is_under_way = true,
             RaftView::Leading => {}
@@ -182,7 +182,7 @@ impl Election {
             self.state = State::Idle;
             return;
         }
-        if !matches!(self.place, Some((0, _))) {
+        if !matches!(self.position, Some((0, _))) {
             self.unanswered = 0;
             self.state = State::Idle;
             return;
@@ -192,38 +192,38 @@ impl Election {
             State::Waiting { until_mono_ns }
                 if now.reached(until_mono_ns) || self.raft == RaftView::Leaderless =>
             {
-                self.ask(now);
+                self.campaign(now);
             }
-            State::Asking { until_mono_ns, .. } if now.reached(until_mono_ns) => {
+            State::Campaigning { until_mono_ns, .. } if now.reached(until_mono_ns) => {
                 self.unanswered += 1;
                 match self.unanswered < UNANSWERED_MAX {
-                    true => self.ask(now),
+                    true => self.campaign(now),
                     false => self.give_up_place(now),
                 }
             }
             State::Leaving { until_mono_ns } if now.reached(until_mono_ns) => self.wait(now),
-            State::Waiting { .. } | State::Asking { .. } | State::Leaving { .. } => {}
+            State::Waiting { .. } | State::Campaigning { .. } | State::Leaving { .. } => {}
         }
     }
 
     /// Schedules a campaign: immediately if there is no leader, otherwise after a backoff.
     fn wait(&mut self, now: Now) {
         if self.raft == RaftView::Leaderless {
-            return self.ask(now);
+            return self.campaign(now);
         }
         self.state = State::Waiting { until_mono_ns: now.plus(self.backoff.pause()) };
     }
 
-    fn ask(&mut self, now: Now) {
+    fn campaign(&mut self, now: Now) {
         self.effect = Some(Effect::Campaign);
         let until_mono_ns = now.plus(self.settings.campaign);
-        self.state = State::Asking { until_mono_ns, is_under_way: false };
+        self.state = State::Campaigning { until_mono_ns, is_under_way: false };
     }
 
     fn give_up_place(&mut self, now: Now) {
         self.unanswered = 0;
         // If this master has the only znode, moving the znode to the end would change nothing.
-        if self.place.is_some_and(|(_, of)| of > 1) {
+        if self.position.is_some_and(|(_, count)| count > 1) {
             self.effect = Some(Effect::GiveUpPlace);
         }
         self.state = State::Leaving { until_mono_ns: now.plus(self.settings.campaign) };
@@ -241,16 +241,16 @@ mod tests {
         Now { mono_ns: ms * 1_000_000, unix_ns: 0 }
     }
 
-    fn order(ours: usize, of: usize) -> Input {
-        let place = |number| Candidate { address: None, is_ours: number == ours };
-        Input::Order(Some((0..of).map(place).collect()))
+    fn order(own_position: usize, count: usize) -> Input {
+        let candidate = |number| Candidate { address: None, is_ours: number == own_position };
+        Input::Order(Some((0..count).map(candidate).collect()))
     }
 
     fn election() -> Election {
         Election::new(SETTINGS, [1, 2])
     }
 
-    fn after(election: &mut Election, ms: u64, input: Input) -> Option<Effect> {
+    fn effect_after(election: &mut Election, ms: u64, input: Input) -> Option<Effect> {
         election.handle(at_ms(ms), input);
         election.poll_effect()
     }
@@ -258,24 +258,24 @@ mod tests {
     #[test]
     fn only_first_contender_campaigns() {
         let mut election = election();
-        assert_eq!(after(&mut election, 0, order(1, 3)), None);
+        assert_eq!(effect_after(&mut election, 0, order(1, 3)), None);
         assert_eq!(election.poll_timeout(), None);
-        assert_eq!(after(&mut election, 1, order(0, 2)), Some(Effect::Campaign));
-        assert_eq!(after(&mut election, 2, Input::Raft(RaftView::Campaigning)), None);
-        assert_eq!(after(&mut election, 3, Input::Raft(RaftView::Leading)), None);
+        assert_eq!(effect_after(&mut election, 1, order(0, 2)), Some(Effect::Campaign));
+        assert_eq!(effect_after(&mut election, 2, Input::Raft(RaftView::Campaigning)), None);
+        assert_eq!(effect_after(&mut election, 3, Input::Raft(RaftView::Leading)), None);
         assert_eq!(election.poll_timeout(), None);
     }
 
     #[test]
     fn rejected_candidate_gives_up_position() {
         let mut election = election();
-        after(&mut election, 0, order(0, 3));
-        after(&mut election, 1, Input::Raft(RaftView::Campaigning));
-        let effect = after(&mut election, 2, Input::Raft(RaftView::Leaderless));
+        effect_after(&mut election, 0, order(0, 3));
+        effect_after(&mut election, 1, Input::Raft(RaftView::Campaigning));
+        let effect = effect_after(&mut election, 2, Input::Raft(RaftView::Leaderless));
         assert_eq!(effect, Some(Effect::GiveUpPlace));
-        assert_eq!(after(&mut election, 3, order(2, 3)), None);
+        assert_eq!(effect_after(&mut election, 3, order(2, 3)), None);
         assert_eq!(
-            after(&mut election, 4, order(0, 3)),
+            effect_after(&mut election, 4, order(0, 3)),
             Some(Effect::Campaign),
             "the node should campaign again"
         );
@@ -284,7 +284,7 @@ mod tests {
     #[test]
     fn unanswered_candidate_tries_twice() {
         let mut election = election();
-        after(&mut election, 0, order(0, 3));
+        effect_after(&mut election, 0, order(0, 3));
         election.handle_timeout(at_ms(1999));
         assert_eq!(election.poll_effect(), None);
         election.handle_timeout(at_ms(2000));
@@ -296,9 +296,9 @@ mod tests {
     #[test]
     fn sole_contender_keeps_position_and_retries() {
         let mut election = election();
-        assert_eq!(after(&mut election, 0, order(0, 1)), Some(Effect::Campaign));
-        after(&mut election, 1, Input::Raft(RaftView::Campaigning));
-        assert_eq!(after(&mut election, 2, Input::Raft(RaftView::Leaderless)), None);
+        assert_eq!(effect_after(&mut election, 0, order(0, 1)), Some(Effect::Campaign));
+        effect_after(&mut election, 1, Input::Raft(RaftView::Campaigning));
+        assert_eq!(effect_after(&mut election, 2, Input::Raft(RaftView::Leaderless)), None);
         election.handle_timeout(at_ms(2002));
         assert_eq!(election.poll_effect(), Some(Effect::Campaign));
     }
@@ -306,7 +306,7 @@ mod tests {
     #[test]
     fn backs_off_while_leader_is_healthy() {
         let mut election = election();
-        after(&mut election, 0, Input::Raft(RaftView::Following));
+        effect_after(&mut election, 0, Input::Raft(RaftView::Following));
         let mut waits = Vec::new();
         for round in 0..4 {
             let began = at_ms(round * 100_000);
@@ -327,10 +327,10 @@ mod tests {
     #[test]
     fn campaigns_immediately_when_leader_is_lost() {
         let mut election = election();
-        after(&mut election, 0, Input::Raft(RaftView::Following));
-        assert_eq!(after(&mut election, 1, order(0, 3)), None);
+        effect_after(&mut election, 0, Input::Raft(RaftView::Following));
+        assert_eq!(effect_after(&mut election, 1, order(0, 3)), None);
         assert_eq!(
-            after(&mut election, 2, Input::Raft(RaftView::Leaderless)),
+            effect_after(&mut election, 2, Input::Raft(RaftView::Leaderless)),
             Some(Effect::Campaign)
         );
     }
@@ -338,11 +338,11 @@ mod tests {
     #[test]
     fn does_not_campaign_while_order_is_unknown() {
         let mut election = election();
-        after(&mut election, 0, order(0, 3));
-        assert_eq!(after(&mut election, 1, Input::Order(None)), None);
+        effect_after(&mut election, 0, order(0, 3));
+        assert_eq!(effect_after(&mut election, 1, Input::Order(None)), None);
         assert_eq!(election.poll_timeout(), None);
         election.handle_timeout(at_ms(10_000));
         assert_eq!(election.poll_effect(), None);
-        assert_eq!(after(&mut election, 10_001, order(0, 3)), Some(Effect::Campaign));
+        assert_eq!(effect_after(&mut election, 10_001, order(0, 3)), Some(Effect::Campaign));
     }
 }

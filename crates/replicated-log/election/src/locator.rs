@@ -68,11 +68,11 @@ impl Locator {
         if addresses.len() > MAX_ADDRESSES {
             return Err(LocatorError::TooMany);
         }
-        let read = |part: &str| {
+        let parse_address = |part: &str| {
             Address::parse(part, default_port)
                 .map_err(|source| LocatorError::Address { text: part.to_owned(), source })
         };
-        addresses.into_iter().map(read).collect::<Result<_, _>>().map(Locator::List)
+        addresses.into_iter().map(parse_address).collect::<Result<_, _>>().map(Locator::List)
     }
 }
 
@@ -121,7 +121,7 @@ mod tests {
         }
     }
 
-    fn refused(text: &str, part: &str) {
+    fn assert_refused(text: &str, part: &str) {
         let error = read(text).expect_err(text);
         assert!(error.contains(part), "{text}: {error}");
     }
@@ -130,21 +130,21 @@ mod tests {
     fn parses_address_lists() {
         assert_eq!(list("a:1"), ["a:1"]);
         assert_eq!(list(" a:1, b ,http://[::1]:3/\n"), ["a:1", "b:5050", "[::1]:3"]);
-        refused("a:1,,b", "it is empty");
-        refused(&vec!["a"; 65].join(","), "more than 64");
-        refused("https://a", "only http://");
+        assert_refused("a:1,,b", "it is empty");
+        assert_refused(&vec!["a"; 65].join(","), "more than 64");
+        assert_refused("https://a", "only http://");
     }
 
     #[test]
     fn parses_file_srv_and_zookeeper_locators() {
         assert_eq!(read("file:///etc/m"), Ok(Locator::File("/etc/m".into())));
-        refused("file://etc/m", "must be absolute");
+        assert_refused("file://etc/m", "must be absolute");
         assert_eq!(read("srv://_mezzo._tcp.x.org/"), Ok(Locator::Srv("_mezzo._tcp.x.org".into())));
-        refused("srv://", "srv://_mezzo");
-        refused("srv://a..b", "srv://_mezzo");
-        refused("srv://a:53", "srv://_mezzo");
+        assert_refused("srv://", "srv://_mezzo");
+        assert_refused("srv://a..b", "srv://_mezzo");
+        assert_refused("srv://a:53", "srv://_mezzo");
         assert!(matches!(read("zk://a,b/m"), Ok(Locator::ZooKeeper(_))));
-        refused("zk://a,b", "the path is missing");
+        assert_refused("zk://a,b", "the path is missing");
         for text in ["a:1,b:2", "file:///etc/m", "srv://_mezzo._tcp.x.org", "zk://a:1,b:2/m"] {
             assert_eq!(read(text).expect(text).to_string(), text);
         }

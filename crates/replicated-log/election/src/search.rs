@@ -22,7 +22,7 @@ pub enum SearchStep {
     Try(Address),
     /// All known masters were tried. Wait for `after`, then fetch the masters' addresses again and pass them to
     /// [`Search::begin_round`].
-    Ask { after: Duration },
+    FetchCandidates { after: Duration },
 }
 
 /// The state of a client's search for the leader: which master to try next, and how long to wait after all masters were
@@ -31,7 +31,7 @@ pub enum SearchStep {
 pub struct Search {
     backoff: Backoff,
     /// True if the next round of connection attempts starts without a backoff delay.
-    is_urgent: bool,
+    skips_backoff: bool,
     hint: Option<Address>,
     /// Masters that were not tried yet in the current pass over the candidates.
     waiting: VecDeque<Address>,
@@ -48,7 +48,7 @@ impl Search {
     pub fn new(pauses: Pauses, seed: [u64; 2]) -> Self {
         Search {
             backoff: Backoff::new(pauses, seed),
-            is_urgent: true,
+            skips_backoff: true,
             hint: None,
             waiting: VecDeque::new(),
             tried: Vec::new(),
@@ -72,10 +72,10 @@ impl Search {
                 self.tried.push(address.clone());
                 SearchStep::Try(address)
             }
-            None if std::mem::take(&mut self.is_urgent) => {
-                SearchStep::Ask { after: Duration::ZERO }
+            None if std::mem::take(&mut self.skips_backoff) => {
+                SearchStep::FetchCandidates { after: Duration::ZERO }
             }
-            None => SearchStep::Ask { after: self.backoff.pause() },
+            None => SearchStep::FetchCandidates { after: self.backoff.pause() },
         }
     }
 
@@ -86,7 +86,7 @@ impl Search {
     pub fn begin_round(&mut self, candidates: Vec<Address>) {
         self.tried.clear();
         self.hints_followed = 0;
-        self.is_urgent = false;
+        self.skips_backoff = false;
         self.waiting = candidates.into();
         if let Some(lost) = self.lost.take() {
             self.waiting.retain(|address| *address != lost);
@@ -97,7 +97,7 @@ impl Search {
 
     fn shuffle(&mut self) {
         for last in (1..self.waiting.len()).rev() {
-            let chosen = self.backoff.below(last as u64 + 1) as usize;
+            let chosen = self.backoff.random_below(last as u64 + 1) as usize;
             self.waiting.swap(last, chosen);
         }
     }
@@ -117,7 +117,7 @@ impl Search {
             self.tried.clear();
             self.hints_followed = 0;
             self.waiting.clear();
-            self.is_urgent = true;
+            self.skips_backoff = true;
             self.backoff.reset();
         }
     }
@@ -139,7 +139,7 @@ impl Search {
     pub fn candidates_changed(&mut self) {
         self.waiting.clear();
         self.hint = None;
-        self.is_urgent = true;
+        self.skips_backoff = true;
         self.backoff.reset();
     }
 }
@@ -171,7 +171,7 @@ mod tests {
         loop {
             match search.step() {
                 SearchStep::Try(address) => tried.push(address.host().to_owned()),
-                SearchStep::Ask { after } => return (tried, after),
+                SearchStep::FetchCandidates { after } => return (tried, after),
             }
         }
     }
@@ -179,7 +179,7 @@ mod tests {
     #[test]
     fn tries_candidates_in_order_with_backoff_between_rounds() {
         let mut search = search();
-        assert_eq!(search.step(), SearchStep::Ask { after: Duration::ZERO });
+        assert_eq!(search.step(), SearchStep::FetchCandidates { after: Duration::ZERO });
         for longest_ms in [4, 8, 16, 16] {
             search.begin_round(addresses("a b c"));
             let (tried, pause) = round(&mut search);
@@ -198,7 +198,10 @@ mod tests {
         assert_eq!(search.step(), SearchStep::Try(address("c")));
         assert_eq!(search.step(), SearchStep::Try(address("b")));
         search.refused(Some(address("c")));
-        assert!(matches!(search.step(), SearchStep::Ask { .. }), "c did not answer in this round");
+        assert!(
+            matches!(search.step(), SearchStep::FetchCandidates { .. }),
+            "c did not answer in this round"
+        );
         search.begin_round(addresses("a b c"));
         assert_eq!(search.step(), SearchStep::Try(address("a")));
         search.refused(Some(address("d")));
@@ -217,25 +220,25 @@ mod tests {
             assert!(matches!(search.step(), SearchStep::Try(_)), "{number}");
             search.refused(Some(address(&format!("h{number}"))));
         }
-        assert!(matches!(search.step(), SearchStep::Ask { .. }));
+        assert!(matches!(search.step(), SearchStep::FetchCandidates { .. }));
     }
 
     #[test]
     fn retries_immediately_after_loss_with_old_leader_last() {
-        let mut seconds = std::collections::BTreeSet::new();
+        let mut first_choices = std::collections::BTreeSet::new();
         for seed in 0..20 {
             let mut search = Search::new(PAUSES, [seed, 0]);
             search.begin_round(addresses("a b c"));
             assert_eq!(search.step(), SearchStep::Try(address("a")));
             search.established();
             search.lost(true);
-            assert_eq!(search.step(), SearchStep::Ask { after: Duration::ZERO });
+            assert_eq!(search.step(), SearchStep::FetchCandidates { after: Duration::ZERO });
             search.begin_round(addresses("a b c"));
             let (tried, _) = round(&mut search);
             assert_eq!((tried.len(), tried[2].as_str()), (3, "a"));
-            seconds.insert(tried[0].clone());
+            first_choices.insert(tried[0].clone());
         }
-        assert_eq!(seconds.len(), 2, "clients spread over the others");
+        assert_eq!(first_choices.len(), 2, "clients spread over the others");
     }
 
     #[test]
@@ -245,10 +248,10 @@ mod tests {
         search.step();
         search.established();
         search.lost(true);
-        assert_eq!(search.step(), SearchStep::Ask { after: Duration::ZERO });
+        assert_eq!(search.step(), SearchStep::FetchCandidates { after: Duration::ZERO });
         search.begin_round(addresses("a"));
         assert_eq!(search.step(), SearchStep::Try(address("a")));
-        assert!(matches!(search.step(), SearchStep::Ask { after } if !after.is_zero()));
+        assert!(matches!(search.step(), SearchStep::FetchCandidates { after } if !after.is_zero()));
     }
 
     #[test]
@@ -261,7 +264,7 @@ mod tests {
         assert_eq!(search.step(), SearchStep::Try(address("b")), "the round should continue");
         search.established();
         search.lost(false);
-        assert!(matches!(search.step(), SearchStep::Ask { after } if !after.is_zero()));
+        assert!(matches!(search.step(), SearchStep::FetchCandidates { after } if !after.is_zero()));
     }
 
     #[test]
@@ -281,7 +284,7 @@ mod tests {
         search.begin_round(addresses("a b c"));
         search.step();
         search.candidates_changed();
-        assert_eq!(search.step(), SearchStep::Ask { after: Duration::ZERO });
+        assert_eq!(search.step(), SearchStep::FetchCandidates { after: Duration::ZERO });
     }
 
     proptest! {
@@ -304,7 +307,7 @@ mod tests {
                             _ => {}
                         }
                     }
-                    SearchStep::Ask { .. } => {
+                    SearchStep::FetchCandidates { .. } => {
                         this_round.clear();
                         search.begin_round(names[..=which].to_vec());
                     }

@@ -37,7 +37,7 @@ pub(crate) struct Node {
 pub(crate) enum DesiredState {
     /// This master should have no znode, so that it is not announced.
     #[default]
-    Away,
+    Absent,
     /// This master should have a znode, at any position in the list of masters.
     Listed,
     /// This master's znode should have the lowest sequence number, which marks the master as the leader.
@@ -50,13 +50,13 @@ pub(crate) enum Step {
     Create,
     Delete(NodeName),
     /// Do nothing until the znodes change, or until the given time.
-    Rest {
+    Wait {
         until_mono_ns: Option<u64>,
     },
 }
 
 /// Time that a leader waits before deleting znodes again after another master deleted its znode.
-const DISPUTE: Duration = Duration::from_secs(1);
+const DISPUTE_DELAY: Duration = Duration::from_secs(1);
 
 /// The state that a master keeps between two steps of maintaining its znode.
 #[derive(Debug, Clone, Default)]
@@ -64,9 +64,9 @@ pub(crate) struct Announcement {
     /// True while this master still has to delete and recreate its znode after a failed campaign. The new znode gets
     /// the highest sequence number, so another master becomes first in the list and campaigns.
     steps_back: bool,
-    /// Monotonic time until which this leader deletes no znodes of other masters. It is set to [`DISPUTE`] from now
-    /// when a rival leader has deleted this master's znode, so that the two do not delete each other's znodes in a
-    /// loop.
+    /// Monotonic time until which this leader deletes no znodes of other masters. It is set to
+    /// [`DISPUTE_DELAY`] from now when a rival leader has deleted this master's znode, so that the two do not
+    /// delete each other's znodes in a loop.
     quiet_until_mono_ns: u64,
     /// True if this leader's znode was first when it was last seen. If the znode then disappears, a rival leader has
     /// deleted it.
@@ -96,40 +96,40 @@ impl Announcement {
     /// Returns the next action that brings this master's znode closer to the `desired` state. `nodes` are the znodes of
     /// all masters, sorted by sequence number.
     pub fn step(&mut self, now: Now, desired: DesiredState, nodes: &[Node]) -> Step {
-        let ours = |node: &&Node| node.owner == ZnodeOwner::Us;
-        let place = nodes.iter().position(|node| node.owner == ZnodeOwner::Us);
+        let is_ours = |node: &&Node| node.owner == ZnodeOwner::Us;
+        let position = nodes.iter().position(|node| node.owner == ZnodeOwner::Us);
         // If the response to a create request was lost, the retry may have created a second znode for this master.
-        if let Some(second) = nodes.iter().filter(ours).nth(1) {
+        if let Some(second) = nodes.iter().filter(is_ours).nth(1) {
             return Step::Delete(second.name.clone());
         }
         if let Some(former) = nodes.iter().find(|node| node.owner == ZnodeOwner::FormerUs) {
             return Step::Delete(former.name.clone());
         }
-        let Some(place) = place else {
+        let Some(position) = position else {
             self.steps_back = false;
             return match desired {
-                DesiredState::Away => Step::Rest { until_mono_ns: None },
+                DesiredState::Absent => Step::Wait { until_mono_ns: None },
                 DesiredState::Listed => Step::Create,
                 DesiredState::First => {
                     if self.was_first {
                         self.was_first = false;
-                        self.quiet_until_mono_ns = now.plus(DISPUTE);
+                        self.quiet_until_mono_ns = now.plus(DISPUTE_DELAY);
                     }
                     Step::Create
                 }
             };
         };
-        let rest = Step::Rest { until_mono_ns: None };
+        let wait = Step::Wait { until_mono_ns: None };
         match desired {
-            DesiredState::Away => Step::Delete(nodes[place].name.clone()),
-            DesiredState::Listed if self.steps_back => Step::Delete(nodes[place].name.clone()),
-            DesiredState::Listed => rest,
-            DesiredState::First if place == 0 => {
+            DesiredState::Absent => Step::Delete(nodes[position].name.clone()),
+            DesiredState::Listed if self.steps_back => Step::Delete(nodes[position].name.clone()),
+            DesiredState::Listed => wait,
+            DesiredState::First if position == 0 => {
                 self.was_first = true;
-                rest
+                wait
             }
             DesiredState::First if !now.reached(self.quiet_until_mono_ns) => {
-                Step::Rest { until_mono_ns: Some(self.quiet_until_mono_ns) }
+                Step::Wait { until_mono_ns: Some(self.quiet_until_mono_ns) }
             }
             DesiredState::First => Step::Delete(nodes[0].name.clone()),
         }
@@ -160,90 +160,90 @@ mod tests {
         *step == Step::Delete(node(sequence, ZnodeOwner::Other).name)
     }
 
-    const REST: Step = Step::Rest { until_mono_ns: None };
+    const WAIT: Step = Step::Wait { until_mono_ns: None };
 
     #[test]
     fn follower_keeps_one_node_and_deletes_it_on_leaving() {
-        let mut board = Announcement::default();
-        assert_eq!(board.step(at(0), DesiredState::Away, &others(&[1])), REST);
-        assert_eq!(board.step(at(0), DesiredState::Listed, &others(&[1])), Step::Create);
+        let mut announcement = Announcement::default();
+        assert_eq!(announcement.step(at(0), DesiredState::Absent, &others(&[1])), WAIT);
+        assert_eq!(announcement.step(at(0), DesiredState::Listed, &others(&[1])), Step::Create);
         let mut nodes = others(&[1]);
         nodes.push(node(2, ZnodeOwner::Us));
-        assert_eq!(board.step(at(0), DesiredState::Listed, &nodes), REST);
+        assert_eq!(announcement.step(at(0), DesiredState::Listed, &nodes), WAIT);
         nodes.push(node(3, ZnodeOwner::Us));
         assert!(
-            deletes(&board.step(at(0), DesiredState::Listed, &nodes), 3),
+            deletes(&announcement.step(at(0), DesiredState::Listed, &nodes), 3),
             "our duplicate znode should be deleted"
         );
         nodes.pop();
-        assert!(deletes(&board.step(at(0), DesiredState::Away, &nodes), 2));
+        assert!(deletes(&announcement.step(at(0), DesiredState::Absent, &nodes), 2));
     }
 
     #[test]
     fn leader_deletes_earlier_nodes() {
-        let mut board = Announcement::default();
-        board.begin_to_lead();
+        let mut announcement = Announcement::default();
+        announcement.begin_to_lead();
         let mut nodes = others(&[1, 2]);
         nodes.push(node(3, ZnodeOwner::Us));
-        assert!(deletes(&board.step(at(0), DesiredState::First, &nodes), 1));
+        assert!(deletes(&announcement.step(at(0), DesiredState::First, &nodes), 1));
         nodes.remove(0);
-        assert!(deletes(&board.step(at(0), DesiredState::First, &nodes), 2));
+        assert!(deletes(&announcement.step(at(0), DesiredState::First, &nodes), 2));
         nodes.remove(0);
-        assert_eq!(board.step(at(0), DesiredState::First, &nodes), REST);
+        assert_eq!(announcement.step(at(0), DesiredState::First, &nodes), WAIT);
     }
 
     #[test]
     fn displaced_leader_waits_before_deleting_nodes() {
-        let mut board = Announcement::default();
-        board.begin_to_lead();
-        assert_eq!(board.step(at(0), DesiredState::First, &[node(1, ZnodeOwner::Us)]), REST);
+        let mut announcement = Announcement::default();
+        announcement.begin_to_lead();
+        assert_eq!(announcement.step(at(0), DesiredState::First, &[node(1, ZnodeOwner::Us)]), WAIT);
         // A rival leader has deleted our znode.
-        assert_eq!(board.step(at(5), DesiredState::First, &others(&[2])), Step::Create);
+        assert_eq!(announcement.step(at(5), DesiredState::First, &others(&[2])), Step::Create);
         let mut nodes = others(&[2]);
         nodes.push(node(3, ZnodeOwner::Us));
-        let until = at(5).plus(DISPUTE);
+        let until = at(5).plus(DISPUTE_DELAY);
         assert_eq!(
-            board.step(at(6), DesiredState::First, &nodes),
-            Step::Rest { until_mono_ns: Some(until) }
+            announcement.step(at(6), DesiredState::First, &nodes),
+            Step::Wait { until_mono_ns: Some(until) }
         );
         assert!(
-            deletes(&board.step(at(until), DesiredState::First, &nodes), 2),
+            deletes(&announcement.step(at(until), DesiredState::First, &nodes), 2),
             "the other master's znode should be deleted after the dispute period"
         );
-        board.begin_to_lead();
+        announcement.begin_to_lead();
         assert!(
-            deletes(&board.step(at(6), DesiredState::First, &nodes), 2),
+            deletes(&announcement.step(at(6), DesiredState::First, &nodes), 2),
             "a new leader does not wait"
         );
     }
 
     #[test]
     fn leader_does_not_wait_after_session_loss() {
-        let mut board = Announcement::default();
-        board.begin_to_lead();
-        assert_eq!(board.step(at(0), DesiredState::First, &[node(1, ZnodeOwner::Us)]), REST);
-        board.begin_session();
-        assert_eq!(board.step(at(5), DesiredState::First, &others(&[2])), Step::Create);
+        let mut announcement = Announcement::default();
+        announcement.begin_to_lead();
+        assert_eq!(announcement.step(at(0), DesiredState::First, &[node(1, ZnodeOwner::Us)]), WAIT);
+        announcement.begin_session();
+        assert_eq!(announcement.step(at(5), DesiredState::First, &others(&[2])), Step::Create);
         let nodes = [node(2, ZnodeOwner::Other), node(3, ZnodeOwner::Us)];
-        assert!(deletes(&board.step(at(6), DesiredState::First, &nodes), 2));
+        assert!(deletes(&announcement.step(at(6), DesiredState::First, &nodes), 2));
     }
 
     #[test]
     fn step_back_moves_node_once() {
-        let mut board = Announcement::default();
-        board.step_back();
+        let mut announcement = Announcement::default();
+        announcement.step_back();
         let nodes = [node(1, ZnodeOwner::Us), node(2, ZnodeOwner::Other)];
-        assert!(deletes(&board.step(at(0), DesiredState::Listed, &nodes), 1));
-        assert_eq!(board.step(at(0), DesiredState::Listed, &nodes[1..]), Step::Create);
+        assert!(deletes(&announcement.step(at(0), DesiredState::Listed, &nodes), 1));
+        assert_eq!(announcement.step(at(0), DesiredState::Listed, &nodes[1..]), Step::Create);
         let nodes = [node(2, ZnodeOwner::Other), node(3, ZnodeOwner::Us)];
-        assert_eq!(board.step(at(0), DesiredState::Listed, &nodes), REST);
+        assert_eq!(announcement.step(at(0), DesiredState::Listed, &nodes), WAIT);
     }
 
     #[test]
     fn deletes_own_node_from_earlier_session() {
-        let mut board = Announcement::default();
+        let mut announcement = Announcement::default();
         let nodes = [node(1, ZnodeOwner::FormerUs), node(2, ZnodeOwner::Us)];
-        assert!(deletes(&board.step(at(0), DesiredState::Listed, &nodes), 1));
+        assert!(deletes(&announcement.step(at(0), DesiredState::Listed, &nodes), 1));
     }
 
     /// A model of several masters that change the same znodes in any order.
@@ -251,27 +251,29 @@ mod tests {
     struct Ensemble {
         nodes: Vec<(u32, usize)>,
         next: u32,
-        boards: Vec<Announcement>,
+        announcements: Vec<Announcement>,
     }
 
     impl Ensemble {
         fn step(&mut self, now: Now, who: usize, desired: DesiredState) -> Step {
-            let owner = |of: usize| if of == who { ZnodeOwner::Us } else { ZnodeOwner::Other };
-            let nodes = Vec::from_iter(self.nodes.iter().map(|(seq, of)| node(*seq, owner(*of))));
-            let step = self.boards[who].step(now, desired, &nodes);
+            let owner =
+                |index: usize| if index == who { ZnodeOwner::Us } else { ZnodeOwner::Other };
+            let nodes =
+                Vec::from_iter(self.nodes.iter().map(|(seq, index)| node(*seq, owner(*index))));
+            let step = self.announcements[who].step(now, desired, &nodes);
             match &step {
                 Step::Create => {
                     self.nodes.push((self.next, who));
                     self.next += 1;
                 }
                 Step::Delete(name) => {
-                    let at = nodes
+                    let position = nodes
                         .iter()
                         .position(|node| node.name == *name)
                         .expect("the znode should exist");
-                    self.nodes.remove(at);
+                    self.nodes.remove(position);
                 }
-                Step::Rest { .. } => {}
+                Step::Wait { .. } => {}
             }
             step
         }
@@ -286,17 +288,17 @@ mod tests {
             leader in 0usize..4,
         ) {
             let mut ensemble =
-                Ensemble { nodes: Vec::new(), next: 0, boards: vec![Announcement::default(); 4] };
+                Ensemble { nodes: Vec::new(), next: 0, announcements: vec![Announcement::default(); 4] };
             let mut now = at(0);
             for (who, desired, expires) in acts {
                 now = now.advanced(Duration::from_millis(10));
                 if expires {
                     ensemble.nodes.retain(|(_, of)| *of != who);
                 }
-                let desired = [DesiredState::Away, DesiredState::Listed, DesiredState::First][usize::from(desired)];
+                let desired = [DesiredState::Absent, DesiredState::Listed, DesiredState::First][usize::from(desired)];
                 ensemble.step(now, who, desired);
             }
-            ensemble.boards[leader].begin_to_lead();
+            ensemble.announcements[leader].begin_to_lead();
             for _ in 0..20 {
                 now = now.advanced(Duration::from_millis(200));
                 for who in 0..4 {
@@ -309,7 +311,7 @@ mod tests {
             let before = ensemble.nodes.clone();
             for who in 0..4 {
                 let desired = if who == leader { DesiredState::First } else { DesiredState::Listed };
-                prop_assert_eq!(ensemble.step(now, who, desired), REST);
+                prop_assert_eq!(ensemble.step(now, who, desired), WAIT);
             }
             prop_assert_eq!(ensemble.nodes, before);
         }

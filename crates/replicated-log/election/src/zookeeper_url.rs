@@ -58,7 +58,7 @@ impl ZooKeeperUrl {
     ///
     /// # Errors
     /// The file cannot be read, or the URL is invalid.
-    pub fn of_flag(text: &str) -> Result<Self, ZooKeeperFlagError> {
+    pub fn from_flag(text: &str) -> Result<Self, ZooKeeperFlagError> {
         let Some(path) = text.trim().strip_prefix("file://") else {
             return Self::parse(text).map_err(ZooKeeperFlagError::Url);
         };
@@ -72,8 +72,8 @@ impl ZooKeeperUrl {
         Self::parse(&text).map_err(ZooKeeperFlagError::Url)
     }
 
-    /// Returns the file that holds this URL's password. `flag` is the text that was passed to [`Self::of_flag`].
-    /// Returns `None` if the URL has no password or did not come from a file.
+    /// Returns the file that holds this URL's password. `flag` is the text that was passed to
+    /// [`Self::from_flag`]. Returns `None` if the URL has no password or did not come from a file.
     pub fn password_file(&self, flag: &str) -> Option<PathBuf> {
         self.credentials.as_ref().and(flag.trim().strip_prefix("file://")).map(PathBuf::from)
     }
@@ -153,11 +153,11 @@ fn check_path(path: &str) -> Result<String, BadZooKeeperUrl> {
             "the path is the root (/); use a path below the root, such as /mezzo",
         ));
     }
-    let good = |part: &str| {
+    let is_valid = |part: &str| {
         !matches!(part, "" | "." | "..")
             && !part.contains(|c: char| c.is_control() || c == '\u{fffd}')
     };
-    match path.split('/').skip(1).all(good) {
+    match path.split('/').skip(1).all(is_valid) {
         true => Ok(path.to_owned()),
         false => Err(BadZooKeeperUrl(
             "a part of the path is empty, is '.' or '..', or contains an unprintable character",
@@ -186,9 +186,9 @@ mod tests {
 
     use super::*;
 
-    fn check(text: &str, expect: Result<&str, &str>) {
+    fn check(text: &str, expected: Result<&str, &str>) {
         let got = ZooKeeperUrl::parse(text);
-        match expect {
+        match expected {
             Ok(shown) => assert_eq!(got.expect(text).to_string(), shown),
             Err(part) => {
                 let message = got.expect_err(text).to_string();
@@ -212,13 +212,13 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), "zk://me:pw@a/m\n").expect("written");
         let text = format!("file://{}", file.path().display());
-        let url = ZooKeeperUrl::of_flag(&text).expect("a url");
+        let url = ZooKeeperUrl::from_flag(&text).expect("a url");
         assert_eq!(url.to_string(), "zk://me:***@a:2181/m");
-        assert_eq!(ZooKeeperUrl::of_flag("zk://me:pw@a/m").expect("a url"), url);
+        assert_eq!(ZooKeeperUrl::from_flag("zk://me:pw@a/m").expect("a url"), url);
         drop(file);
-        let gone = ZooKeeperUrl::of_flag(&text);
+        let gone = ZooKeeperUrl::from_flag(&text);
         assert!(matches!(gone, Err(ZooKeeperFlagError::File { .. })), "{gone:?}");
-        assert!(matches!(ZooKeeperUrl::of_flag("a:5050"), Err(ZooKeeperFlagError::Url(_))));
+        assert!(matches!(ZooKeeperUrl::from_flag("a:5050"), Err(ZooKeeperFlagError::Url(_))));
     }
 
     #[test]

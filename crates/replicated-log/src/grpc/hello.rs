@@ -18,7 +18,7 @@ pub(super) fn hello(inbox: &Inbox, to: u64) -> Hello {
         from: node_id,
         to,
         founding: founding.map(|tag| Bytes::copy_from_slice(&tag.0)).unwrap_or_default(),
-        about: Bytes::copy_from_slice(&inbox.config.about),
+        about: Bytes::copy_from_slice(&inbox.config.metadata),
         life: Bytes::copy_from_slice(&inbox.incarnation),
         absent_at: inbox.membership.borrow().absent_at(to),
     }
@@ -40,25 +40,25 @@ impl LocalIdentity {
     /// Checks that the sender of `hello` is a compatible peer. The error gives the reason and the remedy.
     fn check(&self, hello: &Hello) -> Result<(), String> {
         let Hello { protocol, group, from, to, founding, .. } = hello;
-        let own = self.node_id;
+        let own_id = self.node_id;
         if *protocol != PROTOCOL {
             return Err(format!(
                 "node {from} uses version {protocol} of the replicated log's protocol, but node \
-                 {own} uses version {PROTOCOL}; run the same release on all nodes"
+                 {own_id} uses version {PROTOCOL}; run the same release on all nodes"
             ));
         }
-        if *to != own || *from == own {
+        if *to != own_id || *from == own_id {
             return Err(format!(
-                "node {from} tried to reach node {to}, but this is node {own}; check the nodes' ids and addresses"
+                "node {from} tried to reach node {to}, but this is node {own_id}; check the nodes' ids and addresses"
             ));
         }
-        let group = known(group).map_err(|bytes| {
+        let group = optional_array(group).map_err(|bytes| {
             format!(
                 "node {from} sent a group id with an invalid length of {bytes} bytes; run the \
                  same release on all nodes"
             )
         })?;
-        let founding = known(founding).map_err(|bytes| {
+        let founding = optional_array(founding).map_err(|bytes| {
             format!(
                 "node {from} sent a hash of the initial members with an invalid length of {bytes} \
                  bytes; run the same release on all nodes"
@@ -66,7 +66,7 @@ impl LocalIdentity {
         })?;
         match (group.map(GroupId), self.group) {
             (Some(theirs), Some(ours)) if theirs != ours => Err(format!(
-                "node {from} belongs to raft group {theirs}, but node {own} belongs to group \
+                "node {from} belongs to raft group {theirs}, but node {own_id} belongs to group \
                  {ours}: one of the two nodes has another cluster's data; restart that node with \
                  this cluster's data or with an empty directory"
             )),
@@ -75,7 +75,7 @@ impl LocalIdentity {
             // joining node has no such hash and is accepted, because it has no data that could come from another group.
             _ => match (founding.map(FoundingTag), self.founding) {
                 (Some(theirs), Some(ours)) if theirs != ours => Err(format!(
-                    "node {from} and node {own} were started with different lists of initial members: use the \
+                    "node {from} and node {own_id} were started with different lists of initial members: use the \
                      same list on both; if a node has another cluster's data, start it with its \
                      own data or an empty directory"
                 )),
@@ -111,7 +111,7 @@ pub(super) fn receive(inbox: &Inbox, hello: &Hello) -> Result<(), String> {
 
 /// Converts an optional handshake field to an array of `N` bytes. Returns `None` if the field is empty, and the field's
 /// length as the error if the length is wrong.
-fn known<const N: usize>(bytes: &Bytes) -> Result<Option<[u8; N]>, usize> {
+fn optional_array<const N: usize>(bytes: &Bytes) -> Result<Option<[u8; N]>, usize> {
     match <[u8; N]>::try_from(&bytes[..]) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(_) if bytes.is_empty() => Ok(None),

@@ -27,8 +27,8 @@ pub(super) struct Incarnations {
 struct PeerIncarnation {
     /// The random id of the process that is currently accepted as this node. Each incoming stream watches this value to
     /// learn when another process takes over the node id.
-    life: watch::Sender<Bytes>,
-    before: Bytes,
+    current: watch::Sender<Bytes>,
+    previous: Bytes,
     /// The id of another process that was connected under the same node id at the same time as the accepted process.
     rival: Option<Bytes>,
 }
@@ -37,7 +37,7 @@ struct PeerIncarnation {
 /// the stream when another process takes over that node id.
 #[derive(Debug)]
 pub(super) struct StreamPermit {
-    own: Bytes,
+    incarnation: Bytes,
     current: Option<watch::Receiver<Bytes>>,
 }
 
@@ -47,7 +47,9 @@ impl StreamPermit {
         let is_replaced = match &mut self.current {
             // `wait_for` fails if the node id was removed from the table of tracked nodes. No other process has taken
             // over the node id in that case, so the stream stays open.
-            Some(current) => current.wait_for(|life| *life != self.own).await.is_ok(),
+            Some(current) => {
+                current.wait_for(|incarnation| *incarnation != self.incarnation).await.is_ok()
+            }
             None => false,
         };
         if !is_replaced {
@@ -61,37 +63,37 @@ impl Incarnations {
     /// with the same node id. The error message gives the reason and the remedy.
     pub fn admit(&self, hello: &Hello) -> Result<StreamPermit, String> {
         let Hello { from, life, .. } = hello;
-        let own = life.clone();
+        let incarnation = life.clone();
         if life.is_empty() {
-            return Ok(StreamPermit { own, current: None });
+            return Ok(StreamPermit { incarnation, current: None });
         }
         let mut nodes = self.nodes();
         if nodes.len() >= NODES_MAX {
-            nodes.retain(|_, peer| peer.life.receiver_count() > 0);
+            nodes.retain(|_, peer| peer.current.receiver_count() > 0);
         }
         if nodes.len() >= NODES_MAX && !nodes.contains_key(from) {
-            return Ok(StreamPermit { own, current: None });
+            return Ok(StreamPermit { incarnation, current: None });
         }
         let peer = nodes.entry(*from).or_insert_with(|| PeerIncarnation {
-            life: watch::Sender::new(life.clone()),
-            before: Bytes::new(),
+            current: watch::Sender::new(life.clone()),
+            previous: Bytes::new(),
             rival: None,
         });
-        let current = peer.life.borrow().clone();
+        let current = peer.current.borrow().clone();
         if current != *life {
-            let speaks = peer.life.receiver_count() > 0;
-            if speaks && peer.rival.as_ref() == Some(life) {
+            let is_connected = peer.current.receiver_count() > 0;
+            if is_connected && peer.rival.as_ref() == Some(life) {
                 return Err(format!(
                     "two processes run as node {from}, because the node's directory was copied; \
                      stop the process that uses the copy, delete the copy, and let that process \
                      join as a new node"
                 ));
             }
-            peer.rival = (speaks && peer.before == *life).then(|| current.clone());
-            peer.before = current;
-            peer.life.send_replace(own.clone());
+            peer.rival = (is_connected && peer.previous == *life).then(|| current.clone());
+            peer.previous = current;
+            peer.current.send_replace(incarnation.clone());
         }
-        Ok(StreamPermit { own, current: Some(peer.life.subscribe()) })
+        Ok(StreamPermit { incarnation, current: Some(peer.current.subscribe()) })
     }
 
     fn nodes(&self) -> MutexGuard<'_, BTreeMap<u64, PeerIncarnation>> {
@@ -103,8 +105,8 @@ impl Incarnations {
 mod tests {
     use super::*;
 
-    fn hello(from: u64, life: u8) -> Hello {
-        let life = Bytes::copy_from_slice(&[life; 16]);
+    fn hello(from: u64, incarnation: u8) -> Hello {
+        let life = Bytes::copy_from_slice(&[incarnation; 16]);
         Hello { from, life, ..Hello::default() }
     }
 
@@ -135,11 +137,13 @@ mod tests {
     fn accepts_repeated_restarts() {
         let incarnations = Incarnations::default();
         let mut open = Vec::new();
-        for life in 1..9 {
+        for incarnation in 1..9 {
             // Keep the permits alive, to simulate restarts in which the streams of the node's earlier processes are
             // still open.
             open.push(
-                incarnations.admit(&hello(2, life)).expect("the newest process should be admitted"),
+                incarnations
+                    .admit(&hello(2, incarnation))
+                    .expect("the newest process should be admitted"),
             );
         }
     }

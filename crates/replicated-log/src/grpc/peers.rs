@@ -24,11 +24,11 @@ use crate::error::StateError;
 use crate::transport::{Inbox, StateSink, Transport};
 
 /// Maximum number of queued messages per node, and of their bytes. Raft resends dropped messages.
-const QUEUED: usize = 1024;
-const QUEUED_BYTES: usize = 64 << 20;
+const QUEUED_MESSAGES_MAX: usize = 1024;
+const QUEUED_BYTES_MAX: usize = 64 << 20;
 
 /// Maximum number of queued snapshot frames.
-const FRAMES: usize = 4;
+const QUEUED_FRAMES_MAX: usize = 4;
 
 /// Keepalive interval and timeout. A dead machine is detected within twice this time; the election timeout
 /// detects a dead leader sooner.
@@ -82,13 +82,13 @@ impl Drop for Peer {
 impl Peers {
     /// Creates the transport for `inbox`'s log, with tasks on `runtime`. Add nodes with [`Peers::set`].
     pub fn new(inbox: Inbox, runtime: Handle) -> Self {
-        Self::connecting_by(inbox, runtime, |endpoint| {
+        Self::with_connect(inbox, runtime, |endpoint| {
             Box::pin(async move { endpoint.connect().await })
         })
     }
 
     /// Like [`Peers::new`], with a custom `connect` function that can verify the peer.
-    pub fn connecting_by(
+    pub fn with_connect(
         inbox: Inbox,
         runtime: Handle,
         connect: impl Fn(Endpoint) -> ConnectFuture + Send + Sync + 'static,
@@ -99,11 +99,11 @@ impl Peers {
 
     /// Sets the endpoint of node `node_id`.
     pub fn set(&self, node_id: u64, endpoint: Endpoint) {
-        self.set_by(node_id, move || endpoint.clone());
+        self.set_with(node_id, move || endpoint.clone());
     }
 
     /// Like [`Peers::set`], but builds the endpoint for each connection, so that it uses the current certificates.
-    pub fn set_by(&self, node_id: u64, endpoint: impl Fn() -> Endpoint + Send + Sync + 'static) {
+    pub fn set_with(&self, node_id: u64, endpoint: impl Fn() -> Endpoint + Send + Sync + 'static) {
         let connect = Arc::clone(&self.shared.connect);
         let connector: Connector = Arc::new(move || {
             let endpoint = endpoint()
@@ -116,7 +116,7 @@ impl Peers {
         if node_id == self.shared.inbox.node_id() {
             return;
         }
-        let (queue, messages) = mpsc::channel(QUEUED);
+        let (queue, messages) = mpsc::channel(QUEUED_MESSAGES_MAX);
         let queued_bytes = Arc::new(AtomicUsize::new(0));
         let dialler = Dialler {
             node_id,
@@ -145,7 +145,7 @@ impl Transport for Peers {
         let peers = self.peers();
         let Some(peer) = peers.get(&to) else { return };
         let bytes = message.len();
-        if peer.queued_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > QUEUED_BYTES
+        if peer.queued_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > QUEUED_BYTES_MAX
             || peer.queue.try_send(message).is_err()
         {
             peer.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
@@ -156,13 +156,13 @@ impl Transport for Peers {
         let mut peers = self.peers();
         let peer = peers.get_mut(&to)?;
         let connecting = (peer.connector)();
-        let (frames, receiver) = mpsc::channel(FRAMES);
-        let (told, outcome) = oneshot::channel();
+        let (frames, receiver) = mpsc::channel(QUEUED_FRAMES_MAX);
+        let (outcome_sender, outcome) = oneshot::channel();
         let inbox = self.shared.inbox.clone();
         let sending = self.shared.runtime.spawn(async move {
             // Ignore the error: it only means that the `Sink` returned below was dropped and no longer needs the
             // transfer's outcome.
-            let _ = told.send(send_state(connecting, &inbox, to, receiver).await);
+            let _ = outcome_sender.send(send_state(connecting, &inbox, to, receiver).await);
         });
         // Abort the previous snapshot transfer to this peer. Within a term raft requests one transfer at a time, so a
         // transfer that still runs belongs to an earlier term.

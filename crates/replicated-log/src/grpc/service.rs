@@ -29,7 +29,7 @@ const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 /// Capacity of the channel for the responses on one stream. Three responses are sent without waiting for space: this
 /// node's `Hello`, a second `Hello` once this node learns its group id, and a final error. A `Hello` that tells the
 /// calling node that it is not a member waits for space.
-const ANSWERS: usize = 4;
+const RESPONSE_CAPACITY: usize = 4;
 
 /// Error text for a process whose log has stopped.
 const LOG_ENDED: &str = "the replicated log of the called node has stopped";
@@ -42,7 +42,7 @@ struct Service {
 impl Service {
     /// Performs the handshake on an incoming stream. Returns the `Hello` message that the calling node sent, and the
     /// `Hello` with which this node replies.
-    async fn greet<M>(
+    async fn handshake<M>(
         &self,
         incoming: &mut Streaming<M>,
         hello_of: impl FnOnce(M) -> Option<Hello>,
@@ -54,7 +54,7 @@ impl Service {
                     "timed out waiting for the handshake message of the calling node",
                 )
             })??;
-        let said = first.and_then(hello_of).ok_or_else(|| {
+        let peer_hello = first.and_then(hello_of).ok_or_else(|| {
             Status::invalid_argument(
                 "the first message on the stream must be the handshake message (Hello)",
             )
@@ -62,15 +62,15 @@ impl Service {
         if !self.inbox.is_running() {
             return Err(Status::aborted(LOG_ENDED));
         }
-        check(&self.inbox, &said)?;
-        self.inbox.record_metadata(said.from, said.about.clone());
-        let welcome = hello(&self.inbox, said.from);
-        Ok((said, welcome))
+        check(&self.inbox, &peer_hello)?;
+        self.inbox.record_metadata(peer_hello.from, peer_hello.about.clone());
+        let own_hello = hello(&self.inbox, peer_hello.from);
+        Ok((peer_hello, own_hello))
     }
 }
 
-fn check(inbox: &Inbox, said: &Hello) -> Result<(), Status> {
-    receive(inbox, said).map_err(|reason| refused(said.from, reason))
+fn check(inbox: &Inbox, peer_hello: &Hello) -> Result<(), Status> {
+    receive(inbox, peer_hello).map_err(|reason| refused(peer_hello.from, reason))
 }
 
 fn refused(from: u64, reason: String) -> Status {
@@ -82,30 +82,30 @@ fn refused(from: u64, reason: String) -> Status {
 /// the node id. A returned error is sent to the caller.
 async fn listen(
     inbox: &Inbox,
-    mut said: Hello,
-    welcome: Hello,
+    mut peer_hello: Hello,
+    own_hello: Hello,
     mut permit: StreamPermit,
     mut incoming: Streaming<Message>,
-    answers: &mpsc::Sender<Result<Hello, Status>>,
+    responses: &mpsc::Sender<Result<Hello, Status>>,
 ) -> Result<(), Status> {
-    let mut is_introduced = !welcome.group.is_empty();
-    let mut reported_at = welcome.absent_at;
+    let mut has_sent_group = !own_hello.group.is_empty();
+    let mut reported_at = own_hello.absent_at;
     let mut membership = inbox.membership.subscribe();
     // This send cannot fail for lack of space: the channel is empty.
-    let _ = answers.try_send(Ok(welcome));
+    let _ = responses.try_send(Ok(own_hello));
     let (ended, founded) = (inbox.ended(), inbox.founded());
     tokio::pin!(ended, founded);
     loop {
-        let absent_at = membership.borrow_and_update().absent_at(said.from);
+        let absent_at = membership.borrow_and_update().absent_at(peer_hello.from);
         let next = tokio::select! {
             // Cancel-safe: if `incoming.next()` is cancelled, the message stays in the stream.
             next = incoming.next() => next,
             // This node has just learned its group id, so check the calling node's handshake again against that id.
             // Cancel-safe: the same pinned future is polled in each iteration.
-            () = &mut founded, if !is_introduced => {
-                is_introduced = true;
-                check(inbox, &said)?;
-                let _ = answers.try_send(Ok(hello(inbox, said.from)));
+            () = &mut founded, if !has_sent_group => {
+                has_sent_group = true;
+                check(inbox, &peer_hello)?;
+                let _ = responses.try_send(Ok(hello(inbox, peer_hello.from)));
                 continue;
             }
             // Cancel-safe: a cancelled `changed` does not mark the membership as seen.
@@ -113,9 +113,9 @@ async fn listen(
             // Tell the calling node that it is not a member. Use the stream that the calling node opened, because this
             // node may no longer have its own connection to a removed node. Cancel-safe: `reported_at` changes only
             // when the report is sent.
-            Ok(place) = answers.reserve(), if absent_at > reported_at => {
+            Ok(slot) = responses.reserve(), if absent_at > reported_at => {
                 reported_at = absent_at;
-                place.send(Ok(hello(inbox, said.from)));
+                slot.send(Ok(hello(inbox, peer_hello.from)));
                 continue;
             }
             // The log has stopped. Cancel-safe: the same pinned future is polled in each iteration.
@@ -126,20 +126,20 @@ async fn listen(
         };
         match next {
             Some(Ok(Message { part: Some(message::Part::Raft(message)) })) => {
-                if !inbox.message_from(said.from, message.into()) {
+                if !inbox.message_from(peer_hello.from, message.into()) {
                     return Ok(());
                 }
             }
             // The calling node repeats its handshake, because it has learned its group id since the first handshake.
             Some(Ok(Message { part: Some(message::Part::Hello(hello)) })) => {
-                if hello.from != said.from {
+                if hello.from != peer_hello.from {
                     return Err(Status::invalid_argument(
                         "the calling node sent a different node id than in its first handshake on \
                          this stream",
                     ));
                 }
                 check(inbox, &hello)?;
-                said = hello;
+                peer_hello = hello;
             }
             Some(Ok(Message { part: None }) | Err(_)) | None => return Ok(()),
         }
@@ -155,20 +155,23 @@ impl ReplicatedLog for Service {
         request: Request<Streaming<Message>>,
     ) -> Result<Response<Self::MessagesStream>, Status> {
         let mut incoming = request.into_inner();
-        let greeted = self.greet(&mut incoming, |first| match first.part {
+        let handshake = self.handshake(&mut incoming, |first| match first.part {
             Some(message::Part::Hello(hello)) => Some(hello),
             _ => None,
         });
-        let (said, welcome) = greeted.await?;
-        let permit = self.incarnations.admit(&said).map_err(|reason| refused(said.from, reason))?;
-        let (answers, receiver) = mpsc::channel(ANSWERS);
+        let (peer_hello, own_hello) = handshake.await?;
+        let permit = self
+            .incarnations
+            .admit(&peer_hello)
+            .map_err(|reason| refused(peer_hello.from, reason))?;
+        let (responses, receiver) = mpsc::channel(RESPONSE_CAPACITY);
         let inbox = self.inbox.clone();
         tokio::spawn(async move {
-            // When this task ends, it drops `answers`. That closes the response stream, which tells the calling node
+            // When this task ends, it drops `responses`. That closes the response stream, which tells the calling node
             // that this node has stopped reading its messages.
-            let listening = listen(&inbox, said, welcome, permit, incoming, &answers);
+            let listening = listen(&inbox, peer_hello, own_hello, permit, incoming, &responses);
             if let Err(status) = listening.await {
-                let _ = answers.try_send(Err(status));
+                let _ = responses.try_send(Err(status));
             }
         });
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
@@ -179,11 +182,11 @@ impl ReplicatedLog for Service {
         request: Request<Streaming<StateFrame>>,
     ) -> Result<Response<StateTaken>, Status> {
         let mut incoming = request.into_inner();
-        let greeted = self.greet(&mut incoming, |first| match first.part {
+        let handshake = self.handshake(&mut incoming, |first| match first.part {
             Some(state_frame::Part::Hello(hello)) => Some(hello),
             _ => None,
         });
-        greeted.await?;
+        handshake.await?;
         let mut state = None;
         loop {
             // Use a timeout, so that a hung sender cannot block snapshot transfers from other nodes.
@@ -201,22 +204,22 @@ impl ReplicatedLog for Service {
                 None => inbox.begin_state(&frame).map(|state| (state, false)),
                 Some(state) => add(state, &frame),
             });
-            let (begun, is_whole) = added
+            let (state_inbox, is_complete) = added
                 .await
                 .map_err(|error| Status::internal(error.to_string()))?
                 .map_err(|error| refusal(&error))?;
-            if is_whole {
+            if is_complete {
                 return Ok(Response::new(StateTaken {}));
             }
-            state = Some(begun);
+            state = Some(state_inbox);
         }
         Err(Status::invalid_argument("the stream ended before the snapshot was complete"))
     }
 }
 
 fn add(mut state: StateInbox, frame: &[u8]) -> Result<(StateInbox, bool), StateError> {
-    let is_whole = state.add(frame)?;
-    Ok((state, is_whole))
+    let is_complete = state.add(frame)?;
+    Ok((state, is_complete))
 }
 
 fn refusal(error: &StateError) -> Status {
@@ -244,14 +247,14 @@ mod tests {
 
     /// A test fixture: one running node, its gRPC service on loopback, and a client of that service. The node is an
     /// initial member of a new group, and cannot reach the other members.
-    struct Stage {
+    struct Fixture {
         _dir: TempDir,
         log: Log,
         _events: Events,
         client: ReplicatedLogClient<tonic::transport::Channel>,
     }
 
-    impl Stage {
+    impl Fixture {
         async fn new() -> Self {
             let dir = TempDir::new().expect("a directory");
             let layout = Layout::new("test", 1, FAMILIES.into_iter().chain([STATE]));
@@ -271,7 +274,7 @@ mod tests {
         }
 
         /// Opens a stream with `hello`. Returns the sender for further messages, and the responses.
-        async fn greet(
+        async fn open_stream(
             &mut self,
             hello: Hello,
         ) -> Result<(mpsc::Sender<Message>, Streaming<Hello>), Status> {
@@ -282,40 +285,47 @@ mod tests {
             Ok((sender, answers.into_inner()))
         }
 
-        fn found(&self, group: u8) {
+        fn set_group(&self, group: u8) {
             self.log.inbox().group.send_replace(Some(GroupId([group; 16])));
         }
     }
 
-    fn said(group: &[u8]) -> Hello {
+    fn hello_with_group(group: &[u8]) -> Hello {
         let group = Bytes::copy_from_slice(group);
         Hello { protocol: 2, group, from: 2, to: 1, ..Hello::default() }
     }
 
     #[tokio::test]
     async fn repeats_handshake_once_group_is_known() {
-        let mut stage = Stage::new().await;
-        let (_fresh, mut to_fresh) =
-            stage.greet(Hello { from: 3, ..said(&[]) }).await.expect("the peer should be admitted");
-        let (same, mut to_same) =
-            stage.greet(said(&[7; 16])).await.expect("the peer should be admitted");
-        let (_other, mut to_other) =
-            stage.greet(said(&[8; 16])).await.expect("the peer should be admitted");
-        for answers in [&mut to_fresh, &mut to_same, &mut to_other] {
-            assert_eq!(answers.message().await.expect("a welcome").expect("one").group, "");
+        let mut fixture = Fixture::new().await;
+        let (_fresh, mut to_fresh) = fixture
+            .open_stream(Hello { from: 3, ..hello_with_group(&[]) })
+            .await
+            .expect("the peer should be admitted");
+        let (same, mut to_same) = fixture
+            .open_stream(hello_with_group(&[7; 16]))
+            .await
+            .expect("the peer should be admitted");
+        let (_other, mut to_other) = fixture
+            .open_stream(hello_with_group(&[8; 16]))
+            .await
+            .expect("the peer should be admitted");
+        for responses in [&mut to_fresh, &mut to_same, &mut to_other] {
+            assert_eq!(responses.message().await.expect("a welcome").expect("one").group, "");
         }
-        stage.found(7);
-        for answers in [&mut to_fresh, &mut to_same] {
-            let again = answers.message().await.expect("a greeting").expect("one");
-            assert_eq!(again.group, Bytes::from_static(&[7; 16]));
+        fixture.set_group(7);
+        for responses in [&mut to_fresh, &mut to_same] {
+            let second_hello = responses.message().await.expect("a greeting").expect("one");
+            assert_eq!(second_hello.group, Bytes::from_static(&[7; 16]));
         }
         let refused = to_other.message().await.expect_err("refused");
         assert_eq!(refused.code(), Code::FailedPrecondition);
         assert!(refused.message().contains("another cluster's data"), "{refused}");
         // Let the calling node send a second handshake, with a group id that differs from this node's group id. This
         // node must then reject the stream.
-        let learnt = Message { part: Some(message::Part::Hello(said(&[9; 16]))) };
-        same.send(learnt).await.expect("open");
+        let second_handshake =
+            Message { part: Some(message::Part::Hello(hello_with_group(&[9; 16]))) };
+        same.send(second_handshake).await.expect("open");
         let refused = to_same.message().await.expect_err("refused");
         assert!(refused.message().contains("another cluster's data"), "{refused}");
     }
@@ -324,39 +334,53 @@ mod tests {
     /// receiving node records known members in its store, so that this check also works after it restarts.
     #[tokio::test]
     async fn a_node_that_has_lost_its_log_is_refused() {
-        let mut stage = Stage::new().await;
-        stage.found(7);
-        stage.greet(said(&[])).await.expect("a peer without a group id should be admitted");
-        stage.greet(said(&[7; 16])).await.expect("a member");
+        let mut fixture = Fixture::new().await;
+        fixture.set_group(7);
+        fixture
+            .open_stream(hello_with_group(&[]))
+            .await
+            .expect("a peer without a group id should be admitted");
+        fixture.open_stream(hello_with_group(&[7; 16])).await.expect("a member");
         // Wait until the store has the record of node 2: the store may delay an unsynced write while the disk is
         // busy.
-        while !stage.log.inbox().is_known_member(2) {
+        while !fixture.log.inbox().is_known_member(2) {
             tokio::task::yield_now().await;
         }
-        let refused = stage.greet(said(&[])).await.expect_err("refused");
+        let refused = fixture.open_stream(hello_with_group(&[])).await.expect_err("refused");
         assert!(refused.message().contains("has lost its log"), "{refused}");
         // A member's process may send one `Hello` before it learns its group id and another `Hello` afterwards. The
         // first message can arrive last, and must still be accepted.
         let life = Bytes::from_static(&[1; 16]);
-        let living = |group: &[u8], life: &Bytes| Hello { life: life.clone(), ..said(group) };
-        stage.greet(living(&[7; 16], &life)).await.expect("a member");
-        stage.greet(living(&[], &life)).await.expect("the same process should be admitted");
+        let with_incarnation =
+            |group: &[u8], life: &Bytes| Hello { life: life.clone(), ..hello_with_group(group) };
+        fixture.open_stream(with_incarnation(&[7; 16], &life)).await.expect("a member");
+        fixture
+            .open_stream(with_incarnation(&[], &life))
+            .await
+            .expect("the same process should be admitted");
         let another = Bytes::from_static(&[2; 16]);
-        stage.greet(living(&[], &another)).await.expect_err("another process should be refused");
-        assert!(!stage.log.inbox().is_known_member(3));
+        fixture
+            .open_stream(with_incarnation(&[], &another))
+            .await
+            .expect_err("another process should be refused");
+        assert!(!fixture.log.inbox().is_known_member(3));
     }
 
     #[tokio::test]
     async fn stores_peer_metadata_within_limits() {
-        let mut stage = Stage::new().await;
-        let peer_metadata = stage.log.peer_metadata();
-        let telling = |about: &[u8]| Hello { about: Bytes::copy_from_slice(about), ..said(&[]) };
-        for (about, known) in [(&b"v1"[..], &b"v1"[..]), (b"v2", b"v2"), (&[0; 1025], b"v2")] {
-            let _stream = stage.greet(telling(about)).await.expect("the peer should be admitted");
-            assert_eq!(peer_metadata.borrow().get(&2).map(|about| &about[..]), Some(known));
+        let mut fixture = Fixture::new().await;
+        let peer_metadata = fixture.log.peer_metadata();
+        let with_metadata =
+            |about: &[u8]| Hello { about: Bytes::copy_from_slice(about), ..hello_with_group(&[]) };
+        for (about, expected) in [(&b"v1"[..], &b"v1"[..]), (b"v2", b"v2"), (&[0; 1025], b"v2")] {
+            let _stream = fixture
+                .open_stream(with_metadata(about))
+                .await
+                .expect("the peer should be admitted");
+            assert_eq!(peer_metadata.borrow().get(&2).map(|about| &about[..]), Some(expected));
         }
         for node_id in 3..100 {
-            stage.log.inbox().record_metadata(node_id, Bytes::new());
+            fixture.log.inbox().record_metadata(node_id, Bytes::new());
         }
         assert!(peer_metadata.borrow().len() <= 8 * crate::MAX_MEMBERS);
         assert!(peer_metadata.borrow().contains_key(&2), "a member is not forgotten");
@@ -364,12 +388,12 @@ mod tests {
 
     #[tokio::test]
     async fn silent_caller_times_out() {
-        let mut stage = Stage::new().await;
+        let mut fixture = Fixture::new().await;
         let (_silent, receiver) = mpsc::channel(1);
-        let refused = stage.client.messages(ReceiverStream::new(receiver)).await;
+        let refused = fixture.client.messages(ReceiverStream::new(receiver)).await;
         assert_eq!(refused.expect_err("refused").code(), Code::DeadlineExceeded);
         let (_silent, receiver) = mpsc::channel(1);
-        let refused = stage.client.state(ReceiverStream::new(receiver)).await;
+        let refused = fixture.client.state(ReceiverStream::new(receiver)).await;
         assert_eq!(refused.expect_err("refused").code(), Code::DeadlineExceeded);
     }
 }

@@ -45,7 +45,7 @@ impl Node {
             return;
         }
         self.raw.raft.leader_id = raft::INVALID_ID;
-        let ignored = self.ignored.take();
+        let ignored = self.ignored_pre_vote.take();
         let delay =
             ignored.as_ref().map_or(0, |_| self.config.election_ticks / CAMPAIGN_DELAY_DIVISOR);
         self.election.campaign_early(ticks + delay);
@@ -54,7 +54,7 @@ impl Node {
             // Pass the saved pre-vote request to raft again, now that this node has no leader. If raft rejects the
             // request with an error, the request counts as a lost message.
             let _ = self.raw.step(request);
-            self.stepped(from);
+            self.after_step(from);
         }
     }
 
@@ -64,19 +64,21 @@ impl Node {
     pub(super) fn note_ignored(&mut self, message: &Message) {
         match MessageType::from_i32(message.msg_type) {
             Some(MessageType::MsgRequestPreVote) if self.leader().is_some() => {
-                self.ignored = Some(message.clone());
+                self.ignored_pre_vote = Some(message.clone());
             }
-            Some(MessageType::MsgAppend | MessageType::MsgHeartbeat) => self.ignored = None,
+            Some(MessageType::MsgAppend | MessageType::MsgHeartbeat) => {
+                self.ignored_pre_vote = None
+            }
             _ => {}
         }
     }
 
     /// Returns the number of voters that campaign before this node if the leader is lost. Followers campaign in the
     /// order of their ids.
-    pub fn turn(&self) -> u32 {
-        let (own, leader) = (self.config.node_id, self.leader());
+    pub fn campaign_rank(&self) -> u32 {
+        let (own_id, leader) = (self.config.node_id, self.leader());
         let voters = &self.raw.store().members().voters;
-        voters.iter().filter(|id| **id < own && Some(**id) != leader).count() as u32
+        voters.iter().filter(|id| **id < own_id && Some(**id) != leader).count() as u32
     }
 
     /// Returns the id of the current leader, if this node knows it.
@@ -91,7 +93,7 @@ impl Node {
     }
 
     /// Returns a seeded random number of ticks from 1 to `limit`.
-    pub fn draw(&mut self, limit: usize) -> usize {
+    pub fn random_ticks(&mut self, limit: usize) -> usize {
         self.election.draw_below(limit) + 1
     }
 
@@ -108,9 +110,9 @@ impl Node {
             self.raw.raft.election_elapsed = 0;
             self.election.restart();
             match self.config.campaigns {
-                Campaigns::OnItsOwn => self.campaign()?,
+                Campaigns::Automatic => self.campaign()?,
                 // Forget the leader, so that the application is notified and this node can vote for another candidate.
-                Campaigns::WhenAsked => self.raw.raft.leader_id = raft::INVALID_ID,
+                Campaigns::OnRequest => self.raw.raft.leader_id = raft::INVALID_ID,
             }
         }
         Ok(())

@@ -18,9 +18,9 @@ impl Node {
         }
         let leader = (!leads && raft.leader_id != raft::INVALID_ID).then_some(raft.leader_id);
         let is_lost = self.leading.take().is_some();
-        if is_lost || self.told_leader != leader {
-            self.told_leader = leader;
-            emit(Effect::Tell(LogEvent::NotLeader { leader }));
+        if is_lost || self.reported_leader != leader {
+            self.reported_leader = leader;
+            emit(Effect::Event(LogEvent::NotLeader { leader }));
         }
     }
 
@@ -28,20 +28,20 @@ impl Node {
         for entry in entries {
             let mut token = self.pending.settle(entry.index, entry.term, |token| {
                 let reason = DropReason::Overwritten;
-                emit(Effect::Tell(LogEvent::Dropped { token, reason }));
+                emit(Effect::Event(LogEvent::Dropped { token, reason }));
             });
             // Once a leader has committed an entry of its own term, all earlier entries are committed too, so the
             // application can be told that this node leads.
             if self.is_leader() && entry.term == self.raw.raft.term && self.leading.is_none() {
                 self.leading = Some(entry.term);
-                self.told_leader = None;
-                emit(Effect::Tell(LogEvent::Leader { term: entry.term }));
+                self.reported_leader = None;
+                emit(Effect::Event(LogEvent::Leader { term: entry.term }));
             }
             self.delivered = entry.index;
             if entry.entry_type() != EntryType::EntryNormal {
                 self.change_members(&entry, token.take(), emit)?;
             } else if !entry.data.is_empty() {
-                emit(Effect::Tell(LogEvent::Committed {
+                emit(Effect::Event(LogEvent::Committed {
                     index: entry.index,
                     term: entry.term,
                     payload: entry.data,
@@ -56,7 +56,7 @@ impl Node {
             // that change with an empty entry because another change was pending, so report the change as dropped.
             if let Some(token) = token {
                 let reason = DropReason::ChangeUnderWay;
-                emit(Effect::Tell(LogEvent::Dropped { token, reason }));
+                emit(Effect::Event(LogEvent::Dropped { token, reason }));
             }
         }
         Ok(())
@@ -64,30 +64,33 @@ impl Node {
 
     /// Proposes a log entry that contains the group's id, if this node is the leader and the group has no id yet. This
     /// happens only in a new group with several nodes.
-    pub(super) fn found_group(&mut self) {
-        if self.group().is_some() || self.leading.is_none() || self.founding == self.leading {
+    pub(super) fn propose_group_id(&mut self) {
+        if self.group().is_some()
+            || self.leading.is_none()
+            || self.group_proposed_term == self.leading
+        {
             return;
         }
         let group = self.config.group_if_founded;
-        // Raft rejects proposals during a leadership transfer. Record the proposal in `founding` only if raft accepts
-        // it, so that a later call tries again after a rejection.
+        // Raft rejects proposals during a leadership transfer. Record the proposal in `group_proposed_term` only
+        // if raft accepts it, so that a later call tries again after a rejection.
         if self.raw.propose(group.0.to_vec(), Vec::new()).is_ok() {
-            self.founding = self.leading;
+            self.group_proposed_term = self.leading;
         }
     }
 
     pub(super) fn notify_members(&mut self, token: Option<u64>, emit: Emit<'_>) {
         let members = self.raw.store().members();
         let (voters, learners) = (members.voters.clone(), members.learners.clone());
-        emit(Effect::Tell(LogEvent::Members { voters, learners, token }));
+        emit(Effect::Event(LogEvent::Members { voters, learners, token }));
         self.notify_removed(emit);
     }
 
     pub(super) fn notify_removed(&mut self, emit: Emit<'_>) {
         let is_removed = self.is_removed();
-        if is_removed && !self.told_removed {
-            emit(Effect::Tell(LogEvent::Removed));
+        if is_removed && !self.has_reported_removal {
+            emit(Effect::Event(LogEvent::Removed));
         }
-        self.told_removed = is_removed;
+        self.has_reported_removal = is_removed;
     }
 }

@@ -23,11 +23,11 @@ impl Node {
     /// Proposes a change, or emits the reason for rejecting it. [`LogEvent::Members`] reports success.
     pub fn propose_change(&mut self, token: u64, change: MembershipChange, emit: Emit<'_>) {
         if let Some(reason) = self.change_refusal(change) {
-            return emit(Effect::Tell(LogEvent::Dropped { token, reason }));
+            return emit(Effect::Event(LogEvent::Dropped { token, reason }));
         }
         if self.raw.propose_conf_change(Vec::new(), change.to_raft()).is_err() {
             let reason = DropReason::Full;
-            return emit(Effect::Tell(LogEvent::Dropped { token, reason }));
+            return emit(Effect::Event(LogEvent::Dropped { token, reason }));
         }
         let index = self.raw.raft.raft_log.last_index();
         self.pending.push(index, self.raw.raft.term, token);
@@ -52,12 +52,12 @@ impl Node {
                 Some(DropReason::AlreadyMember)
             }
             // Raft reserves the node id 0 for "no node".
-            MembershipChange::AddLearner(0) => Some(DropReason::NoMember),
+            MembershipChange::AddLearner(0) => Some(DropReason::NotMember),
             MembershipChange::AddLearner(_) => (members.voters.len() + members.learners.len()
                 >= MAX_MEMBERS)
                 .then_some(DropReason::TooManyMembers),
             MembershipChange::Promote(node_id) if !members.learners.contains(&node_id) => {
-                Some(DropReason::NoLearner)
+                Some(DropReason::NotLearner)
             }
             MembershipChange::Promote(node_id) => {
                 let last = self.raw.raft.raft_log.last_index();
@@ -68,14 +68,14 @@ impl Node {
                 (!has_caught_up).then_some(DropReason::NotCaughtUp)
             }
             MembershipChange::Remove(node_id) if !is_member(members, node_id) => {
-                Some(DropReason::NoMember)
+                Some(DropReason::NotMember)
             }
             MembershipChange::Remove(node_id) if members.voters == [node_id] => {
                 Some(DropReason::LastVoter)
             }
             // Raft 0.7 panics if the leader is not a member of its group, so the leader cannot be removed.
             MembershipChange::Remove(node_id) if node_id == self.config().node_id => {
-                Some(DropReason::Leads)
+                Some(DropReason::IsLeader)
             }
             MembershipChange::Remove(_) => None,
         }
@@ -109,8 +109,8 @@ impl Node {
         step("members.changed");
         // Step down if this change has removed the leader itself. A leader never proposes its own removal, but it can
         // commit a removal that a previous leader proposed.
-        let is_out = !is_member(self.raw.store().members(), self.config().node_id);
-        if is_out && self.is_leader() {
+        let is_removed = !is_member(self.raw.store().members(), self.config().node_id);
+        if is_removed && self.is_leader() {
             let term = self.raw.raft.term;
             self.raw.raft.become_follower(term, raft::INVALID_ID);
         }

@@ -19,7 +19,7 @@ impl Node {
         message: &[u8],
         emit: Emit<'_>,
     ) -> Result<(), MessageError> {
-        if let Some(reason) = envelope::fault_of(message) {
+        if let Some(reason) = envelope::rejection_reason(message) {
             return Err(MessageError::Oversized { sender, reason });
         }
         let message = Message::decode(message).map_err(MessageError::Undecodable)?;
@@ -48,7 +48,7 @@ impl Node {
                 if self.raw.store().members().voters.is_empty()
                     && message.term >= self.raw.raft.term =>
             {
-                self.ask_for_state(&message, emit);
+                self.request_snapshot(&message, emit);
                 return Ok(());
             }
             // A deposed leader may still try to transfer its leadership to a removed node.
@@ -66,8 +66,8 @@ impl Node {
             ) => {}
             _ => return Err(unexpected("this message type is not accepted from the network")),
         }
-        if let Some(reason) = fault_of(&message, &self.raw.raft) {
-            return Err(MessageError::Unsound { from, reason });
+        if let Some(reason) = rejection_reason(&message, &self.raw.raft) {
+            return Err(MessageError::Invalid { from, reason });
         }
         if deliberate_bug!(LogVotesTwice) && message.msg_type == MessageType::MsgRequestVote as i32
         {
@@ -75,7 +75,7 @@ impl Node {
         }
         self.note_ignored(&message);
         let stepped = self.raw.step(message);
-        self.stepped(from);
+        self.after_step(from);
         match stepped {
             Err(raft::Error::StepPeerNotFound) => Err(MessageError::NotMember { from }),
             // Ignore all other errors from raft: they need no action, so the message counts as handled.
@@ -83,7 +83,7 @@ impl Node {
         }
     }
 
-    pub(super) fn stepped(&mut self, from: u64) {
+    pub(super) fn after_step(&mut self, from: u64) {
         self.election.note_term(self.raw.raft.term);
         // Work around a bug in raft 0.7 (raft-rs#555): a delayed rejection of an append can move `next_idx`, the next
         // entry to send, back to entries that the follower has already acknowledged (`matched`).
@@ -96,8 +96,8 @@ impl Node {
 
     /// Rejects the leader's `append` and asks for a snapshot instead. A joining node cannot start from log entries
     /// alone, because the group's initial members are recorded only in a snapshot.
-    fn ask_for_state(&mut self, append: &Message, emit: Emit<'_>) {
-        let mut answer = Message {
+    fn request_snapshot(&mut self, append: &Message, emit: Emit<'_>) {
+        let mut response = Message {
             to: append.from,
             from: self.config.node_id,
             term: append.term,
@@ -106,8 +106,8 @@ impl Node {
             request_snapshot: records::FOUNDING.0,
             ..Message::default()
         };
-        answer.set_msg_type(MessageType::MsgAppendResponse);
-        emit(Effect::Send { to: append.from, message: answer.encode_to_vec() });
+        response.set_msg_type(MessageType::MsgAppendResponse);
+        emit(Effect::Send { to: append.from, message: response.encode_to_vec() });
     }
 
     /// Tells raft that a message to node `to` was lost, so that raft resends the entries which that node has not
@@ -120,27 +120,27 @@ impl Node {
 /// Maximum amount by which a message's term may exceed this node's term. A node adopts any higher term permanently, so
 /// without this limit one bad message could push the term close to `u64::MAX`, where raft's next increment would
 /// overflow.
-const TERMS_AHEAD: u64 = 1 << 32;
+const TERMS_AHEAD_MAX: u64 = 1 << 32;
 
 /// Checks whether `message` would make raft 0.7 panic or would corrupt its state, and returns the reason if so. A real
 /// member sends such a message only if that member or this node has lost its log.
-fn fault_of(message: &Message, raft: &raft::Raft<LogStorage>) -> Option<&'static str> {
+fn rejection_reason(message: &Message, raft: &raft::Raft<LogStorage>) -> Option<&'static str> {
     let last = raft.raft_log.last_index();
-    if message.term > raft.term.saturating_add(TERMS_AHEAD) {
+    if message.term > raft.term.saturating_add(TERMS_AHEAD_MAX) {
         return Some("the message's term is implausibly far ahead of this node's term");
     }
     match MessageType::from_i32(message.msg_type) {
         Some(MessageType::MsgAppend) => {
-            let mut before = (message.index, message.log_term);
+            let mut previous = (message.index, message.log_term);
             for entry in &message.entries {
-                if Some(entry.index) != before.0.checked_add(1)
-                    || !(before.1..=message.term).contains(&entry.term)
+                if Some(entry.index) != previous.0.checked_add(1)
+                    || !(previous.1..=message.term).contains(&entry.term)
                 {
                     return Some(
                         "the message's entries have non-consecutive indexes or invalid terms",
                     );
                 }
-                before = (entry.index, entry.term);
+                previous = (entry.index, entry.term);
             }
             (message.log_term == 0 && message.index > 0)
                 .then_some("the message gives the invalid term 0 for the entry before its entries")

@@ -43,7 +43,7 @@ impl Node {
         });
         if let Some(reason) = refusal {
             for token in tokens {
-                emit(Effect::Tell(LogEvent::Dropped { token, reason }));
+                emit(Effect::Event(LogEvent::Dropped { token, reason }));
             }
             return;
         }
@@ -62,9 +62,11 @@ impl Node {
         if self.leader().is_some() {
             self.election.note_leader();
         }
-        if self.told_removed || self.election.timeouts_without_leader() >= ABANDON_AFTER_TIMEOUTS {
+        if self.has_reported_removal
+            || self.election.timeouts_without_leader() >= ABANDON_AFTER_TIMEOUTS
+        {
             for token in self.pending.forget_to(u64::MAX) {
-                emit(Effect::Tell(LogEvent::Uncertain { token }));
+                emit(Effect::Event(LogEvent::Uncertain { token }));
             }
         }
     }

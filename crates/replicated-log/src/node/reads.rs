@@ -17,13 +17,13 @@ pub(crate) struct Reads {
     waiting: Vec<u64>,
     /// Read index requests that a majority has not confirmed yet. Each item has the request's sequence number and the
     /// tokens of the reads that share the request.
-    asked: VecDeque<(u64, Vec<u64>)>,
+    requested: VecDeque<(u64, Vec<u64>)>,
     /// Reads for which a majority has confirmed the leadership: the read index and the callers' tokens. The reads wait
     /// until the entries up to that index have been delivered to the application.
     confirmed: VecDeque<(u64, Vec<u64>)>,
     /// Sequence number of the last read index request. The number only has to be unique within a term, because a node
     /// never leads twice in one term.
-    questions: u64,
+    last_sequence: u64,
     count: usize,
 }
 
@@ -43,28 +43,28 @@ impl Reads {
     ///
     /// A read is never added to a request that has already started, because that request's index could miss entries
     /// that were committed before the read arrived.
-    pub fn ask(&mut self) -> Option<Vec<u8>> {
+    pub fn begin_request(&mut self) -> Option<Vec<u8>> {
         if self.waiting.is_empty() {
             return None;
         }
-        self.questions += 1;
-        self.asked.push_back((self.questions, std::mem::take(&mut self.waiting)));
-        Some(self.questions.to_be_bytes().to_vec())
+        self.last_sequence += 1;
+        self.requested.push_back((self.last_sequence, std::mem::take(&mut self.waiting)));
+        Some(self.last_sequence.to_be_bytes().to_vec())
     }
 
     /// Records that a majority has confirmed a read index request. `context` is the request's sequence number, which
     /// raft passes back, and `index` is the resulting read index.
     pub fn confirm(&mut self, context: &[u8], index: u64) {
-        let asked = |question: &u64| context == question.to_be_bytes();
-        let found = self.asked.iter().position(|(question, _)| asked(question));
-        if let Some((_, tokens)) = found.and_then(|found| self.asked.remove(found)) {
+        let matches_context = |sequence: &u64| context == sequence.to_be_bytes();
+        let found = self.requested.iter().position(|(sequence, _)| matches_context(sequence));
+        if let Some((_, tokens)) = found.and_then(|found| self.requested.remove(found)) {
             self.confirmed.push_back((index, tokens));
         }
     }
 
     /// Removes the oldest group of confirmed reads, if the log has delivered all entries up to their read index.
     /// `delivered` is the index of the last delivered entry. Returns the read index and the callers' tokens.
-    pub fn answer(&mut self, delivered: u64) -> Option<(u64, Vec<u64>)> {
+    pub fn pop_ready(&mut self, delivered: u64) -> Option<(u64, Vec<u64>)> {
         if self.confirmed.front()?.0 > delivered {
             return None;
         }
@@ -76,8 +76,8 @@ impl Reads {
     /// Removes the reads for which no majority has confirmed this node's leadership, and returns their tokens. Call
     /// this after the leadership is lost. Reads that were already confirmed can still be answered.
     pub fn abandon(&mut self) -> Vec<u64> {
-        let asked = self.asked.drain(..).flat_map(|(_, tokens)| tokens);
-        let tokens: Vec<u64> = asked.chain(self.waiting.drain(..)).collect();
+        let requested = self.requested.drain(..).flat_map(|(_, tokens)| tokens);
+        let tokens: Vec<u64> = requested.chain(self.waiting.drain(..)).collect();
         self.count -= tokens.len();
         tokens
     }
@@ -95,7 +95,7 @@ impl Node {
             self.reads_term = self.raw.raft.term;
             return;
         };
-        emit(Effect::Tell(LogEvent::Dropped { token, reason }));
+        emit(Effect::Event(LogEvent::Dropped { token, reason }));
     }
 
     /// If this node has lost the leadership since the pending reads were requested, reports the reads that no majority
@@ -105,17 +105,17 @@ impl Node {
             return;
         }
         for token in self.reads.abandon() {
-            emit(Effect::Tell(LogEvent::Dropped { token, reason: DropReason::NotLeader }));
+            emit(Effect::Event(LogEvent::Dropped { token, reason: DropReason::NotLeader }));
         }
     }
 
-    pub(super) fn ask_reads(&mut self) {
+    pub(super) fn request_reads(&mut self) {
         // Hold the reads back until this leader has committed an entry of its own term (`leading` is set), because raft
         // silently drops read index requests before that.
         if self.leading == Some(self.raw.raft.term)
             && self.reads_term == self.raw.raft.term
             && self.is_leader()
-            && let Some(context) = self.reads.ask()
+            && let Some(context) = self.reads.begin_request()
         {
             if deliberate_bug!(LogReadsAlone) {
                 self.reads.confirm(&context, self.raw.raft.raft_log.committed);
@@ -125,9 +125,9 @@ impl Node {
     }
 
     pub(super) fn answer_reads(&mut self, emit: Emit<'_>) {
-        while let Some((index, tokens)) = self.reads.answer(self.delivered) {
+        while let Some((index, tokens)) = self.reads.pop_ready(self.delivered) {
             for token in tokens {
-                emit(Effect::Tell(LogEvent::ReadIndex { token, index }));
+                emit(Effect::Event(LogEvent::ReadIndex { token, index }));
             }
         }
     }
@@ -141,19 +141,19 @@ mod tests {
     fn read_never_joins_earlier_request() {
         let mut reads = Reads::default();
         assert!(reads.add(1) && reads.add(2));
-        let first = reads.ask().expect("two reads should be pending");
-        assert_eq!(reads.ask(), None);
+        let first = reads.begin_request().expect("two reads should be pending");
+        assert_eq!(reads.begin_request(), None);
         assert!(reads.add(3));
-        let second = reads.ask().expect("one read should be pending");
+        let second = reads.begin_request().expect("one read should be pending");
         assert_ne!(first, second);
         reads.confirm(&first, 5);
         reads.confirm(&first, 6);
         reads.confirm(b"another's", 7);
-        assert_eq!(reads.answer(4), None);
-        assert_eq!(reads.answer(5), Some((5, vec![1, 2])));
+        assert_eq!(reads.pop_ready(4), None);
+        assert_eq!(reads.pop_ready(5), Some((5, vec![1, 2])));
         assert!(reads.add(4));
         assert_eq!(reads.abandon(), [3, 4]);
         reads.confirm(&second, 9);
-        assert_eq!((reads.answer(100), reads.count), (None, 0));
+        assert_eq!((reads.pop_ready(100), reads.count), (None, 0));
     }
 }

@@ -76,7 +76,7 @@ mod tests {
 
         node.note_absence(5);
         let effects = drive(&mut node);
-        assert!(matches!(effects[..], [Effect::Tell(LogEvent::Removed)]), "{effects:?}");
+        assert!(matches!(effects[..], [Effect::Event(LogEvent::Removed)]), "{effects:?}");
         assert_eq!(node.raw.raft.state, StateRole::Follower);
 
         node.campaign().expect("the campaign should be ignored");

@@ -10,7 +10,7 @@ const RETAIN_FOR_TRANSFERS: u64 = 4;
 
 /// Size in bytes above which a single-node group compacts its log. The size can be small, because no follower needs old
 /// entries. A small size also saves disk writes: the entries are deleted before RocksDB flushes them to an SST file.
-const RETAIN_ALONE: u64 = 256 << 10;
+const SINGLE_NODE_RETAIN_BYTES: u64 = 256 << 10;
 
 impl Node {
     /// Records that the application has stored the effects of all entries up to `index`, and compacts the log if it
@@ -22,7 +22,7 @@ impl Node {
         let (bytes, mut retain) = (storage.bytes(), self.config.retain_bytes);
         let is_alone = self.is_alone();
         if is_alone {
-            retain = retain.min(RETAIN_ALONE);
+            retain = retain.min(SINGLE_NODE_RETAIN_BYTES);
         }
         if bytes <= retain {
             return Ok(());
@@ -31,7 +31,7 @@ impl Node {
         if !is_alone {
             index = index.min(storage.droppable(retain / 2));
             self.forget_transfers();
-            if let Some(needed) = self.raw.store().transfers.needed()
+            if let Some(needed) = self.raw.store().transfers.lowest_needed_index()
                 && bytes <= retain.saturating_mul(RETAIN_FOR_TRANSFERS)
             {
                 index = index.min(needed);

@@ -26,29 +26,29 @@ impl Node {
         let mut message = Message { to, from, term, ..Message::default() };
         message.set_msg_type(MessageType::MsgSnapshot);
         message.snapshot = Some(snapshot);
-        let is_fit = term > 0
+        let is_valid = term > 0
             && from != raft::INVALID_ID
             && from != to
             && self.group().is_none_or(|group| group == header.group);
-        if is_fit {
-            self.arrived = Some(state);
+        if is_valid {
+            self.received_snapshot = Some(state);
             // If raft rejects the snapshot, treat the snapshot like a lost message.
             let _ = self.raw.step(message);
-            self.stepped(from);
+            self.after_step(from);
         }
         let outcome = self.drive(emit);
         // Drop the received snapshot in case raft did not install it. This frees the snapshot's temporary file.
-        self.arrived = None;
+        self.received_snapshot = None;
         outcome
     }
 
     /// Reports the outcome of sending a snapshot.
-    pub fn state_sent(&mut self, recipient: Recipient, is_whole: bool) {
+    pub fn state_sent(&mut self, recipient: Recipient, is_complete: bool) {
         let Recipient { to, term, .. } = recipient;
-        if !self.raw.mut_store().transfers.end(to, term, is_whole) {
+        if !self.raw.mut_store().transfers.end(to, term, is_complete) {
             return;
         }
-        let status = if is_whole { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
+        let status = if is_complete { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
         self.raw.report_snapshot(to, status);
     }
 
@@ -60,7 +60,7 @@ impl Node {
             "raft must not deliver entries and a snapshot in the same round"
         );
         let metadata = ready.snapshot().metadata.clone().unwrap_or_default();
-        let state = self.arrived.take().ok_or_else(|| LogError::Raft {
+        let state = self.received_snapshot.take().ok_or_else(|| LogError::Raft {
             reason: format!(
                 "raft requested the installation of a snapshot at entry {}, but the snapshot's \
                  data was not received",
@@ -69,7 +69,7 @@ impl Node {
         })?;
         step("state.restoring");
         let (hold, wait) = StateHold::new();
-        emit(Effect::Tell(LogEvent::Restoring { hold }));
+        emit(Effect::Event(LogEvent::Restoring { hold }));
         wait().map_err(|()| LogError::StateHeld)?;
         let store = self.raw.store().store().clone();
         // Flush the writes that the application has left in the store's buffer. Installing the snapshot deletes the old
@@ -91,9 +91,9 @@ impl Node {
         self.delivered = index;
         self.applied = index;
         for token in self.pending.forget_to(index) {
-            emit(Effect::Tell(LogEvent::Uncertain { token }));
+            emit(Effect::Event(LogEvent::Uncertain { token }));
         }
-        emit(Effect::Tell(LogEvent::Restored { index }));
+        emit(Effect::Event(LogEvent::Restored { index }));
         self.notify_members(None, emit);
         step("state.restored");
         Ok(())

@@ -51,7 +51,7 @@ impl Node {
             is_voter: members.voters.contains(node_id),
             matched: progress.matched,
             is_active: progress.recent_active,
-            is_sent_state: progress.state == ProgressState::Snapshot,
+            is_receiving_snapshot: progress.state == ProgressState::Snapshot,
         };
         let others = self.raw.raft.prs().iter().filter(|(id, _)| **id != self.config.node_id);
         let mut peers: Vec<Peer> = others.map(peer).collect();

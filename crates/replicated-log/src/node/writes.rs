@@ -7,7 +7,7 @@ use crate::effect::Emit;
 use crate::error::LogError;
 
 /// Maximum number of unsynced writes of log entries: one write that is being synced, and one that waits for its sync.
-const AHEAD: usize = 2;
+const UNSYNCED_WRITES_MAX: usize = 2;
 
 /// The write of the entries of one raft `Ready`, not synced to disk yet.
 #[derive(Debug)]
@@ -16,7 +16,7 @@ pub(super) struct Write {
     pub number: u64,
     pub unsynced: UnsyncedWrite,
     /// True if the store's sync thread is syncing this write.
-    pub is_begun: bool,
+    pub is_syncing: bool,
 }
 
 impl Node {
@@ -27,24 +27,24 @@ impl Node {
 
     /// Returns whether the limit of unsynced writes is reached. If so, call [`Node::finish_write`] before the next
     /// proposal.
-    pub fn is_far_ahead(&self) -> bool {
-        self.writes.len() >= AHEAD
+    pub fn is_at_write_limit(&self) -> bool {
+        self.writes.len() >= UNSYNCED_WRITES_MAX
     }
 
     /// Returns whether the sync of the newest pending write has yet to be started, with [`Node::begin_write`] or
     /// [`Node::finish_write`].
-    pub fn is_to_be_synced(&self) -> bool {
-        self.writes.back().is_some_and(|write| !write.is_begun)
+    pub fn needs_sync(&self) -> bool {
+        self.writes.back().is_some_and(|write| !write.is_syncing)
     }
 
-    /// Starts syncing the newest pending write in the background, and calls `then` with the number of its raft `Ready`
-    /// when the sync is done. Returns `false` without starting a sync if the store still holds the write in memory
-    /// because the disk is full or slow.
-    pub fn begin_write(&mut self, then: impl FnOnce(u64) + Send + 'static) -> bool {
+    /// Starts syncing the newest pending write in the background, and calls `on_synced` with the number of its
+    /// raft `Ready` when the sync is done. Returns `false` without starting a sync if the store still holds the
+    /// write in memory because the disk is full or slow.
+    pub fn begin_write(&mut self, on_synced: impl FnOnce(u64) + Send + 'static) -> bool {
         let Some(write) = self.writes.back_mut() else { return false };
         let number = write.number;
-        write.is_begun = write.unsynced.begin(move || then(number));
-        write.is_begun
+        write.is_syncing = write.unsynced.begin(move || on_synced(number));
+        write.is_syncing
     }
 
     /// Waits until the oldest pending write is durable, and delivers the newly committed entries. Syncs on this thread

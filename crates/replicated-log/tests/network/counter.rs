@@ -6,8 +6,8 @@ use std::process::Command;
 #[test]
 fn the_example_counts_to_ten_at_every_node() {
     // Cargo builds examples along with the tests, unless specific targets are selected.
-    let own = std::env::current_exe().expect("known");
-    let target = own.parent().and_then(Path::parent).expect("target directory");
+    let test_binary = std::env::current_exe().expect("known");
+    let target = test_binary.parent().and_then(Path::parent).expect("target directory");
     let program = target.join("examples/counter");
     assert!(
         program.exists(),
@@ -15,11 +15,11 @@ fn the_example_counts_to_ten_at_every_node() {
     );
     let output = Command::new(program).output().expect("starts");
     assert!(output.status.success(), "{output:?}");
-    let said = String::from_utf8(output.stdout).expect("text");
+    let stdout = String::from_utf8(output.stdout).expect("text");
     for id in 1..=3 {
         let node = format!("node {id}: ");
-        let counted = said.lines().filter_map(|line| line.strip_prefix(node.as_str()));
+        let counts = stdout.lines().filter_map(|line| line.strip_prefix(node.as_str()));
         let expected = (1..=10).map(|count| count.to_string());
-        assert_eq!(counted.collect::<Vec<_>>(), expected.collect::<Vec<_>>(), "{said}");
+        assert_eq!(counts.collect::<Vec<_>>(), expected.collect::<Vec<_>>(), "{stdout}");
     }
 }

@@ -2,7 +2,7 @@
 
 use tempfile::TempDir;
 
-use crate::node::{Addresses, Node, Wiring, listeners, payload, until};
+use crate::node::{Addresses, Node, Wiring, listeners, payload, wait_until};
 
 const FOUNDERS: [u64; 2] = [1, 2];
 
@@ -22,8 +22,8 @@ fn groups_with_mixed_up_addresses_do_not_merge() {
     let (mut here, addresses_here) = listeners(&FOUNDERS);
     let (mut there, addresses_there) = listeners(&FOUNDERS);
     let dirs = [(); 4].map(|()| TempDir::new().expect("a directory"));
-    let mut listener = |of_here: bool, id: u64| {
-        if of_here { &mut here } else { &mut there }.remove(&id).expect("bound")
+    let mut listener = |is_here_group: bool, id: u64| {
+        if is_here_group { &mut here } else { &mut there }.remove(&id).expect("bound")
     };
     // Misconfigure node 1 of group "here" and node 2 of group "there": each takes the other for its partner.
     let mixed = Addresses::from([(1, addresses_here[&1]), (2, addresses_there[&2])]);
@@ -39,17 +39,19 @@ fn groups_with_mixed_up_addresses_do_not_merge() {
     }
     let group = |node: &Node| node.status().group;
     for (node, partner) in [(&first_here, &second_here), (&first_there, &second_there)] {
-        until("a group", || group(node).is_some() && group(node) == group(partner));
+        wait_until("a group", || group(node).is_some() && group(node) == group(partner));
     }
     assert_ne!(group(&first_here), group(&first_there));
     let leads = |node: &&&Node| node.status().leading.is_some();
     let mut leader = None;
-    until("a leader", || {
+    wait_until("a leader", || {
         leader = [&first_here, &second_here].iter().find(leads).copied();
         leader.is_some()
     });
     leader.expect("a leader should exist").commit(1);
-    until("the entry", || [&first_here, &second_here].iter().all(|node| node.has(&payload(1))));
+    wait_until("the entry", || {
+        [&first_here, &second_here].iter().all(|node| node.has(&payload(1)))
+    });
     for node in [first_here, second_here, first_there, second_there] {
         node.kill();
     }

@@ -24,7 +24,7 @@ pub struct Node {
     log: Arc<Mutex<Option<Log>>>,
     store: Store,
     consumer: Option<std::thread::JoinHandle<()>>,
-    seen: mpsc::Receiver<u64>,
+    committed_tokens: mpsc::Receiver<u64>,
 }
 
 /// A node's client and server configuration.
@@ -73,7 +73,7 @@ impl Node {
         wiring: Wiring,
         listener: TcpListener,
     ) -> Self {
-        let Wiring { endpoints, mut server, founding } = wiring;
+        let Wiring { endpoints, mut server, founding: bootstrap_data } = wiring;
         let store = Store::open(dir, &Layout::new("test", 1, FAMILIES.into_iter().chain([STATE])));
         let store = store.expect("opens");
         let applied = store.get(STATE, "").expect("reads");
@@ -81,7 +81,7 @@ impl Node {
             applied.map_or(0, |value| u64::from_be_bytes(value.try_into().expect("eight bytes")));
         let config = Config {
             founders: founders.to_vec(),
-            founding,
+            bootstrap_data,
             state: Some(StateFamilies { families: vec![STATE], applied: (STATE, b"") }),
             retain_bytes: 500,
             // Use a long election timeout, so that the timeout cannot be the cause of a failover in the tests.
@@ -94,10 +94,10 @@ impl Node {
             .build()
             .expect("a runtime");
         let handle = runtime.handle().clone();
-        let mut dialling = None;
+        let mut created_peers = None;
         let (log, mut events) = Log::start_with(store.clone(), &config, applied, |inbox| {
             let peers = Peers::new(inbox, handle);
-            dialling = Some(peers.clone());
+            created_peers = Some(peers.clone());
             for (id, endpoint) in endpoints {
                 peers.set(id, endpoint.connect_timeout(Duration::from_secs(1)));
             }
@@ -108,14 +108,14 @@ impl Node {
         runtime.spawn(async move {
             listener.set_nonblocking(true).expect("a socket");
             let listener = tokio::net::TcpListener::from_std(listener).expect("a socket");
-            let serving = server.add_service(service(inbox));
-            serving.serve_with_incoming(TcpListenerStream::new(listener)).await.expect("serves");
+            let router = server.add_service(service(inbox));
+            router.serve_with_incoming(TcpListenerStream::new(listener)).await.expect("serves");
         });
-        let (tell, seen) = mpsc::channel();
+        let (token_sender, committed_tokens) = mpsc::channel();
         let log = Arc::new(Mutex::new(Some(log)));
-        let applying = (store.clone(), Arc::clone(&log));
+        let shared = (store.clone(), Arc::clone(&log));
         let consumer = std::thread::spawn(move || {
-            let (store, log) = applying;
+            let (store, log) = shared;
             while let Some(event) = events.blocking_recv() {
                 match event {
                     LogEvent::Committed { index, payload, token, .. } => {
@@ -129,7 +129,7 @@ impl Node {
                             log.applied(index);
                         }
                         // The test may have stopped listening.
-                        let _ = tell.send(token.unwrap_or(0));
+                        let _ = token_sender.send(token.unwrap_or(0));
                     }
                     LogEvent::Restoring { hold } => hold.release(),
                     LogEvent::Failed { error } => panic!("{error:?}"),
@@ -137,8 +137,15 @@ impl Node {
                 }
             }
         });
-        let peers = dialling.expect("made");
-        Self { runtime: Some(runtime), peers, log, store, consumer: Some(consumer), seen }
+        let peers = created_peers.expect("made");
+        Self {
+            runtime: Some(runtime),
+            peers,
+            log,
+            store,
+            consumer: Some(consumer),
+            committed_tokens,
+        }
     }
 
     pub fn log(&self) -> Log {
@@ -173,7 +180,7 @@ impl Node {
     pub fn commit(&self, token: u64) {
         self.log().propose(token, payload(token).into_bytes()).expect("runs");
         let deadline = Instant::now() + TEST_TIMEOUT;
-        while self.seen.recv_timeout(TEST_TIMEOUT).expect("events") != token {
+        while self.committed_tokens.recv_timeout(TEST_TIMEOUT).expect("events") != token {
             assert!(Instant::now() < deadline);
         }
     }
@@ -192,7 +199,7 @@ pub fn payload(token: u64) -> String {
     format!("payload {token}")
 }
 
-pub fn until(what: &str, mut done: impl FnMut() -> bool) {
+pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
     let deadline = Instant::now() + TEST_TIMEOUT;
     while !done() {
         assert!(Instant::now() < deadline, "timed out waiting for {what}");
@@ -202,7 +209,7 @@ pub fn until(what: &str, mut done: impl FnMut() -> bool) {
 
 pub fn leader_of(nodes: &BTreeMap<u64, Node>) -> u64 {
     let mut leader = 0;
-    until("a leader", || {
+    wait_until("a leader", || {
         let leads = |(id, node): (&u64, &Node)| node.status().leading.map(|_| *id);
         leader = nodes.iter().find_map(leads).unwrap_or(0);
         leader != 0

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use mezzo_replicated_log::{MembershipChange, ProposeError, Role};
 use tempfile::TempDir;
 
-use crate::node::{Node, Wiring, leader_of, listen, listeners, payload, until};
+use crate::node::{Node, Wiring, leader_of, listen, listeners, payload, wait_until};
 
 #[test]
 fn group_fails_over_readmits_old_leader_and_adds_fourth_node() {
@@ -23,15 +23,15 @@ fn group_fails_over_readmits_old_leader_and_adds_fourth_node() {
     }
     let first = leader_of(&nodes);
     (1..20).for_each(|token| nodes[&first].commit(token));
-    until("the last entry", || nodes.values().all(|node| node.has(&payload(19))));
+    wait_until("the last entry", || nodes.values().all(|node| node.has(&payload(19))));
 
-    let begin = Instant::now();
+    let start = Instant::now();
     nodes.remove(&first).expect("leads").kill();
     let second = leader_of(&nodes);
     nodes[&second].commit(20);
     // The election timeout is at least five seconds, so a faster failover shows that the broken connection triggered
     // the election.
-    let took = begin.elapsed();
+    let took = start.elapsed();
     assert!(took < Duration::from_secs(4), "{took:?}");
     // Commit more than the log retains, so that the old leader needs a snapshot.
     (21..60).for_each(|token| nodes[&second].commit(token));
@@ -41,21 +41,21 @@ fn group_fails_over_readmits_old_leader_and_adds_fourth_node() {
     let listener = listen(&addresses[&first].to_string());
     let dir = dirs[&first].path();
     nodes.insert(first, Node::start(first, &founders, dir, wiring(), listener));
-    let is_back = |node: &Node| (1..60).all(|token| node.has(&payload(token)));
-    until("the state", || is_back(&nodes[&first]));
+    let has_caught_up = |node: &Node| (1..60).all(|token| node.has(&payload(token)));
+    wait_until("the state", || has_caught_up(&nodes[&first]));
 
     let listener = listeners.remove(&4).expect("bound");
     nodes.insert(4, Node::start(4, &[], dirs[&4].path(), wiring(), listener));
     assert_eq!(nodes[&4].status().role, Role::Joining);
     let leader = leader_of(&nodes);
     nodes[&leader].log().change_members(1, MembershipChange::AddLearner(4)).expect("runs");
-    until("the fourth's state", || is_back(&nodes[&4]));
-    until("the fourth's vote", || {
+    wait_until("the fourth's state", || has_caught_up(&nodes[&4]));
+    wait_until("the fourth's vote", || {
         let leader = leader_of(&nodes);
-        let asked = nodes[&leader].log().change_members(2, MembershipChange::Promote(4));
+        let result = nodes[&leader].log().change_members(2, MembershipChange::Promote(4));
         // Accept `Full`: the test repeats the promotion request, and with a slow disk the repeats can fill the log's
         // queue.
-        assert!(matches!(asked, Ok(()) | Err(ProposeError::Full)), "{asked:?}");
+        assert!(matches!(result, Ok(()) | Err(ProposeError::Full)), "{result:?}");
         nodes[&4].status().voters == [1, 2, 3, 4]
     });
     let groups = nodes.values().map(|node| node.status().group.expect("known"));

@@ -25,7 +25,7 @@ fn real(dir: &Path) -> Store {
     Store::open(dir, &layout()).expect("opens")
 }
 
-fn everything(store: &Store) -> [Vec<Record>; 2] {
+fn all_records(store: &Store) -> [Vec<Record>; 2] {
     FAMILIES.map(|family| store.scan(family, b"").map(|item| item.expect("reads")).collect())
 }
 
@@ -62,10 +62,10 @@ proptest! {
         let dir = TempDir::new().expect("a directory");
         let disk = Disk::new(dir.path());
         let mut stores = [simulated(&disk), real(dir.path())];
-        for (how, batch) in batches {
+        for (mode, batch) in batches {
             let before = stores.each_ref().map(Store::snapshot);
             for store in &stores {
-                match how {
+                match mode {
                     0 | 1 => store.write_and_sync(batch.clone()),
                     2 => store.write(batch.clone()),
                     _ => store.write_derived(batch.clone()),
@@ -81,10 +81,10 @@ proptest! {
             let read = |store: &Store| {
                 let range: Result<Vec<Record>, _> = store.range("one", &from, &to).collect();
                 let last = store.last_key("two").expect("reads");
-                (range.expect("reads"), last, store.get("one", &from).expect("reads"), everything(store))
+                (range.expect("reads"), last, store.get("one", &from).expect("reads"), all_records(store))
             };
             prop_assert_eq!(read(&stores[0]), read(&stores[1]));
-            if how == 5 {
+            if mode == 5 {
                 // A store has to be closed before it is opened again.
                 drop(stores);
                 stores = [simulated(&disk), real(dir.path())];
@@ -94,7 +94,7 @@ proptest! {
 }
 
 /// Returns the contents of the store in `dir` after a power loss cuts `lost` bytes off the log.
-fn without_power(dir: &Path, lost: u64) -> [Vec<Record>; 2] {
+fn after_power_loss(dir: &Path, lost: u64) -> [Vec<Record>; 2] {
     let copy = TempDir::new().expect("a directory");
     for entry in fs::read_dir(dir).expect("lists") {
         let path = entry.expect("lists").path();
@@ -105,7 +105,7 @@ fn without_power(dir: &Path, lost: u64) -> [Vec<Record>; 2] {
         let file = fs::File::options().write(true).open(log).expect("opens");
         file.set_len(written.saturating_sub(lost)).expect("cuts");
     }
-    everything(&real(copy.path()))
+    all_records(&real(copy.path()))
 }
 
 fn numbered(number: u8) -> Batch {
@@ -123,19 +123,19 @@ fn power_loss_drops_newest_batches_in_both_engines() {
     // Truncate the log in steps of 16 bytes. Each batch is larger than one step, so every possible number of surviving
     // batches is tested.
     let cuts = (0..unsynced).step_by(16).chain([unsynced]);
-    let mut found = Vec::from_iter(cuts.map(|lost| without_power(dir.path(), lost)));
+    let mut found = Vec::from_iter(cuts.map(|lost| after_power_loss(dir.path(), lost)));
     found.dedup();
 
-    let kept = |kept| {
+    let simulate_loss = |kept| {
         let disk = Disk::new(dir.path());
         let store = simulated(&disk);
         store.write_and_sync(numbered(0)).expect("writes");
         (1..5).for_each(|number| store.write_derived(numbered(number)).expect("writes"));
         assert_eq!(disk.unsynced(), 4);
         disk.lose_power(kept);
-        everything(&store)
+        all_records(&store)
     };
-    assert_eq!(found, [4, 3, 2, 1, 0].map(kept));
+    assert_eq!(found, [4, 3, 2, 1, 0].map(simulate_loss));
 }
 
 #[test]
@@ -143,14 +143,14 @@ fn opening_makes_recovered_data_durable() {
     let dir = TempDir::new().expect("a directory");
     real(dir.path()).write_derived(numbered(1)).expect("writes");
     let store = real(dir.path());
-    let present = everything(&store);
-    assert_eq!(without_power(dir.path(), u64::MAX), present);
+    let present = all_records(&store);
+    assert_eq!(after_power_loss(dir.path(), u64::MAX), present);
 
     let disk = Disk::new(dir.path());
     simulated(&disk).write_derived(numbered(1)).expect("writes");
     let store = simulated(&disk);
     disk.lose_power(0);
-    assert_eq!(everything(&store), present);
+    assert_eq!(all_records(&store), present);
 }
 
 #[test]

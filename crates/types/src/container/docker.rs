@@ -47,7 +47,10 @@ impl ContainerRequest {
         if !is_local_driver(docker.volume_driver()) {
             return Err(ContainerError::new("container.docker.volume_driver", ONLY_LOCAL));
         }
-        docker.parameters.iter().try_for_each(|given| self.read_parameter(&given.key, &given.value))
+        docker
+            .parameters
+            .iter()
+            .try_for_each(|parameter| self.read_parameter(&parameter.key, &parameter.value))
     }
 
     fn read_parameter(&mut self, key: &str, value: &str) -> Result<(), ContainerError> {
@@ -87,7 +90,7 @@ impl ContainerRequest {
             }
             ("pid" | "ipc", _) => return refuse("the value must be 'host' or 'private'"),
             ("shm-size", _) => {
-                self.shm_bytes = Some(parse_size(value).ok_or_else(|| invalid(SIZE))?)
+                self.shm_bytes = Some(parse_size(value).ok_or_else(|| invalid(SIZE_RULE))?)
             }
             ("ulimit", _) => {
                 let rule = "use NAME=SOFT[:HARD], for example nofile=1024:4096";
@@ -137,7 +140,7 @@ impl ContainerRequest {
 }
 
 const ONLY_LOCAL: &str = "only the volume driver 'local' is supported";
-const SIZE: &str = "use a positive size in bytes, or with the suffix k, m or g";
+const SIZE_RULE: &str = "use a positive size in bytes, or with the suffix k, m or g";
 
 /// Parses the value of a boolean option. An empty value means true.
 fn parse_boolean(text: &str) -> Option<bool> {
@@ -196,7 +199,7 @@ fn parse_tmpfs(
     let mut bytes = None;
     for option in options.split(',') {
         match option.strip_prefix("size=") {
-            Some(size) => bytes = Some(parse_size(size).ok_or_else(|| invalid(SIZE))?),
+            Some(size) => bytes = Some(parse_size(size).ok_or_else(|| invalid(SIZE_RULE))?),
             // Accept options that match how Mezzo mounts every tmpfs volume anyway.
             None if matches!(option, "" | "rw" | "exec" | "nosuid" | "nodev" | "mode=1777") => {}
             None => return Err(invalid("use TARGET or TARGET:size=SIZE")),

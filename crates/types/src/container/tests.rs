@@ -130,7 +130,8 @@ fn capabilities_follow_docker_and_mesos() {
     assert_eq!(set(&[("cap-add", "KILL"), ("cap-drop", "ALL")]), kill);
     assert_eq!(set(&[("cap-add", "ALL"), ("cap-drop", "KILL")]), !kill);
 
-    let only = |one: Capability| Some(v1::CapabilityInfo { capabilities: vec![one as i32] });
+    let only =
+        |capability: Capability| Some(v1::CapabilityInfo { capabilities: vec![capability as i32] });
     let mut linux =
         v1::LinuxInfo { effective_capabilities: only(Capability::Kill), ..Default::default() };
     let info = |linux: &v1::LinuxInfo| v1::ContainerInfo {
@@ -176,10 +177,13 @@ fn absolute_container_path_needs_an_image() {
 
 #[test]
 fn volumes_are_distinct_and_limited() {
-    let with = |volumes| v1::ContainerInfo { volumes, ..mesos_info() };
-    assert_refused(&with(vec![volume("a", "/x"), volume("./a/", "/y")]), "same container path");
+    let with_volumes = |volumes| v1::ContainerInfo { volumes, ..mesos_info() };
+    assert_refused(
+        &with_volumes(vec![volume("a", "/x"), volume("./a/", "/y")]),
+        "same container path",
+    );
     let many = (0..129).map(|number| volume(&format!("v{number}"), "/x"));
-    assert_refused(&with(many.collect()), "at most 128 volumes");
+    assert_refused(&with_volumes(many.collect()), "at most 128 volumes");
 }
 
 proptest! {

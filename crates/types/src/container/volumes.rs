@@ -108,7 +108,8 @@ impl VolumeSource {
             }
             Type::HostPath => {
                 let host = source.host_path.as_ref().ok_or_else(|| missing("host_path"))?;
-                let propagation = host.mount_propagation.as_ref().map(|of| of.mode());
+                let propagation =
+                    host.mount_propagation.as_ref().map(|propagation| propagation.mode());
                 if propagation == Some(v1::mount_propagation::Mode::Bidirectional) {
                     return Err(invalid(
                         "mount propagation BIDIRECTIONAL is not supported; use HOST_TO_CONTAINER",
@@ -120,14 +121,15 @@ impl VolumeSource {
                 }
             }
             Type::SandboxPath => {
-                let own = source.sandbox_path.as_ref().ok_or_else(|| missing("sandbox_path"))?;
-                if own.r#type() == sandbox_path::Type::Parent {
+                let sandbox =
+                    source.sandbox_path.as_ref().ok_or_else(|| missing("sandbox_path"))?;
+                if sandbox.r#type() == sandbox_path::Type::Parent {
                     return Err(invalid(
                         "source.sandbox_path.type is PARENT, but the container has no parent \
                          container; use SELF",
                     ));
                 }
-                match Self::path(&own.path)? {
+                match Self::path(&sandbox.path)? {
                     Self::HostPath(_) => Err(invalid("source.sandbox_path.path must be relative")),
                     path => Ok(path),
                 }
@@ -135,8 +137,10 @@ impl VolumeSource {
             Type::DockerVolume => {
                 let docker =
                     source.docker_volume.as_ref().ok_or_else(|| missing("docker_volume"))?;
-                let has_options =
-                    docker.driver_options.as_ref().is_some_and(|all| !all.parameter.is_empty());
+                let has_options = docker
+                    .driver_options
+                    .as_ref()
+                    .is_some_and(|options| !options.parameter.is_empty());
                 if has_options || !is_local_driver(docker.driver()) {
                     return Err(invalid(
                         "only the Docker volume driver 'local' is supported, without driver \
@@ -189,8 +193,8 @@ impl ContainerRequest {
 }
 
 /// Removes `.` and needless slashes from a path. Refuses `..`, the root and the sandbox itself.
-pub(super) fn normalized(what: &str, path: &str) -> Result<String, ContainerError> {
-    let invalid = |rule: &str| ContainerError::with_value(what, path, format!("it {rule}"));
+pub(super) fn normalized(field: &str, path: &str) -> Result<String, ContainerError> {
+    let invalid = |rule: &str| ContainerError::with_value(field, path, format!("it {rule}"));
     if path.len() > PATH_BYTES_MAX {
         return Err(invalid(&format!("has more than {PATH_BYTES_MAX} bytes")));
     }

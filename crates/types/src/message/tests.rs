@@ -10,7 +10,7 @@ fn read(text: &str) -> Result<String, String> {
         .map_err(|fault| fault.to_string())
 }
 
-fn refuse(text: &str) -> String {
+fn error_text(text: &str) -> String {
     read(text).unwrap_err()
 }
 
@@ -185,8 +185,8 @@ fn each_rule_has_its_error_message() {
         ),
         (scalar("disk", "1", r#","shared":{}"#), "only persistent volumes can be shared"),
     ];
-    for (text, sentence) in cases {
-        assert_eq!(refuse(&text), sentence, "for {text}");
+    for (text, expected) in cases {
+        assert_eq!(error_text(&text), expected, "for {text}");
     }
 }
 

@@ -64,20 +64,20 @@ fn reserve(body: &v1::offer::operation::Reserve) -> Result<ResourceOperation, Fa
         return Ok(ResourceOperation::Reserve { source, resources });
     }
     let source = list("reserve.source", &body.source)?;
-    alike("reserve.source", &source)?;
-    alike(field, &resources)?;
+    check_same_reservations("reserve.source", &source)?;
+    check_same_reservations(field, &resources)?;
     // Refuse to change a static reservation, because only the agent's configuration may define it. The agent would
     // checkpoint the changed reservation, and then fail to restart because its configuration differs.
     if static_reservation(&source) != static_reservation(&resources) {
         return Err(Fault::ChangesStaticReservation);
     }
-    let plain = |resources: &Resources| {
+    let unreserved = |resources: &Resources| {
         resources.map(|resource| resource.reservations = Default::default())
     };
-    if plain(&source) != plain(&resources) {
+    if unreserved(&source) != unreserved(&resources) {
         return Err(Fault::DifferentAmounts {
-            source_resources: plain(&source).to_string(),
-            target_resources: plain(&resources).to_string(),
+            source_resources: unreserved(&source).to_string(),
+            target_resources: unreserved(&resources).to_string(),
         });
     }
     Ok(ResourceOperation::Reserve { source, resources })
@@ -109,7 +109,7 @@ fn grow(body: &v1::offer::operation::GrowVolume) -> Result<ResourceOperation, Fa
     if volume.shared {
         return Err(Fault::Shared("grow_volume.volume"));
     }
-    if is_on(&volume, DiskKind::Mount) {
+    if is_on_disk_kind(&volume, DiskKind::Mount) {
         return Err(Fault::GrowsMount);
     }
     let Some(addition) = addition.iter().next().cloned() else {
@@ -136,7 +136,7 @@ fn shrink(body: &v1::offer::operation::ShrinkVolume) -> Result<ResourceOperation
     if volume.shared {
         return Err(Fault::Shared("shrink_volume.volume"));
     }
-    if is_on(&volume, DiskKind::Mount) {
+    if is_on_disk_kind(&volume, DiskKind::Mount) {
         return Err(Fault::ShrinksMount);
     }
     match &volume.value {
@@ -150,8 +150,8 @@ fn shrink(body: &v1::offer::operation::ShrinkVolume) -> Result<ResourceOperation
 }
 
 fn volume(field: &'static str, message: &v1::Resource) -> Result<Resource, Fault> {
-    let read = volumes(field, std::slice::from_ref(message))?;
-    read.iter().next().cloned().ok_or(Fault::Empty(field))
+    let parsed = volumes(field, std::slice::from_ref(message))?;
+    parsed.iter().next().cloned().ok_or(Fault::Empty(field))
 }
 
 fn volumes(field: &'static str, messages: &[v1::Resource]) -> Result<Resources, Fault> {
@@ -243,8 +243,8 @@ fn list(field: &'static str, messages: &[v1::Resource]) -> Result<Resources, Fau
     if providers.len() > 1 {
         return Err(Fault::SeveralProviders(field));
     }
-    let of_provider = resources.iter().find(|resource| resource.provider_id.is_some());
-    if let Some(resource) = of_provider {
+    let provided = resources.iter().find(|resource| resource.provider_id.is_some());
+    if let Some(resource) = provided {
         let provider = resource.provider_id.as_deref().unwrap_or_default().to_owned();
         return Err(Fault::NoProvider { field, resource: resource.to_string(), provider });
     }
@@ -254,7 +254,7 @@ fn list(field: &'static str, messages: &[v1::Resource]) -> Result<Resources, Fau
     Ok(resources)
 }
 
-fn alike(field: &'static str, resources: &Resources) -> Result<(), Fault> {
+fn check_same_reservations(field: &'static str, resources: &Resources) -> Result<(), Fault> {
     let mut all = resources.iter();
     let Some(first) = all.next() else { return Err(Fault::Empty(field)) };
     match all.find(|other| other.reservations != first.reservations) {
@@ -278,7 +278,7 @@ fn is_dynamic(resource: &Resource) -> bool {
     top.is_some_and(|top| top.kind == ReservationKind::Dynamic)
 }
 
-fn is_on(volume: &Resource, kind: DiskKind) -> bool {
+fn is_on_disk_kind(volume: &Resource, kind: DiskKind) -> bool {
     let source = volume.disk.as_ref().and_then(|disk| disk.source.as_ref());
     source.is_some_and(|source| source.kind == kind)
 }

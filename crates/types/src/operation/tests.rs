@@ -44,7 +44,7 @@ fn read(text: &str) -> Result<ResourceOperation, OperationFault> {
     ResourceOperation::from_proto(&operation)
 }
 
-fn refuse(text: &str) -> String {
+fn error_text(text: &str) -> String {
     match read(text) {
         Ok(operation) => panic!("{text} was read as {operation:?}"),
         Err(fault) => fault.to_string(),
@@ -103,7 +103,7 @@ fn rejects_mount_settings_on_a_disk_without_volume() {
                  "volume": {"mode": "RW", "container_path": "data"}}}"#;
     for (kind, field) in [("RESERVE", "reserve"), ("UNRESERVE", "unreserve")] {
         let error =
-            refuse(&format!(r#"{{"type": "{kind}", "{field}": {{"resources": [{disk}]}}}}"#));
+            error_text(&format!(r#"{{"type": "{kind}", "{field}": {{"resources": [{disk}]}}}}"#));
         assert!(error.contains("with 'disk.volume' but without 'disk.persistence'"), "{error}");
     }
 }
@@ -202,7 +202,7 @@ fn each_rule_has_its_error_message() {
             volume("d", "")
         )
     };
-    let shown = "disk(dynamic web)[volume v]:64";
+    let volume_text = "disk(dynamic web)[volume v]:64";
     let cases = [
         ("{}".to_owned(), "the operation's type is missing or unknown".to_owned()),
         (
@@ -233,7 +233,7 @@ fn each_rule_has_its_error_message() {
                 volume("d", "")
             ),
             format!(
-                "'unreserve.resources' has the persistent volume {shown}: destroy the volume first, \
+                "'unreserve.resources' has the persistent volume {volume_text}: destroy the volume first, \
                  then unreserve its disk"
             ),
         ),
@@ -252,39 +252,39 @@ fn each_rule_has_its_error_message() {
         (
             create(&disk(r#", "disk": {"persistence": {"id": "v"}}"#)),
             format!(
-                "'create.volumes' has {shown} without 'disk.volume': add it with the \
+                "'create.volumes' has {volume_text} without 'disk.volume': add it with the \
                  volume's path in the sandbox"
             ),
         ),
         (
             create(&volume("/d", "")),
             format!(
-                "'create.volumes' has {shown} whose 'disk.volume.container_path' is '/d', which \
+                "'create.volumes' has {volume_text} whose 'disk.volume.container_path' is '/d', which \
                  is absolute: use a path relative to the sandbox"
             ),
         ),
         (
             create(&volume("d/../../x", "")),
             format!(
-                "'create.volumes' has {shown} whose 'disk.volume.container_path' is 'd/../../x', \
+                "'create.volumes' has {volume_text} whose 'disk.volume.container_path' is 'd/../../x', \
                  which has an empty, '.' or '..' component"
             ),
         ),
         (
             create(&volume("d", r#", "host_path": "/etc""#)),
             format!(
-                "'create.volumes' has {shown} with 'disk.volume.host_path': leave it unset; \
+                "'create.volumes' has {volume_text} with 'disk.volume.host_path': leave it unset; \
                  the agent chooses the path"
             ),
         ),
         (
             create(&volume("d", r#", "source": {"type": "SECRET"}"#)),
-            format!("'create.volumes' has {shown} with 'disk.volume.source' or 'disk.volume.image': leave both unset"),
+            format!("'create.volumes' has {volume_text} with 'disk.volume.source' or 'disk.volume.image': leave both unset"),
         ),
         (
             create(&volume("d", "").replace("RW", "RO")),
             format!(
-                "'create.volumes' has {shown} with 'disk.volume.mode' RO: the mode must be RW"
+                "'create.volumes' has {volume_text} with 'disk.volume.mode' RO: the mode must be RW"
             ),
         ),
         (
@@ -326,13 +326,13 @@ fn each_rule_has_its_error_message() {
                 .to_owned(),
         ),
     ];
-    for (text, sentence) in cases {
-        assert_eq!(refuse(&text), sentence, "for {text}");
+    for (text, expected) in cases {
+        assert_eq!(error_text(&text), expected, "for {text}");
     }
 }
 
 /// Generates an agent's resources and an operation that is valid on them.
-fn possible() -> impl Strategy<Value = (Resources, ResourceOperation)> {
+fn valid_operation() -> impl Strategy<Value = (Resources, ResourceOperation)> {
     let amount = 1u32..1000;
     (0usize..6, amount.clone(), amount, any::<bool>(), any::<bool>()).prop_map(
         |(kind, first, second, refined, shared)| {
@@ -343,10 +343,10 @@ fn possible() -> impl Strategy<Value = (Resources, ResourceOperation)> {
                 |mb: u32| parse(&format!("{base}{mb}")).push_reservation(&dynamic(role, Some("p")));
             let plain = |mb: u32| parse(&format!("{base}{mb}"));
             let volume = |mb: u32, shared: bool| {
-                let mut made = disk(mb).iter().next().unwrap().clone();
-                made.disk = volume("v", role, mb).disk;
-                made.shared = shared;
-                made
+                let mut resource = disk(mb).iter().next().unwrap().clone();
+                resource.disk = volume("v", role, mb).disk;
+                resource.shared = shared;
+                resource
             };
             let operation = match kind {
                 0 => ResourceOperation::Reserve { source: plain(small), resources: disk(small) },
@@ -373,15 +373,15 @@ proptest! {
     /// the operation gives the same result.
     #[test]
     fn quantities_are_conserved_and_every_operation_can_be_undone(
-        (agent, operation) in possible()
+        (agent, operation) in valid_operation()
     ) {
         let steps = operation.conversions();
         let after = agent.convert(&steps).unwrap();
         prop_assert_eq!(after.quantities(), agent.quantities());
-        let back: Vec<Conversion> = steps.iter().rev().map(Conversion::reversed).collect();
-        prop_assert_eq!(after.convert(&back).unwrap(), agent.clone());
-        let read = ResourceOperation::from_proto(&operation.to_proto()).unwrap();
-        prop_assert_eq!(&read, &operation);
+        let undo_steps: Vec<Conversion> = steps.iter().rev().map(Conversion::reversed).collect();
+        prop_assert_eq!(after.convert(&undo_steps).unwrap(), agent.clone());
+        let decoded = ResourceOperation::from_proto(&operation.to_proto()).unwrap();
+        prop_assert_eq!(&decoded, &operation);
         let allocated = operation.map(|resource| resource.allocation_role = Some("web".into()));
         prop_assert_eq!(
             agent.allocate("web").convert(&allocated.conversions()).unwrap(),
@@ -392,7 +392,7 @@ proptest! {
 
     /// Applies the opposite operation: UNRESERVE undoes RESERVE, and DESTROY undoes CREATE.
     #[test]
-    fn opposite_operation_restores_the_resources((agent, operation) in possible()) {
+    fn opposite_operation_restores_the_resources((agent, operation) in valid_operation()) {
         let opposite = match &operation {
             ResourceOperation::Reserve { resources, .. } => {
                 ResourceOperation::Unreserve { resources: resources.clone() }

@@ -20,7 +20,7 @@ fn reservation(role: &str, kind: ReservationKind) -> Reservation {
 fn volume(id: &str, shared: bool) -> Resource {
     let persistence = Some(Persistence { id: id.into(), principal: None });
     Resource {
-        reservations: Reservations::fixed("web"),
+        reservations: Reservations::static_for("web"),
         disk: Some(Arc::new(DiskInfo { persistence, ..Default::default() })),
         shared,
         ..Resource::new("disk", scalar(64_000))
@@ -67,20 +67,20 @@ fn merges_only_fungible_resources() {
 
 #[test]
 fn reservations_differ_by_kind_principal_and_labels() {
-    let with = |change: fn(&mut Reservation)| {
+    let reserved_with = |change: fn(&mut Reservation)| {
         let mut level = reservation("web", ReservationKind::Dynamic);
         change(&mut level);
         parse("cpus:1").push_reservation(&level)
     };
     let all = [
-        with(|_| ()),
-        with(|level| level.kind = ReservationKind::Static),
-        with(|level| level.principal = Some("alice".into())),
-        with(|level| level.labels = Labels::new([("k".into(), None)])),
+        reserved_with(|_| ()),
+        reserved_with(|level| level.kind = ReservationKind::Static),
+        reserved_with(|level| level.principal = Some("alice".into())),
+        reserved_with(|level| level.labels = Labels::new([("k".into(), None)])),
     ];
     assert_eq!(all.iter().sum::<Resources>().iter().count(), 4);
     assert_eq!(
-        with(|_| ()) + with(|_| ()),
+        reserved_with(|_| ()) + reserved_with(|_| ()),
         parse("cpus:2").push_reservation(&reservation("web", ReservationKind::Dynamic))
     );
     assert_eq!(all[2].to_string(), "cpus(dynamic web by alice):1");
@@ -142,7 +142,7 @@ fn persistent_volumes_and_whole_disks_never_merge_or_split() {
 
 #[test]
 fn a_volume_is_the_same_however_it_is_mounted() {
-    let mut seen_as = volume("a", false);
+    let mut mounted = volume("a", false);
     let disk = DiskInfo {
         persistence: Some(Persistence { id: "a".into(), principal: Some("alice".into()) }),
         volume: Some(mezzo_proto::v1::Volume {
@@ -151,9 +151,9 @@ fn a_volume_is_the_same_however_it_is_mounted() {
         }),
         source: None,
     };
-    seen_as.disk = Some(Arc::new(disk));
-    assert_eq!(seen_as, volume("a", false));
-    assert!(Resources::from(seen_as).contains(&volume("a", false).into()));
+    mounted.disk = Some(Arc::new(disk));
+    assert_eq!(mounted, volume("a", false));
+    assert!(Resources::from(mounted).contains(&volume("a", false).into()));
 }
 
 #[test]
@@ -223,9 +223,9 @@ fn a_million_operations_leave_no_drift() {
 /// Generates resources of every kind: plain, reserved or allocated resources, volumes and mount disks. Port numbers and
 /// set items are drawn from `port`. Two calls with disjoint ranges therefore share no ports or items.
 fn some_resources(port: std::ops::Range<u64>) -> impl Strategy<Value = Resources> {
-    let one = (0..6usize, 1i64..5_000, port, 0..3usize, 0..3usize, any::<bool>()).prop_map(
-        |(what, amount, port, reserved, allocated, revocable)| {
-            let mut resource = match what {
+    let resource_strategy = (0..6usize, 1i64..5_000, port, 0..3usize, 0..3usize, any::<bool>())
+        .prop_map(|(kind, amount, port, reserved, allocated, revocable)| {
+            let mut resource = match kind {
                 0 => Resource::new("cpus", scalar(amount)),
                 1 => Resource::new("mem", scalar(amount)),
                 2 => Resource::new("ports", Value::Ranges(Ranges::single(port))),
@@ -234,16 +234,15 @@ fn some_resources(port: std::ops::Range<u64>) -> impl Strategy<Value = Resources
                 _ => disk_of(DiskKind::Mount, "/m", None),
             };
             if reserved > 0 {
-                resource.reservations = Reservations::fixed(["", "a", "a/b"][reserved]);
+                resource.reservations = Reservations::static_for(["", "a", "a/b"][reserved]);
             }
             if allocated > 0 {
                 resource.allocation_role = Some(["", "a", "b"][allocated].into());
             }
             resource.revocable = revocable && reserved == 0;
             resource
-        },
-    );
-    prop::collection::vec(one, 0..8).prop_map(Resources::from_iter)
+        });
+    prop::collection::vec(resource_strategy, 0..8).prop_map(Resources::from_iter)
 }
 
 fn check_canonical(resources: &Resources) {
@@ -251,7 +250,7 @@ fn check_canonical(resources: &Resources) {
         resources.list().iter().all(|entry| !entry.resource.value.is_empty() && entry.copies > 0)
     );
     assert!(
-        resources.list().windows(2).all(|two| two[0].resource.order(&two[1].resource).is_lt()),
+        resources.list().windows(2).all(|pair| pair[0].resource.order(&pair[1].resource).is_lt()),
         "{resources}"
     );
 }

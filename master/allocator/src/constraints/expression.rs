@@ -52,7 +52,7 @@ impl ExpressionMemory {
     /// patterns.
     pub const MAX: usize = 512 << 10;
 
-    pub(super) fn left(&self) -> usize {
+    pub(super) fn remaining_bytes(&self) -> usize {
         self.bytes
     }
 }
@@ -85,7 +85,7 @@ impl PartialEq for Expression {
 impl Expression {
     pub(super) fn new(text: &str, memory: &mut ExpressionMemory) -> Result<Self, ConstraintError> {
         if text.len() > TEXT_BYTES_MAX {
-            return Err(ConstraintError::TooLong { bytes: text.len(), most: TEXT_BYTES_MAX });
+            return Err(ConstraintError::TooLong { bytes: text.len(), max: TEXT_BYTES_MAX });
         }
         let left = memory.unicode_work.checked_sub(unicode_work(text));
         memory.unicode_work = left.ok_or(ConstraintError::UnicodeClasses)?;
@@ -119,8 +119,8 @@ fn unicode_work(text: &str) -> usize {
             || matches!(pair, [b'&', b'&'] | [b'-', b'-'] | [b'~', b'~'])
     };
     let classes = text.as_bytes().windows(2).filter(is_class).count();
-    let each = if may_set_flag(text, 'i') { CASE_FOLDING_WORK } else { 1 };
-    classes * each + text.len() / BYTES_PER_WORK
+    let work_per_class = if may_set_flag(text, 'i') { CASE_FOLDING_WORK } else { 1 };
+    classes * work_per_class + text.len() / BYTES_PER_WORK
 }
 
 /// Returns whether the expression may contain `flag` in a group such as `(?i)` or `(?iu:a)`.

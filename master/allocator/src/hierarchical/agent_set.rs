@@ -19,31 +19,31 @@ impl AgentSet {
     }
 
     pub(super) fn contains(&self, agent: AgentNo) -> bool {
-        let (word, bit) = place(agent);
+        let (word, bit) = word_and_bit(agent);
         self.words.get(word).is_some_and(|word| word & bit != 0)
     }
 
     /// Inserts the agent and returns whether it was absent.
     pub(super) fn insert(&mut self, agent: AgentNo) -> bool {
-        let (word, bit) = place(agent);
+        let (word, bit) = word_and_bit(agent);
         if self.words.len() <= word {
             self.words.resize(word + 1, 0);
         }
-        let new = self.words[word] & bit == 0;
+        let was_absent = self.words[word] & bit == 0;
         self.words[word] |= bit;
-        self.count += u64::from(new);
-        new
+        self.count += u64::from(was_absent);
+        was_absent
     }
 
     /// Removes the agent and returns whether it was present.
     pub(super) fn remove(&mut self, agent: AgentNo) -> bool {
-        let was = self.contains(agent);
-        if was {
-            let (word, bit) = place(agent);
+        let was_present = self.contains(agent);
+        if was_present {
+            let (word, bit) = word_and_bit(agent);
             self.words[word] &= !bit;
             self.count -= 1;
         }
-        was
+        was_present
     }
 
     /// Returns the first agent at or after `from`.
@@ -51,20 +51,20 @@ impl AgentSet {
         if self.is_empty() {
             return None;
         }
-        let (begin, bit) = place(from);
+        let (begin, bit) = word_and_bit(from);
         // In the first word, skip the bits below `from`.
         let mut mask = !(bit - 1);
-        for (at, word) in self.words.iter().enumerate().skip(begin) {
+        for (index, word) in self.words.iter().enumerate().skip(begin) {
             let rest = word & std::mem::replace(&mut mask, u64::MAX);
             if rest != 0 {
-                return Some(AgentNo::from(at as u32 * u64::BITS + rest.trailing_zeros()));
+                return Some(AgentNo::from(index as u32 * u64::BITS + rest.trailing_zeros()));
             }
         }
         None
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = AgentNo> + '_ {
-        let next = |last: &AgentNo| self.next(last.following());
+        let next = |last: &AgentNo| self.next(last.successor());
         std::iter::successors(self.next(AgentNo::from(0)), next)
     }
 
@@ -72,14 +72,14 @@ impl AgentSet {
         if self.words.len() < other.words.len() {
             self.words.resize(other.words.len(), 0);
         }
-        for (own, more) in self.words.iter_mut().zip(&other.words) {
-            *own |= more;
+        for (word, other_word) in self.words.iter_mut().zip(&other.words) {
+            *word |= other_word;
         }
         self.count = self.words.iter().map(|word| u64::from(word.count_ones())).sum();
     }
 }
 
-fn place(agent: AgentNo) -> (usize, u64) {
+fn word_and_bit(agent: AgentNo) -> (usize, u64) {
     ((agent.to_u32() / u64::BITS) as usize, 1 << (agent.to_u32() % u64::BITS))
 }
 

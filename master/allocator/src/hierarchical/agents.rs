@@ -15,7 +15,7 @@ use crate::AgentOptions;
 pub(super) struct AgentNo(u32);
 
 impl AgentNo {
-    pub(super) fn at(self) -> usize {
+    pub(super) fn index(self) -> usize {
         self.0 as usize
     }
 
@@ -23,7 +23,7 @@ impl AgentNo {
         self.0
     }
 
-    pub(super) fn following(self) -> AgentNo {
+    pub(super) fn successor(self) -> AgentNo {
         AgentNo(self.0.saturating_add(1))
     }
 }
@@ -34,16 +34,16 @@ impl From<u32> for AgentNo {
     }
 }
 
-/// Number of distinct sets of total resources that `Agents::kinds` caches.
-const KINDS: usize = 64;
+/// Number of distinct sets of total resources that `Agents::cached_totals` holds.
+const TOTALS_CACHED_MAX: usize = 64;
 
 /// The resource accounting of all agents, indexed by [`AgentNo`].
 #[derive(Default)]
 pub(super) struct Agents {
-    books: Slab<Agent>,
+    slab: Slab<Agent>,
     /// Cache of the total resources of recently added agents. A cluster has few machine types, so agents of the same
     /// type can share one resource list and its precomputed sums.
-    kinds: Vec<Arc<FreeResources>>,
+    cached_totals: Vec<Arc<FreeResources>>,
 }
 
 impl Agents {
@@ -53,41 +53,41 @@ impl Agents {
         total: Resources,
         options: AgentOptions,
     ) -> AgentNo {
-        let whole = self.kind(total);
-        AgentNo(self.books.insert(Agent::new(id, whole, options)) as u32)
+        let shared_total = self.intern_total(total);
+        AgentNo(self.slab.insert(Agent::new(id, shared_total, options)) as u32)
     }
 
     /// Returns `total` in an `Arc` that agents with the same total resources share, to save memory. A total that
     /// contains a `DiskInfo` gets its own `Arc`, because `==` ignores a volume's path and creator.
-    pub(super) fn kind(&mut self, total: Resources) -> Arc<FreeResources> {
+    pub(super) fn intern_total(&mut self, total: Resources) -> Arc<FreeResources> {
         if has_uncompared_fields(&total) {
             return Arc::new(FreeResources::new(total));
         }
-        if let Some(known) = self.kinds.iter().find(|known| known.resources == total) {
-            return known.clone();
+        if let Some(cached) = self.cached_totals.iter().find(|cached| cached.resources == total) {
+            return cached.clone();
         }
-        if self.kinds.len() == KINDS {
-            self.kinds.remove(0);
+        if self.cached_totals.len() == TOTALS_CACHED_MAX {
+            self.cached_totals.remove(0);
         }
-        let whole = Arc::new(FreeResources::new(total));
-        self.kinds.push(whole.clone());
-        whole
+        let shared_total = Arc::new(FreeResources::new(total));
+        self.cached_totals.push(shared_total.clone());
+        shared_total
     }
 
     pub(super) fn get(&self, agent: AgentNo) -> Option<&Agent> {
-        self.books.get(agent.at())
+        self.slab.get(agent.index())
     }
 
     pub(super) fn get_mut(&mut self, agent: AgentNo) -> Option<&mut Agent> {
-        self.books.get_mut(agent.at())
+        self.slab.get_mut(agent.index())
     }
 
     pub(super) fn remove(&mut self, agent: AgentNo) -> Option<Agent> {
-        self.books.try_remove(agent.at())
+        self.slab.try_remove(agent.index())
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (AgentNo, &Agent)> + Clone {
-        self.books.iter().map(|(at, agent)| (AgentNo(at as u32), agent))
+        self.slab.iter().map(|(index, agent)| (AgentNo(index as u32), agent))
     }
 }
 
@@ -100,9 +100,9 @@ pub(super) struct Agent {
     /// The amounts that this agent currently adds to the cluster-wide sum of free resources. That sum must cover all
     /// unmet quota guarantees.
     pub(super) counted_free: Amounts,
-    /// The agent's total resources. The type is `FreeResources`, so that the free resources (`left`) can simply be
-    /// cloned from this field while nothing is allocated.
-    whole: Arc<FreeResources>,
+    /// The agent's total resources. The type is `FreeResources`, so that the field `free` can simply be cloned
+    /// from this field while nothing is allocated.
+    total: Arc<FreeResources>,
     /// The resources that each client (a framework in a role) holds, in insertion order. The list is usually short.
     held: Vec<(NodeId, Resources)>,
     /// The sum of the resources in `held`. It is updated incrementally, because `held` can have thousands of entries.
@@ -111,8 +111,8 @@ pub(super) struct Agent {
     /// subtracting it would drop a port that is still in use. While this is true, each release recomputes `allocated`.
     has_overlaps: bool,
     /// Shared volumes that are in an outstanding offer.
-    lent: Resources,
-    left: FreeResources,
+    offered_shared: Resources,
+    free: FreeResources,
 }
 
 /// Free resources of an agent: the total minus the allocations, plus the shared volumes that are not in an offer.
@@ -141,31 +141,31 @@ pub(super) fn is_open(resource: &Resource) -> bool {
 }
 
 impl Agent {
-    fn new(id: AgentId, whole: Arc<FreeResources>, options: AgentOptions) -> Self {
+    fn new(id: AgentId, total: Arc<FreeResources>, options: AgentOptions) -> Self {
         Agent {
             id,
             options,
             active: true,
             counted_free: Amounts::default(),
-            left: FreeResources::clone(&whole),
-            whole,
+            free: FreeResources::clone(&total),
+            total,
             held: Vec::new(),
             allocated: Resources::default(),
             has_overlaps: false,
-            lent: Resources::default(),
+            offered_shared: Resources::default(),
         }
     }
 
     pub(super) fn total(&self) -> &Resources {
-        &self.whole.resources
+        &self.total.resources
     }
 
     pub(super) fn has_gpus(&self) -> bool {
-        self.whole.amounts.get(&ResourceName::GPUS) > 0
+        self.total.amounts.get(&ResourceName::GPUS) > 0
     }
 
-    pub(super) fn left(&self) -> &FreeResources {
-        &self.left
+    pub(super) fn free(&self) -> &FreeResources {
+        &self.free
     }
 
     /// Sums all allocations from scratch. Invariant checks use this instead of the cached sum in `allocated`.
@@ -181,30 +181,30 @@ impl Agent {
         self.held.iter().find(|(holder, _)| *holder == client).map(|(_, held)| held)
     }
 
-    pub(super) fn lent(&self) -> &Resources {
-        &self.lent
+    pub(super) fn offered_shared(&self) -> &Resources {
+        &self.offered_shared
     }
 
-    pub(super) fn set_total(&mut self, whole: Arc<FreeResources>) {
-        self.whole = whole;
+    pub(super) fn set_total(&mut self, total: Arc<FreeResources>) {
+        self.total = total;
         self.recompute();
     }
 
-    /// Recomputes the agent's free resources (`left`) from its total, its allocations and its offered shared volumes.
+    /// Recomputes the agent's free resources from its total, its allocations and its offered shared volumes.
     pub(super) fn recompute(&mut self) {
-        if self.held.is_empty() && self.lent.is_empty() {
-            self.left.clone_from(&self.whole);
+        if self.held.is_empty() && self.offered_shared.is_empty() {
+            self.free.clone_from(&self.total);
             return;
         }
-        let left = remainder(self.total(), &self.allocated, &self.lent);
-        if left != self.left.resources {
-            self.left = FreeResources::new(left);
+        let free = remainder(self.total(), &self.allocated, &self.offered_shared);
+        if free != self.free.resources {
+            self.free = FreeResources::new(free);
         }
     }
 
     /// Returns the amounts by which allocating `resources` would raise the client's dominant share. A shared volume
     /// counts only once, even if several of the client's tasks use it. A client is a framework in a role.
-    pub(super) fn counted(&self, client: NodeId, resources: &Resources) -> Amounts {
+    pub(super) fn share_amounts(&self, client: NodeId, resources: &Resources) -> Amounts {
         match self.held_by(client) {
             Some(held) => {
                 Amounts::of(resources, |resource| !resource.shared || held.copies(resource) == 0)
@@ -216,16 +216,16 @@ impl Agent {
     /// Allocates all free resources to the client (a framework in a role); none of them may be reserved, revocable or
     /// shared. Returns their amounts and whether this is the client's first allocation on the agent.
     pub(super) fn take_all(&mut self, client: NodeId) -> (Amounts, bool) {
-        let FreeResources { resources, amounts, .. } = std::mem::take(&mut self.left);
+        let FreeResources { resources, amounts, .. } = std::mem::take(&mut self.free);
         (amounts, self.hold(client, resources))
     }
 
     /// Allocates resources to the client (a framework in a role). Returns whether this is its first allocation on the
     /// agent.
     pub(super) fn take(&mut self, client: NodeId, resources: &Resources) -> bool {
-        let new = self.claim(client, resources);
+        let is_first = self.claim(client, resources);
         self.recompute();
-        new
+        is_first
     }
 
     /// Like `take`, but the caller must call `recompute` afterwards.
@@ -268,14 +268,14 @@ impl Agent {
 
     /// Releases resources. Returns whether the client (a framework in a role) now holds nothing on the agent, or `None`
     /// if it did not hold all of `resources`.
-    pub(super) fn give_back(&mut self, client: NodeId, resources: &Resources) -> Option<bool> {
-        let at = self.held.iter().position(|(holder, _)| *holder == client)?;
-        let rest = self.held[at].1.checked_sub(resources)?;
+    pub(super) fn release(&mut self, client: NodeId, resources: &Resources) -> Option<bool> {
+        let index = self.held.iter().position(|(holder, _)| *holder == client)?;
+        let rest = self.held[index].1.checked_sub(resources)?;
         let last = rest.is_empty();
         if last {
-            self.held.remove(at);
+            self.held.remove(index);
         } else {
-            self.held[at].1 = rest;
+            self.held[index].1 = rest;
         }
         self.replace_allocated(resources, &Resources::default());
         self.recompute();
@@ -283,23 +283,23 @@ impl Agent {
     }
 
     /// Marks the shared volumes in `resources` as offered.
-    pub(super) fn lend(&mut self, resources: &Resources) {
+    pub(super) fn mark_shared_offered(&mut self, resources: &Resources) {
         let shared = resources.shared();
         if !shared.is_empty() {
-            self.lent += shared;
+            self.offered_shared += shared;
             self.recompute();
         }
     }
 
     /// Marks the shared volumes in `resources` as no longer offered. Returns whether any had been offered.
-    pub(super) fn return_lent(&mut self, resources: &Resources) -> bool {
-        let lent = self.lent.filter(|lent| !resources.contains_resource(lent));
-        let any = lent != self.lent;
-        if any {
-            self.lent = lent;
+    pub(super) fn unmark_shared_offered(&mut self, resources: &Resources) -> bool {
+        let offered = self.offered_shared.filter(|lent| !resources.contains_resource(lent));
+        let changed = offered != self.offered_shared;
+        if changed {
+            self.offered_shared = offered;
             self.recompute();
         }
-        any
+        changed
     }
 
     /// Applies conversions to the client's allocation and to the total. A client is a framework in a role.
@@ -308,28 +308,28 @@ impl Agent {
         client: NodeId,
         steps: &[Conversion],
     ) -> Result<(), ConversionError> {
-        let at = self.held.iter().position(|(holder, _)| *holder == client);
-        let held = at.map(|at| self.held[at].1.clone()).unwrap_or_default();
+        let index = self.held.iter().position(|(holder, _)| *holder == client);
+        let held = index.map(|index| self.held[index].1.clone()).unwrap_or_default();
         let converted = held.convert(steps)?;
         let total = self.total().convert(steps)?;
-        match at {
-            Some(at) if converted.is_empty() => drop(self.held.remove(at)),
-            Some(at) => self.held[at].1 = converted.clone(),
+        match index {
+            Some(index) if converted.is_empty() => drop(self.held.remove(index)),
+            Some(index) => self.held[index].1 = converted.clone(),
             None => {}
         }
-        if at.is_some() {
+        if index.is_some() {
             self.replace_allocated(&held, &converted);
         }
-        // `lent` lists the shared volumes that are in an outstanding offer. Remove any that the conversion destroyed.
-        self.lent = self.lent.filter(|lent| total.contains_resource(lent));
+        // Remove the shared volumes that the conversion destroyed from `offered_shared`.
+        self.offered_shared = self.offered_shared.filter(|volume| total.contains_resource(volume));
         self.set_total(Arc::new(FreeResources::new(total)));
         Ok(())
     }
 
     /// Applies conversions, such as a new reservation, to the agent's total resources. Fails if the conversions consume
     /// resources that are not free.
-    pub(super) fn convert_left(&mut self, steps: &[Conversion]) -> Result<(), ConversionError> {
-        self.left.resources.convert(steps)?;
+    pub(super) fn convert_free(&mut self, steps: &[Conversion]) -> Result<(), ConversionError> {
+        self.free.resources.convert(steps)?;
         let total = self.total().convert(steps)?;
         self.set_total(Arc::new(FreeResources::new(total)));
         Ok(())
@@ -337,24 +337,24 @@ impl Agent {
 
     /// Corrupts the state, to test the invariant check.
     #[cfg(test)]
-    pub(super) fn corrupt_left(&mut self, left: Resources) {
-        self.left = FreeResources::new(left);
+    pub(super) fn corrupt_free(&mut self, free: Resources) {
+        self.free = FreeResources::new(free);
     }
 }
 
 /// Returns whether both lists contain the same port or set item.
-fn overlap(some: &Resources, others: &Resources) -> bool {
-    let listed = some.filter(|resource| !matches!(resource.value, Value::Scalar(_)));
-    !listed.is_empty() && listed.without(others) != listed
+fn overlap(resources: &Resources, others: &Resources) -> bool {
+    let non_scalars = resources.filter(|resource| !matches!(resource.value, Value::Scalar(_)));
+    !non_scalars.is_empty() && non_scalars.without(others) != non_scalars
 }
 
 /// Returns the free part of `total`. An overcommitted resource has no free part. A shared volume is available
-/// regardless of its users, unless it is in an offer (`lent`).
-fn remainder(total: &Resources, used: &Resources, lent: &Resources) -> Resources {
+/// regardless of its users, unless it is in an offer (`offered_shared`).
+fn remainder(total: &Resources, used: &Resources, offered_shared: &Resources) -> Resources {
     if !total.iter().any(|resource| resource.shared) {
         return unused(total, used);
     }
-    let shared = total.shared().filter(|volume| lent.copies(volume) == 0);
+    let shared = total.shared().filter(|volume| offered_shared.copies(volume) == 0);
     unused(&total.non_shared(), &used.non_shared()) + shared
 }
 

@@ -29,8 +29,8 @@ impl Amounts {
     }
 
     pub(super) fn add(&mut self, other: &Amounts) {
-        for (own, more) in self.common.iter_mut().zip(other.common) {
-            *own = own.wrapping_add(more);
+        for (amount, more) in self.common.iter_mut().zip(other.common) {
+            *amount = amount.wrapping_add(more);
         }
         for (name, more) in &other.others {
             self.change(name, *more);
@@ -38,8 +38,8 @@ impl Amounts {
     }
 
     pub(super) fn subtract(&mut self, other: &Amounts) {
-        for (own, less) in self.common.iter_mut().zip(other.common) {
-            *own = own.wrapping_sub(less);
+        for (amount, less) in self.common.iter_mut().zip(other.common) {
+            *amount = amount.wrapping_sub(less);
         }
         for (name, less) in &other.others {
             self.change(name, less.wrapping_neg());
@@ -49,24 +49,24 @@ impl Amounts {
     pub(super) fn get(&self, name: &ResourceName) -> i64 {
         match name.ordinal() {
             Some(ordinal) => self.common[ordinal],
-            None => self.find(name).map_or(0, |at| self.others[at].1),
+            None => self.find(name).map_or(0, |index| self.others[index].1),
         }
     }
 
-    pub(super) fn change(&mut self, name: &ResourceName, by: i64) {
+    pub(super) fn change(&mut self, name: &ResourceName, delta: i64) {
         if let Some(ordinal) = name.ordinal() {
-            self.common[ordinal] = self.common[ordinal].wrapping_add(by);
+            self.common[ordinal] = self.common[ordinal].wrapping_add(delta);
             return;
         }
         match self.find(name) {
-            Ok(at) => {
-                let sum = &mut self.others[at].1;
-                *sum = sum.wrapping_add(by);
+            Ok(index) => {
+                let sum = &mut self.others[index].1;
+                *sum = sum.wrapping_add(delta);
                 if *sum == 0 {
-                    self.others.remove(at);
+                    self.others.remove(index);
                 }
             }
-            Err(at) if by != 0 => self.others.insert(at, (name.clone(), by)),
+            Err(index) if delta != 0 => self.others.insert(index, (name.clone(), delta)),
             Err(_) => {}
         }
     }
@@ -81,15 +81,15 @@ impl Amounts {
 
     /// Returns whether every amount is at least as large as in `other`.
     pub(super) fn covers(&self, other: &Amounts) -> bool {
-        self.common.iter().zip(other.common).all(|(own, least)| *own >= least)
-            && other.others.iter().all(|(name, least)| self.get(name) >= *least)
+        self.common.iter().zip(other.common).all(|(amount, minimum)| *amount >= minimum)
+            && other.others.iter().all(|(name, minimum)| self.get(name) >= *minimum)
     }
 
     /// Iterates over the non-zero amounts.
     pub(super) fn iter(&self) -> impl Iterator<Item = (ResourceName, i64)> + '_ {
         let common = self.common.iter().enumerate();
-        let common =
-            common.filter_map(|(at, amount)| Some((ResourceName::from_ordinal(at)?, *amount)));
+        let common = common
+            .filter_map(|(index, amount)| Some((ResourceName::from_ordinal(index)?, *amount)));
         let others = self.others.iter().map(|(name, amount)| (name.clone(), *amount));
         common.chain(others).filter(|(_, amount)| *amount != 0)
     }
@@ -167,12 +167,12 @@ impl Cluster {
         &self.total
     }
 
-    pub(super) fn grow(&mut self, by: &Amounts) {
-        self.total.add(by);
+    pub(super) fn grow(&mut self, amounts: &Amounts) {
+        self.total.add(amounts);
     }
 
-    pub(super) fn shrink(&mut self, by: &Amounts) {
-        self.total.subtract(by);
+    pub(super) fn shrink(&mut self, amounts: &Amounts) {
+        self.total.subtract(amounts);
     }
 
     /// Updates `scale`, the total that shares are computed against, to the cluster's current total. Returns true if

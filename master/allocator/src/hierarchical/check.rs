@@ -19,7 +19,7 @@ impl HierarchicalAllocator {
             check_agent(agent)?;
             total.add(&Amounts::from(agent.total()));
             if agent.active {
-                free.add(&agent.left().open);
+                free.add(&agent.free().open);
             }
             for (client, resources) in agent.held() {
                 let (sum, agents) = held.entry(*client).or_default();
@@ -35,20 +35,24 @@ impl HierarchicalAllocator {
         })?;
         for client in self.tree.clients() {
             let (sum, agents) = held.remove(&client).unwrap_or_default();
-            let who = self.tree.client_of(client);
+            let client_info = self.tree.client_of(client);
             require(*self.tree.held(client) == sum, "held-is-the-sum", || {
                 format!(
-                    "the allocations of client {who:?} sum to {sum:?}, but the role tree records \
+                    "the allocations of client {client_info:?} sum to {sum:?}, but the role tree records \
                      {:?}",
                     self.tree.held(client)
                 )
             })?;
-            require(who.is_some_and(|who| who.spread == agents), "spread", || {
-                format!(
-                    "client {who:?} holds resources on {agents} agents, which differs from its \
+            require(
+                client_info.is_some_and(|client_info| client_info.agent_count == agents),
+                "spread",
+                || {
+                    format!(
+                        "client {client_info:?} holds resources on {agents} agents, which differs from its \
                      `spread` counter"
-                )
-            })?;
+                    )
+                },
+            )?;
         }
         require(held.is_empty(), "holders-are-known", || {
             format!("clients that are not in the role tree hold resources: {held:?}")
@@ -61,25 +65,25 @@ impl HierarchicalAllocator {
 /// Checks `no-double-offer`: free plus allocated resources never exceed the total.
 fn check_agent(agent: &Agent) -> Result<(), Violation> {
     let used = agent.used();
-    let (total, left) = (agent.total().non_shared(), agent.left().resources.non_shared());
-    let alone = used.non_shared();
+    let (total, free) = (agent.total().non_shared(), agent.free().resources.non_shared());
+    let used_non_shared = used.non_shared();
     // Normally, free plus allocated resources equal the total. If the agent's total has shrunk, the allocations can
     // exceed it. Then check only that the free resources are part of the total.
-    let sound = if total.contains(&alone) {
-        left.clone() + alone.clone() == total
+    let is_consistent = if total.contains(&used_non_shared) {
+        free.clone() + used_non_shared.clone() == total
     } else {
-        total.contains(&left)
+        total.contains(&free)
     };
-    require(sound, "no-double-offer", || {
+    require(is_consistent, "no-double-offer", || {
         format!(
             "agent {} has {} free and {used} allocated, but its total is {}",
             agent.id,
-            agent.left().resources,
+            agent.free().resources,
             agent.total()
         )
     })?;
     // A shared volume may have any number of users, but is in one offer at a time.
-    let offerable = agent.left().resources.shared() + agent.lent().clone();
+    let offerable = agent.free().resources.shared() + agent.offered_shared().clone();
     require(agent.total().shared().contains(&offerable), "no-double-offer", || {
         format!(
             "agent {}: offered and free shared volumes {offerable} exceed the total {}",

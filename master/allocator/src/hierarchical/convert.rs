@@ -6,7 +6,7 @@ use mezzo_types::{AgentId, Conversion, ConversionError, FrameworkId, Now, Resour
 
 use super::HierarchicalAllocator;
 use super::agents::AgentNo;
-use super::quotas::open;
+use super::quotas::open_amounts;
 
 impl HierarchicalAllocator {
     pub(super) fn convert_held(
@@ -22,49 +22,58 @@ impl HierarchicalAllocator {
             all.filter_map(|resource| resource.allocation_role.clone()).next()
         });
         let Some(role) = role else { return Ok(()) };
-        let plain = Vec::from_iter(steps.iter().map(Conversion::unallocated));
+        let unallocated = Vec::from_iter(steps.iter().map(Conversion::unallocated));
         let client = self.tree.find(framework, &role);
         match (client, self.agents.get_mut(number)) {
-            (Some(client), Some(books)) => books.convert_held(client, &plain)?,
+            (Some(client), Some(agent_state)) => agent_state.convert_held(client, &unallocated)?,
             _ => {
-                Resources::new().convert(&plain)?;
+                Resources::new().convert(&unallocated)?;
             }
         }
         if let Some(top) = self.tree.top(&role) {
-            for step in &plain {
-                self.quotas.discharge(top, &open(&step.consumed));
-                self.quotas.charge(top, &open(&step.converted));
+            for step in &unallocated {
+                self.quotas.discharge(top, &open_amounts(&step.consumed));
+                self.quotas.charge(top, &open_amounts(&step.converted));
             }
         }
-        self.recount_reserved(&plain);
-        self.look_again(now, number);
+        self.recount_reserved(&unallocated);
+        self.requeue_agent(now, number);
         Ok(())
     }
 
-    pub(super) fn convert_left(
+    pub(super) fn convert_free(
         &mut self,
         now: Now,
         agent: &AgentId,
         steps: &[Conversion],
     ) -> Result<(), ConversionError> {
         let Some(number) = self.numbers.get(agent).copied() else { return Ok(()) };
-        let plain = Vec::from_iter(steps.iter().map(Conversion::unallocated));
-        if let Some(books) = self.agents.get_mut(number) {
-            books.convert_left(&plain)?;
+        let unallocated = Vec::from_iter(steps.iter().map(Conversion::unallocated));
+        if let Some(agent_state) = self.agents.get_mut(number) {
+            agent_state.convert_free(&unallocated)?;
         }
-        self.recount_reserved(&plain);
-        self.look_again(now, number);
+        self.recount_reserved(&unallocated);
+        self.requeue_agent(now, number);
         Ok(())
     }
 
-    pub(super) fn return_lent(&mut self, now: Now, agent: &AgentId, resources: &Resources) {
+    pub(super) fn unmark_shared_offered(
+        &mut self,
+        now: Now,
+        agent: &AgentId,
+        resources: &Resources,
+    ) {
         let Some(number) = self.numbers.get(agent).copied() else { return };
         let shared = resources.shared().unallocated();
         if shared.is_empty() {
             return;
         }
-        if self.agents.get_mut(number).is_some_and(|books| books.return_lent(&shared)) {
-            self.look_again(now, number);
+        if self
+            .agents
+            .get_mut(number)
+            .is_some_and(|agent_state| agent_state.unmark_shared_offered(&shared))
+        {
+            self.requeue_agent(now, number);
         }
     }
 
@@ -76,9 +85,9 @@ impl HierarchicalAllocator {
         }
     }
 
-    fn look_again(&mut self, now: Now, number: AgentNo) {
+    fn requeue_agent(&mut self, now: Now, number: AgentNo) {
         self.reindex(number);
-        self.mark(now, number);
+        self.enqueue_agent(now, number);
         self.wake(now);
     }
 }

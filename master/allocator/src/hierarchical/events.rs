@@ -10,7 +10,7 @@ use mezzo_types::{
 
 use super::HierarchicalAllocator;
 use super::amounts::{Amounts, Weight};
-use super::quotas::{open, reserved_below};
+use super::quotas::{open_amounts, reserved_below};
 use crate::{
     AgentOptions, Allocation, Allocator, Explanation, FILTER_DURATION_MAX, FrameworkOptions, Quota,
     Subject, Violation,
@@ -22,53 +22,53 @@ impl Allocator for HierarchicalAllocator {
     }
 
     fn update_framework(&mut self, now: Now, framework: &FrameworkId, options: FrameworkOptions) {
-        let Some(known) = self.frameworks.get(framework) else { return };
-        let active = known.active;
+        let Some(state) = self.frameworks.get(framework) else { return };
+        let active = state.active;
         self.set_options(now, framework, options, active);
     }
 
     fn remove_framework(&mut self, framework: &FrameworkId) {
-        let Some(known) = self.frameworks.remove(framework) else { return };
-        self.count_custom_minimum(!known.options.min_allocatable.is_empty(), false);
-        self.forget_filters(framework, &known.options.roles);
-        for role in &known.options.roles {
-            self.settle(framework, role);
+        let Some(state) = self.frameworks.remove(framework) else { return };
+        self.count_custom_minimum(!state.options.min_allocatable.is_empty(), false);
+        self.forget_filters(framework, &state.options.roles);
+        for role in &state.options.roles {
+            self.sync_client(framework, role);
         }
         self.wake(Now::default());
     }
 
     fn activate_framework(&mut self, now: Now, framework: &FrameworkId) {
-        let Some(known) = self.frameworks.get_mut(framework) else { return };
-        if !std::mem::replace(&mut known.active, true) {
-            self.settle_all(framework);
+        let Some(state) = self.frameworks.get_mut(framework) else { return };
+        if !std::mem::replace(&mut state.active, true) {
+            self.sync_clients(framework);
             self.schedule_framework(now, framework);
         }
     }
 
     fn deactivate_framework(&mut self, framework: &FrameworkId) {
-        let Some(known) = self.frameworks.get_mut(framework) else { return };
-        known.active = false;
-        known.options.constraints.clear();
-        let roles = known.options.roles.clone();
+        let Some(state) = self.frameworks.get_mut(framework) else { return };
+        state.active = false;
+        state.options.constraints.clear();
+        let roles = state.options.roles.clone();
         self.forget_filters(framework, &roles);
-        self.settle_all(framework);
+        self.sync_clients(framework);
         self.wake(Now::default());
     }
 
     fn suppress(&mut self, framework: &FrameworkId, roles: &[String]) {
-        let Some(known) = self.frameworks.get_mut(framework) else { return };
-        let roles = known.named(roles);
-        known.options.suppressed.extend(roles);
-        self.settle_all(framework);
+        let Some(state) = self.frameworks.get_mut(framework) else { return };
+        let roles = state.select_roles(roles);
+        state.options.suppressed.extend(roles);
+        self.sync_clients(framework);
         self.wake(Now::default());
     }
 
     fn revive(&mut self, now: Now, framework: &FrameworkId, roles: &[String]) {
-        let Some(known) = self.frameworks.get_mut(framework) else { return };
-        let roles = known.named(roles);
-        known.options.suppressed.retain(|role| !roles.contains(role));
+        let Some(state) = self.frameworks.get_mut(framework) else { return };
+        let roles = state.select_roles(roles);
+        state.options.suppressed.retain(|role| !roles.contains(role));
         self.forget_filters(framework, &roles);
-        self.settle_all(framework);
+        self.sync_clients(framework);
         let clients = roles.iter().filter_map(|role| self.tree.find(framework, role)).collect();
         self.schedule_clients(now, clients);
     }
@@ -84,9 +84,9 @@ impl Allocator for HierarchicalAllocator {
         self.remove_agent(agent);
         let number = self.agents.insert(agent.clone(), total.unallocated(), options);
         self.numbers.insert(agent.clone(), number);
-        if let Some(books) = self.agents.get(number) {
-            self.tree.cluster.grow(&books.left().amounts);
-            self.quotas.reserve(books.total(), &self.tree);
+        if let Some(agent_state) = self.agents.get(number) {
+            self.tree.cluster.grow(&agent_state.free().amounts);
+            self.quotas.reserve(agent_state.total(), &self.tree);
         }
         self.reindex(number);
         for ((framework, role), resources) in used {
@@ -96,36 +96,36 @@ impl Allocator for HierarchicalAllocator {
             self.hold(&framework, &role, number, &resources.unallocated());
         }
         self.update_free(number);
-        self.mark(now, number);
+        self.enqueue_agent(now, number);
         self.wake(now);
     }
 
     fn update_agent(&mut self, now: Now, agent: &AgentId, total: Resources) {
         let Some(number) = self.numbers.get(agent).copied() else { return };
-        let total = self.agents.kind(total.unallocated());
-        let Some(books) = self.agents.get_mut(number) else { return };
-        let before = books.total().clone();
-        books.set_total(total.clone());
+        let total = self.agents.intern_total(total.unallocated());
+        let Some(agent_state) = self.agents.get_mut(number) else { return };
+        let before = agent_state.total().clone();
+        agent_state.set_total(total.clone());
         self.tree.cluster.shrink(&Amounts::from(&before));
         self.tree.cluster.grow(&total.amounts);
         self.quotas.unreserve(&before, &self.tree);
         self.quotas.reserve(&total.resources, &self.tree);
         self.reindex(number);
-        self.mark(now, number);
+        self.enqueue_agent(now, number);
         self.wake(now);
     }
 
     fn remove_agent(&mut self, agent: &AgentId) {
-        self.quotas.settle(agent, &self.tree);
+        self.quotas.end_wait(agent, &self.tree);
         if let Some(number) = self.numbers.swap_remove(agent) {
             self.deactivate(number);
             self.offer_filters.forget_agent(number);
             self.quotas.forget_agent(number);
             self.hold_back.forget_agent(number);
-            if let Some(gone) = self.agents.remove(number) {
-                self.tree.cluster.shrink(&Amounts::from(gone.total()));
-                self.quotas.unreserve(gone.total(), &self.tree);
-                for (client, resources) in gone.held() {
+            if let Some(removed) = self.agents.remove(number) {
+                self.tree.cluster.shrink(&Amounts::from(removed.total()));
+                self.quotas.unreserve(removed.total(), &self.tree);
+                for (client, resources) in removed.held() {
                     self.count_returned(*client, resources, &Amounts::from(resources), true);
                 }
             }
@@ -138,11 +138,11 @@ impl Allocator for HierarchicalAllocator {
 
     fn activate_agent(&mut self, now: Now, agent: &AgentId) {
         let Some(number) = self.numbers.get(agent).copied() else { return };
-        if let Some(known) = self.agents.get_mut(number) {
-            known.active = true;
+        if let Some(state) = self.agents.get_mut(number) {
+            state.active = true;
         }
         self.reindex(number);
-        self.mark(now, number);
+        self.enqueue_agent(now, number);
         self.wake(now);
     }
 
@@ -164,7 +164,7 @@ impl Allocator for HierarchicalAllocator {
             if let Some(node) = self.tree.top(role).filter(|node| self.quotas.get(*node).is_some())
             {
                 self.quotas.remove(node);
-                self.follow_quotas();
+                self.apply_quota_changes();
                 self.tree.unpin(node);
             }
         } else {
@@ -192,8 +192,8 @@ impl Allocator for HierarchicalAllocator {
     }
 
     fn available(&self, agent: &AgentId) -> Option<Resources> {
-        let books = self.agents.get(*self.numbers.get(agent)?)?;
-        Some(books.left().resources.clone())
+        let agent_state = self.agents.get(*self.numbers.get(agent)?)?;
+        Some(agent_state.free().resources.clone())
     }
 
     fn await_agent(&mut self, agent: &AgentId, total: Resources) {
@@ -228,17 +228,17 @@ impl Allocator for HierarchicalAllocator {
         refuse: Option<Duration>,
     ) {
         let Some(number) = self.numbers.get(agent).copied() else { return };
-        let mut until = refuse.map(|asked| {
-            let longest = self.frameworks.get(framework).map_or(FILTER_DURATION_MAX, |known| {
-                self.filter_budgets.longest_filter(&known.filter_usage)
+        let mut until = refuse.map(|requested| {
+            let longest = self.frameworks.get(framework).map_or(FILTER_DURATION_MAX, |state| {
+                self.filter_budgets.longest_filter(&state.filter_usage)
             });
-            now.plus(asked.max(self.config.pause).min(longest))
+            now.plus(requested.max(self.config.pause).min(longest))
         });
         if is_on(Bug::AllocatorKeepsFilters) {
             until = until.map(|_| u64::MAX);
         }
         for (role, part) in self.offer_cache.by_role(resources) {
-            if self.give_back(framework, &role, number, &part, until).is_none() {
+            if self.release(framework, &role, number, &part, until).is_none() {
                 self.fault.get_or_insert_with(|| Violation {
                     name: "recovered-was-allocated",
                     detail: format!(
@@ -248,7 +248,7 @@ impl Allocator for HierarchicalAllocator {
                 });
             }
         }
-        self.mark(now, number);
+        self.enqueue_agent(now, number);
         self.wake(now);
     }
 
@@ -268,11 +268,11 @@ impl Allocator for HierarchicalAllocator {
         agent: &AgentId,
         steps: &[Conversion],
     ) -> Result<(), ConversionError> {
-        self.convert_left(now, agent, steps)
+        self.convert_free(now, agent, steps)
     }
 
     fn offer_ended(&mut self, now: Now, agent: &AgentId, resources: &Resources) {
-        self.return_lent(now, agent, resources);
+        self.unmark_shared_offered(now, agent, resources);
     }
 
     fn allocate(&mut self, now: Now) -> Vec<Allocation> {
@@ -280,7 +280,7 @@ impl Allocator for HierarchicalAllocator {
     }
 
     fn poll_timeout(&self) -> Option<u64> {
-        let ends = [self.due, self.offer_filters.next_end(), self.hold_back.next_end()];
+        let ends = [self.due, self.offer_filters.next_expiry(), self.hold_back.next_expiry()];
         ends.into_iter().flatten().min()
     }
 
@@ -300,9 +300,12 @@ impl HierarchicalAllocator {
         for (_, agent) in self.agents.iter() {
             consumed.add(&reserved_below(role, agent.total()));
             for (client, held) in agent.held() {
-                if self.tree.client_of(*client).is_some_and(|who| top_level_role(&who.role) == role)
+                if self
+                    .tree
+                    .client_of(*client)
+                    .is_some_and(|client_info| top_level_role(&client_info.role) == role)
                 {
-                    consumed.add(&open(held));
+                    consumed.add(&open_amounts(held));
                 }
             }
         }

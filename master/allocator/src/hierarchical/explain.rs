@@ -15,7 +15,7 @@ use crate::{AgentGroup, Claim, ClaimStanding, Explanation, Obstacle, QuotaUsage,
 
 /// Maximum number of (agent, framework) pairs that one explanation checks. That many checks take tens of milliseconds,
 /// during which no offers are made. Beyond the limit, the frameworks at the end of the allocation order are omitted.
-const CHECKS: usize = 128 * 1024;
+const CHECKS_MAX: usize = 128 * 1024;
 
 impl HierarchicalAllocator {
     /// Returns `None` if the framework, role or agent is unknown.
@@ -32,28 +32,28 @@ impl HierarchicalAllocator {
         if clients.is_empty() && agent.is_none() {
             return None;
         }
-        let turns = self.turns();
-        clients.sort_by_key(|client| turns.get(client).copied().unwrap_or(u64::MAX));
-        // Limit the number of frameworks to explain, so that at most `CHECKS` (agent, framework) pairs are checked. An
-        // agent with many reservations or port ranges is slow to scan, so it counts as several agents.
-        let scanned = agents.iter().map(|(_, agent)| scan_length(&agent.left().resources));
+        let positions = self.allocation_order();
+        clients.sort_by_key(|client| positions.get(client).copied().unwrap_or(u64::MAX));
+        // Limit the number of frameworks to explain, so that at most `CHECKS_MAX` (agent, framework) pairs are
+        // checked. An agent with many reservations or port ranges is slow to scan, so it counts as several agents.
+        let scanned = agents.iter().map(|(_, agent)| scan_length(&agent.free().resources));
         let checks: usize = scanned.map(|resources| 1 + resources / RESOURCES_PER_CHECK).sum();
-        let most = (CHECKS / checks.max(1)).max(1);
-        let left_out = clients.len().saturating_sub(most) as u64;
-        let mut explanation = Explanation { left_out, ..Explanation::default() };
-        for client in clients.into_iter().take(most) {
-            let Some(who) = self.tree.client_of(client) else { continue };
-            if let Some(quota) = self.quotas.get(who.top) {
+        let max_clients = (CHECKS_MAX / checks.max(1)).max(1);
+        let omitted = clients.len().saturating_sub(max_clients) as u64;
+        let mut explanation = Explanation { omitted, ..Explanation::default() };
+        for client in clients.into_iter().take(max_clients) {
+            let Some(client_info) = self.tree.client_of(client) else { continue };
+            if let Some(quota) = self.quotas.get(client_info.top) {
                 let consumed =
-                    self.quotas.consumed(who.top).map(Quantities::from).unwrap_or_default();
-                let book = QuotaUsage { quota: quota.clone(), consumed };
-                explanation.quotas.insert(self.tree.path(who.top).into(), book);
+                    self.quotas.consumed(client_info.top).map(Quantities::from).unwrap_or_default();
+                let usage = QuotaUsage { quota: quota.clone(), consumed };
+                explanation.quotas.insert(self.tree.path(client_info.top).into(), usage);
             }
-            let before = turns.get(&client).copied().unwrap_or_default();
-            explanation.claims.push(self.claim(client, who, before, &agents));
+            let before = positions.get(&client).copied().unwrap_or_default();
+            explanation.claims.push(self.claim(client, client_info, before, &agents));
         }
         explanation.free = match agent {
-            Some(_) => agents.iter().map(|(_, agent)| agent.left().resources.clone()).sum(),
+            Some(_) => agents.iter().map(|(_, agent)| agent.free().resources.clone()).sum(),
             None => Resources::new(),
         };
         explanation.inactive_agents =
@@ -67,10 +67,10 @@ impl HierarchicalAllocator {
         match subject {
             Subject::Framework(framework) => self.tree.clients_of(framework),
             Subject::Role(role) => {
-                let below = format!("{role}/");
+                let prefix = format!("{role}/");
                 let is_below = |client: &NodeId| {
                     let role_of = self.tree.client_of(*client).map(|client| &client.role);
-                    role_of.is_some_and(|other| **other == **role || other.starts_with(&below))
+                    role_of.is_some_and(|other| **other == **role || other.starts_with(&prefix))
                 };
                 self.tree.clients().filter(is_below).collect()
             }
@@ -85,12 +85,12 @@ impl HierarchicalAllocator {
         before: u64,
         agents: &[(AgentNo, &Agent)],
     ) -> Claim {
-        let known = self.frameworks.get(&client.framework);
+        let state = self.frameworks.get(&client.framework);
         let held = self.tree.held(id);
         Claim {
             framework: client.framework.clone(),
             role: client.role.clone(),
-            standing: match (&client.preferences, known.is_some_and(|known| known.active)) {
+            standing: match (&client.preferences, state.is_some_and(|state| state.active)) {
                 (Some(_), _) => ClaimStanding::Waiting { before },
                 (None, true) => ClaimStanding::Suppressed,
                 (None, false) => ClaimStanding::Disconnected,
@@ -98,28 +98,28 @@ impl HierarchicalAllocator {
             weight: self.tree.weight(&client.role).to_f64(),
             dominant: self.tree.cluster.dominant(held),
             held: held.into(),
-            agents: self.verdicts(id, client, agents),
+            agents: self.agent_groups(id, client, agents),
         }
     }
 
     /// Groups the agents with free resources by the reason why they are not offered to the client (a framework in a
     /// role).
-    fn verdicts(
+    fn agent_groups(
         &self,
         id: NodeId,
         client: &Client,
         agents: &[(AgentNo, &Agent)],
     ) -> Vec<AgentGroup> {
         let Some(preferences) = &client.preferences else { return Vec::new() };
-        let mut verdicts = Vec::<AgentGroup>::new();
+        let mut groups = Vec::<AgentGroup>::new();
         for (number, agent) in agents {
-            if !agent.active || agent.left().resources.is_empty() {
+            if !agent.active || agent.free().resources.is_empty() {
                 continue;
             }
             let eligible = self.eligible(agent, client, preferences);
-            let kept = self.hold_back.keeps(*number).filter(|other| *other != id);
-            let obstacle = match kept {
-                Some(_) => Some(Obstacle::Kept),
+            let held_for = self.hold_back.held_for(*number).filter(|other| *other != id);
+            let obstacle = match held_for {
+                Some(_) => Some(Obstacle::HeldBack),
                 None => self.obstacle(
                     *number,
                     agent,
@@ -129,31 +129,29 @@ impl HierarchicalAllocator {
                     &mut FilterCache::default(),
                 ),
             };
-            let is_like = |verdict: &&mut AgentGroup| match (&verdict.obstacle, &obstacle) {
-                (Some(one), Some(other)) => one.is_like(other),
+            let has_same_obstacle = |group: &&mut AgentGroup| match (&group.obstacle, &obstacle) {
+                (Some(one), Some(other)) => one.is_same_variant(other),
                 (one, other) => one == other,
             };
-            match verdicts.iter_mut().find(is_like) {
-                Some(verdict) => {
-                    verdict.agents += 1;
-                    verdict.obstacle = verdict.obstacle.min(obstacle);
+            match groups.iter_mut().find(has_same_obstacle) {
+                Some(group) => {
+                    group.agents += 1;
+                    group.obstacle = group.obstacle.min(obstacle);
                 }
-                None => {
-                    verdicts.push(AgentGroup { obstacle, agents: 1, example: agent.id.clone() })
-                }
+                None => groups.push(AgentGroup { obstacle, agents: 1, example: agent.id.clone() }),
             }
         }
-        verdicts.sort_by_key(|verdict| std::cmp::Reverse(verdict.agents));
-        verdicts
+        groups.sort_by_key(|group| std::cmp::Reverse(group.agents));
+        groups
     }
 
     /// Returns the position in the allocation order of each client (a framework in a role) that wants offers.
-    fn turns(&self) -> BTreeMap<NodeId, u64> {
-        let mut turns = BTreeMap::new();
+    fn allocation_order(&self) -> BTreeMap<NodeId, u64> {
+        let mut positions = BTreeMap::new();
         let _: ControlFlow<()> = self.tree.visit(ROOT, |client, _| {
-            turns.insert(client, turns.len() as u64);
+            positions.insert(client, positions.len() as u64);
             ControlFlow::Continue(())
         });
-        turns
+        positions
     }
 }

@@ -13,13 +13,13 @@ use mezzo_types::Now;
 use super::agents::AgentNo;
 use super::roles::NodeId;
 
-/// Limits how many agents are kept out of offers for frameworks that wait for a large offer: one in every `SHARE`
-/// agents. A cluster with fewer than `SHARE` agents may still hold back one agent.
-const SHARE: usize = 20;
+/// Limits how many agents are kept out of offers for frameworks that wait for a large offer: one in every
+/// `AGENTS_PER_HOLD_BACK` agents. A smaller cluster may still hold back one agent.
+const AGENTS_PER_HOLD_BACK: usize = 20;
 
 /// Cooldown before an agent can be held back again, as a multiple of the hold-back time. Without a cooldown, a
 /// framework whose minimum is never met would block the only agent of a small cluster.
-const COOLDOWN: u32 = 9;
+const COOLDOWN_FACTOR: u32 = 9;
 
 /// Clients (frameworks in roles) that wait for large offers, and the agents held back for them.
 #[derive(Default)]
@@ -31,7 +31,7 @@ pub(super) struct HoldBack {
     waiting: BTreeMap<NodeId, u64>,
     /// Agents that are held back, each with the client (a framework in a role) that it is held for and the time at
     /// which it is released.
-    kept: BTreeMap<AgentNo, (NodeId, u64)>,
+    held_back: BTreeMap<AgentNo, (NodeId, u64)>,
     /// Recently held-back agents, with the end of their cooldown.
     cooldowns: BTreeMap<AgentNo, u64>,
 }
@@ -52,54 +52,54 @@ impl HoldBack {
     ) -> bool {
         let Some(limit) = self.limit else { return false };
         let since = *self.waiting.entry(client).or_insert(now.mono_ns);
-        // Hold the agent back if the framework has waited long enough, not too many agents are held back, the agent is
-        // not in its cooldown, and no agent is held back for this framework yet. The last test scans `kept` and is
-        // slow, so it comes last.
-        let keeps = now.since(since) >= limit
-            && self.kept.len() < (agents / SHARE).max(1)
+        // Hold the agent back if the framework has waited long enough, not too many agents are held back, the agent
+        // is not in its cooldown, and no agent is held back for this framework yet. The last test scans `held_back`
+        // and is slow, so it comes last.
+        let should_hold_back = now.since(since) >= limit
+            && self.held_back.len() < (agents / AGENTS_PER_HOLD_BACK).max(1)
             && self.cooldowns.get(&agent).is_none_or(|until| now.reached(*until))
-            && !self.kept.values().any(|(other, _)| *other == client);
-        if keeps {
+            && !self.held_back.values().any(|(other, _)| *other == client);
+        if should_hold_back {
             self.cooldowns.retain(|_, until| !now.reached(*until));
-            self.kept.insert(agent, (client, now.plus(limit)));
-            self.cooldowns.insert(agent, now.plus(limit + limit * COOLDOWN));
+            self.held_back.insert(agent, (client, now.plus(limit)));
+            self.cooldowns.insert(agent, now.plus(limit + limit * COOLDOWN_FACTOR));
         }
-        keeps
+        should_hold_back
     }
 
     /// Returns the client (a framework in a role) for which the agent is held back.
-    pub(super) fn keeps(&self, agent: AgentNo) -> Option<NodeId> {
-        self.kept.get(&agent).map(|(client, _)| *client)
+    pub(super) fn held_for(&self, agent: AgentNo) -> Option<NodeId> {
+        self.held_back.get(&agent).map(|(client, _)| *client)
     }
 
     /// Ends the client's wait for a large offer. Returns the agent that was held back for the client (a framework in a
     /// role), if any.
     pub(super) fn end(&mut self, client: NodeId) -> Option<AgentNo> {
         self.waiting.remove(&client)?;
-        let agent = self.kept.iter().find(|(_, (other, _))| *other == client)?;
+        let agent = self.held_back.iter().find(|(_, (other, _))| *other == client)?;
         let agent = *agent.0;
-        self.kept.remove(&agent);
+        self.held_back.remove(&agent);
         Some(agent)
     }
 
     pub(super) fn forget_agent(&mut self, agent: AgentNo) {
-        self.kept.remove(&agent);
+        self.held_back.remove(&agent);
         self.cooldowns.remove(&agent);
     }
 
     /// Releases and returns the agents whose hold-back deadline has passed.
     pub(super) fn expire(&mut self, now: Now) -> Vec<AgentNo> {
-        let over = self.kept.iter().filter(|(_, (_, until))| *until <= now.mono_ns);
-        let over = Vec::from_iter(over.map(|(agent, _)| *agent));
-        for agent in &over {
-            if let Some((client, _)) = self.kept.remove(agent) {
+        let expired = self.held_back.iter().filter(|(_, (_, until))| *until <= now.mono_ns);
+        let expired = Vec::from_iter(expired.map(|(agent, _)| *agent));
+        for agent in &expired {
+            if let Some((client, _)) = self.held_back.remove(agent) {
                 self.waiting.insert(client, now.mono_ns);
             }
         }
-        over
+        expired
     }
 
-    pub(super) fn next_end(&self) -> Option<u64> {
-        self.kept.values().map(|(_, until)| *until).min()
+    pub(super) fn next_expiry(&self) -> Option<u64> {
+        self.held_back.values().map(|(_, until)| *until).min()
     }
 }

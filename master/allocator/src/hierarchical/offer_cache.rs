@@ -11,7 +11,7 @@ use super::memory::list_bytes;
 ///
 /// The limit also bounds the cost of hash collisions. Frameworks choose the role names, and could choose names that all
 /// have the same hash. Even then, a lookup takes only microseconds.
-const ROLES: usize = 4096;
+const ROLES_MAX: usize = 4096;
 
 /// Maximum memory of a cached list, in bytes. The limit is needed because a list stays in the cache after its
 /// reservations and its role are gone, and its memory counts against no principal's budget. A typical list takes less
@@ -29,8 +29,8 @@ pub(super) struct OfferCache {
 impl OfferCache {
     /// Returns `bare` with `role` as the allocation role.
     pub(super) fn allocated(&mut self, role: &Arc<str>, bare: &Resources) -> Resources {
-        if let Some((known, allocated)) = self.last.get(role)
-            && known == bare
+        if let Some((cached, allocated)) = self.last.get(role)
+            && cached == bare
         {
             return allocated.clone();
         }
@@ -38,7 +38,7 @@ impl OfferCache {
         if has_uncompared_fields(bare) || list_bytes(bare) > LIST_BYTES_MAX {
             return allocated;
         }
-        if self.last.len() >= ROLES {
+        if self.last.len() >= ROLES_MAX {
             self.last.clear();
         }
         self.last.insert(role.clone(), (bare.clone(), allocated.clone()));
@@ -55,12 +55,13 @@ impl OfferCache {
         {
             return smallvec![(role.clone(), bare.clone())];
         }
-        let of = |role: Option<&str>| {
+        let part_for_role = |role: Option<&str>| {
             resources.filter(|resource| resource.allocation_role.as_deref() == role).unallocated()
         };
         let roles = resources.allocation_roles().into_iter();
-        let mut parts = SmallVec::from_iter(roles.map(|role| (role.clone(), of(Some(&role)))));
-        let rest = of(None);
+        let mut parts =
+            SmallVec::from_iter(roles.map(|role| (role.clone(), part_for_role(Some(&role)))));
+        let rest = part_for_role(None);
         if !rest.is_empty() {
             parts.push((UNRESERVED_ROLE.into(), rest));
         }

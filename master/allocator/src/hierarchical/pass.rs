@@ -12,7 +12,7 @@ use super::agents::{Agent, AgentNo};
 use super::amounts::Amounts;
 use super::filter_cache::FilterCache;
 use super::preferences::{Preferences, suffices};
-use super::quotas::{QuotaPriority, open};
+use super::quotas::{QuotaPriority, open_amounts};
 use super::roles::{Client, NodeId, ROOT};
 use super::scan_cache::{ScanCache, scan_length};
 use super::trace;
@@ -21,13 +21,13 @@ use crate::{Allocation, Obstacle};
 
 /// Maximum number of offers per allocation pass. This keeps a pass within milliseconds even when a large cluster is
 /// entirely free. The next pass is due immediately if work remains.
-const OFFERS: usize = 1024;
+const OFFERS_MAX: usize = 1024;
 /// Maximum number of (agent, framework) pairs that one allocation pass checks, so that a pass stays short. A check
 /// counts as several checks if the framework has offer constraints or its own minimum offer size, or if the agent has
 /// many reservations.
-const CHECKS: usize = 16 * 1024;
-/// Scanning this many of an agent's resources (such as reservations and volumes) counts as one extra (agent, framework)
-/// check towards the `CHECKS` limit.
+const CHECKS_MAX: usize = 16 * 1024;
+/// Scanning this many of an agent's resources (such as reservations and volumes) counts as one extra
+/// (agent, framework) check towards `CHECKS_MAX`.
 pub(super) const RESOURCES_PER_CHECK: usize = 8;
 
 /// The client (a framework in a role) chosen for an agent, and the resources that it gets.
@@ -40,7 +40,7 @@ struct Pick {
 impl HierarchicalAllocator {
     pub(super) fn pass(&mut self, now: Now) -> Vec<Allocation> {
         for (agent, client) in self.offer_filters.expire(now.mono_ns) {
-            self.work_queue.ask(agent, client);
+            self.work_queue.add_for_client(agent, client);
             self.schedule(now);
         }
         for agent in self.hold_back.expire(now) {
@@ -52,32 +52,32 @@ impl HierarchicalAllocator {
         }
         self.last_pass = Some(now.mono_ns);
         self.tree.refresh();
-        self.follow_quotas();
-        let mut offers = Vec::with_capacity(self.work_queue.changed().min(OFFERS));
+        self.apply_quota_changes();
+        let mut offers = Vec::with_capacity(self.work_queue.changed_count().min(OFFERS_MAX));
         let mut checks = 0;
-        while offers.len() < OFFERS && checks < CHECKS {
+        while offers.len() < OFFERS_MAX && checks < CHECKS_MAX {
             let Some(item) = self.work_queue.next() else { break };
-            let (number, mut among) = match item {
-                Item::Everybody(number) => (number, vec![]),
-                Item::Some(number, clients) => (number, clients),
+            let (number, mut subtrees) = match item {
+                Item::AllClients(number) => (number, vec![]),
+                Item::Subtrees(number, clients) => (number, clients),
             };
-            while let Some(pick) = self.pick(now, number, &mut among, &mut checks) {
+            while let Some(pick) = self.pick(now, number, &mut subtrees, &mut checks) {
                 self.end_hold_back(pick.client);
                 offers.extend(self.grant(number, pick));
                 // The offer reduced the agent's free resources. Recompute whether enough is left for another offer.
                 self.reindex(number);
                 if self.quotas.has_priority_changes() {
-                    self.follow_quotas();
+                    self.apply_quota_changes();
                 }
                 // One agent can yield many offers, for example one per role that has a reservation on it. If this pass
-                // has used up its `CHECKS` budget, requeue the agent, so that the next pass makes the rest.
-                if checks >= CHECKS {
+                // has reached `CHECKS_MAX`, requeue the agent, so that the next pass makes the rest.
+                if checks >= CHECKS_MAX {
                     self.work_queue.add(number);
                     break;
                 }
             }
         }
-        self.quotas.allow_more();
+        self.quotas.reset_recheck_limit();
         self.due = None;
         // If agents are left in the work queue, the next allocation pass is due immediately. Test this before calling
         // `wake`: the agents that `wake` adds to the queue should wait for the normal interval between passes.
@@ -89,28 +89,30 @@ impl HierarchicalAllocator {
     }
 
     /// Chooses the client (a framework in a role) that is offered the agent's resources: the first client in the
-    /// allocation order that can take them. If `among` lists nodes of the role tree, only their subtrees are searched.
+    /// allocation order that can take them. If `subtrees` lists nodes of the role tree, only their subtrees are
+    /// searched.
     fn pick(
         &mut self,
         now: Now,
         number: AgentNo,
-        among: &mut [NodeId],
+        subtrees: &mut [NodeId],
         checks: &mut usize,
     ) -> Option<Pick> {
         if !self.work_queue.is_candidate(number) {
             return None;
         }
         let agent = self.agents.get(number)?;
-        let kept = self.hold_back.keeps(number);
+        let held_for = self.hold_back.held_for(number);
         let (mut withheld, mut limited) = (false, SmallVec::<[NodeId; 4]>::new());
-        let mut patient = SmallVec::<[NodeId; 4]>::new();
+        let mut starving = SmallVec::<[NodeId; 4]>::new();
         let mut free_scans =
-            ScanCache::<EligibleResources>::new(agent.total(), &agent.left().resources);
+            ScanCache::<EligibleResources>::new(agent.total(), &agent.free().resources);
         let mut total_scans = ScanCache::<Amounts>::new(agent.total(), agent.total());
-        let mut compared = FilterCache::default();
-        let left = agent.left();
-        let scan = if left.plain { 0 } else { scan_length(&left.resources) / RESOURCES_PER_CHECK };
-        let mut ask = |id: NodeId, client| {
+        let mut filter_cache = FilterCache::default();
+        let free = agent.free();
+        let scan_checks =
+            if free.plain { 0 } else { scan_length(&free.resources) / RESOURCES_PER_CHECK };
+        let mut try_client = |id: NodeId, client| {
             *checks += 1;
             if self.can_stop_search(agent, client) {
                 return ControlFlow::Break(None);
@@ -118,14 +120,14 @@ impl HierarchicalAllocator {
             let Some(preferences) = &client.preferences else { return ControlFlow::Continue(()) };
             *checks += preferences.extra_work();
             let eligible = free_scans.get(client, preferences.capabilities, &self.quotas, || {
-                *checks += scan;
+                *checks += scan_checks;
                 self.eligible(agent, client, preferences)
             });
             withheld |= eligible.by_headroom;
             if eligible.by_limit && limited.last() != Some(&client.top) {
                 limited.push(client.top);
             }
-            match self.obstacle(number, agent, id, preferences, eligible, &mut compared) {
+            match self.obstacle(number, agent, id, preferences, eligible, &mut filter_cache) {
                 None => {
                     let part = eligible.part.as_ref().map(|(resources, _)| resources.clone());
                     return ControlFlow::Break(Some(Pick { client: id, part }));
@@ -135,32 +137,32 @@ impl HierarchicalAllocator {
                     if obstacle == Obstacle::TooLittle
                         && self.would_suffice(agent, client, preferences, &mut total_scans)
                     {
-                        patient.push(id);
+                        starving.push(id);
                     }
                 }
             }
             ControlFlow::Continue(())
         };
-        self.tree.sort(among);
-        let (all, only) = ([ROOT], kept.map(|client| [client]));
-        let from = match &only {
+        self.tree.sort(subtrees);
+        let (all, only) = ([ROOT], held_for.map(|client| [client]));
+        let start_nodes = match &only {
             Some(only) => &only[..],
-            None if among.is_empty() => &all[..],
-            None => among,
+            None if subtrees.is_empty() => &all[..],
+            None => subtrees,
         };
-        let found = from.iter().try_for_each(|node| self.tree.visit(*node, &mut ask));
-        *checks += compared.checks;
+        let found = start_nodes.iter().try_for_each(|node| self.tree.visit(*node, &mut try_client));
+        *checks += filter_cache.checks;
         if withheld {
-            self.quotas.withhold(number, &agent.left().open);
+            self.quotas.withhold(number, &agent.free().open);
         }
         limited.into_iter().for_each(|role| self.quotas.mark_limited(role));
-        // `patient` lists the clients (pairs of a framework and a role) that were skipped because the agent's free
-        // resources are below their minimum offer size. If one of these clients has waited long enough, hold the agent
-        // back: offer it to no other framework until enough resources are free.
+        // `starving` lists the clients (pairs of a framework and a role) that were skipped because the agent's free
+        // resources are below their minimum offer size. If one of these clients has waited long enough, hold the
+        // agent back: offer it to no other framework until enough resources are free.
         let agents = self.numbers.len();
-        let mut patient = patient.into_iter().filter(|_| kept.is_none());
-        if patient.any(|client| self.hold_back.record_shortfall(now, client, number, agents)) {
-            trace::kept(agent);
+        let mut starving = starving.into_iter().filter(|_| held_for.is_none());
+        if starving.any(|client| self.hold_back.record_shortfall(now, client, number, agents)) {
+            trace::held_back(agent);
             return None;
         }
         match found {
@@ -178,14 +180,16 @@ impl HierarchicalAllocator {
         preferences: &Preferences,
         scans: &mut ScanCache<'a, Amounts>,
     ) -> bool {
-        if !preferences.has_own_minimum || !preferences.allow(agent) {
+        if !preferences.has_own_minimum || !preferences.allows(agent) {
             return false;
         }
-        let whole = scans.get(client, preferences.capabilities, &self.quotas, || {
+        let usable_total = scans.get(client, preferences.capabilities, &self.quotas, || {
             Amounts::of(agent.total(), |resource| preferences.can_use(&client.role, resource))
         });
         let mut minimum = preferences.minimum.iter();
-        minimum.any(|least| whole.covers(least) && self.quotas.has_room(client.top, least))
+        minimum.any(|alternative| {
+            usable_total.covers(alternative) && self.quotas.has_room(client.top, alternative)
+        })
     }
 
     /// Returns whether the search for a framework to offer the agent to can stop at `client` (a framework in a role).
@@ -195,7 +199,7 @@ impl HierarchicalAllocator {
     fn can_stop_search(&self, agent: &Agent, client: &Client) -> bool {
         !self.quotas.is_empty()
             && self.custom_minimums == 0
-            && agent.left().plain
+            && agent.free().plain
             && self.quotas.quota_priority(client.top) == QuotaPriority::Full
     }
 
@@ -207,17 +211,17 @@ impl HierarchicalAllocator {
         client: &Client,
         preferences: &Preferences,
     ) -> EligibleResources {
-        let all = &agent.left().resources;
+        let all = &agent.free().resources;
         let mut eligible = EligibleResources { part: None, by_limit: false, by_headroom: false };
         let mut part = None;
-        if !agent.left().plain && !is_on(Bug::AllocatorIgnoresReservations) {
+        if !agent.free().plain && !is_on(Bug::AllocatorIgnoresReservations) {
             part = Some(all.filter(|resource| preferences.can_use(&client.role, resource)));
         }
-        if self.quotas.bind(client.top) {
-            let chopped = self.quotas.chop(client.top, part.as_ref().unwrap_or(all));
-            eligible.by_limit = chopped.by_limit;
-            eligible.by_headroom = chopped.by_headroom;
-            part = Some(chopped.resources);
+        if self.quotas.may_restrict(client.top) {
+            let allowance = self.quotas.allowance(client.top, part.as_ref().unwrap_or(all));
+            eligible.by_limit = allowance.by_limit;
+            eligible.by_headroom = allowance.by_headroom;
+            part = Some(allowance.resources);
         }
         if let Some(part) = part.filter(|part| part != all) {
             let amounts = Amounts::from(&part);
@@ -235,7 +239,7 @@ impl HierarchicalAllocator {
         client: NodeId,
         preferences: &Preferences,
         eligible: &EligibleResources,
-        compared: &mut FilterCache,
+        filter_cache: &mut FilterCache,
     ) -> Option<Obstacle> {
         if agent.has_gpus() && self.config.filter_gpu_resources && !preferences.capabilities.gpu {
             return Some(Obstacle::Gpus);
@@ -245,7 +249,7 @@ impl HierarchicalAllocator {
         }
         let (resources, amounts) = match &eligible.part {
             Some((resources, amounts)) => (resources, amounts),
-            None => (&agent.left().resources, &agent.left().amounts),
+            None => (&agent.free().resources, &agent.free().amounts),
         };
         if !suffices(amounts, &preferences.minimum, !resources.is_empty()) {
             return Some(match eligible {
@@ -254,32 +258,33 @@ impl HierarchicalAllocator {
                 _ => Obstacle::TooLittle,
             });
         }
-        if !preferences.allow(agent) {
+        if !preferences.allows(agent) {
             return Some(Obstacle::Constraints);
         }
-        let until_ns = self.offer_filters.blocks(client, number, resources, compared)?;
+        let until_ns = self.offer_filters.blocks(client, number, resources, filter_cache)?;
         Some(Obstacle::Refused { until_ns })
     }
 
     fn grant(&mut self, number: AgentNo, pick: Pick) -> Option<Allocation> {
         let Pick { client, part } = pick;
         let agent = self.agents.get_mut(number)?;
-        let who = self.tree.client_of(client)?;
-        let (framework, role, top) = (who.framework.clone(), who.role.clone(), who.top);
+        let client_info = self.tree.client_of(client)?;
+        let (framework, role, top) =
+            (client_info.framework.clone(), client_info.role.clone(), client_info.top);
         let resources;
-        if part.is_none() && agent.left().plain {
-            resources = self.offer_cache.allocated(&role, &agent.left().resources);
-            let (all, new) = agent.take_all(client);
-            self.tree.serve(client, &all, new);
+        if part.is_none() && agent.free().plain {
+            resources = self.offer_cache.allocated(&role, &agent.free().resources);
+            let (all, is_first) = agent.take_all(client);
+            self.tree.charge_offer(client, &all, is_first);
             self.quotas.charge(top, &all);
         } else {
-            let part = part.unwrap_or_else(|| agent.left().resources.clone());
+            let part = part.unwrap_or_else(|| agent.free().resources.clone());
             resources = self.offer_cache.allocated(&role, &part);
-            let more = agent.counted(client, &part);
-            let new = agent.take(client, &part);
-            agent.lend(&part);
-            self.tree.serve(client, &more, new);
-            self.quotas.charge(top, &open(&part));
+            let added = agent.share_amounts(client, &part);
+            let is_first = agent.take(client, &part);
+            agent.mark_shared_offered(&part);
+            self.tree.charge_offer(client, &added, is_first);
+            self.quotas.charge(top, &open_amounts(&part));
         }
         let allocation = Allocation { framework, role, agent: agent.id.clone(), resources };
         trace::offered(&allocation);

@@ -22,14 +22,14 @@ pub(super) struct Preferences {
 
 impl Preferences {
     pub(super) fn new(options: &FrameworkOptions, role: &str, minimum: &Arc<[Amounts]>) -> Self {
-        let own = options.min_allocatable.get(role);
+        let custom = options.min_allocatable.get(role);
         Preferences {
             capabilities: options.capabilities,
-            minimum: match own {
-                Some(own) => own.iter().map(Amounts::from).collect(),
+            minimum: match custom {
+                Some(custom) => custom.iter().map(Amounts::from).collect(),
                 None => minimum.clone(),
             },
-            has_own_minimum: own.is_some(),
+            has_own_minimum: custom.is_some(),
             constraints: options.constraints.get(role).cloned(),
         }
     }
@@ -52,15 +52,16 @@ impl Preferences {
     }
 
     /// Returns whether the agent satisfies the constraints.
-    pub(super) fn allow(&self, agent: &Agent) -> bool {
-        let allows = |constraints: &Arc<Constraints>| constraints.allow(&agent.options);
+    pub(super) fn allows(&self, agent: &Agent) -> bool {
+        let allows = |constraints: &Arc<Constraints>| constraints.allows(&agent.options);
         self.constraints.as_ref().is_none_or(allows)
     }
 }
 
-/// Returns whether an offer of `amounts` meets the minimum offer size. `minimum` lists alternatives, of which the offer
-/// must cover one; an empty list means no minimum. `anything` is false for an empty offer. An empty offer never
-/// suffices, even if an alternative is all zeros.
-pub(super) fn suffices(amounts: &Amounts, minimum: &[Amounts], anything: bool) -> bool {
-    anything && (minimum.is_empty() || minimum.iter().any(|least| amounts.covers(least)))
+/// Returns whether an offer of `amounts` meets the minimum offer size. `minimum` lists alternatives, of which
+/// the offer must cover one; an empty list means no minimum. An empty offer never suffices, even if an
+/// alternative is all zeros.
+pub(super) fn suffices(amounts: &Amounts, minimum: &[Amounts], is_non_empty: bool) -> bool {
+    is_non_empty
+        && (minimum.is_empty() || minimum.iter().any(|alternative| amounts.covers(alternative)))
 }

@@ -35,17 +35,17 @@ const WOKEN_PER_PASS: usize = 64;
 #[derive(Default)]
 pub(super) struct Quotas {
     /// Quota state, keyed by the role's tree node.
-    books: IdMap<NodeId, RoleQuota>,
+    by_role: IdMap<NodeId, RoleQuota>,
     awaited: BTreeMap<AgentId, AwaitedAgent>,
     /// Sum of the free unreserved, non-revocable resources on all active agents.
     free: Amounts,
     /// Sum of all unmet guarantees.
-    owed: Amounts,
+    unmet: Amounts,
     /// Minimum offer size. A role has the priority `QuotaPriority::Full` if less than this is left of its quota limit.
     minimum: Arc<[Amounts]>,
     headroom: WithheldAgents,
     /// Roles whose [`QuotaPriority`] changed, and which must therefore be moved in the allocation order.
-    turned: Vec<NodeId>,
+    priority_changes: Vec<NodeId>,
     /// Roles whose offers were cut by their quota limit and whose consumption has decreased since. They may get offers
     /// again.
     relieved: BTreeSet<NodeId>,
@@ -55,9 +55,9 @@ pub(super) struct Quotas {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum QuotaPriority {
     /// The guarantee is unmet, so the role is served first.
-    Owed,
+    GuaranteeUnmet,
     #[default]
-    Usual,
+    Normal,
     /// Too little of the role's limit is left for an offer. The role is served last, and can still get its reserved
     /// resources.
     Full,
@@ -88,23 +88,23 @@ impl RoleQuota {
             unmet.change(&name, guaranteed.saturating_sub(self.consumed.get(&name)).max(0));
         }
         self.unmet = unmet;
-        let has_room = minimum.iter().any(|least| self.has_room(least));
+        let has_room = minimum.iter().any(|alternative| self.has_room(alternative));
         self.quota_priority = if !minimum.is_empty() && !has_room {
             QuotaPriority::Full
         } else if !self.unmet.is_zero() {
-            QuotaPriority::Owed
+            QuotaPriority::GuaranteeUnmet
         } else {
-            QuotaPriority::Usual
+            QuotaPriority::Normal
         };
     }
 
-    /// Returns whether the role can be allocated the additional amounts `least` without exceeding its quota limit.
-    fn has_room(&self, least: &Amounts) -> bool {
-        least.iter().all(|(name, least)| self.left(&name).is_none_or(|left| left >= least))
+    /// Returns whether the role can be allocated the amounts `extra` without exceeding its quota limit.
+    fn has_room(&self, extra: &Amounts) -> bool {
+        extra.iter().all(|(name, least)| self.remaining(&name).is_none_or(|left| left >= least))
     }
 
     /// Returns how much more of the resource the role may consume, or `None` if the resource has no limit.
-    fn left(&self, name: &ResourceName) -> Option<i64> {
+    fn remaining(&self, name: &ResourceName) -> Option<i64> {
         let limit = self.quota.limits.get(name)?.thousandths();
         Some(limit.saturating_sub(self.consumed.get(name)).max(0))
     }
@@ -121,52 +121,53 @@ struct AwaitedAgent {
 struct WithheldAgents {
     /// Agents whose resources must still be withheld for quota guarantees, because nothing relevant has changed since
     /// an allocation pass last checked them.
-    seen: BTreeSet<AgentNo>,
+    checked: BTreeSet<AgentNo>,
     /// Agents whose withheld resources may have become offerable, so that an allocation pass must check them again.
     /// They are taken round-robin, starting at `next`.
-    unseen: BTreeSet<AgentNo>,
+    to_recheck: BTreeSet<AgentNo>,
     next: AgentNo,
-    /// Number of agents that may still be moved from `unseen` back into the work queue. For each of these agents, the
-    /// next allocation pass checks whether its free resources are still needed for quota guarantees. The limit keeps
-    /// that pass short, and is reset after each pass.
+    /// Number of agents that may still be moved from `to_recheck` back into the work queue. For each of these
+    /// agents, the next allocation pass checks whether its free resources are still needed for quota guarantees.
+    /// The limit keeps that pass short, and is reset after each pass.
     allowed: usize,
     /// Names of the resources, such as `cpus`, that were kept out of offers to cover quota guarantees.
     names: SmallVec<[ResourceName; 2]>,
-    /// True if the unmet part of a role's quota guarantee grew. That role may now receive resources that were kept out
-    /// of offers, so the agents in `unseen` must be checked again even if nothing more is free.
-    owes_more: bool,
+    /// True if the unmet part of a role's quota guarantee grew. That role may now receive resources that were
+    /// kept out of offers, so the agents in `to_recheck` must be checked again even if nothing more is free.
+    unmet_grew: bool,
 }
 
 impl WithheldAgents {
-    fn relax(&mut self) {
-        match self.unseen.is_empty() {
-            true => self.unseen = std::mem::take(&mut self.seen),
-            false => self.unseen.extend(std::mem::take(&mut self.seen)),
+    fn mark_all_for_recheck(&mut self) {
+        match self.to_recheck.is_empty() {
+            true => self.to_recheck = std::mem::take(&mut self.checked),
+            false => self.to_recheck.extend(std::mem::take(&mut self.checked)),
         }
     }
 
     fn add(&mut self, agent: AgentNo) {
-        self.unseen.remove(&agent);
-        self.seen.insert(agent);
+        self.to_recheck.remove(&agent);
+        self.checked.insert(agent);
     }
 
     /// Removes and returns at most `self.allowed` agents for the next allocation pass to check again. Their resources
     /// were kept free for quota guarantees. Returns an empty list if no agent needs another check.
-    fn next(&mut self) -> Vec<AgentNo> {
-        let around = self.unseen.range(self.next..).chain(self.unseen.range(..self.next));
-        let some = Vec::from_iter(around.take(self.allowed).copied());
-        for agent in &some {
-            self.unseen.remove(agent);
+    fn take_batch(&mut self) -> Vec<AgentNo> {
+        let round_robin =
+            self.to_recheck.range(self.next..).chain(self.to_recheck.range(..self.next));
+        let batch = Vec::from_iter(round_robin.take(self.allowed).copied());
+        for agent in &batch {
+            self.to_recheck.remove(agent);
         }
-        self.allowed -= some.len();
-        self.next = some.last().map_or(self.next, |last| last.following());
-        self.owes_more &= !self.unseen.is_empty();
-        some
+        self.allowed -= batch.len();
+        self.next = batch.last().map_or(self.next, |last| last.successor());
+        self.unmet_grew &= !self.to_recheck.is_empty();
+        batch
     }
 
     fn forget(&mut self, agent: AgentNo) {
-        self.seen.remove(&agent);
-        self.unseen.remove(&agent);
+        self.checked.remove(&agent);
+        self.to_recheck.remove(&agent);
     }
 }
 
@@ -185,24 +186,24 @@ impl Quotas {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.books.is_empty()
+        self.by_role.is_empty()
     }
 
     /// Returns whether a quota limit or an unmet guarantee could reduce an offer in the role.
-    pub(super) fn bind(&self, role: NodeId) -> bool {
-        !self.owed.is_zero() || self.books.contains_key(&role)
+    pub(super) fn may_restrict(&self, role: NodeId) -> bool {
+        !self.unmet.is_zero() || self.by_role.contains_key(&role)
     }
 
     pub(super) fn quota_priority(&self, role: NodeId) -> QuotaPriority {
-        self.books.get(&role).map(|book| book.quota_priority).unwrap_or_default()
+        self.by_role.get(&role).map(|role_quota| role_quota.quota_priority).unwrap_or_default()
     }
 
     pub(super) fn get(&self, role: NodeId) -> Option<&Quota> {
-        self.books.get(&role).map(|book| &book.quota)
+        self.by_role.get(&role).map(|role_quota| &role_quota.quota)
     }
 
     pub(super) fn consumed(&self, role: NodeId) -> Option<&Amounts> {
-        self.books.get(&role).map(|book| &book.consumed)
+        self.by_role.get(&role).map(|role_quota| &role_quota.consumed)
     }
 
     pub(super) fn free(&self) -> &Amounts {
@@ -212,49 +213,50 @@ impl Quotas {
     /// Sets or replaces the quota of a role. `consumed` is the role's current consumption. It is ignored if the role
     /// already had a quota, because the consumption is then tracked already.
     pub(super) fn set(&mut self, role: NodeId, quota: Quota, consumed: Amounts) {
-        let consumed = self.drop(role).map_or(consumed, |before| before.consumed);
-        self.books.insert(role, RoleQuota::new(quota, consumed));
+        let consumed = self.take_quota(role).map_or(consumed, |before| before.consumed);
+        self.by_role.insert(role, RoleQuota::new(quota, consumed));
         self.change(role, |_| {});
     }
 
     /// Removes the role's quota.
     pub(super) fn remove(&mut self, role: NodeId) {
-        if self.drop(role).is_some() {
-            self.headroom.relax();
+        if self.take_quota(role).is_some() {
+            self.headroom.mark_all_for_recheck();
         }
     }
 
-    fn drop(&mut self, role: NodeId) -> Option<RoleQuota> {
-        let gone = self.books.swap_remove(&role)?;
-        self.owed.subtract(&gone.unmet);
-        self.turned.push(role);
-        Some(gone)
+    fn take_quota(&mut self, role: NodeId) -> Option<RoleQuota> {
+        let removed = self.by_role.swap_remove(&role)?;
+        self.unmet.subtract(&removed.unmet);
+        self.priority_changes.push(role);
+        Some(removed)
     }
 
     /// Updates a role's consumption. Roles without a quota are not tracked.
     fn change(&mut self, role: NodeId, change: impl FnOnce(&mut RoleQuota)) {
-        let Some(book) = self.books.get_mut(&role) else { return };
-        change(book);
-        let (unmet, quota_priority) = (std::mem::take(&mut book.unmet), book.quota_priority);
-        book.recount(&self.minimum);
-        self.headroom.owes_more |= !unmet.covers(&book.unmet);
-        self.owed.subtract(&unmet);
-        self.owed.add(&book.unmet);
-        if quota_priority != book.quota_priority {
-            self.turned.push(role);
+        let Some(role_quota) = self.by_role.get_mut(&role) else { return };
+        change(role_quota);
+        let (unmet, quota_priority) =
+            (std::mem::take(&mut role_quota.unmet), role_quota.quota_priority);
+        role_quota.recount(&self.minimum);
+        self.headroom.unmet_grew |= !unmet.covers(&role_quota.unmet);
+        self.unmet.subtract(&unmet);
+        self.unmet.add(&role_quota.unmet);
+        if quota_priority != role_quota.quota_priority {
+            self.priority_changes.push(role);
         }
     }
 
     /// Adds newly allocated resources to the role's consumption. `open` is their unreserved, non-revocable part.
     pub(super) fn charge(&mut self, role: NodeId, open: &Amounts) {
-        self.change(role, |book| book.consumed.add(open));
+        self.change(role, |role_quota| role_quota.consumed.add(open));
     }
 
     /// Subtracts released resources from the role's consumption. `open` is their unreserved, non-revocable part.
     pub(super) fn discharge(&mut self, role: NodeId, open: &Amounts) {
-        if self.books.contains_key(&role) {
+        if self.by_role.contains_key(&role) {
             self.relieve(role, |consumed| consumed.subtract(open));
-            self.headroom.relax();
+            self.headroom.mark_all_for_recheck();
         }
     }
 
@@ -262,9 +264,9 @@ impl Quotas {
     /// that it gets offers again.
     fn relieve(&mut self, role: NodeId, change: impl FnOnce(&mut Amounts)) {
         let was_full = self.quota_priority(role) == QuotaPriority::Full;
-        self.change(role, |book| change(&mut book.consumed));
-        let Some(book) = self.books.get_mut(&role) else { return };
-        if was_full || std::mem::take(&mut book.limited) {
+        self.change(role, |role_quota| change(&mut role_quota.consumed));
+        let Some(role_quota) = self.by_role.get_mut(&role) else { return };
+        if was_full || std::mem::take(&mut role_quota.limited) {
             self.relieved.insert(role);
         }
     }
@@ -272,11 +274,11 @@ impl Quotas {
     /// Adds the reservations in `total` to the consumption of their roles.
     pub(super) fn reserve(&mut self, total: &Resources, tree: &RoleTree) {
         for (role, amounts) in self.reserved(total, tree) {
-            self.change(role, |book| book.consumed.add(&amounts));
+            self.change(role, |role_quota| role_quota.consumed.add(&amounts));
         }
         // A reservation fulfils part of its role's quota guarantee, so fewer free resources may be needed to cover the
         // guarantees. Check again the agents whose resources were kept out of offers for that purpose.
-        self.headroom.relax();
+        self.headroom.mark_all_for_recheck();
     }
 
     /// Stops counting the reserved resources in `total` towards the quotas of their roles.
@@ -284,12 +286,12 @@ impl Quotas {
         for (role, amounts) in self.reserved(total, tree) {
             self.relieve(role, |consumed| consumed.subtract(&amounts));
         }
-        self.headroom.relax();
+        self.headroom.mark_all_for_recheck();
     }
 
     /// Returns the top-level role and the amount of each reserved scalar resource in `total`.
     fn reserved(&self, total: &Resources, tree: &RoleTree) -> Vec<(NodeId, Amounts)> {
-        if self.books.is_empty() {
+        if self.by_role.is_empty() {
             return Vec::new();
         }
         let amount = |resource: &Resource| {
@@ -305,7 +307,7 @@ impl Quotas {
     /// Records an agent that has not reregistered since the master failover, and counts the reservations in its last
     /// known `total` towards quotas.
     pub(super) fn wait_for(&mut self, agent: AgentId, total: Resources, tree: &RoleTree) {
-        self.settle(&agent, tree);
+        self.end_wait(&agent, tree);
         self.reserve(&total, tree);
         self.awaited.insert(agent, AwaitedAgent { total, used: BTreeMap::new() });
     }
@@ -322,7 +324,7 @@ impl Quotas {
         let resources = resources.unallocated();
         *awaited.used.entry(role.to_owned()).or_default() += &resources;
         if let Some(role) = tree.top(role) {
-            self.charge(role, &open(&resources));
+            self.charge(role, &open_amounts(&resources));
         }
     }
 
@@ -340,18 +342,18 @@ impl Quotas {
         let Some(left) = used.checked_sub(&resources) else { return };
         *used = left;
         if let Some(role) = tree.top(role) {
-            self.discharge(role, &open(&resources));
+            self.discharge(role, &open_amounts(&resources));
         }
     }
 
     /// Undoes `wait_for` when the agent reregisters or is removed: its reservations and allocations from before the
     /// master failover stop counting towards quotas.
-    pub(super) fn settle(&mut self, agent: &AgentId, tree: &RoleTree) {
+    pub(super) fn end_wait(&mut self, agent: &AgentId, tree: &RoleTree) {
         let Some(AwaitedAgent { total, used }) = self.awaited.remove(agent) else { return };
         self.unreserve(&total, tree);
         for (role, resources) in &used {
             if let Some(role) = tree.top(role) {
-                self.discharge(role, &open(resources));
+                self.discharge(role, &open_amounts(resources));
             }
         }
     }
@@ -362,7 +364,7 @@ impl Quotas {
         for AwaitedAgent { total, used } in self.awaited.values() {
             consumed.add(&reserved_below(role, total));
             for (_, used) in used.iter().filter(|(holder, _)| top_level_role(holder) == role) {
-                consumed.add(&open(used));
+                consumed.add(&open_amounts(used));
             }
         }
         consumed
@@ -372,69 +374,72 @@ impl Quotas {
     pub(super) fn change_free(&mut self, before: &Amounts, after: &Amounts) {
         self.free.subtract(before);
         self.free.add(after);
-        if !self.books.is_empty() && !before.covers(after) {
-            self.headroom.relax();
+        if !self.by_role.is_empty() && !before.covers(after) {
+            self.headroom.mark_all_for_recheck();
         }
     }
 
     /// Returns the roles whose [`QuotaPriority`] changed since the last call, each with its new priority. The caller
     /// must move them in the allocation order.
     pub(super) fn take_priority_changes(&mut self) -> Vec<(NodeId, QuotaPriority)> {
-        let turned = std::mem::take(&mut self.turned);
-        turned.into_iter().map(|role| (role, self.quota_priority(role))).collect()
+        let changed = std::mem::take(&mut self.priority_changes);
+        changed.into_iter().map(|role| (role, self.quota_priority(role))).collect()
     }
 
     pub(super) fn has_priority_changes(&self) -> bool {
-        !self.turned.is_empty()
+        !self.priority_changes.is_empty()
     }
 
     /// Returns the roles whose offers were restricted by their quota limit, and whose consumption has decreased since
     /// the last call. These roles may be able to get offers again.
-    pub(super) fn relieved(&mut self) -> BTreeSet<NodeId> {
+    pub(super) fn take_relieved(&mut self) -> BTreeSet<NodeId> {
         std::mem::take(&mut self.relieved)
     }
 
     /// Reduces `resources` to the part that fits the role's limit and leaves enough free for the guarantees of other
     /// roles.
-    pub(super) fn chop(&self, role: NodeId, resources: &Resources) -> QuotaAllowance {
-        let book = self.books.get(&role);
+    pub(super) fn allowance(&self, role: NodeId, resources: &Resources) -> QuotaAllowance {
+        let role_quota = self.by_role.get(&role);
         let mut taken = Amounts::default();
         // Copy the reserved resources in one step. Inserting them one by one would compare their labels many times.
         let exempt = resources.filter(|resource| !is_open(resource));
-        let mut chopped = QuotaAllowance { resources: exempt, ..QuotaAllowance::default() };
+        let mut allowance = QuotaAllowance { resources: exempt, ..QuotaAllowance::default() };
         for resource in resources.iter().filter(|resource| is_open(resource)) {
             let Value::Scalar(amount) = resource.value else {
-                chopped.resources.insert(resource.clone());
+                allowance.resources.insert(resource.clone());
                 continue;
             };
             let name = &resource.name;
             let already = taken.get(name);
             let amount = amount.thousandths();
-            let by_limit = book.and_then(|book| book.left(name)).map(|left| left - already);
-            let by_headroom = self.spare(book, name).map(|spare| spare - already);
-            let room = by_limit.unwrap_or(amount).min(by_headroom.unwrap_or(amount)).min(amount);
-            chopped.by_limit |= by_limit.is_some_and(|left| left < amount);
-            chopped.by_headroom |= by_headroom.is_some_and(|spare| spare < amount);
-            let room = if room < amount && is_whole(resource) { 0 } else { room.max(0) };
-            if room > 0 {
-                let part = Value::Scalar(Scalar::from_thousandths(room));
-                taken.change(name, room);
-                chopped.resources.insert(Resource { value: part, ..resource.clone() });
+            let by_limit = role_quota
+                .and_then(|role_quota| role_quota.remaining(name))
+                .map(|left| left - already);
+            let by_headroom = self.spare(role_quota, name).map(|spare| spare - already);
+            let allowed = by_limit.unwrap_or(amount).min(by_headroom.unwrap_or(amount)).min(amount);
+            allowance.by_limit |= by_limit.is_some_and(|left| left < amount);
+            allowance.by_headroom |= by_headroom.is_some_and(|spare| spare < amount);
+            let allowed =
+                if allowed < amount && is_indivisible(resource) { 0 } else { allowed.max(0) };
+            if allowed > 0 {
+                let part = Value::Scalar(Scalar::from_thousandths(allowed));
+                taken.change(name, allowed);
+                allowance.resources.insert(Resource { value: part, ..resource.clone() });
             }
         }
-        chopped
+        allowance
     }
 
-    /// Returns how much of a resource a role may get without endangering the guarantees of other roles. That is the
-    /// free amount beyond all unmet guarantees, plus the unmet part of the role's own guarantee (`own`). Returns `None`
-    /// if no guarantee for the resource is unmet.
-    fn spare(&self, own: Option<&RoleQuota>, name: &ResourceName) -> Option<i64> {
-        let owed = self.owed.get(name);
+    /// Returns how much of a resource a role may get without endangering the guarantees of other roles. That is
+    /// the free amount beyond all unmet guarantees, plus the unmet part of the role's own guarantee
+    /// (`own_quota`). Returns `None` if no guarantee for the resource is unmet.
+    fn spare(&self, own_quota: Option<&RoleQuota>, name: &ResourceName) -> Option<i64> {
+        let owed = self.unmet.get(name);
         if owed == 0 {
             return None;
         }
-        let own = own.map_or(0, |book| book.unmet.get(name));
-        Some(self.free.get(name).saturating_sub(owed).max(0).saturating_add(own))
+        let own_unmet = own_quota.map_or(0, |role_quota| role_quota.unmet.get(name));
+        Some(self.free.get(name).saturating_sub(owed).max(0).saturating_add(own_unmet))
     }
 
     /// Records that resources of the agent were withheld for quota guarantees. `open` is the agent's free unreserved,
@@ -451,14 +456,14 @@ impl Quotas {
 
     /// Records that the role's limit reduced an offer.
     pub(super) fn mark_limited(&mut self, role: NodeId) {
-        if let Some(book) = self.books.get_mut(&role) {
-            book.limited = true;
+        if let Some(role_quota) = self.by_role.get_mut(&role) {
+            role_quota.limited = true;
         }
     }
 
-    /// Returns whether the role can be allocated the additional amounts `least` without exceeding its quota limit.
-    pub(super) fn has_room(&self, role: NodeId, least: &Amounts) -> bool {
-        self.books.get(&role).is_none_or(|book| book.has_room(least))
+    /// Returns whether the role can be allocated the amounts `extra` without exceeding its quota limit.
+    pub(super) fn has_room(&self, role: NodeId, extra: &Amounts) -> bool {
+        self.by_role.get(&role).is_none_or(|role_quota| role_quota.has_room(extra))
     }
 
     /// Stops tracking that the agent's resources are kept free for quota guarantees. Call this when the agent is
@@ -470,15 +475,15 @@ impl Quotas {
     /// Returns the agents to put back into the work queue because resources that were withheld for quota guarantees may
     /// now be offered. That is the case if more is free than the guarantees need. It is also the case if a role's unmet
     /// guarantee grew, because that role may take the withheld resources.
-    pub(super) fn woken(&mut self) -> Vec<AgentNo> {
+    pub(super) fn take_agents_to_recheck(&mut self) -> Vec<AgentNo> {
         let mut names = self.headroom.names.iter();
-        let gives = names.any(|name| self.spare(None, name).is_none_or(|spare| spare > 0));
-        if gives || self.headroom.owes_more { self.headroom.next() } else { Vec::new() }
+        let has_spare = names.any(|name| self.spare(None, name).is_none_or(|spare| spare > 0));
+        if has_spare || self.headroom.unmet_grew { self.headroom.take_batch() } else { Vec::new() }
     }
 
-    /// Resets the number of agents that `woken` may put back into the work queue to `WOKEN_PER_PASS`. Called after each
-    /// allocation pass.
-    pub(super) fn allow_more(&mut self) {
+    /// Resets the number of agents that `take_agents_to_recheck` may return to `WOKEN_PER_PASS`. Called after
+    /// each allocation pass.
+    pub(super) fn reset_recheck_limit(&mut self) {
         self.headroom.allowed = WOKEN_PER_PASS;
     }
 
@@ -492,22 +497,22 @@ impl Quotas {
         free: &Amounts,
     ) -> Result<(), Violation> {
         let mut owed = Amounts::default();
-        for (node, book) in &self.books {
+        for (node, role_quota) in &self.by_role {
             let role = tree.path(*node);
             let mut counted = consumed(role);
             counted.add(&self.awaited(role));
-            require(counted == book.consumed, "quota-consumption-is-the-sum", || {
+            require(counted == role_quota.consumed, "quota-consumption-is-the-sum", || {
                 format!(
                     "role `{role}` consumes {counted:?}, but its quota accounting records {:?}",
-                    book.consumed
+                    role_quota.consumed
                 )
             })?;
-            owed.add(&book.unmet);
+            owed.add(&role_quota.unmet);
         }
-        require(self.owed == owed, "owed-is-the-sum", || {
+        require(self.unmet == owed, "owed-is-the-sum", || {
             format!(
                 "the unmet quota guarantees sum to {owed:?}, but the running total is {:?}",
-                self.owed
+                self.unmet
             )
         })?;
         require(self.free == *free, "headroom-is-the-sum", || {
@@ -516,7 +521,7 @@ impl Quotas {
     }
 }
 
-pub(super) fn open(resources: &Resources) -> Amounts {
+pub(super) fn open_amounts(resources: &Resources) -> Amounts {
     Amounts::of(resources, is_open)
 }
 
@@ -533,7 +538,7 @@ fn reserved_for(resource: &Resource) -> Option<&str> {
 }
 
 /// Returns whether the resource can only be offered whole: a persistent volume, or a disk whose source is not `PATH`.
-fn is_whole(resource: &Resource) -> bool {
+fn is_indivisible(resource: &Resource) -> bool {
     let disk = resource.disk.as_ref();
     disk.is_some_and(|disk| {
         disk.persistence.is_some()

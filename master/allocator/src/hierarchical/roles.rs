@@ -7,7 +7,7 @@
 //!       └─ role `ops` ── own ── framework A in `ops`
 //! ```
 //!
-//! The frameworks of a role are children of its `own` node, which competes with the child roles at weight 1. Every node
+//! The frameworks of a role are children of its `own_node`, which competes with the child roles at weight 1. Every node
 //! tracks the allocations of its subtree. A node is *live* if a framework in its subtree wants offers, and each node
 //! keeps its live children in allocation order, see [`Rank`]. An allocation re-sorts one node per level. All nodes are
 //! re-sorted only if the proportions of the cluster's resources change, and then once, before the next pass.
@@ -35,7 +35,7 @@ use crate::Sorter;
 pub(super) struct NodeId(u32);
 
 impl NodeId {
-    fn at(self) -> usize {
+    fn index(self) -> usize {
         self.0 as usize
     }
 }
@@ -48,7 +48,7 @@ impl From<u32> for NodeId {
 }
 
 pub(super) const ROOT: NodeId = NodeId(0);
-/// Name of the `own` node, which groups the frameworks of a role. It is not a valid role name, so it cannot collide
+/// Name of the `own_node`, which groups the frameworks of a role. It is not a valid role name, so it cannot collide
 /// with a subrole.
 const OWN: &str = ".";
 /// Spacing of `place`, the integer that sorts sibling nodes by name. A new node whose name sorts first or last is put
@@ -68,7 +68,7 @@ pub(super) struct Client {
     /// Offer preferences; `None` while the client (a framework in a role) wants no offers.
     pub(super) preferences: Option<Preferences>,
     /// Number of agents on which the client (a framework in a role) holds resources.
-    pub(super) spread: u32,
+    pub(super) agent_count: u32,
 }
 
 enum Kind {
@@ -91,7 +91,7 @@ struct Node {
     /// Resources allocated to the subtree.
     held: Amounts,
     /// Number of allocations that `allocate` made to the subtree.
-    served: u64,
+    offer_count: u64,
     /// Virtual time of this node's next offer under [`Sorter::Random`]. The sibling with the smallest `turn` gets the
     /// offer, and its `turn` then grows by a random amount.
     turn: f64,
@@ -101,7 +101,7 @@ struct Node {
     /// The quota's effect on the allocation order; used for top-level roles only.
     quota_priority: QuotaPriority,
     /// True if the node must stay in the tree even when it has no children. Set for top-level roles that have a quota.
-    kept: bool,
+    is_pinned: bool,
     /// All children by name, including those that want no offers.
     children: BTreeMap<Arc<str>, NodeId>,
     /// Children whose subtrees have a framework that wants offers, in allocation order.
@@ -109,7 +109,7 @@ struct Node {
     /// The rank under which this node is stored in its parent's `order`, the sorted list of children that want offers.
     /// `None` if no framework in the node's subtree wants offers. The rank is not updated while the node is the only
     /// entry of that list, which saves most of the work in trees with few branches.
-    filed: Option<Rank>,
+    stored_rank: Option<Rank>,
 }
 
 impl Node {
@@ -119,8 +119,8 @@ impl Node {
     }
 
     fn is_needed(&self) -> bool {
-        let holds = matches!(&self.kind, Kind::Client(client) if client.spread > 0);
-        self.is_live() || self.kept || holds || !self.children.is_empty()
+        let holds_resources = matches!(&self.kind, Kind::Client(client) if client.agent_count > 0);
+        self.is_live() || self.is_pinned || holds_resources || !self.children.is_empty()
     }
 }
 
@@ -157,25 +157,25 @@ impl RoleTree {
     }
 
     /// Returns the client's node, creating it if necessary. A client is a framework in a role.
-    pub(super) fn client(&mut self, framework: &FrameworkId, role: &str) -> NodeId {
-        if let Some(known) = self.find(framework, role) {
-            return known;
+    pub(super) fn get_or_insert_client(&mut self, framework: &FrameworkId, role: &str) -> NodeId {
+        if let Some(existing) = self.find(framework, role) {
+            return existing;
         }
-        let home = self.role(role);
-        let own = self
-            .child(home, OWN)
-            .unwrap_or_else(|| self.insert(Kind::Own, Some(home), OWN.into(), Weight::ONE));
-        let Kind::Role { path } = &self.nodes[home.at()].kind else { return home };
+        let role_node = self.get_or_insert_role(role);
+        let own_node = self
+            .child(role_node, OWN)
+            .unwrap_or_else(|| self.insert(Kind::Own, Some(role_node), OWN.into(), Weight::ONE));
+        let Kind::Role { path } = &self.nodes[role_node.index()].kind else { return role_node };
         let role_path = path.clone();
         let client = Client {
             framework: framework.clone(),
             role: role_path.clone(),
-            top: self.top(role).unwrap_or(home),
+            top: self.top(role).unwrap_or(role_node),
             preferences: None,
-            spread: 0,
+            agent_count: 0,
         };
         let name = framework.as_str().into();
-        let node = self.insert(Kind::Client(client), Some(own), name, Weight::ONE);
+        let node = self.insert(Kind::Client(client), Some(own_node), name, Weight::ONE);
         self.clients.entry(framework.clone()).or_default().insert(role_path, node);
         node
     }
@@ -192,19 +192,19 @@ impl RoleTree {
     /// Returns the node of a top-level role, and keeps the node in the tree, even if it is empty, until `unpin` is
     /// called.
     pub(super) fn pin(&mut self, role: &str) -> NodeId {
-        let node = self.role(role);
-        self.nodes[node.at()].kept = true;
+        let node = self.get_or_insert_role(role);
+        self.nodes[node.index()].is_pinned = true;
         node
     }
 
     pub(super) fn unpin(&mut self, role: NodeId) {
-        self.nodes[role.at()].kept = false;
+        self.nodes[role.index()].is_pinned = false;
         self.prune(role);
     }
 
     /// Returns the client (a framework in a role) of a leaf node.
     pub(super) fn client_of(&self, node: NodeId) -> Option<&Client> {
-        match &self.nodes.get(node.at())?.kind {
+        match &self.nodes.get(node.index())?.kind {
             Kind::Client(client) => Some(client),
             Kind::Role { .. } | Kind::Own => None,
         }
@@ -212,7 +212,7 @@ impl RoleTree {
 
     /// Returns the full name of a role's node, or an empty string for any other node.
     pub(super) fn path(&self, node: NodeId) -> &str {
-        match self.nodes.get(node.at()).map(|node| &node.kind) {
+        match self.nodes.get(node.index()).map(|node| &node.kind) {
             Some(Kind::Role { path }) => path,
             _ => "",
         }
@@ -229,25 +229,25 @@ impl RoleTree {
     /// Removes a node that wants no offers and holds no resources, and any ancestors that become empty.
     pub(super) fn prune(&mut self, node: NodeId) {
         let mut id = node;
-        while id != ROOT && self.nodes.get(id.at()).is_some_and(|node| !node.is_needed()) {
-            self.unfile(id);
-            let gone = self.nodes.remove(id.at());
-            self.nodes[gone.parent.at()].children.remove(&gone.name);
-            if let Kind::Client(Client { framework, role, .. }) = &gone.kind
-                && let Some(own) = self.clients.get_mut(framework)
+        while id != ROOT && self.nodes.get(id.index()).is_some_and(|node| !node.is_needed()) {
+            self.remove_from_order(id);
+            let removed = self.nodes.remove(id.index());
+            self.nodes[removed.parent.index()].children.remove(&removed.name);
+            if let Kind::Client(Client { framework, role, .. }) = &removed.kind
+                && let Some(by_role) = self.clients.get_mut(framework)
             {
-                own.remove(role);
-                if own.is_empty() {
+                by_role.remove(role);
+                if by_role.is_empty() {
                     self.clients.swap_remove(framework);
                 }
             }
-            id = gone.parent;
+            id = removed.parent;
         }
     }
 
     /// Sets the client's offer preferences. `None` excludes the client (a framework in a role) from allocation.
     pub(super) fn set_preferences(&mut self, client: NodeId, preferences: Option<Preferences>) {
-        if let Kind::Client(client) = &mut self.nodes[client.at()].kind {
+        if let Kind::Client(client) = &mut self.nodes[client.index()].kind {
             client.preferences = preferences;
         }
         self.walk_up(client, |_| {});
@@ -260,7 +260,7 @@ impl RoleTree {
             self.weights.insert(role.to_owned(), weight);
         }
         if let Some(id) = self.find_role(role) {
-            self.nodes[id.at()].weight = weight;
+            self.nodes[id.index()].weight = weight;
             self.walk_up(id, |_| {});
         }
     }
@@ -271,54 +271,54 @@ impl RoleTree {
     }
 
     pub(super) fn set_quota_priority(&mut self, role: NodeId, quota_priority: QuotaPriority) {
-        if let Some(node) = self.nodes.get_mut(role.at()) {
+        if let Some(node) = self.nodes.get_mut(role.index()) {
             node.quota_priority = quota_priority;
-            self.file(role);
+            self.reposition(role);
         }
     }
 
-    /// Adds `held` to the resources allocated to `client` (a framework in a role) and to its ancestors. `new` is true
-    /// if the client held nothing before on the agent that these resources belong to.
-    pub(super) fn charge(&mut self, client: NodeId, held: &Amounts, new: bool) {
-        self.spread(client, |spread| spread + u32::from(new));
+    /// Adds `held` to the resources allocated to `client` (a framework in a role) and to its ancestors.
+    /// `is_first` is true if the client held nothing before on the agent that these resources belong to.
+    pub(super) fn charge(&mut self, client: NodeId, held: &Amounts, is_first: bool) {
+        self.change_agent_count(client, |count| count + u32::from(is_first));
         self.walk_up(client, |node| node.held.add(held));
     }
 
     /// Like `charge`, but also counts an offer to the client (a framework in a role). The count breaks ties between
     /// equal shares. Under [`Sorter::Random`], also draws the client's next position in the allocation order. Used for
     /// the allocations that `allocate` makes.
-    pub(super) fn serve(&mut self, client: NodeId, held: &Amounts, new: bool) {
-        self.spread(client, |spread| spread + u32::from(new));
+    pub(super) fn charge_offer(&mut self, client: NodeId, held: &Amounts, is_first: bool) {
+        self.change_agent_count(client, |count| count + u32::from(is_first));
         if self.roles == Sorter::Random || self.frameworks == Sorter::Random {
-            self.take_turns(client);
+            self.advance_turns(client);
         }
         self.walk_up(client, |node| {
             node.held.add(held);
-            node.served += 1;
+            node.offer_count += 1;
         });
     }
 
-    /// Subtracts `held` from the resources allocated to `client` (a framework in a role) and to its ancestors. `last`
-    /// is true if the client now holds nothing on the agent that these resources belong to.
-    pub(super) fn discharge(&mut self, client: NodeId, held: &Amounts, last: bool) {
-        self.spread(client, |spread| spread - u32::from(last));
+    /// Subtracts `held` from the resources allocated to `client` (a framework in a role) and its ancestors.
+    /// `is_last` is true if the client now holds nothing on the agent that these resources belong to.
+    pub(super) fn discharge(&mut self, client: NodeId, held: &Amounts, is_last: bool) {
+        self.change_agent_count(client, |count| count - u32::from(is_last));
         self.walk_up(client, |node| node.held.subtract(held));
     }
 
     pub(super) fn held(&self, node: NodeId) -> &Amounts {
-        &self.nodes[node.at()].held
+        &self.nodes[node.index()].held
     }
 
-    fn child(&self, of: NodeId, name: &str) -> Option<NodeId> {
-        self.nodes[of.at()].children.get(name).copied()
+    fn child(&self, parent: NodeId, name: &str) -> Option<NodeId> {
+        self.nodes[parent.index()].children.get(name).copied()
     }
 
     fn find_role(&self, path: &str) -> Option<NodeId> {
-        path.split('/').try_fold(ROOT, |above, name| self.child(above, name))
+        path.split('/').try_fold(ROOT, |parent, name| self.child(parent, name))
     }
 
     /// Returns the node of a role, creating it and its ancestors if necessary.
-    fn role(&mut self, path: &str) -> NodeId {
+    fn get_or_insert_role(&mut self, path: &str) -> NodeId {
         let mut node = ROOT;
         let mut end = 0;
         for name in path.split('/') {
@@ -340,7 +340,7 @@ impl RoleTree {
         name: Arc<str>,
         weight: Weight,
     ) -> NodeId {
-        let place = parent.map_or(0, |parent| self.place(parent, &name));
+        let place = parent.map_or(0, |parent| self.allocate_place(parent, &name));
         let id = NodeId(self.nodes.vacant_key() as u32);
         self.nodes.insert(Node {
             kind,
@@ -349,24 +349,24 @@ impl RoleTree {
             place,
             weight,
             held: Amounts::default(),
-            served: 0,
+            offer_count: 0,
             turn: 0.0,
             time: 0.0,
-            quota_priority: QuotaPriority::Usual,
-            kept: false,
+            quota_priority: QuotaPriority::Normal,
+            is_pinned: false,
             children: BTreeMap::new(),
             order: Siblings::default(),
-            filed: None,
+            stored_rank: None,
         });
         if let Some(parent) = parent {
-            self.nodes[parent.at()].children.insert(name, id);
+            self.nodes[parent.index()].children.insert(name, id);
         }
         id
     }
 
     /// Returns an integer sort key (`Node::place`) for a new child `name` of `parent`, such that the children's keys
     /// are in the same order as their names. Renumbers other children if necessary.
-    fn place(&mut self, parent: NodeId, name: &str) -> u64 {
+    fn allocate_place(&mut self, parent: NodeId, name: &str) -> u64 {
         if let Some(place) = self.free_place(parent, name) {
             return place;
         }
@@ -377,8 +377,8 @@ impl RoleTree {
     /// Returns an integer sort key (`Node::place`) for a new child `name` of `parent`, between the keys of its
     /// alphabetical neighbours. Returns `None` if no integer is free between them.
     fn free_place(&self, parent: NodeId, name: &str) -> Option<u64> {
-        let children = &self.nodes[parent.at()].children;
-        let place = |child: Option<(&Arc<str>, &NodeId)>| Some(self.nodes[child?.1.at()].place);
+        let children = &self.nodes[parent.index()].children;
+        let place = |child: Option<(&Arc<str>, &NodeId)>| Some(self.nodes[child?.1.index()].place);
         let before =
             place(children.range::<str, _>((Bound::Unbounded, Bound::Excluded(name))).next_back());
         let after =
@@ -397,15 +397,15 @@ impl RoleTree {
     fn make_room(&mut self, parent: NodeId, name: &str) {
         let mut reach = 4;
         loop {
-            let children = &self.nodes[parent.at()].children;
+            let children = &self.nodes[parent.index()].children;
             let mut before =
                 children.range::<str, _>((Bound::Unbounded, Bound::Excluded(name))).rev();
             let mut after = children.range::<str, _>((Bound::Excluded(name), Bound::Unbounded));
             let mut neighbours = Vec::from_iter(before.by_ref().take(reach).map(|(_, id)| *id));
             neighbours.reverse();
             neighbours.extend(after.by_ref().take(reach).map(|(_, id)| *id));
-            let first = before.next().map_or(0, |(_, id)| self.nodes[id.at()].place);
-            let last = after.next().map_or(u64::MAX, |(_, id)| self.nodes[id.at()].place);
+            let first = before.next().map_or(0, |(_, id)| self.nodes[id.index()].place);
+            let last = after.next().map_or(u64::MAX, |(_, id)| self.nodes[id.index()].place);
             let count = neighbours.len() as u64;
             let gap = (last - first) / (count + 1);
             // The required gap between sort keys grows with the number of renumbered siblings. A large, expensive
@@ -418,37 +418,40 @@ impl RoleTree {
     }
 
     fn move_apart(&mut self, children: &[NodeId], first: u64, gap: u64) {
-        let live = children.iter().filter(|child| self.nodes[child.at()].filed.is_some()).copied();
+        let live = children
+            .iter()
+            .filter(|child| self.nodes[child.index()].stored_rank.is_some())
+            .copied();
         let live = Vec::from_iter(live);
         // Take all these nodes out of the parent's sorted list before putting any back. Sort keys must be unique, and a
         // node's new key may equal another node's old key.
-        live.iter().for_each(|child| self.unfile(*child));
+        live.iter().for_each(|child| self.remove_from_order(*child));
         let mut place = first;
         for child in children {
             place += gap;
-            self.nodes[child.at()].place = place;
+            self.nodes[child.index()].place = place;
         }
-        live.into_iter().for_each(|child| self.refile(child));
+        live.into_iter().for_each(|child| self.reinsert(child));
         #[cfg(test)]
         (self.moved += children.len());
     }
 
-    fn spread(&mut self, client: NodeId, change: impl Fn(u32) -> u32) {
-        if let Kind::Client(client) = &mut self.nodes[client.at()].kind {
-            client.spread = change(client.spread);
+    fn change_agent_count(&mut self, client: NodeId, change: impl Fn(u32) -> u32) {
+        if let Kind::Client(client) = &mut self.nodes[client.index()].kind {
+            client.agent_count = change(client.agent_count);
         }
     }
 
     fn walk_up(&mut self, from: NodeId, change: impl Fn(&mut Node)) {
         let mut id = from;
         loop {
-            let node = &mut self.nodes[id.at()];
+            let node = &mut self.nodes[id.index()];
             change(node);
             if id == ROOT {
                 return;
             }
             let parent = node.parent;
-            self.file(id);
+            self.reposition(id);
             id = parent;
         }
     }
@@ -465,12 +468,13 @@ mod tests {
         const ROLES: usize = 20_000;
         for names in [Vec::from_iter(0..ROLES), Vec::from_iter((0..ROLES).rev())] {
             let mut tree = RoleTree::new(BTreeSet::new(), Sorter::Fair, Sorter::Fair);
-            tree.role("a");
-            tree.role("z");
+            tree.get_or_insert_role("a");
+            tree.get_or_insert_role("z");
             for number in names {
-                tree.role(&format!("m{number:06}"));
+                tree.get_or_insert_role(&format!("m{number:06}"));
             }
-            let places = tree.nodes[0].children.values().map(|child| tree.nodes[child.at()].place);
+            let places =
+                tree.nodes[0].children.values().map(|child| tree.nodes[child.index()].place);
             assert!(places.is_sorted_by(|one, next| one < next));
             assert!(tree.moved < 20 * ROLES, "{} moves", tree.moved);
         }
@@ -484,13 +488,13 @@ mod tests {
         const ROLES: usize = 2_000;
         for names in [Vec::from_iter(0..ROLES), Vec::from_iter((0..ROLES).rev())] {
             let mut tree = RoleTree::new(BTreeSet::new(), Sorter::Fair, Sorter::Fair);
-            tree.role("b");
-            tree.role("y");
+            tree.get_or_insert_role("b");
+            tree.get_or_insert_role("y");
             for number in names {
-                tree.role(&format!("m{number:06}"));
-                let outermost = [tree.role("a"), tree.role("z")];
+                tree.get_or_insert_role(&format!("m{number:06}"));
+                let outermost = [tree.get_or_insert_role("a"), tree.get_or_insert_role("z")];
                 let children = tree.nodes[0].children.values();
-                let places = children.map(|child| tree.nodes[child.at()].place);
+                let places = children.map(|child| tree.nodes[child.index()].place);
                 assert!(places.is_sorted_by(|one, next| one < next));
                 outermost.into_iter().for_each(|role| tree.prune(role));
             }

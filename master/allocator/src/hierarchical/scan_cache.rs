@@ -16,7 +16,7 @@ use crate::Capabilities;
 
 /// Number of scans of one agent's resources after which the cache starts to share results between similar roles (see
 /// `Class`). Starting earlier does not pay off, because the allocator usually finds a framework for the agent sooner.
-const SCANS: usize = 8;
+const SCANS_BEFORE_SHARING: usize = 8;
 
 /// Minimum length of an agent's resource list for sharing scan results between roles. Scanning a shorter list is faster
 /// than computing the cache key (`Class`).
@@ -80,13 +80,13 @@ impl<'a, T> ScanCache<'a, T> {
         quotas: &Quotas,
         scan: impl FnOnce() -> T,
     ) -> &T {
-        let is_known =
+        let is_cached =
             self.last.as_ref().is_some_and(|last| *last.0 == client.role && last.1 == capabilities);
-        if !is_known {
+        if !is_cached {
             self.last = None;
             self.scans += 1;
             let total = self.total;
-            if self.scans == SCANS && scan_length(self.scanned) >= RESOURCES_MIN {
+            if self.scans == SCANS_BEFORE_SHARING && scan_length(self.scanned) >= RESOURCES_MIN {
                 self.owners = Some(total.iter().filter_map(Resource::reservation_role).collect());
             }
         }

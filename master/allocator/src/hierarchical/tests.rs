@@ -24,12 +24,12 @@ use crate::{
 
 const MS: Duration = Duration::from_millis(1);
 
-fn at(ms: u64) -> Now {
+fn at_ms(ms: u64) -> Now {
     Now::default().advanced(MS * u32::try_from(ms).unwrap())
 }
 
 /// Returns resources with `cpus` CPUs and `mem` MB of memory, omitting zero amounts.
-fn room(cpus: u32, mem: u32) -> Resources {
+fn cpus_mem(cpus: u32, mem: u32) -> Resources {
     let amounts = [(ResourceName::CPUS, cpus), (ResourceName::MEM, mem)];
     amounts.into_iter().map(|(name, amount)| scalar(name, amount)).collect()
 }
@@ -39,12 +39,12 @@ fn scalar(name: ResourceName, amount: u32) -> Resource {
 }
 
 fn reserved(resources: Resources, role: &str) -> Resources {
-    resources.map(|resource| resource.reservations = Reservations::fixed(role))
+    resources.map(|resource| resource.reservations = Reservations::static_for(role))
 }
 
 /// Returns one CPU that is reserved for `role` with 10,000 labels, about as many as a role may have on an agent.
 fn with_many_labels(role: &str) -> Resources {
-    room(1, 0).push_reservation(&Reservation {
+    cpus_mem(1, 0).push_reservation(&Reservation {
         role: role.into(),
         kind: ReservationKind::Dynamic,
         principal: None,
@@ -62,7 +62,7 @@ fn allocator() -> HierarchicalAllocator {
 }
 
 /// Returns an allocator that uses `sorter` for both roles and frameworks.
-fn ordered(sorter: Sorter) -> HierarchicalAllocator {
+fn allocator_with_sorter(sorter: Sorter) -> HierarchicalAllocator {
     let config =
         AllocatorConfig { roles: sorter, frameworks: sorter, ..AllocatorConfig::default() };
     HierarchicalAllocator::new(config)
@@ -97,6 +97,6 @@ fn recover(
     allocator.recover(now, &framework, &agent, resources, refuse);
 }
 
-fn capable(options: FrameworkOptions, capabilities: Capabilities) -> FrameworkOptions {
+fn with_capabilities(options: FrameworkOptions, capabilities: Capabilities) -> FrameworkOptions {
     FrameworkOptions { capabilities, ..options }
 }

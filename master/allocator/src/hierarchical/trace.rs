@@ -22,6 +22,6 @@ pub(super) fn passed_over(agent: &Agent, client: &Client, why: Obstacle) {
     trace!(target: TARGET, agent = %agent.id, %framework, %role, %why, "the allocator did not offer the agent to a framework");
 }
 
-pub(super) fn kept(agent: &Agent) {
+pub(super) fn held_back(agent: &Agent) {
     trace!(target: TARGET, agent = %agent.id, "the allocator holds the agent back for a framework that waits for a large offer");
 }

@@ -13,7 +13,7 @@ use super::roles::NodeId;
 
 /// Maximum number of concurrent rounds. A *round* checks every agent with free resources, but only for the frameworks
 /// in one subtree of the role tree. With more rounds than this, checking all agents for all frameworks is cheaper.
-const ROUNDS: usize = 16;
+const ROUNDS_MAX: usize = 16;
 
 /// Agents and clients (frameworks in roles) that the next passes must consider.
 #[derive(Default)]
@@ -26,7 +26,7 @@ pub(super) struct WorkQueue {
     next_changed: AgentNo,
     /// Agents to check only for the listed clients (frameworks in roles), because those clients' decline filters on the
     /// agent have expired.
-    asked: BTreeMap<AgentNo, Vec<NodeId>>,
+    per_client: BTreeMap<AgentNo, Vec<NodeId>>,
     /// Rounds in progress. A *round* checks every agent with free resources, but only for the frameworks in one subtree
     /// of the role tree. Each entry has the root of that subtree and the number of agents left to check.
     rounds: Vec<(NodeId, u64)>,
@@ -38,17 +38,17 @@ pub(super) struct WorkQueue {
 /// A unit of work: an agent, and the frameworks that may be offered its resources.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Item {
-    Everybody(AgentNo),
-    Some(AgentNo, Vec<NodeId>),
+    AllClients(AgentNo),
+    Subtrees(AgentNo, Vec<NodeId>),
 }
 
 impl WorkQueue {
     pub(super) fn is_empty(&self) -> bool {
-        self.changed.is_empty() && self.asked.is_empty() && self.rounds.is_empty()
+        self.changed.is_empty() && self.per_client.is_empty() && self.rounds.is_empty()
     }
 
     /// Returns the number of agents that are queued to be checked for every framework.
-    pub(super) fn changed(&self) -> usize {
+    pub(super) fn changed_count(&self) -> usize {
         self.changed.len() as usize
     }
 
@@ -57,8 +57,8 @@ impl WorkQueue {
         self.candidates.is_empty()
     }
 
-    pub(super) fn set_candidate(&mut self, agent: AgentNo, is: bool) {
-        if is {
+    pub(super) fn set_candidate(&mut self, agent: AgentNo, is_candidate: bool) {
+        if is_candidate {
             if self.candidates.insert(agent) {
                 // A round (a scan of all candidate agents) ends after a fixed number of agents, and the new candidate
                 // may use up one of those steps. Give each round one more step, so that it still reaches every agent.
@@ -66,7 +66,7 @@ impl WorkQueue {
             }
         } else if self.candidates.remove(agent) {
             self.changed.remove(agent);
-            self.asked.remove(&agent);
+            self.per_client.remove(&agent);
             if self.candidates.is_empty() {
                 self.rounds.clear();
             }
@@ -88,28 +88,28 @@ impl WorkQueue {
     pub(super) fn add_all(&mut self) {
         self.changed.insert_all(&self.candidates);
         self.rounds.clear();
-        self.asked.clear();
+        self.per_client.clear();
     }
 
     /// Queues the agent for one client (a framework in a role).
-    pub(super) fn ask(&mut self, agent: AgentNo, client: NodeId) {
+    pub(super) fn add_for_client(&mut self, agent: AgentNo, client: NodeId) {
         if self.is_candidate(agent) && !self.changed.contains(agent) {
-            self.asked.entry(agent).or_default().push(client);
+            self.per_client.entry(agent).or_default().push(client);
         }
     }
 
     /// Queues all agents with enough free resources, to be checked only for the frameworks below `node` in the role
     /// tree. Such a scan is called a *round*.
     pub(super) fn start_round(&mut self, node: NodeId) {
-        let all = self.candidates.len();
+        let candidate_count = self.candidates.len();
         // There is nothing to add if all agents with enough free resources are already queued for every framework.
-        if all == self.changed.len() {
+        if candidate_count == self.changed.len() {
             return;
         }
         if let Some((_, left)) = self.rounds.iter_mut().find(|(other, _)| *other == node) {
-            *left = all;
-        } else if self.rounds.len() < ROUNDS {
-            self.rounds.push((node, all));
+            *left = candidate_count;
+        } else if self.rounds.len() < ROUNDS_MAX {
+            self.rounds.push((node, candidate_count));
         } else {
             self.add_all();
         }
@@ -121,18 +121,18 @@ impl WorkQueue {
         let changed = self.changed.next(self.next_changed).or_else(|| self.changed.next(first));
         if let Some(agent) = changed {
             self.changed.remove(agent);
-            self.asked.remove(&agent);
-            self.next_changed = if self.changed.is_empty() { first } else { agent.following() };
-            return Some(Item::Everybody(agent));
+            self.per_client.remove(&agent);
+            self.next_changed = if self.changed.is_empty() { first } else { agent.successor() };
+            return Some(Item::AllClients(agent));
         }
-        if let Some((agent, clients)) = self.asked.pop_first() {
-            return Some(Item::Some(agent, clients));
+        if let Some((agent, clients)) = self.per_client.pop_first() {
+            return Some(Item::Subtrees(agent, clients));
         }
         if self.rounds.is_empty() {
             return None;
         }
         let next = self.candidates.next(self.next).or_else(|| self.candidates.next(first))?;
-        self.next = next.following();
+        self.next = next.successor();
         let nodes = self.rounds.iter().map(|(node, _)| *node).collect();
         self.rounds.retain_mut(|(_, left)| {
             *left -= 1;
@@ -141,7 +141,7 @@ impl WorkQueue {
         if self.rounds.is_empty() {
             self.next = first;
         }
-        Some(Item::Some(next, nodes))
+        Some(Item::Subtrees(next, nodes))
     }
 
     /// Cancels the scan of all agents that `start_round` began for the role `node`. Called when the role has reached
@@ -171,19 +171,19 @@ mod tests {
         let (one, other) = (NodeId::from(1), NodeId::from(2));
         assert!(work_queue.is_empty(), "becoming a candidate does not queue an agent");
         work_queue.start_round(one);
-        work_queue.ask(agent(1), other);
-        work_queue.ask(agent(2), other);
+        work_queue.add_for_client(agent(1), other);
+        work_queue.add_for_client(agent(2), other);
         work_queue.add(agent(2));
         work_queue.add(agent(9));
-        assert_eq!(work_queue.next(), Some(Item::Everybody(agent(2))));
-        assert_eq!(work_queue.next(), Some(Item::Some(agent(1), vec![other])));
-        assert_eq!(work_queue.next(), Some(Item::Some(agent(0), vec![one])));
+        assert_eq!(work_queue.next(), Some(Item::AllClients(agent(2))));
+        assert_eq!(work_queue.next(), Some(Item::Subtrees(agent(1), vec![other])));
+        assert_eq!(work_queue.next(), Some(Item::Subtrees(agent(0), vec![one])));
         // A second round (scan of all agents) joins the running round at its current agent, and wraps around to visit
         // the agents that it missed.
         work_queue.start_round(other);
-        assert_eq!(work_queue.next(), Some(Item::Some(agent(1), vec![one, other])));
-        assert_eq!(work_queue.next(), Some(Item::Some(agent(2), vec![one, other])));
-        assert_eq!(work_queue.next(), Some(Item::Some(agent(0), vec![other])));
+        assert_eq!(work_queue.next(), Some(Item::Subtrees(agent(1), vec![one, other])));
+        assert_eq!(work_queue.next(), Some(Item::Subtrees(agent(2), vec![one, other])));
+        assert_eq!(work_queue.next(), Some(Item::Subtrees(agent(0), vec![other])));
         assert!(work_queue.is_empty());
         assert_eq!(work_queue.next(), None);
     }
@@ -193,8 +193,8 @@ mod tests {
         let mut work_queue = work_queue(2);
         work_queue.add_all();
         work_queue.set_candidate(agent(0), false);
-        assert_eq!(work_queue.next(), Some(Item::Everybody(agent(1))));
-        work_queue.ask(agent(1), NodeId::from(1));
+        assert_eq!(work_queue.next(), Some(Item::AllClients(agent(1))));
+        work_queue.add_for_client(agent(1), NodeId::from(1));
         work_queue.start_round(NodeId::from(1));
         work_queue.set_candidate(agent(1), false);
         assert!(work_queue.is_empty());
@@ -203,8 +203,8 @@ mod tests {
     #[test]
     fn too_many_rounds_queue_agents_for_all_clients() {
         let mut work_queue = work_queue(1);
-        (0..=ROUNDS as u32).for_each(|node| work_queue.start_round(NodeId::from(node)));
-        assert_eq!(work_queue.next(), Some(Item::Everybody(agent(0))));
+        (0..=ROUNDS_MAX as u32).for_each(|node| work_queue.start_round(NodeId::from(node)));
+        assert_eq!(work_queue.next(), Some(Item::AllClients(agent(0))));
         assert!(work_queue.is_empty());
     }
 }

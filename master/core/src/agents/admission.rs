@@ -8,16 +8,16 @@ use crate::master::Master;
 impl Master {
     /// Returns why an agent cannot join, or `None` if it can. The reasons are an id of another cluster, a forged id,
     /// and, for a new agent, a full disk on the master.
-    pub(super) fn admission_error(&self, now: Now, known: Option<&AgentId>) -> Option<String> {
-        let own = self.ids.cluster_id();
-        match known {
+    pub(super) fn admission_error(&self, now: Now, claimed_id: Option<&AgentId>) -> Option<String> {
+        let own_cluster = self.ids.cluster_id();
+        match claimed_id {
             // Agent ids have the form `<cluster>-S<number>`.
             Some(id) => {
                 let (cluster, _) = id.as_str().rsplit_once("-S").unwrap_or((id.as_str(), ""));
-                if cluster != own {
+                if cluster != own_cluster {
                     return Some(format!(
                         "agent '{id}' belongs to the cluster '{cluster}', but this master leads the cluster \
-                         '{own}': set --master to a master of the agent's cluster, or use an empty --work-dir to \
+                         '{own_cluster}': set --master to a master of the agent's cluster, or use an empty --work-dir to \
                          let it join this cluster as a new agent"
                     ));
                 }
@@ -37,10 +37,10 @@ impl Master {
     /// because that occurs only if the cluster does not authenticate agents.
     pub(super) fn principal_mismatch(
         &self,
-        known: Option<&AgentId>,
+        claimed_id: Option<&AgentId>,
         principal: Option<&str>,
     ) -> Option<String> {
-        let agent = self.agents.get(known?)?;
+        let agent = self.agents.get(claimed_id?)?;
         let (owner, caller) = (agent.principal()?, principal?);
         // Allow a new principal for a drained, disconnected agent, which has no tasks or secrets to protect.
         let is_drained = agent.deactivated

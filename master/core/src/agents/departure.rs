@@ -35,7 +35,7 @@ impl Master {
         if self.agents.is_gone(id) {
             return self.output.reply(request, Ok(Answer::Done));
         }
-        let Some(position) = self.make_gone(now, id) else {
+        let Some(position) = self.remove_and_ban(now, id) else {
             let refusal =
                 Refusal::NotFound(format!("no agent has the id '{id}': `mezzo agents` lists them"));
             return self.output.reply(request, Err(refusal));
@@ -44,7 +44,7 @@ impl Master {
     }
 
     /// Removes the agent and bans its id. Returns `None` if the agent is unknown.
-    pub(crate) fn make_gone(&mut self, now: Now, id: &AgentId) -> Option<Position> {
+    pub(crate) fn remove_and_ban(&mut self, now: Now, id: &AgentId) -> Option<Position> {
         let link = self.agents.get(id).and_then(|agent| agent.link());
         let agent = self.take_agent(now, id)?;
         self.statistics.removals += 1;
@@ -59,9 +59,10 @@ impl Master {
         };
         let position = self.output.persist(CommandKind::PutAgent(PutAgent { agent: Some(record) }));
         let message = format!("An operator marked agent '{id}' as gone");
-        self.end_tasks(now, &agent, position, &message, |aware| {
-            let state = lost_or(aware, TaskState::TaskGoneByOperator);
-            let reason = if aware { Reason::AgentRemovedByOperator } else { Reason::AgentRemoved };
+        self.end_tasks(now, &agent, position, &message, |partition_aware| {
+            let state = lost_or(partition_aware, TaskState::TaskGoneByOperator);
+            let reason =
+                if partition_aware { Reason::AgentRemovedByOperator } else { Reason::AgentRemoved };
             (state, reason)
         });
         self.end_operations(&agent, Some((OperationState::OperationGoneByOperator, &message)));
@@ -76,7 +77,7 @@ impl Master {
 
     /// Removes an agent whose machine went down for maintenance. Its tasks become TASK_LOST, as in Mesos. The agent
     /// kills them, and joins with a new id once the machine is up again.
-    pub(crate) fn remove_downed(&mut self, now: Now, id: &AgentId) {
+    pub(crate) fn remove_for_maintenance(&mut self, now: Now, id: &AgentId) {
         let link = self.agents.get(id).and_then(|agent| agent.link());
         let message = format!("The machine of agent '{id}' is down for maintenance");
         let Some(position) = self.remove_with_tasks(now, id, &message) else { return };
@@ -133,36 +134,36 @@ impl Master {
         Some(agent)
     }
 
-    /// Reports the tasks of a removed agent as ended and removes them from the registry. `ending` chooses the state and
-    /// reason, given whether the framework is PARTITION_AWARE. Terminal tasks keep their state.
+    /// Reports the tasks of a removed agent as ended and removes them from the registry. `final_state` chooses
+    /// the state and reason, given whether the framework is PARTITION_AWARE. Terminal tasks keep their state.
     fn end_tasks(
         &mut self,
         now: Now,
         agent: &Agent,
-        removed: Position,
+        removal_position: Position,
         message: &str,
-        ending: impl Fn(bool) -> (TaskState, Reason),
+        final_state: impl Fn(bool) -> (TaskState, Reason),
     ) {
-        let mut words = Vec::new();
+        let mut statuses = Vec::new();
         for (framework_id, id) in agent.tasks() {
             let Some(framework) = self.frameworks.get_mut(framework_id) else { continue };
-            let (state, reason) = ending(framework.partition_aware());
+            let (state, reason) = final_state(framework.partition_aware());
             let Some(mut task) = framework.task_mut(id) else { continue };
             // No resources need to be released, because the agent was already removed from the allocator with all its
             // allocations.
             task.holds_resources = false;
-            let word = task.final_status(now, state, reason, message);
+            let status = task.final_status(now, state, reason, message);
             if !task.terminal_status_sent() {
-                self.statistics.task_ended(framework_id, &word);
+                self.statistics.task_ended(framework_id, &status);
             }
-            task.last_status = Some(Arc::new(word.clone()));
-            self.set_task_state(now, framework_id, id, word.state());
+            task.last_status = Some(Arc::new(status.clone()));
+            self.set_task_state(now, framework_id, id, status.state());
             self.view_task(framework_id, id);
-            words.push((framework_id, word));
+            statuses.push((framework_id, status));
         }
-        let forgotten = self.forget_tasks(agent.tasks());
-        for (framework, word) in words {
-            self.send_status(framework, word, removed.max(forgotten));
+        let forget_position = self.forget_tasks(agent.tasks());
+        for (framework, status) in statuses {
+            self.send_status(framework, status, removal_position.max(forget_position));
         }
         self.manage_all_unattended(now, agent.tasks());
     }

@@ -18,20 +18,20 @@ use crate::master::Master;
 use crate::tasks::ExecutorKey;
 
 /// Maximum number of outstanding requests for task lists.
-const ASKED_MAX: usize = 64;
+const REQUESTS_MAX: usize = 64;
 
-/// Connected agents whose task details the master still lacks: `due` are yet to be asked for their task list, and
-/// `asked` have not answered. An agent is in at most one of the two sets.
+/// Connected agents whose task details the master still lacks: `queued` are yet to be asked for their task
+/// list, and `requested` have not answered. An agent is in at most one of the two sets.
 #[derive(Debug, Default)]
 pub(crate) struct Descriptions {
-    due: BTreeSet<AgentId>,
-    asked: BTreeSet<AgentId>,
+    queued: BTreeSet<AgentId>,
+    requested: BTreeSet<AgentId>,
 }
 
 impl Descriptions {
     pub(crate) fn agent_left(&mut self, id: &AgentId) {
-        self.due.remove(id);
-        self.asked.remove(id);
+        self.queued.remove(id);
+        self.requested.remove(id);
     }
 }
 
@@ -50,7 +50,8 @@ impl Master {
         // The digest is a hash of the agent's task ids, and frameworks can reuse task ids. If a launch never reached
         // the agent, the same id in the digest could belong to an earlier task. So trust the digest only if the agent
         // has received the launch of every task.
-        let arrived = tasks.all(|task| task.is_some_and(|t| t.holds_resources && t.launch <= last));
+        let all_launches_arrived =
+            tasks.all(|task| task.is_some_and(|t| t.holds_resources && t.launch <= last));
         // The master must already know every executor that the agent reports. The registry does not record executors,
         // so a new leader needs the full report to learn their resources and roles.
         let mut executors = register.executors.iter().map(|executor| {
@@ -66,7 +67,7 @@ impl Master {
         let frameworks = owners.iter().filter_map(|id| Some(self.frameworks.get(id)?.info()));
         let digest =
             TaskDigest::new(frameworks, agent.tasks().iter().map(|(owner, id)| (owner, id)));
-        arrived && digest.as_bytes() == register.task_digest
+        all_launches_arrived && digest.as_bytes() == register.task_digest
     }
 
     /// Queues a request for the agent's task list if the details of any task are missing.
@@ -74,36 +75,36 @@ impl Master {
         let Some(agent) = self.agents.get(id) else { return };
         let task = |(owner, id): &(FrameworkId, TaskId)| self.frameworks.task(owner, id);
         if agent.tasks().iter().filter_map(task).any(|task| !task.described) {
-            self.descriptions.due.insert(id.clone());
+            self.descriptions.queued.insert(id.clone());
         }
     }
 
     /// Requests task lists from queued agents, up to the limit on outstanding requests.
     pub(crate) fn ask_for_descriptions(&mut self) {
-        while self.descriptions.asked.len() < ASKED_MAX {
-            let Some(id) = self.descriptions.due.pop_first() else { return };
+        while self.descriptions.requested.len() < REQUESTS_MAX {
+            let Some(id) = self.descriptions.queued.pop_first() else { return };
             let Some(link) = self.agents.get(&id).and_then(|agent| agent.link()) else { continue };
             self.output.send_agent(
                 link,
                 master_to_agent::Message::ListTasks(ListTasks {}),
                 Position(0),
             );
-            self.descriptions.asked.insert(id);
+            self.descriptions.requested.insert(id);
         }
     }
 
     /// Fills in task details from an agent's task list. Tasks whose details are already known, such as tasks launched
     /// after the registration, are skipped.
     pub(super) fn describe_tasks(&mut self, now: Now, id: &AgentId, reported: &[AgentTask]) {
-        if !self.descriptions.asked.remove(id) {
+        if !self.descriptions.requested.remove(id) {
             return;
         }
         for reported in reported {
             let Ok(info) = v1::TaskInfo::decode(reported.task_info.as_ref()) else { continue };
             let owner = FrameworkId::from(reported.framework_id.as_str());
             let task_id = TaskId::from(&info.task_id);
-            let known = self.frameworks.task(&owner, &task_id);
-            if known.is_none_or(|task| task.agent != *id || task.described) {
+            let recorded = self.frameworks.task(&owner, &task_id);
+            if recorded.is_none_or(|task| task.agent != *id || task.described) {
                 continue;
             }
             let Some(info) = self.storable_task(&owner, info) else { continue };
@@ -116,19 +117,19 @@ impl Master {
                 self.set_task_state(now, &owner, &task_id, latest.state());
             }
             let task = self.frameworks.task(&owner, &task_id);
-            let seen = task.map(|task| ViewChange::Task(task.to_view(Some(&info))));
-            seen.into_iter().for_each(|seen| self.output.view(seen));
+            let change = task.map(|task| ViewChange::Task(task.to_view(Some(&info))));
+            change.into_iter().for_each(|change| self.output.view(change));
         }
     }
 
     /// Checks that only connected agents are asked for their tasks, each at most once.
-    pub(crate) fn descriptions_are_awaited(&self) -> Result<(), Violation> {
-        let Descriptions { due, asked } = &self.descriptions;
+    pub(crate) fn check_descriptions(&self) -> Result<(), Violation> {
+        let Descriptions { queued, requested } = &self.descriptions;
         let linked = |id: &AgentId| self.agents.get(id).is_some_and(|agent| agent.link().is_some());
-        match due
+        match queued
             .iter()
-            .chain(asked)
-            .find(|id| !linked(id) || due.contains(*id) && asked.contains(*id))
+            .chain(requested)
+            .find(|id| !linked(id) || queued.contains(*id) && requested.contains(*id))
         {
             Some(id) => Err(Violation {
                 name: "no-task-lost",

@@ -37,7 +37,7 @@ impl Master {
         id: &AgentId,
         config: v1::DrainConfig,
     ) -> Outcome {
-        let Some(agent) = self.agents.get(id) else { return Err(unknown(id)) };
+        let Some(agent) = self.agents.get(id) else { return Err(unknown_agent(id)) };
         if let Some(grace) = config.max_grace_period.filter(|grace| grace.nanoseconds < 0) {
             return Err(Refusal::BadRequest(format!(
                 "drain_agent.max_grace_period is {} ns: it must not be negative",
@@ -62,14 +62,14 @@ impl Master {
 
     /// Handles DEACTIVATE_AGENT. A drain in progress continues.
     pub(crate) fn deactivate_agent(&mut self, now: Now, id: &AgentId) -> Outcome {
-        let Some(agent) = self.agents.get(id) else { return Err(unknown(id)) };
+        let Some(agent) = self.agents.get(id) else { return Err(unknown_agent(id)) };
         let drain = agent.drain;
         Ok(self.set_drain_state(now, id, true, drain))
     }
 
     /// Handles REACTIVATE_AGENT. Fails while the agent is draining.
     pub(crate) fn reactivate_agent(&mut self, now: Now, id: &AgentId) -> Outcome {
-        let Some(agent) = self.agents.get(id) else { return Err(unknown(id)) };
+        let Some(agent) = self.agents.get(id) else { return Err(unknown_agent(id)) };
         if !agent.deactivated {
             return Err(Refusal::BadRequest(format!(
                 "agent '{id}' is not deactivated, so it cannot be reactivated"
@@ -147,7 +147,7 @@ impl Master {
             }
             let Some((mut info, since)) = agent.drain else { continue };
             if info.config.mark_gone() {
-                self.make_gone(now, &id);
+                self.remove_and_ban(now, &id);
                 continue;
             }
             info.state = DrainState::Drained as i32;
@@ -160,16 +160,16 @@ impl Master {
     /// Returns whether all tasks and operations on the agent have ended. Acknowledgements are not required, because a
     /// framework that never acknowledges would otherwise block the drain.
     fn is_idle(&self, agent: &Agent) -> bool {
-        let runs = |(framework, task): &(FrameworkId, TaskId)| {
+        let is_running = |(framework, task): &(FrameworkId, TaskId)| {
             let task = self.frameworks.task(framework, task);
             task.is_some_and(|task| !mezzo_types::is_terminal(task.state))
         };
-        !agent.tasks().iter().any(runs)
+        !agent.tasks().iter().any(is_running)
             && agent.ending.is_empty()
             && self.operations.have_ended(agent.operations.iter())
     }
 }
 
-fn unknown(id: &AgentId) -> Refusal {
+fn unknown_agent(id: &AgentId) -> Refusal {
     Refusal::BadRequest(format!("Unknown agent '{id}': `mezzo agents` lists them"))
 }

@@ -20,13 +20,14 @@ impl Master {
         register: &Register,
         duplicates: Vec<(FrameworkId, TaskId)>,
     ) {
-        let of_tasks = register.tasks.iter().map(|t| t.framework_id.as_str());
-        let of_executors = register.executors.iter().map(|e| e.framework_id.as_str());
+        let task_owners = register.tasks.iter().map(|t| t.framework_id.as_str());
+        let executor_owners = register.executors.iter().map(|e| e.framework_id.as_str());
         // Include the frameworks whose tasks the agent is already shutting down. The agent's report that those tasks
         // ended may have been lost with an earlier connection. Another `ShutdownFramework` makes the agent repeat the
         // report.
-        let of_ending_tasks = register.ending_tasks.iter().map(|t| t.framework_id.as_str());
-        let owners: BTreeSet<&str> = of_tasks.chain(of_executors).chain(of_ending_tasks).collect();
+        let ending_task_owners = register.ending_tasks.iter().map(|t| t.framework_id.as_str());
+        let owners: BTreeSet<&str> =
+            task_owners.chain(executor_owners).chain(ending_task_owners).collect();
         for owner in owners {
             if !self.frameworks.completed().contains(owner) {
                 continue;
@@ -45,10 +46,12 @@ impl Master {
             .iter()
             .filter(|info| answered.insert(info.id.as_ref().map(|id| id.value.clone())))
         {
-            let known = info.id.as_ref().and_then(|id| self.frameworks.get(id.value.as_str()));
+            let framework = info.id.as_ref().and_then(|id| self.frameworks.get(id.value.as_str()));
             // Send the `FrameworkInfo` only if it changed while the agent was disconnected.
-            let Some(known) = known.filter(|known| known.info() != info) else { continue };
-            let (framework_info, after) = (Some(known.info().clone()), known.admitted());
+            let Some(framework) = framework.filter(|framework| framework.info() != info) else {
+                continue;
+            };
+            let (framework_info, after) = (Some(framework.info().clone()), framework.admitted());
             let update = master_to_agent::Message::UpdateFramework(Box::new(UpdateFramework {
                 framework_info,
             }));

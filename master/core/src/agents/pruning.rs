@@ -20,7 +20,7 @@ const PASS_MAX: usize = 1000;
 const NEXT_PASS: Duration = Duration::from_millis(100);
 
 impl Master {
-    pub(crate) fn await_pruning(&mut self, now: Now) {
+    pub(crate) fn schedule_pruning(&mut self, now: Now) {
         let due = now.plus(self.config.registry_gc_interval);
         self.timers.set(due, Timer::RegistryGc);
     }
@@ -30,7 +30,7 @@ impl Master {
         self.agents.prune_budgets(now);
         let unreachable = self.expired(now, self.agents.unreachable());
         let gone = self.expired(now, self.agents.gone());
-        let more = unreachable.len() == PASS_MAX || gone.len() == PASS_MAX;
+        let has_more = unreachable.len() == PASS_MAX || gone.len() == PASS_MAX;
         for (_, id) in unreachable {
             self.forget_agent(now, &id);
         }
@@ -40,10 +40,10 @@ impl Master {
             self.output.view(ViewChange::AgentRemoved(id));
         }
         self.prune_unclaimed_frameworks(now);
-        if more {
+        if has_more {
             self.timers.set(now.plus(NEXT_PASS), Timer::RegistryGc);
         } else {
-            self.await_pruning(now);
+            self.schedule_pruning(now);
         }
     }
 

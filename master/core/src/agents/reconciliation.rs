@@ -20,11 +20,11 @@ use crate::tasks::{LaunchPosition, Task, from_master, lost_or, reported_resource
 /// Facts about a registration that decide how the agent's tasks are reported to frameworks.
 pub(super) struct RegistrationContext {
     /// Sequence number of the last launch that the agent received.
-    pub(super) last: LaunchPosition,
+    pub(super) last_launch: LaunchPosition,
     /// True if the host rebooted, so that no earlier process survived.
     pub(super) rebooted: bool,
     /// True if the agent was marked unreachable, so that frameworks consider its tasks lost.
-    pub(super) given_up: bool,
+    pub(super) tasks_considered_lost: bool,
     /// The agent's resources. If the agent reports a task or executor that the master does not know yet, the master
     /// counts only the kinds of resources that are in this list.
     pub(super) reportable: Resources,
@@ -41,55 +41,55 @@ pub(super) struct Reconciliation {
 
 impl Master {
     /// Reconciles the agent's task list with the registry.
-    pub(super) fn settle_tasks(
+    pub(super) fn reconcile_agent_tasks(
         &mut self,
         now: Now,
         id: &AgentId,
         reported: &[AgentTask],
-        back: &RegistrationContext,
+        context: &RegistrationContext,
     ) -> Reconciliation {
-        let mut settlement = Reconciliation::default();
+        let mut reconciliation = Reconciliation::default();
         let mut seen = BTreeSet::new();
         let mut added = Vec::new();
         for task in reported {
             let Ok(info) = v1::TaskInfo::decode(task.task_info.as_ref()) else { continue };
             let key = (FrameworkId::from(task.framework_id.as_str()), TaskId::from(&info.task_id));
-            let owner = self.frameworks.task(&key.0, &key.1);
-            if owner.is_some_and(|task| task.agent != *id) {
+            let recorded = self.frameworks.task(&key.0, &key.1);
+            if recorded.is_some_and(|task| task.agent != *id) {
                 // The framework has reused the task id on another agent, so this task is a duplicate and must be
                 // killed, unless it has already ended. The master then treats the duplicate as an unknown task, and
                 // acknowledges its status updates itself.
                 let latest = task.latest.as_ref().map(v1::TaskStatus::state).unwrap_or_default();
                 if !mezzo_types::is_terminal(latest) {
-                    settlement.duplicates.push(key);
+                    reconciliation.duplicates.push(key);
                 }
                 continue;
             }
-            added.extend(self.adopt(now, id, &key, info, task, back));
+            added.extend(self.adopt_task(now, id, &key, info, task, context));
             seen.insert(key);
         }
         let missing: BTreeSet<(FrameworkId, TaskId)> = match self.agents.get(id) {
             Some(agent) => agent.tasks().difference(&seen).cloned().collect(),
             None => BTreeSet::new(),
         };
-        self.settle_missing(now, &missing, back);
+        self.end_missing_tasks(now, &missing, context);
         if !added.is_empty() {
             let place = PlaceTasks { placements: added };
-            settlement.position = self.output.persist(CommandKind::PlaceTasks(place));
+            reconciliation.position = self.output.persist(CommandKind::PlaceTasks(place));
         }
-        settlement
+        reconciliation
     }
 
     /// Updates the master's state with a task that the agent reports. If the registry lacks the task, returns a record
     /// of the task and its agent, which the caller must add to the registry.
-    fn adopt(
+    fn adopt_task(
         &mut self,
         now: Now,
         agent: &AgentId,
         key: &(FrameworkId, TaskId),
         info: v1::TaskInfo,
         reported: &AgentTask,
-        back: &RegistrationContext,
+        context: &RegistrationContext,
     ) -> Option<Placement> {
         let (framework_id, id) = key;
         let info = self.storable_task(framework_id, info)?;
@@ -110,17 +110,17 @@ impl Master {
             task.executor = executor;
             // The master ignores a task's updates if its launch has a higher sequence number than the last launch that
             // the agent received. The agent may have lost that number, but it has the task, so lower the task's number.
-            task.launch = task.launch.min(back.last);
+            task.launch = task.launch.min(context.last_launch);
             task.unreachable_since_unix_ns = None;
             task.holds_resources = !mezzo_types::is_terminal(state);
             task.state = state;
             task.count(&mut self.statistics);
-            let seen = task.to_view(Some(&info));
-            self.send_reregistered_status(now, agent, key, &latest, back);
-            self.output.view(ViewChange::Task(seen));
+            let view = task.to_view(Some(&info));
+            self.send_reregistered_status(now, agent, key, &latest, context);
+            self.output.view(ViewChange::Task(view));
             return None;
         }
-        let resources = reported_resources(&info.resources, &back.reportable, &role);
+        let resources = reported_resources(&info.resources, &context.reportable, &role);
         let placement = Placement {
             framework_id: framework_id.to_string(),
             task_id: id.to_string(),
@@ -137,11 +137,11 @@ impl Master {
         task.state = state;
         task.holds_resources = !mezzo_types::is_terminal(state);
         task.count(&mut self.statistics);
-        let seen = task.to_view(Some(&info));
+        let view = task.to_view(Some(&info));
         self.frameworks.insert_task(task);
         self.agents.insert_task(agent, key.clone());
-        self.send_reregistered_status(now, agent, key, &latest, back);
-        self.output.view(ViewChange::Task(seen));
+        self.send_reregistered_status(now, agent, key, &latest, context);
+        self.output.view(ViewChange::Task(view));
         Some(placement)
     }
 
@@ -153,9 +153,9 @@ impl Master {
         agent: &AgentId,
         (framework, id): &(FrameworkId, TaskId),
         latest: &v1::TaskStatus,
-        back: &RegistrationContext,
+        context: &RegistrationContext,
     ) {
-        if !back.given_up || mezzo_types::is_terminal(latest.state()) {
+        if !context.tasks_considered_lost || mezzo_types::is_terminal(latest.state()) {
             return;
         }
         let reason = Some(Reason::AgentReregistered);
@@ -170,18 +170,18 @@ impl Master {
     }
 
     /// Ends the tasks that the agent did not report, and removes them from the registry in one log entry.
-    fn settle_missing(
+    fn end_missing_tasks(
         &mut self,
         now: Now,
         missing: &BTreeSet<(FrameworkId, TaskId)>,
-        back: &RegistrationContext,
+        context: &RegistrationContext,
     ) {
         if is_on(Bug::MasterMissesNoLaunch) {
             return;
         }
         let mut statuses = Vec::new();
         for (framework, id) in missing {
-            if let Some(status) = self.end_missing(now, framework, id, back) {
+            if let Some(status) = self.end_missing_task(now, framework, id, context) {
                 statuses.push((framework, status));
             }
         }
@@ -196,30 +196,31 @@ impl Master {
     /// task, for example in a reboot. A terminal state that was already reported is kept. A task whose terminal update
     /// was acknowledged cannot get here, because it is removed from the registry before the agent drops it.
     /// Returns the task's final status.
-    fn end_missing(
+    fn end_missing_task(
         &mut self,
         now: Now,
         framework_id: &FrameworkId,
         id: &TaskId,
-        back: &RegistrationContext,
+        context: &RegistrationContext,
     ) -> Option<v1::TaskStatus> {
         let framework = self.frameworks.get_mut(framework_id)?;
-        let aware = framework.partition_aware();
+        let partition_aware = framework.partition_aware();
         let mut task = framework.task_mut(id)?;
         task.holds_resources = false;
-        // A launch whose sequence number is above the last one that the agent received (`back.last`) never arrived,
-        // which means TASK_DROPPED. But check for a reboot first: the agent does not sync that number to disk, so after
-        // a reboot it may be too low, and the task may have run.
-        let (precise, reason, message) = if back.rebooted {
+        // A launch whose sequence number is above the last one that the agent received (`context.last_launch`)
+        // never arrived, which means TASK_DROPPED. But check for a reboot first: the agent does not sync that number
+        // to disk, so after a reboot it may be too low, and the task may have run.
+        let (precise_state, reason, message) = if context.rebooted {
             (TaskState::TaskGone, Reason::AgentRestarted, "the agent's host was restarted")
-        } else if task.launch > back.last {
+        } else if task.launch > context.last_launch {
             let message = "the launch never reached the agent: the connection was lost first";
             (TaskState::TaskDropped, Reason::AgentDisconnected, message)
         } else {
             let message = "the agent registered again and no longer knows the task";
             (TaskState::TaskGone, Reason::AgentRestarted, message)
         };
-        let status = task.final_status(now, lost_or(aware, precise), reason, message);
+        let status =
+            task.final_status(now, lost_or(partition_aware, precise_state), reason, message);
         if !task.terminal_status_sent() {
             self.statistics.task_ended(framework_id, &status);
         }

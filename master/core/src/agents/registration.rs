@@ -37,8 +37,8 @@ impl Master {
             );
         };
         // Check the agent's cluster before its raft term, because the terms of different clusters are not comparable.
-        let known = info.id.as_ref().map(AgentId::from);
-        if let Some(message) = self.admission_error(now, known.as_ref()) {
+        let claimed_id = info.id.as_ref().map(AgentId::from);
+        if let Some(message) = self.admission_error(now, claimed_id.as_ref()) {
             return self.refuse_link(link, &message, false);
         }
         if register.highest_term > self.term && !is_on(Bug::MasterAdmitsLaterTerms) {
@@ -58,7 +58,7 @@ impl Master {
             return self.refuse_link(link, &message, false);
         }
         let is_known = |framework: &str, task: &str| {
-            self.frameworks.get(framework).is_some_and(|of| of.tasks().contains(task))
+            self.frameworks.get(framework).is_some_and(|framework| framework.tasks().contains(task))
         };
         if let Err(message) = size::registration(&register, is_known) {
             return self.refuse_link(link, &message, false);
@@ -73,25 +73,26 @@ impl Master {
         if let Some(message) = self.domain_mismatch(&info) {
             return self.refuse_link(link, &message, false);
         }
-        if let Some(id) = &known
+        if let Some(id) = &claimed_id
             && self.agents.is_gone(id)
         {
             return self.refuse_link(link, &gone_message(id), true);
         }
-        if let Some(message) = self.principal_mismatch(known.as_ref(), principal.as_deref()) {
+        if let Some(message) = self.principal_mismatch(claimed_id.as_ref(), principal.as_deref()) {
             return self.refuse_link(link, &message, false);
         }
         if let Some((message, shutdown)) =
-            self.machine_is_down(now, &info, &register.ip, known.as_ref())
+            self.machine_is_down(now, &info, &register.ip, claimed_id.as_ref())
         {
             return self.refuse_link_after(link, &message, shutdown, self.output.last_position());
         }
-        if !register.task_digest.is_empty() && !self.digest_matches(known.as_ref(), &register) {
-            let ask = master_to_agent::Message::ListTasks(ListTasks {});
-            return self.output.send_agent(link, ask, Position(0));
+        if !register.task_digest.is_empty() && !self.digest_matches(claimed_id.as_ref(), &register)
+        {
+            let list_tasks = master_to_agent::Message::ListTasks(ListTasks {});
+            return self.output.send_agent(link, list_tasks, Position(0));
         }
-        let returns = known.is_some();
-        if !returns {
+        let is_reregistration = claimed_id.is_some();
+        if !is_reregistration {
             // A new agent cannot have tasks from this cluster, so ignore any that it reports.
             register.tasks.clear();
             register.executors.clear();
@@ -99,35 +100,36 @@ impl Master {
             register.operations.clear();
             register.ending_tasks.clear();
         }
-        if let Err(message) = self.frameworks.check_returned(&register.frameworks) {
+        if let Err(message) = self.frameworks.check_reported(&register.frameworks) {
             return self.refuse_link(link, &message, false);
         }
         let principal =
-            principal.or_else(|| self.agents.get(known.as_ref()?)?.principal().cloned());
+            principal.or_else(|| self.agents.get(claimed_id.as_ref()?)?.principal().cloned());
         if let Err(message) = self.agents.check_resource_names(&principal, &info) {
             return self.refuse_link(link, &message, false);
         }
         let bytes = size::of_agent(&info, &register.total_resources);
-        if let Err(message) = self.make_room_for_agent(now, known.as_ref(), &principal, bytes) {
+        if let Err(message) = self.make_room_for_agent(now, claimed_id.as_ref(), &principal, bytes)
+        {
             return self.refuse_link(link, &message, false);
         }
-        let (id, mut admitted) = match known {
+        let (id, mut admitted) = match claimed_id {
             Some(id) => {
                 self.skip_agent_id(&id);
                 (id, Position(0))
             }
             None => self.next_agent_id(now),
         };
-        let was = self.agents.get(&id);
-        let old_link = was.and_then(|a| a.link());
-        let was_unreachable = was.is_some_and(|a| a.is_unreachable());
-        let rebooted = was.is_some_and(|a| a.boot_id != register.boot_id);
+        let previous = self.agents.get(&id);
+        let old_link = previous.and_then(|a| a.link());
+        let was_unreachable = previous.is_some_and(|a| a.is_unreachable());
+        let rebooted = previous.is_some_and(|a| a.boot_id != register.boot_id);
         // Frameworks consider the agent's tasks lost if it was marked unreachable. That includes an agent that was
         // unreachable for so long that the registry forgot it.
-        let given_up = was_unreachable || returns && was.is_none();
-        let old_info = was.map(|a| a.info.clone());
-        let old_total = was.map(|a| a.confirmed.clone());
-        let old_principal = was.and_then(|a| a.principal().cloned());
+        let tasks_considered_lost = was_unreachable || is_reregistration && previous.is_none();
+        let old_info = previous.map(|a| a.info.clone());
+        let old_total = previous.map(|a| a.confirmed.clone());
+        let old_principal = previous.and_then(|a| a.principal().cloned());
         if let Some(old_link) = old_link {
             self.unlink(now, &id);
             self.refuse_link(
@@ -137,7 +139,7 @@ impl Master {
                 false,
             );
         }
-        if returns {
+        if is_reregistration {
             self.statistics.agents_reregistered += 1;
         } else {
             self.statistics.agents_registered += 1;
@@ -146,7 +148,7 @@ impl Master {
         let mut info = info;
         info.id = Some((&id).into());
         let agent = Agent::new(id.clone(), info, total, &register.total_resources, principal);
-        self.bind(now, link, agent, &register);
+        self.connect_agent(now, link, agent, &register);
         let agent = self.agents.get(&id);
         let changed = agent.map(|a| &a.info) != old_info.as_ref()
             || agent.map(|a| &a.confirmed) != old_total.as_ref();
@@ -155,16 +157,20 @@ impl Master {
         }
         admitted = admitted.max(self.adopt_frameworks(now, &register));
         let reportable = self.reportable_resources(&id);
-        let back =
-            RegistrationContext { last: last_launch(&register), rebooted, given_up, reportable };
-        let settlement = match register.task_digest.is_empty() {
-            true => self.settle_tasks(now, &id, &register.tasks, &back),
+        let context = RegistrationContext {
+            last_launch: last_launch(&register),
+            rebooted,
+            tasks_considered_lost,
+            reportable,
+        };
+        let reconciliation = match register.task_digest.is_empty() {
+            true => self.reconcile_agent_tasks(now, &id, &register.tasks, &context),
             false => Reconciliation::default(),
         };
-        self.settle_executors(&id, &register.executors, &back.reportable);
+        self.settle_executors(&id, &register.executors, &context.reportable);
         self.settle_ending(now, &id, &register);
-        let operations = self.settle_operations(&id, &register.operations, back.last);
-        let admitted = admitted.max(settlement.position).max(operations);
+        let operations = self.settle_operations(&id, &register.operations, context.last_launch);
+        let admitted = admitted.max(reconciliation.position).max(operations);
         if let Some(agent) = self.agents.get_mut(&id) {
             agent.admitted = admitted;
         }
@@ -172,7 +178,7 @@ impl Master {
             agent_id: id.to_string(),
             term: self.term,
             ping_timeout_ms: u64::try_from(self.ping_deadline().as_millis()).unwrap_or(u64::MAX),
-            takes_digests: self.may_take_digests(),
+            takes_digests: self.accepts_digests(),
             // The key that signs access tokens for this agent. It must be random, and this state machine cannot
             // generate random numbers, so the master's I/O layer fills it in.
             token_key: Bytes::new(),
@@ -183,7 +189,7 @@ impl Master {
         // support digests.
         let admitted = admitted.max(self.format_since());
         self.output.send_agent(link, master_to_agent::Message::Registered(registered), admitted);
-        self.resend_missed_messages(link, &id, &register, settlement.duplicates);
+        self.resend_missed_messages(link, &id, &register, reconciliation.duplicates);
         self.repeat_drain(link, &id);
         self.add_to_allocator(now, &id);
         self.view_agent(&id);
@@ -197,7 +203,7 @@ impl Master {
 
     /// Replaces the agent's record with `agent` and starts to ping it. The tasks, executors, operations and drain state
     /// of the old record are kept.
-    fn bind(&mut self, now: Now, link: LinkId, mut agent: Agent, register: &Register) {
+    fn connect_agent(&mut self, now: Now, link: LinkId, mut agent: Agent, register: &Register) {
         self.cancel_removal(&agent.id);
         self.forget_ending(&agent.id);
         match self.agents.remove(&agent.id) {
@@ -232,18 +238,18 @@ impl Master {
     fn make_room_for_agent(
         &mut self,
         now: Now,
-        known: Option<&AgentId>,
+        claimed_id: Option<&AgentId>,
         principal: &Option<Arc<str>>,
         bytes: usize,
     ) -> Result<(), String> {
-        match known.and_then(|id| self.agents.get(id)) {
+        match claimed_id.and_then(|id| self.agents.get(id)) {
             Some(agent) if !agent.may_be_forgotten() => {
                 return self.agents.check_growth(agent, bytes);
             }
             Some(_) => {}
-            None => self.agents.pace(now, principal, bytes)?,
+            None => self.agents.check_registration_rate(now, principal, bytes)?,
         }
-        while let Some(id) = self.agents.next_to_forget(known, principal, bytes)? {
+        while let Some(id) = self.agents.next_to_forget(claimed_id, principal, bytes)? {
             self.forget_agent(now, &id);
         }
         Ok(())
@@ -253,11 +259,11 @@ impl Master {
     /// the registry was lost. They start disconnected. A framework with an invalid id or role is not added, because it
     /// could never subscribe, yet would be stored in the registry and loaded by every later leader.
     fn adopt_frameworks(&mut self, now: Now, register: &Register) -> Position {
-        let floor = self.config.agent_reregister_timeout;
+        let min_failover_timeout = self.config.agent_reregister_timeout;
         let mut position = Position(0);
         for info in &register.frameworks {
             let Some(id) = info.id.as_ref().map(FrameworkId::from) else { continue };
-            let owns =
+            let owns_task =
                 |task: &mezzo_proto::internal::v1::AgentTask| task.framework_id == id.as_str();
             let owns_executor = |executor: &mezzo_proto::internal::v1::AgentExecutor| {
                 executor.framework_id == id.as_str()
@@ -266,12 +272,13 @@ impl Master {
                 || self.frameworks.completed().contains(&id)
                 || validation::id::check("framework_info.id", id.as_str()).is_err()
                 || roles_of(info).iter().any(|role| validate_role(role).is_err())
-                || !(register.tasks.iter().any(owns)
+                || !(register.tasks.iter().any(owns_task)
                     || register.executors.iter().any(owns_executor))
             {
                 continue;
             }
-            position = self.admit_disconnected(now, &id, info.clone(), floor).max(position);
+            position =
+                self.admit_disconnected(now, &id, info.clone(), min_failover_timeout).max(position);
         }
         position
     }

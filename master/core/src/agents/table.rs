@@ -86,8 +86,8 @@ impl Agents {
 
     pub(crate) fn count(&self) -> AgentCounts {
         let (connected, unreachable) = (self.by_link.len(), self.unreachable.len());
-        let away = unreachable + self.recovered.len();
-        let disconnected = self.by_id.len() - connected - away;
+        let unreachable_or_recovered = unreachable + self.recovered.len();
+        let disconnected = self.by_id.len() - connected - unreachable_or_recovered;
         let active = connected - self.deactivated_links.len();
         AgentCounts { connected, active, disconnected, unreachable }
     }
@@ -113,7 +113,7 @@ impl Agents {
     /// Adds an agent that is unreachable according to the registry.
     pub(crate) fn insert_unreachable(&mut self, since_unix_ns: i64, mut agent: Agent) {
         agent.unreachable_since_unix_ns = Some(since_unix_ns);
-        agent.away_since_unix_ns = Some(since_unix_ns);
+        agent.droppable_since_unix_ns = Some(since_unix_ns);
         self.unreachable.insert((since_unix_ns, agent.id.clone()));
         self.insert(agent);
     }
@@ -150,7 +150,7 @@ impl Agents {
         self.deactivated_links.remove(&link);
         agent.since_unix_ns = now.unix_ns;
         self.budgets.remove(agent);
-        agent.away_since_unix_ns = Some(now.unix_ns);
+        agent.droppable_since_unix_ns = Some(now.unix_ns);
         self.budgets.add(agent);
         Some(link)
     }
@@ -162,8 +162,8 @@ impl Agents {
         self.unreachable.insert((now.unix_ns, id.clone()));
         self.budgets.remove(agent);
         agent.unreachable_since_unix_ns = Some(now.unix_ns);
-        agent.away_since_unix_ns.get_or_insert(now.unix_ns);
-        agent.keep_identity();
+        agent.droppable_since_unix_ns.get_or_insert(now.unix_ns);
+        agent.drop_details();
         self.budgets.add(agent);
         Some(agent)
     }
@@ -315,14 +315,16 @@ impl Agents {
                 "the index of unreachable agents does not match the agent records".to_owned(),
             );
         }
-        if !self.removals.are(&removals) {
+        if !self.removals.matches(&removals) {
             return broken(
                 "the queue of agents to be marked unreachable does not match the agent records"
                     .to_owned(),
             );
         }
-        let is_away = |a: &Agent| a.link.is_none() && a.unreachable_since_unix_ns.is_none();
-        if let Some(id) = self.recovered.iter().find(|id| !self.get(id).is_some_and(is_away)) {
+        let is_disconnected = |a: &Agent| a.link.is_none() && a.unreachable_since_unix_ns.is_none();
+        if let Some(id) =
+            self.recovered.iter().find(|id| !self.get(id).is_some_and(is_disconnected))
+        {
             return broken(format!(
                 "agent '{id}' is listed as awaited after a master failover, but is connected, \
                  unreachable or unknown"

@@ -17,7 +17,7 @@ use crate::timers::Timer;
 #[derive(Debug, Default)]
 pub(crate) struct RemovalRate {
     /// Earliest monotonic time at which the next agent may be marked unreachable.
-    free_ns: u64,
+    next_allowed_ns: u64,
     /// Monotonic time of the timer that processes the queue next, if that timer is set.
     due_ns: Option<u64>,
 }
@@ -82,17 +82,17 @@ impl Master {
             self.removal_rate.due_ns = None;
         }
         while self.agents.has_removals() {
-            let free = self.removal_rate.free_ns;
-            if !now.reached(free) {
+            let next_allowed = self.removal_rate.next_allowed_ns;
+            if !now.reached(next_allowed) {
                 if self.removal_rate.due_ns.is_none() {
-                    self.removal_rate.due_ns = Some(free);
-                    self.timers.set(free, Timer::Removal);
+                    self.removal_rate.due_ns = Some(next_allowed);
+                    self.timers.set(next_allowed, Timer::Removal);
                 }
                 return;
             }
             let Some(id) = self.agents.next_removal() else { return };
             if let Some(limit) = self.config.agent_removal_rate_limit {
-                self.removal_rate.free_ns = now.plus(limit.interval());
+                self.removal_rate.next_allowed_ns = now.plus(limit.interval());
             }
             self.mark_unreachable(now, &id);
         }
@@ -134,7 +134,7 @@ impl Master {
         after: Position,
     ) {
         let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
-        let aware = framework.partition_aware();
+        let partition_aware = framework.partition_aware();
         let Some(mut task) = framework.task_mut(id) else { return };
         // Do not release the task's resources here: the caller removes the whole agent from the allocator.
         task.holds_resources = false;
@@ -143,10 +143,10 @@ impl Master {
         if mezzo_types::is_terminal(task.state) {
             return;
         }
-        let unseen = task.counted.is_none();
+        let is_new_to_view = task.counted_state.is_none();
         task.unreachable_since_unix_ns = Some(now.unix_ns);
         task.count(&mut self.statistics);
-        let state = lost_or(aware, TaskState::TaskUnreachable);
+        let state = lost_or(partition_aware, TaskState::TaskUnreachable);
         if state == TaskState::TaskLost {
             self.statistics.task_reached(state);
         }
@@ -159,10 +159,10 @@ impl Master {
             format!("Agent '{}' is unreachable", task.agent),
         );
         self.statistics.task_ended(framework_id, &status);
-        status.unreachable_time = aware.then(|| time_info(now.unix_ns));
-        let seen = unseen.then(|| ViewChange::Task(task.to_view(None)));
-        let news = ViewChange::TaskDelta(task.to_delta(Some(Arc::new(status.clone()))));
-        for change in seen.into_iter().chain([news]) {
+        status.unreachable_time = partition_aware.then(|| time_info(now.unix_ns));
+        let added = is_new_to_view.then(|| ViewChange::Task(task.to_view(None)));
+        let delta = ViewChange::TaskDelta(task.to_delta(Some(Arc::new(status.clone()))));
+        for change in added.into_iter().chain([delta]) {
             self.output.view(change);
         }
         self.send_status(framework_id, status, after);

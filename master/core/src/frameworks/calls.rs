@@ -53,13 +53,13 @@ impl Master {
                 "Framework cannot be found: no framework has the id '{id}'"
             )));
         };
-        let Some(bound) = framework.stream() else {
+        let Some(current_stream) = framework.stream() else {
             return Err(Refusal::Forbidden(format!(
                 "Framework is not subscribed: '{id}' has no open subscription, SUBSCRIBE first"
             )));
         };
         match stream {
-            Some(named) if named == bound => Ok(id),
+            Some(requested) if requested == current_stream => Ok(id),
             Some(_) => Err(Refusal::BadRequest(format!(
                 "The stream ID included in this request didn't match the stream ID of the \
                  framework '{id}'"
@@ -80,7 +80,7 @@ impl Master {
     ) -> Result<(Answer, Position), Refusal> {
         size::call(&call).map_err(Refusal::TooLarge)?;
         let kind = call.r#type.and_then(|number| Type::try_from(number).ok());
-        let at_once = (Answer::Accepted, Position(0));
+        let accepted = (Answer::Accepted, Position(0));
         match kind {
             Some(Type::Accept) => {
                 let accept = call.accept.unwrap_or_default();
@@ -163,7 +163,7 @@ impl Master {
                 )));
             }
         }
-        Ok(at_once)
+        Ok(accepted)
     }
 
     /// Returns whether the framework is subscribed to all `roles`. As in Mesos, a REVIVE or SUPPRESS for another role
@@ -184,7 +184,7 @@ impl Master {
             return Err(Refusal::Unavailable(shortage.clone()));
         }
         let mut info = update.framework_info;
-        let principal = self.frameworks.get(id).and_then(|known| known.principal());
+        let principal = self.frameworks.get(id).and_then(|framework| framework.principal());
         put_principal(&mut info, principal).map_err(Refusal::BadRequest)?;
         size::framework_info(&info).map_err(Refusal::TooLarge)?;
         validation::framework_info(&info, self.frameworks.get(id)).map_err(Refusal::BadRequest)?;
@@ -201,7 +201,7 @@ impl Master {
         if let Some(framework) = self.frameworks.get(id) {
             validation::framework_update(framework.info(), &info, false)
                 .map_err(Refusal::BadRequest)?;
-            framework.may_be_in(&self.acls, &roles_of(&info))?;
+            framework.may_use_roles(&self.acls, &roles_of(&info))?;
             let bytes = FrameworkBytes::new(&info, &constraints);
             self.frameworks
                 .check_budget(Some(framework), None, bytes)
@@ -215,18 +215,19 @@ impl Master {
     /// call is ignored if it names the wrong agent.
     fn kill(&mut self, now: Now, id: &FrameworkId, kill: call::Kill) {
         let task = TaskId::from(&kill.task_id);
-        let named = kill.agent_id.as_ref().map(|agent| agent.value.as_str());
-        let placed = self.frameworks.task(id, &task).map(|t| &t.agent);
-        if let (Some(named), Some(placed)) = (named, placed)
-            && *placed != named
+        let requested_agent = kill.agent_id.as_ref().map(|agent| agent.value.as_str());
+        let actual_agent = self.frameworks.task(id, &task).map(|t| &t.agent);
+        if let (Some(requested_agent), Some(actual_agent)) = (requested_agent, actual_agent)
+            && *actual_agent != requested_agent
         {
             return;
         }
-        let known = self.request_kill(id, &task, kill.kill_policy);
+        let is_known = self.request_kill(id, &task, kill.kill_policy);
         let found = self.frameworks.task(id, &task);
-        if !known || found.is_some_and(|task| task.unreachable_since_unix_ns.is_some()) {
-            let asked = call::reconcile::Task { task_id: kill.task_id, agent_id: kill.agent_id };
-            self.reconcile_one(now, id, &asked);
+        if !is_known || found.is_some_and(|task| task.unreachable_since_unix_ns.is_some()) {
+            let reconcile_task =
+                call::reconcile::Task { task_id: kill.task_id, agent_id: kill.agent_id };
+            self.reconcile_one(now, id, &reconcile_task);
         }
     }
 

@@ -15,7 +15,7 @@ impl Master {
     pub(crate) fn stream_closed(&mut self, now: Now, stream: StreamId) {
         let Some(id) = self.frameworks.of_stream(stream).cloned() else { return };
         self.disconnect(now, &id);
-        let principal = self.frameworks.get(&id).and_then(|known| known.principal());
+        let principal = self.frameworks.get(&id).and_then(|framework| framework.principal());
         let principal = principal.map(str::to_owned);
         self.start_failover(now, &id, Duration::ZERO);
         self.forget_disconnected(now, &principal);
@@ -33,18 +33,20 @@ impl Master {
         self.view_framework(id);
     }
 
-    /// Starts the failover timeout, after which the disconnected framework is removed. The timeout is at least `floor`.
-    pub(crate) fn start_failover(&mut self, now: Now, id: &FrameworkId, floor: Duration) {
+    /// Starts the failover timeout, after which the disconnected framework is removed. The timeout is at least
+    /// `min_timeout`.
+    pub(crate) fn start_failover(&mut self, now: Now, id: &FrameworkId, min_timeout: Duration) {
         let Some(framework) = self.frameworks.get_mut(id) else { return };
         let seconds = framework.info().failover_timeout.unwrap_or(0.0).max(0.0);
-        let timeout = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX).max(floor);
+        let timeout =
+            Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX).max(min_timeout);
         if timeout.is_zero() {
             self.remove_framework(now, &id.clone());
             return;
         }
         let due = now.plus(timeout);
         framework.failover_due_ns = Some(due);
-        self.frameworks.await_return(now, id);
+        self.frameworks.track_disconnected(now, id);
         self.timers.set(due, Timer::Failover(id.clone()));
     }
 
@@ -64,13 +66,15 @@ impl Master {
 
     fn disconnected_to_remove(&self, now: Now, principal: &Option<String>) -> Option<FrameworkId> {
         let mut surplus = self.frameworks.surplus_disconnected(principal);
-        let may_go = |of: &&Framework| self.runs_nothing(of) && !self.is_awaited(now, of);
-        surplus.find(may_go).map(|framework| framework.id.clone())
+        let is_removable = |framework: &&Framework| {
+            self.is_framework_idle(framework) && !self.is_awaited(now, framework)
+        };
+        surplus.find(is_removable).map(|framework| framework.id.clone())
     }
 
     /// Returns whether the framework has no running tasks, executors or operations. Unacknowledged terminal updates do
     /// not count.
-    pub(super) fn runs_nothing(&self, framework: &Framework) -> bool {
+    pub(super) fn is_framework_idle(&self, framework: &Framework) -> bool {
         framework.executors().is_empty()
             && framework.tasks().iter().all(|task| is_terminal(task.state))
             && self.operations.have_ended(framework.operations.iter())

@@ -19,7 +19,7 @@ pub(crate) struct FullDiskWrites(BTreeMap<Option<String>, usize>);
 
 impl FullDiskWrites {
     /// Counts a write of `bytes`. Returns false, and counts nothing, if the principal would exceed its limit.
-    pub(crate) fn take(&mut self, principal: Option<&str>, bytes: usize) -> bool {
+    pub(crate) fn try_charge(&mut self, principal: Option<&str>, bytes: usize) -> bool {
         let written = self.0.entry(principal.map(str::to_owned)).or_default();
         let total = *written + OVERHEAD_BYTES + bytes;
         if total <= BYTES_MAX {

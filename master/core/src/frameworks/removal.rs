@@ -29,7 +29,7 @@ impl Master {
         }
         let position = self.output.persist(CommandKind::PutFramework(PutFramework {
             framework: Some(FrameworkRecord {
-                info: Some(remembered(framework.info())),
+                info: Some(completed_info(framework.info())),
                 state: framework_record::State::Completed as i32,
                 since_unix_ns: now.unix_ns,
                 principal: framework.principal().unwrap_or_default().to_owned(),
@@ -41,21 +41,21 @@ impl Master {
                 self.orphan_task(now, &task);
             }
             let ended = mezzo_types::is_terminal(task.state);
-            let last = if ended { task.state } else { TaskState::TaskKilled };
-            if task.counted.is_some() {
-                task.count_as(&mut self.statistics, Some(last));
+            let final_state = if ended { task.state } else { TaskState::TaskKilled };
+            if task.counted_state.is_some() {
+                task.count_as(&mut self.statistics, Some(final_state));
                 task.count_as(&mut self.statistics, None);
             }
             let status = (!ended).then(|| {
                 let message = format!("Framework '{id}' was removed");
                 let (agent, reason) = (Some(&task.agent), Some(Reason::FrameworkRemoved));
-                Arc::new(from_master(now, &task.id, agent, last, reason, message))
+                Arc::new(from_master(now, &task.id, agent, final_state, reason, message))
             });
             if let Some(status) = &status {
                 self.statistics.task_ended(id, status);
             }
-            let news = TaskDelta { state: last, ..task.to_delta(status) };
-            self.output.view(ViewChange::TaskDelta(news));
+            let delta = TaskDelta { state: final_state, ..task.to_delta(status) };
+            self.output.view(ViewChange::TaskDelta(delta));
             agents.insert(task.agent.clone());
             self.agents.remove_task(&task.agent, &(id.clone(), task.id.clone()));
         }
@@ -78,8 +78,10 @@ impl Master {
             self.output.close_stream(stream);
         }
         let principal = framework.info().principal.as_deref();
-        let shared = |other: &Framework| other.info().principal.as_deref() == principal;
-        if let Some(principal) = principal.filter(|_| !self.frameworks.iter().any(shared)) {
+        let has_same_principal = |other: &Framework| other.info().principal.as_deref() == principal;
+        if let Some(principal) =
+            principal.filter(|_| !self.frameworks.iter().any(has_same_principal))
+        {
             self.statistics.forget_messages_of(principal);
         }
         self.allocator.remove_framework(id);
@@ -103,7 +105,7 @@ impl Master {
 
 /// Returns the part of `FrameworkInfo` that the replicated log keeps for a removed framework: the id, to prevent its
 /// reuse, and the name, for display.
-fn remembered(info: &v1::FrameworkInfo) -> v1::FrameworkInfo {
+fn completed_info(info: &v1::FrameworkInfo) -> v1::FrameworkInfo {
     const NAME_CHARACTERS_MAX: usize = 255;
     v1::FrameworkInfo {
         name: info.name.chars().take(NAME_CHARACTERS_MAX).collect(),

@@ -75,19 +75,19 @@ impl Master {
 
     /// Returns whether a subscription with this `FrameworkInfo` may proceed, given the free space of the master's disk.
     fn has_space_for(&mut self, info: &v1::FrameworkInfo, principal: Option<&str>) -> bool {
-        let known = info.id.as_ref().and_then(|id| self.frameworks.get(id.value.as_str()));
+        let existing = info.id.as_ref().and_then(|id| self.frameworks.get(id.value.as_str()));
         self.shortage.is_none()
-            || known.is_some_and(|known| known.info() == info)
-            || self.full_disk_writes.take(principal, info.encoded_len())
+            || existing.is_some_and(|existing| existing.info() == info)
+            || self.full_disk_writes.try_charge(principal, info.encoded_len())
     }
 
     /// Keeps the previous `user` and `checkpoint` of a resubscribing framework, as Mesos does. Rejecting the
     /// subscription would cost the framework its tasks. UPDATE_FRAMEWORK rejects such changes.
     fn keep_immutable_fields(&self, info: &mut v1::FrameworkInfo) {
-        let known = info.id.as_ref().and_then(|id| self.frameworks.get(id.value.as_str()));
-        if let Some(known) = known {
-            info.user.clone_from(&known.info().user);
-            info.checkpoint = known.info().checkpoint;
+        let existing = info.id.as_ref().and_then(|id| self.frameworks.get(id.value.as_str()));
+        if let Some(existing) = existing {
+            info.user.clone_from(&existing.info().user);
+            info.checkpoint = existing.info().checkpoint;
         }
     }
 
@@ -98,8 +98,8 @@ impl Master {
         principal: Option<&str>,
     ) -> Result<ConstraintsOfRoles, String> {
         let info = &subscribe.framework_info;
-        let known = info.id.as_ref().and_then(|id| self.frameworks.get(id.value.as_str()));
-        validation::framework_info(info, known)?;
+        let existing = info.id.as_ref().and_then(|id| self.frameworks.get(id.value.as_str()));
+        validation::framework_info(info, existing)?;
         validation::roles_subset(
             "subscribe.suppressed_roles",
             &subscribe.suppressed_roles,
@@ -111,7 +111,7 @@ impl Master {
             .map_err(|denied| denied.to_string())?;
         // The ACLs may hide the owner from the caller, so these errors do not name the owner. Check ownership before
         // the budget, because a known framework counts against its owner's budget.
-        if let Some(old) = known {
+        if let Some(old) = existing {
             if let (Some(owner), Some(caller)) = (old.principal(), principal)
                 && owner != caller
             {
@@ -124,7 +124,7 @@ impl Master {
             validation::framework_update(old.info(), info, principal.is_some())?;
         }
         let bytes = FrameworkBytes::new(info, &constraints);
-        self.frameworks.check_budget(known, principal, bytes)?;
+        self.frameworks.check_budget(existing, principal, bytes)?;
         let Some(id) = &info.id else { return Ok(constraints) };
         let id = FrameworkId::from(id);
         if self.ids.is_forged_framework(now, &id) {
@@ -163,14 +163,14 @@ impl Master {
         self.frameworks.insert(framework);
     }
 
-    /// Adds, as disconnected, a framework that is known only from an agent's report. Its failover timeout is at least
-    /// `floor`.
+    /// Adds, as disconnected, a framework that is known only from an agent's report. Its failover timeout is at
+    /// least `min_timeout`.
     pub(crate) fn admit_disconnected(
         &mut self,
         now: Now,
         id: &FrameworkId,
         info: v1::FrameworkInfo,
-        floor: Duration,
+        min_timeout: Duration,
     ) -> Position {
         let subscribe = call::Subscribe { framework_info: info, ..call::Subscribe::default() };
         self.admit(
@@ -182,7 +182,7 @@ impl Master {
             NEVER_SUBSCRIBED,
         );
         self.allocator.deactivate_framework(id);
-        self.start_failover(now, id, floor);
+        self.start_failover(now, id, min_timeout);
         self.view_framework(id);
         self.frameworks.get(id).map_or(Position(0), |framework| framework.admitted)
     }
@@ -194,7 +194,8 @@ impl Master {
         let has_new_owner = principal
             .as_deref()
             .is_some_and(|principal| self.frameworks.assign_principal(id, principal).is_some());
-        let framework = self.frameworks.get(id).filter(|of| has_new_owner || of.is_unclaimed());
+        let framework =
+            self.frameworks.get(id).filter(|framework| has_new_owner || framework.is_unclaimed());
         let Some(framework) = framework else { return };
         let info = framework.info().clone();
         let admitted = self.persist_framework(now.unix_ns, &info, principal.as_deref());
@@ -232,15 +233,15 @@ impl Master {
         let mut info = info;
         info.id = Some(id.into());
         let bytes = FrameworkBytes::new(&info, &constraints);
-        let said = Arc::clone(&constraints.said);
+        let offer_constraints = Arc::clone(&constraints.original);
         self.allocator.update_framework(now, id, options(&info, suppressed, constraints));
-        let replaced = self.frameworks.replace_info(id, &info, said, bytes);
-        let (Some(replaced), Some(framework)) = (replaced, self.frameworks.get(id)) else {
+        let changes = self.frameworks.replace_info(id, &info, offer_constraints, bytes);
+        let (Some(changes), Some(framework)) = (changes, self.frameworks.get(id)) else {
             return Position(0);
         };
-        if !replaced.info {
+        if !changes.info {
             let admitted = framework.admitted;
-            if replaced.offer_constraints {
+            if changes.offer_constraints {
                 self.view_framework(id);
             }
             return admitted;
@@ -307,7 +308,7 @@ impl Master {
         if is_on(Bug::MasterSubscribesEarly) {
             after = Position(0);
         }
-        let waiting: Vec<v1::TaskStatus> = framework
+        let unacknowledged: Vec<v1::TaskStatus> = framework
             .tasks()
             .unacknowledged()
             // Skip updates of which the master kept only a truncated copy. The agent resends those in full.
@@ -329,7 +330,7 @@ impl Master {
             ..Event::default()
         };
         self.send_event(stream, event, after);
-        for status in waiting {
+        for status in unacknowledged {
             self.send_status(id, status, Position(0));
         }
         self.resend_operations(id);

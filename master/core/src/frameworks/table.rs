@@ -106,7 +106,7 @@ impl Frameworks {
     }
 
     /// Adds a framework to its principal's list of disconnected frameworks, where it stays until it resubscribes.
-    pub(crate) fn await_return(&mut self, now: Now, id: &FrameworkId) {
+    pub(crate) fn track_disconnected(&mut self, now: Now, id: &FrameworkId) {
         if let Some(framework) = self.by_id.get_mut(id) {
             self.disconnected.add(now.mono_ns, framework);
         }
@@ -147,7 +147,7 @@ impl Frameworks {
     /// Adds a task to its framework.
     pub(crate) fn insert_task(&mut self, task: Task) {
         let Some(framework) = self.by_id.get_mut(&task.framework) else { return };
-        self.budgets.keep(&framework.principal, &mut framework.bytes, task.bytes());
+        self.budgets.charge(&framework.principal, &mut framework.bytes, task.bytes());
         framework.tasks.insert(task);
     }
 
@@ -155,7 +155,7 @@ impl Frameworks {
     pub(crate) fn remove_task(&mut self, framework: &FrameworkId, id: &TaskId) -> Option<Task> {
         let framework = self.by_id.get_mut(framework)?;
         let task = framework.tasks.remove(id)?;
-        self.budgets.forget(&framework.principal, &mut framework.bytes, task.bytes());
+        self.budgets.discharge(&framework.principal, &mut framework.bytes, task.bytes());
         Some(task)
     }
 
@@ -169,9 +169,9 @@ impl Frameworks {
     ) -> Option<TaskMut<'_>> {
         let Framework { principal, bytes, tasks, .. } = self.by_id.get_mut(framework)?;
         let mut task = tasks.get_mut(id)?;
-        self.budgets.forget(principal, bytes, task.bytes());
+        self.budgets.discharge(principal, bytes, task.bytes());
         task.describe(info);
-        self.budgets.keep(principal, bytes, task.bytes());
+        self.budgets.charge(principal, bytes, task.bytes());
         Some(task)
     }
 
@@ -184,7 +184,7 @@ impl Frameworks {
     ) -> bool {
         let Some(framework) = self.by_id.get_mut(framework) else { return false };
         framework.executors.insert((agent.clone(), id.clone()));
-        self.budgets.keep(&framework.principal, &mut framework.bytes, bytes);
+        self.budgets.charge(&framework.principal, &mut framework.bytes, bytes);
         true
     }
 
@@ -197,12 +197,13 @@ impl Frameworks {
     ) {
         let Some(framework) = self.by_id.get_mut(framework) else { return };
         framework.executors.remove(&(agent.clone(), id.clone()));
-        self.budgets.forget(&framework.principal, &mut framework.bytes, bytes);
+        self.budgets.discharge(&framework.principal, &mut framework.bytes, bytes);
     }
 
     /// Checks the index of streams against the frameworks.
     pub(crate) fn check(&self) -> Result<(), Violation> {
-        let connected = self.iter().filter_map(|of| Some((of.stream?, of.id.clone())));
+        let connected =
+            self.iter().filter_map(|framework| Some((framework.stream?, framework.id.clone())));
         if self.by_stream == connected.collect() {
             return Ok(());
         }

@@ -57,7 +57,7 @@ pub(crate) struct Throttle {
 struct Limit {
     rate: CallRate,
     /// Earliest monotonic time for the next call.
-    free_at_ns: u64,
+    next_allowed_ns: u64,
     waiting: VecDeque<ThrottledCall>,
     /// Memory of the queued calls.
     waiting_bytes: usize,
@@ -91,7 +91,7 @@ impl Throttle {
         let mut add = |rate: CallRate| {
             throttle.limits.push(Limit {
                 rate,
-                free_at_ns: 0,
+                next_allowed_ns: 0,
                 waiting: VecDeque::new(),
                 waiting_bytes: 0,
             });
@@ -106,7 +106,7 @@ impl Throttle {
 
     /// Returns the index in `limits` of the rate limit for this principal's frameworks, or `None` if they are
     /// unlimited.
-    fn of(&self, principal: Option<&str>) -> Option<usize> {
+    fn limit_index(&self, principal: Option<&str>) -> Option<usize> {
         match principal.and_then(|principal| self.by_principal.get(principal)) {
             Some(limit) => *limit,
             None => self.others,
@@ -116,7 +116,7 @@ impl Throttle {
 
 impl Master {
     /// Applies the rate limit to a call: processes it now, queues it, or drops it.
-    pub(crate) fn paced_call(
+    pub(crate) fn throttle_call(
         &mut self,
         now: Now,
         request: RequestId,
@@ -136,61 +136,61 @@ impl Master {
         if let Some(counts) = counts {
             counts.count_received();
         }
-        let mut waiting = ThrottledCall { request, stream, call, task_infos, bytes: 0 };
-        let Some(at) = self.throttle.of(principal.as_deref()) else {
-            return self.carry_out(now, waiting);
+        let mut throttled = ThrottledCall { request, stream, call, task_infos, bytes: 0 };
+        let Some(index) = self.throttle.limit_index(principal.as_deref()) else {
+            return self.process_call(now, throttled);
         };
-        let Some(limit) = self.throttle.limits.get_mut(at) else { return };
-        if limit.waiting.is_empty() && limit.free_at_ns <= now.mono_ns {
-            limit.free_at_ns = now.mono_ns.saturating_add(limit.interval_ns());
-            return self.carry_out(now, waiting);
+        let Some(limit) = self.throttle.limits.get_mut(index) else { return };
+        if limit.waiting.is_empty() && limit.next_allowed_ns <= now.mono_ns {
+            limit.next_allowed_ns = now.mono_ns.saturating_add(limit.interval_ns());
+            return self.process_call(now, throttled);
         }
         let (capacity, per_second) = (limit.capacity(), limit.rate.per_second);
-        let sent: usize = waiting.task_infos.iter().map(Bytes::len).sum();
-        waiting.bytes = memory_of(&*waiting.call) + sent;
-        let too_large = limit.waiting_bytes + waiting.bytes > WAITING_BYTES_MAX;
+        let task_bytes: usize = throttled.task_infos.iter().map(Bytes::len).sum();
+        throttled.bytes = memory_of(&*throttled.call) + task_bytes;
+        let too_large = limit.waiting_bytes + throttled.bytes > WAITING_BYTES_MAX;
         if limit.waiting.len() >= capacity || too_large {
-            let kind = waiting.call.r#type.and_then(|number| Type::try_from(number).ok());
-            let of = principal.map_or("without a listed principal".to_owned(), |principal| {
+            let kind = throttled.call.r#type.and_then(|number| Type::try_from(number).ok());
+            let owner = principal.map_or("without a listed principal".to_owned(), |principal| {
                 format!("of principal '{principal}'")
             });
             let kind = kind.map_or("UNKNOWN", |kind| kind.as_str_name());
-            let what = match limit.waiting.len() >= capacity {
+            let cause = match limit.waiting.len() >= capacity {
                 true => format!("capacity({capacity}) exceeded: too many calls"),
                 false => format!("more than {} MiB of calls", WAITING_BYTES_MAX >> 20),
             };
             let message = format!(
-                "Call {kind} dropped: {what} of frameworks {of} are already queued for their rate \
+                "Call {kind} dropped: {cause} of frameworks {owner} are already queued for their rate \
                  limit of {per_second} per second; send fewer calls"
             );
             return self.drop_call(&id, request, message);
         }
         if limit.waiting.is_empty() {
-            self.timers.set(limit.free_at_ns, Timer::Throttle(at));
+            self.timers.set(limit.next_allowed_ns, Timer::Throttle(index));
         }
-        limit.waiting_bytes += waiting.bytes;
-        limit.waiting.push_back(waiting);
+        limit.waiting_bytes += throttled.bytes;
+        limit.waiting.push_back(throttled);
     }
 
     /// Processes the queued calls that are due. If the timer fired late, several calls are processed at once, so that
     /// the average rate stays at the limit.
-    pub(crate) fn throttle_timeout(&mut self, now: Now, at: usize) {
-        while let Some(limit) = self.throttle.limits.get_mut(at) {
-            if limit.free_at_ns > now.mono_ns {
+    pub(crate) fn throttle_timeout(&mut self, now: Now, index: usize) {
+        while let Some(limit) = self.throttle.limits.get_mut(index) {
+            if limit.next_allowed_ns > now.mono_ns {
                 if !limit.waiting.is_empty() {
-                    self.timers.set(limit.free_at_ns, Timer::Throttle(at));
+                    self.timers.set(limit.next_allowed_ns, Timer::Throttle(index));
                 }
                 return;
             }
-            let Some(waiting) = limit.waiting.pop_front() else { return };
-            limit.waiting_bytes -= waiting.bytes;
-            limit.free_at_ns = limit.free_at_ns.saturating_add(limit.interval_ns());
-            self.carry_out(now, waiting);
+            let Some(throttled) = limit.waiting.pop_front() else { return };
+            limit.waiting_bytes -= throttled.bytes;
+            limit.next_allowed_ns = limit.next_allowed_ns.saturating_add(limit.interval_ns());
+            self.process_call(now, throttled);
         }
     }
 
-    fn carry_out(&mut self, now: Now, waiting: ThrottledCall) {
-        let ThrottledCall { request, stream, call, task_infos, .. } = waiting;
+    fn process_call(&mut self, now: Now, throttled: ThrottledCall) {
+        let ThrottledCall { request, stream, call, task_infos, .. } = throttled;
         let id = call.framework_id.as_ref().map(FrameworkId::from);
         // Update the principal's statistics before processing the call. A call such as TEARDOWN removes the framework,
         // which can also remove these statistics.
@@ -222,14 +222,14 @@ impl Master {
 
     /// Checks that each queue is within its capacity, and has a timer if it is not empty.
     pub(crate) fn check_throttle(&self) -> Result<(), Violation> {
-        for (at, limit) in self.throttle.limits.iter().enumerate() {
+        for (index, limit) in self.throttle.limits.iter().enumerate() {
             let (count, capacity) = (limit.waiting.len(), limit.capacity());
             let detail = if count > capacity {
                 format!(
                     "{count} calls are queued for a rate limit, but the capacity of its queue is \
                      {capacity}"
                 )
-            } else if count > 0 && !self.timers.has(limit.free_at_ns, Timer::Throttle(at)) {
+            } else if count > 0 && !self.timers.has(limit.next_allowed_ns, Timer::Throttle(index)) {
                 format!(
                     "{count} calls are queued for a rate limit, but no timer is set to process \
                      them"

@@ -20,21 +20,24 @@ impl Master {
     /// For an unattended framework, acknowledges the pending status updates, and removes the framework once its last
     /// task has ended. Does nothing for other frameworks.
     pub(crate) fn manage_unattended(&mut self, now: Now, id: &FrameworkId) {
-        let Some(framework) = self.frameworks.get(id).filter(|of| of.is_unattended()) else {
+        let Some(framework) = self.frameworks.get(id).filter(|framework| framework.is_unattended())
+        else {
             return;
         };
-        let waiting = framework.tasks().unacknowledged().filter_map(|task| {
+        let acknowledgements = framework.tasks().unacknowledged().filter_map(|task| {
             Some(call::Acknowledge {
                 agent_id: (&task.agent).into(),
                 task_id: (&task.id).into(),
                 uuid: task.unacknowledged()?.uuid.clone()?,
             })
         });
-        for acknowledge in Vec::from_iter(waiting) {
+        for acknowledge in Vec::from_iter(acknowledgements) {
             self.acknowledge(id, &acknowledge);
         }
-        let is_over = |of: &Framework| of.tasks().is_empty() && of.executors().is_empty();
-        if self.frameworks.get(id).is_some_and(is_over) {
+        let is_finished = |framework: &Framework| {
+            framework.tasks().is_empty() && framework.executors().is_empty()
+        };
+        if self.frameworks.get(id).is_some_and(is_finished) {
             self.remove_framework(now, id);
         }
     }

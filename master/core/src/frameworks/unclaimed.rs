@@ -25,7 +25,9 @@ impl Framework {
 impl Master {
     /// Forgets the unclaimed frameworks that have no tasks, executors or pending operations left.
     pub(crate) fn prune_unclaimed_frameworks(&mut self, now: Now) {
-        let is_idle = |of: &&Framework| of.tasks().is_empty() && self.runs_nothing(of);
+        let is_idle = |framework: &&Framework| {
+            framework.tasks().is_empty() && self.is_framework_idle(framework)
+        };
         let idle = self.frameworks.unclaimed().filter(is_idle);
         for id in Vec::from_iter(idle.map(|framework| framework.id.clone())) {
             self.forget_framework(now, id);

@@ -85,15 +85,16 @@ impl Master {
             remaining += &offer.resources;
         }
         let (agent, role) = (first.agent.clone(), first.role.clone());
-        let info_bytes = self.frameworks.get(framework).map_or(0, |known| known.info_bytes());
+        let info_bytes =
+            self.frameworks.get(framework).map_or(0, |framework| framework.info_bytes());
         let mut transaction =
             AcceptTransaction::new(framework.clone(), info_bytes, agent, role, remaining);
         self.apply_operations(now, &mut transaction, accept.operations, task_infos);
         let rest = self.commit_transaction(transaction);
         // The decline filter does not apply to resources that the operations created, such as a new reservation,
         // because they were never offered.
-        if !rest.made.is_empty() {
-            self.allocator.recover(now, framework, &rest.agent, &rest.made, None);
+        if !rest.created.is_empty() {
+            self.allocator.recover(now, framework, &rest.agent, &rest.created, None);
         }
         if !rest.declined.is_empty() {
             self.allocator.recover(now, framework, &rest.agent, &rest.declined, Some(refuse));

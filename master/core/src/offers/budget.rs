@@ -23,7 +23,7 @@ impl Default for OfferBudgets {
 }
 
 impl OfferBudgets {
-    pub(super) fn has_room(&self, principal: &str, excess_bytes: usize) -> bool {
+    pub(super) fn fits(&self, principal: &str, excess_bytes: usize) -> bool {
         self.by_principal.get(principal).unwrap_or(&0) + excess_bytes <= self.bytes_max
     }
 

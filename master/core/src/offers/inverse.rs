@@ -25,10 +25,10 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Outstanding inverse offers and the frameworks' responses.
 #[derive(Debug, Default)]
 pub(crate) struct InverseOffers {
-    out: BTreeMap<OfferId, (AgentId, FrameworkId)>,
+    by_id: BTreeMap<OfferId, (AgentId, FrameworkId)>,
     /// The inverse offer and the framework's response, by agent and framework. An entry is created when a framework
     /// holds resources on an agent that is scheduled for maintenance.
-    asked: BTreeMap<(AgentId, FrameworkId), InverseOfferState>,
+    states: BTreeMap<(AgentId, FrameworkId), InverseOfferState>,
     /// Agents that may need inverse offers. They are checked once the current input has been handled.
     due: BTreeSet<AgentId>,
 }
@@ -51,8 +51,8 @@ impl InverseOffers {
     /// Returns the frameworks' responses for all machines.
     pub(crate) fn answers_by_machine(&self) -> BTreeMap<&MachineKey, Vec<InverseOfferStatus>> {
         let mut answers: BTreeMap<&MachineKey, Vec<InverseOfferStatus>> = BTreeMap::new();
-        for asked in self.asked.values() {
-            answers.entry(&asked.machine).or_default().extend(asked.answer.clone());
+        for state in self.states.values() {
+            answers.entry(&state.machine).or_default().extend(state.answer.clone());
         }
         answers
     }
@@ -63,15 +63,15 @@ impl InverseOffers {
         self.answers_by_machine().remove(machine).unwrap_or_default()
     }
 
-    /// Checks that the two indexes of outstanding inverse offers agree: `out` (by offer id) and `asked` (by agent and
+    /// Checks that the two indexes of outstanding inverse offers agree: `by_id` and `states` (by agent and
     /// framework). Returns an error message if they do not.
     pub(crate) fn contradiction(&self) -> Option<String> {
-        let out = self.out.iter().find(|(offer, key)| {
-            self.asked.get(*key).and_then(|asked| asked.outstanding.as_ref()) != Some(*offer)
+        let mismatched = self.by_id.iter().find(|(offer, key)| {
+            self.states.get(*key).and_then(|state| state.outstanding.as_ref()) != Some(*offer)
         });
-        let asked = self.asked.values().filter_map(|asked| asked.outstanding.as_ref());
-        let stray = asked.into_iter().find(|offer| !self.out.contains_key(*offer));
-        let offer = out.map(|(offer, _)| offer).or(stray)?;
+        let asked = self.states.values().filter_map(|asked| asked.outstanding.as_ref());
+        let stray = asked.into_iter().find(|offer| !self.by_id.contains_key(*offer));
+        let offer = mismatched.map(|(offer, _)| offer).or(stray)?;
         Some(format!(
             "inverse offer '{offer}' is missing from either the index by offer id or the index by \
              agent and framework"
@@ -80,13 +80,14 @@ impl InverseOffers {
 
     /// Drops the responses of a removed framework.
     pub(crate) fn forget_answers_of(&mut self, framework: &FrameworkId) {
-        self.asked.retain(|(_, of), _| of != framework);
+        self.states.retain(|(_, owner), _| owner != framework);
     }
 
-    fn of_agent(&self, agent: &AgentId) -> Vec<FrameworkId> {
+    fn frameworks_on_agent(&self, agent: &AgentId) -> Vec<FrameworkId> {
         let from = (agent.clone(), FrameworkId::from(""));
-        let here = self.asked.range(from..).take_while(|((of, _), _)| of == agent);
-        here.map(|((_, framework), _)| framework.clone()).collect()
+        let entries =
+            self.states.range(from..).take_while(|((entry_agent, _), _)| entry_agent == agent);
+        entries.map(|((_, framework), _)| framework.clone()).collect()
     }
 }
 
@@ -109,11 +110,11 @@ impl Master {
                 let connected =
                     self.frameworks.get(&framework).is_some_and(|f| f.stream().is_some());
                 let key = (id.clone(), framework.clone());
-                let asked = self.inverse_offers.asked.get(&key);
-                let wants = asked.is_none_or(|asked| {
-                    asked.outstanding.is_none() && now.reached(asked.refused_until_ns)
+                let state = self.inverse_offers.states.get(&key);
+                let is_due = state.is_none_or(|state| {
+                    state.outstanding.is_none() && now.reached(state.refused_until_ns)
                 });
-                if !connected || !wants {
+                if !connected || !is_due {
                     continue;
                 }
                 let offer = self.offers.next_id(&self.config.master_info.id);
@@ -126,19 +127,19 @@ impl Master {
                     ..v1::InverseOffer::default()
                 };
                 let machine = machine.clone();
-                let asked =
-                    self.inverse_offers.asked.entry(key.clone()).or_insert(InverseOfferState {
+                let state =
+                    self.inverse_offers.states.entry(key.clone()).or_insert(InverseOfferState {
                         machine,
                         outstanding: None,
                         refused_until_ns: 0,
                         answer: None,
                     });
-                asked.outstanding = Some(offer.clone());
-                self.inverse_offers.out.insert(offer, key);
+                state.outstanding = Some(offer.clone());
+                self.inverse_offers.by_id.insert(offer, key);
                 self.output.view(ViewChange::InverseOffer(inverse.clone()));
-                let (after, all) = events.entry(framework).or_default();
+                let (after, inverse_offers) = events.entry(framework).or_default();
                 *after = admitted.max(*after);
-                all.push(inverse);
+                inverse_offers.push(inverse);
             }
         }
         for (framework, (after, inverse_offers)) in events {
@@ -169,16 +170,18 @@ impl Master {
         let mut answered = false;
         for id in ids {
             let id = OfferId::from(id);
-            let out = self.inverse_offers.out.get(&id);
-            let Some(key) = out.filter(|(_, of)| of == framework).cloned() else { continue };
-            self.inverse_offers.out.remove(&id);
+            let outstanding = self.inverse_offers.by_id.get(&id);
+            let Some(key) = outstanding.filter(|(_, owner)| owner == framework).cloned() else {
+                continue;
+            };
+            self.inverse_offers.by_id.remove(&id);
             self.output.view(ViewChange::InverseOfferRemoved((&id).into()));
-            let Some(asked) = self.inverse_offers.asked.get_mut(&key) else { continue };
+            let Some(state) = self.inverse_offers.states.get_mut(&key) else { continue };
             use inverse_offer_status::Status;
             let status = if accepted { Status::Accept } else { Status::Decline };
-            asked.outstanding = None;
-            asked.refused_until_ns = until;
-            asked.answer = Some(InverseOfferStatus {
+            state.outstanding = None;
+            state.refused_until_ns = until;
+            state.answer = Some(InverseOfferStatus {
                 status: status as i32,
                 framework_id: framework.into(),
                 timestamp: v1::TimeInfo { nanoseconds: now.unix_ns },
@@ -219,17 +222,17 @@ impl Master {
         self.drop_inverse_offers(id, false);
     }
 
-    fn drop_inverse_offers(&mut self, id: &AgentId, tell: bool) {
-        for framework in self.inverse_offers.of_agent(id) {
+    fn drop_inverse_offers(&mut self, id: &AgentId, notify: bool) {
+        for framework in self.inverse_offers.frameworks_on_agent(id) {
             let key = (id.clone(), framework);
-            let Some(asked) = self.inverse_offers.asked.remove(&key) else { continue };
+            let Some(state) = self.inverse_offers.states.remove(&key) else { continue };
             self.timers
-                .cancel(asked.refused_until_ns, Timer::InverseOffer(id.clone(), key.1.clone()));
-            let Some(offer) = asked.outstanding else { continue };
-            self.inverse_offers.out.remove(&offer);
+                .cancel(state.refused_until_ns, Timer::InverseOffer(id.clone(), key.1.clone()));
+            let Some(offer) = state.outstanding else { continue };
+            self.inverse_offers.by_id.remove(&offer);
             self.output.view(ViewChange::InverseOfferRemoved((&offer).into()));
             let stream = self.frameworks.stream_of(&key.1);
-            let Some(stream) = stream.filter(|_| tell) else { continue };
+            let Some(stream) = stream.filter(|_| notify) else { continue };
             let event = Event {
                 r#type: Some(event::Type::RescindInverseOffer as i32),
                 rescind_inverse_offer: Some(event::RescindInverseOffer {
@@ -243,19 +246,20 @@ impl Master {
 
     /// Drops the inverse offers and filters of a disconnected framework. Its responses are kept.
     pub(crate) fn forget_inverse_offers_of_framework(&mut self, id: &FrameworkId) {
-        for ((agent, framework), asked) in &mut self.inverse_offers.asked {
+        for ((agent, framework), state) in &mut self.inverse_offers.states {
             if framework == id {
                 self.timers
-                    .cancel(asked.refused_until_ns, Timer::InverseOffer(agent.clone(), id.clone()));
-                asked.refused_until_ns = 0;
-                asked.outstanding = None;
+                    .cancel(state.refused_until_ns, Timer::InverseOffer(agent.clone(), id.clone()));
+                state.refused_until_ns = 0;
+                state.outstanding = None;
             }
         }
-        let of_it = |(_, (_, framework)): &(&OfferId, &(AgentId, FrameworkId))| framework == id;
-        let offers = self.inverse_offers.out.iter().filter(of_it);
+        let is_for_framework =
+            |(_, (_, framework)): &(&OfferId, &(AgentId, FrameworkId))| framework == id;
+        let offers = self.inverse_offers.by_id.iter().filter(is_for_framework);
         let offers: Vec<OfferId> = offers.map(|(offer, _)| offer.clone()).collect();
         for offer in offers {
-            self.inverse_offers.out.remove(&offer);
+            self.inverse_offers.by_id.remove(&offer);
             self.output.view(ViewChange::InverseOfferRemoved((&offer).into()));
         }
     }

@@ -61,8 +61,8 @@ impl OfferIds {
 
 impl Offers {
     /// Returns whether `principal` may get another offer with these [`Offer::excess_bytes`].
-    pub(super) fn has_room(&self, principal: &str, excess_bytes: usize) -> bool {
-        self.budgets.has_room(principal, excess_bytes)
+    pub(super) fn fits_budget(&self, principal: &str, excess_bytes: usize) -> bool {
+        self.budgets.fits(principal, excess_bytes)
     }
 
     #[cfg(test)]

@@ -17,7 +17,7 @@ impl Master {
     /// Loads pending operations from the registry. They are reconciled when their agents reregister.
     pub(crate) fn recover_operations(&mut self, registry: &Registry) {
         for placement in registry.operations.values() {
-            let Some(operation) = Operation::of_placement(placement) else { continue };
+            let Some(operation) = Operation::from_placement(placement) else { continue };
             if !self.agents.contains(&operation.agent) {
                 continue;
             }
@@ -75,18 +75,21 @@ impl Master {
     fn send_final_statuses(
         &mut self,
         uuids: &[Uuid16],
-        word: impl Fn(&Operation) -> Option<v1::OperationStatus>,
+        final_status: impl Fn(&Operation) -> Option<v1::OperationStatus>,
     ) -> Position {
-        let mut words = Vec::new();
+        let mut statuses = Vec::new();
         for uuid in uuids {
             let Some(operation) = self.operations.get(uuid) else { continue };
             let Some(framework) = operation.framework.clone() else { continue };
             if self.wants_feedback(operation) {
-                words.push((framework, word(operation).unwrap_or(operation.latest().clone())));
+                statuses.push((
+                    framework,
+                    final_status(operation).unwrap_or(operation.latest().clone()),
+                ));
             }
         }
         let position = self.forget_operations(uuids);
-        for (framework, status) in words {
+        for (framework, status) in statuses {
             self.send_operation_status(&framework, status, position);
         }
         position
@@ -96,7 +99,7 @@ impl Master {
     pub(crate) fn operations_unreachable(&mut self, id: &AgentId, after: Position) {
         let Some(agent) = self.agents.get(id) else { return };
         let operations = agent.operations().iter().filter_map(|uuid| self.operations.get(uuid));
-        let words: Vec<_> = operations
+        let statuses: Vec<_> = operations
             .filter(|operation| !operation.ended() && self.wants_feedback(operation))
             .filter_map(|operation| {
                 let message = "Agent was marked unreachable";
@@ -104,28 +107,28 @@ impl Master {
                 Some((operation.framework.clone()?, status))
             })
             .collect();
-        for (framework, status) in words {
+        for (framework, status) in statuses {
             self.send_operation_status(&framework, status, after);
         }
     }
 
-    /// Removes the operations of a removed agent. If `told` is `Some`, frameworks receive a last status: pending
-    /// operations get the state and message in `told`, and finished operations keep their status. If `told` is `None`,
+    /// Removes the operations of a removed agent. If `final_state` is `Some`, frameworks receive a last status:
+    /// pending operations get that state and message, and finished operations keep their status. If it is `None`,
     /// no status is sent.
     pub(crate) fn end_operations(
         &mut self,
         agent: &Agent,
-        told: Option<(OperationState, &str)>,
+        final_state: Option<(OperationState, &str)>,
     ) -> Position {
         let uuids: Vec<Uuid16> = agent.operations().iter().copied().collect();
         // Count the terminal state in the metrics now, because the operations are removed below without a state change.
-        if let Some((state, _)) = told.filter(|(state, _)| is_terminal(*state)) {
+        if let Some((state, _)) = final_state.filter(|(state, _)| is_terminal(*state)) {
             let operations = uuids.iter().filter_map(|uuid| self.operations.get(uuid));
             for operation in operations.filter(|operation| !operation.ended()) {
                 self.statistics.operations.count_new(operation.info.r#type(), state);
             }
         }
-        match told {
+        match final_state {
             Some((state, message)) => self.send_final_statuses(&uuids, |operation| {
                 (!operation.ended()).then(|| operation.status(state, message))
             }),

@@ -32,7 +32,7 @@ pub(crate) struct Operation {
 
 impl Operation {
     /// Restores an operation from its registry record. The registry has no outcome, so the operation starts as pending.
-    pub(crate) fn of_placement(placement: &OperationPlacement) -> Option<Self> {
+    pub(crate) fn from_placement(placement: &OperationPlacement) -> Option<Self> {
         let info = placement.info.clone()?;
         let operation = ResourceOperation::from_proto(&info).ok()?;
         let agent = AgentId::from(placement.agent_id.as_str());
@@ -83,7 +83,7 @@ impl Operation {
 
     /// Stores a newer status and updates the per-state counts.
     pub(crate) fn set_latest(&mut self, latest: v1::OperationStatus, counts: &OperationCounts) {
-        counts.moved(self.info.r#type(), self.latest.state(), latest.state());
+        counts.count_transition(self.info.r#type(), self.latest.state(), latest.state());
         self.latest = latest;
     }
 

@@ -42,9 +42,9 @@ impl Master {
         principal: Option<&str>,
     ) -> Result<mezzo_types::Position, Refusal> {
         crate::size::values(std::slice::from_ref(operation)).map_err(Refusal::TooLarge)?;
-        let operation = ResourceOperation::from_proto(operation).map_err(|fault| {
+        let operation = ResourceOperation::from_proto(operation).map_err(|error| {
             let name = operation.r#type().as_str_name();
-            Refusal::BadRequest(format!("Invalid {name} operation on agent '{id}': {fault}"))
+            Refusal::BadRequest(format!("Invalid {name} operation on agent '{id}': {error}"))
         })?;
         let agent = self.agents.get(id).filter(|a| !a.is_unreachable());
         let nothing = Resources::default();
@@ -84,7 +84,7 @@ impl Master {
         let acls = Arc::clone(&self.acls);
         let rescindable = |role: &str| may_rescind(&acls, principal, &operation, role);
         self.check_quotas(principal, &operation, &rescindable)?;
-        self.free(now, id, &steps, &rescindable).map_err(|message| {
+        self.convert_or_rescind(now, id, &steps, &rescindable).map_err(|message| {
             Refusal::Conflict(format!("{name} cannot be applied to agent '{id}': {message}"))
         })?;
         self.rescind_for_reservation(now, principal, &operation, &rescindable);
@@ -106,7 +106,7 @@ impl Master {
 
     /// Applies the conversions of an operator's operation, such as RESERVE, in the allocator. If the needed resources
     /// are in offers to `rescindable` roles, rescinds such offers one by one until enough is free.
-    fn free(
+    fn convert_or_rescind(
         &mut self,
         now: Now,
         id: &AgentId,
@@ -115,7 +115,7 @@ impl Master {
     ) -> Result<(), String> {
         let mut offers = self.offers_to_rescind(id, steps, rescindable)?.into_iter();
         while let Err(error) = self.allocator.convert_available(now, id, steps) {
-            let offer = offers.next().ok_or_else(|| in_use(&error))?;
+            let offer = offers.next().ok_or_else(|| in_use_message(&error))?;
             self.rescind_offer(now, &offer);
         }
         Ok(())
@@ -150,7 +150,7 @@ impl Master {
         if obtainable.convert(&steps).is_ok() {
             return Ok(offers);
         }
-        (obtainable + protected).convert(&steps).map_err(|error| in_use(&error))?;
+        (obtainable + protected).convert(&steps).map_err(|error| in_use_message(&error))?;
         Err("the resources are offered to a role whose offers the caller may not rescind: try again \
              later, or let a framework apply the operation to an offer"
             .to_owned())
@@ -158,7 +158,7 @@ impl Master {
 }
 
 /// Returns the error message for an operation that would fail even if all offers of the agent were rescinded.
-fn in_use(error: &ConversionError) -> String {
+fn in_use_message(error: &ConversionError) -> String {
     format!(
         "{error}; an operator's call cannot change resources that are in use by tasks or \
          executors: stop those tasks and executors, or request less"

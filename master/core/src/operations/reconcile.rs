@@ -20,26 +20,26 @@ impl Master {
         call: &call::ReconcileOperations,
     ) {
         let Some(framework) = self.frameworks.get(framework_id) else { return };
-        let known =
+        let find_operation =
             |id: &str| framework.operations().get(id).and_then(|uuid| self.operations.get(uuid));
         let answers: Vec<v1::OperationStatus> = if call.operations.is_empty() {
             framework
                 .operations()
                 .iter()
                 .filter_map(|uuid| self.operations.get(uuid))
-                .map(|o| self.latest(o))
+                .map(|o| self.reconciled_status(o))
                 .collect()
         } else {
             // If the call lists a known operation several times, answer only once, because each answer contains a copy
             // of the operation's resulting resources.
             let mut answered = BTreeSet::new();
-            let asked = call.operations.iter();
-            asked
-                .filter_map(|asked| match known(&asked.operation_id.value) {
+            let requested = call.operations.iter();
+            requested
+                .filter_map(|requested| match find_operation(&requested.operation_id.value) {
                     Some(operation) => {
-                        answered.insert(operation.uuid).then(|| self.latest(operation))
+                        answered.insert(operation.uuid).then(|| self.reconciled_status(operation))
                     }
-                    None => Some(self.unknown(asked)),
+                    None => Some(self.unknown_operation_status(requested)),
                 })
                 .collect()
         };
@@ -50,7 +50,7 @@ impl Master {
 
     /// Returns the latest status. If the operation is pending and its agent is unreachable, or has not reregistered
     /// after a failover, the status says so instead.
-    fn latest(&self, operation: &Operation) -> v1::OperationStatus {
+    fn reconciled_status(&self, operation: &Operation) -> v1::OperationStatus {
         let id = &operation.agent;
         let agent = self.agents.get(id);
         if !operation.ended() && agent.is_some_and(|a| a.is_unreachable()) {
@@ -64,8 +64,11 @@ impl Master {
         v1::OperationStatus { uuid: None, ..operation.latest().clone() }
     }
 
-    fn unknown(&self, asked: &call::reconcile_operations::Operation) -> v1::OperationStatus {
-        let agent = asked.agent_id.as_ref().map(AgentId::from);
+    fn unknown_operation_status(
+        &self,
+        requested: &call::reconcile_operations::Operation,
+    ) -> v1::OperationStatus {
+        let agent = requested.agent_id.as_ref().map(AgentId::from);
         let (state, message) = match &agent {
             None => (
                 OperationState::OperationUnknown,
@@ -91,11 +94,11 @@ impl Master {
             },
         };
         v1::OperationStatus {
-            operation_id: Some(asked.operation_id.clone()),
+            operation_id: Some(requested.operation_id.clone()),
             state: state as i32,
             message: Some(format!("Reconciliation: {message}")),
-            agent_id: asked.agent_id.clone(),
-            resource_provider_id: asked.resource_provider_id.clone(),
+            agent_id: requested.agent_id.clone(),
+            resource_provider_id: requested.resource_provider_id.clone(),
             ..v1::OperationStatus::default()
         }
     }

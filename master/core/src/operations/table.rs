@@ -150,7 +150,7 @@ impl Operations {
             let framework = operation.framework.as_ref().and_then(|id| frameworks.get(id));
             agent.operations_mut().insert(
                 &operation,
-                framework.and_then(|of| of.acl_principal()),
+                framework.and_then(|framework| framework.acl_principal()),
                 bytes,
             );
         }

@@ -17,8 +17,8 @@ impl Master {
             self.statistics.operation_updates_invalid += 1;
             return;
         };
-        let known = self.operations.get(&uuid).filter(|operation| operation.agent == *agent);
-        let Some(operation) = known else {
+        let operation = self.operations.get(&uuid).filter(|operation| operation.agent == *agent);
+        let Some(operation) = operation else {
             // The master has already forgotten the operation: an earlier acknowledgement was lost, or the framework was
             // removed. Acknowledge the status so that the agent stops retrying.
             self.statistics.operation_updates_invalid += 1;
@@ -62,10 +62,10 @@ impl Master {
         let uuid = framework.and_then(|f| f.operations().get(&call.operation_id.value).copied());
         let operation = uuid.and_then(|uuid| self.operations.get_mut(&uuid));
         let waiting = operation.filter(|operation| {
-            let asked = call.agent_id.as_ref().map(AgentId::from);
-            let waiting = operation.unacknowledged.as_ref().and_then(|s| s.uuid.as_ref());
-            asked.as_ref() == Some(&operation.agent)
-                && waiting.is_some_and(|waiting| waiting.value == call.uuid)
+            let call_agent = call.agent_id.as_ref().map(AgentId::from);
+            let expected_uuid = operation.unacknowledged.as_ref().and_then(|s| s.uuid.as_ref());
+            call_agent.as_ref() == Some(&operation.agent)
+                && expected_uuid.is_some_and(|waiting| waiting.value == call.uuid)
         });
         let Some(operation) = waiting else {
             self.statistics.operation_acknowledgements_invalid += 1;
@@ -82,8 +82,8 @@ impl Master {
 
     /// Resends unacknowledged operation statuses to a framework that resubscribed.
     pub(crate) fn resend_operations(&mut self, framework: &FrameworkId) {
-        let Some(known) = self.frameworks.get(framework) else { return };
-        let operations = known.operations().iter().filter_map(|uuid| self.operations.get(uuid));
+        let Some(entry) = self.frameworks.get(framework) else { return };
+        let operations = entry.operations().iter().filter_map(|uuid| self.operations.get(uuid));
         let waiting: Vec<_> = operations
             .filter_map(|operation| operation.unacknowledged.as_deref().cloned())
             .collect();

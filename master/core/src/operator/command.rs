@@ -72,9 +72,11 @@ impl Master {
             OperatorCommand::Deactivate(agent) => self.deactivate_agent(now, &agent),
             OperatorCommand::Reactivate(agent) => self.reactivate_agent(now, &agent),
             OperatorCommand::RemoveMaster(node_id) => self.remove_master(node_id),
-            OperatorCommand::RecordMasterVersions(said) => self.record_master_versions(said),
-            OperatorCommand::AddMaster(newcomer) => {
-                self.add_master(newcomer).map(|(node_id, committed)| {
+            OperatorCommand::RecordMasterVersions(versions) => {
+                self.record_master_versions(versions)
+            }
+            OperatorCommand::AddMaster(record) => {
+                self.add_master(record).map(|(node_id, committed)| {
                     answer = Answer::Master { node_id };
                     committed
                 })

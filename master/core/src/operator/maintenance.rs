@@ -77,7 +77,7 @@ impl Maintenance {
         }
     }
 
-    fn of_record(record: &PutMaintenance) -> Self {
+    fn from_record(record: &PutMaintenance) -> Self {
         let machines = record.machines.iter().map(|info| {
             let down = info.mode() == Mode::Down;
             let unavailability = info.unavailability.unwrap_or_default();
@@ -96,12 +96,12 @@ impl Master {
         for window in &schedule.windows {
             for id in &window.machine_ids {
                 let key = MachineKey::from(id);
-                let down = self.maintenance.machines.get(&key).is_some_and(|known| known.down);
+                let down = self.maintenance.machines.get(&key).is_some_and(|machine| machine.down);
                 machines.insert(key, Machine { down, unavailability: window.unavailability });
             }
         }
-        let mut known = self.maintenance.machines.iter();
-        if let Some((key, _)) = known.find(|(key, m)| m.down && !machines.contains_key(*key)) {
+        let mut current = self.maintenance.machines.iter();
+        if let Some((key, _)) = current.find(|(key, m)| m.down && !machines.contains_key(*key)) {
             return Err(Refusal::BadRequest(format!(
                 "machine '{key}' is down and cannot be removed from the schedule: bring it up \
                  first with `mezzo maintenance stop` (STOP_MAINTENANCE)"
@@ -109,13 +109,13 @@ impl Master {
         }
         let before = std::mem::replace(&mut self.maintenance, Maintenance { schedule, machines });
         let position = self.put_maintenance();
-        self.plans_changed(now, &before);
+        self.schedule_changed(now, &before);
         Ok(position)
     }
 
     /// Handles START_MAINTENANCE. The machines must be draining.
     pub(crate) fn start_maintenance(&mut self, now: Now, ids: &[v1::MachineId]) -> Outcome {
-        let keys = self.scheduled(ids)?;
+        let keys = self.scheduled_keys(ids)?;
         let is_down =
             |key: &&MachineKey| self.maintenance.machines.get(*key).is_some_and(|m| m.down);
         if let Some(key) = keys.iter().find(is_down) {
@@ -134,7 +134,7 @@ impl Master {
         let present = self.agents.iter().filter(|a| !a.is_unreachable());
         let agents: Vec<AgentId> = present.filter(down).map(|agent| agent.id().clone()).collect();
         for agent in agents {
-            self.remove_downed(now, &agent);
+            self.remove_for_maintenance(now, &agent);
             position = self.output.last_position();
         }
         self.view_maintenance();
@@ -143,7 +143,7 @@ impl Master {
 
     /// Handles STOP_MAINTENANCE. The machines must be down.
     pub(crate) fn stop_maintenance(&mut self, ids: &[v1::MachineId]) -> Outcome {
-        let keys = self.scheduled(ids)?;
+        let keys = self.scheduled_keys(ids)?;
         let is_up = |key: &&MachineKey| self.maintenance.machines.get(*key).is_none_or(|m| !m.down);
         if let Some(key) = keys.iter().find(is_up) {
             return Err(Refusal::BadRequest(format!(
@@ -165,7 +165,7 @@ impl Master {
     }
 
     /// Validates the machine ids and checks that all are in the schedule.
-    fn scheduled(&self, ids: &[v1::MachineId]) -> Result<Vec<MachineKey>, Refusal> {
+    fn scheduled_keys(&self, ids: &[v1::MachineId]) -> Result<Vec<MachineKey>, Refusal> {
         let keys = validation::machines(ids).map_err(Refusal::BadRequest)?;
         match keys.iter().find(|key| !self.maintenance.machines.contains_key(*key)) {
             None => Ok(keys),
@@ -182,7 +182,7 @@ impl Master {
 
     /// After a schedule change, rescinds the offers of agents whose maintenance window changed, and sends new inverse
     /// offers for them.
-    fn plans_changed(&mut self, now: Now, before: &Maintenance) {
+    fn schedule_changed(&mut self, now: Now, before: &Maintenance) {
         let changed: Vec<AgentId> = self
             .agents
             .iter()
@@ -209,24 +209,24 @@ impl Master {
         now: Now,
         info: &v1::AgentInfo,
         ip: &str,
-        known: Option<&AgentId>,
+        known_id: Option<&AgentId>,
     ) -> Option<(String, bool)> {
         if !self.maintenance.is_down(&info.hostname, ip) {
             return None;
         }
-        let Some(id) = known else {
+        let Some(id) = known_id else {
             // A new agent has no tasks to kill, so it is not told to shut down. It keeps retrying until the maintenance
             // is over.
             let message = "the machine is down for maintenance: an agent may join once it is up \
                            (`mezzo maintenance stop`)";
             return Some((message.to_owned(), false));
         };
-        self.remove_downed(now, id);
+        self.remove_for_maintenance(now, id);
         Some((machine_down_message(id), true))
     }
 
     pub(crate) fn recover_maintenance(&mut self, registry: &Registry) {
-        self.maintenance = Maintenance::of_record(&registry.maintenance);
+        self.maintenance = Maintenance::from_record(&registry.maintenance);
         self.view_maintenance();
     }
 

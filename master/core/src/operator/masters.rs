@@ -47,12 +47,9 @@ impl Masters {
 impl Master {
     /// Adds a master under a new raft node id. Ids are never reused: a master that lost its log has also forgotten its
     /// votes, and could vote twice under its old id.
-    pub(crate) fn add_master(
-        &mut self,
-        newcomer: MasterRecord,
-    ) -> Result<(u64, Position), Refusal> {
-        self.check_newcomer(newcomer.format)?;
-        let MasterRecord { address, release, format, .. } = newcomer;
+    pub(crate) fn add_master(&mut self, record: MasterRecord) -> Result<(u64, Position), Refusal> {
+        self.check_joining_master(record.format)?;
+        let MasterRecord { address, release, format, .. } = record;
         let replaced: Vec<u64> = self
             .masters
             .by_node
@@ -72,13 +69,13 @@ impl Master {
         }
         let highest = self.masters.by_node.keys().next_back().copied().unwrap_or_default();
         let node_id = self.next_master_id(highest);
-        let known = MasterRecord { node_id, address, release, format };
-        let written = match self.may(Feature::MasterVersions) {
-            true => known.clone(),
-            false => MasterRecord { release: String::new(), format: 0, ..known.clone() },
+        let record = MasterRecord { node_id, address, release, format };
+        let persisted = match self.supports(Feature::MasterVersions) {
+            true => record.clone(),
+            false => MasterRecord { release: String::new(), format: 0, ..record.clone() },
         };
-        self.masters.by_node.insert(node_id, known);
-        let put = PutMasters { masters: vec![written] };
+        self.masters.by_node.insert(node_id, record);
+        let put = PutMasters { masters: vec![persisted] };
         Ok((node_id, self.output.persist(CommandKind::PutMasters(put))))
     }
 

@@ -47,7 +47,7 @@ impl Quotas {
     }
 
     /// Returns all quotas as they would be after an update. `changed` must list each role at most once.
-    fn after<'a>(&'a self, changed: &'a [QuotaConfig]) -> Vec<&'a QuotaConfig> {
+    fn after_update<'a>(&'a self, changed: &'a [QuotaConfig]) -> Vec<&'a QuotaConfig> {
         let roles = BTreeSet::from_iter(changed.iter().map(|quota| quota.role.as_str()));
         let kept = self.by_role.values().filter(|quota| !roles.contains(quota.role.as_str()));
         kept.chain(changed.iter().filter(|quota| !is_no_quota(quota))).collect()
@@ -55,18 +55,18 @@ impl Quotas {
 
     /// Checks that all quotas together stay within their size limits after an update. A size that already exceeds its
     /// limit is accepted as long as it does not grow.
-    fn check_room(&self, changed: &[QuotaConfig]) -> Result<(), String> {
-        let (before, after) = (sizes(&self.after(&[])), sizes(&self.after(changed)));
+    fn check_size_limits(&self, changed: &[QuotaConfig]) -> Result<(), String> {
+        let (before, after) = (sizes(&self.after_update(&[])), sizes(&self.after_update(changed)));
         let limits = [
             ("roles", QUOTAS_MAX),
             ("bytes", QUOTAS_BYTES_MAX),
             ("different guaranteed resources", GUARANTEED_NAMES_MAX),
         ];
-        for (((unit, most), before), after) in limits.into_iter().zip(before).zip(after) {
-            if after > most.max(before) {
+        for (((unit, limit), before), after) in limits.into_iter().zip(before).zip(after) {
+            if after > limit.max(before) {
                 return Err(format!(
                     "after this update all quotas together would have {after} {unit}, but the \
-                     limit is {most}: remove unused quotas"
+                     limit is {limit}: remove unused quotas"
                 ));
             }
         }
@@ -97,14 +97,14 @@ impl Master {
         quotas.retain(|quota| seen.insert(quota.role.clone()));
         quotas.reverse();
         self.check_quota_work(quotas.len()).map_err(Refusal::TooLarge)?;
-        self.quotas.check_room(&quotas).map_err(Refusal::BadRequest)?;
+        self.quotas.check_size_limits(&quotas).map_err(Refusal::BadRequest)?;
         if !force {
             for quota in &quotas {
                 self.check_consumption(quota)?;
             }
-            self.check_capacity(&quotas).map_err(|over| {
+            self.check_capacity(&quotas).map_err(|error| {
                 Refusal::BadRequest(format!(
-                    "quota_configs: {over}: use 'force' to set the quota anyway"
+                    "quota_configs: {error}: use 'force' to set the quota anyway"
                 ))
             })?;
         }
@@ -120,11 +120,11 @@ impl Master {
                 quota.role
             )));
         }
-        self.quotas.check_room(std::slice::from_ref(&quota)).map_err(Refusal::BadRequest)?;
+        self.quotas.check_size_limits(std::slice::from_ref(&quota)).map_err(Refusal::BadRequest)?;
         if !request.force.unwrap_or(false) {
             // As in Mesos, insufficient capacity is HTTP 409 for SET_QUOTA, but 400 for UPDATE_QUOTA.
-            self.check_capacity(std::slice::from_ref(&quota)).map_err(|over| {
-                Refusal::Conflict(format!("{over}: use 'force' to set the quota anyway"))
+            self.check_capacity(std::slice::from_ref(&quota)).map_err(|error| {
+                Refusal::Conflict(format!("{error}: use 'force' to set the quota anyway"))
             })?;
         }
         Ok(self.put_quotas(now, vec![quota]))
@@ -140,8 +140,8 @@ impl Master {
                 "role '{role}' has no quota to remove: GET_QUOTA lists the roles with a quota"
             )));
         }
-        let none = QuotaConfig { role: role.to_owned(), ..QuotaConfig::default() };
-        Ok(self.put_quotas(now, vec![none]))
+        let empty = QuotaConfig { role: role.to_owned(), ..QuotaConfig::default() };
+        Ok(self.put_quotas(now, vec![empty]))
     }
 
     /// Checks that changing the quotas of `roles` roles in one call would not block the master for too long: each role
@@ -155,13 +155,13 @@ impl Master {
             })
             .sum();
         let scanned = on_agents + self.frameworks.iter().count() + self.offers.iter().count();
-        let most = (WORK_MAX / scanned.max(1)).max(1);
-        if roles <= most {
+        let limit = (WORK_MAX / scanned.max(1)).max(1);
+        if roles <= limit {
             return Ok(());
         }
         Err(format!(
             "quota_configs names {roles} roles: in a cluster of this size, one call may name at most \
-             {most}; use several calls"
+             {limit}; use several calls"
         ))
     }
 
@@ -171,7 +171,7 @@ impl Master {
             return Ok(());
         }
         let consumed = self.quota_consumption(&quota.role);
-        for (name, limit) in &of(quota).limits {
+        for (name, limit) in &allocator_quota(quota).limits {
             let consumed = consumed.get(name);
             if consumed > *limit {
                 return Err(Refusal::BadRequest(format!(
@@ -212,8 +212,8 @@ impl Master {
     /// Checks that the sum of all guarantees, with the `changed` quotas applied, fits into the cluster's capacity.
     fn check_capacity(&self, changed: &[QuotaConfig]) -> Result<(), String> {
         let mut guaranteed = Quantities::new();
-        for quota in self.quotas.after(changed) {
-            guaranteed.add_all(&of(quota).guarantees);
+        for quota in self.quotas.after_update(changed) {
+            guaranteed.add_all(&allocator_quota(quota).guarantees);
         }
         let mut capacity = Quantities::new();
         // Disconnected agents count towards the cluster's capacity; unreachable agents do not.
@@ -251,7 +251,7 @@ impl Master {
             }
         }
         for quota in quotas {
-            self.allocator.set_quota(now, &quota.role, of(&quota));
+            self.allocator.set_quota(now, &quota.role, allocator_quota(&quota));
             if is_no_quota(&quota) {
                 self.quotas.by_role.remove(&quota.role);
             } else {
@@ -265,32 +265,32 @@ impl Master {
     /// resources are needed for its new guarantee. As in Mesos, this may rescind more offers than necessary. That is
     /// harmless, because the resources are offered again immediately.
     fn rescind_for_quota(&mut self, now: Now, quota: &QuotaConfig) {
-        let Quota { guarantees, limits } = of(quota);
+        let Quota { guarantees, limits } = allocator_quota(quota);
         let within = |role: &str| role == quota.role || is_strict_subrole(role, &quota.role);
-        let mut own = Quantities::new();
-        let mut own_offers: Vec<OfferId> = Vec::new();
+        let mut offered_to_role = Quantities::new();
+        let mut role_offers: Vec<OfferId> = Vec::new();
         let mut others: Vec<(OfferId, Quantities)> = Vec::new();
         for (id, offer) in self.offers.iter() {
-            let open = offer.resources.unreserved().non_revocable().quantities();
+            let unreserved = offer.resources.unreserved().non_revocable().quantities();
             if within(&offer.role) {
-                own.add_all(&open);
-                own_offers.push(id.clone());
+                offered_to_role.add_all(&unreserved);
+                role_offers.push(id.clone());
             } else {
-                others.push((id.clone(), open));
+                others.push((id.clone(), unreserved));
             }
         }
-        let mut has = self.quota_consumption(&quota.role);
-        has.add_all(&own);
-        if limits.iter().any(|(name, limit)| has.get(name) > *limit) {
-            for offer in own_offers {
+        let mut allocated = self.quota_consumption(&quota.role);
+        allocated.add_all(&offered_to_role);
+        if limits.iter().any(|(name, limit)| allocated.get(name) > *limit) {
+            for offer in role_offers {
                 self.rescind_offer(now, &offer);
             }
         }
-        for (offer, open) in others {
-            if has.contains(&guarantees) {
+        for (offer, unreserved) in others {
+            if allocated.contains(&guarantees) {
                 break;
             }
-            has.add_all(&open);
+            allocated.add_all(&unreserved);
             self.rescind_offer(now, &offer);
         }
     }
@@ -316,7 +316,7 @@ fn sizes(quotas: &[&QuotaConfig]) -> [usize; 3] {
 }
 
 /// Converts a quota for the allocator. Validation has already rejected invalid amounts.
-fn of(quota: &QuotaConfig) -> Quota {
+fn allocator_quota(quota: &QuotaConfig) -> Quota {
     let amount = |(name, scalar): (&String, &mezzo_proto::v1::value::Scalar)| {
         let amount = Scalar::from_f64(scalar.value).unwrap_or(Scalar::MAX);
         (ResourceName::from(name.as_str()), amount)

@@ -25,7 +25,7 @@ impl Weights {
     /// Checks that the number of stored weights stays within the limit after an update. `changed` maps each updated
     /// role to `true` if its new weight is stored, and to `false` if the new weight is the default, which is not
     /// stored.
-    fn check_room(&self, changed: &BTreeMap<&str, bool>) -> Result<(), String> {
+    fn check_size_limit(&self, changed: &BTreeMap<&str, bool>) -> Result<(), String> {
         let kept = self.by_role.keys().filter(|role| !changed.contains_key(role.as_str())).count();
         let count = kept + changed.values().filter(|has_entry| **has_entry).count();
         if count <= WEIGHTS_MAX.max(self.by_role.len()) {
@@ -47,12 +47,12 @@ impl Master {
     /// Handles UPDATE_WEIGHTS as Mesos does (`src/master/weights_handler.cpp`). If a listed role or a descendant has a
     /// framework, all offers are rescinded and reallocated with the new weights.
     pub(crate) fn update_weights(&mut self, now: Now, weights: Vec<WeightInfo>) -> Outcome {
-        let weights = checked(weights).map_err(Refusal::BadRequest)?;
+        let weights = validate_weights(weights).map_err(Refusal::BadRequest)?;
         let mut changed = BTreeMap::new();
         for weight in &weights {
             changed.insert(weight.role.as_deref().unwrap_or_default(), !is_default_weight(weight));
         }
-        self.weights.check_room(&changed).map_err(Refusal::BadRequest)?;
+        self.weights.check_size_limit(&changed).map_err(Refusal::BadRequest)?;
         let position =
             self.output.persist(CommandKind::PutWeights(PutWeights { weights: weights.clone() }));
         for weight in &weights {
@@ -64,13 +64,13 @@ impl Master {
             }
             self.allocator.set_weight(now, role, weight.weight);
         }
-        let concerned = self
+        let affects_frameworks = self
             .frameworks
             .iter()
             .flat_map(|framework| framework.roles())
             .any(|role| role_and_ancestors(role).any(|role| changed.contains_key(role)));
         self.output.view(ViewChange::Weights(self.weights.by_role.clone()));
-        if concerned {
+        if affects_frameworks {
             let offers: Vec<OfferId> = self.offers.iter().map(|(id, _)| id.clone()).collect();
             for offer in offers {
                 self.rescind_offer(now, &offer);
@@ -89,7 +89,7 @@ impl Master {
 }
 
 /// Validates the weights and trims their role names.
-fn checked(weights: Vec<WeightInfo>) -> Result<Vec<WeightInfo>, String> {
+fn validate_weights(weights: Vec<WeightInfo>) -> Result<Vec<WeightInfo>, String> {
     let clean = |weight: WeightInfo| {
         let role = weight.role.as_deref().unwrap_or_default().trim().to_owned();
         mezzo_types::validate_role(&role)

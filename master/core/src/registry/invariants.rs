@@ -39,24 +39,24 @@ impl Registry {
     }
 
     fn records_match_keys(&self, findings: &mut Findings) {
-        let mut check = |kind: &str, key: &str, own: Option<&str>| {
-            if own != Some(key) {
-                let own = own.unwrap_or("<no id>");
+        let mut check = |kind: &str, key: &str, record_id: Option<&str>| {
+            if record_id != Some(key) {
+                let record_id = record_id.unwrap_or("<no id>");
                 findings.add(
                     "own-key",
                     format!(
-                        "the registry record of {kind} '{key}' contains a different id, '{own}'"
+                        "the registry record of {kind} '{key}' contains a different id, '{record_id}'"
                     ),
                 );
             }
         };
         for (id, agent) in &self.agents {
-            let own = agent.info.as_ref().and_then(|info| info.id.as_ref());
-            check("agent", id.as_ref(), own.map(|id| id.value.as_str()));
+            let record_id = agent.info.as_ref().and_then(|info| info.id.as_ref());
+            check("agent", id.as_ref(), record_id.map(|id| id.value.as_str()));
         }
         for (id, framework) in &self.frameworks {
-            let own = framework.info.as_ref().and_then(|info| info.id.as_ref());
-            check("framework", id.as_ref(), own.map(|id| id.value.as_str()));
+            let record_id = framework.info.as_ref().and_then(|info| info.id.as_ref());
+            check("framework", id.as_ref(), record_id.map(|id| id.value.as_str()));
         }
         for ((framework, task), placement) in &self.placements {
             check("a task of framework", framework.as_ref(), Some(&placement.framework_id));
@@ -131,8 +131,8 @@ impl Registry {
             );
             return;
         }
-        let number = |id: &str, mark: &str| {
-            id.strip_prefix(cluster)?.strip_prefix(mark)?.parse::<u64>().ok()
+        let number = |id: &str, separator: &str| {
+            id.strip_prefix(cluster)?.strip_prefix(separator)?.parse::<u64>().ok()
         };
         let mut check = |kind: &str, id: &str, number: Option<u64>, next: u64| {
             if number.is_some_and(|number| number >= next) {
@@ -219,7 +219,7 @@ mod tests {
     use super::*;
 
     /// Returns a valid registry with typical records.
-    fn sound() -> Registry {
+    fn valid_registry() -> Registry {
         let mut registry = Registry {
             counters: Counters {
                 cluster_id: "c".to_owned(),
@@ -264,22 +264,22 @@ mod tests {
 
     #[test]
     fn reports_each_kind_of_violation() {
-        assert_eq!(sound().check_invariants(), Ok(()));
+        assert_eq!(valid_registry().check_invariants(), Ok(()));
         let check = |break_it: &dyn Fn(&mut Registry), part: &str| {
-            let mut registry = sound();
+            let mut registry = valid_registry();
             break_it(&mut registry);
             let found = registry.violations();
             assert!(found.iter().any(|found| found.to_string().contains(part)), "{found:?}");
             assert_eq!(registry.check_invariants().err().as_ref(), found.first());
         };
-        let agent = |registry: &mut Registry| {
+        let remove_agent = |registry: &mut Registry| {
             registry.agents.remove("c-S3").expect("the entry should exist")
         };
-        check(&|r| drop(agent(r)), "on agent 'c-S3', which does not exist");
-        check(&|r| drop(agent(r)), "pending on agent 'c-S3'");
+        check(&|r| drop(remove_agent(r)), "on agent 'c-S3', which does not exist");
+        check(&|r| drop(remove_agent(r)), "pending on agent 'c-S3'");
         check(
             &|r| {
-                let agent = agent(r);
+                let agent = remove_agent(r);
                 r.agents.insert("c-S2".into(), agent);
             },
             "agent 'c-S2' contains a different id, 'c-S3'",
@@ -289,16 +289,16 @@ mod tests {
         check(&|r| r.counters.next_framework = 1, "framework id 'c-0001' could be issued twice");
         check(&|r| r.counters.next_master = 2, "master number 3 could be issued twice");
         check(&|r| r.counters.cluster_id.clear(), "no cluster id");
-        let moved = |r: &mut Registry| {
+        let share_address = |r: &mut Registry| {
             r.masters.values_mut().for_each(|master| master.address = "m:1".to_owned());
         };
-        check(&moved, "the same address, m:1");
+        check(&share_address, "the same address, m:1");
         check(&|r| r.weights = [("eng".to_owned(), 1.0)].into(), "the stored weight 1");
         check(&|r| r.weights = [("eng".to_owned(), f64::NAN)].into(), "the stored weight NaN");
-        let none = |r: &mut Registry| {
+        let add_empty_quota = |r: &mut Registry| {
             let quota = v1::quota::QuotaConfig { role: "eng".to_owned(), ..Default::default() };
             r.quotas.insert("eng".to_owned(), quota);
         };
-        check(&none, "neither guarantees nor limits");
+        check(&add_empty_quota, "neither guarantees nor limits");
     }
 }

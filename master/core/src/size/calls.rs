@@ -40,7 +40,7 @@ pub(crate) fn call(call: &Call) -> Result<(), String> {
     let operations = call.reconcile_operations.as_ref().map_or(0, |call| call.operations.len());
     let revived = call.revive.as_ref().map_or(0, |call| call.roles.len());
     let suppressed = call.suppress.as_ref().map_or(0, |call| call.roles.len());
-    for (field, count, most) in [
+    for (field, count, limit) in [
         ("revive.roles", revived, LISTED_ROLES_MAX),
         ("suppress.roles", suppressed, LISTED_ROLES_MAX),
         ("accept.operations", accepted.count(), OPERATIONS_MAX),
@@ -49,9 +49,9 @@ pub(crate) fn call(call: &Call) -> Result<(), String> {
         ("reconcile.tasks", tasks, RECONCILED_MAX),
         ("reconcile_operations.operations", operations, RECONCILED_MAX),
     ] {
-        if count > most {
+        if count > limit {
             return Err(format!(
-                "{field} has {count} entries: it may have at most {most}; use several calls"
+                "{field} has {count} entries: it may have at most {limit}; use several calls"
             ));
         }
     }

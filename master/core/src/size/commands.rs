@@ -36,8 +36,8 @@ fn log_bytes(command: &OperatorCommand) -> usize {
         OperatorCommand::UpdateSchedule(schedule) => {
             // The record stores each machine twice: in its maintenance window, and in the list of machines.
             let machines = schedule.windows.iter().map(|window| {
-                let each = window.unavailability.encoded_len() + FRAME;
-                total(&window.machine_ids) + each * window.machine_ids.len()
+                let per_machine = window.unavailability.encoded_len() + FRAME;
+                total(&window.machine_ids) + per_machine * window.machine_ids.len()
             });
             // Both copies of a hostname are converted to lowercase, which can make a non-ASCII name up to 50% longer.
             let ids = schedule.windows.iter().flat_map(|window| &window.machine_ids);

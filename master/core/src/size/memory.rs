@@ -23,9 +23,9 @@ pub(crate) fn of_agent(info: &v1::AgentInfo, total_resources: &[v1::Resource]) -
     };
     // A registration lists the same resources twice: as configured, and as the total after operations. Count only the
     // larger list.
-    let started: usize = info.resources.iter().map(memory).sum();
+    let configured: usize = info.resources.iter().map(memory).sum();
     let total: usize = total_resources.iter().map(memory).sum();
-    AGENT_BYTES + memory_of(info) + started.max(total)
+    AGENT_BYTES + memory_of(info) + configured.max(total)
 }
 
 /// Memory that the allocator needs for each level of a role, in bytes. The role `eng/web` has two levels.

@@ -44,7 +44,8 @@ fn used_ranges(register: &Register, is_known: impl Fn(&str, &str) -> bool) -> us
         let info = v1::TaskInfo::decode(task.task_info.as_ref()).ok()?;
         (!is_known(&task.framework_id, &info.task_id.value)).then_some(info)
     });
-    let executors = register.executors.iter().filter_map(|of| of.executor_info.as_ref());
+    let executors =
+        register.executors.iter().filter_map(|executor| executor.executor_info.as_ref());
     tasks.map(|task| count(&task.resources)).sum::<usize>()
         + executors.map(|executor| count(&executor.resources)).sum::<usize>()
 }

@@ -39,7 +39,8 @@ type Measure = fn(&v1::Resource) -> usize;
 pub(crate) fn resource_bytes(resource: &v1::Resource) -> usize {
     let reservations = resource.reservations.iter().map(|reservation| &reservation.labels);
     let legacy = resource.reservation.iter().map(|reservation| &reservation.labels);
-    let labels: usize = reservations.chain(legacy).flatten().map(|of| of.labels.len()).sum();
+    let labels: usize =
+        reservations.chain(legacy).flatten().map(|labels| labels.labels.len()).sum();
     resource.encoded_len() + labels * size_of::<v1::Label>()
 }
 
@@ -71,7 +72,7 @@ pub(crate) fn converted_resources(before: &Resources, after: &Resources) -> Resu
         // releases measured their encoded length, not their memory use. Keep measuring the encoded length for such an
         // agent; otherwise every operation on it would fail.
         Err(_) if check(before, resource_bytes).is_err() => check(after, Message::encoded_len),
-        checked => checked,
+        result => result,
     }
 }
 

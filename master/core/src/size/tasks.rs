@@ -43,18 +43,18 @@ pub(crate) fn task(task: &v1::TaskInfo, bytes: usize) -> Result<(), String> {
     }
     name("command.user", user_of(task))?;
     resources("task", id, &task.resources)?;
-    if let Some(own) = &task.executor {
-        resources("executor", &own.executor_id.value, &own.resources)?;
+    if let Some(executor) = &task.executor {
+        resources("executor", &executor.executor_id.value, &executor.resources)?;
     }
     if bytes <= TASK_DESCRIPTION_BYTES_MAX {
         return Ok(());
     }
-    let described = description_bytes(task);
-    if described <= TASK_DESCRIPTION_BYTES_MAX {
+    let description_size = description_bytes(task);
+    if description_size <= TASK_DESCRIPTION_BYTES_MAX {
         return Ok(());
     }
     Err(format!(
-        "task '{id}' has {described} bytes of name, labels, discovery, container and checks: it \
+        "task '{id}' has {description_size} bytes of name, labels, discovery, container and checks: it \
          may have at most {TASK_DESCRIPTION_BYTES_MAX}; put large values into 'data' or 'command', \
          which do not count towards this limit"
     ))
@@ -63,7 +63,10 @@ pub(crate) fn task(task: &v1::TaskInfo, bytes: usize) -> Result<(), String> {
 /// Checks the size of an executor.
 pub(crate) fn executor(executor: &v1::ExecutorInfo) -> Result<(), String> {
     resources("executor", &executor.executor_id.value, &executor.resources)?;
-    name("executor.command.user", executor.command.as_ref().and_then(|of| of.user.as_deref()))?;
+    name(
+        "executor.command.user",
+        executor.command.as_ref().and_then(|command| command.user.as_deref()),
+    )?;
     let bytes = executor.encoded_len();
     if bytes <= EXECUTOR_BYTES_MAX {
         return Ok(());

@@ -46,15 +46,15 @@ impl FrameworkCounts {
         &self.endings
     }
 
-    pub(crate) fn call(&self, number: i32) {
+    pub(crate) fn count_call(&self, number: i32) {
         count_in(&self.calls, number);
     }
 
-    pub(crate) fn event(&self, number: i32) {
+    pub(crate) fn count_event(&self, number: i32) {
         count_in(&self.events, number);
     }
 
-    pub(crate) fn operation(&self, number: i32) {
+    pub(crate) fn count_operation(&self, number: i32) {
         count_in(&self.operations, number);
     }
 

@@ -18,7 +18,7 @@ pub struct OperationCounts([[AtomicI64; OPERATION_STATES]; OPERATION_TYPES]);
 
 impl OperationCounts {
     /// Returns the numbers of operations of this type, indexed by the enum value of their state.
-    pub fn of(&self, kind: Type) -> [i64; OPERATION_STATES] {
+    pub fn by_state(&self, kind: Type) -> [i64; OPERATION_STATES] {
         let counts = usize::try_from(kind as i32).ok().and_then(|i| self.0.get(i));
         counts.map_or([0; OPERATION_STATES], read)
     }
@@ -28,14 +28,14 @@ impl OperationCounts {
         self.add(kind, state, 1);
     }
 
-    pub(crate) fn moved(&self, kind: Type, from: OperationState, to: OperationState) {
+    pub(crate) fn count_transition(&self, kind: Type, from: OperationState, to: OperationState) {
         self.add(kind, from, -1);
         self.add(kind, to, 1);
     }
 
     /// Decrements the gauge for an operation that the master removed. Counters of terminal states are never
     /// decremented.
-    pub(crate) fn left(&self, kind: Type, state: OperationState) {
+    pub(crate) fn count_removed(&self, kind: Type, state: OperationState) {
         if !is_terminal(state) {
             self.add(kind, state, -1);
         }

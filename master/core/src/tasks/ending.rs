@@ -46,7 +46,8 @@ impl Master {
         let Task { framework, id, agent, resources, .. } = task;
         self.release_when_ended(now, framework, agent, resources);
         if self.agents.get(agent).is_some_and(|agent| agent.reports_ended_frameworks()) {
-            self.output.view(ViewChange::OrphanTask(orphan(now, framework, id, agent, resources)));
+            self.output
+                .view(ViewChange::OrphanTask(orphan_view(now, framework, id, agent, resources)));
         }
     }
 
@@ -102,7 +103,7 @@ impl Master {
                 self.output.view(ViewChange::OrphanTask(v1::Task {
                     user: user_of(&info).map(str::to_owned),
                     name: info.name,
-                    ..orphan(now, &framework, &task, id, &resources)
+                    ..orphan_view(now, &framework, &task, id, &resources)
                 }));
             }
             *ending.entry(framework).or_default() += resources;
@@ -115,7 +116,7 @@ impl Master {
 }
 
 /// Returns a task of a removed framework in the form of `GET_TASKS`, without its name and user.
-fn orphan(
+fn orphan_view(
     now: Now,
     framework: &FrameworkId,
     task: &TaskId,

@@ -18,7 +18,7 @@ use crate::frameworks::Framework;
 use crate::invariants::Violation;
 use crate::master::Master;
 use crate::size;
-use crate::tasks::{reported_resources, reported_role, shown};
+use crate::tasks::{reported_resources, reported_role, without_secrets};
 
 pub(crate) type ExecutorKey = (FrameworkId, ExecutorId);
 
@@ -49,7 +49,7 @@ impl Executor {
         v1::ExecutorInfo {
             framework_id: Some(framework.into()),
             resources: resources.to_proto(),
-            ..shown(info)
+            ..without_secrets(info)
         }
     }
 }
@@ -128,15 +128,15 @@ impl Master {
         reportable: &Resources,
     ) {
         let key = |executor: &AgentExecutor| {
-            let of = &executor.executor_info.as_ref()?.executor_id;
-            Some((FrameworkId::from(executor.framework_id.as_str()), ExecutorId::from(of)))
+            let executor_id = &executor.executor_info.as_ref()?.executor_id;
+            Some((FrameworkId::from(executor.framework_id.as_str()), ExecutorId::from(executor_id)))
         };
-        let there: BTreeSet<ExecutorKey> = reported.iter().filter_map(key).collect();
-        let counted = self.agents.get(id).map(|agent| agent.executors());
-        let missing: Vec<ExecutorKey> = counted
+        let reported_keys: BTreeSet<ExecutorKey> = reported.iter().filter_map(key).collect();
+        let recorded = self.agents.get(id).map(|agent| agent.executors());
+        let missing: Vec<ExecutorKey> = recorded
             .into_iter()
             .flat_map(|executors| executors.keys())
-            .filter(|key| !there.contains(*key))
+            .filter(|key| !reported_keys.contains(*key))
             .cloned()
             .collect();
         for key in missing {
@@ -237,26 +237,26 @@ impl Master {
     }
 
     /// Forwards an executor's message to its framework.
-    pub(crate) fn message_of_executor(&mut self, agent: &AgentId, message: ExecutorMessage) {
+    pub(crate) fn message_from_executor(&mut self, agent: &AgentId, message: ExecutorMessage) {
         let framework = FrameworkId::from(message.framework_id.as_str());
         let stream = self.frameworks.stream_of(&framework);
         let executor = (framework, ExecutorId::from(message.executor_id.as_str()));
-        let is_there =
+        let runs_executor =
             self.agents.get(agent).is_some_and(|agent| agent.executors().contains_key(&executor));
         // Drop the message unless the framework is connected and this agent runs the executor.
-        let Some(stream) = stream.filter(|_| is_there) else {
+        let Some(stream) = stream.filter(|_| runs_executor) else {
             self.statistics.messages_of_executors_invalid += 1;
             return;
         };
         self.statistics.messages_of_executors_valid += 1;
-        let told = event::Message {
+        let forwarded = event::Message {
             agent_id: agent.into(),
             executor_id: v1::ExecutorId { value: message.executor_id },
             data: message.data,
         };
         let event = Event {
             r#type: Some(event::Type::Message as i32),
-            message: Some(told),
+            message: Some(forwarded),
             ..Event::default()
         };
         self.send_event(stream, event, Position(0));
@@ -283,12 +283,12 @@ impl Master {
 
     /// Checks that agents and frameworks list the same executors.
     pub(crate) fn executors_are_known(&self) -> Result<(), Violation> {
-        let broken = |detail: String| Err(Violation { name: "no-task-lost", detail });
+        let violation = |detail: String| Err(Violation { name: "no-task-lost", detail });
         for framework in self.frameworks.iter() {
             for (agent, executor) in framework.executors() {
                 let key = (framework.id().clone(), executor.clone());
                 if !self.agents.get(agent).is_some_and(|a| a.executors().contains_key(&key)) {
-                    return broken(format!(
+                    return violation(format!(
                         "the record of agent '{agent}' does not list its executor '{executor}'"
                     ));
                 }
@@ -298,7 +298,7 @@ impl Master {
             for (framework, executor) in agent.executors().keys() {
                 let key = (agent.id().clone(), executor.clone());
                 if !self.frameworks.get(framework).is_some_and(|f| f.executors().contains(&key)) {
-                    return broken(format!(
+                    return violation(format!(
                         "agent '{}' lists unknown executor '{executor}'",
                         agent.id()
                     ));

@@ -19,12 +19,15 @@ impl Master {
             // If the call lists a known task several times, answer only once, because each answer copies the stored
             // status.
             let mut answered = BTreeSet::new();
-            for asked in &call.tasks {
-                let task = &asked.task_id.value;
-                let is_known =
-                    || self.frameworks.get(id).is_some_and(|of| of.tasks().contains(task));
+            for requested in &call.tasks {
+                let task = &requested.task_id.value;
+                let is_known = || {
+                    self.frameworks
+                        .get(id)
+                        .is_some_and(|framework| framework.tasks().contains(task))
+                };
                 if answered.insert(task) || !is_known() {
-                    self.reconcile_one(now, id, asked);
+                    self.reconcile_one(now, id, requested);
                 }
             }
             return;
@@ -34,7 +37,7 @@ impl Master {
             None => return,
         };
         for task in known {
-            self.send_known(now, id, &task);
+            self.send_latest_state(now, id, &task);
         }
     }
 
@@ -44,21 +47,21 @@ impl Master {
         &mut self,
         now: Now,
         id: &FrameworkId,
-        asked: &call::reconcile::Task,
+        requested: &call::reconcile::Task,
     ) {
-        let task = TaskId::from(&asked.task_id);
-        if self.send_known(now, id, &task) {
+        let task = TaskId::from(&requested.task_id);
+        if self.send_latest_state(now, id, &task) {
             return;
         }
         let Some(framework) = self.frameworks.get(id) else { return };
-        let aware = framework.partition_aware();
-        let agent = asked.agent_id.as_ref().map(AgentId::from);
+        let partition_aware = framework.partition_aware();
+        let agent = requested.agent_id.as_ref().map(AgentId::from);
         let (state, since, message) = match &agent {
             None if !self.agents.recovered().is_empty() => return,
             None => (TaskState::TaskUnknown, None, "the task is unknown".to_owned()),
             Some(agent) if self.agents.recovered().contains(agent) => return,
             Some(agent) => match self.agents.get(agent) {
-                Some(known) => match known.unreachable_since_unix_ns() {
+                Some(entry) => match entry.unreachable_since_unix_ns() {
                     Some(since) => (
                         TaskState::TaskUnreachable,
                         Some(since),
@@ -82,12 +85,12 @@ impl Master {
                 ),
             },
         };
-        let state = lost_or(aware, state);
+        let state = lost_or(partition_aware, state);
         let reason = Some(Reason::Reconciliation);
         let message = format!("Reconciliation: {message}");
         let mut status = from_master(now, &task, agent.as_ref(), state, reason, message);
         if let Some(since) = since
-            && aware
+            && partition_aware
         {
             status.unreachable_time = Some(time_info(since));
         }
@@ -99,26 +102,26 @@ impl Master {
 
     /// Sends the latest state of a task, or returns `false` if the task is unknown. A new leader sends nothing until
     /// the task's agent reports, because a guessed state could contradict earlier updates.
-    fn send_known(&mut self, now: Now, id: &FrameworkId, task: &TaskId) -> bool {
+    fn send_latest_state(&mut self, now: Now, id: &FrameworkId, task: &TaskId) -> bool {
         let Some(framework) = self.frameworks.get(id) else { return false };
         let Some(task) = framework.tasks().get(task) else { return false };
-        if task.counted.is_none() {
+        if task.counted_state.is_none() {
             return true;
         }
-        let status = latest(now, task, framework.partition_aware());
+        let status = latest_status(now, task, framework.partition_aware());
         self.send_status(id, status, Position(0));
         true
     }
 }
 
-fn latest(now: Now, task: &Task, aware: bool) -> mezzo_proto::v1::TaskStatus {
+fn latest_status(now: Now, task: &Task, partition_aware: bool) -> mezzo_proto::v1::TaskStatus {
     let reason = Some(Reason::Reconciliation);
     let message = "Reconciliation: Latest task state";
     match task.unreachable_since_unix_ns {
         Some(since) => {
-            let state = lost_or(aware, TaskState::TaskUnreachable);
+            let state = lost_or(partition_aware, TaskState::TaskUnreachable);
             let mut status = from_master(now, &task.id, Some(&task.agent), state, reason, message);
-            status.unreachable_time = aware.then(|| time_info(since));
+            status.unreachable_time = partition_aware.then(|| time_info(since));
             status
         }
         None => {

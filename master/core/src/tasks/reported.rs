@@ -44,7 +44,7 @@ pub(crate) fn reported_resources(
         }
         // Keep the task's ports even if the agent has restarted with other port ranges. They take little memory,
         // because `size::registration` limits the number of reported ranges.
-        Value::Ranges(_) => total.iter().any(|own| own.is_alike(resource)),
+        Value::Ranges(_) => total.iter().any(|agent_resource| agent_resource.is_alike(resource)),
         Value::Set(_) => total.contains_resource(resource),
     };
     Resources::from_proto(list).unwrap_or_default().unallocated().filter(exists).allocate(role)
@@ -77,11 +77,11 @@ impl Master {
         let is_invalid = |id: &str| validation::id::check("id", id).is_err();
         info.executor.take_if(|executor| is_invalid(&executor.executor_id.value));
         let framework = self.frameworks.get(framework_id)?;
-        let has_room = self.frameworks.has_room_for_report(framework_id, size::of_task(&info));
+        let fits_budget = self.frameworks.has_room_for_report(framework_id, size::of_task(&info));
         if !framework.tasks().contains(&info.task_id.value) {
-            return (has_room && !is_invalid(&info.task_id.value)).then_some(info);
+            return (fits_budget && !is_invalid(&info.task_id.value)).then_some(info);
         }
-        if has_room {
+        if fits_budget {
             return Some(info);
         }
         let executor = info.executor.as_ref().map(|executor| v1::ExecutorInfo {

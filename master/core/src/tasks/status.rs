@@ -50,7 +50,7 @@ pub(crate) fn lost_or(partition_aware: bool, precise: TaskState) -> TaskState {
 pub const STATUS_BYTES_MAX: usize = 16 << 10;
 
 /// Truncates a large status to its essential fields and the start of its message.
-pub fn beginning(status: &v1::TaskStatus) -> v1::TaskStatus {
+pub fn truncated_status(status: &v1::TaskStatus) -> v1::TaskStatus {
     let message = status.message.as_ref();
     v1::TaskStatus {
         message: message.map(|message| message.chars().take(STATUS_BYTES_MAX / 4).collect()),

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use mezzo_proto::v1::TaskStatus;
 use mezzo_types::{TaskId, Uuid16};
 
-pub(crate) use self::task::{LaunchPosition, Task, shown};
+pub(crate) use self::task::{LaunchPosition, Task, without_secrets};
 
 /// Tasks by id, with an index of those whose newest update the framework has not acknowledged.
 #[derive(Debug, Default)]
@@ -110,8 +110,8 @@ impl TaskMut<'_> {
 
     /// Takes the pending update if its UUID matches. Otherwise returns `None`.
     pub(crate) fn acknowledge(&mut self, uuid: &Bytes) -> Option<Arc<TaskStatus>> {
-        let is_meant = |update: &mut Arc<TaskStatus>| update.uuid.as_ref() == Some(uuid);
-        let update = self.task.unacknowledged.take_if(is_meant)?;
+        let matches_uuid = |update: &mut Arc<TaskStatus>| update.uuid.as_ref() == Some(uuid);
+        let update = self.task.unacknowledged.take_if(matches_uuid)?;
         self.unacknowledged.remove(&self.task.id);
         self.task.acknowledged = Uuid16::from_slice(uuid);
         Some(update)

@@ -15,7 +15,7 @@ use crate::effect::ViewChange;
 use crate::input::LinkId;
 use crate::master::Master;
 use crate::size;
-use crate::tasks::{LaunchPosition, STATUS_BYTES_MAX, beginning};
+use crate::tasks::{LaunchPosition, STATUS_BYTES_MAX, truncated_status};
 
 /// Size up to which a stored status does not count against the principal's memory budget, so that ordinary updates need
 /// no budget check.
@@ -42,7 +42,7 @@ impl Master {
         let task = self.frameworks.task_mut(&framework, &id);
         let Some(mut task) = task.filter(|task| task.agent == *agent) else {
             self.statistics.updates_invalid += 1;
-            self.answer_stray(link, &framework, &id, status.uuid);
+            self.acknowledge_unexpected(link, &framework, &id, status.uuid);
             return;
         };
         // If the agent sent the update before it received this task's launch, the update is about an earlier task with
@@ -60,12 +60,12 @@ impl Master {
             status.agent_id = Some(agent.into());
         }
         if task.waits_for(&status) || task.has_acknowledged(&status) {
-            self.repeated_update(now, link, &framework, status, latest);
+            self.handle_repeated_update(now, link, &framework, status, latest);
             return self.manage_unattended(now, &framework);
         }
         // The framework receives the full status. The master stores a truncated copy if it is large.
         let bytes = status_bytes(&status);
-        let mut truncated = (bytes > STATUS_BYTES_MAX).then(|| beginning(&status));
+        let mut truncated = (bytes > STATUS_BYTES_MAX).then(|| truncated_status(&status));
         let bytes = truncated.as_ref().map_or(bytes, status_bytes);
         if bytes > UNCHARGED_STATUS_BYTES {
             if !self.frameworks.charge_status(&framework, &id, bytes) {
@@ -88,7 +88,7 @@ impl Master {
             task.last_status = Some(shared);
         }
         if is_on(Bug::MasterAcknowledgesUnread) {
-            self.answer_stray(link, &framework, &id, status.uuid.clone());
+            self.acknowledge_unexpected(link, &framework, &id, status.uuid.clone());
         }
         self.set_task_state(now, &framework, &id, latest);
         self.view_task(&framework, &id);
@@ -99,7 +99,7 @@ impl Master {
     /// Handles an update that the agent sent again. If the framework has acknowledged the update, the acknowledgement
     /// is resent; otherwise the update is forwarded again. An overloaded master receives many retries, so this path
     /// updates the API view (the copy of the state that serves reads) only if the state changed.
-    fn repeated_update(
+    fn handle_repeated_update(
         &mut self,
         now: Now,
         link: LinkId,
@@ -110,15 +110,15 @@ impl Master {
         let id = TaskId::from(&status.task_id);
         let task = self.frameworks.task(framework, &id);
         let Some(task) = task else { return };
-        let (waits, moved) = (task.waits_for(&status), task.state != latest);
-        if moved {
+        let (is_unacknowledged, state_changed) = (task.waits_for(&status), task.state != latest);
+        if state_changed {
             self.set_task_state(now, framework, &id, latest);
             self.view_task(framework, &id);
         }
-        if waits {
+        if is_unacknowledged {
             self.send_status(framework, status, Position(0));
         } else {
-            self.answer_stray(link, framework, &id, status.uuid);
+            self.acknowledge_unexpected(link, framework, &id, status.uuid);
         }
     }
 
@@ -139,7 +139,7 @@ impl Master {
         }
         task.state = state;
         // Add the task to the API view (the copy of the state that serves reads) first if it is not there yet.
-        let unseen = task.counted.is_none().then(|| ViewChange::Task(task.to_view(None)));
+        let first_view = task.counted_state.is_none().then(|| ViewChange::Task(task.to_view(None)));
         task.count_as(&mut self.statistics, Some(state));
         if mezzo_types::is_terminal(state) {
             self.agents.work_ended(&task.agent);
@@ -147,15 +147,15 @@ impl Master {
                 self.allocator.recover(now, framework, &task.agent, &task.resources, None);
             }
         }
-        if let Some(unseen) = unseen {
-            self.output.view(unseen);
+        if let Some(first_view) = first_view {
+            self.output.view(first_view);
         }
     }
 
     /// Acknowledges, on the framework's behalf, an update that the master does not expect. Either the framework was
     /// removed, or the framework has already acknowledged the update and that acknowledgement has not reached the
     /// agent.
-    fn answer_stray(
+    fn acknowledge_unexpected(
         &mut self,
         link: LinkId,
         framework: &FrameworkId,

@@ -11,10 +11,12 @@ use super::cluster::{Cluster, framework_info, task};
 const AGENT: &str = "cpus:4;mem:1024;ports:[31000-31010]";
 
 /// Sets up one framework and one agent, and returns the offer of all the agent's resources.
-fn start(aware: bool) -> (Cluster, crate::StreamId, v1::FrameworkId, crate::LinkId, v1::Offer) {
+fn start(
+    partition_aware: bool,
+) -> (Cluster, crate::StreamId, v1::FrameworkId, crate::LinkId, v1::Offer) {
     let mut cluster = Cluster::new();
     let (link, _) = cluster.agent(AGENT);
-    let (stream, id) = cluster.framework(framework_info(aware));
+    let (stream, id) = cluster.framework(framework_info(partition_aware));
     cluster.advance(std::time::Duration::from_secs(1));
     let offers = cluster.take_offers(stream);
     assert_eq!(offers.len(), 1, "the whole agent is one offer");
@@ -28,9 +30,11 @@ fn launch_waits_for_commit_of_placement() {
     let agent = offer.agent_id.value.clone();
     let persisted = cluster.log.len();
     cluster.launch(stream, &id, &[&offer], vec![task("t", &agent, "cpus:1;mem:64")]);
-    let placed = cluster.log.get(persisted).and_then(|c| c.command.clone());
-    let Some(CommandKind::PlaceTasks(placed)) = placed else { panic!("no placement: {placed:?}") };
-    assert_eq!(placed.placements[0].task_id, "t");
+    let command = cluster.log.get(persisted).and_then(|c| c.command.clone());
+    let Some(CommandKind::PlaceTasks(place_tasks)) = command else {
+        panic!("no placement: {command:?}")
+    };
+    assert_eq!(place_tasks.placements[0].task_id, "t");
     let sent = cluster.to_agents.remove(&link).expect("a message for the agent");
     let (ToAgent::RunTask(run), after) = &sent[0] else { panic!("not RunTask: {sent:?}") };
     assert_eq!(after.0, persisted as u64 + 1, "the launch waits until its placement is committed");
@@ -49,10 +53,10 @@ fn launch_waits_for_commit_of_placement() {
 #[test]
 fn task_without_role_inherits_role_of_offer() {
     let mut cluster = Cluster::new();
-    let many = v1::framework_info::capability::Type::MultiRole as i32;
+    let multi_role = v1::framework_info::capability::Type::MultiRole as i32;
     let info = v1::FrameworkInfo {
         roles: vec!["ann".to_owned()],
-        capabilities: vec![v1::framework_info::Capability { r#type: Some(many) }],
+        capabilities: vec![v1::framework_info::Capability { r#type: Some(multi_role) }],
         ..framework_info(true)
     };
     let (stream, id) = cluster.framework(info);
@@ -99,7 +103,7 @@ fn check(
     break_it: impl FnOnce(&mut Cluster, &v1::Offer) -> (Vec<v1::Offer>, v1::TaskInfo),
     state: TaskState,
     reason: Reason,
-    sentence: &str,
+    message: &str,
 ) {
     let (mut cluster, stream, id, link, offer) = start(true);
     let (offers, task) = break_it(&mut cluster, &offer);
@@ -112,23 +116,23 @@ fn check(
     assert_eq!(status.reason(), reason);
     assert_eq!(status.source(), Source::Master);
     assert_eq!(status.uuid, None, "the master's own updates are not acknowledged");
-    assert_eq!(status.message(), sentence);
+    assert_eq!(status.message(), message);
     assert!(cluster.take_messages(link).is_empty(), "nothing reaches the agent");
 }
 
 #[test]
 fn invalid_tasks_get_state_reason_and_message() {
-    let agent = |offer: &v1::Offer| offer.agent_id.value.clone();
-    let invalid = |edit: fn(&mut v1::TaskInfo), sentence: &str| {
+    let agent_id_of = |offer: &v1::Offer| offer.agent_id.value.clone();
+    let invalid = |edit: fn(&mut v1::TaskInfo), message: &str| {
         check(
             |_, offer| {
-                let mut task = task("t", &agent(offer), "cpus:1");
+                let mut task = task("t", &agent_id_of(offer), "cpus:1");
                 edit(&mut task);
                 (vec![offer.clone()], task)
             },
             TaskState::TaskError,
             Reason::TaskInvalid,
-            sentence,
+            message,
         );
     };
     invalid(
@@ -205,12 +209,12 @@ fn invalid_tasks_get_state_reason_and_message() {
 
 #[test]
 fn invalid_offers_drop_task() {
-    let good = |offer: &v1::Offer| task("t", &offer.agent_id.value, "cpus:1");
+    let valid_task = |offer: &v1::Offer| task("t", &offer.agent_id.value, "cpus:1");
     check(
         |_, offer| {
             let mut stale = offer.clone();
             stale.id.value = "m-O99".to_owned();
-            (vec![stale], good(offer))
+            (vec![stale], valid_task(offer))
         },
         TaskState::TaskDropped,
         Reason::InvalidOffers,
@@ -218,7 +222,7 @@ fn invalid_offers_drop_task() {
          offered to this framework",
     );
     check(
-        |_, offer| (vec![offer.clone(), offer.clone()], good(offer)),
+        |_, offer| (vec![offer.clone(), offer.clone()], valid_task(offer)),
         TaskState::TaskDropped,
         Reason::InvalidOffers,
         "offer_ids names 'm-O0' twice: each offer may appear once",
@@ -235,7 +239,7 @@ fn invalid_offers_drop_task() {
                 .flat_map(|offers| offers.offers.clone())
                 .next()
                 .expect("the second agent is offered");
-            (vec![offer.clone(), second], good(offer))
+            (vec![offer.clone(), second], valid_task(offer))
         },
         TaskState::TaskDropped,
         Reason::InvalidOffers,

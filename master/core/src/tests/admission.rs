@@ -19,7 +19,7 @@ const SHORTAGE: &str = "the file system of /data is full";
 /// A duration longer than the default decline filter.
 const FILTER: Duration = Duration::from_secs(6);
 
-fn room(cluster: &mut Cluster, shortage: Option<&str>) {
+fn set_disk_shortage(cluster: &mut Cluster, shortage: Option<&str>) {
     cluster.input(Input::DiskSpace { shortage: shortage.map(str::to_owned) });
 }
 
@@ -34,7 +34,7 @@ fn launches(cluster: &mut Cluster, link: LinkId) -> usize {
 fn full_disk_limits_what_subscriptions_write() {
     let mut cluster = Cluster::new();
     let (_, id) = cluster.framework(framework_info(true));
-    let named = |number: usize| v1::FrameworkInfo {
+    let info_with_name = |number: usize| v1::FrameworkInfo {
         id: Some(id.clone()),
         name: number.to_string().repeat(60_000),
         ..framework_info(true)
@@ -43,33 +43,34 @@ fn full_disk_limits_what_subscriptions_write() {
         let stream = cluster.subscribe(info);
         cluster.take_events(stream).iter().any(|event| event.subscribed.is_some())
     };
-    room(&mut cluster, Some(SHORTAGE));
-    let admitted = (0..10).filter(|number| is_admitted(&mut cluster, named(*number))).count();
+    set_disk_shortage(&mut cluster, Some(SHORTAGE));
+    let admitted =
+        (0..10).filter(|number| is_admitted(&mut cluster, info_with_name(*number))).count();
     assert_eq!(admitted, 4);
     let invented = Some(v1::FrameworkId { value: "invented".to_owned() });
-    assert!(!is_admitted(&mut cluster, v1::FrameworkInfo { id: invented, ..named(0) }));
-    assert!(is_admitted(&mut cluster, named(3)), "an unchanged framework writes nothing");
-    room(&mut cluster, None);
-    assert!(is_admitted(&mut cluster, named(9)));
+    assert!(!is_admitted(&mut cluster, v1::FrameworkInfo { id: invented, ..info_with_name(0) }));
+    assert!(is_admitted(&mut cluster, info_with_name(3)), "an unchanged framework writes nothing");
+    set_disk_shortage(&mut cluster, None);
+    assert!(is_admitted(&mut cluster, info_with_name(9)));
 }
 
 #[test]
 fn full_disk_rejects_launches_but_handles_running_tasks() {
-    for (aware, state) in [(true, TaskState::TaskDropped), (false, TaskState::TaskLost)] {
-        let (mut cluster, stream, id, link, agent) = with_task(aware);
+    for (partition_aware, state) in [(true, TaskState::TaskDropped), (false, TaskState::TaskLost)] {
+        let (mut cluster, stream, id, link, agent) = with_task(partition_aware);
         cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
         cluster.take_events(stream);
         cluster.take_messages(link);
         cluster.advance(FILTER);
         let offer = cluster.take_offers(stream).remove(0);
-        room(&mut cluster, Some(SHORTAGE));
-        let written = cluster.log.len();
+        set_disk_shortage(&mut cluster, Some(SHORTAGE));
+        let log_len = cluster.log.len();
         cluster.launch(stream, &id, &[&offer], vec![task("u", &agent, "cpus:1")]);
         let statuses = cluster.take_statuses(stream);
         let [status] = statuses.as_slice() else { panic!("expected one status: {statuses:?}") };
         assert_eq!((status.state(), status.reason()), (state, Reason::ContainerLaunchFailed));
         assert_eq!((status.message(), &status.uuid), (SHORTAGE, &None));
-        assert_eq!(cluster.log.len(), written, "nothing is persisted");
+        assert_eq!(cluster.log.len(), log_len, "nothing is persisted");
         assert_eq!(launches(&mut cluster, link), 0);
 
         cluster.update(link, &id, "t", TaskState::TaskFinished, 2);
@@ -78,7 +79,7 @@ fn full_disk_rejects_launches_but_handles_running_tasks() {
         assert!(cluster.registry.placements.is_empty(), "the task's end is persisted");
         cluster.take_messages(link);
 
-        room(&mut cluster, None);
+        set_disk_shortage(&mut cluster, None);
         cluster.advance(FILTER);
         let offers = cluster.take_offers(stream);
         let offers = Vec::from_iter(offers.iter());
@@ -92,7 +93,7 @@ fn full_disk_rejects_launches_but_handles_running_tasks() {
 }
 
 /// Registers an agent on a new connection and returns the master's rejection.
-fn refused(cluster: &mut Cluster, id: Option<&str>, highest_term: u64) -> Refused {
+fn register_refused(cluster: &mut Cluster, id: Option<&str>, highest_term: u64) -> Refused {
     let link = LinkId(77);
     let agent_info = v1::AgentInfo {
         hostname: "host".to_owned(),
@@ -101,12 +102,12 @@ fn refused(cluster: &mut Cluster, id: Option<&str>, highest_term: u64) -> Refuse
         ..v1::AgentInfo::default()
     };
     let register = Register { agent_info: Some(agent_info), highest_term, ..Register::default() };
-    let written = cluster.log.len();
-    cluster.agent_says(link, ToMaster::Register(Box::new(register)));
+    let log_len = cluster.log.len();
+    cluster.send_from_agent(link, ToMaster::Register(Box::new(register)));
     let messages = cluster.take_messages(link);
     let [ToAgent::Refused(refused)] = messages.as_slice() else { panic!("{messages:?}") };
     assert_eq!(cluster.closed_links, [link]);
-    assert_eq!(cluster.log.len(), written, "nothing is persisted");
+    assert_eq!(cluster.log.len(), log_len, "nothing is persisted");
     refused.clone()
 }
 
@@ -115,13 +116,13 @@ fn full_disk_rejects_new_agents_but_admits_known_agents() {
     let mut cluster = Cluster::new();
     let (link, known) = cluster.agent(RESOURCES);
     cluster.input(Input::LinkClosed { link });
-    room(&mut cluster, Some(SHORTAGE));
+    set_disk_shortage(&mut cluster, Some(SHORTAGE));
     let expected = Refused { message: SHORTAGE.to_owned(), shutdown: false };
-    assert_eq!(refused(&mut cluster, None, 0), expected);
+    assert_eq!(register_refused(&mut cluster, None, 0), expected);
     let last = LaunchPosition::default();
     let (_, same) = cluster.register(Some(&known), RESOURCES, last, vec![], "boot-1");
     assert_eq!(same, known);
-    room(&mut cluster, None);
+    set_disk_shortage(&mut cluster, None);
     let (_, new) = cluster.agent(RESOURCES);
     assert_ne!(new, known);
 }
@@ -137,11 +138,11 @@ fn full_disk_rejects_framework_updates() {
         let kind = call::Type::UpdateFramework;
         cluster.call(stream, &id, kind, |call| call.update_framework = Some(Box::new(update)))
     };
-    room(&mut cluster, Some(SHORTAGE));
-    let written = cluster.log.len();
+    set_disk_shortage(&mut cluster, Some(SHORTAGE));
+    let log_len = cluster.log.len();
     assert_eq!(update(&mut cluster), Err(Refusal::Unavailable(SHORTAGE.to_owned())));
-    assert_eq!(cluster.log.len(), written, "nothing is persisted");
-    room(&mut cluster, None);
+    assert_eq!(cluster.log.len(), log_len, "nothing is persisted");
+    set_disk_shortage(&mut cluster, None);
     update(&mut cluster).expect("accepted");
 }
 
@@ -149,10 +150,12 @@ fn full_disk_rejects_framework_updates() {
 /// would kill the other cluster's tasks.
 #[test]
 fn rejects_agent_of_another_cluster() {
-    for (id, of, term) in [("d-S0", "d", 0), ("d-e-S0", "d-e", 99), ("stranger", "stranger", 1)] {
-        let refused = refused(&mut Cluster::new(), Some(id), term);
+    for (id, cluster_id, term) in
+        [("d-S0", "d", 0), ("d-e-S0", "d-e", 99), ("stranger", "stranger", 1)]
+    {
+        let refused = register_refused(&mut Cluster::new(), Some(id), term);
         let expected = format!(
-            "agent '{id}' belongs to the cluster '{of}', but this master leads the cluster 'c': set --master to a \
+            "agent '{id}' belongs to the cluster '{cluster_id}', but this master leads the cluster 'c': set --master to a \
              master of the agent's cluster, or use an empty --work-dir to let it join this cluster as a new agent"
         );
         assert_eq!(refused, Refused { message: expected, shutdown: false });
@@ -170,7 +173,7 @@ fn rejects_agent_with_unexpected_or_missing_fault_domain() {
             ..v1::AgentInfo::default()
         };
         let register = Register { agent_info: Some(agent_info), ..Register::default() };
-        cluster.agent_says(LinkId(77), ToMaster::Register(Box::new(register)));
+        cluster.send_from_agent(LinkId(77), ToMaster::Register(Box::new(register)));
         match cluster.take_messages(LinkId(77)).remove(0) {
             ToAgent::Refused(refused) => refused.message,
             other => format!("{other:?}"),

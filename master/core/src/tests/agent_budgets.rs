@@ -13,10 +13,10 @@ use crate::size::of_agent;
 use crate::{Input, LinkId};
 
 /// Number of agents that fit the budget in these tests.
-const FITTING: usize = 20;
+const AGENTS_IN_BUDGET: usize = 20;
 
 /// An agent with 100 KB of attributes.
-fn large() -> v1::AgentInfo {
+fn large_agent_info() -> v1::AgentInfo {
     let attribute = |number: u32| v1::Attribute {
         name: format!("a{number}"),
         r#type: v1::value::Type::Text as i32,
@@ -33,8 +33,8 @@ fn large() -> v1::AgentInfo {
 
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new();
-    let agent = of_agent(&large(), &[]);
-    *cluster.master.agents.budget_bytes_max() = FITTING * agent + agent / 2;
+    let agent_bytes = of_agent(&large_agent_info(), &[]);
+    *cluster.master.agents.budget_bytes_max() = AGENTS_IN_BUDGET * agent_bytes + agent_bytes / 2;
     cluster
 }
 
@@ -46,7 +46,7 @@ pub(super) fn register(
     id: Option<&str>,
 ) -> Result<String, String> {
     let id = id.map(|id| v1::AgentId { value: id.to_owned() });
-    let agent_info = Some(v1::AgentInfo { id, ..large() });
+    let agent_info = Some(v1::AgentInfo { id, ..large_agent_info() });
     let register = Register { agent_info, ..Register::default() };
     let message = Box::new(AgentToMaster { message: Some(ToMaster::Register(Box::new(register))) });
     let (link, principal) = (LinkId(link), Some(principal.into()));
@@ -59,7 +59,7 @@ pub(super) fn register(
 }
 
 /// Registers an agent, disconnects it immediately and advances the clock by a second. Returns the agent's id.
-fn leave_behind(cluster: &mut Cluster, link: u64, principal: &str) -> String {
+fn register_and_disconnect(cluster: &mut Cluster, link: u64, principal: &str) -> String {
     let id = register(cluster, link, principal, None).expect("admitted");
     cluster.input(Input::LinkClosed { link: LinkId(link) });
     cluster.advance(Duration::from_secs(1));
@@ -69,7 +69,7 @@ fn leave_behind(cluster: &mut Cluster, link: u64, principal: &str) -> String {
 #[test]
 fn forgets_idle_agents_of_a_principal_that_registers_too_many() {
     let mut cluster = cluster();
-    let other = leave_behind(&mut cluster, 1, "ann");
+    let other = register_and_disconnect(&mut cluster, 1, "ann");
     // The first agent of the principal bob runs a task, so the master must keep that agent.
     let busy = register(&mut cluster, 2, "bob", None).expect("admitted");
     let (stream, framework) = cluster.framework(framework_info(true));
@@ -80,16 +80,17 @@ fn forgets_idle_agents_of_a_principal_that_registers_too_many() {
     cluster.input(Input::LinkClosed { link: LinkId(2) });
     cluster.advance(Duration::from_secs(1));
 
-    let idle: Vec<_> =
-        (0..5 * FITTING as u64).map(|link| leave_behind(&mut cluster, 100 + link, "bob")).collect();
+    let idle: Vec<_> = (0..5 * AGENTS_IN_BUDGET as u64)
+        .map(|link| register_and_disconnect(&mut cluster, 100 + link, "bob"))
+        .collect();
     let knows = |cluster: &Cluster, id: &String| cluster.registry.agents.contains_key(id.as_str());
     assert_eq!(
         cluster.registry.agents.len(),
-        FITTING + 1,
+        AGENTS_IN_BUDGET + 1,
         "bob's agents fill his budget, and ann's agent is kept"
     );
     assert!(knows(&cluster, &other) && knows(&cluster, &busy));
-    let (forgotten, kept) = idle.split_at(idle.len() - (FITTING - 1));
+    let (forgotten, kept) = idle.split_at(idle.len() - (AGENTS_IN_BUDGET - 1));
     assert!(!forgotten.iter().any(|id| knows(&cluster, id)));
     assert!(kept.iter().all(|id| knows(&cluster, id)), "the most recent agents are kept");
 
@@ -102,7 +103,7 @@ fn forgets_idle_agents_of_a_principal_that_registers_too_many() {
 #[test]
 fn refuses_idle_agents_beyond_the_budget_while_all_are_connected() {
     let mut cluster = cluster();
-    let ids: Vec<_> = (0..FITTING as u64)
+    let ids: Vec<_> = (0..AGENTS_IN_BUDGET as u64)
         .map(|link| {
             cluster.advance(Duration::from_secs(1));
             register(&mut cluster, link, "bob", None).expect("admitted")
@@ -123,7 +124,7 @@ fn limits_how_fast_a_principal_registers_new_agents() {
         cluster.input(Input::LinkClosed { link: LinkId(*link) });
         result.is_ok()
     });
-    assert_eq!(admitted.count(), FITTING);
+    assert_eq!(admitted.count(), AGENTS_IN_BUDGET);
     let refused = register(&mut cluster, 2000, "bob", None).expect_err("too fast");
     assert!(refused.contains("too fast"), "{refused}");
     register(&mut cluster, 2001, "ann", None).expect("another principal");
@@ -134,7 +135,7 @@ fn limits_how_fast_a_principal_registers_new_agents() {
 #[test]
 fn keeps_only_the_identity_of_unreachable_agents() {
     let mut cluster = cluster();
-    let id = leave_behind(&mut cluster, 1, "bob");
+    let id = register_and_disconnect(&mut cluster, 1, "bob");
     cluster.advance(Duration::from_secs(601));
     for _ in 0..2 {
         let record = &cluster.registry.agents[id.as_str()];
@@ -146,7 +147,7 @@ fn keeps_only_the_identity_of_unreachable_agents() {
     // The agent sends its full AgentInfo again when it reregisters.
     assert_eq!(register(&mut cluster, 2, "bob", Some(&id)), Ok(id.clone()));
     let info = cluster.registry.agents[id.as_str()].info.as_ref().expect("info");
-    assert_eq!(info.attributes, large().attributes);
+    assert_eq!(info.attributes, large_agent_info().attributes);
 }
 
 /// Regression test: a small resource takes 50 times its encoded size in memory, so an agent with 1990 resources took
@@ -164,7 +165,10 @@ fn budget_counts_memory_overhead_of_small_resources() {
 #[test]
 fn budget_suffices_for_a_large_cluster() {
     let budget = *Cluster::new().master.agents.budget_bytes_max();
-    let usual = v1::AgentInfo { attributes: large().attributes[..4].to_vec(), ..large() };
+    let usual = v1::AgentInfo {
+        attributes: large_agent_info().attributes[..4].to_vec(),
+        ..large_agent_info()
+    };
     assert!(50_000 * of_agent(&usual, &[]) < budget);
     assert!(
         budget / of_agent(&v1::AgentInfo::default(), &[]) <= 102_400,
@@ -197,7 +201,7 @@ fn limits_the_resource_names_of_a_principal() {
     let mut cluster = Cluster::new();
     let mut join = |link: u64, principal: &str, names: std::ops::Range<u32>| {
         let text = Vec::from_iter(names.map(|number| format!("r{number}:1"))).join(";");
-        let agent_info = Some(v1::AgentInfo { resources: resources(&text), ..large() });
+        let agent_info = Some(v1::AgentInfo { resources: resources(&text), ..large_agent_info() });
         let register = Box::new(Register { agent_info, ..Register::default() });
         let message = Box::new(AgentToMaster { message: Some(ToMaster::Register(register)) });
         let (link, principal) = (LinkId(link), Some(principal.into()));

@@ -15,11 +15,11 @@ pub(super) fn report(cluster: &mut Cluster, number: u64, mut register: Register)
     info.id = Some(v1::AgentId { value: format!("c-S{number}") });
     info.resources = resources("cpus:100;mem:1024;ports:[1-60000]");
     let link = LinkId(1_000_000 * (number + 1) + cluster.log.len() as u64);
-    cluster.agent_says(link, ToMaster::Register(Box::new(register)));
+    cluster.send_from_agent(link, ToMaster::Register(Box::new(register)));
     cluster.take_messages(link)
 }
 
-pub(super) fn listed(framework: &str, info: &v1::TaskInfo) -> AgentTask {
+pub(super) fn agent_task(framework: &str, info: &v1::TaskInfo) -> AgentTask {
     let task_info = info.encode_to_vec().into();
     AgentTask { framework_id: framework.to_owned(), task_info, latest: None }
 }
@@ -37,13 +37,13 @@ fn ignores_invalid_roles_of_reported_tasks_and_executors() {
     let mut info = task("t", "c-S0", "cpus:1");
     let role = Some(vec!["a"; 100].join("/"));
     info.resources[0].allocation_info = Some(v1::resource::AllocationInfo { role });
-    let tasks = vec![listed(&id.value, &info)];
+    let tasks = vec![agent_task(&id.value, &info)];
     let executors = vec![executor(&id.value, "e", info.resources)];
     report(&mut cluster, 0, Register { tasks, executors, ..Register::default() });
-    let placed = cluster.registry.placements.values().map(|placement| placement.role.as_str());
-    assert_eq!(Vec::from_iter(placed), ["*"]);
+    let roles = cluster.registry.placements.values().map(|placement| placement.role.as_str());
+    assert_eq!(Vec::from_iter(roles), ["*"]);
     let executors = cluster.master.agents.get("c-S0").expect("admitted").executors();
-    assert_eq!(Vec::from_iter(executors.values().map(|of| of.role.as_str())), ["*"]);
+    assert_eq!(Vec::from_iter(executors.values().map(|executor| executor.role.as_str())), ["*"]);
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn ignores_reported_frameworks_with_invalid_ids_or_roles() {
             role: Some(role.to_owned()),
             ..framework_info(true)
         });
-        register.tasks.push(listed(id, &task("t", "c-S0", "cpus:1")));
+        register.tasks.push(agent_task(id, &task("t", "c-S0", "cpus:1")));
     }
     report(&mut cluster, 0, register);
     assert_eq!(Vec::from_iter(cluster.registry.frameworks.keys().map(|id| id.as_str())), ["valid"]);
@@ -70,10 +70,11 @@ fn ignores_reported_resources_that_the_agent_does_not_have() {
     let mut long = task("long", "c-S0", "cpus:0.001");
     long.resources = vec![long.resources[0].clone(); 2000];
     let invented = task("invented", "c-S0", "cpus:1;x:1;y:[1-2]");
-    let tasks = vec![listed(&id.value, &invented), listed(&id.value, &long)];
+    let tasks = vec![agent_task(&id.value, &invented), agent_task(&id.value, &long)];
     report(&mut cluster, 0, Register { tasks, ..Register::default() });
-    let placed = cluster.registry.placements.values().map(|placement| placement.resources.len());
-    assert_eq!(Vec::from_iter(placed), [1, 0]);
+    let resource_counts =
+        cluster.registry.placements.values().map(|placement| placement.resources.len());
+    assert_eq!(Vec::from_iter(resource_counts), [1, 0]);
 }
 
 #[test]
@@ -82,11 +83,11 @@ fn limits_memory_of_reported_tasks_and_executors() {
     *cluster.master.frameworks.budget_bytes_max() = 1 << 20;
     let (_, id) = cluster.framework(framework_info(true));
     let tasks = |name_bytes: usize| {
-        let named = |number: u32| v1::TaskInfo {
+        let named_task = |number: u32| v1::TaskInfo {
             name: "n".repeat(name_bytes),
             ..task(&format!("t{number}-{}", name_bytes / 200_000), "", "cpus:1")
         };
-        Vec::from_iter((0..50).map(|number| listed(&id.value, &named(number))))
+        Vec::from_iter((0..50).map(|number| agent_task(&id.value, &named_task(number))))
     };
     let stored = |cluster: &Cluster| -> usize {
         let framework = cluster.master.frameworks.get(&id.value).expect("known");
@@ -154,7 +155,7 @@ fn charges_tasks_and_executors_for_deep_roles() {
     let deep = |number: u32| allocated_to(format!("r{number}{}", "/a".repeat(15)));
     let tasks = Vec::from_iter((0..50).map(|number| {
         let info = task(&format!("t{number}"), "c-S0", "cpus:1");
-        listed(&id.value, &v1::TaskInfo { resources: deep(number), ..info })
+        agent_task(&id.value, &v1::TaskInfo { resources: deep(number), ..info })
     }));
     report(&mut cluster, 0, Register { tasks, ..Register::default() });
     assert!((1..20).contains(&cluster.registry.placements.len()));
@@ -184,7 +185,7 @@ fn limits_roles_of_reported_executors_of_a_removed_framework() {
 fn removes_all_missing_tasks_with_one_command() {
     let mut cluster = Cluster::new();
     let (_, id) = cluster.framework(framework_info(true));
-    let tasks = (0..50).map(|n| listed(&id.value, &task(&format!("t{n}"), "c-S0", "cpus:1")));
+    let tasks = (0..50).map(|n| agent_task(&id.value, &task(&format!("t{n}"), "c-S0", "cpus:1")));
     report(&mut cluster, 0, Register { tasks: tasks.collect(), ..Register::default() });
     assert_eq!(cluster.registry.placements.len(), 50);
     let commands = cluster.log.len();
@@ -201,9 +202,10 @@ fn limits_port_ranges_across_registrations() {
     for number in 0..4 {
         let ports = (0..3000).map(|n| format!("{0}-{0}", 1 + 6000 * number + 2 * n));
         let wanted = format!("cpus:1;ports:[{}]", Vec::from_iter(ports).join(","));
-        tasks.push(listed(&id.value, &task(&format!("t{number}"), "c-S0", &wanted)));
+        tasks.push(agent_task(&id.value, &task(&format!("t{number}"), "c-S0", &wanted)));
         report(&mut cluster, 0, Register { tasks: tasks.clone(), ..Register::default() });
     }
-    let placed = cluster.registry.placements.values().map(|placement| placement.resources.len());
-    assert_eq!(Vec::from_iter(placed), [2, 2, 1, 1]);
+    let resource_counts =
+        cluster.registry.placements.values().map(|placement| placement.resources.len());
+    assert_eq!(Vec::from_iter(resource_counts), [2, 2, 1, 1]);
 }

@@ -16,10 +16,12 @@ use crate::{Input, LinkId, StreamId};
 
 pub(super) const RESOURCES: &str = "cpus:4;mem:1024";
 
-pub(super) fn with_task(aware: bool) -> (Cluster, StreamId, v1::FrameworkId, LinkId, String) {
+pub(super) fn with_task(
+    partition_aware: bool,
+) -> (Cluster, StreamId, v1::FrameworkId, LinkId, String) {
     let mut cluster = Cluster::new();
     let (link, agent) = cluster.agent(RESOURCES);
-    let (stream, id) = cluster.framework(framework_info(aware));
+    let (stream, id) = cluster.framework(framework_info(partition_aware));
     cluster.advance(Duration::from_secs(1));
     let offer = cluster.take_offers(stream).remove(0);
     cluster.launch(stream, &id, &[&offer], vec![task("t", &agent, "cpus:1")]);
@@ -27,7 +29,7 @@ pub(super) fn with_task(aware: bool) -> (Cluster, StreamId, v1::FrameworkId, Lin
     (cluster, stream, id, link, agent)
 }
 
-pub(super) fn reported(id: &v1::FrameworkId, agent: &str, state: TaskState) -> AgentTask {
+pub(super) fn reported_task(id: &v1::FrameworkId, agent: &str, state: TaskState) -> AgentTask {
     let info = task("t", agent, "cpus:1");
     AgentTask {
         framework_id: id.value.clone(),
@@ -56,17 +58,17 @@ fn new_leader_defers_reconciliation_until_agent_returns() {
     };
     for tasks in [vec![task.clone()], Vec::new()] {
         let call = call::Reconcile { tasks };
-        let asked = cluster.call(stream, &id, call::Type::Reconcile, |c| c.reconcile = Some(call));
-        asked.expect("accepted");
+        let result = cluster.call(stream, &id, call::Type::Reconcile, |c| c.reconcile = Some(call));
+        result.expect("accepted");
         assert_eq!(cluster.take_statuses(stream), []);
     }
     let last = LaunchPosition { term: 1, sequence: 1 };
-    let tasks = vec![reported(&id, &agent, TaskState::TaskRunning)];
+    let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
     cluster.register(Some(&agent), RESOURCES, last, tasks, "boot-1");
     cluster.take_events(stream);
     let call = call::Reconcile { tasks: vec![task] };
-    let asked = cluster.call(stream, &id, call::Type::Reconcile, |c| c.reconcile = Some(call));
-    asked.expect("accepted");
+    let result = cluster.call(stream, &id, call::Type::Reconcile, |c| c.reconcile = Some(call));
+    result.expect("accepted");
     let statuses = cluster.take_statuses(stream);
     assert_eq!(statuses.iter().map(|s| s.state()).collect::<Vec<_>>(), [TaskState::TaskRunning]);
 }
@@ -148,7 +150,7 @@ fn a_silent_agent_becomes_unreachable_and_returns_with_its_tasks() {
     assert!(events.iter().any(|e| e.r#type == Some(event::Type::Failure as i32)));
     assert_eq!(cluster.closed_links, [link]);
     let last = LaunchPosition { term: 1, sequence: 1 };
-    let tasks = vec![reported(&id, &agent, TaskState::TaskRunning)];
+    let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
     cluster.register(Some(&agent), RESOURCES, last, tasks, "boot-1");
     let statuses = cluster.take_statuses(stream);
     assert_eq!(statuses[0].state(), TaskState::TaskRunning);
@@ -160,7 +162,7 @@ fn an_agent_that_answers_pings_stays() {
     let (mut cluster, stream, _, link, _) = with_task(true);
     for _ in 0..20 {
         cluster.advance(Duration::from_secs(15));
-        cluster.agent_says(link, ToMaster::Pong(Pong {}));
+        cluster.send_from_agent(link, ToMaster::Pong(Pong {}));
     }
     assert!(cluster.closed_links.is_empty());
     assert!(cluster.take_statuses(stream).is_empty());
@@ -170,7 +172,7 @@ fn an_agent_that_answers_pings_stays() {
 fn the_first_message_must_be_a_registration() {
     let mut cluster = Cluster::new();
     let link = LinkId(7);
-    cluster.agent_says(link, ToMaster::Pong(Pong {}));
+    cluster.send_from_agent(link, ToMaster::Pong(Pong {}));
     let messages = cluster.take_messages(link);
     assert!(matches!(messages.as_slice(), [ToAgent::Refused(_)]), "{messages:?}");
     assert_eq!(cluster.closed_links, [link]);
@@ -185,7 +187,7 @@ fn rejects_agent_that_saw_later_term() {
         highest_term: 99,
         ..Default::default()
     };
-    cluster.agent_says(link, ToMaster::Register(Box::new(register)));
+    cluster.send_from_agent(link, ToMaster::Register(Box::new(register)));
     let messages = cluster.take_messages(link);
     let [ToAgent::Refused(refused)] = messages.as_slice() else { panic!("{messages:?}") };
     assert!(refused.message.contains("term 99"), "{}", refused.message);
@@ -201,15 +203,15 @@ fn a_new_master_takes_over_tasks_and_frameworks() {
     let (stream, _) = cluster.framework(info);
     cluster.advance(Duration::from_secs(1));
     assert!(cluster.take_events(stream).is_empty(), "no agent is back yet");
-    let counted = |cluster: &Cluster| {
-        let now = cluster.master.statistics().tasks_now;
-        (now.iter().sum::<i64>(), now[TaskState::TaskRunning as usize])
+    let task_counts = |cluster: &Cluster| {
+        let tasks_now = cluster.master.statistics().tasks_now;
+        (tasks_now.iter().sum::<i64>(), tasks_now[TaskState::TaskRunning as usize])
     };
-    assert_eq!(counted(&cluster), (0, 0), "the task's state is not known yet");
+    assert_eq!(task_counts(&cluster), (0, 0), "the task's state is not known yet");
     let last = LaunchPosition { term: 1, sequence: 1 };
-    let tasks = vec![reported(&id, &agent, TaskState::TaskRunning)];
+    let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
     let (link, _) = cluster.register(Some(&agent), RESOURCES, last, tasks, "boot-1");
-    assert_eq!(counted(&cluster), (1, 1));
+    assert_eq!(task_counts(&cluster), (1, 1));
     cluster.advance(Duration::from_secs(1));
     let offer = cluster.take_offers(stream).remove(0);
     let free = mezzo_types::Resources::from_proto(&offer.resources).expect("valid");
@@ -229,7 +231,7 @@ fn resends_kill_after_agent_reconnects() {
     let kind = mezzo_proto::v1::scheduler::call::Type::Kill;
     cluster.call(stream, &id, kind, |c| c.kill = Some(kill)).expect("accepted");
     let last = LaunchPosition { term: 1, sequence: 1 };
-    let tasks = vec![reported(&id, &agent, TaskState::TaskRunning)];
+    let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
     let (link, _) = cluster.register(Some(&agent), RESOURCES, last, tasks, "boot-1");
     let messages = cluster.take_messages(link);
     assert!(matches!(messages.as_slice(), [ToAgent::KillTask(_)]), "{messages:?}");
@@ -242,7 +244,7 @@ fn tasks_of_a_removed_framework_are_ended_when_their_agent_returns() {
     let kind = mezzo_proto::v1::scheduler::call::Type::Teardown;
     cluster.call(stream, &id, kind, |_| {}).expect("accepted");
     let last = LaunchPosition { term: 1, sequence: 1 };
-    let tasks = vec![reported(&id, &agent, TaskState::TaskRunning)];
+    let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
     let (link, _) = cluster.register(Some(&agent), RESOURCES, last, tasks, "boot-1");
     let messages = cluster.take_messages(link);
     assert!(matches!(messages.as_slice(), [ToAgent::ShutdownFramework(_)]), "{messages:?}");

@@ -66,14 +66,15 @@ fn framework_without_roles_needs_permission_for_some_role() {
 
     cluster.input(Input::Acls(Acls::closed().into()));
     let entries = cluster.log.len();
-    let known =
+    let renamed =
         v1::FrameworkInfo { id: Some(id.clone()), name: "renamed".to_owned(), ..info.clone() };
     let updated = cluster.call(stream, &id, call::Type::UpdateFramework, |call| {
-        let update = call::UpdateFramework { framework_info: known.clone(), ..Default::default() };
+        let update =
+            call::UpdateFramework { framework_info: renamed.clone(), ..Default::default() };
         call.update_framework = Some(Box::new(update));
     });
     assert!(matches!(updated, Err(Refusal::Forbidden(_))), "{updated:?}");
-    for info in [info, known] {
+    for info in [info, renamed] {
         let stream = cluster.subscribe_as(Some("ann"), info);
         let refused = cluster.take_events(stream).remove(0).error.expect("ERROR").message;
         assert!(refused.contains("may not register_frameworks"), "{refused}");
@@ -124,9 +125,12 @@ fn rejects_task_with_unauthorized_user() {
     );
     assert!(refused[0].message().contains("may not run_tasks with users 'root'"));
     assert_eq!(cluster.registry.placements.len(), 1, "the authorized task is launched");
-    let noted = cluster.decisions.iter().map(|one| (one.principal.as_deref(), one.order.as_str()));
+    let audited = cluster
+        .decisions
+        .iter()
+        .map(|decision| (decision.principal.as_deref(), decision.description.as_str()));
     let order = format!("LAUNCH task 't1' on {agent}");
-    assert_eq!(Vec::from_iter(noted), [(Some("ann"), order.as_str())]);
+    assert_eq!(Vec::from_iter(audited), [(Some("ann"), order.as_str())]);
 }
 
 #[test]
@@ -136,7 +140,7 @@ fn rejects_group_executor_with_unauthorized_user() {
         principal: Some("ann".to_owned()),
         ..framework_info(true)
     };
-    for (user, of_executor, is_allowed) in
+    for (user, executor_user, is_allowed) in
         [("nobody", None, true), ("nobody", Some("root"), false), ("root", None, false)]
     {
         let mut cluster = cluster();
@@ -149,7 +153,7 @@ fn rejects_group_executor_with_unauthorized_user() {
         let mut task = task("t", &agent, "cpus:1;mem:64");
         task.command.as_mut().expect("a command").user = Some("nobody".to_owned());
         let command = v1::CommandInfo {
-            user: of_executor.map(str::to_owned),
+            user: executor_user.map(str::to_owned),
             value: Some("true".to_owned()),
             ..v1::CommandInfo::default()
         };
@@ -180,7 +184,7 @@ fn rejects_group_executor_with_unauthorized_user() {
         let refused = cluster.take_statuses(stream);
         let reasons = Vec::from_iter(refused.iter().map(v1::TaskStatus::reason));
         let expected = if is_allowed { vec![] } else { vec![Reason::TaskGroupUnauthorized] };
-        assert_eq!(reasons, expected, "{user} {of_executor:?} {refused:?}");
+        assert_eq!(reasons, expected, "{user} {executor_user:?} {refused:?}");
     }
 }
 
@@ -193,11 +197,11 @@ fn kill_and_teardown_require_teardown_permission() {
     let offer = cluster.take_offers(stream).remove(0);
     cluster.launch(stream, &id, &[&offer], vec![task("t", &agent, "cpus:1;mem:64")]);
     let forbidden = |answer| matches!(answer, Err(Refusal::Forbidden(_)));
-    for (at, (principal, is_forbidden)) in
+    for (index, (principal, is_forbidden)) in
         [(None, true), (Some("ann"), true), (Some("ops"), false)].into_iter().enumerate()
     {
         let principal = principal.map(str::to_owned);
-        let (kill, teardown) = (RequestId(at as u64), RequestId(10 + at as u64));
+        let (kill, teardown) = (RequestId(index as u64), RequestId(10 + index as u64));
         cluster.input(Input::KillTask {
             request: kill,
             principal: principal.clone(),
@@ -281,15 +285,15 @@ fn denied_teardown_names_owner_only_to_viewer() {
 
 #[test]
 fn authorizes_reserve_by_role_and_unreserve_by_reserver() {
-    let operation = |kind: v1::offer::operation::Type, role: &str, by: &str| {
+    let operation = |kind: v1::offer::operation::Type, role: &str, reserver: &str| {
         let reservation = v1::resource::ReservationInfo {
             r#type: Some(v1::resource::reservation_info::Type::Dynamic as i32),
             role: Some(role.to_owned()),
-            principal: Some(by.to_owned()),
+            principal: Some(reserver.to_owned()),
             ..v1::resource::ReservationInfo::default()
         };
         let mut resources = Resources::parse("cpus:1", "*").expect("resources").to_proto();
-        resources.iter_mut().for_each(|one| one.reservations = vec![reservation.clone()]);
+        resources.iter_mut().for_each(|resource| resource.reservations = vec![reservation.clone()]);
         let mut operation =
             v1::offer::Operation { r#type: Some(kind as i32), ..v1::offer::Operation::default() };
         match kind {
@@ -302,16 +306,16 @@ fn authorizes_reserve_by_role_and_unreserve_by_reserver() {
         ResourceOperation::from_proto(&operation).expect("valid")
     };
     use v1::offer::operation::Type::{Reserve, Unreserve};
-    for (kind, role, by, is_allowed) in [
+    for (kind, role, reserver, is_allowed) in [
         (Reserve, "web", "ann", true),
         (Reserve, "db", "ann", false),
         (Unreserve, "db", "ann", true),
         (Unreserve, "web", "bob", false),
     ] {
         let nothing = Resources::default();
-        let checked = may_operate(&acls(), Some("ann"), &operation(kind, role, by), &nothing);
-        assert_eq!(checked.is_ok(), is_allowed, "{kind:?} {role} {by}");
-        may_operate(&acls(), Some("bob"), &operation(kind, role, by), &nothing)
+        let result = may_operate(&acls(), Some("ann"), &operation(kind, role, reserver), &nothing);
+        assert_eq!(result.is_ok(), is_allowed, "{kind:?} {role} {reserver}");
+        may_operate(&acls(), Some("bob"), &operation(kind, role, reserver), &nothing)
             .expect_err("bob has no permission");
     }
 }
@@ -370,13 +374,14 @@ fn volume_of_parent_role_needs_permission_for_that_role() {
 
         let mut resources = offer.resources.clone();
         for persistence in
-            resources.iter_mut().filter_map(|of| of.disk.as_mut()?.persistence.as_mut())
+            resources.iter_mut().filter_map(|resource| resource.disk.as_mut()?.persistence.as_mut())
         {
             persistence.principal = Some(principal.to_owned());
         }
         let with_volume = v1::TaskInfo { resources, ..task("t", &agent, "cpus:1") };
         cluster.launch(stream, &id, &[&offer], vec![with_volume]);
-        let reasons = Vec::from_iter(cluster.take_statuses(stream).iter().map(|of| of.reason()));
+        let reasons =
+            Vec::from_iter(cluster.take_statuses(stream).iter().map(|status| status.reason()));
         let expected = if is_allowed { vec![] } else { vec![Reason::TaskUnauthorized] };
         assert_eq!(reasons, expected, "{principal}");
     }
@@ -431,20 +436,20 @@ fn measures_a_task_group_before_authorizing_its_tasks() {
 
 #[test]
 fn changing_the_labels_of_a_reservation_needs_permission_to_unreserve_it() {
-    let labelled = |by: &str, key: &str| {
+    let labelled = |reserver: &str, key: &str| {
         let reservation = mezzo_types::Reservation {
             role: "web".into(),
             kind: mezzo_types::ReservationKind::Dynamic,
-            principal: Some(by.into()),
+            principal: Some(reserver.into()),
             labels: mezzo_types::Labels::new([(key.to_owned(), None)]),
         };
         Resources::parse("cpus:1", "*").expect("resources").push_reservation(&reservation)
     };
-    for (by, is_allowed) in [("ann", true), ("bob", false)] {
-        let (source, resources) = (labelled(by, "old"), labelled(by, "new"));
+    for (reserver, is_allowed) in [("ann", true), ("bob", false)] {
+        let (source, resources) = (labelled(reserver, "old"), labelled(reserver, "new"));
         let operation = ResourceOperation::Reserve { source, resources };
-        let checked = may_operate(&acls(), Some("ann"), &operation, &Resources::default());
-        assert_eq!(checked.is_ok(), is_allowed, "{by}");
+        let result = may_operate(&acls(), Some("ann"), &operation, &Resources::default());
+        assert_eq!(result.is_ok(), is_allowed, "{reserver}");
     }
 }
 

@@ -43,11 +43,13 @@ fn calls_are_refused_in_mesos_order() {
     let wrong = refusal(Some(StreamId(0)), Some(&id.value));
     assert!(matches!(&wrong, Refusal::BadRequest(text) if text.contains("didn't match")));
     cluster.input(Input::StreamClosed { stream });
-    let mut again = |stream| {
+    let mut revive_refusal = |stream| {
         let result = cluster.call(stream, &id, call::Type::Revive, |_| {});
         result.expect_err("refused")
     };
-    assert!(matches!(again(stream), Refusal::Forbidden(text) if text.contains("not subscribed")));
+    assert!(
+        matches!(revive_refusal(stream), Refusal::Forbidden(text) if text.contains("not subscribed"))
+    );
 }
 
 #[test]
@@ -56,8 +58,8 @@ fn ignores_revive_and_suppress_for_unsubscribed_role() {
     let (stream, id) = cluster.framework(framework_info(true));
     let roles = || vec!["*".to_owned(), "web".to_owned()];
     let suppress = call::Suppress { roles: roles() };
-    let taken = cluster.call(stream, &id, call::Type::Suppress, |c| c.suppress = Some(suppress));
-    assert_eq!(taken, Ok(Answer::Accepted));
+    let result = cluster.call(stream, &id, call::Type::Suppress, |c| c.suppress = Some(suppress));
+    assert_eq!(result, Ok(Answer::Accepted));
     cluster.agent("cpus:1;mem:32");
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.take_offers(stream).len(), 1, "the whole call is dropped, role * included");
@@ -67,8 +69,8 @@ fn ignores_revive_and_suppress_for_unsubscribed_role() {
         .expect("taken");
     cluster.agent("cpus:1;mem:32");
     let revive = call::Revive { roles: roles() };
-    let taken = cluster.call(stream, &id, call::Type::Revive, |c| c.revive = Some(revive));
-    assert_eq!(taken, Ok(Answer::Accepted));
+    let result = cluster.call(stream, &id, call::Type::Revive, |c| c.revive = Some(revive));
+    assert_eq!(result, Ok(Answer::Accepted));
     cluster.advance(Duration::from_secs(1));
     assert!(cluster.take_offers(stream).is_empty(), "REVIVE is ignored too");
 }
@@ -91,8 +93,8 @@ fn resubscription_keeps_immutable_fields_and_update_rejects_changes() {
         matches!(&refused, Err(Refusal::BadRequest(text)) if text.contains("framework_info.user")),
         "{refused:?}"
     );
-    let (stream, again) = cluster.framework(changed(false));
-    assert_eq!(again, id, "the framework should be accepted, or it would lose its tasks");
+    let (stream, same_id) = cluster.framework(changed(false));
+    assert_eq!(same_id, id, "the framework should be accepted, or it would lose its tasks");
     let kept = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
     let update = call::UpdateFramework { framework_info: kept, ..Default::default() };
     let result = cluster.call(stream, &id, call::Type::UpdateFramework, |c| {
@@ -147,14 +149,14 @@ fn a_kill_that_names_another_agent_is_dropped() {
     let offer = cluster.take_offers(stream).remove(0);
     cluster.launch(stream, &id, &[&offer], vec![task("t", &agent, "cpus:1")]);
     cluster.take_messages(link);
-    for (named, kills) in [("another", 0), (agent.as_str(), 1)] {
+    for (agent_id, kills) in [("another", 0), (agent.as_str(), 1)] {
         let kill = call::Kill {
             task_id: v1::TaskId { value: "t".to_owned() },
-            agent_id: Some(v1::AgentId { value: named.to_owned() }),
+            agent_id: Some(v1::AgentId { value: agent_id.to_owned() }),
             kill_policy: None,
         };
         cluster.call(stream, &id, call::Type::Kill, |c| c.kill = Some(kill)).expect("taken");
-        assert_eq!(cluster.take_messages(link).len(), kills, "{named}");
+        assert_eq!(cluster.take_messages(link).len(), kills, "{agent_id}");
     }
 }
 
@@ -200,18 +202,18 @@ fn resubscription_replaces_previous_stream() {
 fn a_framework_may_come_back_within_its_failover_timeout_only() {
     let mut cluster = Cluster::new();
     let (stream, id) = cluster.framework(framework_info(true));
-    let again = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
+    let resubscription = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
     cluster.input(Input::StreamClosed { stream });
     cluster.advance(Duration::from_secs(59));
-    let (stream, _) = cluster.framework(again.clone());
+    let (stream, _) = cluster.framework(resubscription.clone());
     cluster.input(Input::StreamClosed { stream });
     cluster.advance(Duration::from_secs(61));
-    let stream = cluster.subscribe(again.clone());
+    let stream = cluster.subscribe(resubscription.clone());
     let error = cluster.take_events(stream)[0].error.clone().expect("ERROR");
     assert!(error.message.starts_with("Framework has been removed"), "{}", error.message);
     // The next leader also rejects the removed framework.
     let mut cluster = cluster.fail_over();
-    let stream = cluster.subscribe(again);
+    let stream = cluster.subscribe(resubscription);
     assert!(cluster.take_events(stream)[0].error.is_some());
 }
 
@@ -337,7 +339,7 @@ fn frameworks_with_long_roles_can_come_back() {
         cluster.take_events(stream)[0].subscribed.is_some()
     };
     assert!(!subscribed(&mut cluster), "the role is new");
-    let known = cluster.master.frameworks.get_mut(id.value.as_str()).expect("known");
-    known.set_roles([long].into());
+    let framework = cluster.master.frameworks.get_mut(id.value.as_str()).expect("known");
+    framework.set_roles([long].into());
     assert!(subscribed(&mut cluster));
 }

@@ -46,7 +46,7 @@ pub(crate) struct Cluster {
     /// A follower that receives every committed command and becomes the leader in `fail_over`.
     standby: Standby,
     config: Config,
-    next: u64,
+    last_id: u64,
     term: u64,
 }
 
@@ -56,8 +56,8 @@ pub(crate) fn config() -> Config {
     Config::new(v1::MasterInfo { id: "m".to_owned(), ..v1::MasterInfo::default() })
 }
 
-pub(crate) fn framework_info(aware: bool) -> v1::FrameworkInfo {
-    let capabilities = if aware { vec![CapabilityType::PartitionAware] } else { vec![] };
+pub(crate) fn framework_info(partition_aware: bool) -> v1::FrameworkInfo {
+    let capabilities = if partition_aware { vec![CapabilityType::PartitionAware] } else { vec![] };
     v1::FrameworkInfo {
         user: "nobody".to_owned(),
         name: "test".to_owned(),
@@ -80,35 +80,35 @@ fn allocator() -> Box<HierarchicalAllocator> {
 
 /// Formats a new leader's state as text, so that two masters can be compared. Omits timestamps that depend on when the
 /// state was loaded.
-fn known(master: &Master) -> String {
-    let mut known = String::new();
+fn state_dump(master: &Master) -> String {
+    let mut dump = String::new();
     for framework in master.frameworks.iter() {
-        known += &format!("{framework:?}\n");
+        dump += &format!("{framework:?}\n");
     }
     let agents: BTreeMap<_, _> = master.agents.iter().map(|agent| (agent.id(), agent)).collect();
     for agent in agents.into_values() {
-        known += &format!(
+        dump += &format!(
             "{} {:?} {:?} {:?} ",
             agent.id(),
             agent.info(),
             agent.boot_id(),
             agent.total()
         );
-        known += &format!("{:?} {:?} ", agent.confirmed(), agent.registered_unix_ns());
-        known += &format!("{:?} {:?} ", agent.unreachable_since_unix_ns(), agent.operations());
-        known += &format!("{:?} {:?} {:?}\n", agent.tasks(), agent.is_deactivated(), agent.drain());
+        dump += &format!("{:?} {:?} ", agent.confirmed(), agent.registered_unix_ns());
+        dump += &format!("{:?} {:?} ", agent.unreachable_since_unix_ns(), agent.operations());
+        dump += &format!("{:?} {:?} {:?}\n", agent.tasks(), agent.is_deactivated(), agent.drain());
     }
-    known += &format!("{:?}\n{:?}\n", master.frameworks.completed(), master.agents.recovered());
-    known += &format!("{:?}\n{:?}\n", master.agents.unreachable(), master.agents.gone());
-    known += &format!("{:?}\n{:?}\n{:?}\n", master.weights, master.quotas, master.operations);
-    known += &format!("{:?}\n{:?}\n{:?}", master.masters, master.ids, master.statistics());
+    dump += &format!("{:?}\n{:?}\n", master.frameworks.completed(), master.agents.recovered());
+    dump += &format!("{:?}\n{:?}\n", master.agents.unreachable(), master.agents.gone());
+    dump += &format!("{:?}\n{:?}\n{:?}\n", master.weights, master.quotas, master.operations);
+    dump += &format!("{:?}\n{:?}\n{:?}", master.masters, master.ids, master.statistics());
     // Include each role's quota consumption in the comparison. Even a new leader knows the consumption, because the
     // tasks and reservations of agents that have not reregistered yet count towards the quota.
     for role in master.quotas.by_role().keys() {
         let explanation = master.allocator.explain(&Subject::Role(role.clone()));
-        known += &format!("\n{:?}", explanation.map(|explanation| explanation.quotas));
+        dump += &format!("\n{:?}", explanation.map(|explanation| explanation.quotas));
     }
-    known
+    dump
 }
 
 impl Cluster {
@@ -117,7 +117,7 @@ impl Cluster {
             counters: Counters { cluster_id: "c".to_owned(), ..Counters::default() },
             ..Registry::default()
         };
-        Self::of(config(), registry, 1, START)
+        Self::recover(config(), registry, 1, START)
     }
 
     /// Creates a cluster with a modified configuration.
@@ -125,15 +125,21 @@ impl Cluster {
         let mut cluster = Self::new();
         change(&mut cluster.config);
         let Self { config, registry, now, .. } = cluster;
-        Self::of(config, registry, 1, now)
+        Self::recover(config, registry, 1, now)
     }
 
-    fn of(config: Config, registry: Registry, term: u64, now: Now) -> Self {
+    fn recover(config: Config, registry: Registry, term: u64, now: Now) -> Self {
         let master = Master::recover(config.clone(), term, &registry, allocator(), now);
-        Self::led_by(master, config, registry, term, now)
+        Self::with_master(master, config, registry, term, now)
     }
 
-    fn led_by(master: Master, config: Config, registry: Registry, term: u64, now: Now) -> Self {
+    fn with_master(
+        master: Master,
+        config: Config,
+        registry: Registry,
+        term: u64,
+        now: Now,
+    ) -> Self {
         let mut standby = Standby::new(config.clone(), allocator());
         standby.load(now, &registry);
         let mut cluster = Self {
@@ -152,10 +158,10 @@ impl Cluster {
             halted: None,
             standby,
             config,
-            next: term * 1000,
+            last_id: term * 1000,
             term,
         };
-        cluster.settle();
+        cluster.apply_effects();
         cluster
     }
 
@@ -163,31 +169,31 @@ impl Cluster {
     pub(crate) fn fail_over(self) -> Self {
         let Self { config, registry, now, standby, .. } = self;
         let term = self.term + 1;
-        let reader = Master::recover(config.clone(), term, &registry, allocator(), now);
+        let recovered = Master::recover(config.clone(), term, &registry, allocator(), now);
         let master = standby.lead(now, term, config.master_info.clone());
-        assert_eq!(known(&master), known(&reader));
-        Self::led_by(master, config, registry, term, now)
+        assert_eq!(state_dump(&master), state_dump(&recovered));
+        Self::with_master(master, config, registry, term, now)
     }
 
     pub(crate) fn input(&mut self, input: Input) {
         self.master.handle(self.now, input);
-        self.settle();
+        self.apply_effects();
     }
 
     /// Advances the time, firing each timer at its deadline.
-    pub(crate) fn advance(&mut self, by: Duration) {
-        let end = self.now.plus(by);
+    pub(crate) fn advance(&mut self, duration: Duration) {
+        let end = self.now.plus(duration);
         while let Some(due) = self.master.poll_timeout().filter(|due| *due <= end) {
             let step = due.saturating_sub(self.now.mono_ns);
             self.now = self.now.advanced(Duration::from_nanos(step));
             self.master.handle_timeout(self.now);
-            self.settle();
+            self.apply_effects();
         }
         let rest = end.saturating_sub(self.now.mono_ns);
         self.now = self.now.advanced(Duration::from_nanos(rest));
     }
 
-    fn settle(&mut self) {
+    fn apply_effects(&mut self) {
         while let Some(effect) = self.master.poll_effect() {
             match effect {
                 Effect::Persist(command) => {
@@ -242,33 +248,34 @@ impl Cluster {
         if let Err(violation) = self.registry.check_invariants() {
             panic!("a registry invariant is violated: {violation}");
         }
-        let placed: Vec<_> = self.registry.placements.keys().cloned().collect();
+        let in_registry: Vec<_> = self.registry.placements.keys().cloned().collect();
         let frameworks = self.master.frameworks.iter();
-        let known: Vec<_> = frameworks
+        let in_master: Vec<_> = frameworks
             .flat_map(|f| f.tasks().iter().map(|task| (f.id().clone(), task.id.clone())))
             .collect();
-        assert_eq!(placed, known, "the ledger has the tasks that the master knows");
-        let placed: Vec<_> = self.registry.operations.keys().map(|uuid| uuid.to_vec()).collect();
-        let known: Vec<_> =
+        assert_eq!(in_registry, in_master, "the ledger has the tasks that the master knows");
+        let in_registry: Vec<_> =
+            self.registry.operations.keys().map(|uuid| uuid.to_vec()).collect();
+        let in_master: Vec<_> =
             self.master.operations.iter().map(|o| o.uuid.as_bytes().to_vec()).collect();
-        assert_eq!(placed, known, "the log has the operations that the master knows");
+        assert_eq!(in_registry, in_master, "the log has the operations that the master knows");
         for (id, record) in &self.registry.agents {
             let agent = self.master.agents.get(id);
             let unreachable = agent.is_some_and(|a| a.is_unreachable());
-            let state = match record.state() {
+            let matches_master = match record.state() {
                 agent_record::State::Admitted => agent.is_some() && !unreachable,
                 agent_record::State::Unreachable => unreachable,
                 agent_record::State::Gone => self.master.agents.is_gone(id),
             };
-            assert!(state, "the registry has agent '{id}' as {:?}", record.state());
+            assert!(matches_master, "the registry has agent '{id}' as {:?}", record.state());
         }
-        let known = self.master.agents.iter().count() + self.master.agents.gone().len();
-        assert_eq!(self.registry.agents.len(), known, "the registry has every agent");
+        let in_master = self.master.agents.iter().count() + self.master.agents.gone().len();
+        assert_eq!(self.registry.agents.len(), in_master, "the registry has every agent");
     }
 
-    fn id(&mut self) -> u64 {
-        self.next += 1;
-        self.next
+    fn next_id(&mut self) -> u64 {
+        self.last_id += 1;
+        self.last_id
     }
 
     pub(crate) fn subscribe(&mut self, info: v1::FrameworkInfo) -> StreamId {
@@ -281,7 +288,7 @@ impl Cluster {
         principal: Option<&str>,
         info: v1::FrameworkInfo,
     ) -> StreamId {
-        let stream = StreamId(self.id());
+        let stream = StreamId(self.next_id());
         let call = Call {
             framework_id: info.id.clone(),
             r#type: Some(call::Type::Subscribe as i32),
@@ -314,7 +321,7 @@ impl Cluster {
         let mut call =
             Call { framework_id: Some(id.clone()), r#type: Some(kind as i32), ..Call::default() };
         fill(&mut call);
-        let request = RequestId(self.id());
+        let request = RequestId(self.next_id());
         self.input(Input::Call {
             request,
             stream: Some(stream),
@@ -324,7 +331,7 @@ impl Cluster {
         self.replies.remove(&request).expect("every call is answered")
     }
 
-    pub(crate) fn agent_says(&mut self, link: LinkId, message: ToMaster) {
+    pub(crate) fn send_from_agent(&mut self, link: LinkId, message: ToMaster) {
         let message = Box::new(AgentToMaster { message: Some(message) });
         self.input(Input::AgentMessage { link, principal: None, message });
     }
@@ -346,7 +353,7 @@ impl Cluster {
     }
 
     /// Reregisters an agent that reports these frameworks but no tasks.
-    pub(crate) fn register_knowing(
+    pub(crate) fn register_with_frameworks(
         &mut self,
         id: &str,
         text: &str,
@@ -388,7 +395,7 @@ impl Cluster {
         mut register: Register,
         id: Option<&str>,
     ) -> (LinkId, String) {
-        let link = LinkId(self.id());
+        let link = LinkId(self.next_id());
         register.ip = "10.0.0.7".to_owned();
         register.agent_info = Some(v1::AgentInfo {
             hostname: "host".to_owned(),
@@ -397,7 +404,7 @@ impl Cluster {
             ..v1::AgentInfo::default()
         });
         register.reports_ended_frameworks = true;
-        self.agent_says(link, ToMaster::Register(Box::new(register)));
+        self.send_from_agent(link, ToMaster::Register(Box::new(register)));
         let messages = self.take_messages(link);
         let Some(ToAgent::Registered(registered)) = messages.first() else {
             panic!("not registered: {messages:?}");
@@ -484,7 +491,7 @@ impl Cluster {
             uuid: Some(v1::Uuid { value: vec![uuid; 16].into() }),
             ..v1::OperationStatus::default()
         };
-        self.agent_says(
+        self.send_from_agent(
             link,
             ToMaster::OperationUpdate(Box::new(OperationUpdate {
                 operation_uuid: operation_uuid.clone(),
@@ -500,7 +507,7 @@ impl Cluster {
         agent: &str,
         operation: v1::offer::Operation,
     ) -> Result<Answer, Refusal> {
-        let request = RequestId(self.id());
+        let request = RequestId(self.next_id());
         self.input(Input::Operate {
             request,
             agent: agent.into(),
@@ -524,7 +531,7 @@ impl Cluster {
             uuid: Some(vec![uuid; 16].into()),
             ..v1::TaskStatus::default()
         };
-        self.agent_says(
+        self.send_from_agent(
             link,
             ToMaster::StatusUpdate(Box::new(StatusUpdate {
                 framework_id: framework.value.clone(),

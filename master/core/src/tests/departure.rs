@@ -10,7 +10,7 @@ use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::scheduler::event;
 use mezzo_proto::v1::task_status::Reason;
 
-use super::agents::{RESOURCES, reported, with_task};
+use super::agents::{RESOURCES, reported_task, with_task};
 use super::cluster::{Cluster, framework_info, task};
 use crate::{Answer, Input, LinkId, Refusal, RequestId};
 
@@ -31,7 +31,7 @@ fn refusal(cluster: &mut Cluster, agent: &str) -> (String, bool) {
         ..v1::AgentInfo::default()
     };
     let register = Register { agent_info: Some(agent_info), ..Register::default() };
-    cluster.agent_says(link, ToMaster::Register(Box::new(register)));
+    cluster.send_from_agent(link, ToMaster::Register(Box::new(register)));
     let messages = cluster.take_messages(link);
     let [ToAgent::Refused(refused)] = messages.as_slice() else { panic!("{messages:?}") };
     (refused.message.clone(), refused.shutdown)
@@ -39,14 +39,14 @@ fn refusal(cluster: &mut Cluster, agent: &str) -> (String, bool) {
 
 #[test]
 fn marking_agent_gone_bans_id_and_ends_tasks() {
-    for aware in [true, false] {
-        let (mut cluster, stream, id, link, agent) = with_task(aware);
+    for partition_aware in [true, false] {
+        let (mut cluster, stream, id, link, agent) = with_task(partition_aware);
         cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
         cluster.take_events(stream);
         assert_eq!(mark_gone(&mut cluster, &agent), Ok(Answer::Done));
         let events = cluster.take_events(stream);
         let status = events.iter().find_map(|e| e.update.as_ref()).expect("UPDATE");
-        let (state, reason) = if aware {
+        let (state, reason) = if partition_aware {
             (TaskState::TaskGoneByOperator, Reason::AgentRemovedByOperator)
         } else {
             (TaskState::TaskLost, Reason::AgentRemoved)
@@ -92,11 +92,11 @@ fn an_unreachable_agent_can_be_marked_gone() {
 
 #[test]
 fn unregistering_agent_marks_tasks_lost() {
-    for aware in [true, false] {
-        let (mut cluster, stream, id, link, agent) = with_task(aware);
+    for partition_aware in [true, false] {
+        let (mut cluster, stream, id, link, agent) = with_task(partition_aware);
         cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
         cluster.take_events(stream);
-        cluster.agent_says(link, ToMaster::Unregister(Unregister {}));
+        cluster.send_from_agent(link, ToMaster::Unregister(Unregister {}));
         let status = cluster.take_statuses(stream).remove(0);
         assert_eq!((status.state(), status.reason()), (TaskState::TaskLost, Reason::AgentRemoved));
         assert_eq!(cluster.closed_links, [link]);
@@ -112,7 +112,7 @@ fn unregistering_agent_keeps_terminal_states() {
     let (mut cluster, stream, id, link, _) = with_task(true);
     cluster.update(link, &id, "t", TaskState::TaskFinished, 1);
     cluster.take_events(stream);
-    cluster.agent_says(link, ToMaster::Unregister(Unregister {}));
+    cluster.send_from_agent(link, ToMaster::Unregister(Unregister {}));
     let status = cluster.take_statuses(stream).remove(0);
     assert_eq!((status.state(), status.uuid), (TaskState::TaskFinished, None));
 }
@@ -120,7 +120,7 @@ fn unregistering_agent_keeps_terminal_states() {
 #[test]
 fn prunes_unreachable_and_gone_agents_by_age() {
     let mut cluster = Cluster::with(|c| c.agent_reregister_timeout = Duration::from_secs(60));
-    let (link, away) = cluster.agent(RESOURCES);
+    let (link, unreachable) = cluster.agent(RESOURCES);
     let (_, gone) = cluster.agent(RESOURCES);
     mark_gone(&mut cluster, &gone).expect("known");
     cluster.input(Input::LinkClosed { link });
@@ -131,7 +131,7 @@ fn prunes_unreachable_and_gone_agents_by_age() {
     assert!(cluster.registry.agents.is_empty());
     // Once an agent is pruned from the registry, its id may register again.
     let last = LaunchPosition::default();
-    for id in [away, gone] {
+    for id in [unreachable, gone] {
         assert_eq!(cluster.register(Some(&id), RESOURCES, last, vec![], "boot-1").1, id);
     }
 }
@@ -144,14 +144,17 @@ fn prunes_oldest_agents_beyond_count_limit() {
         cluster.advance(Duration::from_millis(1));
         mark_gone(&mut cluster, id).expect("known");
     }
-    let away: Vec<_> = (0..3).map(|_| cluster.agent(RESOURCES)).collect();
-    for (link, _) in &away {
+    let unreachable: Vec<_> = (0..3).map(|_| cluster.agent(RESOURCES)).collect();
+    for (link, _) in &unreachable {
         cluster.advance(Duration::from_millis(1));
         cluster.input(Input::LinkClosed { link: *link });
     }
     cluster.advance(Duration::from_secs(15 * 60));
-    let left: Vec<_> = cluster.registry.agents.keys().map(ToString::to_string).collect();
-    assert_eq!(left, [&gone[1], &gone[2], &away[1].1, &away[2].1].map(Clone::clone));
+    let remaining: Vec<_> = cluster.registry.agents.keys().map(ToString::to_string).collect();
+    assert_eq!(
+        remaining,
+        [&gone[1], &gone[2], &unreachable[1].1, &unreachable[2].1].map(Clone::clone)
+    );
 }
 
 /// An agent that was pruned from the registry gets its tasks restored when it reregisters, even if the master has also
@@ -165,7 +168,7 @@ fn a_forgotten_agent_returns_with_its_tasks() {
     cluster.take_events(stream);
     assert!(cluster.registry.agents.is_empty());
     assert!(cluster.registry.placements.is_empty());
-    let tasks = vec![reported(&id, &agent, TaskState::TaskRunning)];
+    let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
     let (link, _) = cluster.register(Some(&agent), RESOURCES, LAST, tasks.clone(), "boot-1");
     // The agent's resources are offered right after it registers, so the events below include an offer.
     cluster.advance(Duration::from_secs(1));
@@ -199,7 +202,7 @@ fn a_forgotten_agent_returns_with_its_tasks() {
         frameworks: vec![info.clone()],
         ..Register::default()
     };
-    other.agent_says(LinkId(5), ToMaster::Register(Box::new(register)));
+    other.send_from_agent(LinkId(5), ToMaster::Register(Box::new(register)));
     assert_eq!(other.registry.placements.len(), 1);
     let (stream, _) = other.framework(info);
     other.advance(Duration::from_secs(1));
@@ -220,7 +223,7 @@ fn kills_older_task_with_duplicate_id() {
     cluster.advance(Duration::from_secs(1));
     let offer = cluster.take_offers(stream).remove(0);
     cluster.launch(stream, &id, &[&offer], vec![task("t", &other, "cpus:1")]);
-    let tasks = vec![reported(&id, &agent, TaskState::TaskRunning)];
+    let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
     let (link, _) = cluster.register(Some(&agent), RESOURCES, LAST, tasks, "boot-1");
     let messages = cluster.take_messages(link);
     let [ToAgent::KillTask(kill)] = messages.as_slice() else { panic!("{messages:?}") };
@@ -236,7 +239,7 @@ fn offers_added_resources_after_reregistration() {
     let offer = cluster.take_events(stream).into_iter().find_map(|e| e.offers);
     let offer = offer.expect("the rest of the agent is offered").offers.remove(0);
     // The agent restarts before the master notices that the old connection closed.
-    let tasks = vec![reported(&id, &agent, TaskState::TaskRunning)];
+    let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
     cluster.register(Some(&agent), "cpus:8;mem:1024;slots:2", LAST, tasks, "boot-1");
     cluster.advance(Duration::from_secs(1));
     let events = cluster.take_events(stream);

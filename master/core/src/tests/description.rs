@@ -10,7 +10,7 @@ use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::scheduler::call;
 use mezzo_types::{FrameworkId, TaskDigest, TaskId};
 
-use super::agents::{RESOURCES, reported, with_task};
+use super::agents::{RESOURCES, reported_task, with_task};
 use super::cluster::{Cluster, framework_info, resources};
 use crate::{LinkId, StreamId};
 
@@ -18,7 +18,7 @@ const LINK: LinkId = LinkId(77);
 const ARRIVED: LaunchPosition = LaunchPosition { term: 1, sequence: 1 };
 
 /// Builds a registration with a digest of the framework's `tasks`.
-fn returns(id: &v1::FrameworkId, agent: &str, tasks: &[&str]) -> Register {
+fn digest_registration(id: &v1::FrameworkId, agent: &str, tasks: &[&str]) -> Register {
     let info = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
     let owner = FrameworkId::from(id);
     let tasks: Vec<TaskId> = tasks.iter().map(|task| TaskId::from(*task)).collect();
@@ -39,8 +39,8 @@ fn returns(id: &v1::FrameworkId, agent: &str, tasks: &[&str]) -> Register {
 
 fn reconcile(cluster: &mut Cluster, stream: StreamId, id: &v1::FrameworkId) -> Vec<TaskState> {
     let call = call::Reconcile::default();
-    let asked = cluster.call(stream, id, call::Type::Reconcile, |c| c.reconcile = Some(call));
-    asked.expect("accepted");
+    let result = cluster.call(stream, id, call::Type::Reconcile, |c| c.reconcile = Some(call));
+    result.expect("accepted");
     cluster.take_statuses(stream).iter().map(|status| status.state()).collect()
 }
 
@@ -50,7 +50,10 @@ fn new_leader_offers_agent_before_receiving_task_list() {
     let mut cluster = cluster.fail_over();
     let (stream, _) =
         cluster.framework(v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) });
-    cluster.agent_says(LINK, ToMaster::Register(Box::new(returns(&id, &agent, &["t"]))));
+    cluster.send_from_agent(
+        LINK,
+        ToMaster::Register(Box::new(digest_registration(&id, &agent, &["t"]))),
+    );
     let messages = cluster.take_messages(LINK);
     assert!(
         matches!(&messages[..], [ToAgent::Registered(_), ToAgent::ListTasks(_)]),
@@ -62,13 +65,13 @@ fn new_leader_offers_agent_before_receiving_task_list() {
     assert_eq!(free.cpus().to_f64(), 3.0, "the task's share is not offered");
     assert_eq!(reconcile(&mut cluster, stream, &id), [], "the task's state is not known yet");
 
-    let tasks = vec![reported(&id, &agent, TaskState::TaskRunning)];
-    cluster.agent_says(LINK, ToMaster::TaskList(TaskList { tasks: tasks.clone() }));
+    let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
+    cluster.send_from_agent(LINK, ToMaster::TaskList(TaskList { tasks: tasks.clone() }));
     assert_eq!(reconcile(&mut cluster, stream, &id), [TaskState::TaskRunning]);
     assert_eq!(cluster.master.statistics().tasks_now[TaskState::TaskRunning as usize], 1);
     // The master ignores a task list that it has not requested.
     cluster.update(LINK, &id, "t", TaskState::TaskFinished, 1);
-    cluster.agent_says(LINK, ToMaster::TaskList(TaskList { tasks }));
+    cluster.send_from_agent(LINK, ToMaster::TaskList(TaskList { tasks }));
     assert_eq!(reconcile(&mut cluster, stream, &id)[1..], [TaskState::TaskFinished]);
 }
 
@@ -80,9 +83,12 @@ fn terminal_tasks_in_list_release_resources() {
     let mut cluster = cluster.fail_over();
     let (stream, _) =
         cluster.framework(v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) });
-    cluster.agent_says(LINK, ToMaster::Register(Box::new(returns(&id, &agent, &["t"]))));
-    let tasks = vec![reported(&id, &agent, TaskState::TaskFinished)];
-    cluster.agent_says(LINK, ToMaster::TaskList(TaskList { tasks }));
+    cluster.send_from_agent(
+        LINK,
+        ToMaster::Register(Box::new(digest_registration(&id, &agent, &["t"]))),
+    );
+    let tasks = vec![reported_task(&id, &agent, TaskState::TaskFinished)];
+    cluster.send_from_agent(LINK, ToMaster::TaskList(TaskList { tasks }));
     cluster.advance(Duration::from_secs(1));
     let offers = cluster.take_offers(stream);
     let free = offers.iter().map(|offer| {
@@ -97,12 +103,12 @@ fn terminal_tasks_in_list_release_resources() {
 #[test]
 fn digest_mismatch_requests_task_list() {
     let (mut cluster, _, id, _, agent) = with_task(true);
-    let good = returns(&id, &agent, &["t"]);
+    let good = digest_registration(&id, &agent, &["t"]);
     let mut unknown = good.clone();
     unknown.agent_info.as_mut().expect("the agent info should be set").id = None;
     let others = [
-        returns(&id, &agent, &[]),
-        returns(&id, &agent, &["t", "u"]),
+        digest_registration(&id, &agent, &[]),
+        digest_registration(&id, &agent, &["t", "u"]),
         Register { boot_id: "boot-2".to_owned(), ..good.clone() },
         // The digest matches, but the agent claims that it never received a launch. Its task `t` then cannot be the
         // task `t` that the master launched, so the master must ask for the task list.
@@ -112,12 +118,12 @@ fn digest_mismatch_requests_task_list() {
     for (register, link) in others.into_iter().zip(100..) {
         let link = LinkId(link);
         let before = cluster.log.len();
-        cluster.agent_says(link, ToMaster::Register(Box::new(register)));
+        cluster.send_from_agent(link, ToMaster::Register(Box::new(register)));
         let messages = cluster.take_messages(link);
         assert!(matches!(&messages[..], [ToAgent::ListTasks(_)]), "{messages:?}");
         assert_eq!(cluster.log.len(), before, "nothing is persisted for a wrong digest");
     }
-    cluster.agent_says(LINK, ToMaster::Register(Box::new(good)));
+    cluster.send_from_agent(LINK, ToMaster::Register(Box::new(good)));
     let messages = cluster.take_messages(LINK);
     assert!(
         matches!(&messages[..], [ToAgent::Registered(_)]),

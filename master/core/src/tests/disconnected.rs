@@ -11,7 +11,7 @@ use crate::{Input, StreamId};
 const YEAR_SECS: f64 = 31_536_000.0;
 
 /// Subscribes a framework, disconnects it and returns its id.
-fn leave_behind(cluster: &mut Cluster, principal: &str) -> v1::FrameworkId {
+fn subscribe_and_disconnect(cluster: &mut Cluster, principal: &str) -> v1::FrameworkId {
     let info = v1::FrameworkInfo { failover_timeout: Some(YEAR_SECS), ..framework_info(true) };
     let stream = cluster.subscribe_as(Some(principal), info);
     disconnect(cluster, stream)
@@ -29,7 +29,7 @@ fn disconnect(cluster: &mut Cluster, stream: StreamId) -> v1::FrameworkId {
 fn keeps_a_limited_number_of_disconnected_frameworks_per_principal() {
     let mut cluster = Cluster::new();
     let (link, agent) = cluster.agent("cpus:4;mem:1024");
-    let of_ann = leave_behind(&mut cluster, "ann");
+    let ann_framework = subscribe_and_disconnect(&mut cluster, "ann");
     // Bob's first framework has a task, which must keep running.
     let info = v1::FrameworkInfo { failover_timeout: Some(YEAR_SECS), ..framework_info(true) };
     let stream = cluster.subscribe_as(Some("bob"), info);
@@ -41,18 +41,18 @@ fn keeps_a_limited_number_of_disconnected_frameworks_per_principal() {
     cluster.input(Input::StreamClosed { stream });
     cluster.advance(Duration::from_millis(1));
 
-    let idle = leave_behind(&mut cluster, "bob");
-    let next = leave_behind(&mut cluster, "bob");
+    let idle = subscribe_and_disconnect(&mut cluster, "bob");
+    let next = subscribe_and_disconnect(&mut cluster, "bob");
     for _ in 3..DISCONNECTED_MAX {
-        leave_behind(&mut cluster, "bob");
+        subscribe_and_disconnect(&mut cluster, "bob");
     }
     let knows = |cluster: &Cluster, id: &v1::FrameworkId| {
         cluster.master.frameworks.contains(id.value.as_str())
     };
     assert!(knows(&cluster, &idle), "frameworks within the limit should be kept");
-    leave_behind(&mut cluster, "bob");
+    subscribe_and_disconnect(&mut cluster, "bob");
     assert!(!knows(&cluster, &idle), "the idle framework that disconnected first is removed");
-    for kept in [&busy, &next, &of_ann] {
+    for kept in [&busy, &next, &ann_framework] {
         assert!(knows(&cluster, kept));
     }
     assert_eq!(cluster.master.frameworks.iter().count(), DISCONNECTED_MAX + 1);
@@ -60,7 +60,7 @@ fn keeps_a_limited_number_of_disconnected_frameworks_per_principal() {
     // Once its only task has finished, the framework `busy` counts as idle and can be removed, even though it has not
     // acknowledged the terminal update.
     cluster.update(link, &busy, "t", v1::TaskState::TaskFinished, 1);
-    leave_behind(&mut cluster, "bob");
+    subscribe_and_disconnect(&mut cluster, "bob");
     assert!(!knows(&cluster, &busy) && knows(&cluster, &next));
 
     // A framework that resubscribes no longer counts towards the limit on disconnected frameworks.
@@ -69,11 +69,11 @@ fn keeps_a_limited_number_of_disconnected_frameworks_per_principal() {
         failover_timeout: Some(YEAR_SECS),
         ..framework_info(true)
     };
-    let back = cluster.subscribe_as(Some("bob"), info);
-    leave_behind(&mut cluster, "bob");
+    let resubscribed = cluster.subscribe_as(Some("bob"), info);
+    subscribe_and_disconnect(&mut cluster, "bob");
     assert!(knows(&cluster, &next));
     assert_eq!(cluster.master.frameworks.iter().count(), DISCONNECTED_MAX + 2);
-    disconnect(&mut cluster, back);
+    disconnect(&mut cluster, resubscribed);
     assert_eq!(cluster.master.frameworks.iter().count(), DISCONNECTED_MAX + 1);
 }
 
@@ -81,14 +81,14 @@ fn keeps_a_limited_number_of_disconnected_frameworks_per_principal() {
 fn new_leader_does_not_evict_recovered_frameworks() {
     let mut cluster = Cluster::new();
     for _ in 0..DISCONNECTED_MAX {
-        leave_behind(&mut cluster, "ann");
+        subscribe_and_disconnect(&mut cluster, "ann");
     }
-    let last = leave_behind(&mut cluster, "ann");
+    let last = subscribe_and_disconnect(&mut cluster, "ann");
     let mut cluster = cluster.fail_over();
-    let known = cluster.master.frameworks.iter().count();
-    leave_behind(&mut cluster, "ann");
+    let recovered = cluster.master.frameworks.iter().count();
+    subscribe_and_disconnect(&mut cluster, "ann");
     assert!(
-        cluster.master.frameworks.iter().count() >= known,
+        cluster.master.frameworks.iter().count() >= recovered,
         "recovered frameworks are kept, because they may still resubscribe"
     );
     assert!(cluster.master.frameworks.contains(last.value.as_str()));

@@ -18,7 +18,7 @@ fn effects(cluster: &mut Cluster, input: Input) -> Vec<Effect> {
     std::iter::from_fn(|| cluster.master.poll_effect()).collect()
 }
 
-fn agent_says(link: LinkId, message: ToMaster) -> Input {
+fn agent_message(link: LinkId, message: ToMaster) -> Input {
     Input::AgentMessage {
         principal: None,
         link,
@@ -50,9 +50,9 @@ fn offers_wait_for_commit_of_agent() {
     let mut cluster = Cluster::new();
     cluster.framework(framework_info(true));
     let before = cluster.log.len() as u64;
-    let led = effects(&mut cluster, agent_says(LinkId(1), register(None, vec![])));
-    let admitted = Position(before + persisted(&led));
-    let offered = led.iter().find_map(|effect| match effect {
+    let produced = effects(&mut cluster, agent_message(LinkId(1), register(None, vec![])));
+    let admitted = Position(before + persisted(&produced));
+    let offered = produced.iter().find_map(|effect| match effect {
         Effect::Event { event, after, .. } if event.offers.is_some() => Some(*after),
         _ => None,
     });
@@ -78,19 +78,20 @@ fn shutdown_and_acknowledgement_wait_for_commit_of_framework_removal() {
         uuid: Some(vec![1; 16].into()),
         ..v1::TaskStatus::default()
     };
-    let known = AgentTask {
+    let reported = AgentTask {
         framework_id: id.value.clone(),
         task_info: info.encode_to_vec().into(),
         latest: Some(latest.clone()),
     };
-    let back = agent_says(LinkId(9), register(Some(&agent), vec![known]));
-    let told = effects(&mut cluster, back).into_iter().find_map(|effect| match effect {
-        Effect::Agent { message, after, .. } => {
-            matches!(message.message, Some(ToAgent::ShutdownFramework(_))).then_some(after)
-        }
-        _ => None,
-    });
-    assert_eq!(told, Some(removed));
+    let reregistration = agent_message(LinkId(9), register(Some(&agent), vec![reported]));
+    let shutdown_after =
+        effects(&mut cluster, reregistration).into_iter().find_map(|effect| match effect {
+            Effect::Agent { message, after, .. } => {
+                matches!(message.message, Some(ToAgent::ShutdownFramework(_))).then_some(after)
+            }
+            _ => None,
+        });
+    assert_eq!(shutdown_after, Some(removed));
 
     let update = StatusUpdate {
         framework_id: id.value,
@@ -98,14 +99,15 @@ fn shutdown_and_acknowledgement_wait_for_commit_of_framework_removal() {
         status: Some(latest),
         last_launch: None,
     };
-    let update = agent_says(LinkId(9), ToMaster::StatusUpdate(Box::new(update)));
-    let told = effects(&mut cluster, update).into_iter().find_map(|effect| match effect {
-        Effect::Agent { message, after, .. } => {
-            matches!(message.message, Some(ToAgent::Acknowledge(_))).then_some(after)
-        }
-        _ => None,
-    });
-    assert_eq!(told, Some(removed));
+    let update = agent_message(LinkId(9), ToMaster::StatusUpdate(Box::new(update)));
+    let acknowledge_after =
+        effects(&mut cluster, update).into_iter().find_map(|effect| match effect {
+            Effect::Agent { message, after, .. } => {
+                matches!(message.message, Some(ToAgent::Acknowledge(_))).then_some(after)
+            }
+            _ => None,
+        });
+    assert_eq!(acknowledge_after, Some(removed));
 }
 
 #[test]
@@ -116,21 +118,21 @@ fn reconciliation_waits_for_commit_of_task_removal() {
     let offers = cluster.take_offers(stream);
     cluster.launch(stream, &id, &[&offers[0]], vec![task("t", &agent, "cpus:1")]);
     cluster.input(Input::LinkClosed { link });
-    cluster.input(agent_says(LinkId(9), register(Some(&agent), vec![])));
-    let told =
+    cluster.input(agent_message(LinkId(9), register(Some(&agent), vec![])));
+    let status =
         cluster.take_statuses(stream).pop().expect("a status for the launch that never arrived");
-    assert_eq!(told.state(), v1::TaskState::TaskDropped);
+    assert_eq!(status.state(), v1::TaskState::TaskDropped);
 
-    let asked = call::reconcile::Task {
+    let requested = call::reconcile::Task {
         task_id: v1::TaskId { value: "t".to_owned() },
         agent_id: Some(v1::AgentId { value: agent }),
     };
-    let reconcile = call::Reconcile { tasks: vec![asked] };
+    let reconcile = call::Reconcile { tasks: vec![requested] };
     cluster
         .call(stream, &id, call::Type::Reconcile, |c| c.reconcile = Some(reconcile))
         .expect("taken");
-    let told = cluster.take_statuses(stream).pop().expect("answered");
-    assert_eq!(told.state(), v1::TaskState::TaskGone);
+    let status = cluster.take_statuses(stream).pop().expect("answered");
+    assert_eq!(status.state(), v1::TaskState::TaskGone);
     assert_eq!(cluster.latest_after[&stream], Position(cluster.log.len() as u64));
 }
 

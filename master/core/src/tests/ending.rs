@@ -15,7 +15,7 @@ use crate::{Answer, Input, LinkId, RequestId};
 const LAST: LaunchPosition = LaunchPosition { term: 1, sequence: 1 };
 
 /// Returns the number of CPUs that a new framework is offered.
-fn offered(cluster: &mut Cluster) -> f64 {
+fn offered_cpus(cluster: &mut Cluster) -> f64 {
     let (stream, id) = cluster.framework(framework_info(true));
     cluster.advance(Duration::from_secs(1));
     let offers = cluster.take_offers(stream);
@@ -30,7 +30,7 @@ fn orphans(cluster: &Cluster) -> Vec<(&str, v1::TaskState)> {
 
 fn report_end(cluster: &mut Cluster, link: LinkId, id: &v1::FrameworkId) {
     let ended = FrameworkEnded { framework_id: id.value.clone() };
-    cluster.agent_says(link, ToMaster::FrameworkEnded(ended));
+    cluster.send_from_agent(link, ToMaster::FrameworkEnded(ended));
 }
 
 #[test]
@@ -38,11 +38,11 @@ fn resources_stay_allocated_until_the_agent_reports_the_end() {
     let RunningTask { mut cluster, link, stream, id, .. } = running();
     let answer = cluster.call(stream, &id, call::Type::Teardown, |_| {});
     assert_eq!(answer, Ok(Answer::Accepted));
-    assert_eq!(offered(&mut cluster), 3.0);
+    assert_eq!(offered_cpus(&mut cluster), 3.0);
     assert_eq!(orphans(&cluster), [("t", v1::TaskState::TaskKilling)]);
     for _ in 0..2 {
         report_end(&mut cluster, link, &id);
-        assert_eq!(offered(&mut cluster), 4.0);
+        assert_eq!(offered_cpus(&mut cluster), 4.0);
         assert!(cluster.orphan_tasks.is_empty());
     }
 }
@@ -71,19 +71,19 @@ fn an_agent_that_returns_with_tasks_of_a_removed_framework_keeps_their_resources
     cluster.input(Input::LinkClosed { link });
     cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("the call succeeds");
     for _ in 0..2 {
-        let left = AgentTask {
+        let leftover = AgentTask {
             framework_id: id.value.clone(),
             task_info: task("t", &agent, "cpus:1").encode_to_vec().into(),
             latest: None,
         };
         let (link, _) =
-            cluster.register(Some(&agent), "cpus:4;mem:1024", LAST, vec![left], "boot-1");
+            cluster.register(Some(&agent), "cpus:4;mem:1024", LAST, vec![leftover], "boot-1");
         let messages = cluster.take_messages(link);
         assert!(matches!(messages.as_slice(), [ToAgent::ShutdownFramework(_)]), "{messages:?}");
-        assert_eq!(offered(&mut cluster), 3.0);
+        assert_eq!(offered_cpus(&mut cluster), 3.0);
         assert_eq!(orphans(&cluster), [("t", v1::TaskState::TaskKilling)]);
         report_end(&mut cluster, link, &id);
-        assert_eq!(offered(&mut cluster), 4.0);
+        assert_eq!(offered_cpus(&mut cluster), 4.0);
         assert!(cluster.orphan_tasks.is_empty());
         cluster = cluster.fail_over();
     }

@@ -52,7 +52,7 @@ impl World {
         v1::TaskInfo { command: None, executor, ..task(id, &self.agent, text) }
     }
 
-    fn member(&self, id: &str, text: &str) -> v1::TaskInfo {
+    fn group_task(&self, id: &str, text: &str) -> v1::TaskInfo {
         v1::TaskInfo { command: None, ..task(id, &self.agent, text) }
     }
 
@@ -65,13 +65,13 @@ impl World {
         offers.into_iter().next().expect("one")
     }
 
-    fn left(&mut self) -> Resources {
+    fn free_resources(&mut self) -> Resources {
         let offer = self.offer();
-        let left = Resources::from_proto(&offer.resources).expect("valid");
+        let free = Resources::from_proto(&offer.resources).expect("valid");
         let decline = call::Decline { offer_ids: vec![offer.id], ..call::Decline::default() };
         let kind = call::Type::Decline;
         self.cluster.call(self.stream, &self.id, kind, |c| c.decline = Some(decline)).expect("ok");
-        left.unallocated()
+        free.unallocated()
     }
 
     fn launch(&mut self, task: v1::TaskInfo) -> Vec<ToAgent> {
@@ -106,16 +106,16 @@ impl World {
         assert_eq!(result, Ok(Answer::Accepted));
     }
 
-    fn exit(&mut self) {
+    fn exit_executor(&mut self) {
         let exited = ExecutorExited {
             framework_id: self.id.value.clone(),
             executor_id: "e".to_owned(),
             wait_status: 256,
         };
-        self.cluster.agent_says(self.link, ToMaster::ExecutorExited(exited));
+        self.cluster.send_from_agent(self.link, ToMaster::ExecutorExited(exited));
     }
 
-    fn is(&self, text: &str) -> Resources {
+    fn parse_resources(&self, text: &str) -> Resources {
         Resources::from_proto(&resources(text)).expect("valid")
     }
 }
@@ -127,7 +127,7 @@ fn executor_resources_are_charged_once_and_released_on_exit() {
     let sent = world.launch(first);
     let [ToAgent::RunTask(run)] = sent.as_slice() else { panic!("not one RunTask: {sent:?}") };
     assert!(run.launch_executor, "the executor is new");
-    assert_eq!(world.left(), world.is("cpus:2.5;mem:860;disk:90"));
+    assert_eq!(world.free_resources(), world.parse_resources("cpus:2.5;mem:860;disk:90"));
     let second = world.task("u", "cpus:1;mem:100");
     let sent = world.launch(second);
     let [ToAgent::RunTask(run)] = sent.as_slice() else { panic!("not one RunTask: {sent:?}") };
@@ -142,24 +142,28 @@ fn executor_resources_are_charged_once_and_released_on_exit() {
     world.cluster.update(world.link, &id, "t", TaskState::TaskFinished, 1);
     world.cluster.update(world.link, &id, "u", TaskState::TaskFinished, 2);
     world.cluster.take_events(world.stream);
-    assert_eq!(world.left(), world.is("cpus:3.5;mem:960;disk:90"), "the executor idles");
-    world.exit();
+    assert_eq!(
+        world.free_resources(),
+        world.parse_resources("cpus:3.5;mem:960;disk:90"),
+        "the executor idles"
+    );
+    world.exit_executor();
     let events = world.cluster.take_events(world.stream);
     let failure = events.iter().find_map(|event| event.failure.clone()).expect("FAILURE");
     assert_eq!(failure.executor_id.map(|id| id.value), Some("e".to_owned()));
     assert_eq!(failure.agent_id.map(|id| id.value), Some(world.agent.clone()));
     assert_eq!(failure.status, Some(256));
-    assert_eq!(world.left(), world.is("cpus:4;mem:1024;disk:100"));
+    assert_eq!(world.free_resources(), world.parse_resources("cpus:4;mem:1024;disk:100"));
     // The exit is reported only once.
-    world.exit();
+    world.exit_executor();
     assert!(world.cluster.take_events(world.stream).is_empty());
 }
 
 #[test]
 fn executor_resources_must_fit_offer() {
     let mut world = World::new();
-    let much = world.task("t", "cpus:4;mem:100");
-    world.launch(much);
+    let too_large = world.task("t", "cpus:4;mem:100");
+    world.launch(too_large);
     let statuses = world.cluster.take_statuses(world.stream);
     let [status] = statuses.as_slice() else { panic!("one status: {statuses:?}") };
     assert_eq!((status.state(), status.reason()), (TaskState::TaskError, Reason::TaskInvalid));
@@ -168,15 +172,15 @@ fn executor_resources_must_fit_offer() {
         "task 't' asks for cpus:4; mem:100 but its offers have cpus:3.5; disk:90; mem:960 left"
     );
     assert_eq!(
-        world.left(),
-        world.is("cpus:4;mem:1024;disk:100"),
+        world.free_resources(),
+        world.parse_resources("cpus:4;mem:1024;disk:100"),
         "no resources should be consumed"
     );
 }
 
 #[test]
 fn rejects_invalid_executors_with_specific_errors() {
-    let check = |edit: fn(&mut v1::ExecutorInfo), sentence: &str| {
+    let check = |edit: fn(&mut v1::ExecutorInfo), expected: &str| {
         let mut world = World::new();
         let mut info = world.task("t", "cpus:1");
         edit(info.executor.as_mut().expect("set"));
@@ -184,7 +188,7 @@ fn rejects_invalid_executors_with_specific_errors() {
         let statuses = world.cluster.take_statuses(world.stream);
         let [status] = statuses.as_slice() else { panic!("one status: {statuses:?}") };
         assert_eq!(status.reason(), Reason::TaskInvalid);
-        assert!(status.message().contains(sentence), "{}", status.message());
+        assert!(status.message().contains(expected), "{}", status.message());
     };
     check(|e| e.executor_id.value = "..".to_owned(), "executor_id is '..'");
     check(
@@ -222,18 +226,19 @@ fn tasks_of_one_executor_require_equal_executor_info() {
     // An `ExecutorInfo` still counts as the same if it differs only in setting `framework_id` or in the order of its
     // resources.
     let mut same = world.task("v", "cpus:1");
-    let of = same.executor.as_mut().expect("set");
-    of.framework_id = Some(world.id.clone());
-    of.resources.reverse();
+    let executor_info = same.executor.as_mut().expect("set");
+    executor_info.framework_id = Some(world.id.clone());
+    executor_info.resources.reverse();
     assert_eq!(world.launch(same).len(), 1);
 }
 
 #[test]
 fn task_group_launches_atomically() {
     let mut world = World::new();
-    let of = executor("cpus:0.5;mem:64;disk:10");
-    let tasks = vec![world.member("a", "cpus:1;mem:10"), world.member("b", "cpus:1;mem:10")];
-    world.launch_group(of.clone(), tasks);
+    let executor_info = executor("cpus:0.5;mem:64;disk:10");
+    let tasks =
+        vec![world.group_task("a", "cpus:1;mem:10"), world.group_task("b", "cpus:1;mem:10")];
+    world.launch_group(executor_info.clone(), tasks);
     let sent = world.sent();
     let [ToAgent::RunTaskGroup(group)] = sent.as_slice() else { panic!("not one group: {sent:?}") };
     let RunTaskGroup { task_infos, launch_executor: true, .. } = &**group else {
@@ -241,12 +246,13 @@ fn task_group_launches_atomically() {
     };
     for raw in task_infos {
         let info = v1::TaskInfo::decode(raw.clone()).expect("a task");
-        assert_eq!(info.executor, Some(of.clone()), "each task carries the executor");
+        assert_eq!(info.executor, Some(executor_info.clone()), "each task carries the executor");
     }
-    assert_eq!(world.left(), world.is("cpus:1.5;mem:940;disk:90"));
+    assert_eq!(world.free_resources(), world.parse_resources("cpus:1.5;mem:940;disk:90"));
 
-    let bad = vec![world.member("c", "cpus:1;mem:10"), world.member("a", "cpus:0.1;mem:10")];
-    world.launch_group(of, bad);
+    let bad =
+        vec![world.group_task("c", "cpus:1;mem:10"), world.group_task("a", "cpus:0.1;mem:10")];
+    world.launch_group(executor_info, bad);
     let statuses = world.cluster.take_statuses(world.stream);
     assert_eq!(statuses.len(), 2, "both tasks should be rejected: {statuses:?}");
     for status in &statuses {
@@ -254,21 +260,22 @@ fn task_group_launches_atomically() {
         assert!(status.message().contains("task_id 'a' is in use"), "{}", status.message());
     }
     assert!(world.sent().is_empty());
-    assert_eq!(world.left(), world.is("cpus:1.5;mem:940;disk:90"));
+    assert_eq!(world.free_resources(), world.parse_resources("cpus:1.5;mem:940;disk:90"));
 }
 
 #[test]
 fn rejects_invalid_task_groups_with_specific_errors() {
-    let check = |edit: fn(&mut v1::ExecutorInfo, &mut Vec<v1::TaskInfo>), sentence: &str| {
+    let check = |edit: fn(&mut v1::ExecutorInfo, &mut Vec<v1::TaskInfo>), expected: &str| {
         let mut world = World::new();
-        let mut of = executor("cpus:0.5;mem:64;disk:10");
-        let mut tasks = vec![world.member("a", "cpus:1"), world.member("b", "cpus:1")];
-        edit(&mut of, &mut tasks);
-        world.launch_group(of, tasks);
+        let mut executor_info = executor("cpus:0.5;mem:64;disk:10");
+        let mut tasks = vec![world.group_task("a", "cpus:1"), world.group_task("b", "cpus:1")];
+        edit(&mut executor_info, &mut tasks);
+        world.launch_group(executor_info, tasks);
         let statuses = world.cluster.take_statuses(world.stream);
         assert!(statuses.iter().all(|s| s.reason() == Reason::TaskGroupInvalid), "{statuses:?}");
-        let said = statuses.first().map(|status| status.message().to_owned()).unwrap_or_default();
-        assert!(said.contains(sentence), "{said}");
+        let message =
+            statuses.first().map(|status| status.message().to_owned()).unwrap_or_default();
+        assert!(message.contains(expected), "{message}");
     };
     check(|e, _| e.r#type = None, "has no 'type'");
     check(|e, _| e.r#type = Some(Type::Default as i32), "set type to CUSTOM");
@@ -284,7 +291,7 @@ fn rejects_invalid_task_groups_with_specific_errors() {
 fn task_group_preserves_unknown_fields() {
     let mut world = World::new();
     let offer = world.offer();
-    let member = world.member("a", "cpus:1");
+    let member = world.group_task("a", "cpus:1");
     let mut raw = member.encode_to_vec();
     raw.extend([0xa0, 0x38, 0x07]);
     let accept = call::Accept {
@@ -326,7 +333,7 @@ fn launch_sends_raw_bytes_of_validated_task() {
     let mut world = World::new();
     let offer = world.offer();
     let [stray, also_stray, honest] =
-        ["stray", "also-stray", "honest"].map(|id| world.member(id, "cpus:1"));
+        ["stray", "also-stray", "honest"].map(|id| world.group_task(id, "cpus:1"));
     let command = v1::CommandInfo { value: Some("true".to_owned()), ..Default::default() };
     let honest = v1::TaskInfo { command: Some(command), ..honest };
     let group = |task: &v1::TaskInfo| v1::offer::operation::LaunchGroup {
@@ -335,23 +342,23 @@ fn launch_sends_raw_bytes_of_validated_task() {
     };
     let launch =
         |task: &v1::TaskInfo| v1::offer::operation::Launch { task_infos: vec![task.clone()] };
-    let of = |kind: v1::offer::operation::Type| v1::offer::Operation {
+    let operation_of_type = |kind: v1::offer::operation::Type| v1::offer::Operation {
         r#type: Some(kind as i32),
         ..v1::offer::Operation::default()
     };
     let operations = vec![
         v1::offer::Operation {
             launch: Some(launch(&stray)),
-            ..of(v1::offer::operation::Type::Unreserve)
+            ..operation_of_type(v1::offer::operation::Type::Unreserve)
         },
         v1::offer::Operation {
             launch: Some(v1::offer::operation::Launch::default()),
             launch_group: Some(Box::new(group(&also_stray))),
-            ..of(v1::offer::operation::Type::Launch)
+            ..operation_of_type(v1::offer::operation::Type::Launch)
         },
         v1::offer::Operation {
             launch: Some(launch(&honest)),
-            ..of(v1::offer::operation::Type::Launch)
+            ..operation_of_type(v1::offer::operation::Type::Launch)
         },
     ];
     let call = mezzo_proto::v1::scheduler::Call {
@@ -403,23 +410,23 @@ fn forwards_executor_messages_and_shutdown() {
     };
     assert_eq!((&*message.executor_id, &message.data[..]), ("e", &b"hi"[..]));
     assert_eq!((&shutdown.framework_id, &*shutdown.executor_id), (&id.value, "e"));
-    let back = ExecutorMessage {
+    let reply = ExecutorMessage {
         framework_id: id.value.clone(),
         executor_id: "e".to_owned(),
         data: b"ho".to_vec().into(),
     };
-    let invented = ExecutorMessage { executor_id: "x".to_owned(), ..back.clone() };
-    world.cluster.agent_says(world.link, ToMaster::ExecutorMessage(invented));
+    let invented = ExecutorMessage { executor_id: "x".to_owned(), ..reply.clone() };
+    world.cluster.send_from_agent(world.link, ToMaster::ExecutorMessage(invented));
     assert_eq!(
         world.cluster.take_events(stream),
         [],
         "a message from an unknown executor should be dropped"
     );
-    world.cluster.agent_says(world.link, ToMaster::ExecutorMessage(back));
+    world.cluster.send_from_agent(world.link, ToMaster::ExecutorMessage(reply));
     let events = world.cluster.take_events(stream);
-    let told = events.iter().find(|event| event.r#type() == event::Type::Message);
-    let told = told.and_then(|event| event.message.clone()).expect("MESSAGE");
-    assert_eq!((told.executor_id, &told.data[..]), (executor_id, &b"ho"[..]));
+    let forwarded = events.iter().find(|event| event.r#type() == event::Type::Message);
+    let forwarded = forwarded.and_then(|event| event.message.clone()).expect("MESSAGE");
+    assert_eq!((forwarded.executor_id, &forwarded.data[..]), (executor_id, &b"ho"[..]));
 }
 
 #[test]
@@ -467,7 +474,7 @@ fn reregistration_reconciles_executors() {
             id: Some(v1::AgentId { value: world.agent.clone() }),
             ..v1::AgentInfo::default()
         };
-        world.cluster.agent_says(
+        world.cluster.send_from_agent(
             link,
             ToMaster::Register(Box::new(Register {
                 agent_info: Some(agent_info),
@@ -482,8 +489,8 @@ fn reregistration_reconciles_executors() {
     };
     // A new leader learns of the executor from the agent.
     world.cluster = world.cluster.fail_over();
-    let lives = AgentExecutor { framework_id: world.id.value.clone(), executor_info: Some(info) };
-    register(&mut world, vec![lives]);
+    let running = AgentExecutor { framework_id: world.id.value.clone(), executor_info: Some(info) };
+    register(&mut world, vec![running]);
     let framework = v1::FrameworkInfo { id: Some(world.id.clone()), ..framework_info(true) };
     world.stream = world.cluster.subscribe(framework);
     let offers = |world: &mut World| {
@@ -494,7 +501,7 @@ fn reregistration_reconciles_executors() {
     };
     let offered = offers(&mut world);
     let left = Resources::from_proto(&offered[0].resources).expect("valid").unallocated();
-    assert_eq!(left, world.is("cpus:2.5;mem:860;disk:90"));
+    assert_eq!(left, world.parse_resources("cpus:2.5;mem:860;disk:90"));
     assert_eq!(offered[0].executor_ids.len(), 1);
     // The executor exited while the agent was disconnected.
     register(&mut world, vec![]);
@@ -505,7 +512,7 @@ fn reregistration_reconciles_executors() {
     let offered = events.iter().filter_map(|event| event.offers.clone());
     let offered: Vec<_> = offered.flat_map(|offers| offers.offers).collect();
     let left = Resources::from_proto(&offered[0].resources).expect("valid").unallocated();
-    assert_eq!(left, world.is("cpus:3;mem:924;disk:100"));
+    assert_eq!(left, world.parse_resources("cpus:3;mem:924;disk:100"));
 }
 
 #[test]
@@ -523,10 +530,10 @@ fn a_removed_framework_leaves_no_executor_behind() {
         matches!(messages.as_slice(), [ToAgent::ShutdownFramework(_)]),
         "the agent must shut down the idle executor: {messages:?}"
     );
-    world.exit();
+    world.exit_executor();
     let ended = FrameworkEnded { framework_id: id.value.clone() };
-    world.cluster.agent_says(world.link, ToMaster::FrameworkEnded(ended));
+    world.cluster.send_from_agent(world.link, ToMaster::FrameworkEnded(ended));
     let (stream, id) = world.cluster.framework(framework_info(true));
     (world.stream, world.id) = (stream, id);
-    assert_eq!(world.left(), world.is("cpus:4;mem:1024;disk:100"));
+    assert_eq!(world.free_resources(), world.parse_resources("cpus:4;mem:1024;disk:100"));
 }

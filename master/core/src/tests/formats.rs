@@ -4,10 +4,10 @@ use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::storage::v1::{Command, CommandBatch, MasterRecord, PutFormat};
 
 use super::cluster::Cluster;
-use super::operator_commands::{done, order, refused};
+use super::operator_commands::{assert_done, assert_refused, run_command};
 use crate::{Answer, NEWEST_FORMAT, OperatorCommand, TooNew, check_known};
 
-fn says(node_id: u64, release: &str, format: u32) -> OperatorCommand {
+fn record_version(node_id: u64, release: &str, format: u32) -> OperatorCommand {
     let release = release.to_owned();
     OperatorCommand::RecordMasterVersions(vec![MasterRecord {
         node_id,
@@ -17,42 +17,43 @@ fn says(node_id: u64, release: &str, format: u32) -> OperatorCommand {
     }])
 }
 
-fn joins(address: &str, release: &str, format: u32) -> OperatorCommand {
+fn add_master(address: &str, release: &str, format: u32) -> OperatorCommand {
     let (address, release) = (address.to_owned(), release.to_owned());
     OperatorCommand::AddMaster(MasterRecord { address, release, format, ..Default::default() })
 }
 
 /// Sets up three masters. The third reports no release or format, like the earliest releases.
-fn mixed() -> Cluster {
+fn mixed_cluster() -> Cluster {
     let mut cluster = Cluster::new();
     for (node_id, format) in [(1, 2), (2, 2), (3, 0)] {
         let release = if format == 0 { "" } else { "new" };
-        let joined = order(&mut cluster, joins(&format!("m{node_id}:1"), release, format));
+        let joined =
+            run_command(&mut cluster, add_master(&format!("m{node_id}:1"), release, format));
         assert_eq!(joined, Ok(Answer::Master { node_id }));
     }
     cluster
 }
 
-fn written(cluster: &Cluster) -> Vec<(&str, u32)> {
+fn stored_versions(cluster: &Cluster) -> Vec<(&str, u32)> {
     let masters = cluster.registry.masters.values();
     masters.map(|master| (master.release.as_str(), master.format)).collect()
 }
 
 #[test]
 fn format_is_raised_once_all_masters_support_it_and_never_lowered() {
-    let mut cluster = mixed();
-    done(&mut cluster, says(1, "newer", 2));
+    let mut cluster = mixed_cluster();
+    assert_done(&mut cluster, record_version(1, "newer", 2));
     assert_eq!(cluster.registry.format(), 1);
     assert_eq!(
-        written(&cluster),
+        stored_versions(&cluster),
         [("", 0); 3],
         "nothing should be written that an older master would lose"
     );
 
     let before = cluster.log.len();
-    done(&mut cluster, says(3, "new", 2));
+    assert_done(&mut cluster, record_version(3, "new", 2));
     assert_eq!(cluster.registry.format(), 2);
-    assert_eq!(written(&cluster), [("newer", 2), ("new", 2), ("new", 2)]);
+    assert_eq!(stored_versions(&cluster), [("newer", 2), ("new", 2), ("new", 2)]);
     assert!(
         matches!(cluster.log[before].command, Some(Kind::PutFormat(_))),
         "PutFormat is the first new command"
@@ -61,29 +62,39 @@ fn format_is_raised_once_all_masters_support_it_and_never_lowered() {
     // The next leader already knows the format, and does not rewrite unchanged records.
     let mut cluster = cluster.fail_over();
     let before = cluster.log.len();
-    done(&mut cluster, says(3, "new", 2));
+    assert_done(&mut cluster, record_version(3, "new", 2));
     assert_eq!(cluster.log.len(), before);
-    done(&mut cluster, says(3, "old", 1));
-    assert_eq!((cluster.registry.format(), written(&cluster)[2]), (2, ("old", 1)));
+    assert_done(&mut cluster, record_version(3, "old", 1));
+    assert_eq!((cluster.registry.format(), stored_versions(&cluster)[2]), (2, ("old", 1)));
 }
 
 #[test]
 fn older_master_cannot_join_after_format_is_raised() {
-    let mut cluster = mixed();
-    assert_eq!(order(&mut cluster, joins("m4:1", "", 0)), Ok(Answer::Master { node_id: 4 }));
-    done(&mut cluster, OperatorCommand::RemoveMaster(4));
+    let mut cluster = mixed_cluster();
+    assert_eq!(
+        run_command(&mut cluster, add_master("m4:1", "", 0)),
+        Ok(Answer::Master { node_id: 4 })
+    );
+    assert_done(&mut cluster, OperatorCommand::RemoveMaster(4));
     assert_eq!(cluster.registry.format(), 1);
-    done(&mut cluster, OperatorCommand::RemoveMaster(3));
+    assert_done(&mut cluster, OperatorCommand::RemoveMaster(3));
     assert_eq!(
         cluster.registry.format(),
         2,
         "the format rises once the only older master is removed"
     );
     for format in [0, 1] {
-        refused(&mut cluster, joins("m5:1", "", format), "supports only formats up to 1");
+        assert_refused(
+            &mut cluster,
+            add_master("m5:1", "", format),
+            "supports only formats up to 1",
+        );
     }
-    assert_eq!(order(&mut cluster, joins("m5:1", "new", 3)), Ok(Answer::Master { node_id: 5 }));
-    assert_eq!(written(&cluster)[2], ("new", 3));
+    assert_eq!(
+        run_command(&mut cluster, add_master("m5:1", "new", 3)),
+        Ok(Answer::Master { node_id: 5 })
+    );
+    assert_eq!(stored_versions(&cluster)[2], ("new", 3));
 }
 
 #[test]

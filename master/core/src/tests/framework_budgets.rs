@@ -127,7 +127,7 @@ fn refuses_agents_whose_unknown_frameworks_exceed_budget() {
             tasks: (0..frameworks).map(task).collect(),
             ..Register::default()
         };
-        cluster.agent_says(LinkId(number), ToMaster::Register(Box::new(register)));
+        cluster.send_from_agent(LinkId(number), ToMaster::Register(Box::new(register)));
         let answer = cluster.take_messages(LinkId(number)).remove(0);
         matches!(answer, ToAgent::Registered(_))
     };

@@ -25,7 +25,7 @@ use crate::{Answer, Input, LinkId, Refusal, StreamId};
 const AGENT: &str = "cpus:4;mem:1024;disk:1000";
 
 /// A framework in role `web` with all capabilities that these tests need.
-fn capable() -> v1::FrameworkInfo {
+fn capable_framework() -> v1::FrameworkInfo {
     let capability = |kind: CapabilityType| Capability { r#type: Some(kind as i32) };
     let mut info = framework_info(true);
     info.roles = vec!["web".to_owned()];
@@ -53,7 +53,7 @@ impl Rig {
     fn new() -> Rig {
         let mut cluster = Cluster::new();
         let (link, agent) = cluster.agent(AGENT);
-        let (stream, id) = cluster.framework(capable());
+        let (stream, id) = cluster.framework(capable_framework());
         let (offer, offers) = (v1::Offer::default(), Vec::new());
         let mut rig = Rig { cluster, stream, id, link, agent, offer, offers };
         rig.next_offer();
@@ -151,7 +151,7 @@ impl Rig {
     /// Fails over to a new master and resubscribes the framework.
     fn fail_over(mut self) -> Rig {
         self.cluster = self.cluster.fail_over();
-        let info = v1::FrameworkInfo { id: Some(self.id.clone()), ..capable() };
+        let info = v1::FrameworkInfo { id: Some(self.id.clone()), ..capable_framework() };
         self.stream = self.cluster.subscribe(info);
         self.offers.clear();
         self.events();
@@ -193,40 +193,43 @@ fn shared(id: &str, mb: u32) -> v1::Resource {
     v1::Resource { shared: Some(Default::default()), ..volume(id, mb) }
 }
 
-fn of(kind: v1::offer::operation::Type) -> Operation {
+fn operation_of_type(kind: v1::offer::operation::Type) -> Operation {
     Operation { r#type: Some(kind as i32), ..Operation::default() }
 }
 
 fn reserve(text: &str) -> Operation {
     let resources = reserved(text);
     let body = v1::offer::operation::Reserve { source: Vec::new(), resources };
-    Operation { reserve: Some(body), ..of(v1::offer::operation::Type::Reserve) }
+    Operation { reserve: Some(body), ..operation_of_type(v1::offer::operation::Type::Reserve) }
 }
 
 fn unreserve(text: &str) -> Operation {
     let body = v1::offer::operation::Unreserve { resources: reserved(text) };
-    Operation { unreserve: Some(body), ..of(v1::offer::operation::Type::Unreserve) }
+    Operation { unreserve: Some(body), ..operation_of_type(v1::offer::operation::Type::Unreserve) }
 }
 
 fn create(volume: v1::Resource) -> Operation {
     let body = v1::offer::operation::Create { volumes: vec![volume] };
-    Operation { create: Some(body), ..of(v1::offer::operation::Type::Create) }
+    Operation { create: Some(body), ..operation_of_type(v1::offer::operation::Type::Create) }
 }
 
 fn destroy(volume: v1::Resource) -> Operation {
     let body = v1::offer::operation::Destroy { volumes: vec![volume] };
-    Operation { destroy: Some(body), ..of(v1::offer::operation::Type::Destroy) }
+    Operation { destroy: Some(body), ..operation_of_type(v1::offer::operation::Type::Destroy) }
 }
 
-fn grow(volume: v1::Resource, by: u32) -> Operation {
-    let addition = reserved(&format!("disk:{by}")).remove(0);
+fn grow(volume: v1::Resource, mb: u32) -> Operation {
+    let addition = reserved(&format!("disk:{mb}")).remove(0);
     let body = v1::offer::operation::GrowVolume { volume, addition };
-    Operation { grow_volume: Some(Box::new(body)), ..of(v1::offer::operation::Type::GrowVolume) }
+    Operation {
+        grow_volume: Some(Box::new(body)),
+        ..operation_of_type(v1::offer::operation::Type::GrowVolume)
+    }
 }
 
 fn launch(task: v1::TaskInfo) -> Operation {
     let body = v1::offer::operation::Launch { task_infos: vec![task] };
-    Operation { launch: Some(body), ..of(v1::offer::operation::Type::Launch) }
+    Operation { launch: Some(body), ..operation_of_type(v1::offer::operation::Type::Launch) }
 }
 
 fn with_id(mut operation: Operation, id: &str) -> Operation {
@@ -235,7 +238,7 @@ fn with_id(mut operation: Operation, id: &str) -> Operation {
 }
 
 /// Returns a task that uses these resources.
-fn user(id: &str, agent: &str, resources: Vec<v1::Resource>) -> v1::TaskInfo {
+fn task_using(id: &str, agent: &str, resources: Vec<v1::Resource>) -> v1::TaskInfo {
     v1::TaskInfo { resources, ..task(id, agent, "cpus:1") }
 }
 
@@ -248,7 +251,7 @@ fn operation_results_are_usable_in_same_accept() {
     rig.accept(vec![
         reserve("cpus:1;disk:200"),
         create(volume("v", 100)),
-        launch(user("t", &rig.agent.clone(), resources)),
+        launch(task_using("t", &rig.agent.clone(), resources)),
     ]);
     let committed = &rig.cluster.log[persisted..];
     let kinds: Vec<_> = committed.iter().map(|c| c.command.clone()).collect();
@@ -304,7 +307,7 @@ fn resized_volumes_are_unusable_in_same_accept() {
     rig.accept(vec![
         grow(volume("v", 100), 50),
         with_id(destroy(volume("v", 150)), "early"),
-        launch(user("t", &agent, vec![volume("v", 150)])),
+        launch(task_using("t", &agent, vec![volume("v", 150)])),
     ]);
     let events = rig.events();
     let refused = events.iter().find_map(|e| e.update_operation_status.clone()).expect("an event");
@@ -335,17 +338,17 @@ fn invalid_operations_with_id_get_specific_errors() {
         ),
         (unreserve("cpus:1"), "the operation needs cpus(dynamic web):1"),
         (destroy(volume("v", 10)), "the agent has no persistent volume"),
-        (of(v1::offer::operation::Type::CreateDisk), "needs a resource provider"),
-        (of(v1::offer::operation::Type::DestroyDisk), "needs a resource provider"),
-        (of(v1::offer::operation::Type::Reserve), "it has no 'reserve'"),
+        (operation_of_type(v1::offer::operation::Type::CreateDisk), "needs a resource provider"),
+        (operation_of_type(v1::offer::operation::Type::DestroyDisk), "needs a resource provider"),
+        (operation_of_type(v1::offer::operation::Type::Reserve), "it has no 'reserve'"),
     ];
-    for (operation, sentence) in cases {
+    for (operation, expected) in cases {
         let mut rig = Rig::new();
         rig.accept(vec![with_id(operation.clone(), "op")]);
         let statuses = rig.take_statuses();
         let [status] = statuses.as_slice() else { panic!("{operation:?}: {statuses:?}") };
         assert_eq!(status.state(), OperationState::OperationError, "{status:?}");
-        assert!(status.message().contains(sentence), "{:?} lacks {sentence}", status.message());
+        assert!(status.message().contains(expected), "{:?} lacks {expected}", status.message());
         assert_eq!(status.uuid, None, "the status needs no acknowledgement");
         assert!(rig.sent().is_empty(), "nothing reaches the agent");
     }
@@ -355,12 +358,16 @@ fn invalid_operations_with_id_get_specific_errors() {
 fn audits_each_operation_with_its_outcome() {
     let mut rig = Rig::new();
     rig.accept(vec![reserve("cpus:1"), destroy(volume("v", 10))]);
-    let noted = rig.cluster.decisions.iter().map(|one| (one.order.clone(), one.outcome.is_ok()));
+    let audited = rig
+        .cluster
+        .decisions
+        .iter()
+        .map(|decision| (decision.description.clone(), decision.outcome.is_ok()));
     let expected = [
         (format!("RESERVE cpus(dynamic web):1 on {}", rig.agent), true),
         (format!("DESTROY disk(dynamic web)[volume v]:10 on {}", rig.agent), false),
     ];
-    assert_eq!(Vec::from_iter(noted), expected);
+    assert_eq!(Vec::from_iter(audited), expected);
 }
 
 #[test]
@@ -370,8 +377,8 @@ fn rejects_destroying_used_volume_and_duplicate_ids() {
     rig.accept(vec![
         reserve("disk:300"),
         create(shared("v", 100)),
-        launch(user("t", &agent, vec![shared("v", 100)])),
-        launch(user("u", &agent, vec![shared("v", 100)])),
+        launch(task_using("t", &agent, vec![shared("v", 100)])),
+        launch(task_using("u", &agent, vec![shared("v", 100)])),
         with_id(destroy(shared("v", 100)), "used"),
         with_id(create(volume("v", 50)), "taken"),
         with_id(reserve("cpus:1"), "twice"),
@@ -414,7 +421,7 @@ fn operation_status_is_resent_until_acknowledged() {
         "the agent gets no acknowledgement before the framework sends it"
     );
     // The status is resent when the framework resubscribes.
-    let info = v1::FrameworkInfo { id: Some(rig.id.clone()), ..capable() };
+    let info = v1::FrameworkInfo { id: Some(rig.id.clone()), ..capable_framework() };
     rig.stream = rig.cluster.subscribe(info);
     let statuses = rig.take_statuses();
     assert_eq!(statuses.len(), 1, "{statuses:?}");
@@ -435,8 +442,8 @@ fn operation_status_is_resent_until_acknowledged() {
     // The acknowledgement was lost, so the agent resends the status.
     rig.finish(&sent[0], 7);
     assert!(rig.take_statuses().is_empty());
-    let again = rig.cluster.take_messages(rig.link);
-    assert!(matches!(again.as_slice(), [ToAgent::AcknowledgeOperation(_)]), "{again:?}");
+    let messages = rig.cluster.take_messages(rig.link);
+    assert!(matches!(messages.as_slice(), [ToAgent::AcknowledgeOperation(_)]), "{messages:?}");
 }
 
 #[test]
@@ -462,7 +469,7 @@ fn failed_operation_rolls_back_agent_total() {
     rig.accept(vec![
         with_id(reserve("cpus:2;disk:10"), "first"),
         with_id(create(volume("v", 10)), "second"),
-        launch(user("t", &agent, reserved("cpus:1"))),
+        launch(task_using("t", &agent, reserved("cpus:1"))),
     ]);
     let sent = rig.sent();
     let failed = OperationState::OperationFailed;
@@ -491,8 +498,9 @@ fn reconciliation_reports_operation_states() {
         ["PENDING"],
         "only operations with an id are reconciled"
     );
-    let asked = [("op", None), ("no", Some(agent.as_str())), ("no", None), ("no", Some("c-S99"))];
-    assert_eq!(states(rig.reconcile(&asked)), ["PENDING", "UNKNOWN", "UNKNOWN", "UNKNOWN"]);
+    let requested =
+        [("op", None), ("no", Some(agent.as_str())), ("no", None), ("no", Some("c-S99"))];
+    assert_eq!(states(rig.reconcile(&requested)), ["PENDING", "UNKNOWN", "UNKNOWN", "UNKNOWN"]);
     let sent = rig.sent();
     rig.finish(&sent[0], 1);
     assert_eq!(states(rig.reconcile(&[("op", None)])), ["FINISHED"]);
@@ -568,7 +576,7 @@ fn rejects_agent_total_with_changed_quantities() {
         total_resources: super::cluster::resources("cpus:5"),
         ..Default::default()
     };
-    cluster.agent_says(
+    cluster.send_from_agent(
         link,
         mezzo_proto::internal::v1::agent_to_master::Message::Register(Box::new(register)),
     );
@@ -579,11 +587,11 @@ fn rejects_agent_total_with_changed_quantities() {
 
 #[test]
 fn maintenance_ends_the_operations_of_its_agents() {
-    use super::operator_commands::{done, machine, schedule};
+    use super::operator_commands::{assert_done, machine, schedule};
     let mut rig = Rig::new();
     rig.accept(vec![with_id(reserve("cpus:1"), "op")]);
-    done(&mut rig.cluster, schedule(&["host"], 100));
-    done(&mut rig.cluster, crate::OperatorCommand::StartMaintenance(vec![machine("host")]));
+    assert_done(&mut rig.cluster, schedule(&["host"], 100));
+    assert_done(&mut rig.cluster, crate::OperatorCommand::StartMaintenance(vec![machine("host")]));
     let states = Vec::from_iter(rig.take_statuses().iter().map(|status| status.state()));
     assert_eq!(states, [OperationState::OperationUnknown]);
     assert!(rig.cluster.registry.operations.is_empty());
@@ -648,7 +656,7 @@ fn invalid_operator_operations_get_specific_errors() {
     let unknown = refused(&mut rig, "c-S9", reserve("cpus:1"));
     assert!(unknown.to_string().starts_with("No agent found with specified ID"), "{unknown}");
     assert_eq!(unknown.http_code(), 400);
-    let invalid = refused(&mut rig, &agent, of(v1::offer::operation::Type::Reserve));
+    let invalid = refused(&mut rig, &agent, operation_of_type(v1::offer::operation::Type::Reserve));
     assert!(matches!(&invalid, Refusal::BadRequest(m) if m.contains("Invalid RESERVE operation")));
     let too_much = refused(&mut rig, &agent, reserve("cpus:5"));
     assert_eq!(too_much.http_code(), 409, "{too_much}");
@@ -705,6 +713,8 @@ fn limits_operations_per_accept_on_agent_with_many_volumes() {
         rig.cluster.call(stream, &id, call::Type::Accept, |call| call.accept = Some(accept))
     };
     let refused = reserve_often(40);
-    assert!(matches!(&refused, Err(Refusal::TooLarge(why)) if why.contains("use several calls")));
+    assert!(
+        matches!(&refused, Err(Refusal::TooLarge(message)) if message.contains("use several calls"))
+    );
     assert_eq!(reserve_often(20), Ok(Answer::Accepted));
 }

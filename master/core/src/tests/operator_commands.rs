@@ -15,19 +15,22 @@ use mezzo_types::Position;
 use super::cluster::{Cluster, framework_info, task};
 use crate::{Answer, Effect, Input, OperatorCommand, Refusal, RequestId};
 
-pub(super) fn order(cluster: &mut Cluster, order: OperatorCommand) -> Result<Answer, Refusal> {
+pub(super) fn run_command(
+    cluster: &mut Cluster,
+    order: OperatorCommand,
+) -> Result<Answer, Refusal> {
     let request = RequestId(cluster.now.mono_ns + cluster.log.len() as u64 + 500_000);
     cluster.input(Input::Command { request, command: Box::new(order) });
     cluster.replies.remove(&request).expect("every command is answered")
 }
 
-pub(super) fn done(cluster: &mut Cluster, given: OperatorCommand) {
-    assert_eq!(order(cluster, given), Ok(Answer::Done));
+pub(super) fn assert_done(cluster: &mut Cluster, command: OperatorCommand) {
+    assert_eq!(run_command(cluster, command), Ok(Answer::Done));
 }
 
-pub(super) fn refused(cluster: &mut Cluster, given: OperatorCommand, part: &str) {
+pub(super) fn assert_refused(cluster: &mut Cluster, command: OperatorCommand, part: &str) {
     let before = cluster.log.len();
-    let refusal = order(cluster, given).expect_err("refused");
+    let refusal = run_command(cluster, command).expect_err("refused");
     assert!(matches!(refusal, Refusal::BadRequest(_) | Refusal::Conflict(_)), "{refusal:?}");
     assert!(refusal.to_string().contains(part), "{refusal} lacks {part}");
     assert_eq!(cluster.log.len(), before, "rejected commands are not persisted");
@@ -74,7 +77,7 @@ fn offered(cluster: &mut Cluster, stream: crate::StreamId) -> Vec<v1::Offer> {
     offers_of(&cluster.take_events(stream))
 }
 
-fn kinds(cluster: &mut Cluster, stream: crate::StreamId) -> Vec<&'static str> {
+fn event_types(cluster: &mut Cluster, stream: crate::StreamId) -> Vec<&'static str> {
     let events = cluster.take_events(stream);
     events.iter().map(|e| e.r#type().as_str_name()).collect()
 }
@@ -87,7 +90,7 @@ fn command_reply_waits_for_commit() {
         machine_ids: vec![v1::MachineId { hostname: Some("other".into()), ip: None }],
         unavailability: v1::Unavailability::default(),
     };
-    let orders = [
+    let commands = [
         OperatorCommand::UpdateWeights(vec![weight("eng", 2.0)]),
         quotas(vec![quota("eng", 1.0, 2.0)]),
         OperatorCommand::RemoveQuota { role: "eng".into() },
@@ -99,9 +102,9 @@ fn command_reply_waits_for_commit() {
         OperatorCommand::Drain { agent: agent.as_str().into(), config: v1::DrainConfig::default() },
     ];
     let mut length = cluster.log.len() as u64;
-    for order in orders {
-        let text = format!("{order:?}");
-        let input = Input::Command { request: RequestId(1), command: Box::new(order) };
+    for operator_command in commands {
+        let text = format!("{operator_command:?}");
+        let input = Input::Command { request: RequestId(1), command: Box::new(operator_command) };
         cluster.master.handle(cluster.now, input);
         let effects: Vec<Effect> = std::iter::from_fn(|| cluster.master.poll_effect()).collect();
         let mut answered = None;
@@ -129,22 +132,30 @@ fn weights_must_be_positive_and_rescind_affected_offers() {
     let (stream, _) = cluster.framework(in_role("eng/web"));
     cluster.agent("cpus:8;mem:1024");
     cluster.take_events(stream);
-    refused(&mut cluster, OperatorCommand::UpdateWeights(vec![weight("eng", 0.0)]), "positive");
-    refused(
+    assert_refused(
+        &mut cluster,
+        OperatorCommand::UpdateWeights(vec![weight("eng", 0.0)]),
+        "positive",
+    );
+    assert_refused(
         &mut cluster,
         OperatorCommand::UpdateWeights(vec![weight("eng", f64::NAN)]),
         "positive",
     );
-    refused(&mut cluster, OperatorCommand::UpdateWeights(vec![weight("a//b", 1.0)]), "invalid");
-    done(&mut cluster, OperatorCommand::UpdateWeights(vec![weight("ops", 3.0)]));
-    assert_eq!(kinds(&mut cluster, stream), [""; 0], "no framework has that role");
-    done(
+    assert_refused(
+        &mut cluster,
+        OperatorCommand::UpdateWeights(vec![weight("a//b", 1.0)]),
+        "invalid",
+    );
+    assert_done(&mut cluster, OperatorCommand::UpdateWeights(vec![weight("ops", 3.0)]));
+    assert_eq!(event_types(&mut cluster, stream), [""; 0], "no framework has that role");
+    assert_done(
         &mut cluster,
         OperatorCommand::UpdateWeights(vec![weight(" eng ", 2.0), weight("ops", 1.0)]),
     );
-    assert_eq!(kinds(&mut cluster, stream), ["RESCIND"]);
+    assert_eq!(event_types(&mut cluster, stream), ["RESCIND"]);
     cluster.advance(Duration::from_secs(1));
-    assert_eq!(kinds(&mut cluster, stream), ["OFFERS"]);
+    assert_eq!(event_types(&mut cluster, stream), ["OFFERS"]);
     let cluster = cluster.fail_over();
     assert_eq!(*cluster.master.weights.by_role(), [("eng".to_owned(), 2.0)].into());
 }
@@ -152,7 +163,7 @@ fn weights_must_be_positive_and_rescind_affected_offers() {
 #[test]
 fn quota_limit_applies_across_failover() {
     let mut cluster = Cluster::new();
-    done(&mut cluster, quotas(vec![quota("eng", NONE, 3.0)]));
+    assert_done(&mut cluster, quotas(vec![quota("eng", NONE, 3.0)]));
     let (stream, id) = cluster.framework(in_role("eng/web"));
     let (link, agent) = cluster.agent("cpus:8;mem:1024");
     let offers = cluster.take_offers(stream);
@@ -169,8 +180,8 @@ fn quota_limit_applies_across_failover() {
     // After the failover, the old agent does not reregister. The new leader must still count that agent's tasks towards
     // the quota, using the registry, and offer only the rest of the quota on a new agent.
     let mut cluster = cluster.fail_over();
-    let back = v1::FrameworkInfo { id: Some(id), ..in_role("eng/web") };
-    let (stream, _) = cluster.framework(back);
+    let info = v1::FrameworkInfo { id: Some(id), ..in_role("eng/web") };
+    let (stream, _) = cluster.framework(info);
     cluster.agent("cpus:8;mem:1024");
     let offers = cluster.take_offers(stream);
     assert_eq!(cpus(&offers), 1.0, "{offers:?}");
@@ -182,12 +193,12 @@ fn changing_quota_limit_updates_offers() {
     let (stream, _) = cluster.framework(in_role("eng"));
     cluster.agent("cpus:8;mem:1024");
     assert_eq!(cpus(&cluster.take_offers(stream)), 8.0);
-    done(&mut cluster, quotas(vec![quota("eng", NONE, 2.0)]));
+    assert_done(&mut cluster, quotas(vec![quota("eng", NONE, 2.0)]));
     cluster.advance(Duration::from_secs(1));
     let events = cluster.take_events(stream);
     assert!(events[0].rescind.is_some(), "{events:?}");
     assert_eq!(cpus(&offers_of(&events)), 2.0);
-    done(&mut cluster, OperatorCommand::RemoveQuota { role: "eng".into() });
+    assert_done(&mut cluster, OperatorCommand::RemoveQuota { role: "eng".into() });
     cluster.advance(Duration::from_secs(1));
     assert_eq!(
         cpus(&cluster.take_offers(stream)),
@@ -203,7 +214,7 @@ fn guaranteed_resources_are_kept_free() {
     let (other, _) = cluster.framework(in_role("ops"));
     let (link, _) = cluster.agent("cpus:8;mem:1024");
     assert_eq!(cpus(&cluster.take_offers(other)), 8.0);
-    done(&mut cluster, quotas(vec![quota("eng", 6.0, NONE)]));
+    assert_done(&mut cluster, quotas(vec![quota("eng", 6.0, NONE)]));
     cluster.advance(Duration::from_secs(1));
     let events = cluster.take_events(other);
     assert!(events[0].rescind.is_some(), "{events:?}");
@@ -225,14 +236,14 @@ fn quotas_are_checked_against_consumption_and_capacity() {
     let (_, agent) = cluster.agent("cpus:8;mem:1024");
     let offers = cluster.take_offers(stream);
     cluster.launch(stream, &id, &[&offers[0]], vec![task("t", &agent, "cpus:2;mem:32")]);
-    refused(&mut cluster, quotas(vec![quota("eng/web", NONE, 1.0)]), "nested");
-    refused(&mut cluster, quotas(vec![quota("eng", 2.0, 1.0)]), "may not exceed its limit");
-    refused(&mut cluster, quotas(vec![quota("eng", NONE, 1.0)]), "consumes cpus:2 already");
+    assert_refused(&mut cluster, quotas(vec![quota("eng/web", NONE, 1.0)]), "nested");
+    assert_refused(&mut cluster, quotas(vec![quota("eng", 2.0, 1.0)]), "may not exceed its limit");
+    assert_refused(&mut cluster, quotas(vec![quota("eng", NONE, 1.0)]), "consumes cpus:2 already");
     let two = vec![quota("ops", 5.0, NONE), quota("eng", 4.0, NONE)];
-    refused(&mut cluster, quotas(two.clone()), "add up to cpus:9");
+    assert_refused(&mut cluster, quotas(two.clone()), "add up to cpus:9");
     assert_eq!(cluster.master.quotas.by_role().len(), 0, "a rejected call sets no quota");
-    done(&mut cluster, OperatorCommand::UpdateQuotas { quotas: two, force: true });
-    done(
+    assert_done(&mut cluster, OperatorCommand::UpdateQuotas { quotas: two, force: true });
+    assert_done(
         &mut cluster,
         OperatorCommand::UpdateQuotas { quotas: vec![quota("eng", NONE, 1.0)], force: true },
     );
@@ -248,8 +259,8 @@ fn quota_consumption_includes_executors() {
     let executor = Some(super::executors::executor("cpus:1;mem:64;disk:10"));
     let task = v1::TaskInfo { command: None, executor, ..task("t", &agent, "cpus:2;mem:32") };
     cluster.launch(stream, &id, &[&offers[0]], vec![task]);
-    refused(&mut cluster, quotas(vec![quota("eng", NONE, 2.0)]), "consumes cpus:3 already");
-    done(&mut cluster, quotas(vec![quota("eng", NONE, 3.0), quota("ops", NONE, 0.0)]));
+    assert_refused(&mut cluster, quotas(vec![quota("eng", NONE, 2.0)]), "consumes cpus:3 already");
+    assert_done(&mut cluster, quotas(vec![quota("eng", NONE, 3.0), quota("ops", NONE, 0.0)]));
 }
 
 #[test]
@@ -268,14 +279,14 @@ fn supports_deprecated_quota_calls() {
             }],
         })
     };
-    refused(&mut cluster, request("eng", 9.0, false), "add up to cpus:9");
-    let over = order(&mut cluster, request("eng", 9.0, false));
-    assert!(matches!(over, Err(Refusal::Conflict(_))), "409, as with Mesos: {over:?}");
-    done(&mut cluster, request("eng", 9.0, true));
+    assert_refused(&mut cluster, request("eng", 9.0, false), "add up to cpus:9");
+    let result = run_command(&mut cluster, request("eng", 9.0, false));
+    assert!(matches!(result, Err(Refusal::Conflict(_))), "409, as with Mesos: {result:?}");
+    assert_done(&mut cluster, request("eng", 9.0, true));
     assert_eq!(cluster.master.quotas.by_role()["eng"], quota("eng", 9.0, 9.0));
-    refused(&mut cluster, request("eng", 1.0, true), "has a quota already");
-    done(&mut cluster, OperatorCommand::RemoveQuota { role: "eng".into() });
-    refused(
+    assert_refused(&mut cluster, request("eng", 1.0, true), "has a quota already");
+    assert_done(&mut cluster, OperatorCommand::RemoveQuota { role: "eng".into() });
+    assert_refused(
         &mut cluster,
         OperatorCommand::RemoveQuota { role: "eng".into() },
         "no quota to remove",
@@ -289,10 +300,10 @@ fn drain(agent: &str, mark_gone: bool) -> OperatorCommand {
 
 fn drain_state(cluster: &Cluster, agent: &str) -> Option<DrainState> {
     let recorded = cluster.registry.agents[agent].drain_info.map(|info| info.state());
-    let known =
+    let in_master =
         cluster.master.agents.get(agent).expect("known").drain().map(|(info, _)| info.state());
-    assert_eq!(recorded, known, "the drain state is persisted");
-    known
+    assert_eq!(recorded, in_master, "the drain state is persisted");
+    in_master
 }
 
 #[test]
@@ -303,29 +314,33 @@ fn a_drained_agent_ends_its_tasks_and_is_offered_again_when_reactivated() {
     let offers = cluster.take_offers(stream);
     cluster.launch(stream, &id, &[&offers[0]], vec![task("t", &agent, "cpus:2;mem:32")]);
     cluster.advance(Duration::from_secs(6));
-    assert_eq!(kinds(&mut cluster, stream), ["OFFERS"]);
+    assert_eq!(event_types(&mut cluster, stream), ["OFFERS"]);
     cluster.take_messages(link);
-    done(&mut cluster, drain(&agent, false));
-    assert_eq!(kinds(&mut cluster, stream), ["RESCIND"]);
-    let ordered = cluster.to_agents.remove(&link).expect("a message");
-    let [(ToAgent::Drain(message), after)] = ordered.as_slice() else { panic!("{ordered:?}") };
+    assert_done(&mut cluster, drain(&agent, false));
+    assert_eq!(event_types(&mut cluster, stream), ["RESCIND"]);
+    let sent = cluster.to_agents.remove(&link).expect("a message");
+    let [(ToAgent::Drain(message), after)] = sent.as_slice() else { panic!("{sent:?}") };
     assert_eq!((message.ended, *after), (false, Position(cluster.log.len() as u64)));
     assert_eq!(drain_state(&cluster, &agent), Some(DrainState::Draining));
     for text in ["still in the DRAINING state", "--max-grace"] {
-        refused(&mut cluster, OperatorCommand::Reactivate(agent.as_str().into()), text);
+        assert_refused(&mut cluster, OperatorCommand::Reactivate(agent.as_str().into()), text);
     }
     cluster.update(link, &id, "t", TaskState::TaskKilled, 1);
     assert_eq!(drain_state(&cluster, &agent), Some(DrainState::Drained));
     cluster.acknowledge(stream, &id, &agent, "t", 1);
     cluster.advance(Duration::from_secs(60));
-    assert!(!kinds(&mut cluster, stream).contains(&"OFFERS"));
+    assert!(!event_types(&mut cluster, stream).contains(&"OFFERS"));
     cluster.take_messages(link);
-    done(&mut cluster, OperatorCommand::Reactivate(agent.as_str().into()));
+    assert_done(&mut cluster, OperatorCommand::Reactivate(agent.as_str().into()));
     assert!(matches!(cluster.take_messages(link).as_slice(), [ToAgent::Drain(d)] if d.ended));
     cluster.advance(Duration::from_secs(1));
-    assert_eq!(kinds(&mut cluster, stream), ["OFFERS"]);
-    refused(&mut cluster, OperatorCommand::Reactivate(agent.as_str().into()), "not deactivated");
-    refused(&mut cluster, drain("nobody", false), "Unknown agent");
+    assert_eq!(event_types(&mut cluster, stream), ["OFFERS"]);
+    assert_refused(
+        &mut cluster,
+        OperatorCommand::Reactivate(agent.as_str().into()),
+        "not deactivated",
+    );
+    assert_refused(&mut cluster, drain("nobody", false), "Unknown agent");
 }
 
 /// A framework that never acknowledges updates must not keep an agent from being drained or reactivated.
@@ -337,15 +352,15 @@ fn a_drain_ends_without_the_acknowledgement_of_final_updates() {
     let offers = cluster.take_offers(stream);
     let tasks = ["t", "u"].map(|id| task(id, &agent, "cpus:2;mem:32"));
     cluster.launch(stream, &id, &[&offers[0]], tasks.to_vec());
-    done(&mut cluster, drain(&agent, false));
+    assert_done(&mut cluster, drain(&agent, false));
     cluster.update(link, &id, "t", TaskState::TaskKilled, 1);
     assert_eq!(drain_state(&cluster, &agent), Some(DrainState::Draining), "one task still runs");
     cluster.update(link, &id, "u", TaskState::TaskKilled, 2);
     assert_eq!(drain_state(&cluster, &agent), Some(DrainState::Drained));
-    done(&mut cluster, OperatorCommand::Reactivate(agent.as_str().into()));
-    let known = cluster.master.frameworks.get(&id.value).expect("known");
-    let known = known.tasks().unacknowledged().count();
-    assert_eq!(known, 2, "the framework can still acknowledge the updates");
+    assert_done(&mut cluster, OperatorCommand::Reactivate(agent.as_str().into()));
+    let framework = cluster.master.frameworks.get(&id.value).expect("known");
+    let unacknowledged = framework.tasks().unacknowledged().count();
+    assert_eq!(unacknowledged, 2, "the framework can still acknowledge the updates");
 }
 
 #[test]
@@ -359,7 +374,7 @@ fn drain_continues_after_failover() {
         max_grace_period: Some(v1::DurationInfo { nanoseconds: 7 }),
         mark_gone: Some(false),
     };
-    done(&mut cluster, OperatorCommand::Drain { agent: agent.as_str().into(), config });
+    assert_done(&mut cluster, OperatorCommand::Drain { agent: agent.as_str().into(), config });
     let mut cluster = cluster.fail_over();
     assert_eq!(drain_state(&cluster, &agent), Some(DrainState::Draining));
     let info = v1::FrameworkInfo { id: Some(id), ..framework_info(true) };
@@ -374,7 +389,7 @@ fn drain_continues_after_failover() {
         Some(DrainState::Drained),
         "an agent without tasks is drained"
     );
-    assert_eq!(kinds(&mut cluster, stream), ["UPDATE"], "a drained agent is not offered");
+    assert_eq!(event_types(&mut cluster, stream), ["UPDATE"], "a drained agent is not offered");
 }
 
 #[test]
@@ -384,7 +399,7 @@ fn drain_with_mark_gone_removes_agent_when_drained() {
     let (link, agent) = cluster.agent("cpus:8;mem:1024");
     let offers = cluster.take_offers(stream);
     cluster.launch(stream, &id, &[&offers[0]], vec![task("t", &agent, "cpus:2;mem:32")]);
-    done(&mut cluster, drain(&agent, true));
+    assert_done(&mut cluster, drain(&agent, true));
     cluster.take_messages(link);
     cluster.update(link, &id, "t", TaskState::TaskGoneByOperator, 1);
     cluster.acknowledge(stream, &id, &agent, "t", 1);
@@ -397,7 +412,7 @@ fn drain_with_mark_gone_removes_agent_when_drained() {
 
     // A drain with `mark_gone` marks an agent without tasks as gone immediately.
     let (link, idle) = cluster.agent("cpus:8;mem:1024");
-    done(&mut cluster, drain(&idle, true));
+    assert_done(&mut cluster, drain(&idle, true));
     assert!(cluster.master.agents.is_gone(idle.as_str()));
     assert!(!cluster.take_messages(link).is_empty());
 }
@@ -408,7 +423,7 @@ fn an_unreachable_agent_is_drained_when_it_returns() {
     let (link, agent) = cluster.agent("cpus:8;mem:1024");
     cluster.input(Input::LinkClosed { link });
     cluster.advance(Duration::from_secs(601));
-    done(&mut cluster, drain(&agent, false));
+    assert_done(&mut cluster, drain(&agent, false));
     assert_eq!(drain_state(&cluster, &agent), Some(DrainState::Draining));
     let last = LaunchPosition::default();
     let (link, _) = cluster.register(Some(&agent), "cpus:8;mem:1024", last, vec![], "boot-1");
@@ -422,24 +437,24 @@ fn deactivation_survives_reregistration_and_failover() {
     let (stream, id) = cluster.framework(framework_info(true));
     let (link, agent) = cluster.agent("cpus:8;mem:1024");
     cluster.take_events(stream);
-    done(&mut cluster, OperatorCommand::Deactivate(agent.as_str().into()));
-    assert_eq!(kinds(&mut cluster, stream), ["RESCIND"]);
+    assert_done(&mut cluster, OperatorCommand::Deactivate(agent.as_str().into()));
+    assert_eq!(event_types(&mut cluster, stream), ["RESCIND"]);
     assert!(cluster.take_messages(link).is_empty(), "deactivation sends no message to the agent");
-    let again = |cluster: &mut Cluster| {
+    let reregister = |cluster: &mut Cluster| {
         let last = LaunchPosition::default();
         cluster.register(Some(&agent), "cpus:8;mem:1024", last, vec![], "boot-1").0
     };
-    again(&mut cluster);
+    reregister(&mut cluster);
     cluster.advance(Duration::from_secs(20));
-    assert!(!kinds(&mut cluster, stream).contains(&"OFFERS"));
+    assert!(!event_types(&mut cluster, stream).contains(&"OFFERS"));
     let mut cluster = cluster.fail_over();
     let (stream, _) = cluster.framework(v1::FrameworkInfo { id: Some(id), ..framework_info(true) });
-    again(&mut cluster);
+    reregister(&mut cluster);
     cluster.advance(Duration::from_secs(20));
-    assert!(!kinds(&mut cluster, stream).contains(&"OFFERS"));
-    done(&mut cluster, OperatorCommand::Reactivate(agent.as_str().into()));
+    assert!(!event_types(&mut cluster, stream).contains(&"OFFERS"));
+    assert_done(&mut cluster, OperatorCommand::Reactivate(agent.as_str().into()));
     cluster.advance(Duration::from_secs(1));
-    assert_eq!(kinds(&mut cluster, stream), ["OFFERS"]);
+    assert_eq!(event_types(&mut cluster, stream), ["OFFERS"]);
 }
 
 pub(super) fn machine(hostname: &str) -> v1::MachineId {
@@ -466,27 +481,27 @@ fn scheduled_maintenance_sends_inverse_offers() {
     // The agent's hostname is "host"; the schedule below must match it regardless of case.
     let (_, agent) = cluster.agent("cpus:8;mem:1024");
     cluster.take_events(stream);
-    done(&mut cluster, schedule(&["HOST"], 100));
-    assert_eq!(kinds(&mut cluster, stream), ["RESCIND"], "the offer had no unavailability");
+    assert_done(&mut cluster, schedule(&["HOST"], 100));
+    assert_eq!(event_types(&mut cluster, stream), ["RESCIND"], "the offer had no unavailability");
     cluster.advance(Duration::from_secs(1));
     let events = cluster.take_events(stream);
     let offer =
         events[0].offers.clone().expect("the first event should have offers").offers.remove(0);
     assert_eq!(offer.unavailability.map(|u| u.start.nanoseconds), Some(100));
-    let asked = events[1]
+    let inverse_offer = events[1]
         .inverse_offers
         .clone()
         .expect("the second event should have inverse offers")
         .inverse_offers
         .remove(0);
-    assert_eq!(asked.unavailability.start.nanoseconds, 100);
-    assert_eq!(asked.agent_id.map(|id| id.value), Some(agent.clone()));
-    for url in [offer.url, asked.url] {
+    assert_eq!(inverse_offer.unavailability.start.nanoseconds, 100);
+    assert_eq!(inverse_offer.agent_id.map(|id| id.value), Some(agent.clone()));
+    for url in [offer.url, inverse_offer.url] {
         assert_eq!(url.and_then(|url| url.address.ip).as_deref(), Some("10.0.0.7"));
     }
 
     let answer = call::AcceptInverseOffers {
-        inverse_offer_ids: vec![asked.id.clone()],
+        inverse_offer_ids: vec![inverse_offer.id.clone()],
         filters: Some(v1::Filters { refuse_seconds: Some(30.0) }),
     };
     let accept = |c: &mut v1::scheduler::Call| c.accept_inverse_offers = Some(answer.clone());
@@ -498,25 +513,25 @@ fn scheduled_maintenance_sends_inverse_offers() {
     // The framework still holds an offer of the agent, so it gets another inverse offer, but only after its 30 s filter
     // has expired.
     cluster.advance(Duration::from_secs(29));
-    assert!(!kinds(&mut cluster, stream).contains(&"INVERSE_OFFERS"));
+    assert!(!event_types(&mut cluster, stream).contains(&"INVERSE_OFFERS"));
     cluster.advance(Duration::from_secs(2));
-    assert!(kinds(&mut cluster, stream).contains(&"INVERSE_OFFERS"));
+    assert!(event_types(&mut cluster, stream).contains(&"INVERSE_OFFERS"));
 
     // A schedule change discards inverse offers and responses.
-    done(&mut cluster, schedule(&["host"], 200));
-    let led = kinds(&mut cluster, stream);
-    assert_eq!(led, ["RESCIND", "RESCIND_INVERSE_OFFER", "OFFERS", "INVERSE_OFFERS"]);
+    assert_done(&mut cluster, schedule(&["host"], 200));
+    let types = event_types(&mut cluster, stream);
+    assert_eq!(types, ["RESCIND", "RESCIND_INVERSE_OFFER", "OFFERS", "INVERSE_OFFERS"]);
     assert!(cluster.master.inverse_offers.answers_for(&(&machine("host")).into()).is_empty());
     cluster.advance(Duration::from_secs(1));
     cluster.take_events(stream);
-    done(&mut cluster, schedule(&["host"], 200));
-    assert_eq!(kinds(&mut cluster, stream), [""; 0], "the same plan changes nothing");
+    assert_done(&mut cluster, schedule(&["host"], 200));
+    assert_eq!(event_types(&mut cluster, stream), [""; 0], "the same plan changes nothing");
     // A new leader sends inverse offers again.
     let mut cluster = cluster.fail_over();
     let (stream, _) = cluster.framework(v1::FrameworkInfo { id: Some(id), ..framework_info(true) });
     let last = LaunchPosition::default();
     cluster.register(Some(&agent), "cpus:8;mem:1024", last, vec![], "boot-1");
-    assert_eq!(kinds(&mut cluster, stream), ["OFFERS", "INVERSE_OFFERS"]);
+    assert_eq!(event_types(&mut cluster, stream), ["OFFERS", "INVERSE_OFFERS"]);
 }
 
 #[test]
@@ -529,13 +544,13 @@ fn a_machine_that_is_down_loses_its_agents_until_it_is_up() {
     cluster.take_messages(link);
     let start = |name| OperatorCommand::StartMaintenance(vec![machine(name)]);
     let stop = |name| OperatorCommand::StopMaintenance(vec![machine(name)]);
-    refused(&mut cluster, OperatorCommand::StartMaintenance(vec![]), "is empty");
-    refused(&mut cluster, start("host"), "not part of a maintenance schedule");
-    done(&mut cluster, schedule(&["host", "other"], 100));
-    refused(&mut cluster, stop("host"), "not in DOWN mode");
-    refused(&mut cluster, drain(&agent, false), "maintenance schedule");
+    assert_refused(&mut cluster, OperatorCommand::StartMaintenance(vec![]), "is empty");
+    assert_refused(&mut cluster, start("host"), "not part of a maintenance schedule");
+    assert_done(&mut cluster, schedule(&["host", "other"], 100));
+    assert_refused(&mut cluster, stop("host"), "not in DOWN mode");
+    assert_refused(&mut cluster, drain(&agent, false), "maintenance schedule");
     cluster.take_events(stream);
-    done(&mut cluster, start("Host"));
+    assert_done(&mut cluster, start("Host"));
     let lost = cluster.take_statuses(stream);
     assert_eq!(
         lost[0].state(),
@@ -544,29 +559,29 @@ fn a_machine_that_is_down_loses_its_agents_until_it_is_up() {
     );
     let messages = cluster.take_messages(link);
     assert!(matches!(messages.as_slice(), [ToAgent::Refused(r)] if r.shutdown), "{messages:?}");
-    refused(&mut cluster, start("host"), "not in DRAINING mode");
-    refused(&mut cluster, schedule(&["other"], 100), "is down and cannot be removed");
+    assert_refused(&mut cluster, start("host"), "not in DRAINING mode");
+    assert_refused(&mut cluster, schedule(&["other"], 100), "is down and cannot be removed");
 
     // The next leader also rejects agents on that machine.
     let mut cluster = cluster.fail_over();
-    let newcomer = crate::LinkId(99);
+    let new_link = crate::LinkId(99);
     let info = v1::AgentInfo { hostname: "host".into(), ..v1::AgentInfo::default() };
     let register = mezzo_proto::internal::v1::Register {
         agent_info: Some(info),
         ..mezzo_proto::internal::v1::Register::default()
     };
     let message = mezzo_proto::internal::v1::agent_to_master::Message::Register(Box::new(register));
-    cluster.agent_says(newcomer, message);
-    let messages = cluster.take_messages(newcomer);
+    cluster.send_from_agent(new_link, message);
+    let messages = cluster.take_messages(new_link);
     assert!(matches!(messages.as_slice(), [ToAgent::Refused(r)] if !r.shutdown), "{messages:?}");
-    done(&mut cluster, stop("host"));
+    assert_done(&mut cluster, stop("host"));
     assert_eq!(
         cluster.registry.maintenance.machines.len(),
         1,
         "the other machine stays in the schedule"
     );
     cluster.agent("cpus:8;mem:1024");
-    done(&mut cluster, schedule(&[], 0));
+    assert_done(&mut cluster, schedule(&[], 0));
     assert_eq!(cluster.registry.maintenance.machines.len(), 0);
 }
 
@@ -576,13 +591,13 @@ fn an_agent_that_comes_back_to_a_machine_that_is_down_is_removed() {
     let (link, agent) = cluster.agent("cpus:8;mem:1024");
     cluster.input(Input::LinkClosed { link });
     cluster.advance(Duration::from_secs(601));
-    done(&mut cluster, schedule(&["host"], 100));
-    done(&mut cluster, OperatorCommand::StartMaintenance(vec![machine("host")]));
+    assert_done(&mut cluster, schedule(&["host"], 100));
+    assert_done(&mut cluster, OperatorCommand::StartMaintenance(vec![machine("host")]));
     assert!(
         cluster.master.agents.contains(agent.as_str()),
         "the agent is unreachable, not removed"
     );
-    let back = crate::LinkId(98);
+    let new_link = crate::LinkId(98);
     let info = v1::AgentInfo {
         hostname: "host".into(),
         id: Some(v1::AgentId { value: agent.clone() }),
@@ -593,8 +608,8 @@ fn an_agent_that_comes_back_to_a_machine_that_is_down_is_removed() {
         ..mezzo_proto::internal::v1::Register::default()
     };
     let message = mezzo_proto::internal::v1::agent_to_master::Message::Register(Box::new(register));
-    cluster.agent_says(back, message);
-    let messages = cluster.take_messages(back);
+    cluster.send_from_agent(new_link, message);
+    let messages = cluster.take_messages(new_link);
     assert!(matches!(messages.as_slice(), [ToAgent::Refused(r)] if r.shutdown), "{messages:?}");
     assert!(!cluster.master.agents.contains(agent.as_str()));
 }
@@ -606,13 +621,16 @@ fn rescinds_offer_after_timeout() {
     cluster.agent("cpus:8;mem:1024");
     let offers = cluster.take_offers(stream);
     cluster.advance(Duration::from_secs(29));
-    assert!(!kinds(&mut cluster, stream).contains(&"RESCIND"));
+    assert!(!event_types(&mut cluster, stream).contains(&"RESCIND"));
     cluster.advance(Duration::from_secs(2));
     let events = cluster.take_events(stream);
     let rescinded = events.iter().find_map(|e| e.rescind.as_ref()).expect("a rescind");
     assert_eq!(rescinded.offer_id, offers[0].id);
     cluster.advance(Duration::from_secs(6));
-    assert!(kinds(&mut cluster, stream).contains(&"OFFERS"), "the resources are offered again");
+    assert!(
+        event_types(&mut cluster, stream).contains(&"OFFERS"),
+        "the resources are offered again"
+    );
     let decline = call::Decline { offer_ids: vec![offers[0].id.clone()], filters: None };
     let late = cluster.call(stream, &id, call::Type::Decline, |c| c.decline = Some(decline));
     assert_eq!(late, Ok(Answer::Accepted));
@@ -627,10 +645,10 @@ fn expired_offer_goes_to_framework_with_higher_share() {
     cluster.launch(busy, &id, &[&offers[0]], vec![task("t", &agent, "cpus:2;mem:32")]);
     let (silent, _) = cluster.framework(framework_info(true));
     cluster.advance(Duration::from_secs(29));
-    assert!(!kinds(&mut cluster, busy).contains(&"OFFERS"));
+    assert!(!event_types(&mut cluster, busy).contains(&"OFFERS"));
     cluster.advance(Duration::from_secs(3));
-    assert!(kinds(&mut cluster, silent).contains(&"RESCIND"));
-    assert!(kinds(&mut cluster, busy).contains(&"OFFERS"));
+    assert!(event_types(&mut cluster, silent).contains(&"RESCIND"));
+    assert!(event_types(&mut cluster, busy).contains(&"OFFERS"));
 }
 
 #[test]
@@ -652,20 +670,20 @@ fn forwards_framework_updates_to_agents() {
         c.update_framework = Some(Box::new(update))
     });
     assert_eq!(result, Ok(Answer::Done));
-    let told = cluster.to_agents.remove(&link).expect("a message");
-    let [(ToAgent::UpdateFramework(told), after)] = told.as_slice() else { panic!("{told:?}") };
-    assert_eq!(told.framework_info.as_ref(), Some(&info));
+    let sent = cluster.to_agents.remove(&link).expect("a message");
+    let [(ToAgent::UpdateFramework(message), after)] = sent.as_slice() else { panic!("{sent:?}") };
+    assert_eq!(message.framework_info.as_ref(), Some(&info));
     assert_eq!(*after, Position(cluster.log.len() as u64));
     assert!(cluster.take_messages(idle).is_empty(), "the agent has no tasks of the framework");
     // A reregistering agent gets `UpdateFramework` only if the `FrameworkInfo` that it reports is outdated.
     cluster.input(Input::LinkClosed { link });
-    for (known, messages) in [(&framework_info(true), 1), (&info, 0)] {
-        let known = v1::FrameworkInfo { id: Some(id.clone()), ..known.clone() };
-        let (link, _) = cluster.register_knowing(&agent, "cpus:8;mem:1024", vec![known]);
-        let told = cluster.take_messages(link);
-        let told: Vec<_> =
-            told.iter().filter(|m| matches!(m, ToAgent::UpdateFramework(_))).collect();
-        assert_eq!(told.len(), messages);
+    for (reported, messages) in [(&framework_info(true), 1), (&info, 0)] {
+        let reported = v1::FrameworkInfo { id: Some(id.clone()), ..reported.clone() };
+        let (link, _) = cluster.register_with_frameworks(&agent, "cpus:8;mem:1024", vec![reported]);
+        let received = cluster.take_messages(link);
+        let updates: Vec<_> =
+            received.iter().filter(|m| matches!(m, ToAgent::UpdateFramework(_))).collect();
+        assert_eq!(updates.len(), messages);
     }
 }
 
@@ -673,7 +691,8 @@ fn forwards_framework_updates_to_agents() {
 fn full_disk_rejects_operator_commands() {
     let mut cluster = Cluster::new();
     cluster.input(Input::DiskSpace { shortage: Some("the disk is full".to_owned()) });
-    let refusal = order(&mut cluster, OperatorCommand::UpdateWeights(vec![weight("eng", 2.0)]));
+    let refusal =
+        run_command(&mut cluster, OperatorCommand::UpdateWeights(vec![weight("eng", 2.0)]));
     assert_eq!(refusal, Err(Refusal::Unavailable("the disk is full".to_owned())));
 }
 
@@ -682,11 +701,14 @@ fn resubscription_cancels_the_timer_of_an_inverse_offer_filter() {
     let mut cluster = Cluster::new();
     let (stream, id) = cluster.framework(framework_info(true));
     let (_, agent) = cluster.agent("cpus:8;mem:1024");
-    done(&mut cluster, schedule(&["host"], 100));
+    assert_done(&mut cluster, schedule(&["host"], 100));
     cluster.advance(Duration::from_secs(1));
-    let asked = cluster.take_events(stream).into_iter().find_map(|event| event.inverse_offers);
+    let inverse_offers =
+        cluster.take_events(stream).into_iter().find_map(|event| event.inverse_offers);
     let answer = call::AcceptInverseOffers {
-        inverse_offer_ids: vec![asked.expect("INVERSE_OFFERS").inverse_offers.remove(0).id],
+        inverse_offer_ids: vec![
+            inverse_offers.expect("INVERSE_OFFERS").inverse_offers.remove(0).id,
+        ],
         filters: Some(v1::Filters { refuse_seconds: Some(3600.0) }),
     };
     let accept = |c: &mut v1::scheduler::Call| c.accept_inverse_offers = Some(answer);
@@ -706,9 +728,9 @@ fn limits_the_work_of_one_roles_quota() {
     let names = (0..101).map(|number| (format!("r{number}"), v1::value::Scalar { value: 1.0 }));
     let wide = QuotaConfig { guarantees: names.collect(), ..quota("web", NONE, NONE) };
     let forced = OperatorCommand::UpdateQuotas { quotas: vec![wide], force: true };
-    refused(&mut cluster, forced, "101 resources");
+    assert_refused(&mut cluster, forced, "101 resources");
 
-    done(&mut cluster, quotas(vec![quota("web", NONE, 1.0), quota("web", NONE, 2.0)]));
+    assert_done(&mut cluster, quotas(vec![quota("web", NONE, 1.0), quota("web", NONE, 2.0)]));
     let last = cluster.log.last().and_then(|command| command.command.as_ref());
     let Some(Kind::PutQuotas(put)) = last else { panic!("{last:?}") };
     assert_eq!(put.quotas, [quota("web", NONE, 2.0)]);
@@ -718,9 +740,16 @@ fn limits_the_work_of_one_roles_quota() {
 fn limits_the_number_of_weights() {
     let mut cluster = Cluster::new();
     let all = (0..10_000).map(|number| weight(&format!("r{number}"), 2.0)).collect();
-    done(&mut cluster, OperatorCommand::UpdateWeights(all));
-    refused(&mut cluster, OperatorCommand::UpdateWeights(vec![weight("web", 2.0)]), "10001 roles");
-    done(&mut cluster, OperatorCommand::UpdateWeights(vec![weight("web", 2.0), weight("r0", 1.0)]));
+    assert_done(&mut cluster, OperatorCommand::UpdateWeights(all));
+    assert_refused(
+        &mut cluster,
+        OperatorCommand::UpdateWeights(vec![weight("web", 2.0)]),
+        "10001 roles",
+    );
+    assert_done(
+        &mut cluster,
+        OperatorCommand::UpdateWeights(vec![weight("web", 2.0), weight("r0", 1.0)]),
+    );
 }
 
 #[test]
@@ -729,7 +758,7 @@ fn limits_all_quotas_together_and_the_roles_of_one_call() {
     let limited = |roles: u32| {
         quotas((0..roles).map(|number| quota(&format!("r{number}"), NONE, 1.0)).collect())
     };
-    refused(&mut cluster, limited(10_001), "10001 roles");
+    assert_refused(&mut cluster, limited(10_001), "10001 roles");
 
     let wide = |role: u32| {
         let one = v1::value::Scalar { value: 1.0 };
@@ -737,9 +766,9 @@ fn limits_all_quotas_together_and_the_roles_of_one_call() {
         QuotaConfig { guarantees, ..quota(&format!("r{role}"), NONE, NONE) }
     };
     let forced = OperatorCommand::UpdateQuotas { quotas: (0..11).map(wide).collect(), force: true };
-    refused(&mut cluster, forced, "1100 different guaranteed resources");
+    assert_refused(&mut cluster, forced, "1100 different guaranteed resources");
 
     cluster.agent(&Vec::from_iter((0..900).map(|number| format!("r{number}:1"))).join(";"));
-    assert!(matches!(order(&mut cluster, limited(6000)), Err(Refusal::TooLarge(_))));
-    done(&mut cluster, limited(10));
+    assert!(matches!(run_command(&mut cluster, limited(6000)), Err(Refusal::TooLarge(_))));
+    assert_done(&mut cluster, limited(10));
 }

@@ -10,7 +10,7 @@ use mezzo_proto::v1::scheduler::call;
 use prost::Message;
 
 use super::cluster::{Cluster, framework_info, task};
-use super::operator_commands::order;
+use super::operator_commands::run_command;
 use crate::{Input, LinkId, OperatorCommand};
 
 /// Subscribes a framework, and returns its id or the error message.
@@ -27,7 +27,7 @@ fn subscribe(
     }
 }
 
-fn known(id: &v1::FrameworkId) -> v1::FrameworkInfo {
+fn info_with_id(id: &v1::FrameworkId) -> v1::FrameworkInfo {
     v1::FrameworkInfo { id: Some(id.clone()), failover_timeout: Some(60.0), ..framework_info(true) }
 }
 
@@ -37,10 +37,10 @@ fn framework_keeps_its_principal_across_failover() {
     let info = v1::FrameworkInfo { failover_timeout: Some(60.0), ..framework_info(true) };
     let id = subscribe(&mut cluster, Some("ann"), info).expect("new");
     for _ in 0..2 {
-        let refused = subscribe(&mut cluster, Some("bob"), known(&id))
+        let refused = subscribe(&mut cluster, Some("bob"), info_with_id(&id))
             .expect_err("the framework belongs to ann");
         assert!(refused.contains("belongs to another principal"), "{refused}");
-        assert_eq!(subscribe(&mut cluster, Some("ann"), known(&id)), Ok(id.clone()));
+        assert_eq!(subscribe(&mut cluster, Some("ann"), info_with_id(&id)), Ok(id.clone()));
         cluster = cluster.fail_over();
     }
 }
@@ -50,8 +50,8 @@ fn refused_subscription_does_not_name_owner() {
     let mut cluster = Cluster::new();
     let id = subscribe(&mut cluster, Some("ann"), framework_info(true)).expect("new");
     for caller in [Some("bob"), None] {
-        let refused =
-            subscribe(&mut cluster, caller, known(&id)).expect_err("the framework belongs to ann");
+        let refused = subscribe(&mut cluster, caller, info_with_id(&id))
+            .expect_err("the framework belongs to ann");
         assert!(!refused.contains("'ann'"), "{refused}");
     }
 }
@@ -61,9 +61,10 @@ fn framework_without_principal_goes_to_first_authenticated_subscriber() {
     let mut cluster = Cluster::new();
     let info = v1::FrameworkInfo { failover_timeout: Some(60.0), ..framework_info(true) };
     let id = subscribe(&mut cluster, None, info).expect("new");
-    assert_eq!(subscribe(&mut cluster, Some("ann"), known(&id)), Ok(id.clone()));
+    assert_eq!(subscribe(&mut cluster, Some("ann"), info_with_id(&id)), Ok(id.clone()));
     let mut cluster = cluster.fail_over();
-    subscribe(&mut cluster, Some("bob"), known(&id)).expect_err("the framework now belongs to ann");
+    subscribe(&mut cluster, Some("bob"), info_with_id(&id))
+        .expect_err("the framework now belongs to ann");
 }
 
 #[test]
@@ -105,11 +106,11 @@ fn agents_receive_authenticated_principal() {
     };
     cluster.take_messages(link);
     cluster.launch(stream, &id, &[&offer], vec![by_command, by_executor]);
-    let heard = cluster.take_messages(link).into_iter().map(|message| match message {
+    let principals = cluster.take_messages(link).into_iter().map(|message| match message {
         ToAgent::RunTask(run) => run.framework_info.and_then(|framework| framework.principal),
         other => panic!("{other:?}"),
     });
-    assert_eq!(Vec::from_iter(heard), [Some("ann".to_owned()), Some("ann".to_owned())]);
+    assert_eq!(Vec::from_iter(principals), [Some("ann".to_owned()), Some("ann".to_owned())]);
 }
 
 /// Registers an agent, and returns its id or the rejection message.
@@ -143,17 +144,17 @@ fn framework_ids_are_never_reissued() {
     let mut cluster = Cluster::new();
     let (_, first) = cluster.framework(framework_info(true));
     let (prefix, number) = first.value.rsplit_once('-').expect("a number");
-    let after = |by: u64| {
-        let number = number.parse::<u64>().expect("a number") + by;
+    let id_after = |offset: u64| {
+        let number = number.parse::<u64>().expect("a number") + offset;
         v1::FrameworkId { value: format!("{prefix}-{number:04}") }
     };
-    assert_eq!(subscribe(&mut cluster, Some("bob"), known(&after(1))), Ok(after(1)));
+    assert_eq!(subscribe(&mut cluster, Some("bob"), info_with_id(&id_after(1))), Ok(id_after(1)));
     for next in [2, 3] {
         let (_, id) = cluster.framework(framework_info(true));
-        assert_eq!(id, after(next));
+        assert_eq!(id, id_after(next));
         cluster = cluster.fail_over();
     }
-    let far = subscribe(&mut cluster, Some("bob"), known(&after(u64::MAX / 2)));
+    let far = subscribe(&mut cluster, Some("bob"), info_with_id(&id_after(u64::MAX / 2)));
     assert!(far.expect_err("the id was never issued").contains("never issued"));
 }
 
@@ -198,7 +199,7 @@ fn rejects_agent_reregistration_by_other_principal() {
     // Another principal may take over an agent, but only after an operator has deactivated the agent and it has
     // disconnected.
     assert_eq!(register(&mut cluster, 50, Some("agent-1"), Some(&id)), Ok(id.clone()));
-    order(&mut cluster, OperatorCommand::Deactivate(id.as_str().into())).expect("accepted");
+    run_command(&mut cluster, OperatorCommand::Deactivate(id.as_str().into())).expect("accepted");
     register(&mut cluster, 51, Some("agent-2"), Some(&id))
         .expect_err("a connected agent cannot change its principal");
     cluster.input(Input::LinkClosed { link: LinkId(1_000_050) });
@@ -225,7 +226,7 @@ fn ignores_frameworks_and_tasks_reported_by_new_agent() {
         tasks: vec![task],
         ..Register::default()
     };
-    cluster.agent_says(LinkId(1_000_000), ToMaster::Register(Box::new(register)));
+    cluster.send_from_agent(LinkId(1_000_000), ToMaster::Register(Box::new(register)));
     let messages = cluster.take_messages(LinkId(1_000_000));
     assert!(matches!(messages.first(), Some(ToAgent::Registered(_))), "{messages:?}");
     assert!(cluster.registry.frameworks.is_empty(), "no framework has subscribed");
@@ -302,7 +303,7 @@ fn forged_framework_id_does_not_exhaust_counter() {
     let (_, agent) = cluster.agent("cpus:4;mem:1024");
     let id = v1::FrameworkId { value: format!("c-{}", u64::MAX) };
     let invented = v1::FrameworkInfo { id: Some(id), ..framework_info(true) };
-    cluster.register_knowing(&agent, "cpus:4;mem:1024", vec![invented]);
+    cluster.register_with_frameworks(&agent, "cpus:4;mem:1024", vec![invented]);
     assert_eq!(cluster.framework(framework_info(true)).1.value, "c-0000");
 
     // Simulate a cluster of an earlier release, in which a forged framework id has already pushed the id counter to its

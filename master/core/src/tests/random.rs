@@ -61,16 +61,16 @@ enum Step {
     },
     /// Reregisters an agent. If `tasks` is true, the agent reports the tasks that the registry lists for it; otherwise
     /// it reports no tasks.
-    Return {
+    Reregister {
         agent: usize,
         tasks: bool,
         boot: u8,
         cpus: u8,
     },
-    Leave {
+    Unregister {
         agent: usize,
     },
-    Gone {
+    MarkGone {
         agent: usize,
     },
     /// An executor, possibly unknown, exits.
@@ -79,42 +79,42 @@ enum Step {
         framework: usize,
     },
     /// An operator command.
-    Order {
+    Command {
         agent: usize,
-        what: u8,
+        kind: u8,
         amount: u8,
     },
     FailOver,
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let which = 0..4usize;
+    let index = 0..4usize;
     prop_oneof![
         2 => Just(Step::Framework),
         2 => Just(Step::Agent),
         6 => (0..20_000u16).prop_map(Step::Advance),
-        8 => (which.clone(), 1..4u8, 1..4u8)
+        8 => (index.clone(), 1..4u8, 1..4u8)
             .prop_map(|(framework, tasks, cpus)| Step::Launch { framework, tasks, cpus }),
-        2 => which.clone().prop_map(|framework| Step::Decline { framework }),
-        8 => (which.clone(), 0..12u8, 0..6u8)
+        2 => index.clone().prop_map(|framework| Step::Decline { framework }),
+        8 => (index.clone(), 0..12u8, 0..6u8)
             .prop_map(|(framework, task, state)| Step::Update { framework, task, state }),
-        4 => (which.clone(), 0..12u8)
+        4 => (index.clone(), 0..12u8)
             .prop_map(|(framework, task)| Step::Acknowledge { framework, task }),
-        1 => which.clone().prop_map(|framework| Step::DropStream { framework }),
-        1 => which.clone().prop_map(|agent| Step::DropLink { agent }),
-        1 => which.clone().prop_map(|framework| Step::Suppress { framework }),
-        1 => which.clone().prop_map(|framework| Step::Revive { framework }),
-        1 => which.clone().prop_map(|framework| Step::Teardown { framework }),
+        1 => index.clone().prop_map(|framework| Step::DropStream { framework }),
+        1 => index.clone().prop_map(|agent| Step::DropLink { agent }),
+        1 => index.clone().prop_map(|framework| Step::Suppress { framework }),
+        1 => index.clone().prop_map(|framework| Step::Revive { framework }),
+        1 => index.clone().prop_map(|framework| Step::Teardown { framework }),
         2 => (1..20u8).prop_map(Step::Wait),
-        3 => which.clone().prop_map(|agent| Step::Pong { agent }),
-        4 => (which.clone(), any::<bool>(), 0..2u8, 0..3u8)
-            .prop_map(|(agent, tasks, boot, cpus)| Step::Return { agent, tasks, boot, cpus }),
-        1 => which.clone().prop_map(|agent| Step::Leave { agent }),
-        1 => which.clone().prop_map(|agent| Step::Gone { agent }),
-        2 => (which.clone(), which.clone())
+        3 => index.clone().prop_map(|agent| Step::Pong { agent }),
+        4 => (index.clone(), any::<bool>(), 0..2u8, 0..3u8)
+            .prop_map(|(agent, tasks, boot, cpus)| Step::Reregister { agent, tasks, boot, cpus }),
+        1 => index.clone().prop_map(|agent| Step::Unregister { agent }),
+        1 => index.clone().prop_map(|agent| Step::MarkGone { agent }),
+        2 => (index.clone(), index.clone())
             .prop_map(|(agent, framework)| Step::ExecutorExits { agent, framework }),
-        3 => (which, 0..8u8, 0..9u8)
-            .prop_map(|(agent, what, amount)| Step::Order { agent, what, amount }),
+        3 => (index, 0..8u8, 0..9u8)
+            .prop_map(|(agent, kind, amount)| Step::Command { agent, kind, amount }),
         1 => Just(Step::FailOver),
     ]
 }
@@ -154,7 +154,7 @@ fn running(placement: &Placement) -> AgentTask {
 }
 
 /// Returns an operator command for the agent, or for the role that all frameworks use.
-fn order(agent: &str, what: u8, amount: u8) -> OperatorCommand {
+fn operator_command(agent: &str, kind: u8, amount: u8) -> OperatorCommand {
     let agent = AgentId::from(agent);
     let cpus =
         |value: f64| [("cpus".to_owned(), v1::value::Scalar { value })].into_iter().collect();
@@ -162,7 +162,7 @@ fn order(agent: &str, what: u8, amount: u8) -> OperatorCommand {
         quotas: vec![quota],
         force: amount.is_multiple_of(2),
     };
-    match what {
+    match kind {
         0 => OperatorCommand::Drain { agent, config: v1::DrainConfig::default() },
         1 => OperatorCommand::Drain {
             agent,
@@ -196,7 +196,7 @@ fn order(agent: &str, what: u8, amount: u8) -> OperatorCommand {
 }
 
 /// Runs the steps and returns a transcript of the master's outputs.
-fn play(steps: &[Step]) -> String {
+fn run_steps(steps: &[Step]) -> String {
     let mut cluster = Cluster::with(|config| {
         config.agent_removal_rate_limit =
             Some(RateLimit { permits: 1, per: Duration::from_secs(120) });
@@ -237,8 +237,8 @@ fn play(steps: &[Step]) -> String {
                     }
                 });
                 let tasks = tasks.collect();
-                let known = cluster.master.frameworks.of_stream(*stream).is_some();
-                if known {
+                let is_subscribed = cluster.master.frameworks.of_stream(*stream).is_some();
+                if is_subscribed {
                     cluster.launch(*stream, id, &[&offer], tasks);
                 }
             }
@@ -294,29 +294,30 @@ fn play(steps: &[Step]) -> String {
             Step::Pong { agent } => {
                 let Some((link, _)) = agents.get(*agent) else { continue };
                 if cluster.master.agents.of_link(*link).is_some() {
-                    cluster.agent_says(*link, ToMaster::Pong(Pong {}));
+                    cluster.send_from_agent(*link, ToMaster::Pong(Pong {}));
                 }
             }
-            Step::Return { agent, tasks, boot, cpus } => {
+            Step::Reregister { agent, tasks, boot, cpus } => {
                 let Some((link, id)) = agents.get_mut(*agent) else { continue };
                 if cluster.master.agents.is_gone(id.as_str()) {
                     continue;
                 }
-                let placed = cluster.registry.placements.values();
-                let placed = placed.filter(|p| *tasks && p.agent_id == *id).map(running).collect();
+                let placements = cluster.registry.placements.values();
+                let reported =
+                    placements.filter(|p| *tasks && p.agent_id == *id).map(running).collect();
                 sizes[*agent] += cpus;
                 let size = format!("cpus:{};mem:1024", sizes[*agent]);
                 let last = LaunchPosition { term: 1, sequence: 1 };
                 let boot = format!("boot-{boot}");
-                *link = cluster.register(Some(id), &size, last, placed, &boot).0;
+                *link = cluster.register(Some(id), &size, last, reported, &boot).0;
             }
-            Step::Leave { agent } => {
+            Step::Unregister { agent } => {
                 let Some((link, _)) = agents.get(*agent) else { continue };
                 if cluster.master.agents.of_link(*link).is_some() {
-                    cluster.agent_says(*link, ToMaster::Unregister(Unregister {}));
+                    cluster.send_from_agent(*link, ToMaster::Unregister(Unregister {}));
                 }
             }
-            Step::Gone { agent } => {
+            Step::MarkGone { agent } => {
                 let Some((_, id)) = agents.get(*agent) else { continue };
                 let request = RequestId(u64::MAX);
                 cluster.input(Input::MarkAgentGone { request, agent: id.as_str().into() });
@@ -332,16 +333,16 @@ fn play(steps: &[Step]) -> String {
                         executor_id: "e".to_owned(),
                         wait_status: 0,
                     };
-                    cluster.agent_says(*link, ToMaster::ExecutorExited(exited));
+                    cluster.send_from_agent(*link, ToMaster::ExecutorExited(exited));
                     let ended = FrameworkEnded { framework_id: id.value.clone() };
-                    cluster.agent_says(*link, ToMaster::FrameworkEnded(ended));
+                    cluster.send_from_agent(*link, ToMaster::FrameworkEnded(ended));
                 }
             }
-            Step::Order { agent, what, amount } => {
+            Step::Command { agent, kind, amount } => {
                 let Some((_, id)) = agents.get(*agent) else { continue };
                 let request = RequestId(u64::MAX);
-                let order = Box::new(order(id, *what, *amount));
-                cluster.input(Input::Command { request, command: order });
+                let command = Box::new(operator_command(id, *kind, *amount));
+                cluster.input(Input::Command { request, command });
                 let answer = cluster.replies.remove(&request);
                 transcript.push_str(&format!("{answer:?}\n"));
             }
@@ -349,9 +350,9 @@ fn play(steps: &[Step]) -> String {
                 cluster = cluster.fail_over();
                 // A failover closes all framework streams and agent connections.
                 for (stream, id) in &mut frameworks {
-                    let aware = cluster.master.frameworks.get(id.value.as_str());
-                    let Some(known) = aware.map(|f| f.info().clone()) else { continue };
-                    *stream = cluster.subscribe(known);
+                    let framework = cluster.master.frameworks.get(id.value.as_str());
+                    let Some(info) = framework.map(|f| f.info().clone()) else { continue };
+                    *stream = cluster.subscribe(info);
                 }
                 offers.iter_mut().for_each(Vec::clear);
             }
@@ -360,8 +361,8 @@ fn play(steps: &[Step]) -> String {
         for (index, (stream, _)) in frameworks.iter().enumerate() {
             for event in cluster.take_events(*stream) {
                 transcript.push_str(&format!("{index} {event:?}\n"));
-                if let Some(made) = event.offers {
-                    offers[index].extend(made.offers);
+                if let Some(event_offers) = event.offers {
+                    offers[index].extend(event_offers.offers);
                 }
             }
         }
@@ -377,7 +378,7 @@ proptest! {
     fn any_order_of_inputs_keeps_the_invariants(
         steps in proptest::collection::vec(step(), 1..120),
     ) {
-        let first = play(&steps);
-        prop_assert_eq!(first, play(&steps), "the same inputs should give the same outputs");
+        let first = run_steps(&steps);
+        prop_assert_eq!(first, run_steps(&steps), "the same inputs should give the same outputs");
     }
 }

@@ -35,7 +35,7 @@ fn holds_resources(cluster: &Cluster, framework: &v1::FrameworkId) -> bool {
 fn resent_update_of_earlier_task_does_not_end_new_task() {
     let RunningTask { mut cluster, stream, id, link, agent } = running();
     let launch = |sequence| LaunchPosition { term: 1, sequence };
-    cluster.agent_says(link, finished(&id, launch(1)));
+    cluster.send_from_agent(link, finished(&id, launch(1)));
     cluster.advance(Duration::from_secs(6));
     let offers = cluster.take_events(stream).into_iter().find_map(|event| event.offers);
     let offer = offers.expect("an offer").offers.remove(0);
@@ -43,11 +43,11 @@ fn resent_update_of_earlier_task_does_not_end_new_task() {
     cluster.launch(stream, &id, &[&offer], vec![task("t", &agent, "cpus:1")]);
 
     // The agent resent the update before the acknowledgement and the launch reached it.
-    cluster.agent_says(link, finished(&id, launch(1)));
+    cluster.send_from_agent(link, finished(&id, launch(1)));
     assert!(holds_resources(&cluster, &id));
     assert!(cluster.take_statuses(stream).is_empty());
 
-    cluster.agent_says(link, finished(&id, launch(2)));
+    cluster.send_from_agent(link, finished(&id, launch(2)));
     assert!(!holds_resources(&cluster, &id));
 }
 
@@ -64,6 +64,6 @@ fn accepts_update_from_agent_that_lost_its_launch_position() {
     let (link, _) =
         cluster.register(Some(&agent), "cpus:4;mem:1024", lost, vec![reported], "boot-1");
     assert!(holds_resources(&cluster, &id));
-    cluster.agent_says(link, finished(&id, lost));
+    cluster.send_from_agent(link, finished(&id, lost));
     assert!(!holds_resources(&cluster, &id));
 }

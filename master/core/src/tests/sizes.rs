@@ -12,7 +12,7 @@ use mezzo_proto::v1::scheduler::call;
 use prost::Message;
 
 use super::cluster::{Cluster, framework_info, resources, task};
-use super::operator_commands::order;
+use super::operator_commands::run_command;
 use crate::{COMMAND_BYTES_MAX, Input, LinkId, OperatorCommand, Refusal};
 
 /// A size in bytes that exceeds the limit for an entry of the replicated log.
@@ -31,7 +31,7 @@ fn refuses_a_framework_info_that_is_too_large() {
         v1::FrameworkInfo { labels: Some(label(HUGE)), ..framework_info(true) },
         v1::FrameworkInfo { webui_url: Some("w".repeat(65_536)), ..framework_info(true) },
     ];
-    let written = cluster.log.len();
+    let log_len = cluster.log.len();
     for info in large {
         let refused = cluster.subscribe(info.clone());
         let event = cluster.take_events(refused).remove(0);
@@ -45,9 +45,9 @@ fn refuses_a_framework_info_that_is_too_large() {
         let refused = cluster.call(stream, &id, kind, |call| call.update_framework = update);
         assert!(matches!(refused, Err(Refusal::TooLarge(_))), "413: {refused:?}");
     }
-    assert_eq!(cluster.log.len(), written, "nothing is written to the log");
+    assert_eq!(cluster.log.len(), log_len, "nothing is written to the log");
     cluster.subscribe(v1::FrameworkInfo { labels: Some(label(60_000)), ..framework_info(true) });
-    assert!(cluster.log.len() > written, "60 KB of labels should be accepted");
+    assert!(cluster.log.len() > log_len, "60 KB of labels should be accepted");
 }
 
 #[test]
@@ -60,18 +60,18 @@ fn refuses_oversized_operator_commands() {
         unavailability: v1::Unavailability::default(),
     };
     let quota = v1::quota::QuotaConfig { role: "q".repeat(HUGE), ..Default::default() };
-    let orders = [
+    let commands = [
         OperatorCommand::UpdateWeights(weights.collect()),
         OperatorCommand::UpdateSchedule(Schedule { windows: vec![window] }),
         OperatorCommand::UpdateQuotas { quotas: vec![quota], force: true },
         OperatorCommand::RemoveQuota { role: "q".repeat(HUGE) },
     ];
-    let written = cluster.log.len();
-    for large in orders {
-        let refused = order(&mut cluster, large);
+    let log_len = cluster.log.len();
+    for large in commands {
+        let refused = run_command(&mut cluster, large);
         assert!(matches!(refused, Err(Refusal::TooLarge(_))), "413");
     }
-    assert_eq!(cluster.log.len(), written, "nothing is written to the log");
+    assert_eq!(cluster.log.len(), log_len, "nothing is written to the log");
 
     // A maintenance schedule for 30,000 machines is accepted, and its log entry does not exceed the estimated size.
     let name = |n: u32| format!("ip-10-0-{n}.us-west-2.compute.internal");
@@ -83,7 +83,7 @@ fn refuses_oversized_operator_commands() {
     };
     let window = Window { machine_ids: (0..30_000).map(machine).collect(), unavailability };
     let schedule = OperatorCommand::UpdateSchedule(Schedule { windows: vec![window] });
-    order(&mut cluster, schedule).expect("accepted");
+    run_command(&mut cluster, schedule).expect("accepted");
     let command = cluster.log.last().expect("a command").encoded_len();
     assert!(command > 4_000_000 && command <= COMMAND_BYTES_MAX, "{command} bytes");
 }
@@ -95,7 +95,8 @@ fn refuses_schedule_that_is_too_large_in_lowercase() {
     // In UTF-8, `İ` takes two bytes, but its lowercase form takes three.
     let machine = v1::MachineId { hostname: Some("İ".repeat(1_500_000)), ip: None };
     let windows = vec![Window { machine_ids: vec![machine], ..Window::default() }];
-    let refused = order(&mut Cluster::new(), OperatorCommand::UpdateSchedule(Schedule { windows }));
+    let refused =
+        run_command(&mut Cluster::new(), OperatorCommand::UpdateSchedule(Schedule { windows }));
     assert!(matches!(refused, Err(Refusal::TooLarge(_))), "{refused:?}");
 }
 
@@ -106,9 +107,11 @@ fn stops_maintenance_of_many_machines() {
     let machine = |n: u32| v1::MachineId { hostname: Some(format!("{n:06}")), ip: None };
     let machines: Vec<_> = (0..100_000).map(machine).collect();
     let windows = vec![Window { machine_ids: machines.clone(), ..Window::default() }];
-    order(&mut cluster, OperatorCommand::UpdateSchedule(Schedule { windows })).expect("scheduled");
-    order(&mut cluster, OperatorCommand::StartMaintenance(machines.clone())).expect("started");
-    order(&mut cluster, OperatorCommand::StopMaintenance(machines)).expect("stopped");
+    run_command(&mut cluster, OperatorCommand::UpdateSchedule(Schedule { windows }))
+        .expect("scheduled");
+    run_command(&mut cluster, OperatorCommand::StartMaintenance(machines.clone()))
+        .expect("started");
+    run_command(&mut cluster, OperatorCommand::StopMaintenance(machines)).expect("stopped");
 }
 
 #[test]
@@ -141,11 +144,11 @@ fn refuses_tasks_that_are_too_large() {
             "task 't' names 1001 resources: it may name at most 1000",
         ),
     ] {
-        let written = cluster.log.len();
+        let log_len = cluster.log.len();
         let statuses = launch(&mut cluster, vec![large]);
         assert_eq!(statuses[0].state(), TaskState::TaskError);
         assert!(statuses[0].message().contains(part), "{}", statuses[0].message());
-        assert_eq!(cluster.log.len(), written, "nothing is written to the log");
+        assert_eq!(cluster.log.len(), log_len, "nothing is written to the log");
     }
     // Each task is within its limit, but ten tasks of 3 MB exceed the limit for one ACCEPT.
     let several = (0..10).map(|n| v1::TaskInfo {
@@ -254,7 +257,7 @@ fn refuses_agents_with_long_or_many_attributes() {
     let mut register = |hostname: String, attributes: Vec<v1::Attribute>| {
         let agent_info = Some(v1::AgentInfo { hostname, attributes, ..v1::AgentInfo::default() });
         let register = Register { agent_info, ..Register::default() };
-        cluster.agent_says(LinkId(1), ToMaster::Register(Box::new(register)));
+        cluster.send_from_agent(LinkId(1), ToMaster::Register(Box::new(register)));
         let answer = cluster.take_messages(LinkId(1)).remove(0);
         cluster.input(Input::LinkClosed { link: LinkId(1) });
         match answer {
@@ -275,7 +278,7 @@ fn refuses_tasks_that_leave_too_many_ranges_of_ports() {
     let (_, agent) = cluster.agent("cpus:4;mem:1024;ports:[10000-60000]");
     let (stream, id) = cluster.framework(framework_info(true));
     let scattered = |first: u32| {
-        let ports = (0..900).map(|at| format!("{0}-{0}", first + 2 * at)).collect::<Vec<_>>();
+        let ports = (0..900).map(|index| format!("{0}-{0}", first + 2 * index)).collect::<Vec<_>>();
         format!("cpus:0.1;ports:[{}]", ports.join(","))
     };
     cluster.advance(Duration::from_secs(1));

@@ -30,7 +30,7 @@ fn calls_are_counted_by_kind_and_by_framework() {
     let (stream, id) = cluster.framework(framework_info(true));
     cluster.agent("cpus:2;mem:64");
     cluster.advance(Duration::from_millis(10));
-    let of = FrameworkId::from(&id);
+    let framework_id = FrameworkId::from(&id);
     let offers = cluster.take_offers(stream);
     cluster.launch(stream, &id, &[&offers[0]], Vec::new());
     cluster.accept(stream, &id, &[], Vec::new());
@@ -47,29 +47,29 @@ fn calls_are_counted_by_kind_and_by_framework() {
     assert_eq!(calls(call::Type::Accept), 2);
     assert_eq!((statistics.launches, statistics.launches_empty), (0, 1));
     assert_eq!((calls(call::Type::Revive), calls(call::Type::Suppress)), (1, 2));
-    let counts = statistics.frameworks.get(&of).expect("the framework has counters");
+    let counts = statistics.frameworks.get(&framework_id).expect("the framework has counters");
     assert_eq!(get(counts.calls(), call::Type::Suppress as i32), 2);
     assert_eq!(get(counts.calls(), call::Type::Subscribe as i32), 1);
     assert_eq!(get(counts.events(), event::Type::Subscribed as i32), 1);
     assert_eq!(get(counts.events(), event::Type::Offers as i32), 1);
     assert_eq!((counts.offers_sent.get(), counts.offers_accepted.get()), (1, 1));
 
-    let back = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
-    let stream = cluster.subscribe(back);
+    let info = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
+    let stream = cluster.subscribe(info);
     let statistics = cluster.master.statistics();
-    assert_eq!(statistics.subscribes_again, 1);
+    assert_eq!(statistics.resubscribes, 1);
     cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("the call succeeds");
-    let shown = super::cluster::config().completed_frameworks;
-    for _ in 0..shown {
+    let listed_max = super::cluster::config().completed_frameworks;
+    for _ in 0..listed_max {
         assert!(
-            cluster.master.statistics().frameworks.contains_key(&of),
+            cluster.master.statistics().frameworks.contains_key(&framework_id),
             "the completed framework keeps its counters while it is listed"
         );
         let (stream, id) = cluster.framework(framework_info(true));
         cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("the call succeeds");
     }
     let counted = &cluster.master.statistics().frameworks;
-    assert!(!counted.contains_key(&of) && counted.len() == shown);
+    assert!(!counted.contains_key(&framework_id) && counted.len() == listed_max);
 }
 
 #[test]
@@ -82,17 +82,17 @@ fn messages_of_agents_are_counted_by_kind() {
         ToMaster::ExecutorMessage(ExecutorMessage::default()),
         ToMaster::ExecutorExited(ExecutorExited::default()),
     ] {
-        cluster.agent_says(link, message);
+        cluster.send_from_agent(link, message);
     }
     cluster.update(link, &v1::FrameworkId::default(), "t", TaskState::TaskRunning, 1);
-    cluster.agent_says(link, ToMaster::Unregister(Unregister {}));
+    cluster.send_from_agent(link, ToMaster::Unregister(Unregister {}));
     let expected = AgentMessages {
         register: 1,
         reregister: 1,
         unregister: 1,
         status_update: 1,
         operation_update: 0,
-        of_executor: 1,
+        executor_message: 1,
         executor_exited: 1,
     };
     assert_eq!(cluster.master.statistics().agent_messages, expected);
@@ -104,7 +104,7 @@ fn terminal_status_is_counted_once_with_its_reason() {
     let (stream, id) = cluster.framework(framework_info(true));
     let (link, agent) = cluster.agent("cpus:2;mem:64");
     cluster.advance(Duration::from_millis(10));
-    let of = FrameworkId::from(&id);
+    let framework_id = FrameworkId::from(&id);
     let offers = cluster.take_offers(stream);
     let tasks = ["lost", "done", "wrong"].map(|name| task(name, &agent, "cpus:0.5;mem:8"));
     let [lost, done, mut wrong] = tasks;
@@ -117,14 +117,14 @@ fn terminal_status_is_counted_once_with_its_reason() {
     }
     // Unregistering the agent removes both tasks. Only one counts as lost, because the end of task `done` was already
     // counted.
-    cluster.agent_says(link, ToMaster::Unregister(Unregister {}));
+    cluster.send_from_agent(link, ToMaster::Unregister(Unregister {}));
 
     let statistics = cluster.master.statistics();
     assert_eq!(ending(&statistics, TaskState::TaskError, Reason::TaskInvalid), 1);
     assert_eq!(ending(&statistics, TaskState::TaskLost, Reason::AgentRemoved), 1);
     assert_eq!(statistics.endings.len(), 2);
     assert_eq!((statistics.launches, statistics.launches_empty), (1, 0));
-    let counts = statistics.frameworks.get(&of).expect("the framework has counters");
+    let counts = statistics.frameworks.get(&framework_id).expect("the framework has counters");
     for state in [TaskState::TaskFinished, TaskState::TaskLost, TaskState::TaskError] {
         assert_eq!(get(counts.endings(), state as i32), 1, "{state:?}");
     }
@@ -151,17 +151,17 @@ fn operations_are_counted_by_state() {
         reserve: Some(Reserve { resources: reserved, ..Reserve::default() }),
         ..v1::offer::Operation::default()
     };
-    let now = |cluster: &Cluster| {
-        let counts = cluster.master.statistics().operations.of(OperationType::Reserve);
-        let at = |state: OperationState| counts[state as usize];
+    let operation_counts = |cluster: &Cluster| {
+        let counts = cluster.master.statistics().operations.by_state(OperationType::Reserve);
+        let count_in = |state: OperationState| counts[state as usize];
         (
-            at(OperationState::OperationPending),
-            at(OperationState::OperationFinished),
-            at(OperationState::OperationGoneByOperator),
+            count_in(OperationState::OperationPending),
+            count_in(OperationState::OperationFinished),
+            count_in(OperationState::OperationGoneByOperator),
         )
     };
     cluster.operate(&agent, reserve.clone()).expect("the operation is accepted");
-    assert_eq!(now(&cluster), (1, 0, 0));
+    assert_eq!(operation_counts(&cluster), (1, 0, 0));
     let uuid = cluster.take_messages(link).into_iter().find_map(|message| match message {
         ToAgent::ApplyOperation(apply) => Some(apply.operation_uuid),
         _ => None,
@@ -173,12 +173,16 @@ fn operations_are_counted_by_state() {
         finished,
         1,
     );
-    assert_eq!(now(&cluster), (0, 1, 0), "a finished operation stays counted after its removal");
+    assert_eq!(
+        operation_counts(&cluster),
+        (0, 1, 0),
+        "a finished operation stays counted after its removal"
+    );
     cluster.operate(&agent, reserve).expect("the operation is accepted");
     cluster.advance(Duration::from_secs(1));
     let request = crate::RequestId(1000);
     cluster.input(crate::Input::MarkAgentGone { request, agent: agent.as_str().into() });
-    assert_eq!(now(&cluster), (0, 1, 1));
+    assert_eq!(operation_counts(&cluster), (0, 1, 1));
 }
 
 #[test]

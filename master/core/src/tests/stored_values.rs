@@ -27,7 +27,7 @@ fn stored_bytes(budget: usize, status: &v1::TaskStatus) -> usize {
             status: Some(status.clone()),
             last_launch: None,
         };
-        cluster.agent_says(link, ToMaster::StatusUpdate(Box::new(update)));
+        cluster.send_from_agent(link, ToMaster::StatusUpdate(Box::new(update)));
         assert_eq!(cluster.take_statuses(stream), [status], "the framework gets the full update");
     }
     let tasks = cluster.master.frameworks.get(&id.value).expect("known").tasks();
@@ -54,9 +54,10 @@ fn charges_stored_statuses_to_the_principal() {
 fn reconciles_a_repeated_task_once() {
     let RunningTask { mut cluster, stream, id, .. } = running();
     cluster.take_events(stream);
-    let asked = call::reconcile::Task { task_id: v1::TaskId { value: "t".into() }, agent_id: None };
+    let requested =
+        call::reconcile::Task { task_id: v1::TaskId { value: "t".into() }, agent_id: None };
     let answer = cluster.call(stream, &id, call::Type::Reconcile, |call| {
-        call.reconcile = Some(call::Reconcile { tasks: vec![asked; 100] });
+        call.reconcile = Some(call::Reconcile { tasks: vec![requested; 100] });
     });
     answer.expect("accepted");
     assert_eq!(cluster.take_statuses(stream).len(), 1);
@@ -151,8 +152,9 @@ fn limits_ids_of_stored_statuses() {
         status: Some(status),
         last_launch: None,
     };
-    cluster.agent_says(link, ToMaster::StatusUpdate(Box::new(update)));
-    let task = cluster.master.frameworks.get(&id.value).and_then(|of| of.tasks().get("t"));
+    cluster.send_from_agent(link, ToMaster::StatusUpdate(Box::new(update)));
+    let task =
+        cluster.master.frameworks.get(&id.value).and_then(|framework| framework.tasks().get("t"));
     let stored = task.and_then(|task| task.last_status.as_deref()).expect("stored");
     assert!(memory_of(stored) < 10_000);
 }

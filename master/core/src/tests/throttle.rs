@@ -25,20 +25,25 @@ fn framework(cluster: &mut Cluster, principal: Option<&str>) -> (StreamId, v1::F
 }
 
 /// Sends a call that has no side effects. Its reply is stored in `cluster.replies` under the id `request`.
-fn send(cluster: &mut Cluster, who: &(StreamId, v1::FrameworkId), request: u64) {
-    send_with(cluster, who, request, 0);
+fn send(cluster: &mut Cluster, caller: &(StreamId, v1::FrameworkId), request: u64) {
+    send_with(cluster, caller, request, 0);
 }
 
 /// Like `send`, with a payload of `bytes` bytes.
-fn send_with(cluster: &mut Cluster, who: &(StreamId, v1::FrameworkId), request: u64, bytes: usize) {
+fn send_with(
+    cluster: &mut Cluster,
+    caller: &(StreamId, v1::FrameworkId),
+    request: u64,
+    bytes: usize,
+) {
     let call = Call {
-        framework_id: Some(who.1.clone()),
+        framework_id: Some(caller.1.clone()),
         r#type: Some(call::Type::Revive as i32),
         ..Call::default()
     };
     cluster.input(Input::Call {
         request: RequestId(request),
-        stream: Some(who.0),
+        stream: Some(caller.0),
         call: Box::new(call),
         task_infos: vec![vec![0; bytes].into()],
     });
@@ -96,8 +101,9 @@ fn rate_limit_is_shared_within_principal_only() {
     let nobody = framework(&mut cluster, None);
     send(&mut cluster, &pair[0], 0);
     send(&mut cluster, &pair[1], 1);
-    for (request, who) in [&free, &free, &unknown, &unknown, &nobody, &nobody].iter().enumerate() {
-        send(&mut cluster, who, 10 + request as u64);
+    for (request, caller) in [&free, &free, &unknown, &unknown, &nobody, &nobody].iter().enumerate()
+    {
+        send(&mut cluster, caller, 10 + request as u64);
     }
     assert_eq!(answered(&cluster, 0..2), [0]);
     assert_eq!(answered(&cluster, 10..16).len(), 6);
@@ -111,8 +117,8 @@ fn unlisted_principals_share_default_limit() {
     let free = framework(&mut cluster, Some("free"));
     let unknown = framework(&mut cluster, Some("unknown"));
     let nobody = framework(&mut cluster, None);
-    for (request, who) in [&free, &free, &unknown, &nobody].iter().enumerate() {
-        send(&mut cluster, who, request as u64);
+    for (request, caller) in [&free, &free, &unknown, &nobody].iter().enumerate() {
+        send(&mut cluster, caller, request as u64);
     }
     assert_eq!(answered(&cluster, 0..4), [0, 1, 2]);
     cluster.advance(ms(1000));
@@ -124,14 +130,14 @@ fn calls_beyond_the_capacity_are_dropped_with_an_error_event() {
     let mut cluster = cluster(&[("slow", Some((2.5, Some(2))))], None);
     let slow = framework(&mut cluster, Some("slow"));
     (0..4).for_each(|request| send(&mut cluster, &slow, request));
-    let sentence = "Call REVIVE dropped: capacity(2) exceeded: too many calls of frameworks of principal \
+    let message = "Call REVIVE dropped: capacity(2) exceeded: too many calls of frameworks of principal \
          'slow' are already queued for their rate limit of 2.5 per second; send fewer calls";
-    let dropped = Some(&Err(Refusal::Unavailable(sentence.to_owned())));
+    let dropped = Some(&Err(Refusal::Unavailable(message.to_owned())));
     assert_eq!(cluster.replies.get(&RequestId(3)), dropped);
     let events = cluster.take_events(slow.0);
     let [error] = &events[..] else { panic!("one event: {events:?}") };
     assert_eq!(error.r#type(), event::Type::Error);
-    assert_eq!(error.error.as_ref().map(|error| error.message.as_str()), Some(sentence));
+    assert_eq!(error.error.as_ref().map(|error| error.message.as_str()), Some(message));
     assert!(cluster.closed_streams.is_empty(), "the stream stays open for the queued calls");
     cluster.advance(ms(800));
     assert_eq!(answered(&cluster, 0..4), [0, 1, 2, 3]);
@@ -180,8 +186,8 @@ fn answers_queued_calls_of_disconnected_framework() {
 fn calls_on_wrong_stream_do_not_consume_rate() {
     let mut cluster = cluster(&[("slow", Some((1.0, None)))], None);
     let slow = framework(&mut cluster, Some("slow"));
-    let stranger = (StreamId(77_777), slow.1.clone());
-    send(&mut cluster, &stranger, 0);
+    let wrong_stream = (StreamId(77_777), slow.1.clone());
+    send(&mut cluster, &wrong_stream, 0);
     send(&mut cluster, &slow, 1);
     assert!(matches!(cluster.replies[&RequestId(0)], Err(Refusal::BadRequest(_))));
     assert_eq!(cluster.replies[&RequestId(1)], Ok(Answer::Accepted));
@@ -204,10 +210,10 @@ fn calls_are_counted_per_principal_while_it_has_frameworks() {
     assert_eq!(counts(&cluster, "slow"), Some((3, 1)), "one call was dropped and one is queued");
     cluster.advance(Duration::from_secs(1));
     assert_eq!(counts(&cluster, "slow"), Some((3, 2)));
-    for (at, (_, id)) in [&slow, &other].into_iter().enumerate() {
+    for (index, (_, id)) in [&slow, &other].into_iter().enumerate() {
         assert!(counts(&cluster, "slow").is_some());
         let framework = id.value.as_str().into();
-        let request = RequestId(100 + at as u64);
+        let request = RequestId(100 + index as u64);
         cluster.input(Input::Teardown { request, principal: None, framework });
     }
     assert_eq!(counts(&cluster, "slow"), None);

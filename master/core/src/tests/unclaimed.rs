@@ -3,7 +3,7 @@
 use mezzo_proto::internal::v1::Register;
 use mezzo_proto::v1;
 
-use super::agent_reports::{listed, report};
+use super::agent_reports::{agent_task, report};
 use super::cluster::{Cluster, config, framework_info, task};
 use crate::frameworks::DISCONNECTED_MAX;
 use crate::{Input, RequestId};
@@ -17,7 +17,7 @@ fn info(id: &str) -> v1::FrameworkInfo {
 fn report_frameworks(cluster: &mut Cluster, number: u64, ids: &[impl AsRef<str>]) {
     let task = task(&format!("t{number}"), "", "cpus:0.01");
     let frameworks = ids.iter().map(|id| info(id.as_ref())).collect();
-    let tasks = ids.iter().map(|id| listed(id.as_ref(), &task)).collect();
+    let tasks = ids.iter().map(|id| agent_task(id.as_ref(), &task)).collect();
     report(cluster, number, Register { frameworks, tasks, ..Register::default() });
 }
 
@@ -26,7 +26,7 @@ fn mark_gone(cluster: &mut Cluster, number: u64) {
     cluster.input(Input::MarkAgentGone { request: RequestId(number), agent });
 }
 
-fn stored(cluster: &Cluster) -> Vec<&str> {
+fn stored_frameworks(cluster: &Cluster) -> Vec<&str> {
     cluster.registry.frameworks.keys().map(|id| id.as_str()).collect()
 }
 
@@ -41,9 +41,9 @@ fn forgets_unclaimed_frameworks_with_their_last_agent() {
             cluster = cluster.fail_over();
         }
         mark_gone(&mut cluster, 0);
-        assert_eq!(stored(&cluster), ["shared"]);
+        assert_eq!(stored_frameworks(&cluster), ["shared"]);
         mark_gone(&mut cluster, 1);
-        assert!(stored(&cluster).is_empty());
+        assert!(stored_frameworks(&cluster).is_empty());
         assert_eq!(cluster.master.frameworks.count(), (0, 0));
         let (_, id) = cluster.framework(info("shared"));
         assert_eq!(id.value, "shared", "the id should not be banned");
@@ -57,7 +57,7 @@ fn prunes_unclaimed_frameworks_that_their_agent_no_longer_reports() {
     report_frameworks(&mut cluster, 0, &["dropped", "kept"]);
     report_frameworks(&mut cluster, 0, &["kept"]);
     cluster.advance(config().registry_gc_interval);
-    assert_eq!(stored(&cluster), ["kept"]);
+    assert_eq!(stored_frameworks(&cluster), ["kept"]);
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn keeps_a_reported_framework_once_it_has_subscribed() {
         assert_eq!(cluster.registry.placements.len(), 1);
         let mut cluster = cluster.fail_over();
         mark_gone(&mut cluster, 0);
-        assert_eq!(stored(&cluster), ["restored"]);
+        assert_eq!(stored_frameworks(&cluster), ["restored"]);
     }
 }
 

@@ -11,14 +11,14 @@ use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::scheduler::call;
 use mezzo_proto::v1::task_status::{Reason, Source};
 
-use super::agents::{RESOURCES, reported};
+use super::agents::{RESOURCES, reported_task};
 use super::cluster::{Cluster, framework_info, task};
 use crate::{Config, Input, LinkId, RateLimit, StreamId};
 
 const LAST: LaunchPosition = LaunchPosition { term: 1, sequence: 1 };
 
 /// An agent that runs the task `t` of a framework.
-struct Scene {
+struct Fixture {
     cluster: Cluster,
     stream: StreamId,
     id: v1::FrameworkId,
@@ -26,23 +26,23 @@ struct Scene {
     agent: String,
 }
 
-fn scene(aware: bool, change: impl FnOnce(&mut Config)) -> Scene {
+fn scene(partition_aware: bool, change: impl FnOnce(&mut Config)) -> Fixture {
     let mut cluster = Cluster::with(change);
     let (link, agent) = cluster.agent(RESOURCES);
-    let (stream, id) = cluster.framework(framework_info(aware));
+    let (stream, id) = cluster.framework(framework_info(partition_aware));
     cluster.advance(Duration::from_millis(10));
     let offer = cluster.take_offers(stream).remove(0);
     cluster.launch(stream, &id, &[&offer], vec![task("t", &agent, "cpus:1")]);
     cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
     cluster.take_events(stream);
-    Scene { cluster, stream, id, link, agent }
+    Fixture { cluster, stream, id, link, agent }
 }
 
 fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-impl Scene {
+impl Fixture {
     fn state(&self) -> agent_record::State {
         self.cluster.registry.agents[self.agent.as_str()].state()
     }
@@ -54,8 +54,8 @@ impl Scene {
     }
 
     /// Reregisters the agent with its task in `state`, and returns the resulting statuses.
-    fn come_back(&mut self, state: TaskState) -> Vec<v1::TaskStatus> {
-        let tasks = vec![reported(&self.id, &self.agent, state)];
+    fn reregister(&mut self, state: TaskState) -> Vec<v1::TaskStatus> {
+        let tasks = vec![reported_task(&self.id, &self.agent, state)];
         let (link, id) = self.cluster.register(Some(&self.agent), RESOURCES, LAST, tasks, "boot-1");
         assert_eq!(id, self.agent);
         self.link = link;
@@ -71,25 +71,26 @@ impl Scene {
     }
 
     fn pong(&mut self) {
-        self.cluster.agent_says(self.link, ToMaster::Pong(Pong {}));
+        self.cluster.send_from_agent(self.link, ToMaster::Pong(Pong {}));
     }
 }
 
 #[test]
 fn unreachable_task_state_depends_on_partition_awareness() {
-    for aware in [true, false] {
-        let mut scene = scene(aware, |_| {});
+    for partition_aware in [true, false] {
+        let mut scene = scene(partition_aware, |_| {});
         scene.break_link();
         scene.cluster.advance(secs(599));
         assert!(scene.cluster.take_statuses(scene.stream).is_empty());
         assert_eq!(scene.state(), agent_record::State::Admitted);
         scene.cluster.advance(secs(1));
-        let expected = if aware { TaskState::TaskUnreachable } else { TaskState::TaskLost };
+        let expected =
+            if partition_aware { TaskState::TaskUnreachable } else { TaskState::TaskLost };
         let status = scene.cluster.take_statuses(scene.stream).remove(0);
         assert_eq!(status.state(), expected);
         assert_eq!(status.reason(), Reason::AgentRemoved);
         assert_eq!(status.source(), Source::Master);
-        assert_eq!(status.unreachable_time.is_some(), aware);
+        assert_eq!(status.unreachable_time.is_some(), partition_aware);
         assert_eq!(status.uuid, None);
         assert_eq!(scene.state(), agent_record::State::Unreachable);
         assert_eq!(
@@ -99,14 +100,17 @@ fn unreachable_task_state_depends_on_partition_awareness() {
         );
         let status = scene.reconcile();
         assert_eq!((status.state(), status.reason()), (expected, Reason::Reconciliation));
-        assert_eq!(status.unreachable_time.is_some(), aware);
+        assert_eq!(status.unreachable_time.is_some(), partition_aware);
         let statistics = scene.cluster.master.statistics();
         assert_eq!(statistics.tasks_now[TaskState::TaskUnreachable as usize], 1);
-        assert_eq!(statistics.tasks_reached[TaskState::TaskLost as usize], u64::from(!aware));
+        assert_eq!(
+            statistics.tasks_reached[TaskState::TaskLost as usize],
+            u64::from(!partition_aware)
+        );
         assert_eq!((statistics.agents_unreachable, statistics.agents_disconnected), (1, 0));
         assert_eq!((statistics.removals, statistics.removals_unhealthy), (1, 1));
         // The task is reported as running again, whether or not the framework is PARTITION_AWARE.
-        let status = scene.come_back(TaskState::TaskRunning).remove(0);
+        let status = scene.reregister(TaskState::TaskRunning).remove(0);
         assert_eq!(status.state(), TaskState::TaskRunning);
         assert_eq!(status.reason(), Reason::AgentReregistered);
         assert_eq!((status.source(), status.uuid.as_ref()), (Source::Master, None));
@@ -152,7 +156,7 @@ fn unreachable_agent_is_not_offered() {
     assert!(scene.cluster.take_events(other).iter().all(|event| event.offers.is_none()));
     // The agent's resources are offered again as soon as it reregisters. Collect the offers to both frameworks, and
     // ignore other events.
-    let tasks = vec![reported(&scene.id, &scene.agent, TaskState::TaskRunning)];
+    let tasks = vec![reported_task(&scene.id, &scene.agent, TaskState::TaskRunning)];
     scene.cluster.register(Some(&scene.agent), RESOURCES, LAST, tasks, "boot-1");
     scene.cluster.advance(secs(1));
     let offers: Vec<_> = [other, scene.stream]
@@ -171,7 +175,7 @@ fn only_agent_reports_task_that_ended_while_unreachable() {
     scene.break_link();
     scene.cluster.advance(secs(600));
     scene.cluster.take_events(scene.stream);
-    assert!(scene.come_back(TaskState::TaskFinished).is_empty());
+    assert!(scene.reregister(TaskState::TaskFinished).is_empty());
     let (link, id) = (scene.link, scene.id.clone());
     scene.cluster.update(link, &id, "t", TaskState::TaskFinished, 2);
     let statuses = scene.cluster.take_statuses(scene.stream);
@@ -204,18 +208,18 @@ fn kill_of_unreachable_task_is_sent_on_reregistration() {
     scene.cluster.call(scene.stream, &scene.id, kind, |c| c.kill = Some(kill)).expect("accepted");
     let statuses = scene.cluster.take_statuses(scene.stream);
     assert_eq!(statuses[0].state(), TaskState::TaskUnreachable);
-    scene.come_back(TaskState::TaskRunning);
+    scene.reregister(TaskState::TaskRunning);
     let messages = scene.cluster.take_messages(scene.link);
     assert!(matches!(messages.as_slice(), [ToAgent::KillTask(_)]), "{messages:?}");
 }
 
-fn slow(config: &mut Config) {
+fn limit_removal_rate(config: &mut Config) {
     config.agent_removal_rate_limit = Some(RateLimit { permits: 1, per: secs(600) });
 }
 
 #[test]
 fn rate_limit_paces_marking_agents_unreachable() {
-    let mut cluster = Cluster::with(slow);
+    let mut cluster = Cluster::with(limit_removal_rate);
     let agents: Vec<_> = (0..3).map(|_| cluster.agent(RESOURCES)).collect();
     for (link, _) in &agents {
         cluster.input(Input::LinkClosed { link: *link });
@@ -239,7 +243,7 @@ fn rate_limit_paces_marking_agents_unreachable() {
 
 #[test]
 fn late_pong_cancels_queued_removal() {
-    let mut scene = scene(true, slow);
+    let mut scene = scene(true, limit_removal_rate);
     let (first, _) = scene.cluster.agent(RESOURCES);
     scene.cluster.input(Input::LinkClosed { link: first });
     // The agent on the connection `first` is marked unreachable at 600 s, which uses up the rate limit for marking
@@ -291,7 +295,7 @@ fn agents_get_reregister_timeout_after_failover() {
         .call(stream, &id, kind, |c| c.reconcile = Some(call::Reconcile::default()))
         .expect("accepted");
     assert_eq!(cluster.take_statuses(stream)[0].state(), TaskState::TaskUnreachable);
-    let tasks = vec![reported(&id, &agent, TaskState::TaskRunning)];
+    let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
     cluster.register(Some(&agent), RESOURCES, LAST, tasks, "boot-1");
     let statuses = cluster.take_statuses(stream);
     assert_eq!(statuses[0].reason(), Reason::AgentReregistered);
@@ -301,11 +305,11 @@ fn agents_get_reregister_timeout_after_failover() {
 /// reregister timeout, whichever is longer.
 #[test]
 fn frameworks_get_at_least_reregister_timeout_after_failover() {
-    for (agents_have, framework_has) in [(600, 600), (30, 60)] {
-        let mut scene = scene(true, |c| c.agent_reregister_timeout = secs(agents_have));
+    for (reregister_secs, failover_secs) in [(600, 600), (30, 60)] {
+        let mut scene = scene(true, |c| c.agent_reregister_timeout = secs(reregister_secs));
         scene.cluster = scene.cluster.fail_over();
-        scene.cluster.advance(secs(framework_has - 1));
-        scene.come_back(TaskState::TaskRunning);
+        scene.cluster.advance(secs(failover_secs - 1));
+        scene.reregister(TaskState::TaskRunning);
         scene.cluster.take_messages(scene.link);
         assert_eq!(scene.cluster.registry.placements.len(), 1, "the task keeps running");
         scene.cluster.advance(secs(1));
@@ -329,7 +333,7 @@ fn halts_when_recovery_removal_limit_is_exceeded() {
         let (link, _) = cluster.register(Some(&agents[0]), RESOURCES, last, vec![], "boot-1");
         for _ in 0..40 {
             cluster.advance(secs(15));
-            cluster.agent_says(link, ToMaster::Pong(Pong {}));
+            cluster.send_from_agent(link, ToMaster::Pong(Pong {}));
         }
         assert_eq!(cluster.halted.is_some(), halts);
         let marked = cluster.master.statistics().agents_unreachable;

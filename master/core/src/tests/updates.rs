@@ -52,8 +52,8 @@ fn repeated_update_is_forwarded_only_until_acknowledged() {
         "an acknowledged update is not forwarded again"
     );
     let messages = cluster.take_messages(link);
-    let [ToAgent::Acknowledge(again)] = messages.as_slice() else { panic!("{messages:?}") };
-    assert_eq!(again.uuid, [1u8; 16].as_slice());
+    let [ToAgent::Acknowledge(acknowledge)] = messages.as_slice() else { panic!("{messages:?}") };
+    assert_eq!(acknowledge.uuid, [1u8; 16].as_slice());
 }
 
 #[test]
@@ -150,12 +150,12 @@ fn acknowledges_updates_of_unknown_tasks() {
 fn reconciliation_follows_mesos_rules() {
     let RunningTask { mut cluster, stream, id, link, agent } = running();
     cluster.take_events(stream);
-    let ask = |cluster: &mut Cluster, task: &str, agent: Option<&str>| {
-        let asked = call::reconcile::Task {
+    let reconcile = |cluster: &mut Cluster, task: &str, agent: Option<&str>| {
+        let requested = call::reconcile::Task {
             task_id: v1::TaskId { value: task.to_owned() },
             agent_id: agent.map(|value| v1::AgentId { value: value.to_owned() }),
         };
-        let call = call::Reconcile { tasks: vec![asked] };
+        let call = call::Reconcile { tasks: vec![requested] };
         cluster
             .call(stream, &id, call::Type::Reconcile, |c| c.reconcile = Some(call))
             .expect("accepted");
@@ -167,25 +167,25 @@ fn reconciliation_follows_mesos_rules() {
             status.state()
         })
     };
-    assert_eq!(ask(&mut cluster, "t", None), Some(TaskState::TaskRunning));
-    assert_eq!(ask(&mut cluster, "no", Some(&agent)), Some(TaskState::TaskGone));
-    assert_eq!(ask(&mut cluster, "no", Some("never")), Some(TaskState::TaskUnknown));
-    assert_eq!(ask(&mut cluster, "no", None), Some(TaskState::TaskUnknown));
+    assert_eq!(reconcile(&mut cluster, "t", None), Some(TaskState::TaskRunning));
+    assert_eq!(reconcile(&mut cluster, "no", Some(&agent)), Some(TaskState::TaskGone));
+    assert_eq!(reconcile(&mut cluster, "no", Some("never")), Some(TaskState::TaskUnknown));
+    assert_eq!(reconcile(&mut cluster, "no", None), Some(TaskState::TaskUnknown));
     // While the agent is disconnected, the master still knows which tasks it has, so reconciliation gives the same
     // answers.
     cluster.input(Input::LinkClosed { link });
     cluster.take_events(stream);
-    assert_eq!(ask(&mut cluster, "no", Some(&agent)), Some(TaskState::TaskGone));
-    assert_eq!(ask(&mut cluster, "no", None), Some(TaskState::TaskUnknown));
+    assert_eq!(reconcile(&mut cluster, "no", Some(&agent)), Some(TaskState::TaskGone));
+    assert_eq!(reconcile(&mut cluster, "no", None), Some(TaskState::TaskUnknown));
     cluster.advance(Duration::from_secs(601));
     cluster.take_events(stream);
-    assert_eq!(ask(&mut cluster, "no", Some(&agent)), Some(TaskState::TaskUnreachable));
-    assert_eq!(ask(&mut cluster, "t", None), Some(TaskState::TaskUnreachable));
+    assert_eq!(reconcile(&mut cluster, "no", Some(&agent)), Some(TaskState::TaskUnreachable));
+    assert_eq!(reconcile(&mut cluster, "t", None), Some(TaskState::TaskUnreachable));
     let request = RequestId(1);
     cluster.input(Input::MarkAgentGone { request, agent: agent.as_str().into() });
     cluster.take_events(stream);
-    assert_eq!(ask(&mut cluster, "no", Some(&agent)), Some(TaskState::TaskGoneByOperator));
-    assert_eq!(ask(&mut cluster, "t", Some(&agent)), Some(TaskState::TaskGoneByOperator));
+    assert_eq!(reconcile(&mut cluster, "no", Some(&agent)), Some(TaskState::TaskGoneByOperator));
+    assert_eq!(reconcile(&mut cluster, "t", Some(&agent)), Some(TaskState::TaskGoneByOperator));
 }
 
 #[test]
@@ -195,11 +195,11 @@ fn defers_reconciliation_while_recovered_agents_are_awaited() {
     let info = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
     let (stream, _) = cluster.framework(info);
     for agent in [None, Some(agent.clone()), Some("never".to_owned())] {
-        let asked = call::reconcile::Task {
+        let requested = call::reconcile::Task {
             task_id: v1::TaskId { value: "no".to_owned() },
             agent_id: agent.clone().map(|value| v1::AgentId { value }),
         };
-        let call = call::Reconcile { tasks: vec![asked] };
+        let call = call::Reconcile { tasks: vec![requested] };
         cluster
             .call(stream, &id, call::Type::Reconcile, |c| c.reconcile = Some(call))
             .expect("accepted");
@@ -227,16 +227,16 @@ fn a_large_update_reaches_the_framework_but_is_not_kept() {
         latest_state: TaskState::TaskRunning as i32,
         last_launch: None,
     };
-    cluster.agent_says(link, ToMaster::StatusUpdate(Box::new(update.clone())));
+    cluster.send_from_agent(link, ToMaster::StatusUpdate(Box::new(update.clone())));
     assert_eq!(cluster.take_statuses(stream)[0].message(), message);
-    let known = cluster.master.frameworks.get(&id.value).expect("known");
-    let task = known.tasks().get("t").expect("known");
+    let framework = cluster.master.frameworks.get(&id.value).expect("known");
+    let task = framework.tasks().get("t").expect("known");
     assert!(task.last_status.as_ref().is_some_and(|status| status.message().len() == 4096));
 
     // The master stored only a truncated copy of the update, so it does not resend the update when the framework
     // resubscribes. The framework gets the full update when the agent retries it.
     let stream = cluster.subscribe(v1::FrameworkInfo { id: Some(id), ..framework_info(true) });
     assert!(cluster.take_statuses(stream).is_empty());
-    cluster.agent_says(link, ToMaster::StatusUpdate(Box::new(update)));
+    cluster.send_from_agent(link, ToMaster::StatusUpdate(Box::new(update)));
     assert_eq!(cluster.take_statuses(stream)[0].message(), message);
 }

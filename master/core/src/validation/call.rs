@@ -42,7 +42,7 @@ pub fn scheduler_call(call: &Call) -> Result<(), String> {
     }
     if let (Type::Subscribe, Some(subscribe)) = (kind, &call.subscribe) {
         // An empty id counts as unset, as in Mesos.
-        if value(subscribe.framework_info.id.as_ref()) != value(call.framework_id.as_ref()) {
+        if id_value(subscribe.framework_info.id.as_ref()) != id_value(call.framework_id.as_ref()) {
             return Err(
                 "'framework_id' differs from 'subscribe.framework_info.id': both must name the \
                  same framework, or both be unset"
@@ -58,8 +58,8 @@ pub fn scheduler_call(call: &Call) -> Result<(), String> {
         return Err(format!(
             "'framework_id' is '{}' but 'update_framework.framework_info.id' is '{}': both must name \
              the same framework",
-            value(call.framework_id.as_ref()),
-            value(update.framework_info.id.as_ref()),
+            id_value(call.framework_id.as_ref()),
+            id_value(update.framework_info.id.as_ref()),
         ));
     }
     if let (Type::Acknowledge, Some(acknowledge)) = (kind, &call.acknowledge) {
@@ -78,7 +78,7 @@ pub fn scheduler_call(call: &Call) -> Result<(), String> {
     Ok(())
 }
 
-fn value(id: Option<&FrameworkId>) -> &str {
+fn id_value(id: Option<&FrameworkId>) -> &str {
     id.map_or("", |id| id.value.as_str())
 }
 
@@ -104,7 +104,7 @@ mod tests {
         scheduler_call(&call).expect_err("the call is invalid")
     }
 
-    fn of(kind: Type) -> Call {
+    fn call_of_type(kind: Type) -> Call {
         Call { r#type: Some(kind as i32), framework_id: Some(id("f")), ..Call::default() }
     }
 
@@ -125,16 +125,16 @@ mod tests {
             (Type::AcceptInverseOffers, "accept_inverse_offers"),
             (Type::DeclineInverseOffers, "decline_inverse_offers"),
         ] {
-            assert_eq!(error(of(kind)), format!("Expecting '{name}' to be present"));
+            assert_eq!(error(call_of_type(kind)), format!("Expecting '{name}' to be present"));
         }
         for kind in [Type::Teardown, Type::Revive, Type::Suppress] {
-            assert_eq!(scheduler_call(&of(kind)), Ok(()));
+            assert_eq!(scheduler_call(&call_of_type(kind)), Ok(()));
         }
     }
 
     #[test]
     fn requires_consistent_framework_id() {
-        let call = Call { framework_id: None, ..of(Type::Revive) };
+        let call = Call { framework_id: None, ..call_of_type(Type::Revive) };
         assert_eq!(error(call), "Expecting 'framework_id' to be present");
         let subscribe = |inner: Option<FrameworkId>, outer: Option<FrameworkId>| Call {
             subscribe: Some(Box::new(call::Subscribe {
@@ -142,7 +142,7 @@ mod tests {
                 ..call::Subscribe::default()
             })),
             framework_id: outer,
-            ..of(Type::Subscribe)
+            ..call_of_type(Type::Subscribe)
         };
         assert_eq!(scheduler_call(&subscribe(None, None)), Ok(()));
         assert_eq!(
@@ -165,7 +165,7 @@ mod tests {
                 framework_info: FrameworkInfo { id: inner, ..FrameworkInfo::default() },
                 ..call::UpdateFramework::default()
             })),
-            ..of(Type::UpdateFramework)
+            ..call_of_type(Type::UpdateFramework)
         };
         assert_eq!(scheduler_call(&update(Some(id("f")))), Ok(()));
         assert!(error(update(None)).contains("'framework_id' is 'f' but"));
@@ -178,7 +178,7 @@ mod tests {
     fn acknowledgement_requires_16_byte_uuid() {
         let acknowledge = |uuid: &'static [u8]| Call {
             acknowledge: Some(call::Acknowledge { uuid: uuid.into(), ..Default::default() }),
-            ..of(Type::Acknowledge)
+            ..call_of_type(Type::Acknowledge)
         };
         assert_eq!(scheduler_call(&acknowledge(&[7; 16])), Ok(()));
         assert_eq!(

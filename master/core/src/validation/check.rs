@@ -26,10 +26,12 @@ fn health(check: &v1::HealthCheck) -> Result<(), String> {
     match kind(field, check.r#type)? {
         Type::Command => match &check.command {
             Some(info) => command(&format!("{field}.command"), info)?,
-            None => return Err(missing(field, "COMMAND", "command")),
+            None => return Err(missing_body_error(field, "COMMAND", "command")),
         },
         Type::Http => {
-            let Some(http) = &check.http else { return Err(missing(field, "HTTP", "http")) };
+            let Some(http) = &check.http else {
+                return Err(missing_body_error(field, "HTTP", "http"));
+            };
             if let Some(scheme) = http.scheme.as_deref().filter(|s| !matches!(*s, "http" | "https"))
             {
                 return Err(format!(
@@ -41,9 +43,9 @@ fn health(check: &v1::HealthCheck) -> Result<(), String> {
         }
         Type::Tcp => match &check.tcp {
             Some(tcp) => port(&format!("{field}.tcp.port"), tcp.port)?,
-            None => return Err(missing(field, "TCP", "tcp")),
+            None => return Err(missing_body_error(field, "TCP", "tcp")),
         },
-        Type::Unknown => return Err(unknown(field)),
+        Type::Unknown => return Err(unknown_type_error(field)),
     }
     for (name, value) in [
         ("delay_seconds", check.delay_seconds),
@@ -62,20 +64,20 @@ fn check(check: &v1::CheckInfo) -> Result<(), String> {
     match kind(field, check.r#type)? {
         Type::Command => match &check.command {
             Some(info) => command(&format!("{field}.command.command"), &info.command)?,
-            None => return Err(missing(field, "COMMAND", "command")),
+            None => return Err(missing_body_error(field, "COMMAND", "command")),
         },
         Type::Http => match &check.http {
             Some(http) => {
                 path(&format!("{field}.http.path"), http.path.as_deref())?;
                 port(&format!("{field}.http.port"), http.port)?;
             }
-            None => return Err(missing(field, "HTTP", "http")),
+            None => return Err(missing_body_error(field, "HTTP", "http")),
         },
         Type::Tcp => match &check.tcp {
             Some(tcp) => port(&format!("{field}.tcp.port"), tcp.port)?,
-            None => return Err(missing(field, "TCP", "tcp")),
+            None => return Err(missing_body_error(field, "TCP", "tcp")),
         },
-        Type::Unknown => return Err(unknown(field)),
+        Type::Unknown => return Err(unknown_type_error(field)),
     }
     for (name, value) in [
         ("delay_seconds", check.delay_seconds),
@@ -96,11 +98,11 @@ fn kind<T: TryFrom<i32>>(field: &str, number: Option<i32>) -> Result<T, String> 
     })
 }
 
-fn unknown(field: &str) -> String {
+fn unknown_type_error(field: &str) -> String {
     format!("{field}.type is UNKNOWN: it must be COMMAND, HTTP or TCP")
 }
 
-fn missing(field: &str, kind: &str, body: &str) -> String {
+fn missing_body_error(field: &str, kind: &str, body: &str) -> String {
     format!("{field}.type is {kind} without '{field}.{body}', which that type requires")
 }
 
@@ -233,16 +235,16 @@ mod tests {
     #[test]
     fn check_requires_type_and_matching_body() {
         use health_check::Type::{Command, Http, Tcp, Unknown};
-        let must = "it must be COMMAND, HTTP or TCP";
+        let hint = "it must be COMMAND, HTTP or TCP";
         assert_eq!(
             refused(Tcp, |c| c.r#type = None),
-            format!("health_check has no 'type': {must}")
+            format!("health_check has no 'type': {hint}")
         );
         let unknown = refused(Tcp, |c| c.r#type = Some(Unknown as i32));
-        assert_eq!(unknown, format!("health_check.type is UNKNOWN: {must}"));
-        let never = refused(Tcp, |c| c.r#type = Some(77));
-        assert_eq!(never, format!("health_check.type is 77, which does not exist: {must}"));
-        for (said, body) in [
+        assert_eq!(unknown, format!("health_check.type is UNKNOWN: {hint}"));
+        let out_of_range = refused(Tcp, |c| c.r#type = Some(77));
+        assert_eq!(out_of_range, format!("health_check.type is 77, which does not exist: {hint}"));
+        for (error, body) in [
             (refused(Command, |c| c.command = None), "COMMAND without 'health_check.command'"),
             (refused(Http, |c| c.http = None), "HTTP without 'health_check.http'"),
             (refused(Tcp, |c| c.tcp = None), "TCP without 'health_check.tcp'"),
@@ -250,10 +252,10 @@ mod tests {
             (refused_check(check_info::Type::Http, |c| c.http = None), "'check.http'"),
             (refused_check(check_info::Type::Tcp, |c| c.tcp = None), "'check.tcp'"),
         ] {
-            assert!(said.contains(body), "{said}");
+            assert!(error.contains(body), "{error}");
         }
-        let said = refused_check(check_info::Type::Tcp, |c| c.r#type = None);
-        assert_eq!(said, format!("check has no 'type': {must}"));
+        let error = refused_check(check_info::Type::Tcp, |c| c.r#type = None);
+        assert_eq!(error, format!("check has no 'type': {hint}"));
     }
 
     #[test]
@@ -270,13 +272,13 @@ mod tests {
             http(|h| h.path = Some("health".into())),
             "health_check.http.path is 'health', but it must start with '/'"
         );
-        let said = http(|h| h.port = 65_536);
-        assert_eq!(said, "health_check.http.port is 65536, but it must be between 1 and 65535");
+        let error = http(|h| h.port = 65_536);
+        assert_eq!(error, "health_check.http.port is 65536, but it must be between 1 and 65535");
         assert!(http(|h| h.port = 0).contains("port is 0"));
-        let said = refused_check(check_info::Type::Http, |c| {
+        let error = refused_check(check_info::Type::Http, |c| {
             c.http = Some(check_info::Http { port: 80, path: Some("x".into()) });
         });
-        assert_eq!(said, "check.http.path is 'x', but it must start with '/'");
+        assert_eq!(error, "check.http.path is 'x', but it must start with '/'");
         for scheme in ["http", "https"] {
             let mut check = health_of(health_check::Type::Http);
             check.http.as_mut().expect("http").scheme = Some(scheme.into());
@@ -291,7 +293,7 @@ mod tests {
             refused(Tcp, |c| c.delay_seconds = Some(-1.0)),
             "health_check.delay_seconds is -1, but it must be a non-negative number of seconds"
         );
-        for (said, name) in [
+        for (error, name) in [
             (refused(Tcp, |c| c.grace_period_seconds = Some(-0.5)), "grace_period_seconds is -0.5"),
             (refused(Tcp, |c| c.interval_seconds = Some(f64::NAN)), "interval_seconds is NaN"),
             (refused(Tcp, |c| c.timeout_seconds = Some(f64::INFINITY)), "timeout_seconds is inf"),
@@ -300,7 +302,7 @@ mod tests {
                 "check.timeout_seconds is -2",
             ),
         ] {
-            assert!(said.contains(name), "{said}");
+            assert!(error.contains(name), "{error}");
         }
     }
 
@@ -313,8 +315,8 @@ mod tests {
             let command = &mut c.command.as_mut().expect("command").command;
             command.uris = vec![Default::default(); 100_000];
         });
-        for said in [health, general] {
-            assert!(said.contains("it may have at most 65536"), "{said}");
+        for error in [health, general] {
+            assert!(error.contains("it may have at most 65536"), "{error}");
         }
     }
 
@@ -337,12 +339,12 @@ mod tests {
             command(|c| c.value = None),
             "health_check.command has no 'value': set it to the shell command to run"
         );
-        let said = command(|c| (c.value, c.shell) = (None, Some(false)));
-        assert!(said.ends_with("set it to the path of the program"), "{said}");
+        let error = command(|c| (c.value, c.shell) = (None, Some(false)));
+        assert!(error.ends_with("set it to the path of the program"), "{error}");
         assert!(command(|c| c.value = Some("a\0".into())).contains("a zero byte"));
-        let said = variable(|v| v.value = None);
+        let error = variable(|v| v.value = None);
         let start = "health_check.command.environment variable 'A' has no 'value'";
-        assert!(said.starts_with(start), "{said}");
+        assert!(error.starts_with(start), "{error}");
         assert!(variable(|v| v.name = "A=".into()).contains("an invalid name"));
         let secret = |v: &mut v1::environment::Variable| {
             v.r#type = Some(VariableType::Secret as i32);
@@ -351,11 +353,11 @@ mod tests {
         assert!(variable(secret).contains("type SECRET, which"));
         assert!(variable(|v| v.r#type = Some(VariableType::Unknown as i32)).contains("UNKNOWN"));
         assert!(variable(|v| v.value = Some("\0".into())).contains("zero byte"));
-        let said = refused_check(check_info::Type::Command, |c| {
+        let error = refused_check(check_info::Type::Command, |c| {
             c.command.as_mut().expect("command").command.value = None;
         });
         assert_eq!(
-            said,
+            error,
             "check.command.command has no 'value': set it to the shell command to run"
         );
     }

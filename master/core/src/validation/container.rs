@@ -6,43 +6,44 @@ use mezzo_types::{ContainerRequest, VolumeSource};
 use super::environment::check_secret;
 use super::task::Context;
 
-/// Validates the command, the container and the user. `who` names the task or executor in errors.
+/// Validates the command, the container and the user. `subject` names the task or executor in errors.
 pub(super) fn check(
-    who: &str,
+    subject: &str,
     command: &v1::CommandInfo,
     container: Option<&v1::ContainerInfo>,
     context: &Context<'_>,
 ) -> Result<(), String> {
-    let request = ContainerRequest::parse(container).map_err(|error| format!("{who}: {error}"))?;
-    check_command(who, command, request.image.is_some())?;
+    let request =
+        ContainerRequest::parse(container).map_err(|error| format!("{subject}: {error}"))?;
+    check_command(subject, command, request.image.is_some())?;
     for volume in &request.volumes {
         if let VolumeSource::Secret(secret) = &volume.source {
-            check_secret(&format!("{who}: the volume '{}'", volume.target), secret)?;
+            check_secret(&format!("{subject}: the volume '{}'", volume.target), secret)?;
         }
     }
     for secret in request.images().filter_map(|image| image.credentials.as_ref()) {
-        check_secret(&format!("{who}: the image's pull secret"), secret)?;
+        check_secret(&format!("{subject}: the image's pull secret"), secret)?;
     }
-    check_user(who, command, &request, context)
+    check_user(subject, command, &request, context)
 }
 
-fn check_command(who: &str, command: &v1::CommandInfo, has_image: bool) -> Result<(), String> {
+fn check_command(subject: &str, command: &v1::CommandInfo, has_image: bool) -> Result<(), String> {
     if command.shell() && command.value.is_none() {
         return Err(format!(
-            "{who} has 'command.shell' true but no 'command.value': set 'command.value' to the \
+            "{subject} has 'command.shell' true but no 'command.value': set 'command.value' to the \
              shell command to run"
         ));
     }
     // The command may be omitted if there is an image, because the image can define a default command.
     if command.value.is_none() && !has_image {
         return Err(format!(
-            "{who} has no 'command.value': when 'command.shell' is false, set 'command.value' to \
+            "{subject} has no 'command.value': when 'command.shell' is false, set 'command.value' to \
              the path of the program"
         ));
     }
-    if let Some(at) = command.uris.iter().position(|uri| uri.value.is_empty()) {
+    if let Some(index) = command.uris.iter().position(|uri| uri.value.is_empty()) {
         return Err(format!(
-            "{who} has an empty command.uris[{at}].value: set it to the URI to fetch"
+            "{subject} has an empty command.uris[{index}].value: set it to the URI to fetch"
         ));
     }
     Ok(())
@@ -51,7 +52,7 @@ fn check_command(who: &str, command: &v1::CommandInfo, has_image: bool) -> Resul
 /// Checks the user name, and rejects tasks that would run as root unless `--root-submissions` is set. Root inside an
 /// image is always allowed, because it maps to an unprivileged user of the host.
 fn check_user(
-    who: &str,
+    subject: &str,
     command: &v1::CommandInfo,
     request: &ContainerRequest,
     context: &Context<'_>,
@@ -60,7 +61,7 @@ fn check_user(
         Some(user) => ("command.user", user.as_str()),
         None => ("framework_info.user", context.framework_user),
     };
-    let field = format!("{who}: {field}");
+    let field = format!("{subject}: {field}");
     // With an image, the user may have the form `user:group`.
     let parts = if request.image.is_some() { 2 } else { 1 };
     user.splitn(parts, ':').try_for_each(|name| super::framework::user_name(&field, name))?;
@@ -69,7 +70,7 @@ fn check_user(
     }
     if request.is_root_equivalent() {
         return Err(format!(
-            "{who} has a setting that is equivalent to root (it is privileged, shares a namespace \
+            "{subject} has a setting that is equivalent to root (it is privileged, shares a namespace \
              of the host, allows real-time priorities, or has effective capabilities without an \
              image): this cluster does not run tasks as root; remove the setting, or start the \
              master with --root-submissions"

@@ -5,10 +5,10 @@ use mezzo_proto::v1::environment::Variable;
 use mezzo_proto::v1::environment::variable::Type;
 use mezzo_proto::v1::secret;
 
-/// Checks an environment. `of` is the prefix for errors, such as `task 't': command.environment`.
-pub(crate) fn check(of: &str, environment: &v1::Environment) -> Result<(), String> {
+/// Checks an environment. `prefix` starts each error, such as `task 't': command.environment`.
+pub(crate) fn check(prefix: &str, environment: &v1::Environment) -> Result<(), String> {
     for variable in &environment.variables {
-        let variable_label = format!("{of} variable '{}'", variable.name.escape_debug());
+        let variable_label = format!("{prefix} variable '{}'", variable.name.escape_debug());
         check_variable(&variable_label, variable)?;
     }
     Ok(())
@@ -80,7 +80,7 @@ mod tests {
         check("command.environment", &environment).expect_err("the variable is invalid")
     }
 
-    fn of(kind: Type, value: Option<&str>, secret: Option<v1::Secret>) -> Variable {
+    fn variable_of_type(kind: Type, value: Option<&str>, secret: Option<v1::Secret>) -> Variable {
         let value = value.map(str::to_owned);
         Variable { name: "A".to_owned(), r#type: Some(kind as i32), value, secret }
     }
@@ -92,26 +92,41 @@ mod tests {
 
     #[test]
     fn variable_fields_must_match_type() {
-        let plain = Variable { r#type: None, ..of(Type::Value, Some("1"), None) };
-        let hidden = of(Type::Secret, None, Some(secret(secret::Type::Value, Some(b"x"))));
+        let plain = Variable { r#type: None, ..variable_of_type(Type::Value, Some("1"), None) };
+        let hidden =
+            variable_of_type(Type::Secret, None, Some(secret(secret::Type::Value, Some(b"x"))));
         let environment = v1::Environment { variables: vec![plain, hidden] };
         assert_eq!(check("command.environment", &environment), Ok(()));
         let wrong = [
-            (of(Type::Unknown, Some("1"), None), "has type UNKNOWN"),
-            (of(Type::Value, None, None), "has no 'value'"),
-            (of(Type::Value, Some("1"), Some(v1::Secret::default())), "has a 'secret'"),
-            (of(Type::Secret, None, None), "has no 'secret'"),
-            (of(Type::Secret, Some("1"), Some(v1::Secret::default())), "has a 'value'"),
+            (variable_of_type(Type::Unknown, Some("1"), None), "has type UNKNOWN"),
+            (variable_of_type(Type::Value, None, None), "has no 'value'"),
             (
-                of(Type::Secret, None, Some(secret(secret::Type::Value, None))),
+                variable_of_type(Type::Value, Some("1"), Some(v1::Secret::default())),
+                "has a 'secret'",
+            ),
+            (variable_of_type(Type::Secret, None, None), "has no 'secret'"),
+            (
+                variable_of_type(Type::Secret, Some("1"), Some(v1::Secret::default())),
+                "has a 'value'",
+            ),
+            (
+                variable_of_type(Type::Secret, None, Some(secret(secret::Type::Value, None))),
                 "has no 'secret.value'",
             ),
             (
-                of(Type::Secret, None, Some(secret(secret::Type::Reference, Some(b"x")))),
+                variable_of_type(
+                    Type::Secret,
+                    None,
+                    Some(secret(secret::Type::Reference, Some(b"x"))),
+                ),
                 "has no 'secret.reference'",
             ),
             (
-                of(Type::Secret, None, Some(secret(secret::Type::Value, Some(b"a\0b")))),
+                variable_of_type(
+                    Type::Secret,
+                    None,
+                    Some(secret(secret::Type::Value, Some(b"a\0b"))),
+                ),
                 "a zero byte",
             ),
         ];

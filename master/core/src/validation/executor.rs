@@ -19,7 +19,7 @@ pub(crate) struct ExecutorContext<'a> {
     pub(crate) framework: &'a FrameworkId,
     /// The executor with the same id that the framework already runs on the agent, if any: its `ExecutorInfo`, as
     /// `Executor::normalized` returns it, and its allocation role.
-    pub(crate) known: Option<(&'a v1::ExecutorInfo, &'a str)>,
+    pub(crate) existing: Option<(&'a v1::ExecutorInfo, &'a str)>,
 }
 
 /// Resources that tasks and their executor take from the offers, with the offers' allocation role.
@@ -36,16 +36,16 @@ pub(crate) fn executor_task(
     info: &v1::TaskInfo,
     executor: &v1::ExecutorInfo,
     context: &Context<'_>,
-    of: &ExecutorContext<'_>,
+    executor_context: &ExecutorContext<'_>,
 ) -> Result<RequiredResources, String> {
-    let wanted = executor_resources(executor, context, of)?;
+    let wanted = executor_resources(executor, context, executor_context)?;
     let executor_id = &executor.executor_id.value;
-    let mut left = context.remaining.clone();
+    let mut remaining = context.remaining.clone();
     if let Some(wanted) = &wanted {
-        left = take(&left, wanted, || format!("executor '{executor_id}' asks for"))?;
+        remaining = take(&remaining, wanted, || format!("executor '{executor_id}' asks for"))?;
     }
-    let tasks = vec![task::for_executor(info, &Context { remaining: &left, ..*context })?];
-    task::shares_no_cgroups(info)?;
+    let tasks = vec![task::for_executor(info, &Context { remaining: &remaining, ..*context })?];
+    task::check_share_cgroups(info)?;
     uniform_revocability(executor_id, &tasks, wanted.as_ref())?;
     Ok(RequiredResources { tasks, executor: wanted })
 }
@@ -55,7 +55,7 @@ pub(crate) fn task_group(
     tasks: &[v1::TaskInfo],
     executor: &v1::ExecutorInfo,
     context: &Context<'_>,
-    of: &ExecutorContext<'_>,
+    executor_context: &ExecutorContext<'_>,
     id_taken: impl Fn(&str) -> bool,
 ) -> Result<RequiredResources, String> {
     if tasks.is_empty() {
@@ -67,34 +67,35 @@ pub(crate) fn task_group(
             "executor '{executor_id}' has no 'type': with LAUNCH_GROUP it must be CUSTOM"
         ));
     }
-    let wanted = executor_resources(executor, context, of)?;
-    let asked = Resources::from_proto(&executor.resources).unwrap_or_default();
-    for (name, amount, least) in
-        [("cpus", asked.cpus().to_f64(), MIN_CPUS), ("mem", asked.mem_mb().to_f64(), MIN_MEM_MB)]
-    {
-        if amount < least {
+    let wanted = executor_resources(executor, context, executor_context)?;
+    let requested = Resources::from_proto(&executor.resources).unwrap_or_default();
+    for (name, amount, minimum) in [
+        ("cpus", requested.cpus().to_f64(), MIN_CPUS),
+        ("mem", requested.mem_mb().to_f64(), MIN_MEM_MB),
+    ] {
+        if amount < minimum {
             return Err(format!(
                 "executor '{executor_id}' asks for {amount} {name}: a task group's executor must ask for at least \
-                 {least}"
+                 {minimum}"
             ));
         }
     }
-    if asked.scalar("disk").is_none() {
+    if requested.scalar("disk").is_none() {
         return Err(format!(
             "executor '{executor_id}' asks for no disk: a task group's executor must ask for disk"
         ));
     }
-    let mut left = context.remaining.clone();
+    let mut remaining = context.remaining.clone();
     if let Some(wanted) = &wanted {
-        left = take(&left, wanted, || format!("executor '{executor_id}' asks for"))?;
+        remaining = take(&remaining, wanted, || format!("executor '{executor_id}' asks for"))?;
     }
     let normalized = |info: &v1::ExecutorInfo| {
         let resources = Resources::from_proto(&info.resources).unwrap_or_default().unallocated();
-        Executor::normalized(info, of.framework, &resources)
+        Executor::normalized(info, executor_context.framework, &resources)
     };
-    let of_group = LazyCell::new(|| normalized(executor));
+    let group_executor = LazyCell::new(|| normalized(executor));
     let mut seen = BTreeSet::new();
-    let mut all = Vec::new();
+    let mut task_resources = Vec::new();
     for info in tasks {
         let id = &info.task_id.value;
         if !seen.insert(id) {
@@ -102,20 +103,20 @@ pub(crate) fn task_group(
                 "task_id '{id}' is used twice in the group: task ids must be unique"
             ));
         }
-        if let Some(own) = &info.executor
-            && normalized(own) != *of_group
+        if let Some(task_executor) = &info.executor
+            && normalized(task_executor) != *group_executor
         {
             return Err(format!(
                 "task '{id}' has a different 'executor' than its group: omit it, or use the group's executor"
             ));
         }
-        let context = Context { remaining: &left, id_taken: id_taken(id), ..*context };
+        let context = Context { remaining: &remaining, id_taken: id_taken(id), ..*context };
         let resources = task::for_executor(info, &context)?;
-        left = take(&left, &resources, || format!("task '{id}' asks for"))?;
-        all.push(resources);
+        remaining = take(&remaining, &resources, || format!("task '{id}' asks for"))?;
+        task_resources.push(resources);
     }
-    uniform_revocability(executor_id, &all, wanted.as_ref())?;
-    Ok(RequiredResources { tasks: all, executor: wanted })
+    uniform_revocability(executor_id, &task_resources, wanted.as_ref())?;
+    Ok(RequiredResources { tasks: task_resources, executor: wanted })
 }
 
 /// Rejects a mix of revocable and non-revocable resources, because an executor and its tasks share a container.
@@ -130,16 +131,16 @@ fn uniform_revocability(
 }
 
 fn take(
-    left: &Resources,
+    remaining: &Resources,
     wanted: &Resources,
-    who: impl Fn() -> String,
+    error_prefix: impl Fn() -> String,
 ) -> Result<Resources, String> {
-    left.checked_sub(wanted).ok_or_else(|| {
+    remaining.checked_sub(wanted).ok_or_else(|| {
         format!(
             "{} {} but its offers have {} left",
-            who(),
+            error_prefix(),
             wanted.unallocated(),
-            left.unallocated()
+            remaining.unallocated()
         )
     })
 }
@@ -148,7 +149,7 @@ fn take(
 fn executor_resources(
     executor: &v1::ExecutorInfo,
     context: &Context<'_>,
-    of: &ExecutorContext<'_>,
+    executor_context: &ExecutorContext<'_>,
 ) -> Result<Option<Resources>, String> {
     let id = &executor.executor_id.value;
     super::id::check("executor_id", id)?;
@@ -179,13 +180,13 @@ fn executor_resources(
         executor.container.as_ref(),
         context,
     )?;
-    if let Some(named) = &executor.framework_id
-        && named.value != of.framework.as_str()
+    if let Some(framework_id) = &executor.framework_id
+        && framework_id.value != executor_context.framework.as_str()
     {
         return Err(format!(
             "executor '{id}' has framework_id '{}' but its framework is '{}': omit the field, or use the \
              framework's id",
-            named.value, of.framework
+            framework_id.value, executor_context.framework
         ));
     }
     if let Some(environment) = &command.environment {
@@ -212,10 +213,11 @@ fn executor_resources(
     if !wanted.shared().is_empty() {
         return Err(format!("executor '{id}' asks for shared resources: only tasks may have them"));
     }
-    let normalized =
-        |role: &str| Executor::normalized(executor, of.framework, &wanted.allocate(role));
-    match of.known {
-        Some((known, role)) if *known != normalized(role) => Err(format!(
+    let normalized = |role: &str| {
+        Executor::normalized(executor, executor_context.framework, &wanted.allocate(role))
+    };
+    match executor_context.existing {
+        Some((existing, role)) if *existing != normalized(role) => Err(format!(
             "executor '{id}' already runs on this agent with a different ExecutorInfo: tasks of \
              one executor must all use the same ExecutorInfo; to start a second executor, use a \
              new executor_id"
@@ -227,7 +229,7 @@ fn executor_resources(
         )),
         Some(_) => Ok(None),
         None => {
-            task::leaves_few_ranges(&format!("executor '{id}'"), &wanted, context.remaining)?;
+            task::check_range_count(&format!("executor '{id}'"), &wanted, context.remaining)?;
             Ok(Some(wanted))
         }
     }

@@ -7,16 +7,16 @@ use mezzo_proto::{memory_of, v1};
 
 use crate::frameworks::{Framework, has_capability, roles_of};
 
-/// Validates the FrameworkInfo of SUBSCRIBE or UPDATE_FRAMEWORK. `known` is the existing framework, if any.
+/// Validates the FrameworkInfo of SUBSCRIBE or UPDATE_FRAMEWORK. `existing` is the known framework, if any.
 pub(crate) fn framework_info(
     info: &v1::FrameworkInfo,
-    known: Option<&Framework>,
+    existing: Option<&Framework>,
 ) -> Result<(), String> {
     // Check the size first. The other checks quote invalid values in their errors, so a huge value would produce a huge
     // error message.
     crate::size::framework_info(info)?;
-    match known {
-        Some(known) => copies(info, known)?,
+    match existing {
+        Some(existing) => check_copies_size(info, existing)?,
         // Check the lengths only for a new framework. An existing framework cannot change these fields, and earlier
         // releases allowed any length.
         None => {
@@ -27,7 +27,7 @@ pub(crate) fn framework_info(
     if let Some(id) = &info.id {
         super::id::check("framework_info.id", &id.value)?;
     }
-    roles(info, known)?;
+    roles(info, existing)?;
     super::offer_preferences::offer_filters(info)?;
     // Do not reject `root` here. That check is made per task, because tasks with an image may always run as root.
     user_name("framework_info.user", &info.user)?;
@@ -47,11 +47,11 @@ pub(crate) fn framework_info(
 const COPIES_BYTES_MAX: usize = 256 << 20;
 
 /// Rejects a changed `FrameworkInfo` if sending a copy to each of the framework's agents would take too much memory.
-fn copies(info: &v1::FrameworkInfo, known: &Framework) -> Result<(), String> {
-    if info == known.info() {
+fn check_copies_size(info: &v1::FrameworkInfo, existing: &Framework) -> Result<(), String> {
+    if info == existing.info() {
         return Ok(());
     }
-    let (bytes, agents) = (memory_of(info), known.agents().len());
+    let (bytes, agents) = (memory_of(info), existing.agents().len());
     if bytes * agents <= COPIES_BYTES_MAX {
         return Ok(());
     }
@@ -69,7 +69,7 @@ const MAX_FAILOVER_TIMEOUT_SECS: f64 = 9_223_372_036.0;
 /// Maximum number of roles per framework. Each role adds a node that the allocator must store and visit.
 const ROLES_MAX: usize = 1000;
 
-fn roles(info: &v1::FrameworkInfo, known: Option<&Framework>) -> Result<(), String> {
+fn roles(info: &v1::FrameworkInfo, existing: Option<&Framework>) -> Result<(), String> {
     if info.roles.len() > ROLES_MAX {
         return Err(format!(
             "framework_info.roles names {} roles: a framework may have at most {ROLES_MAX}",
@@ -102,7 +102,7 @@ fn roles(info: &v1::FrameworkInfo, known: Option<&Framework>) -> Result<(), Stri
     }
     // Validate only the roles that the framework does not have yet. Earlier releases allowed longer role names, and a
     // framework with such a role must still be able to resubscribe.
-    let is_new = |role: &String| known.is_none_or(|known| !known.roles().contains(role));
+    let is_new = |role: &String| existing.is_none_or(|existing| !existing.roles().contains(role));
     for role in roles_of(info).into_iter().filter(is_new) {
         mezzo_types::validate_role(&role)
             .map_err(|error| format!("framework_info role '{role}' is invalid: {error}"))?;
@@ -121,17 +121,17 @@ pub(super) fn user_name(field: &str, user: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that the framework is subscribed to all `named` roles. `field` is the name of the list, for errors.
+/// Checks that the framework is subscribed to all `listed` roles. `field` names the list in errors.
 pub(crate) fn roles_subset(
     field: &str,
-    named: &[String],
+    listed: &[String],
     roles: &BTreeSet<String>,
 ) -> Result<(), String> {
-    let (count, most) = (named.len(), crate::size::LISTED_ROLES_MAX);
-    if count > most {
-        return Err(format!("{field} has {count} entries: it may have at most {most}"));
+    let (count, limit) = (listed.len(), crate::size::LISTED_ROLES_MAX);
+    if count > limit {
+        return Err(format!("{field} has {count} entries: it may have at most {limit}"));
     }
-    match named.iter().find(|role| !roles.contains(*role)) {
+    match listed.iter().find(|role| !roles.contains(*role)) {
         None => Ok(()),
         Some(role) => Err(format!(
             "{field} names role '{role}' in which the framework is not subscribed: its roles are \
@@ -161,8 +161,8 @@ pub(crate) fn framework_update(
             new.checkpoint.unwrap_or(false)
         ));
     }
-    let gets_one = is_authenticated && old.principal.is_none();
-    if old.principal != new.principal && !gets_one {
+    let gains_principal = is_authenticated && old.principal.is_none();
+    if old.principal != new.principal && !gains_principal {
         // Omit the old principal, because the caller of SUBSCRIBE may lack the permission to view the framework.
         return Err(format!(
             "framework_info.principal changed to '{}': it may not change",

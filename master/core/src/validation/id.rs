@@ -46,8 +46,8 @@ mod tests {
                 "task_id 'a\\nb' contains '\\n': an id may not contain '/', '\\' or control characters",
             ),
         ];
-        for (value, sentence) in cases {
-            assert_eq!(check("task_id", value), Err(sentence.to_owned()));
+        for (value, message) in cases {
+            assert_eq!(check("task_id", value), Err(message.to_owned()));
         }
         let long = "x".repeat(256);
         assert_eq!(

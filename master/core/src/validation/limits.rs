@@ -44,13 +44,13 @@ pub(super) fn of_task(task: &v1::TaskInfo, requested: &Resources) -> Result<(), 
 mod tests {
     use super::*;
 
-    fn check(limits: &[(&str, f64)], said: Result<(), &str>) {
+    fn check(limits: &[(&str, f64)], expected: Result<(), &str>) {
         let scalar =
             |(name, value): &(&str, f64)| ((*name).to_owned(), v1::value::Scalar { value: *value });
         let task =
             v1::TaskInfo { limits: limits.iter().map(scalar).collect(), ..v1::TaskInfo::default() };
         let requested = "cpus:0.5;disk:10".parse::<Resources>().expect("valid");
-        assert_eq!(of_task(&task, &requested), said.map_err(str::to_owned), "{limits:?}");
+        assert_eq!(of_task(&task, &requested), expected.map_err(str::to_owned), "{limits:?}");
     }
 
     #[test]

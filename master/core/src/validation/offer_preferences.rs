@@ -20,7 +20,7 @@ const CONSTRAINTS_BYTES_MAX: usize = 1 << 20;
 pub(crate) struct ConstraintsOfRoles {
     pub(crate) by_role: BTreeMap<String, Arc<Constraints>>,
     /// The constraints as the framework sent them, which the operator API shows.
-    pub(crate) said: Arc<OfferConstraints>,
+    pub(crate) original: Arc<OfferConstraints>,
 }
 
 /// Checks `framework_info.offer_filters`.
@@ -28,8 +28,8 @@ pub(crate) fn offer_filters(info: &v1::FrameworkInfo) -> Result<(), String> {
     for (role, filters) in &info.offer_filters {
         let field = format!("framework_info.offer_filters['{role}'].min_allocatable_resources");
         let alternatives = filters.min_allocatable_resources.iter().flat_map(|min| &min.quantities);
-        for (at, alternative) in alternatives.enumerate() {
-            let field = format!("{field}.quantities[{at}]");
+        for (index, alternative) in alternatives.enumerate() {
+            let field = format!("{field}.quantities[{index}]");
             if alternative.quantities.is_empty() {
                 return Err(format!("{field} is empty: it must name at least one resource"));
             }
@@ -54,7 +54,7 @@ pub(crate) fn offer_constraints(
     roles: &BTreeSet<String>,
 ) -> Result<ConstraintsOfRoles, String> {
     let groups = constraints.iter().flat_map(|all| all.role_constraints.values());
-    let groups = groups.flat_map(|of_role| &of_role.groups);
+    let groups = groups.flat_map(|role_constraints| &role_constraints.groups);
     let count: usize = groups.map(|group| group.attribute_constraints.len()).sum();
     if count > CONSTRAINTS_MAX {
         return Err(format!(
@@ -69,7 +69,7 @@ pub(crate) fn offer_constraints(
     }
     let mut memory = ExpressionMemory::default();
     let mut by_role = BTreeMap::new();
-    for (role, of_role) in constraints.iter().flat_map(|all| &all.role_constraints) {
+    for (role, role_constraints) in constraints.iter().flat_map(|all| &all.role_constraints) {
         let field = format!("{call_field}.offer_constraints.role_constraints['{role}']");
         if !roles.contains(role) {
             return Err(format!(
@@ -77,23 +77,26 @@ pub(crate) fn offer_constraints(
                 roles.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
             ));
         }
-        if of_role.groups.is_empty() {
+        if role_constraints.groups.is_empty() {
             return Err(format!("{field}.groups is empty: it must have at least one group"));
         }
-        if let Some(at) = of_role.groups.iter().position(|g| g.attribute_constraints.is_empty()) {
+        if let Some(index) =
+            role_constraints.groups.iter().position(|g| g.attribute_constraints.is_empty())
+        {
             return Err(format!(
-                "{field}.groups[{at}].attribute_constraints is empty: a group must have at least \
+                "{field}.groups[{index}].attribute_constraints is empty: a group must have at least \
                  one constraint"
             ));
         }
-        let constraints =
-            Constraints::from_proto(of_role, &mut memory).map_err(|(group, at, error)| {
-                format!("{field}.groups[{group}].attribute_constraints[{at}].{error}")
-            })?;
+        let constraints = Constraints::from_proto(role_constraints, &mut memory).map_err(
+            |(group, index, error)| {
+                format!("{field}.groups[{group}].attribute_constraints[{index}].{error}")
+            },
+        )?;
         by_role.insert(role.clone(), Arc::new(constraints));
     }
-    let said = Arc::new(constraints.cloned().unwrap_or_default());
-    Ok(ConstraintsOfRoles { by_role, said })
+    let original = Arc::new(constraints.cloned().unwrap_or_default());
+    Ok(ConstraintsOfRoles { by_role, original })
 }
 
 #[cfg(test)]

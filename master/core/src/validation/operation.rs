@@ -51,18 +51,18 @@ fn allocation(operation: &ResourceOperation, context: &Context<'_>) -> Result<()
     let all = consumed.iter();
     for resource in all {
         match (&context.caller, resource.allocation_role.as_deref()) {
-            (Caller::Framework(_, role), Some(named)) if named == *role => {}
-            (Caller::Framework(_, role), named) => {
+            (Caller::Framework(_, role), Some(allocation_role)) if allocation_role == *role => {}
+            (Caller::Framework(_, role), allocation_role) => {
                 return Err(format!(
                     "{resource} has allocation_info.role '{}' but the offers are allocated to role \
                      '{role}'",
-                    named.unwrap_or_default()
+                    allocation_role.unwrap_or_default()
                 ));
             }
             (Caller::Operator, None) => {}
-            (Caller::Operator, Some(named)) => {
+            (Caller::Operator, Some(allocation_role)) => {
                 return Err(format!(
-                    "{resource} has allocation_info.role '{named}': an operator call can use only \
+                    "{resource} has allocation_info.role '{allocation_role}': an operator call can use only \
                      unallocated resources; omit allocation_info"
                 ));
             }
@@ -91,8 +91,8 @@ fn reserve(resource: &Resource, context: &Context<'_>) -> Result<(), String> {
             ));
         }
     }
-    let named = resource.reservations.last().and_then(|top| top.principal.as_deref());
-    principal(resource, "reservations[].principal", named, context)
+    let claimed = resource.reservations.last().and_then(|top| top.principal.as_deref());
+    principal(resource, "reservations[].principal", claimed, context)
 }
 
 /// Checks the principal of every reservation that is in `resources` but not in `source`. A RESERVE with an explicit
@@ -112,20 +112,20 @@ fn added_reservations(
     Ok(())
 }
 
-/// Checks that `named`, the principal in a reservation or volume, is the caller's own principal. A caller without a
-/// principal may name any principal.
+/// Checks that `claimed`, the principal in a reservation or volume, is the caller's own principal. A caller
+/// without a principal may name any principal.
 fn principal(
     resource: &Resource,
     field: &str,
-    named: Option<&str>,
+    claimed: Option<&str>,
     context: &Context<'_>,
 ) -> Result<(), String> {
-    match (context.principal, named) {
+    match (context.principal, claimed) {
         (Some(principal), None) => Err(format!(
             "{resource} has no {field}: set it to the caller's principal, '{principal}'"
         )),
-        (Some(principal), Some(named)) if principal != named => Err(format!(
-            "{resource} has {field} '{named}' but the caller's principal is '{principal}'"
+        (Some(principal), Some(claimed)) if principal != claimed => Err(format!(
+            "{resource} has {field} '{claimed}' but the caller's principal is '{principal}'"
         )),
         _ => Ok(()),
     }
@@ -161,8 +161,8 @@ fn create(volumes: &Resources, context: &Context<'_>) -> Result<(), String> {
             ));
         }
         let persistence = volume.disk.as_deref().and_then(|disk| disk.persistence.as_ref());
-        let named = persistence.and_then(|persistence| persistence.principal.as_deref());
-        principal(volume, "disk.persistence.principal", named, context)?;
+        let claimed = persistence.and_then(|persistence| persistence.principal.as_deref());
+        principal(volume, "disk.persistence.principal", claimed, context)?;
     }
     Ok(())
 }

@@ -108,8 +108,11 @@ fn amount(field: &str, name: &str, value: f64) -> Result<(), String> {
 mod tests {
     use super::*;
 
-    fn amounts(of: &[(&str, f64)]) -> std::collections::BTreeMap<String, v1::value::Scalar> {
-        of.iter().map(|(n, value)| ((*n).to_owned(), v1::value::Scalar { value: *value })).collect()
+    fn amounts(pairs: &[(&str, f64)]) -> std::collections::BTreeMap<String, v1::value::Scalar> {
+        pairs
+            .iter()
+            .map(|(n, value)| ((*n).to_owned(), v1::value::Scalar { value: *value }))
+            .collect()
     }
 
     fn check(role: &str, guarantees: &[(&str, f64)], limits: &[(&str, f64)], expected: &str) {

@@ -31,7 +31,7 @@ pub(crate) fn task_info(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Re
         super::environment::check(&format!("task '{id}': command.environment"), environment)?;
     }
     durations(task)?;
-    shares_no_cgroups(task)?;
+    check_share_cgroups(task)?;
     super::check::of_task(task).map_err(|error| format!("task '{id}' is invalid: {error}"))?;
     let wanted = resources(task, context)?;
     super::limits::of_task(task, &wanted)
@@ -46,11 +46,11 @@ pub(super) fn for_executor(
 ) -> Result<Resources, String> {
     identity(task, context)?;
     if task.command.is_some() && task.executor.is_some() {
-        return Err(two_ways(&task.task_id.value));
+        return Err(command_and_executor_error(&task.task_id.value));
     }
     if !task.limits.is_empty() {
         let id = &task.task_id.value;
-        return Err(unsupported(
+        return Err(unsupported_error(
             id,
             "limits",
             "request the maximum that the task needs in 'resources'",
@@ -81,7 +81,7 @@ fn identity(task: &v1::TaskInfo, context: &Context<'_>) -> Result<(), String> {
     Ok(())
 }
 
-fn two_ways(id: &str) -> String {
+fn command_and_executor_error(id: &str) -> String {
     format!("task '{id}' has both 'command' and 'executor': exactly one must be set")
 }
 
@@ -90,15 +90,15 @@ fn own_command(task: &v1::TaskInfo) -> Result<&v1::CommandInfo, String> {
     let id = &task.task_id.value;
     match (&task.command, &task.executor) {
         (Some(command), None) => Ok(command),
-        (Some(_), Some(_)) => Err(two_ways(id)),
+        (Some(_), Some(_)) => Err(command_and_executor_error(id)),
         (None, _) => Err(format!(
             "task '{id}' has neither 'command' nor 'executor': exactly one must be set"
         )),
     }
 }
 
-fn unsupported(id: &str, field: &str, instead: &str) -> String {
-    format!("task '{id}' sets '{field}', which this version of Mezzo does not support: {instead}")
+fn unsupported_error(id: &str, field: &str, advice: &str) -> String {
+    format!("task '{id}' sets '{field}', which this version of Mezzo does not support: {advice}")
 }
 
 fn durations(task: &v1::TaskInfo) -> Result<(), String> {
@@ -125,27 +125,27 @@ fn durations(task: &v1::TaskInfo) -> Result<(), String> {
 
 /// Parses resources and sets the offers' role as their allocation role.
 pub(super) fn allocated(
-    who: &str,
+    subject: &str,
     resources: &[v1::Resource],
     role: &str,
 ) -> Result<Resources, String> {
     for resource in resources {
-        let named = resource.allocation_info.as_ref().and_then(|a| a.role.as_deref());
-        if let Some(named) = named
-            && named != role
+        let allocation_role = resource.allocation_info.as_ref().and_then(|a| a.role.as_deref());
+        if let Some(allocation_role) = allocation_role
+            && allocation_role != role
         {
             return Err(format!(
-                "{who} has resource '{}' with allocation_info.role '{named}' but its offers \
+                "{subject} has resource '{}' with allocation_info.role '{allocation_role}' but its offers \
                  are allocated to role '{role}'",
                 resource.name
             ));
         }
     }
     for resource in resources {
-        volume(who, resource)?;
+        volume(subject, resource)?;
     }
     let wanted = Resources::from_proto(resources)
-        .map_err(|error| format!("{who} has invalid resources: {error}"))?;
+        .map_err(|error| format!("{subject} has invalid resources: {error}"))?;
     Ok(wanted.unallocated().allocate(role))
 }
 
@@ -172,19 +172,19 @@ fn resources(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, St
             context.remaining.unallocated()
         ));
     }
-    leaves_few_ranges(&format!("task '{id}'"), &wanted, context.remaining)?;
+    check_range_count(&format!("task '{id}'"), &wanted, context.remaining)?;
     Ok(wanted)
 }
 
 /// Checks that a task or executor does not split the offer's free ports into too many ranges. Each later task would
 /// have to process all these ranges.
-pub(super) fn leaves_few_ranges(
-    who: &str,
+pub(super) fn check_range_count(
+    subject: &str,
     wanted: &Resources,
     remaining: &Resources,
 ) -> Result<(), String> {
-    let (asked, before) = (count_ranges(wanted), count_ranges(remaining));
-    if asked == 0 || before + asked <= RANGES_MAX {
+    let (requested, before) = (count_ranges(wanted), count_ranges(remaining));
+    if requested == 0 || before + requested <= RANGES_MAX {
         return Ok(());
     }
     let after = count_ranges(&remaining.without(wanted));
@@ -192,19 +192,19 @@ pub(super) fn leaves_few_ranges(
         return Ok(());
     }
     Err(format!(
-        "{who} would split the agent's free ports into {after} ranges: at most {RANGES_MAX} are \
+        "{subject} would split the agent's free ports into {after} ranges: at most {RANGES_MAX} are \
          allowed; ask for consecutive ports"
     ))
 }
 
 /// Checks that each resource name is either entirely revocable or entirely non-revocable.
-pub(super) fn uniform_revocability(who: &str, wanted: &Resources) -> Result<(), String> {
+pub(super) fn uniform_revocability(subject: &str, wanted: &Resources) -> Result<(), String> {
     // The list is sorted by name, so it is enough to compare neighbours.
-    for (one, next) in wanted.iter().zip(wanted.iter().skip(1)) {
-        if one.revocable != next.revocable && one.name == next.name {
+    for (current, next) in wanted.iter().zip(wanted.iter().skip(1)) {
+        if current.revocable != next.revocable && current.name == next.name {
             return Err(format!(
-                "{who} asks for both revocable and non-revocable '{}': they cannot be mixed",
-                one.name
+                "{subject} asks for both revocable and non-revocable '{}': they cannot be mixed",
+                current.name
             ));
         }
     }
@@ -212,7 +212,7 @@ pub(super) fn uniform_revocability(who: &str, wanted: &Resources) -> Result<(), 
 }
 
 /// Rejects `share_cgroups = false`, which only tasks in a task group may set.
-pub(super) fn shares_no_cgroups(task: &v1::TaskInfo) -> Result<(), String> {
+pub(super) fn check_share_cgroups(task: &v1::TaskInfo) -> Result<(), String> {
     let linux = task.container.as_ref().and_then(|container| container.linux_info.as_ref());
     if linux.and_then(|linux| linux.share_cgroups) == Some(false) {
         return Err(format!(
@@ -224,32 +224,32 @@ pub(super) fn shares_no_cgroups(task: &v1::TaskInfo) -> Result<(), String> {
 }
 
 /// Checks that a persistent volume has a valid path in the sandbox.
-fn volume(who: &str, resource: &v1::Resource) -> Result<(), String> {
+fn volume(subject: &str, resource: &v1::Resource) -> Result<(), String> {
     let Some(disk) = &resource.disk else { return Ok(()) };
     let persistence = disk.persistence.as_ref().map(|persistence| persistence.id.as_str());
     match (persistence, &disk.volume) {
         (None, None) => Ok(()),
         (None, Some(_)) => Err(format!(
-            "{who} has a disk with 'disk.volume' but without 'disk.persistence': only persistent volumes can be \
+            "{subject} has a disk with 'disk.volume' but without 'disk.persistence': only persistent volumes can be \
              mounted"
         )),
         (Some(volume), None) => Err(format!(
-            "{who} uses the persistent volume '{volume}' without 'disk.volume': set it to specify the volume's \
+            "{subject} uses the persistent volume '{volume}' without 'disk.volume': set it to specify the volume's \
              path in the sandbox"
         )),
         (Some(volume), Some(mount)) if mount.host_path.is_some() => Err(format!(
-            "{who} uses the persistent volume '{volume}' with 'disk.volume.host_path': omit it, because the agent \
+            "{subject} uses the persistent volume '{volume}' with 'disk.volume.host_path': omit it, because the agent \
              chooses the host path"
         )),
         (Some(volume), Some(mount)) if mount.source.is_some() || mount.image.is_some() => {
             Err(format!(
-                "{who} uses the persistent volume '{volume}' with 'disk.volume.source' or 'disk.volume.image': omit both"
+                "{subject} uses the persistent volume '{volume}' with 'disk.volume.source' or 'disk.volume.image': omit both"
             ))
         }
         (Some(volume), Some(mount)) => mezzo_types::validate_container_path(&mount.container_path)
             .map_err(|rule| {
                 format!(
-                    "{who} uses the persistent volume '{volume}' with 'disk.volume.container_path' \
+                    "{subject} uses the persistent volume '{volume}' with 'disk.volume.container_path' \
                      '{}', which {rule}",
                     mount.container_path
                 )
@@ -267,7 +267,8 @@ mod tests {
     #[test]
     fn finds_mixed_revocability_among_many_names() {
         let named = |name: &str| Resource::new(name, Value::Scalar(Scalar::ONE));
-        let mut wanted: Resources = (0..100_000).map(|at| named(&format!("r{at:06}"))).collect();
+        let mut wanted: Resources =
+            (0..100_000).map(|index| named(&format!("r{index:06}"))).collect();
         wanted.insert(Resource { revocable: true, ..named("z") });
         assert_eq!(uniform_revocability("task", &wanted), Ok(()));
         wanted.insert(named("z"));

@@ -7,11 +7,11 @@ use mezzo_proto::v1::master::Call;
 use mezzo_proto::v1::master::call::{DrainAgent, Type};
 use mezzo_types::{AgentId, FrameworkId};
 
-use super::{CallError, missing, not_answered};
+use super::{CallError, missing, unsupported};
 use crate::leader::handle::{Handle, LeaderGone};
 
 /// Executes a call that changes the cluster.
-pub(super) async fn carry_out(
+pub(super) async fn execute(
     handle: &Handle,
     caller: &Caller,
     kind: Type,
@@ -21,13 +21,13 @@ pub(super) async fn carry_out(
         Type::Teardown => {
             let teardown = call.teardown.ok_or_else(|| missing("teardown"))?;
             let framework = FrameworkId::from(&teardown.framework_id);
-            done(handle.teardown(caller.principal(), framework).await)
+            into_call_result(handle.teardown(caller.principal(), framework).await)
         }
         Type::MarkAgentGone => {
             let mark = call.mark_agent_gone.ok_or_else(|| missing("mark_agent_gone"))?;
-            done(handle.mark_agent_gone(AgentId::from(&mark.agent_id)).await)
+            into_call_result(handle.mark_agent_gone(AgentId::from(&mark.agent_id)).await)
         }
-        other => done(handle.execute(parse_command(other, call)?).await),
+        other => into_call_result(handle.execute(parse_command(other, call)?).await),
     }
 }
 
@@ -72,14 +72,14 @@ pub(crate) fn parse_command(kind: Type, call: Call) -> Result<OperatorCommand, C
             OperatorCommand::Drain { agent: AgentId::from(&drain.agent_id), config }
         }
         Type::DeactivateAgent => {
-            let order = call.deactivate_agent.ok_or_else(|| missing("deactivate_agent"))?;
-            OperatorCommand::Deactivate(AgentId::from(&order.agent_id))
+            let deactivate = call.deactivate_agent.ok_or_else(|| missing("deactivate_agent"))?;
+            OperatorCommand::Deactivate(AgentId::from(&deactivate.agent_id))
         }
         Type::ReactivateAgent => {
-            let order = call.reactivate_agent.ok_or_else(|| missing("reactivate_agent"))?;
-            OperatorCommand::Reactivate(AgentId::from(&order.agent_id))
+            let reactivate = call.reactivate_agent.ok_or_else(|| missing("reactivate_agent"))?;
+            OperatorCommand::Reactivate(AgentId::from(&reactivate.agent_id))
         }
-        other => return Err(not_answered(other)),
+        other => return Err(unsupported(other)),
     })
 }
 
@@ -96,7 +96,9 @@ fn drain_config(drain: &DrainAgent) -> v1::DrainConfig {
 
 /// Converts the leader loop's reply to a command into success, or into an error with an HTTP status. Use this function
 /// for commands whose response has no body.
-pub(super) fn done(result: Result<Result<Answer, Refusal>, LeaderGone>) -> Result<(), CallError> {
+pub(super) fn into_call_result(
+    result: Result<Result<Answer, Refusal>, LeaderGone>,
+) -> Result<(), CallError> {
     match result {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(refusal)) => {

@@ -16,8 +16,8 @@ pub(super) fn level() -> Response {
 }
 
 /// Handles SET_LOGGING_LEVEL. The level reverts after the given duration.
-pub(super) fn set_level(order: &SetLoggingLevel) -> Result<(), CallError> {
-    let nanoseconds = order.duration.nanoseconds;
+pub(super) fn set_level(request: &SetLoggingLevel) -> Result<(), CallError> {
+    let nanoseconds = request.duration.nanoseconds;
     let Ok(nanoseconds) = u64::try_from(nanoseconds) else {
         let message =
             format!("set_logging_level.duration is {nanoseconds} ns: it must not be negative");
@@ -28,6 +28,6 @@ pub(super) fn set_level(order: &SetLoggingLevel) -> Result<(), CallError> {
             "cannot change the log level: logging was not initialised in this process".to_owned();
         return Err(CallError { code: 501, message });
     };
-    verbosity.set(order.level, Duration::from_nanos(nanoseconds));
+    verbosity.set(request.level, Duration::from_nanos(nanoseconds));
     Ok(())
 }

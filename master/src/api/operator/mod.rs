@@ -75,7 +75,7 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
     })?;
     // Reject an unknown call type before checking `Accept`, as Mesos does. Clients probe for newer streaming calls and
     // expect 501, whatever `Accept` they send.
-    if let Some(CallError { message, .. }) = unknown(&call) {
+    if let Some(CallError { message, .. }) = unknown_type_error(&call) {
         return Err(refuse(StatusCode::NOT_IMPLEMENTED, message));
     }
     let accepted = Encoding::accepted(&parts.headers)?;
@@ -84,7 +84,7 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
         return answered;
     }
     // Mesos returns 202 for operations that the agent has yet to apply.
-    let done =
+    let success_status =
         if reservations::is_operation(&call) { StatusCode::ACCEPTED } else { StatusCode::OK };
     match invoke(&context, call, &caller).await {
         Ok(Some(response)) => {
@@ -94,7 +94,7 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
             };
             Ok(([(header::CONTENT_TYPE, accepted.mime())], body).into_response())
         }
-        Ok(None) => Ok(done.into_response()),
+        Ok(None) => Ok(success_status.into_response()),
         Err(CallError { code, message }) => {
             Err(refuse(StatusCode::from_u16(code).unwrap_or(StatusCode::BAD_REQUEST), message))
         }
@@ -117,13 +117,13 @@ pub(crate) async fn invoke(
     caller: &Caller,
 ) -> Result<Option<OperatorResponse>, CallError> {
     if !is_command(call.r#type()) {
-        return carry_out(context, call, caller).await;
+        return execute(context, call, caller).await;
     }
-    let order = AuditGuard::new(caller, for_audit(&call));
+    let audit = AuditGuard::new(caller, for_audit(&call));
     let (context, caller) = (context.clone(), caller.clone());
     let audited = async move {
-        let outcome = carry_out(&context, call, &caller).await;
-        order.ended(&outcome);
+        let outcome = execute(&context, call, &caller).await;
+        audit.log_outcome(&outcome);
         outcome
     };
     uninterrupted(audited).await
@@ -156,10 +156,10 @@ fn for_audit(call: &Call) -> String {
 /// Returns whether the call changes state.
 fn is_command(kind: Type) -> bool {
     let name = kind.as_str_name();
-    !["GET_", "LIST_", "READ_"].iter().any(|asks| name.starts_with(asks))
+    !["GET_", "LIST_", "READ_"].iter().any(|prefix| name.starts_with(prefix))
 }
 
-async fn carry_out(
+async fn execute(
     context: &Context,
     call: Call,
     caller: &Caller,
@@ -184,8 +184,8 @@ async fn carry_out(
         | Type::GetFlags => settings::answer(context, caller, kind).await?,
         Type::GetLoggingLevel => logging::level(),
         Type::SetLoggingLevel => {
-            let order = call.set_logging_level.ok_or_else(|| missing("set_logging_level"))?;
-            logging::set_level(&order)?;
+            let request = call.set_logging_level.ok_or_else(|| missing("set_logging_level"))?;
+            logging::set_level(&request)?;
             return Ok(None);
         }
         #[expect(deprecated, reason = "old clients use the deprecated quota calls")]
@@ -201,7 +201,7 @@ async fn carry_out(
         | Type::DrainAgent
         | Type::DeactivateAgent
         | Type::ReactivateAgent => {
-            commands::carry_out(&handle, caller, kind, call).await?;
+            commands::execute(&handle, caller, kind, call).await?;
             return Ok(None);
         }
         Type::ReserveResources
@@ -212,18 +212,18 @@ async fn carry_out(
         | Type::ShrinkVolume => {
             let (agent, operation) = reservations::operation_of(call)?;
             let agent = AgentId::from(&agent);
-            commands::done(handle.operate(agent, operation, caller.principal()).await)?;
+            commands::into_call_result(handle.operate(agent, operation, caller.principal()).await)?;
             return Ok(None);
         }
-        Type::Unknown => return Err(unknown(&call).unwrap_or_else(|| missing("type"))),
-        other => return Err(not_answered(other)),
+        Type::Unknown => return Err(unknown_type_error(&call).unwrap_or_else(|| missing("type"))),
+        other => return Err(unsupported(other)),
     };
     response.r#type = response::Type::from_str_name(kind.as_str_name()).map(|t| t as i32);
     Ok(Some(response))
 }
 
 /// Returns an error if the call's type number is unknown.
-fn unknown(call: &Call) -> Option<CallError> {
+fn unknown_type_error(call: &Call) -> Option<CallError> {
     let number = call.r#type.filter(|number| Type::try_from(*number).is_err())?;
     Some(CallError { code: 501, message: format!("call type {number} is unknown") })
 }
@@ -232,7 +232,7 @@ fn missing(field: &str) -> CallError {
     CallError { code: 400, message: format!("Expecting '{field}' to be present") }
 }
 
-fn not_answered(kind: Type) -> CallError {
+fn unsupported(kind: Type) -> CallError {
     let message = format!("call {} is not supported by this version of Mezzo", kind.as_str_name());
     CallError { code: 501, message }
 }

@@ -12,8 +12,8 @@ use mezzo_access::Caller;
 /// Checks that the caller may make the call. A missing call body is rejected later, by the handler.
 #[expect(deprecated, reason = "old clients use the deprecated quota calls")]
 pub(super) fn check(caller: &Caller, call: &Call) -> Result<(), AccessDenied> {
-    let all = |action| caller.check(action, None);
-    let one = |action, role: &str| caller.check(action, Some(role));
+    let check_all = |action| caller.check(action, None);
+    let check_object = |action, role: &str| caller.check(action, Some(role));
     match call.r#type() {
         Type::UpdateWeights => {
             let roles = call.update_weights.iter().flat_map(|update| &update.weight_infos);
@@ -28,25 +28,29 @@ pub(super) fn check(caller: &Caller, call: &Call) -> Result<(), AccessDenied> {
             caller.acls().check_each(caller.name(), Action::UpdateQuotas, roles)
         }
         Type::SetQuota => call.set_quota.iter().try_for_each(|set| {
-            one(Action::UpdateQuotas, set.quota_request.role.as_deref().unwrap_or(UNRESERVED_ROLE))
+            check_object(
+                Action::UpdateQuotas,
+                set.quota_request.role.as_deref().unwrap_or(UNRESERVED_ROLE),
+            )
         }),
-        Type::RemoveQuota => {
-            call.remove_quota.iter().try_for_each(|remove| one(Action::UpdateQuotas, &remove.role))
-        }
-        Type::UpdateMaintenanceSchedule => all(Action::UpdateMaintenanceSchedules),
-        Type::StartMaintenance => all(Action::StartMaintenances),
-        Type::StopMaintenance => all(Action::StopMaintenances),
+        Type::RemoveQuota => call
+            .remove_quota
+            .iter()
+            .try_for_each(|remove| check_object(Action::UpdateQuotas, &remove.role)),
+        Type::UpdateMaintenanceSchedule => check_all(Action::UpdateMaintenanceSchedules),
+        Type::StartMaintenance => check_all(Action::StartMaintenances),
+        Type::StopMaintenance => check_all(Action::StopMaintenances),
         Type::DrainAgent => {
-            all(Action::DrainAgents)?;
+            check_all(Action::DrainAgents)?;
             let marks_gone = call.drain_agent.as_ref().is_some_and(|drain| drain.mark_gone());
-            if marks_gone { all(Action::MarkAgentsGone) } else { Ok(()) }
+            if marks_gone { check_all(Action::MarkAgentsGone) } else { Ok(()) }
         }
-        Type::DeactivateAgent => all(Action::DeactivateAgents),
-        Type::ReactivateAgent => all(Action::ReactivateAgents),
-        Type::MarkAgentGone => all(Action::MarkAgentsGone),
-        Type::SetLoggingLevel => all(Action::SetLogLevel),
-        Type::GetFlags => all(Action::ViewFlags),
-        Type::GetMetrics => one(Action::GetEndpoints, "/metrics/snapshot"),
+        Type::DeactivateAgent => check_all(Action::DeactivateAgents),
+        Type::ReactivateAgent => check_all(Action::ReactivateAgents),
+        Type::MarkAgentGone => check_all(Action::MarkAgentsGone),
+        Type::SetLoggingLevel => check_all(Action::SetLogLevel),
+        Type::GetFlags => check_all(Action::ViewFlags),
+        Type::GetMetrics => check_object(Action::GetEndpoints, "/metrics/snapshot"),
         // The core authorizes these calls, because it knows the owners of the affected objects.
         Type::Teardown
         | Type::ReserveResources
@@ -80,11 +84,11 @@ mod tests {
     use mezzo_proto::json;
 
     use super::*;
-    use crate::access::callers::caller_by;
+    use crate::access::callers::caller_with_acls;
 
     fn denied(acls: &str, call: &str) -> Option<Action> {
         let call: Call = json::from_slice(call.as_bytes()).expect("a call");
-        check(&caller_by("ann", acls), &call).err().map(|denied| denied.verdict.action)
+        check(&caller_with_acls("ann", acls), &call).err().map(|denied| denied.verdict.action)
     }
 
     #[test]
@@ -126,21 +130,21 @@ mod tests {
     /// Catches new API calls that lack a permission check.
     #[test]
     fn denies_every_command_without_permission() {
-        let reserves = |name: &str| {
+        let is_checked_by_core = |name: &str| {
             ["TEARDOWN", "RESERVE_", "UNRESERVE_", "CREATE_", "DESTROY_", "GROW_", "SHRINK_"]
                 .iter()
-                .any(|of_core| name.starts_with(of_core))
+                .any(|prefix| name.starts_with(prefix))
         };
-        let asks = |name: &str| {
+        let is_read = |name: &str| {
             ["GET_", "LIST_", "READ_", "SUBSCRIBE", "UNKNOWN"]
                 .iter()
-                .any(|ask| name.starts_with(ask))
+                .any(|prefix| name.starts_with(prefix))
         };
         let kinds: Vec<Type> = (0..1000).filter_map(|kind| Type::try_from(kind).ok()).collect();
         assert!(kinds.len() >= 40, "{kinds:?}");
         for kind in kinds {
             let name = kind.as_str_name();
-            if asks(name) || reserves(name) {
+            if is_read(name) || is_checked_by_core(name) {
                 continue;
             }
             let role = r#"{"role":"ops"}"#;

@@ -6,7 +6,7 @@ use mezzo_proto::v1::master::call::Type;
 use mezzo_proto::v1::master::response::{GetHealth, GetMaster, GetMetrics, GetVersion};
 use mezzo_telemetry::Metrics;
 
-use super::{CallError, MESOS_VERSION, not_answered};
+use super::{CallError, MESOS_VERSION, unsupported};
 use crate::api::Context;
 use crate::api::metrics::scrape;
 
@@ -31,7 +31,7 @@ pub(super) async fn answer(context: &Context, kind: Type) -> Result<Response, Ca
             }),
             ..empty
         },
-        other => return Err(not_answered(other)),
+        other => return Err(unsupported(other)),
     };
     Ok(response)
 }

@@ -7,7 +7,7 @@ use mezzo_proto::v1::master::response::{
     GetFlags, GetMaintenanceSchedule, GetMaintenanceStatus, GetQuota, GetWeights,
 };
 
-use super::{CallError, not_answered};
+use super::{CallError, unsupported};
 use crate::api::Context;
 
 /// Answers a call that reads weights, quotas, maintenance or flags. Responds after a quorum has confirmed that this
@@ -40,9 +40,9 @@ pub(super) async fn answer(
             }
             response.get_flags = Some(GetFlags { flags });
         }
-        other => return Err(not_answered(other)),
+        other => return Err(unsupported(other)),
     }
-    let certain = context.handle.confirm().await;
-    certain.map_err(|gone| CallError { code: 503, message: gone.to_string() })?;
+    let confirmed = context.handle.confirm().await;
+    confirmed.map_err(|gone| CallError { code: 503, message: gone.to_string() })?;
     Ok(response)
 }

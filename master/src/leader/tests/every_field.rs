@@ -195,7 +195,7 @@ impl World {
         let counters = Counters { cluster_id: "c".to_owned(), ..Counters::default() };
         let registry = Registry { counters, ..registry };
         let clock = Clock::start();
-        let standby = Standby::new(&Flags::of(&[]), clock, &registry);
+        let standby = Standby::new(&Flags::from_args(&[]), clock, &registry);
         let (core, view, metrics) = standby.lead(1, MasterInfo::default());
         let (statistics, _) = watch::channel(core.statistics());
         let (_handle, inbox) = Handle::new();
@@ -213,9 +213,13 @@ impl World {
         };
         world.subscribe(world.stream, events);
         let link = LinkId(1);
-        world.take(Message::Link { link, messages });
+        world.handle_message(Message::Link { link, messages });
         let message = Box::new(register(None, Vec::new(), Vec::new()));
-        world.take(Message::Input(Input::AgentMessage { link, principal: None, message }));
+        world.handle_message(Message::Input(Input::AgentMessage {
+            link,
+            principal: None,
+            message,
+        }));
         let mut next = || world.events.recv().now_or_never().flatten().expect("an event");
         let framework = next().subscribed.expect("SUBSCRIBED").framework_id.value;
         let offer = next().offers.expect("OFFERS").offers.remove(0);
@@ -228,16 +232,16 @@ impl World {
         let (kind, body) = SCHEDULER_CALLS[0];
         let call = Box::new(self.scheduler_call(kind, body));
         let first = Input::Subscribe { stream, call, principal: None };
-        self.take(Message::Stream { stream, events, first, charge: None });
+        self.handle_message(Message::Stream { stream, events, first, charge: None });
     }
 
     /// Passes a message to the loop and commits the resulting entries immediately.
-    fn take(&mut self, message: Message) {
-        self.leader.take(message);
-        self.leader.settle().expect("the master should keep leading");
+    fn handle_message(&mut self, message: Message) {
+        self.leader.handle_message(message);
+        self.leader.apply_effects().expect("the master should keep leading");
         while !self.leader.in_flight.is_empty() {
-            self.leader.notification(LogNotification::Committed);
-            self.leader.settle().expect("the master should keep leading");
+            self.leader.handle_notification(LogNotification::Committed);
+            self.leader.apply_effects().expect("the master should keep leading");
         }
     }
 
@@ -269,44 +273,52 @@ impl World {
             let (events, _received) = queue::queue(queue::QueueLimits::messages(100));
             let stream = StreamId(3);
             let first = Input::Subscribe { stream, call, principal: None };
-            self.take(Message::Stream { stream, events, first, charge: None });
+            self.handle_message(Message::Stream { stream, events, first, charge: None });
         } else {
             let stream = Some(self.stream);
             let task_infos = raw::task_infos(&bytes).expect("valid");
-            self.ask(|request| Input::Call { request, stream, call, task_infos });
+            self.request(|request| Input::Call { request, stream, call, task_infos });
         }
     }
 
     fn send_operator_call(&mut self, bytes: Vec<u8>) {
         let call = master::Call::decode(bytes::Bytes::from(bytes)).expect("valid");
-        self.ask(|request| input_of(call.r#type(), call, request));
+        self.request(|request| input_of(call.r#type(), call, request));
     }
 
     /// Sends an agent's message over a new connection. Returns whether the connection is still open.
     fn send_agent_message(&mut self, message: AgentToMaster) -> bool {
         let link = LinkId(5);
         let (messages, _received) = queue::queue(queue::QueueLimits::messages(100));
-        self.take(Message::Link { link, messages });
+        self.handle_message(Message::Link { link, messages });
         let message = Box::new(message);
-        self.take(Message::Input(Input::AgentMessage { link, principal: None, message }));
+        self.handle_message(Message::Input(Input::AgentMessage { link, principal: None, message }));
         self.leader.links.contains_key(&link)
     }
 
     /// Makes a request, which must be answered. Returns the error, if the request was rejected.
-    fn ask(&mut self, input: impl FnOnce(RequestId) -> Input) -> Option<Refusal> {
+    fn request(&mut self, input: impl FnOnce(RequestId) -> Input) -> Option<Refusal> {
         let request = RequestId(77);
         let (answer, answered) = oneshot::channel();
-        self.take(Message::Request { request, answer, input: input(request), charge: None });
+        self.handle_message(Message::Request {
+            request,
+            answer,
+            input: input(request),
+            charge: None,
+        });
         answered.now_or_never().expect("is answered").expect("is answered").err()
     }
 
     /// Checks that every command fitted into the log and that a new framework can still subscribe.
-    fn check(&mut self, what: &str) {
-        assert!(self.leader.unlogged.is_empty(), "{what} leads to a command that is too large");
+    fn check(&mut self, description: &str) {
+        assert!(
+            self.leader.unlogged.is_empty(),
+            "{description} leads to a command that is too large"
+        );
         let (events, mut received) = queue::queue(queue::QueueLimits::messages(100));
         self.subscribe(StreamId(99), events);
         let first = received.recv().now_or_never().flatten().expect("an event");
-        assert!(first.subscribed.is_some(), "after {what}: {first:?}");
+        assert!(first.subscribed.is_some(), "after {description}: {first:?}");
     }
 }
 
@@ -458,15 +470,15 @@ fn part_of(message: &[u8], field: &FieldDescriptorProto) -> Option<Part> {
     None
 }
 
-/// Returns a copy of the encoded `message` in which `field` has the value `content`. The field replaces the bytes at
-/// `instead`, or is appended if `instead` is `None`.
+/// Returns a copy of the encoded `message` in which `field` has the value `content`. The field replaces the
+/// bytes at `replaced`, or is appended if `replaced` is `None`.
 fn with_part(
     message: &[u8],
     field: &FieldDescriptorProto,
-    instead: Option<&Part>,
+    replaced: Option<&Part>,
     content: &[u8],
 ) -> Vec<u8> {
-    let (before, after) = match instead {
+    let (before, after) = match replaced {
         Some(part) => (&message[..part.whole.start], &message[part.whole.end..]),
         None => (message, &[][..]),
     };
@@ -485,7 +497,7 @@ fn leader_survives_oversized_scheduler_calls() {
     let schema = Schema::new();
     for kind in (1..100).filter_map(|number| scheduler::call::Type::try_from(number).ok()) {
         let name = kind.as_str_name();
-        let bodies = SCHEDULER_CALLS.iter().filter(|(of, _)| *of == kind);
+        let bodies = SCHEDULER_CALLS.iter().filter(|(call_type, _)| *call_type == kind);
         let template = |(kind, body): &(_, &str)| World::new().scheduler_call(*kind, body);
         let templates: Vec<_> = bodies.map(|call| template(call).encode_to_vec()).collect();
         assert!(!templates.is_empty(), "{name} has no template: add one");
@@ -503,7 +515,7 @@ fn leader_survives_oversized_operator_calls() {
     let schema = Schema::new();
     for kind in (1..200).filter_map(|number| master::call::Type::try_from(number).ok()) {
         let name = kind.as_str_name();
-        let bodies = OPERATOR_CALLS.iter().filter(|(of, _)| *of == kind);
+        let bodies = OPERATOR_CALLS.iter().filter(|(call_type, _)| *call_type == kind);
         let template = |(kind, body): &(_, &str)| World::new().operator_call(*kind, body);
         let templates: Vec<_> = bodies.map(|call| template(call).encode_to_vec()).collect();
         if templates.is_empty() {
@@ -554,14 +566,14 @@ fn leader_survives_oversized_agent_registrations() {
     };
     let task =
         v1::TaskInfo { task_id: v1::TaskId { value: "t".to_owned() }, ..v1::TaskInfo::default() };
-    let told = |task: &v1::TaskInfo| AgentTask {
+    let agent_task = |task: &v1::TaskInfo| AgentTask {
         framework_id: "lost".to_owned(),
         task_info: task.encode_to_vec().into(),
         ..AgentTask::default()
     };
     // Sends an agent's message over a new agent connection. Returns whether the message caused a command that was too
     // large for the log, and whether the connection is still open.
-    let bring = |message: AgentToMaster, path: &str| {
+    let send = |message: AgentToMaster, path: &str| {
         let mut world = World::new();
         let is_open = world.send_agent_message(message);
         let is_too_large = !std::mem::take(&mut world.leader.unlogged).is_empty();
@@ -569,11 +581,11 @@ fn leader_survives_oversized_agent_registrations() {
         (is_too_large, is_open)
     };
     let template =
-        register(Some("c-S7"), vec![framework.clone()], vec![told(&task)]).encode_to_vec();
+        register(Some("c-S7"), vec![framework.clone()], vec![agent_task(&task)]).encode_to_vec();
     let name = ".mezzo.internal.v1.AgentToMaster";
     Schema::new().enlarge(name, &[template], &mut |path, bytes| {
         let message = AgentToMaster::decode(bytes.as_slice()).expect("valid");
-        let (is_too_large, is_open) = bring(message, path);
+        let (is_too_large, is_open) = send(message, path);
         assert!(!is_too_large || !is_open, "{path}: the link stays open");
     });
     let resources = vec![v1::Resource {
@@ -581,9 +593,12 @@ fn leader_survives_oversized_agent_registrations() {
         scalar: Some(v1::value::Scalar { value: 1.0 }),
         ..v1::Resource::default()
     }];
-    let message =
-        register(Some("c-S7"), vec![framework], vec![told(&v1::TaskInfo { resources, ..task })]);
+    let message = register(
+        Some("c-S7"),
+        vec![framework],
+        vec![agent_task(&v1::TaskInfo { resources, ..task })],
+    );
     // The master drops a task's resource if the agent has no resource of that kind. The huge resource therefore never
     // reaches the log, and the connection stays open.
-    assert_eq!(bring(message, "a task with huge resources"), (false, true));
+    assert_eq!(send(message, "a task with huge resources"), (false, true));
 }

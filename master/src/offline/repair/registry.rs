@@ -46,16 +46,16 @@ pub(super) fn repair_registry(
     // delete them.
     let (agents_left, frameworks_left) = (admitted(agents), active(frameworks));
     placements.retain(|key, value| {
-        let known = Placement::decode(value.as_slice()).is_ok_and(|placement| {
+        let is_valid = Placement::decode(value.as_slice()).is_ok_and(|placement| {
             agents_left.contains(placement.agent_id.as_bytes())
                 && frameworks_left.contains(placement.framework_id.as_bytes())
         });
-        if !known {
-            let what = keys::name(PLACEMENTS, key);
-            report.lost.push(format!("{what}, because its agent or framework is missing"));
+        if !is_valid {
+            let task_name = keys::name(PLACEMENTS, key);
+            report.lost.push(format!("{task_name}, because its agent or framework is missing"));
             lost = true;
         }
-        known
+        is_valid
     });
     if lost {
         report.consequences.push(
@@ -101,15 +101,16 @@ pub(super) fn repair_operations_and_settings(
                 .to_owned(),
         );
     }
-    let weights = retain(weights, WEIGHTS, report);
-    let quotas = retain(quotas, QUOTAS, report);
+    let weights_lost = retain(weights, WEIGHTS, report);
+    let quotas_lost = retain(quotas, QUOTAS, report);
     let schedule = meta.get(MAINTENANCE_KEY);
-    let schedule = schedule.is_some_and(|value| PutMaintenance::decode(value.as_slice()).is_err());
-    if schedule {
+    let schedule_lost =
+        schedule.is_some_and(|value| PutMaintenance::decode(value.as_slice()).is_err());
+    if schedule_lost {
         meta.remove(MAINTENANCE_KEY);
         report.lost.push("the maintenance schedule".to_owned());
     }
-    if weights || quotas || schedule {
+    if weights_lost || quotas_lost || schedule_lost {
         report.consequences.push(
             "an operator must set the lost weights, quotas or maintenance schedule again"
                 .to_owned(),
@@ -132,11 +133,11 @@ pub(super) fn repair_masters(masters: &mut FamilyContents, report: &mut RepairRe
 fn retain(records: &mut FamilyContents, family: &str, report: &mut RepairReport) -> bool {
     let before = records.len();
     records.retain(|key, value| {
-        let sound = keys::own_key(family, value).as_ref() == Some(key);
-        if !sound {
+        let is_valid = keys::derive_key(family, value).as_ref() == Some(key);
+        if !is_valid {
             report.lost.push(keys::name(family, key));
         }
-        sound
+        is_valid
     });
     records.len() < before
 }
@@ -152,11 +153,15 @@ fn admitted(agents: &FamilyContents) -> BTreeSet<&[u8]> {
 
 /// Returns the ids of the frameworks that are not completed, and so may have tasks.
 fn active(frameworks: &FamilyContents) -> BTreeSet<&[u8]> {
-    let is_over = |value: &Vec<u8>| {
+    let is_completed = |value: &Vec<u8>| {
         let record = FrameworkRecord::decode(value.as_slice());
         record.is_ok_and(|record| record.state() == framework_record::State::Completed)
     };
-    frameworks.iter().filter(|(_, value)| !is_over(value)).map(|(key, _)| key.as_slice()).collect()
+    frameworks
+        .iter()
+        .filter(|(_, value)| !is_completed(value))
+        .map(|(key, _)| key.as_slice())
+        .collect()
 }
 
 /// Reconstructs the counters from existing ids: `<cluster>-S<number>` for agents, `<cluster>-<number>` for

@@ -16,15 +16,15 @@ impl State {
             Some(entry) => (Some(entry.facts.state), entry.load.clone()),
             None => (None, self.unknown_agents.remove(&id).unwrap_or_default()),
         };
-        let shelf = AgentList::from(facts.state);
-        if shelf == AgentList::Registered {
+        let list = AgentList::from(facts.state);
+        if list == AgentList::Registered {
             self.roles.reserved(&facts.total, Direction::Add);
         }
         let entry = Arc::new(AgentEntry { facts: Arc::new(facts), load });
-        let at = self.agents.on(shelf).push(Arc::clone(&entry));
-        self.agent_index.insert(id.clone(), (shelf, at));
+        let position = self.agents.list_mut(list).push(Arc::clone(&entry));
+        self.agent_index.insert(id.clone(), (list, position));
         let was_registered = before.map(AgentList::from) == Some(AgentList::Registered);
-        match (was_registered, shelf == AgentList::Registered) {
+        match (was_registered, list == AgentList::Registered) {
             (false, true) => self.publish(EventData::AgentAdded(entry)),
             (true, false) => self.publish(EventData::AgentRemoved(id)),
             _ => {}
@@ -32,16 +32,16 @@ impl State {
     }
 
     fn take_agent(&mut self, id: &AgentId) -> Option<Arc<AgentEntry>> {
-        let (shelf, at) = self.agent_index.remove(id)?;
-        let pages = self.agents.on(shelf);
-        let entry = pages.swap_remove(at)?;
-        let moved = pages.get(at).and_then(|moved| moved.facts.info.id.as_ref());
-        if let Some((_, of_moved)) =
+        let (list, position) = self.agent_index.remove(id)?;
+        let pages = self.agents.list_mut(list);
+        let entry = pages.swap_remove(position)?;
+        let moved = pages.get(position).and_then(|moved| moved.facts.info.id.as_ref());
+        if let Some((_, moved_position)) =
             moved.and_then(|id| self.agent_index.get_mut(id.value.as_str()))
         {
-            *of_moved = at;
+            *moved_position = position;
         }
-        if shelf == AgentList::Registered {
+        if list == AgentList::Registered {
             self.roles.reserved(&entry.facts.total, Direction::Subtract);
         }
         Some(entry)
@@ -57,7 +57,7 @@ impl State {
         }
     }
 
-    pub(super) fn load(&mut self, agent: &AgentId, change: impl FnOnce(&mut Load)) {
+    pub(super) fn update_load(&mut self, agent: &AgentId, change: impl FnOnce(&mut Load)) {
         with_load(&mut self.agents, &self.agent_index, &mut self.unknown_agents, agent, change);
     }
 }

@@ -18,25 +18,29 @@ impl State {
         info: v1::ExecutorInfo,
     ) {
         let Some(index) = self.framework_index.get_mut(framework) else { return };
-        let Some(entry) = self.frameworks.get_mut(index.at).map(Arc::make_mut) else { return };
+        let Some(entry) = self.frameworks.get_mut(index.position).map(Arc::make_mut) else {
+            return;
+        };
         let key = (agent.clone(), ExecutorId::from(&info.executor_id));
         let executor =
             Arc::new(get_executors::Executor { agent_id: (&key.0).into(), executor_info: info });
         let held = held_by(&executor);
-        let replaced = match index.executors.get(&key).and_then(|at| entry.executors.get_mut(*at)) {
-            Some(place) => {
-                let before = std::mem::replace(place, executor);
-                Some(held_by(&before))
-            }
-            None => {
-                index.executors.insert(key, entry.executors.push(executor));
-                None
-            }
-        };
+        let replaced =
+            match index.executors.get(&key).and_then(|position| entry.executors.get_mut(*position))
+            {
+                Some(existing) => {
+                    let before = std::mem::replace(existing, executor);
+                    Some(held_by(&before))
+                }
+                None => {
+                    index.executors.insert(key, entry.executors.push(executor));
+                    None
+                }
+            };
         if let Some(replaced) = &replaced {
-            self.executor_holds(framework, &agent, replaced, Direction::Subtract);
+            self.count_executor_resources(framework, &agent, replaced, Direction::Subtract);
         }
-        self.executor_holds(framework, &agent, &held, Direction::Add);
+        self.count_executor_resources(framework, &agent, &held, Direction::Add);
     }
 
     pub(super) fn remove_executor(
@@ -46,24 +50,26 @@ impl State {
         executor: ExecutorId,
     ) {
         let Some(index) = self.framework_index.get_mut(framework) else { return };
-        let Some(at) = index.executors.remove(&(agent.clone(), executor)) else { return };
-        let Some(entry) = self.frameworks.get_mut(index.at).map(Arc::make_mut) else { return };
-        let held = entry.executors.swap_remove(at).as_deref().map(held_by);
-        if let Some(moved) = entry.executors.get(at) {
+        let Some(position) = index.executors.remove(&(agent.clone(), executor)) else { return };
+        let Some(entry) = self.frameworks.get_mut(index.position).map(Arc::make_mut) else {
+            return;
+        };
+        let held = entry.executors.swap_remove(position).as_deref().map(held_by);
+        if let Some(moved) = entry.executors.get(position) {
             let key = (
                 AgentId::from(&moved.agent_id),
                 ExecutorId::from(&moved.executor_info.executor_id),
             );
-            index.executors.insert(key, at);
+            index.executors.insert(key, position);
         }
         if let Some(held) = &held {
-            self.executor_holds(framework, &agent, held, Direction::Subtract);
+            self.count_executor_resources(framework, &agent, held, Direction::Subtract);
         }
     }
 
     /// Adds an executor's own resources to the totals of its framework, role and agent, or subtracts them. The
     /// resources count from the moment the executor is launched.
-    fn executor_holds(
+    fn count_executor_resources(
         &mut self,
         framework: &FrameworkId,
         agent: &AgentId,
@@ -74,14 +80,18 @@ impl State {
             entry.allocated.change(held, direction);
         }
         self.roles.allocated(held, direction);
-        self.load(agent, |load| load.allocated.change(held, direction));
+        self.update_load(agent, |load| load.allocated.change(held, direction));
     }
 
     pub(super) fn put_operation(&mut self, operation: v1::Operation) {
         let uuid = operation.uuid.value.clone();
         let operation = Arc::new(operation);
-        match self.operation_index.get(&uuid).and_then(|at| self.operations.get_mut(*at)) {
-            Some(place) => *place = operation,
+        match self
+            .operation_index
+            .get(&uuid)
+            .and_then(|position| self.operations.get_mut(*position))
+        {
+            Some(existing) => *existing = operation,
             None => {
                 self.operation_index.insert(uuid, self.operations.push(operation));
             }
@@ -89,10 +99,10 @@ impl State {
     }
 
     pub(super) fn remove_operation(&mut self, uuid: &Bytes) {
-        let Some(at) = self.operation_index.remove(uuid) else { return };
-        self.operations.swap_remove(at);
-        if let Some(moved) = self.operations.get(at) {
-            self.operation_index.insert(moved.uuid.value.clone(), at);
+        let Some(position) = self.operation_index.remove(uuid) else { return };
+        self.operations.swap_remove(position);
+        if let Some(moved) = self.operations.get(position) {
+            self.operation_index.insert(moved.uuid.value.clone(), position);
         }
     }
 }

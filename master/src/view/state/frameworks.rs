@@ -21,8 +21,9 @@ impl State {
             self.forget_completed_framework(&id);
             self.roles.subscribed(&facts.info, Direction::Add);
             let entry = FrameworkEntry::new((*facts).clone());
-            let at = self.frameworks.push(Arc::new(entry));
-            let index = FrameworkIndex { at, tasks: HashMap::new(), executors: HashMap::new() };
+            let position = self.frameworks.push(Arc::new(entry));
+            let index =
+                FrameworkIndex { position, tasks: HashMap::new(), executors: HashMap::new() };
             self.framework_index.insert(id, index);
             return self.publish(EventData::FrameworkAdded(facts));
         };
@@ -38,8 +39,8 @@ impl State {
     /// Removes a framework from the history. A completed framework can become active again if the master removed it
     /// without banning its id. The master does that for frameworks that it knows only from the reports of agents.
     fn forget_completed_framework(&mut self, id: &FrameworkId) {
-        let at = self.completed.iter().position(|entry| entry.id() == id.as_str());
-        let forgotten = at.and_then(|at| self.completed.remove(at));
+        let position = self.completed.iter().position(|entry| entry.id() == id.as_str());
+        let forgotten = position.and_then(|position| self.completed.remove(position));
         self.history_bytes -= forgotten.map_or(0, |entry| entry.completed_bytes);
     }
 
@@ -57,11 +58,11 @@ impl State {
             self.remove_executor(id, agent, executor);
         }
         let Some(index) = self.framework_index.remove(id) else { return };
-        let Some(mut entry) = self.frameworks.swap_remove(index.at) else { return };
-        if let Some(moved) = self.frameworks.get(index.at)
-            && let Some(of_moved) = self.framework_index.get_mut(moved.id())
+        let Some(mut entry) = self.frameworks.swap_remove(index.position) else { return };
+        if let Some(moved) = self.frameworks.get(index.position)
+            && let Some(moved_index) = self.framework_index.get_mut(moved.id())
         {
-            of_moved.at = index.at;
+            moved_index.position = index.position;
         }
         let completed = Arc::make_mut(&mut entry);
         for offer in completed.offers.iter() {
@@ -87,7 +88,7 @@ impl State {
                 &self.agent_index,
                 &mut self.unknown_agents,
                 &AgentId::from(task.agent_id()),
-                |load| load.hide(id, task.state()),
+                |load| load.remove_task(id, task.state()),
             );
         }
         completed.offers = Pages::default();
@@ -103,7 +104,7 @@ impl State {
         completed.facts = Arc::clone(&facts);
         self.roles.subscribed(&facts.info, Direction::Subtract);
         self.completed.push_back(entry);
-        while self.completed.len() > self.memory.completed_frameworks {
+        while self.completed.len() > self.history_limits.completed_frameworks {
             let oldest = self.completed.pop_front();
             self.history_bytes -= oldest.map_or(0, |oldest| oldest.completed_bytes);
         }

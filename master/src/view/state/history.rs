@@ -11,15 +11,15 @@ impl State {
     /// completed tasks of the framework with the largest history. A step visits every framework, but frees so much that
     /// steps are rare.
     pub(super) fn shorten_history(&mut self) {
-        while self.history_bytes > self.memory.completed_tasks_bytes {
-            let here = self.frameworks.iter().map(|entry| entry.completed_bytes).enumerate();
-            let over = self.completed.iter().map(|entry| entry.completed_bytes).enumerate();
-            let largest = |(_, bytes): &(usize, usize)| *bytes;
-            let (here, over) = (here.max_by_key(largest), over.max_by_key(largest));
-            let is_over = over.map(|(_, bytes)| bytes) > here.map(|(_, bytes)| bytes);
-            let entry = match (is_over, here, over) {
-                (true, _, Some((at, _))) => self.completed.get_mut(at),
-                (false, Some((at, _)), _) => self.frameworks.get_mut(at),
+        while self.history_bytes > self.history_limits.completed_tasks_bytes {
+            let current = self.frameworks.iter().map(|entry| entry.completed_bytes).enumerate();
+            let completed = self.completed.iter().map(|entry| entry.completed_bytes).enumerate();
+            let by_size = |(_, bytes): &(usize, usize)| *bytes;
+            let (current, completed) = (current.max_by_key(by_size), completed.max_by_key(by_size));
+            let is_completed = completed.map(|(_, bytes)| bytes) > current.map(|(_, bytes)| bytes);
+            let entry = match (is_completed, current, completed) {
+                (true, _, Some((position, _))) => self.completed.get_mut(position),
+                (false, Some((position, _)), _) => self.frameworks.get_mut(position),
                 _ => None,
             };
             let Some(entry) = entry.map(Arc::make_mut) else { return };
@@ -29,7 +29,7 @@ impl State {
             if forgotten.is_empty() {
                 return;
             }
-            if is_over {
+            if is_completed {
                 // The agents' task counts need no update, because they exclude the tasks of completed frameworks.
                 continue;
             }
@@ -40,7 +40,7 @@ impl State {
                     &self.agent_index,
                     &mut self.unknown_agents,
                     &AgentId::from(task.agent_id()),
-                    |load| load.hide(&framework, task.state()),
+                    |load| load.remove_task(&framework, task.state()),
                 );
             }
         }

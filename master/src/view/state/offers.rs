@@ -17,24 +17,25 @@ impl State {
         let OfferEntry(offer) = &*entry;
         let Some(framework) = self.framework_mut(&offer.framework) else { return };
         framework.offered.add(&offer.resources);
-        let at = framework.offers.push(Arc::clone(&entry));
-        self.offers.insert(offer.id.clone(), (offer.framework.clone(), at));
+        let position = framework.offers.push(Arc::clone(&entry));
+        self.offers.insert(offer.id.clone(), (offer.framework.clone(), position));
         self.roles.offered(&offer.resources, Direction::Add);
-        self.load(&offer.agent, |load| load.offered.add(&offer.resources));
+        self.update_load(&offer.agent, |load| load.offered.add(&offer.resources));
     }
 
     pub(super) fn remove_offer(&mut self, id: &OfferId) {
-        let Some((framework, at)) = self.offers.remove(id) else { return };
+        let Some((framework, position)) = self.offers.remove(id) else { return };
         let Some(entry) = self.framework_mut(&framework) else { return };
-        let Some(offer) = entry.offers.swap_remove(at) else { return };
+        let Some(offer) = entry.offers.swap_remove(position) else { return };
         let OfferEntry(offer) = &*offer;
         entry.offered.subtract(&offer.resources);
-        let moved = entry.offers.get(at).map(Arc::clone);
-        if let Some((_, of_moved)) = moved.and_then(|moved| self.offers.get_mut(&moved.0.id)) {
-            *of_moved = at;
+        let moved = entry.offers.get(position).map(Arc::clone);
+        if let Some((_, moved_position)) = moved.and_then(|moved| self.offers.get_mut(&moved.0.id))
+        {
+            *moved_position = position;
         }
         self.roles.offered(&offer.resources, Direction::Subtract);
-        self.load(&offer.agent, |load| load.offered.subtract(&offer.resources));
+        self.update_load(&offer.agent, |load| load.offered.subtract(&offer.resources));
     }
 
     pub(super) fn put_inverse_offer(&mut self, offer: v1::InverseOffer) {
@@ -42,19 +43,19 @@ impl State {
         let framework = FrameworkId::from(&offer.framework_id);
         let id = offer.id.value.clone();
         let Some(entry) = self.framework_mut(&framework) else { return };
-        let at = entry.inverse_offers.push(Arc::new(offer));
-        self.inverse_offers.insert(id, (framework, at));
+        let position = entry.inverse_offers.push(Arc::new(offer));
+        self.inverse_offers.insert(id, (framework, position));
     }
 
     pub(super) fn remove_inverse_offer(&mut self, id: &v1::OfferId) {
-        let Some((framework, at)) = self.inverse_offers.remove(&id.value) else { return };
+        let Some((framework, position)) = self.inverse_offers.remove(&id.value) else { return };
         let Some(entry) = self.framework_mut(&framework) else { return };
-        entry.inverse_offers.swap_remove(at);
-        let moved = entry.inverse_offers.get(at).map(Arc::clone);
-        if let Some((_, of_moved)) =
+        entry.inverse_offers.swap_remove(position);
+        let moved = entry.inverse_offers.get(position).map(Arc::clone);
+        if let Some((_, moved_position)) =
             moved.and_then(|moved| self.inverse_offers.get_mut(&moved.id.value))
         {
-            *of_moved = at;
+            *moved_position = position;
         }
     }
 }

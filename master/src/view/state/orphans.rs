@@ -31,16 +31,16 @@ pub(in crate::view) struct Orphans {
 impl Orphans {
     /// Removes and returns the last task of a framework on an agent.
     fn pop(&mut self, key: &(FrameworkId, AgentId)) -> Option<TaskEntry> {
-        let Some(at) = self.index.get_mut(key)?.pop_last() else {
+        let Some(position) = self.index.get_mut(key)?.pop_last() else {
             self.index.remove(key);
             return None;
         };
-        let task = self.tasks.swap_remove(at)?;
-        if let Some(moved) = self.tasks.get(at)
+        let task = self.tasks.swap_remove(position)?;
+        if let Some(moved) = self.tasks.get(position)
             && let Some(positions) = self.index.get_mut(&key_of(moved))
         {
             positions.remove(&self.tasks.len());
-            positions.insert(at);
+            positions.insert(position);
         }
         self.bytes -= task.size();
         Some(task)
@@ -79,9 +79,9 @@ impl State {
     fn known_task(&self, task: &v1::Task) -> Option<&TaskEntry> {
         let index = self.framework_index.get(task.framework_id.value.as_str())?;
         let known = index.tasks.get(task.task_id.value.as_str())?;
-        let entry = self.frameworks.get(index.at)?;
+        let entry = self.frameworks.get(index.position)?;
         let pages = if known.is_unreachable() { &entry.unreachable } else { &entry.tasks };
-        pages.get(known.at)
+        pages.get(known.position)
     }
 
     /// Adds a task's resources to the allocations of its role and its agent, or subtracts them.
@@ -89,6 +89,6 @@ impl State {
         let resources = task.resources();
         self.roles.allocated(&resources, direction);
         let agent = AgentId::from(task.agent_id());
-        self.load(&agent, |load| load.allocated.change(&resources, direction));
+        self.update_load(&agent, |load| load.allocated.change(&resources, direction));
     }
 }

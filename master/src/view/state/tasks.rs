@@ -8,11 +8,11 @@ use mezzo_proto::v1::task_status::Reason;
 use mezzo_types::{AgentId, FrameworkId, Resources, TaskId};
 
 use super::{State, TaskIndex};
-use crate::view::agent::count;
+use crate::view::agent::adjust_count;
 use crate::view::event::EventData;
 use crate::view::framework::FrameworkFacts;
 use crate::view::role::Direction;
-use crate::view::task::{TaskEntry, holds};
+use crate::view::task::{TaskEntry, holds_resources};
 
 impl State {
     pub(super) fn put_task(&mut self, task: v1::Task) {
@@ -23,7 +23,7 @@ impl State {
         let Some(index) = self.framework_index.get(&framework) else { return };
         match index.tasks.get(&id) {
             // The task id was reused on another agent, so the previous task with this id has ended.
-            Some(known) if known.agent != agent => self.complete_task(&framework, &id),
+            Some(task_index) if task_index.agent != agent => self.complete_task(&framework, &id),
             Some(_) => {
                 let status = task.statuses.last().cloned().map(Arc::new);
                 let change = TaskChange { framework: &framework, id: &id, state, status };
@@ -32,26 +32,29 @@ impl State {
             None => {}
         }
         let Some(index) = self.framework_index.get_mut(&framework) else { return };
-        let Some(entry) = self.frameworks.get_mut(index.at).map(Arc::make_mut) else { return };
-        let resources =
-            holds(state).then(|| Resources::from_proto(&task.resources).unwrap_or_default());
+        let Some(entry) = self.frameworks.get_mut(index.position).map(Arc::make_mut) else {
+            return;
+        };
+        let resources = holds_resources(state)
+            .then(|| Resources::from_proto(&task.resources).unwrap_or_default());
         let status = task.statuses.last().map(|status| status.state);
         let new = TaskEntry::new(task, None);
         let added = self.watched.then(|| EventData::TaskAdded {
             task: new.clone(),
             framework: Arc::clone(&entry.facts),
         });
-        let known = TaskIndex { at: 0, agent: agent.clone(), state, status };
-        let pages = if known.is_unreachable() { &mut entry.unreachable } else { &mut entry.tasks };
-        let at = pages.push(new);
-        index.tasks.insert(id, TaskIndex { at, ..known });
-        count(&mut entry.counts, state, true);
+        let task_index = TaskIndex { position: 0, agent: agent.clone(), state, status };
+        let pages =
+            if task_index.is_unreachable() { &mut entry.unreachable } else { &mut entry.tasks };
+        let position = pages.push(new);
+        index.tasks.insert(id, TaskIndex { position, ..task_index });
+        adjust_count(&mut entry.counts, state, true);
         if let Some(resources) = &resources {
             entry.allocated.add(resources);
             self.roles.allocated(resources, Direction::Add);
         }
-        self.load(&agent, |load| {
-            load.show(&framework, state);
+        self.update_load(&agent, |load| {
+            load.add_task(&framework, state);
             if let Some(resources) = &resources {
                 load.allocated.add(resources);
             }
@@ -62,63 +65,66 @@ impl State {
     }
 
     /// Applies an update to a task. Ignores unknown tasks.
-    pub(super) fn apply_delta(&mut self, news: &TaskDelta) {
+    pub(super) fn apply_delta(&mut self, delta: &TaskDelta) {
         let change = TaskChange {
-            framework: &news.framework,
-            id: &news.task,
-            state: news.state as i32,
-            status: news.status.clone(),
+            framework: &delta.framework,
+            id: &delta.task,
+            state: delta.state as i32,
+            status: delta.status.clone(),
         };
-        self.change_task(change, |before| before.after(news));
+        self.change_task(change, |before| before.with_delta(delta));
     }
 
     /// Replaces a known task with the result of `make`.
     fn change_task(&mut self, change: TaskChange<'_>, make: impl FnOnce(&TaskEntry) -> TaskEntry) {
         let TaskChange { framework, id, state, status } = change;
         let Some(index) = self.framework_index.get_mut(framework) else { return };
-        let Some(known) = index.tasks.get_mut(id) else { return };
-        let Some(entry) = self.frameworks.get_mut(index.at).map(Arc::make_mut) else { return };
-        let (before, left) = (known.state, known.at);
-        let was_unreachable = known.is_unreachable();
+        let Some(task_index) = index.tasks.get_mut(id) else { return };
+        let Some(entry) = self.frameworks.get_mut(index.position).map(Arc::make_mut) else {
+            return;
+        };
+        let (old_state, old_position) = (task_index.state, task_index.position);
+        let was_unreachable = task_index.is_unreachable();
         let (from, to) = match was_unreachable {
             true => (&mut entry.unreachable, &mut entry.tasks),
             false => (&mut entry.tasks, &mut entry.unreachable),
         };
-        let Some(old) = from.get(left) else { return };
+        let Some(old) = from.get(old_position) else { return };
         let facts = &entry.facts;
-        let updated = self.watched.then(|| event_data(known, facts, old, state, &status));
+        let updated = self.watched.then(|| event_data(task_index, facts, old, state, &status));
         let updated = updated.flatten();
         let new = make(old);
         // Decoding the task's resources is expensive, so do it only if the state change makes the task acquire or
         // release them.
-        let changed = (holds(state) != holds(before)).then(|| new.resources());
-        known.state = state;
+        let changed =
+            (holds_resources(state) != holds_resources(old_state)).then(|| new.resources());
+        task_index.state = state;
         if let Some(status) = &status {
-            known.status = Some(status.state);
+            task_index.status = Some(status.state);
         }
-        let agent = known.agent.clone();
-        if known.is_unreachable() == was_unreachable {
-            if let Some(place) = from.get_mut(left) {
-                *place = new;
+        let agent = task_index.agent.clone();
+        if task_index.is_unreachable() == was_unreachable {
+            if let Some(slot) = from.get_mut(old_position) {
+                *slot = new;
             }
         } else {
-            from.swap_remove(left);
-            known.at = to.push(new);
-            let moved = from.get(left).map(|moved| moved.task_id().to_owned());
+            from.swap_remove(old_position);
+            task_index.position = to.push(new);
+            let moved = from.get(old_position).map(|moved| moved.task_id().to_owned());
             if let Some(moved) = moved.and_then(|id| index.tasks.get_mut(id.as_str())) {
-                moved.at = left;
+                moved.position = old_position;
             }
         }
-        count(&mut entry.counts, before, false);
-        count(&mut entry.counts, state, true);
-        let direction = if holds(state) { Direction::Add } else { Direction::Subtract };
+        adjust_count(&mut entry.counts, old_state, false);
+        adjust_count(&mut entry.counts, state, true);
+        let direction = if holds_resources(state) { Direction::Add } else { Direction::Subtract };
         if let Some(resources) = &changed {
             entry.allocated.change(resources, direction);
             self.roles.allocated(resources, direction);
         }
-        if before != state {
-            self.load(&agent, |load| {
-                load.moved(before, state);
+        if old_state != state {
+            self.update_load(&agent, |load| {
+                load.change_task_state(old_state, state);
                 if let Some(resources) = &changed {
                     load.allocated.change(resources, direction);
                 }
@@ -131,45 +137,49 @@ impl State {
 
     /// Moves a task to the history.
     pub(super) fn complete_task(&mut self, framework: &FrameworkId, id: &TaskId) {
-        let room = self.memory.completed_tasks_per_framework;
+        let capacity = self.history_limits.completed_tasks_per_framework;
         let Some(index) = self.framework_index.get_mut(framework) else { return };
-        let Some(known) = index.tasks.remove(id) else { return };
-        let Some(entry) = self.frameworks.get_mut(index.at).map(Arc::make_mut) else { return };
-        let pages = if known.is_unreachable() { &mut entry.unreachable } else { &mut entry.tasks };
-        let Some(task) = pages.swap_remove(known.at) else { return };
+        let Some(task_index) = index.tasks.remove(id) else { return };
+        let Some(entry) = self.frameworks.get_mut(index.position).map(Arc::make_mut) else {
+            return;
+        };
+        let pages =
+            if task_index.is_unreachable() { &mut entry.unreachable } else { &mut entry.tasks };
+        let Some(task) = pages.swap_remove(task_index.position) else { return };
         if let Some(moved) =
-            pages.get(known.at).and_then(|moved| index.tasks.get_mut(moved.task_id()))
+            pages.get(task_index.position).and_then(|moved| index.tasks.get_mut(moved.task_id()))
         {
-            moved.at = known.at;
+            moved.position = task_index.position;
         }
-        let held = holds(known.state).then(|| task.resources());
+        let held = holds_resources(task_index.state).then(|| task.resources());
         if let Some(held) = &held {
             entry.allocated.subtract(held);
             self.roles.allocated(held, Direction::Subtract);
         }
         let mut forgotten = None;
-        let kept_bytes = entry.completed_bytes;
+        let bytes_before = entry.completed_bytes;
         entry.completed_bytes += task.size();
-        if entry.completed.len() < room {
+        if entry.completed.len() < capacity {
             entry.completed.push(task);
-        } else if room == 0 {
+        } else if capacity == 0 {
             forgotten = Some(task);
         } else {
-            let at = entry.next_completed % room;
-            forgotten = entry.completed.get_mut(at).map(|oldest| std::mem::replace(oldest, task));
-            entry.next_completed = (at + 1) % room;
+            let position = entry.next_completed % capacity;
+            forgotten =
+                entry.completed.get_mut(position).map(|oldest| std::mem::replace(oldest, task));
+            entry.next_completed = (position + 1) % capacity;
         }
         if let Some(forgotten) = &forgotten {
-            count(&mut entry.counts, forgotten.state(), false);
+            adjust_count(&mut entry.counts, forgotten.state(), false);
             entry.completed_bytes -= forgotten.size();
         }
-        self.history_bytes = self.history_bytes - kept_bytes + entry.completed_bytes;
+        self.history_bytes = self.history_bytes - bytes_before + entry.completed_bytes;
         if let Some(held) = &held {
-            self.load(&known.agent, |load| load.allocated.subtract(held));
+            self.update_load(&task_index.agent, |load| load.allocated.subtract(held));
         }
         if let Some(forgotten) = forgotten {
             let agent = AgentId::from(forgotten.agent_id());
-            self.load(&agent, |load| load.hide(framework, forgotten.state()));
+            self.update_load(&agent, |load| load.remove_task(framework, forgotten.state()));
         }
         self.shorten_history();
     }
@@ -186,7 +196,7 @@ struct TaskChange<'a> {
 /// Returns the TASK_UPDATED event for a change. As in Mesos, there is an event only if the task has a new state, or if
 /// the status carries the result of a check or health check.
 fn event_data(
-    known: &TaskIndex,
+    task_index: &TaskIndex,
     framework: &Arc<FrameworkFacts>,
     task: &TaskEntry,
     state: i32,
@@ -198,16 +208,17 @@ fn event_data(
             Reason::TaskCheckStatusUpdated | Reason::TaskHealthCheckStatusUpdated
         ) && status.reason.is_some()
     };
-    let fresh = |status: &v1::TaskStatus| known.status != Some(status.state) || is_check(status);
+    let fresh =
+        |status: &v1::TaskStatus| task_index.status != Some(status.state) || is_check(status);
     let status = status.as_ref().filter(|status| fresh(status)).cloned();
-    if known.state == state && status.is_none() {
+    if task_index.state == state && status.is_none() {
         return None;
     }
     // If the task's state changed without a new status update, build a minimal status for the event.
     let status = status.unwrap_or_else(|| {
         Arc::new(v1::TaskStatus {
             task_id: v1::TaskId { value: task.task_id().to_owned() },
-            agent_id: Some((&known.agent).into()),
+            agent_id: Some((&task_index.agent).into()),
             state,
             ..v1::TaskStatus::default()
         })

@@ -11,7 +11,7 @@ use mezzo_proto::v1::scheduler::OfferConstraints;
 use mezzo_proto::v1::scheduler::offer_constraints::RoleConstraints;
 
 use super::*;
-use crate::access::callers::{caller_by, unrestricted};
+use crate::access::callers::{caller_with_acls, unrestricted};
 use crate::view::{CloseReason, HistoryLimits, Watch};
 
 /// A subscriber that rebuilds the state from its events.
@@ -22,7 +22,7 @@ struct Mirror {
     tasks: BTreeMap<String, TaskState>,
     agents: Vec<String>,
     frameworks: Vec<String>,
-    heard: Vec<Type>,
+    received: Vec<Type>,
 }
 
 impl Mirror {
@@ -36,32 +36,32 @@ impl Mirror {
             tasks: BTreeMap::new(),
             agents: Vec::new(),
             frameworks: Vec::new(),
-            heard: Vec::new(),
+            received: Vec::new(),
         };
-        mirror.take(first.concat());
-        assert_eq!(mirror.heard, [Type::Subscribed]);
+        mirror.decode(first.concat());
+        assert_eq!(mirror.received, [Type::Subscribed]);
         mirror
     }
 
-    async fn hear(&mut self) {
+    async fn receive(&mut self) {
         for piece in self.watch.records().await.expect("the event stream should stay open") {
-            self.take(piece);
+            self.decode(piece);
         }
     }
 
-    fn take(&mut self, piece: Bytes) {
+    fn decode(&mut self, piece: Bytes) {
         self.decoder.push(&piece);
         while let Some(record) = self.decoder.next_record().expect("RecordIO") {
             let event: Event = match self.encoding {
                 Encoding::Json => mezzo_proto::json::from_slice(&record).expect("JSON"),
                 Encoding::Protobuf => Event::decode(record).expect("protobuf"),
             };
-            self.note(event);
+            self.apply(event);
         }
     }
 
-    fn note(&mut self, event: Event) {
-        self.heard.push(event.r#type());
+    fn apply(&mut self, event: Event) {
+        self.received.push(event.r#type());
         if let Some(subscribed) = event.subscribed {
             assert_eq!(subscribed.heartbeat_interval_seconds, Some(15.0));
             let state = subscribed.get_state.expect("a state");
@@ -89,16 +89,16 @@ impl Mirror {
             self.agents.push(added.agent.agent_info.id.expect("an id").value);
         }
         if let Some(removed) = event.agent_removed {
-            let at = self.agents.iter().position(|id| *id == removed.agent_id.value);
-            self.agents.remove(at.expect("an earlier event should have added the item"));
+            let index = self.agents.iter().position(|id| *id == removed.agent_id.value);
+            self.agents.remove(index.expect("an earlier event should have added the item"));
         }
         if let Some(added) = event.framework_added {
             self.frameworks.push(added.framework.framework_info.id.expect("an id").value);
         }
         if let Some(removed) = event.framework_removed {
             let id = removed.framework_info.id.expect("an id").value;
-            let at = self.frameworks.iter().position(|known| *known == id);
-            self.frameworks.remove(at.expect("an earlier event should have added the item"));
+            let index = self.frameworks.iter().position(|known| *known == id);
+            self.frameworks.remove(index.expect("an earlier event should have added the item"));
         }
     }
 }
@@ -106,7 +106,7 @@ impl Mirror {
 #[tokio::test]
 async fn subscriber_rebuilds_state_from_any_starting_point() {
     let view = View::default();
-    let passing = tokio::spawn(view.clone().pass_on());
+    let publisher = tokio::spawn(view.clone().run_publisher());
     view.apply(framework("f"));
     view.apply(agent("a", AgentState::Active));
     let mut mirrors = Vec::new();
@@ -131,8 +131,8 @@ async fn subscriber_rebuilds_state_from_any_starting_point() {
     view.apply(ViewChange::FrameworkCompleted { id: "g".into(), unix_ns: SECOND });
     assert_eq!(view.subscribers(), 5);
     for mirror in &mut mirrors {
-        while mirror.heard.last() != Some(&Type::FrameworkRemoved) {
-            mirror.hear().await;
+        while mirror.received.last() != Some(&Type::FrameworkRemoved) {
+            mirror.receive().await;
         }
         assert_eq!(mirror.tasks, expected);
         assert_eq!(mirror.agents, ["b"]);
@@ -140,13 +140,13 @@ async fn subscriber_rebuilds_state_from_any_starting_point() {
     }
     drop(mirrors);
     assert_eq!(view.subscribers(), 0);
-    passing.abort();
+    publisher.abort();
 }
 
 #[tokio::test]
 async fn emits_events_for_same_changes_as_mesos() {
     let view = View::default();
-    let passing = tokio::spawn(view.clone().pass_on());
+    let publisher = tokio::spawn(view.clone().run_publisher());
     view.apply(framework("f"));
     let mut mirror = Mirror::new(&view, Encoding::Json);
     let running = task("f", "t", "a", TaskState::TaskRunning);
@@ -157,22 +157,22 @@ async fn emits_events_for_same_changes_as_mesos() {
     let mut checked = running.clone();
     checked.statuses[0].reason = Some(v1::task_status::Reason::TaskHealthCheckStatusUpdated as i32);
     view.apply(ViewChange::Task(checked));
-    let silent = v1::Task {
+    let without_status = v1::Task {
         state: TaskState::TaskUnreachable as i32,
         statuses: Vec::new(),
         ..running.clone()
     };
-    view.apply(ViewChange::Task(silent));
+    view.apply(ViewChange::Task(without_status));
     view.apply(ViewChange::TaskCompleted("f".into(), "t".into()));
     view.apply(agent("a", AgentState::Recovered));
     view.apply(agent("a", AgentState::Active));
     view.apply(agent("a", AgentState::Disconnected));
     view.apply(ViewChange::AgentRemoved("a".into()));
-    while mirror.heard.last() != Some(&Type::AgentRemoved) {
-        mirror.hear().await;
+    while mirror.received.last() != Some(&Type::AgentRemoved) {
+        mirror.receive().await;
     }
     assert_eq!(
-        mirror.heard[1..],
+        mirror.received[1..],
         [
             Type::TaskAdded,
             Type::TaskUpdated,
@@ -182,7 +182,7 @@ async fn emits_events_for_same_changes_as_mesos() {
         ]
     );
     assert_eq!(mirror.tasks["t"], TaskState::TaskUnreachable);
-    passing.abort();
+    publisher.abort();
 }
 
 #[tokio::test]
@@ -199,7 +199,7 @@ async fn disconnects_oldest_subscriber_above_limit() {
 #[tokio::test]
 async fn subscribers_of_one_principal_do_not_cut_off_others() {
     let view = View::new(HistoryLimits::default(), 10);
-    let watch = |principal| view.watch(&caller_by(principal, "{}"), Encoding::Json);
+    let watch = |principal| view.watch(&caller_with_acls(principal, "{}"), Encoding::Json);
     let mut ops = watch("ops");
     let mut guests = Vec::from_iter((0..30).map(|_| watch("guest")));
     assert_eq!(guests[20].records().await, Err(CloseReason::Oldest));
@@ -220,19 +220,19 @@ async fn disconnects_only_slow_subscriber() {
     let mut big = task("f", "t", "a", TaskState::TaskRunning);
     big.statuses[0].message = Some("x".repeat(1 << 20));
     view.apply(framework("f"));
-    view.pass().await;
+    view.publish_pending().await;
     quick.records().await.expect("the event stream should stay open");
     for number in 0..100_u32 {
         let state = [TaskState::TaskRunning, TaskState::TaskUnreachable][number as usize % 2];
         big.state = state as i32;
         big.statuses[0].state = state as i32;
         view.apply(ViewChange::Task(big.clone()));
-        view.pass().await;
+        view.publish_pending().await;
         assert_eq!(quick.records().await.expect("the event stream should stay open").len(), 1);
     }
-    let cut = slow.records().await.expect_err("too slow");
-    assert_eq!(cut, CloseReason::Slow { behind: 101 });
-    assert!(cut.to_string().contains("subscribe again"), "{cut}");
+    let reason = slow.records().await.expect_err("too slow");
+    assert_eq!(reason, CloseReason::Slow { behind: 101 });
+    assert!(reason.to_string().contains("subscribe again"), "{reason}");
 }
 
 /// Regression test: a subscriber could take all 64 MiB of buffered events at once. If its client then stopped reading,
@@ -246,7 +246,7 @@ async fn subscriber_takes_large_backlog_in_parts() {
         let mut big = task("f", id, "a", TaskState::TaskRunning);
         big.name = "x".repeat(300_000);
         view.apply(ViewChange::Task(big));
-        view.pass().await;
+        view.publish_pending().await;
     }
     for _ in 0..3 {
         assert_eq!(watch.records().await.expect("the event stream should stay open").len(), 1);
@@ -259,9 +259,9 @@ async fn subscriber_takes_large_backlog_in_parts() {
 async fn disconnects_subscriber_that_has_unread_events() {
     let view = View::default();
     let mut watch = view.watch(&unrestricted(), Encoding::Protobuf);
-    view.cut_off_listeners();
+    view.disconnect_listeners();
     view.apply(framework("f"));
-    view.pass().await;
+    view.publish_pending().await;
     assert_eq!(watch.records().await, Err(CloseReason::Oldest));
 }
 
@@ -270,13 +270,13 @@ async fn disconnects_subscriber_that_has_unread_events() {
 #[tokio::test]
 async fn subscriber_gets_acls_that_changed_while_it_waited() {
     let view = View::default();
-    let (acls, lists) = tokio::sync::watch::channel(std::sync::Arc::<Acls>::default());
-    let caller = mezzo_access::Caller::with_current(None, lists.into());
+    let (acls, acls_receiver) = tokio::sync::watch::channel(std::sync::Arc::<Acls>::default());
+    let caller = mezzo_access::Caller::with_current(None, acls_receiver.into());
     acls.send_replace(Acls::closed().into());
-    view.cut_off_listeners();
+    view.disconnect_listeners();
     let mut watch = view.watch(&caller, Encoding::Protobuf);
     view.apply(framework("f"));
-    view.pass().await;
+    view.publish_pending().await;
     assert!(futures::poll!(Box::pin(watch.records())).is_pending(), "the framework is hidden");
 }
 
@@ -292,7 +292,7 @@ async fn subscriber_takes_burst_of_large_events_in_parts() {
         big.name = "x".repeat(300_000);
         view.apply(ViewChange::Task(big));
     }
-    view.pass().await;
+    view.publish_pending().await;
     for _ in 0..3 {
         assert_eq!(watch.records().await.expect("the event stream should stay open").len(), 1);
     }
@@ -310,7 +310,7 @@ async fn json_subscriber_takes_events_by_their_json_size() {
         escaped.name = "\u{1}".repeat(50_000);
         view.apply(ViewChange::Task(escaped));
     }
-    view.pass().await;
+    view.publish_pending().await;
     for _ in 0..3 {
         assert_eq!(watch.records().await.expect("the event stream should stay open").len(), 1);
     }
@@ -336,7 +336,7 @@ async fn drops_unpublished_events_above_memory_limit() {
     let mut watch = view.watch(&unrestricted(), Encoding::Protobuf);
     update_large_framework(&view, 270);
     assert!(view.lock().events.len() < 270);
-    view.pass().await;
+    view.publish_pending().await;
     assert_eq!(watch.records().await, Err(CloseReason::Slow { behind: 270 }));
 }
 
@@ -348,7 +348,7 @@ async fn frees_old_events_while_publishing_backlog() {
     let oldest = Arc::downgrade(&view.lock().events[0]);
     // Each poll publishes one event. Fifty such events and their encodings do not fit in the event buffer, so the
     // oldest event must be freed.
-    let mut pass = Box::pin(view.pass());
+    let mut pass = Box::pin(view.publish_pending());
     for _ in 0..50 {
         assert!(futures::poll!(&mut pass).is_pending());
     }

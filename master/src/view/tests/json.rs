@@ -87,9 +87,10 @@ fn cluster() -> View {
             ..v1::ExecutorInfo::default()
         },
     });
-    let mut out = offer("o", "f", "a");
-    out.allocation_info = Some(v1::resource::AllocationInfo { role: Some("role-f".to_owned()) });
-    view.apply(ViewChange::Offer(news(out)));
+    let mut outstanding = offer("o", "f", "a");
+    outstanding.allocation_info =
+        Some(v1::resource::AllocationInfo { role: Some("role-f".to_owned()) });
+    view.apply(ViewChange::Offer(new_offer(outstanding)));
     view
 }
 
@@ -102,7 +103,7 @@ fn value(answer: ChunkedBody) -> Value {
 
 /// Checks that the response's text contains `part`. Does not parse the JSON, because some tools distinguish `1.0` from
 /// `1`.
-fn has(answer: ChunkedBody, part: &str) {
+fn assert_contains(answer: ChunkedBody, part: &str) {
     let text = String::from_utf8(answer.concat().to_vec()).expect("UTF-8");
     assert!(text.contains(part), "{part} in {text}");
 }
@@ -258,8 +259,8 @@ fn merge(into: &mut Value, more: Value) {
 #[test]
 fn state_matches_mesos() {
     let answer = cluster().snapshot().state(&master());
-    has(answer.clone(), r#""cpus":1.0"#);
-    has(answer.clone(), r#""start_time":10.5,"elected_time":11.0"#);
+    assert_contains(answer.clone(), r#""cpus":1.0"#);
+    assert_contains(answer.clone(), r#""start_time":10.5,"elected_time":11.0"#);
     assert_eq!(
         value(answer),
         json!({
@@ -448,16 +449,17 @@ fn task_pagination_matches_full_list() {
         let whole = ids(&TasksQuery { limit: usize::MAX, ascending, ..TasksQuery::default() });
         assert_eq!(whole.len(), 200);
         assert_eq!(whole.iter().position(|id| id == "50"), Some(if ascending { 0 } else { 199 }));
-        let began = |id: &String| id.parse::<u32>().expect("a number") * 7 % 10;
-        let mut begun: Vec<u32> = whole.iter().filter(|id| *id != "50").map(began).collect();
+        let start_time = |id: &String| id.parse::<u32>().expect("a number") * 7 % 10;
+        let mut start_times: Vec<u32> =
+            whole.iter().filter(|id| *id != "50").map(start_time).collect();
         if !ascending {
-            begun.reverse();
+            start_times.reverse();
         }
-        assert!(begun.is_sorted());
+        assert!(start_times.is_sorted());
         for (offset, limit) in [(0, 0), (0, 1), (0, 70), (69, 2), (199, 1), (200, 5), (150, 100)] {
             let page = ids(&TasksQuery { limit, offset, ascending, ..TasksQuery::default() });
-            let piece: Vec<_> = whole.iter().skip(offset).take(limit).cloned().collect();
-            assert_eq!(page, piece, "{offset}+{limit}");
+            let expected: Vec<_> = whole.iter().skip(offset).take(limit).cloned().collect();
+            assert_eq!(page, expected, "{offset}+{limit}");
         }
     }
 }

@@ -12,9 +12,9 @@ fn write(view: &View, from: u32, count: u32) -> Vec<Duration> {
         let id = format!("{number:08}");
         let agent = format!("a{}", number % 100);
         let change = ViewChange::Task(task("f", &id, &agent, TaskState::TaskRunning));
-        let begun = Instant::now();
+        let start = Instant::now();
         view.apply(change);
-        times.push(begun.elapsed());
+        times.push(start.elapsed());
     }
     times.sort();
     times
@@ -29,13 +29,13 @@ fn reads_are_consistent_and_do_not_block_writer() {
     }
     write(&view, 0, 20_000);
     let alone = write(&view, 20_000, 5_000);
-    let over = AtomicBool::new(false);
-    let beside = std::thread::scope(|scope| {
+    let done = AtomicBool::new(false);
+    let with_readers = std::thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| {
                 let mut reads = 0;
-                let mut seen = 0;
-                while !over.load(Ordering::Relaxed) || reads == 0 {
+                let mut last_count = 0;
+                while !done.load(Ordering::Relaxed) || reads == 0 {
                     let answer = view.snapshot().response(Read::State, Encoding::Protobuf);
                     let state = Response::decode(answer.concat()).expect("a response");
                     let state = state.get_state.expect("a state");
@@ -49,13 +49,13 @@ fn reads_are_consistent_and_do_not_block_writer() {
                     ids.sort_unstable();
                     // The tasks are added in the order of their ids 0, 1, 2, …, so a consistent snapshot has all ids up
                     // to some number, without gaps.
-                    let all = u32::try_from(ids.len()).expect("few");
+                    let count = u32::try_from(ids.len()).expect("few");
                     assert!(
-                        ids.iter().copied().eq(0..all),
+                        ids.iter().copied().eq(0..count),
                         "the state should be a consistent snapshot"
                     );
-                    assert!(all >= seen, "the task count should never decrease");
-                    seen = all;
+                    assert!(count >= last_count, "the task count should never decrease");
+                    last_count = count;
                     let agents = state.get_agents.expect("agents").agents;
                     let cpus: f64 = agents
                         .iter()
@@ -64,7 +64,7 @@ fn reads_are_consistent_and_do_not_block_writer() {
                         .sum();
                     assert_eq!(
                         cpus,
-                        f64::from(all) * 0.5,
+                        f64::from(count) * 0.5,
                         "agents and tasks should come from the same snapshot"
                     );
                     reads += 1;
@@ -72,16 +72,16 @@ fn reads_are_consistent_and_do_not_block_writer() {
             });
         }
         let times = write(&view, 25_000, 20_000);
-        over.store(true, Ordering::Relaxed);
+        done.store(true, Ordering::Relaxed);
         times
     });
     let median = |times: &[Duration]| times[times.len() / 2];
-    let (alone, beside) = (median(&alone), median(&beside));
-    println!("a change takes {alone:?} alone and {beside:?} beside readers (median)");
+    let (alone, with_readers) = (median(&alone), median(&with_readers));
+    println!("a change takes {alone:?} alone and {with_readers:?} beside readers (median)");
     // Concurrent readers must not slow down changes much. If readers held the view's lock while encoding a response, a
     // change would wait for milliseconds.
     assert!(
-        beside < alone * 10 + Duration::from_micros(100),
-        "a change took {alone:?} without readers, {beside:?} with readers"
+        with_readers < alone * 10 + Duration::from_micros(100),
+        "a change took {alone:?} without readers, {with_readers:?} with readers"
     );
 }

@@ -21,10 +21,10 @@ const STATES: [TaskState; 6] = [
     TaskState::TaskLost,
 ];
 /// Maximum number of completed tasks per framework.
-const KEPT: usize = 5;
+const COMPLETED_TASKS_MAX: usize = 5;
 
 #[derive(Debug, Clone)]
-enum Act {
+enum Action {
     Framework(usize),
     FrameworkGone(usize),
     Agent(usize, AgentState),
@@ -38,7 +38,7 @@ enum Act {
     Read,
 }
 
-fn act() -> impl Strategy<Value = Act> {
+fn action() -> impl Strategy<Value = Action> {
     let framework = 0..FRAMEWORKS.len();
     let agent = 0..AGENTS.len();
     let state = prop_oneof![
@@ -49,20 +49,20 @@ fn act() -> impl Strategy<Value = Act> {
         1 => Just(AgentState::Gone),
     ];
     prop_oneof![
-        4 => framework.clone().prop_map(Act::Framework),
-        1 => framework.clone().prop_map(Act::FrameworkGone),
-        4 => (agent.clone(), state).prop_map(|(agent, state)| Act::Agent(agent, state)),
-        1 => agent.clone().prop_map(Act::AgentGone),
+        4 => framework.clone().prop_map(Action::Framework),
+        1 => framework.clone().prop_map(Action::FrameworkGone),
+        4 => (agent.clone(), state).prop_map(|(agent, state)| Action::Agent(agent, state)),
+        1 => agent.clone().prop_map(Action::AgentGone),
         20 => (framework.clone(), 0..12_u8, agent.clone(), 0..STATES.len())
-            .prop_map(|(framework, id, agent, state)| Act::Task(framework, id, agent, state)),
-        10 => (framework.clone(), 0..12_u8).prop_map(|(framework, id)| Act::TaskGone(framework, id)),
+            .prop_map(|(framework, id, agent, state)| Action::Task(framework, id, agent, state)),
+        10 => (framework.clone(), 0..12_u8).prop_map(|(framework, id)| Action::TaskGone(framework, id)),
         3 => (framework.clone(), 0..3_u8, agent.clone())
-            .prop_map(|(framework, id, agent)| Act::Executor(framework, id, agent)),
+            .prop_map(|(framework, id, agent)| Action::Executor(framework, id, agent)),
         3 => (framework.clone(), 0..3_u8, agent.clone())
-            .prop_map(|(framework, id, agent)| Act::ExecutorGone(framework, id, agent)),
-        6 => (0..8_u8, framework, agent).prop_map(|(id, framework, agent)| Act::Offer(id, framework, agent)),
-        4 => (0..8_u8).prop_map(Act::OfferGone),
-        2 => Just(Act::Read),
+            .prop_map(|(framework, id, agent)| Action::ExecutorGone(framework, id, agent)),
+        6 => (0..8_u8, framework, agent).prop_map(|(id, framework, agent)| Action::Offer(id, framework, agent)),
+        4 => (0..8_u8).prop_map(Action::OfferGone),
+        2 => Just(Action::Read),
     ]
 }
 
@@ -88,17 +88,17 @@ impl Model {
         if let Some((agent, state)) = self.tasks.remove(&key) {
             let completed = self.completed.entry(framework.to_owned()).or_default();
             completed.push((id.to_owned(), agent, state));
-            if completed.len() > KEPT {
+            if completed.len() > COMPLETED_TASKS_MAX {
                 completed.remove(0);
             }
         }
     }
 }
 
-fn apply(view: &View, model: &mut Model, act: &Act) {
-    match act {
-        Act::Framework(at) => {
-            let id = FRAMEWORKS[*at];
+fn apply(view: &View, model: &mut Model, action: &Action) {
+    match action {
+        Action::Framework(index) => {
+            let id = FRAMEWORKS[*index];
             view.apply(framework(id));
             // A completed framework that returns leaves the history.
             if model.frameworks.insert(id.to_owned()) {
@@ -106,8 +106,8 @@ fn apply(view: &View, model: &mut Model, act: &Act) {
                 model.completed.remove(id);
             }
         }
-        Act::FrameworkGone(at) => {
-            let id = FRAMEWORKS[*at];
+        Action::FrameworkGone(index) => {
+            let id = FRAMEWORKS[*index];
             view.apply(ViewChange::FrameworkCompleted { id: id.into(), unix_ns: 9 * SECOND });
             if model.frameworks.remove(id) {
                 let tasks: Vec<_> = model.tasks.keys().filter(|(f, _)| f == id).cloned().collect();
@@ -119,15 +119,15 @@ fn apply(view: &View, model: &mut Model, act: &Act) {
                 model.completed_frameworks.push(id.to_owned());
             }
         }
-        Act::Agent(at, state) => {
-            model.agents.insert(AGENTS[*at].to_owned(), *state);
-            view.apply(agent(AGENTS[*at], *state));
+        Action::Agent(index, state) => {
+            model.agents.insert(AGENTS[*index].to_owned(), *state);
+            view.apply(agent(AGENTS[*index], *state));
         }
-        Act::AgentGone(at) => {
-            model.agents.remove(AGENTS[*at]);
-            view.apply(ViewChange::AgentRemoved(AGENTS[*at].into()));
+        Action::AgentGone(index) => {
+            model.agents.remove(AGENTS[*index]);
+            view.apply(ViewChange::AgentRemoved(AGENTS[*index].into()));
         }
-        Act::Task(framework, id, agent, state) => {
+        Action::Task(framework, id, agent, state) => {
             let (framework, agent, state) =
                 (FRAMEWORKS[*framework], AGENTS[*agent], STATES[*state]);
             let id = format!("t{id}");
@@ -135,7 +135,9 @@ fn apply(view: &View, model: &mut Model, act: &Act) {
             let known = model.tasks.get(&(framework.to_owned(), id.clone()));
             // If the task exists already, send about half of its changes as a `TaskDelta` instead of the whole task.
             view.apply(match known {
-                Some((on, _)) if *on == agent && (id.len() + state as usize).is_multiple_of(2) => {
+                Some((agent_id, _))
+                    if *agent_id == agent && (id.len() + state as usize).is_multiple_of(2) =>
+                {
                     ViewChange::TaskDelta(TaskDelta {
                         framework: framework.into(),
                         task: id.as_str().into(),
@@ -155,7 +157,7 @@ fn apply(view: &View, model: &mut Model, act: &Act) {
                 model.tasks.insert(key, (agent.to_owned(), state));
             }
         }
-        Act::TaskGone(framework, id) => {
+        Action::TaskGone(framework, id) => {
             let (framework, id) = (FRAMEWORKS[*framework], format!("t{id}"));
             view.apply(ViewChange::TaskCompleted(
                 FrameworkId::from(framework),
@@ -163,20 +165,20 @@ fn apply(view: &View, model: &mut Model, act: &Act) {
             ));
             model.complete(framework, &id);
         }
-        Act::Offer(id, framework, agent) => {
+        Action::Offer(id, framework, agent) => {
             let (id, framework, agent) = (format!("o{id}"), FRAMEWORKS[*framework], AGENTS[*agent]);
-            view.apply(ViewChange::Offer(news(offer(&id, framework, agent))));
+            view.apply(ViewChange::Offer(new_offer(offer(&id, framework, agent))));
             model.offers.remove(&id);
             if model.frameworks.contains(framework) {
                 model.offers.insert(id, (framework.to_owned(), agent.to_owned()));
             }
         }
-        Act::OfferGone(id) => {
+        Action::OfferGone(id) => {
             let id = format!("o{id}");
             view.apply(ViewChange::OfferRemoved(OfferId::from(id.as_str())));
             model.offers.remove(&id);
         }
-        Act::Executor(framework, id, agent) => {
+        Action::Executor(framework, id, agent) => {
             let (framework, agent, id) = (FRAMEWORKS[*framework], AGENTS[*agent], format!("e{id}"));
             let info = v1::ExecutorInfo {
                 executor_id: v1::ExecutorId { value: id.clone() },
@@ -192,7 +194,7 @@ fn apply(view: &View, model: &mut Model, act: &Act) {
                 model.executors.insert((framework.to_owned(), agent.to_owned(), id));
             }
         }
-        Act::ExecutorGone(framework, id, agent) => {
+        Action::ExecutorGone(framework, id, agent) => {
             let (framework, agent, id) = (FRAMEWORKS[*framework], AGENTS[*agent], format!("e{id}"));
             view.apply(ViewChange::ExecutorRemoved {
                 framework: framework.into(),
@@ -201,7 +203,7 @@ fn apply(view: &View, model: &mut Model, act: &Act) {
             });
             model.executors.remove(&(framework.to_owned(), agent.to_owned(), id));
         }
-        Act::Read => {}
+        Action::Read => {}
     }
 }
 
@@ -210,19 +212,19 @@ fn own_resources(framework: &str) -> Vec<v1::Resource> {
     resources("cpus:0.25", Some(&format!("role-{framework}")))
 }
 
-/// Returns the resources of the executors that match `of`.
-fn of_executors(
+/// Returns the resources of the executors that match `filter`.
+fn executor_resources(
     model: &Model,
-    of: impl Fn(&(String, String, String)) -> bool,
+    filter: impl Fn(&(String, String, String)) -> bool,
 ) -> impl Iterator<Item = Vec<v1::Resource>> {
     model
         .executors
         .iter()
-        .filter(move |key| of(key))
+        .filter(move |key| filter(key))
         .map(|(framework, _, _)| own_resources(framework))
 }
 
-fn held(state: TaskState) -> bool {
+fn holds_resources(state: TaskState) -> bool {
     !mezzo_types::is_terminal(state) && state != TaskState::TaskUnreachable
 }
 
@@ -230,7 +232,7 @@ fn sum(messages: impl Iterator<Item = Vec<v1::Resource>>) -> Resources {
     messages.map(|list| Resources::from_proto(&list).expect("resources")).sum()
 }
 
-fn shown(tasks: &[v1::Task]) -> BTreeMap<(String, String), (String, TaskState)> {
+fn tasks_by_id(tasks: &[v1::Task]) -> BTreeMap<(String, String), (String, TaskState)> {
     let entry = |task: &v1::Task| {
         let key = (task.framework_id.value.clone(), task.task_id.value.clone());
         (key, (task.agent_id.value.clone(), task.state()))
@@ -245,8 +247,8 @@ fn check(view: &View, model: &Model) {
         .clone()
         .into_iter()
         .partition(|(_, (_, state))| *state == TaskState::TaskUnreachable);
-    assert_eq!(shown(&tasks.tasks), live);
-    assert_eq!(shown(&tasks.unreachable_tasks), unreachable);
+    assert_eq!(tasks_by_id(&tasks.tasks), live);
+    assert_eq!(tasks_by_id(&tasks.unreachable_tasks), unreachable);
     let mut completed: Vec<_> = tasks
         .completed_tasks
         .iter()
@@ -267,16 +269,19 @@ fn check(view: &View, model: &Model) {
     let ids = |list: &mut dyn Iterator<Item = &v1::AgentInfo>| -> BTreeSet<String> {
         list.filter_map(|info| info.id.as_ref()).map(|id| id.value.clone()).collect()
     };
-    let of = |wanted: &[AgentState]| -> BTreeSet<String> {
+    let model_ids = |wanted: &[AgentState]| -> BTreeSet<String> {
         let matching = model.agents.iter().filter(|(_, state)| wanted.contains(state));
         matching.map(|(id, _)| id.clone()).collect()
     };
-    let registered = of(&[AgentState::Active, AgentState::Disconnected]);
+    let registered = model_ids(&[AgentState::Active, AgentState::Disconnected]);
     assert_eq!(ids(&mut agents.agents.iter().map(|a| &a.agent_info)), registered);
-    assert_eq!(ids(&mut agents.recovered_agents.iter()), of(&[AgentState::Recovered]));
+    assert_eq!(ids(&mut agents.recovered_agents.iter()), model_ids(&[AgentState::Recovered]));
     let unreachable = &mut agents.unreachable_agents.iter().map(|a| &a.agent_info);
-    assert_eq!(ids(unreachable), of(&[AgentState::Unreachable]));
-    assert_eq!(ids(&mut agents.gone_agents.iter().map(|a| &a.agent_info)), of(&[AgentState::Gone]));
+    assert_eq!(ids(unreachable), model_ids(&[AgentState::Unreachable]));
+    assert_eq!(
+        ids(&mut agents.gone_agents.iter().map(|a| &a.agent_info)),
+        model_ids(&[AgentState::Gone])
+    );
     for agent in &agents.agents {
         check_agent(agent, model);
     }
@@ -302,36 +307,43 @@ fn parsed(messages: &[v1::Resource]) -> Resources {
 
 fn check_agent(agent: &get_agents::Agent, model: &Model) {
     let id = &agent.agent_info.id.as_ref().expect("an id").value;
-    let holding = model.tasks.iter().filter(|(_, (on, state))| on == id && held(*state));
-    let holding = holding.map(|((f, t), (on, state))| task(f, t, on, *state).resources);
-    let expected = sum(holding.chain(of_executors(model, |(_, on, _)| on == id)));
+    let holding = model
+        .tasks
+        .iter()
+        .filter(|(_, (agent_id, state))| agent_id == id && holds_resources(*state));
+    let holding = holding.map(|((f, t), (agent_id, state))| task(f, t, agent_id, *state).resources);
+    let expected = sum(holding.chain(executor_resources(model, |(_, agent_id, _)| agent_id == id)));
     assert_eq!(parsed(&agent.allocated_resources), expected, "allocated on {id}");
-    let out = model.offers.iter().filter(|(_, (_, on))| on == id);
-    let expected = sum(out.map(|(offer_id, (f, on))| offer(offer_id, f, on).resources));
+    let offers = model.offers.iter().filter(|(_, (_, agent_id))| agent_id == id);
+    let expected =
+        sum(offers.map(|(offer_id, (f, agent_id))| offer(offer_id, f, agent_id).resources));
     assert_eq!(parsed(&agent.offered_resources), expected, "offered on {id}");
 }
 
 fn check_framework(framework: &get_frameworks::Framework, model: &Model) {
     let id = framework_id(framework);
-    let holding = model.tasks.iter().filter(|((f, _), (_, state))| *f == id && held(*state));
-    let holding = holding.map(|((f, t), (on, state))| task(f, t, on, *state).resources);
-    let expected = sum(holding.chain(of_executors(model, |(f, _, _)| *f == id)));
+    let holding =
+        model.tasks.iter().filter(|((f, _), (_, state))| *f == id && holds_resources(*state));
+    let holding = holding.map(|((f, t), (agent_id, state))| task(f, t, agent_id, *state).resources);
+    let expected = sum(holding.chain(executor_resources(model, |(f, _, _)| *f == id)));
     assert_eq!(parsed(&framework.allocated_resources), expected, "allocated to {id}");
-    let out: BTreeSet<String> =
+    let expected_offers: BTreeSet<String> =
         model.offers.iter().filter(|(_, (f, _))| *f == id).map(|(id, _)| id.clone()).collect();
-    let shown: BTreeSet<String> = framework.offers.iter().map(|o| o.id.value.clone()).collect();
-    assert_eq!(shown, out);
+    let actual_offers: BTreeSet<String> =
+        framework.offers.iter().map(|o| o.id.value.clone()).collect();
+    assert_eq!(actual_offers, expected_offers);
     let cpus = parsed(&framework.offered_resources).cpus().to_f64();
-    assert_eq!(cpus, out.len() as f64, "offered to {id}");
+    assert_eq!(cpus, expected_offers.len() as f64, "offered to {id}");
 }
 
 fn check_roles(view: &View, model: &Model) {
     let roles = read(view, Read::Roles).get_roles.expect("roles").roles;
     for role in roles {
         let id = role.name.strip_prefix("role-").expect("the role should start with `role-`");
-        let tasks = model.tasks.iter().filter(|((f, _), (_, state))| f == id && held(*state));
+        let tasks =
+            model.tasks.iter().filter(|((f, _), (_, state))| f == id && holds_resources(*state));
         let offers = model.offers.values().filter(|(f, _)| f == id);
-        let executors = of_executors(model, |(f, _, _)| f == id).count() as f64;
+        let executors = executor_resources(model, |(f, _, _)| f == id).count() as f64;
         let cpus = 0.5 * tasks.count() as f64 + offers.count() as f64 + 0.25 * executors;
         assert_eq!(parsed(&role.resources).cpus().to_f64(), cpus, "{}", role.name);
         let subscribed: Vec<&str> = role.frameworks.iter().map(|id| id.value.as_str()).collect();
@@ -342,26 +354,26 @@ fn check_roles(view: &View, model: &Model) {
 fn check_summary(view: &View, model: &Model) {
     let answer = view.snapshot().summary(&super::json::master());
     let summary: serde_json::Value = serde_json::from_slice(&answer.concat()).expect("JSON");
-    let count = |of: &dyn Fn(&str, &str) -> bool, state: TaskState| {
-        let live = model.tasks.iter().filter(|((f, _), (a, s))| of(f, a) && *s == state).count();
-        let ended =
-            model.completed.iter().filter(|(f, _)| model.frameworks.contains(*f)).flat_map(
-                |(f, tasks)| tasks.iter().filter(move |(_, a, s)| of(f, a) && *s == state),
-            );
+    let count = |filter: &dyn Fn(&str, &str) -> bool, state: TaskState| {
+        let live =
+            model.tasks.iter().filter(|((f, _), (a, s))| filter(f, a) && *s == state).count();
+        let ended = model.completed.iter().filter(|(f, _)| model.frameworks.contains(*f)).flat_map(
+            |(f, tasks)| tasks.iter().filter(move |(_, a, s)| filter(f, a) && *s == state),
+        );
         (live + ended.count()) as u64
     };
     for entry in summary["frameworks"].as_array().expect("frameworks") {
         let id = entry["id"].as_str().expect("an id");
         for state in STATES {
-            let shown = entry[state.as_str_name()].as_u64().expect("a number");
-            assert_eq!(shown, count(&|f, _| f == id, state), "{} of {id}", state.as_str_name());
+            let actual = entry[state.as_str_name()].as_u64().expect("a number");
+            assert_eq!(actual, count(&|f, _| f == id, state), "{} of {id}", state.as_str_name());
         }
     }
     for entry in summary["slaves"].as_array().expect("slaves") {
         let id = entry["id"].as_str().expect("an id");
         for state in STATES {
-            let shown = entry[state.as_str_name()].as_u64().expect("a number");
-            assert_eq!(shown, count(&|_, a| a == id, state), "{} on {id}", state.as_str_name());
+            let actual = entry[state.as_str_name()].as_u64().expect("a number");
+            assert_eq!(actual, count(&|_, a| a == id, state), "{} on {id}", state.as_str_name());
         }
     }
 }
@@ -370,17 +382,17 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn view_matches_model(acts in proptest::collection::vec(act(), 0..150)) {
+    fn view_matches_model(acts in proptest::collection::vec(action(), 0..150)) {
         let memory = HistoryLimits {
             completed_frameworks: 3,
-            completed_tasks_per_framework: KEPT,
+            completed_tasks_per_framework: COMPLETED_TASKS_MAX,
             ..HistoryLimits::default()
         };
         let view = View::new(memory, 10);
         let mut model = Model::default();
         for act in &acts {
             apply(&view, &mut model, act);
-            if matches!(act, Act::Read) {
+            if matches!(act, Action::Read) {
                 check(&view, &model);
             }
         }

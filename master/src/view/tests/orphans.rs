@@ -18,10 +18,11 @@ fn listed(view: &View) -> (Vec<String>, f64) {
 fn orphan_tasks_are_listed_and_allocated_without_a_history() {
     let view = View::new(HistoryLimits { completed_frameworks: 0, ..HistoryLimits::default() }, 10);
     view.apply(agent("a", AgentState::Active));
-    for (of, id) in [("f", "1"), ("g", "2"), ("f", "3"), ("g", "4")] {
-        view.apply(framework(of));
-        view.apply(ViewChange::Task(task(of, id, "a", TaskState::TaskRunning)));
-        let orphan = v1::Task { name: String::new(), ..task(of, id, "a", TaskState::TaskKilling) };
+    for (framework_id, id) in [("f", "1"), ("g", "2"), ("f", "3"), ("g", "4")] {
+        view.apply(framework(framework_id));
+        view.apply(ViewChange::Task(task(framework_id, id, "a", TaskState::TaskRunning)));
+        let orphan =
+            v1::Task { name: String::new(), ..task(framework_id, id, "a", TaskState::TaskKilling) };
         view.apply(ViewChange::OrphanTask(orphan));
     }
     for id in ["f", "g"] {

@@ -74,7 +74,7 @@ fn pages_add_up_to_full_list() {
     }
     view.apply(ViewChange::Task(task("f", "u", "c", TaskState::TaskUnreachable)));
     view.apply(ViewChange::OrphanTask(task("h", "t", "a", TaskState::TaskKilling)));
-    view.apply(ViewChange::Offer(news(offer("o", "f", "a"))));
+    view.apply(ViewChange::Offer(new_offer(offer("o", "f", "a"))));
     view.apply(ViewChange::FrameworkCompleted { id: "h".into(), unix_ns: SECOND });
     for ((kind, list), count) in LISTS.into_iter().zip([4, 3, 4]) {
         let full = view.snapshot().response(list, Encoding::Protobuf).concat();

@@ -9,7 +9,7 @@ fn large_task(framework: &str, id: &str, bytes: usize) -> v1::Task {
     v1::Task { labels, ..task(framework, id, "a", TaskState::TaskFinished) }
 }
 
-fn end(view: &View, framework: &str, number: u32, bytes: usize) {
+fn complete_task(view: &View, framework: &str, number: u32, bytes: usize) {
     let id = format!("{number:04}");
     view.apply(ViewChange::Task(large_task(framework, &id, bytes)));
     view.apply(ViewChange::TaskCompleted(framework.into(), id.as_str().into()));
@@ -24,19 +24,19 @@ fn history_limit_evicts_from_largest_framework() {
     }
     view.apply(agent("a", AgentState::Active));
     for number in 0..50 {
-        end(&view, "small", number, 100);
-        end(&view, "over", number, 10_000);
+        complete_task(&view, "small", number, 100);
+        complete_task(&view, "over", number, 10_000);
     }
     view.apply(ViewChange::FrameworkCompleted { id: "over".into(), unix_ns: 1 });
     for number in 0..200 {
-        end(&view, "large", number, 50_000);
+        complete_task(&view, "large", number, 50_000);
     }
     let tasks = read(&view, Read::Tasks).get_tasks.expect("tasks").completed_tasks;
     let bytes: usize = tasks.iter().map(Message::encoded_len).sum();
     assert!(bytes <= 1_000_000, "{bytes} bytes are kept");
-    let of = |id: &str| tasks.iter().filter(|task| task.framework_id.value == id).count();
-    assert_eq!(of("small"), 50, "frameworks with small tasks lose nothing");
-    assert!(of("large") >= 4 && of("over") > 0, "{} and {}", of("large"), of("over"));
+    let count = |id: &str| tasks.iter().filter(|task| task.framework_id.value == id).count();
+    assert_eq!(count("small"), 50, "frameworks with small tasks lose nothing");
+    assert!(count("large") >= 4 && count("over") > 0, "{} and {}", count("large"), count("over"));
     let newest = tasks.iter().any(|task| task.task_id.value == "0199");
     assert!(newest, "the newest are kept");
 }
@@ -47,7 +47,7 @@ fn chunks_merge_to_full_list() {
     view.apply(framework("f"));
     view.apply(agent("a", AgentState::Active));
     for number in 0..500 {
-        end(&view, "f", number, 10_000);
+        complete_task(&view, "f", number, 10_000);
     }
     for read in [Read::Tasks, Read::Frameworks, Read::Agents, Read::Executors, Read::State] {
         let snapshot = view.snapshot();

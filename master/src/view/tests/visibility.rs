@@ -5,7 +5,7 @@ use mezzo_master_core::TaskDelta;
 
 use super::pagination::{LISTS, merged_pages};
 use super::*;
-use crate::access::callers::caller_by;
+use crate::access::callers::caller_with_acls;
 
 /// `ann` may see frameworks and tasks that run as `ann`, and the role `role-ann`.
 const ACLS: &str = r#"{
@@ -59,41 +59,41 @@ fn text(answer: crate::view::ChunkedBody) -> String {
 #[test]
 fn responses_omit_hidden_objects() {
     let view = view();
-    let (ann, ops) = (caller_by("ann", ACLS), caller_by("ops", ACLS));
+    let (ann, ops) = (caller_with_acls("ann", ACLS), caller_with_acls("ops", ACLS));
     for read in [Read::State, Read::Tasks, Read::Frameworks, Read::Agents, Read::Roles] {
-        let of = |caller: &Caller| {
+        let response_for = |caller: &Caller| {
             text(view.snapshot_with_roles().seen_by(caller).response(read, Encoding::Json))
         };
-        let (seen, all) = (of(&ann), of(&ops));
+        let (seen, all) = (response_for(&ann), response_for(&ops));
         assert!(!seen.contains("bob") && !seen.contains("task-root"), "{read:?} {seen}");
         assert!(all.contains("bob"), "{read:?} {all}");
-        let shown = if read == Read::Tasks { "task-ann" } else { "role-ann" };
-        assert!(seen.contains(shown), "{read:?} {seen}");
+        let visible_name = if read == Read::Tasks { "task-ann" } else { "role-ann" };
+        assert!(seen.contains(visible_name), "{read:?} {seen}");
     }
-    let master = view.snapshot_with_roles().seen_by(&ann);
-    for old in [master.slaves(None), master.frameworks(None), master.roles()] {
-        let old = text(old);
-        assert!(!old.contains("bob") && !old.contains("task-root"), "{old}");
+    let snapshot = view.snapshot_with_roles().seen_by(&ann);
+    for legacy in [snapshot.slaves(None), snapshot.frameworks(None), snapshot.roles()] {
+        let legacy = text(legacy);
+        assert!(!legacy.contains("bob") && !legacy.contains("task-root"), "{legacy}");
     }
 }
 
 #[test]
 fn responses_omit_hidden_orphan_tasks() {
     let view = view();
-    for (of, id) in [("ann", "task-ann"), ("ann", "task-root"), ("bob", "task-bob")] {
-        view.apply(ViewChange::OrphanTask(task(of, id, "a", TaskState::TaskKilling)));
+    for (framework_id, id) in [("ann", "task-ann"), ("ann", "task-root"), ("bob", "task-bob")] {
+        view.apply(ViewChange::OrphanTask(task(framework_id, id, "a", TaskState::TaskKilling)));
     }
     for id in ["ann", "bob"] {
         view.apply(ViewChange::FrameworkCompleted { id: id.into(), unix_ns: SECOND });
     }
-    let seen = view.snapshot().seen_by(&caller_by("ann", ACLS));
+    let seen = view.snapshot().seen_by(&caller_with_acls("ann", ACLS));
     assert_eq!(Vec::from_iter(seen.orphan_tasks.iter().map(|task| task.task_id())), ["task-ann"]);
 }
 
 #[test]
 fn pages_omit_hidden_objects() {
     let view = view();
-    let ann = caller_by("ann", ACLS);
+    let ann = caller_with_acls("ann", ACLS);
     for (kind, list) in LISTS {
         let visible = view.snapshot().seen_by(&ann).response(list, Encoding::Protobuf).concat();
         let visible = Response::decode(visible).expect("a response");
@@ -105,8 +105,8 @@ fn pages_omit_hidden_objects() {
 #[tokio::test]
 async fn events_omit_hidden_objects() {
     let view = View::default();
-    let mut ann = view.watch(&caller_by("ann", ACLS), Encoding::Json);
-    let mut ops = view.watch(&caller_by("ops", ACLS), Encoding::Json);
+    let mut ann = view.watch(&caller_with_acls("ann", ACLS), Encoding::Json);
+    let mut ops = view.watch(&caller_with_acls("ops", ACLS), Encoding::Json);
     ann.subscribed();
     ops.subscribed();
     fill(&view);
@@ -120,10 +120,10 @@ async fn events_omit_hidden_objects() {
             status_update_uuid: None,
         }));
     }
-    view.pass().await;
-    let heard = |records: Vec<bytes::Bytes>| String::from_utf8(records.concat()).expect("JSON");
-    let seen = heard(ann.records().await.expect("some"));
-    let all = heard(ops.records().await.expect("some"));
+    view.publish_pending().await;
+    let to_text = |records: Vec<bytes::Bytes>| String::from_utf8(records.concat()).expect("JSON");
+    let seen = to_text(ann.records().await.expect("some"));
+    let all = to_text(ops.records().await.expect("some"));
     assert!(!seen.contains("bob") && !seen.contains("task-root"), "{seen}");
     assert!(seen.contains("TASK_FINISHED") && seen.contains("AGENT_ADDED"), "{seen}");
     assert!(all.contains("task-bob") && all.contains("task-root"), "{all}");

@@ -133,7 +133,7 @@ impl Agent {
                 ..Default::default()
             })
             .await?;
-        self.part("WAIT_CONTAINER", "wait_container", answer.wait_container)
+        self.required_field("WAIT_CONTAINER", "wait_container", answer.wait_container)
     }
 
     pub(super) async fn execute(&self, call: Call) -> Result<(), OperatorError> {

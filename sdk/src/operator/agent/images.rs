@@ -17,7 +17,7 @@ impl Agent {
     /// Returns an [`OperatorError`] if the agent refuses the call or the connection is lost.
     pub async fn images(&self) -> Result<Vec<StoredImage>, OperatorError> {
         let answer = self.image_store("ListImages")?.list(ListImagesRequest {}).await;
-        Ok(answer.map_err(|status| self.failed("ListImages", status))?.into_inner().images)
+        Ok(answer.map_err(|status| self.status_error("ListImages", status))?.into_inner().images)
     }
 
     /// Pulls the current version of an image and returns its digest. While the pull advances, calls `progress` with a
@@ -31,7 +31,7 @@ impl Agent {
         name: &str,
         mut progress: impl FnMut(&str),
     ) -> Result<String, OperatorError> {
-        let failed = |status| self.failed("PullImage", status);
+        let failed = |status| self.status_error("PullImage", status);
         let request = ImageRequest { name: name.to_owned() };
         let mut reports =
             self.image_store("PullImage")?.pull(request).await.map_err(failed)?.into_inner();
@@ -41,7 +41,7 @@ impl Agent {
             }
             progress(&report.message);
         }
-        self.part("PullImage", "digest", None)
+        self.required_field("PullImage", "digest", None)
     }
 
     /// Removes an image that no container uses.
@@ -52,7 +52,7 @@ impl Agent {
     pub async fn remove_image(&self, name: &str) -> Result<(), OperatorError> {
         let answer =
             self.image_store("RemoveImage")?.remove(ImageRequest { name: name.to_owned() }).await;
-        answer.map(drop).map_err(|status| self.failed("RemoveImage", status))
+        answer.map(drop).map_err(|status| self.status_error("RemoveImage", status))
     }
 
     /// Removes all images and cached files that no container uses, except the images named in `excluded`. With Mesos, use
@@ -65,7 +65,9 @@ impl Agent {
         excluded: Vec<String>,
     ) -> Result<PruneImagesResponse, OperatorError> {
         let answer = self.image_store("PruneImages")?.prune(PruneImagesRequest { excluded }).await;
-        answer.map(tonic::Response::into_inner).map_err(|status| self.failed("PruneImages", status))
+        answer
+            .map(tonic::Response::into_inner)
+            .map_err(|status| self.status_error("PruneImages", status))
     }
 
     fn image_store(&self, call: &'static str) -> Result<ImagesClient<AuthChannel>, OperatorError> {

@@ -64,7 +64,9 @@ impl Agent {
         address: &str,
     ) -> Result<Self, ConnectError> {
         let detector = Detector::parse(ServerKind::Agent, address)?.with_identity(identity.into());
-        detector.first(|target| async move { Agent::connect_to(transport, &target).await }).await
+        detector
+            .connect_first(|target| async move { Agent::connect_to(transport, &target).await })
+            .await
     }
 
     /// Connects to the first address that responds.
@@ -114,7 +116,9 @@ impl Agent {
         match &self.backend {
             Backend::Grpc(_) => {
                 let answer = self.grpc(name)?.invoke(call).await;
-                answer.map(tonic::Response::into_inner).map_err(|status| self.failed(name, status))
+                answer
+                    .map(tonic::Response::into_inner)
+                    .map_err(|status| self.status_error(name, status))
             }
             Backend::Http(client) => client.call(name, &call).await.map(Option::unwrap_or_default),
         }
@@ -134,7 +138,9 @@ impl Agent {
         let (framework_id, task_id) = only.unzip();
         let mut client = self.grpc("Statistics")?;
         let answer = client.statistics(StatisticsRequest { framework_id, task_id }).await;
-        answer.map(tonic::Response::into_inner).map_err(|status| self.failed("statistics", status))
+        answer
+            .map(tonic::Response::into_inner)
+            .map_err(|status| self.status_error("statistics", status))
     }
 
     /// Streams a file from a task's sandbox. A Mezzo extension that requires gRPC; with Mesos, use
@@ -160,17 +166,17 @@ impl Agent {
         }
     }
 
-    async fn ask(&self, query: call::Type) -> Result<Response, OperatorError> {
+    async fn send_query(&self, query: call::Type) -> Result<Response, OperatorError> {
         self.invoke(Call { r#type: Some(query as i32), ..Default::default() }).await
     }
 
-    fn part<T>(
+    fn required_field<T>(
         &self,
         call: &str,
         missing: &'static str,
-        part: Option<T>,
+        value: Option<T>,
     ) -> Result<T, OperatorError> {
-        part.ok_or_else(|| OperatorError::Incomplete {
+        value.ok_or_else(|| OperatorError::Incomplete {
             server: ServerKind::Agent,
             address: self.address.clone(),
             call: call.to_owned(),
@@ -189,7 +195,7 @@ impl Agent {
         }
     }
 
-    fn failed(&self, call: &str, status: tonic::Status) -> OperatorError {
+    fn status_error(&self, call: &str, status: tonic::Status) -> OperatorError {
         OperatorError::from_status(ServerKind::Agent, &self.address, call, status)
     }
 }

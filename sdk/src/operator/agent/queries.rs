@@ -15,32 +15,40 @@ use crate::v1::agent::{Call, call, response};
 impl Agent {
     /// Returns whether the agent is healthy enough to accept new work.
     pub async fn health(&self) -> Result<bool, OperatorError> {
-        let answer = self.ask(call::Type::GetHealth).await?;
-        self.part("GET_HEALTH", "get_health", answer.get_health.map(|part| part.healthy))
+        let answer = self.send_query(call::Type::GetHealth).await?;
+        self.required_field("GET_HEALTH", "get_health", answer.get_health.map(|part| part.healthy))
     }
 
     /// The flags that the agent was started with.
     pub async fn flags(&self) -> Result<Vec<v1::Flag>, OperatorError> {
-        let answer = self.ask(call::Type::GetFlags).await?;
-        self.part("GET_FLAGS", "get_flags", answer.get_flags.map(|part| part.flags))
+        let answer = self.send_query(call::Type::GetFlags).await?;
+        self.required_field("GET_FLAGS", "get_flags", answer.get_flags.map(|part| part.flags))
     }
 
     /// Returns the version of the Mesos API that the agent implements.
     pub async fn version(&self) -> Result<v1::VersionInfo, OperatorError> {
-        let answer = self.ask(call::Type::GetVersion).await?;
-        self.part("GET_VERSION", "get_version", answer.get_version.map(|part| part.version_info))
+        let answer = self.send_query(call::Type::GetVersion).await?;
+        self.required_field(
+            "GET_VERSION",
+            "get_version",
+            answer.get_version.map(|part| part.version_info),
+        )
     }
 
     /// All metrics, by the names that Mesos gives them.
     pub async fn metrics(&self) -> Result<Vec<v1::Metric>, OperatorError> {
-        let answer = self.ask(call::Type::GetMetrics).await?;
-        self.part("GET_METRICS", "get_metrics", answer.get_metrics.map(|part| part.metrics))
+        let answer = self.send_query(call::Type::GetMetrics).await?;
+        self.required_field(
+            "GET_METRICS",
+            "get_metrics",
+            answer.get_metrics.map(|part| part.metrics),
+        )
     }
 
     /// Returns the agent's log verbosity; 0 is the lowest.
     pub async fn logging_level(&self) -> Result<u32, OperatorError> {
-        let answer = self.ask(call::Type::GetLoggingLevel).await?;
-        self.part(
+        let answer = self.send_query(call::Type::GetLoggingLevel).await?;
+        self.required_field(
             "GET_LOGGING_LEVEL",
             "get_logging_level",
             answer.get_logging_level.map(|part| part.level),
@@ -49,26 +57,26 @@ impl Agent {
 
     /// Returns a snapshot of the tasks, executors and frameworks.
     pub async fn state(&self) -> Result<response::GetState, OperatorError> {
-        let answer = self.ask(call::Type::GetState).await?;
-        self.part("GET_STATE", "get_state", answer.get_state)
+        let answer = self.send_query(call::Type::GetState).await?;
+        self.required_field("GET_STATE", "get_state", answer.get_state)
     }
 
     /// Frameworks that have, or had, tasks here.
     pub async fn frameworks(&self) -> Result<response::GetFrameworks, OperatorError> {
-        let answer = self.ask(call::Type::GetFrameworks).await?;
-        self.part("GET_FRAMEWORKS", "get_frameworks", answer.get_frameworks)
+        let answer = self.send_query(call::Type::GetFrameworks).await?;
+        self.required_field("GET_FRAMEWORKS", "get_frameworks", answer.get_frameworks)
     }
 
     /// Returns the running and completed executors.
     pub async fn executors(&self) -> Result<response::GetExecutors, OperatorError> {
-        let answer = self.ask(call::Type::GetExecutors).await?;
-        self.part("GET_EXECUTORS", "get_executors", answer.get_executors)
+        let answer = self.send_query(call::Type::GetExecutors).await?;
+        self.required_field("GET_EXECUTORS", "get_executors", answer.get_executors)
     }
 
     /// Returns the operations on the agent's resources that are pending or not yet acknowledged.
     pub async fn operations(&self) -> Result<Vec<v1::Operation>, OperatorError> {
-        let answer = self.ask(call::Type::GetOperations).await?;
-        self.part(
+        let answer = self.send_query(call::Type::GetOperations).await?;
+        self.required_field(
             "GET_OPERATIONS",
             "get_operations",
             answer.get_operations.map(|part| part.operations),
@@ -77,22 +85,22 @@ impl Agent {
 
     /// Returns the tasks, grouped by lifecycle stage.
     pub async fn tasks(&self) -> Result<response::GetTasks, OperatorError> {
-        let answer = self.ask(call::Type::GetTasks).await?;
-        self.part("GET_TASKS", "get_tasks", answer.get_tasks)
+        let answer = self.send_query(call::Type::GetTasks).await?;
+        self.required_field("GET_TASKS", "get_tasks", answer.get_tasks)
     }
 
     /// Returns the agent's registration info and drain state.
     pub async fn info(&self) -> Result<response::GetAgent, OperatorError> {
-        let answer = self.ask(call::Type::GetAgent).await?;
-        self.part("GET_AGENT", "get_agent", answer.get_agent)
+        let answer = self.send_query(call::Type::GetAgent).await?;
+        self.required_field("GET_AGENT", "get_agent", answer.get_agent)
     }
 
     /// Resource providers on the agent.
     pub async fn resource_providers(
         &self,
     ) -> Result<Vec<response::get_resource_providers::ResourceProvider>, OperatorError> {
-        let answer = self.ask(call::Type::GetResourceProviders).await?;
-        self.part(
+        let answer = self.send_query(call::Type::GetResourceProviders).await?;
+        self.required_field(
             "GET_RESOURCE_PROVIDERS",
             "get_resource_providers",
             answer.get_resource_providers.map(|part| part.resource_providers),
@@ -116,7 +124,7 @@ impl Agent {
             })
             .await?;
         let containers = answer.get_containers.map(|part| part.containers);
-        self.part("GET_CONTAINERS", "get_containers", containers)
+        self.required_field("GET_CONTAINERS", "get_containers", containers)
     }
 
     /// Lists a directory, sorted by name. `path` is a Mesos virtual path; a sandbox is at
@@ -152,7 +160,7 @@ impl Agent {
                 ..Default::default()
             })
             .await?;
-        self.part("READ_FILE", "read_file", answer.read_file)
+        self.required_field("READ_FILE", "read_file", answer.read_file)
     }
 
     /// Sets the log verbosity for `duration`; 0 is the lowest.

@@ -50,7 +50,7 @@ impl Master {
             return Err(OperatorError::NeedsGrpc { call: CALL, transport: self.transport });
         };
         let request = IssueAgentTokenRequest { agent_id: Some(agent_id) };
-        let ask = |mut client: OperatorClient<AuthChannel>| {
+        let send = |mut client: OperatorClient<AuthChannel>| {
             let request = request.clone();
             async move { client.issue_agent_token(request).await }
         };
@@ -61,7 +61,7 @@ impl Master {
             code,
             message: message.to_owned(),
         };
-        let IssueAgentTokenResponse { token } = match leader.ask(ask).await {
+        let IssueAgentTokenResponse { token } = match leader.call_operator(send).await {
             Ok(answer) => answer.into_inner(),
             Err(status) if status.code() == Code::Unimplemented => {
                 return Err(refused(
@@ -70,7 +70,7 @@ impl Master {
                      upgrade the masters",
                 ));
             }
-            Err(status) => return Err(self.failed(CALL, status)),
+            Err(status) => return Err(self.status_error(CALL, status)),
         };
         if token.is_empty() {
             return Ok(None);

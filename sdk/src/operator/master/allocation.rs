@@ -19,11 +19,11 @@ impl Master {
             return Err(OperatorError::NeedsGrpc { call: "Explain", transport: self.transport });
         };
         let request = ExplainRequest { subject: Some(subject) };
-        let ask = |channel: AuthChannel| {
+        let send = |channel: AuthChannel| {
             let request = request.clone();
             async move { AllocationClient::new(channel).explain(request).await }
         };
-        let answer = leader.ask_over(ask).await;
-        answer.map(Response::into_inner).map_err(|status| self.failed("Explain", status))
+        let answer = leader.call_leader(send).await;
+        answer.map(Response::into_inner).map_err(|status| self.status_error("Explain", status))
     }
 }

@@ -33,12 +33,12 @@ impl Leader {
         Ok(Leader { detector, channel })
     }
 
-    /// Makes a call of the operator API; see [`Leader::ask_over`].
-    pub async fn ask<T, A: Future<Output = Result<T, Status>>>(
+    /// Makes a call of the operator API; see [`Leader::call_leader`].
+    pub async fn call_operator<T, A: Future<Output = Result<T, Status>>>(
         &self,
         call: impl Fn(OperatorClient<AuthChannel>) -> A,
     ) -> Result<T, Status> {
-        self.ask_over(|channel| {
+        self.call_leader(|channel| {
             call(OperatorClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES))
         })
         .await
@@ -46,7 +46,7 @@ impl Leader {
 
     /// Sends a call. If the master is unreachable or not the leader, retries the call at the leader that the master
     /// names, or at the other masters in turn. The retry is safe, because the call was not executed.
-    pub async fn ask_over<T, A: Future<Output = Result<T, Status>>>(
+    pub async fn call_leader<T, A: Future<Output = Result<T, Status>>>(
         &self,
         call: impl Fn(AuthChannel) -> A,
     ) -> Result<T, Status> {

@@ -1,7 +1,7 @@
 //! List calls. Over gRPC the response is streamed in chunks or read in pages, which bounds the message size.
 
 use mezzo_access::AuthChannel;
-use tonic::{Code, Response as Answer, Status};
+use tonic::{Code, Response as GrpcResponse, Status};
 
 use super::{Backend, Master};
 use crate::error::OperatorError;
@@ -26,20 +26,20 @@ impl Master {
         };
         let call = Some(Call { r#type: Some(query as i32), ..Default::default() });
         let request = ListPageRequest { call, page_size, page_token: page_token.to_owned() };
-        let ask = |mut client: OperatorClient<AuthChannel>| {
+        let send = |mut client: OperatorClient<AuthChannel>| {
             let request = request.clone();
             async move { client.list_page(request).await }
         };
-        let answer = leader.ask(ask).await;
-        answer.map(Answer::into_inner).map_err(|status| self.failed("ListPage", status))
+        let answer = leader.call_operator(send).await;
+        answer.map(GrpcResponse::into_inner).map_err(|status| self.status_error("ListPage", status))
     }
 
     /// Sends a query that returns a list, such as GET_TASKS, and merges the streamed chunks into one response. Uses an
     /// ordinary non-streaming call over HTTP, or if the master is too old to stream lists.
     pub(super) async fn list(&self, query: call::Type) -> Result<Response, OperatorError> {
-        let Backend::Grpc(leader) = &self.backend else { return self.ask(query).await };
+        let Backend::Grpc(leader) = &self.backend else { return self.send_query(query).await };
         let call = Call { r#type: Some(query as i32), ..Default::default() };
-        let ask = |mut client: OperatorClient<AuthChannel>| {
+        let send = |mut client: OperatorClient<AuthChannel>| {
             let call = call.clone();
             async move {
                 let mut pieces = client.list(call).await?.into_inner();
@@ -47,13 +47,13 @@ impl Master {
                 while let Some(piece) = pieces.message().await? {
                     append(&mut whole, piece);
                 }
-                Ok::<_, Status>(Answer::new(whole))
+                Ok::<_, Status>(GrpcResponse::new(whole))
             }
         };
-        match leader.ask(ask).await {
+        match leader.call_operator(send).await {
             Ok(answer) => Ok(answer.into_inner()),
-            Err(status) if status.code() == Code::Unimplemented => self.ask(query).await,
-            Err(status) => Err(self.failed(query.as_str_name(), status)),
+            Err(status) if status.code() == Code::Unimplemented => self.send_query(query).await,
+            Err(status) => Err(self.status_error(query.as_str_name(), status)),
         }
     }
 }
@@ -61,24 +61,24 @@ impl Master {
 /// Merges a chunk into the response.
 fn append(whole: &mut Response, piece: Response) {
     whole.r#type = piece.r#type;
-    if let Some(more) = piece.get_agents {
+    if let Some(chunk) = piece.get_agents {
         let lists = whole.get_agents.get_or_insert_default();
-        lists.agents.extend(more.agents);
-        lists.recovered_agents.extend(more.recovered_agents);
-        lists.unreachable_agents.extend(more.unreachable_agents);
-        lists.gone_agents.extend(more.gone_agents);
+        lists.agents.extend(chunk.agents);
+        lists.recovered_agents.extend(chunk.recovered_agents);
+        lists.unreachable_agents.extend(chunk.unreachable_agents);
+        lists.gone_agents.extend(chunk.gone_agents);
     }
-    if let Some(more) = piece.get_frameworks {
+    if let Some(chunk) = piece.get_frameworks {
         let lists = whole.get_frameworks.get_or_insert_default();
-        lists.frameworks.extend(more.frameworks);
-        lists.completed_frameworks.extend(more.completed_frameworks);
+        lists.frameworks.extend(chunk.frameworks);
+        lists.completed_frameworks.extend(chunk.completed_frameworks);
     }
-    if let Some(more) = piece.get_tasks {
+    if let Some(chunk) = piece.get_tasks {
         let lists = whole.get_tasks.get_or_insert_default();
-        lists.tasks.extend(more.tasks);
-        lists.completed_tasks.extend(more.completed_tasks);
-        lists.unreachable_tasks.extend(more.unreachable_tasks);
+        lists.tasks.extend(chunk.tasks);
+        lists.completed_tasks.extend(chunk.completed_tasks);
+        lists.unreachable_tasks.extend(chunk.unreachable_tasks);
         #[expect(deprecated, reason = "Mezzo lists the tasks of removed frameworks in this field")]
-        lists.orphan_tasks.extend(more.orphan_tasks);
+        lists.orphan_tasks.extend(chunk.orphan_tasks);
     }
 }

@@ -18,19 +18,19 @@ use crate::v1::master::{
 impl Master {
     /// Returns all masters of the cluster, as the leader sees them.
     pub async fn masters(&self) -> Result<ListMastersResponse, OperatorError> {
-        let ask =
+        let send =
             async |mut client: MastersClient<AuthChannel>| client.list(ListMastersRequest {}).await;
-        self.ask_of_masters("ListMasters", ask).await
+        self.call_masters_service("ListMasters", send).await
     }
 
     /// Removes a master permanently. Returns when the removal is committed; the raft membership
     /// changes shortly afterwards.
     pub async fn remove_master(&self, node_id: u64) -> Result<(), OperatorError> {
         let request = RemoveMasterRequest { node_id };
-        let ask = move |mut client: MastersClient<AuthChannel>| async move {
+        let send = move |mut client: MastersClient<AuthChannel>| async move {
             client.remove(request).await
         };
-        self.ask_of_masters("RemoveMaster", ask).await.map(drop)
+        self.call_masters_service("RemoveMaster", send).await.map(drop)
     }
 
     /// Transfers leadership to `node_id`, or to a master that the leader chooses. Returns when the
@@ -38,22 +38,22 @@ impl Master {
     pub async fn hand_over(&self, node_id: Option<u64>) -> Result<(), OperatorError> {
         let node_id = node_id.unwrap_or_default();
         let request = HandOverRequest { node_id };
-        let ask = move |mut client: MastersClient<AuthChannel>| async move {
+        let send = move |mut client: MastersClient<AuthChannel>| async move {
             client.hand_over(request).await
         };
-        self.ask_of_masters("HandOver", ask).await.map(drop)
+        self.call_masters_service("HandOver", send).await.map(drop)
     }
 
     /// Streams a snapshot of the registry (the masters' replicated state), in the format that `mezzo log restore`
     /// reads.
     pub async fn backup(&self) -> Result<BackupReader, OperatorError> {
-        let ask =
+        let send =
             async |mut client: MastersClient<AuthChannel>| client.backup(BackupRequest {}).await;
-        let pieces = self.ask_of_masters("Backup", ask).await?;
+        let pieces = self.call_masters_service("Backup", send).await?;
         Ok(BackupReader { address: self.address.clone(), pieces })
     }
 
-    async fn ask_of_masters<T, A: Future<Output = Result<Response<T>, Status>>>(
+    async fn call_masters_service<T, A: Future<Output = Result<Response<T>, Status>>>(
         &self,
         name: &'static str,
         call: impl Fn(MastersClient<AuthChannel>) -> A,
@@ -61,8 +61,8 @@ impl Master {
         let Backend::Grpc(leader) = &self.backend else {
             return Err(OperatorError::NeedsGrpc { call: name, transport: self.transport });
         };
-        let answer = leader.ask_over(|channel| call(MastersClient::new(channel))).await;
-        answer.map(Response::into_inner).map_err(|status| self.failed(name, status))
+        let answer = leader.call_leader(|channel| call(MastersClient::new(channel))).await;
+        answer.map(Response::into_inner).map_err(|status| self.status_error(name, status))
     }
 }
 

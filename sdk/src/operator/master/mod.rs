@@ -76,7 +76,7 @@ impl Master {
         let detector = &detector;
         let connect =
             |target| async move { Master::connect_to(transport, detector, &target).await };
-        detector.first(connect).await
+        detector.connect_first(connect).await
     }
 
     async fn connect_to(
@@ -113,12 +113,14 @@ impl Master {
         match &self.backend {
             Backend::Grpc(leader) => {
                 let answer = leader
-                    .ask(|mut client: OperatorClient<AuthChannel>| {
+                    .call_operator(|mut client: OperatorClient<AuthChannel>| {
                         let call = call.clone();
                         async move { client.invoke(call).await }
                     })
                     .await;
-                answer.map(tonic::Response::into_inner).map_err(|status| self.failed(name, status))
+                answer
+                    .map(tonic::Response::into_inner)
+                    .map_err(|status| self.status_error(name, status))
             }
             Backend::Http(client) => client.call(name, &call).await.map(Option::unwrap_or_default),
         }
@@ -145,12 +147,14 @@ impl Master {
             task_id: Some(task_id),
             kill_policy: grace.map(kill_policy),
         };
-        let ask = |mut client: OperatorClient<AuthChannel>| {
+        let send = |mut client: OperatorClient<AuthChannel>| {
             let request = request.clone();
             async move { client.kill_task(request).await }
         };
-        let answer = leader.ask(ask).await;
-        answer.map(tonic::Response::into_inner).map_err(|status| self.failed("KillTask", status))
+        let answer = leader.call_operator(send).await;
+        answer
+            .map(tonic::Response::into_inner)
+            .map_err(|status| self.status_error("KillTask", status))
     }
 
     /// Streams a snapshot of the cluster, followed by every change. The master disconnects slow
@@ -161,11 +165,11 @@ impl Master {
     pub async fn subscribe(&self) -> Result<ClusterEvents, OperatorError> {
         match &self.backend {
             Backend::Grpc(leader) => {
-                let ask = |mut client: OperatorClient<AuthChannel>| async move {
+                let send = |mut client: OperatorClient<AuthChannel>| async move {
                     client.subscribe(SubscribeRequest {}).await
                 };
-                let answer = leader.ask(ask).await;
-                let events = answer.map_err(|status| self.failed("SUBSCRIBE", status))?;
+                let answer = leader.call_operator(send).await;
+                let events = answer.map_err(|status| self.status_error("SUBSCRIBE", status))?;
                 Ok(ClusterEvents::over_grpc(self.address.clone(), events.into_inner()))
             }
             Backend::Http(client) => {
@@ -178,17 +182,17 @@ impl Master {
         }
     }
 
-    async fn ask(&self, query: call::Type) -> Result<Response, OperatorError> {
+    async fn send_query(&self, query: call::Type) -> Result<Response, OperatorError> {
         self.invoke(Call { r#type: Some(query as i32), ..Default::default() }).await
     }
 
-    fn part<T>(
+    fn required_field<T>(
         &self,
         call: &str,
         missing: &'static str,
-        part: Option<T>,
+        value: Option<T>,
     ) -> Result<T, OperatorError> {
-        part.ok_or_else(|| OperatorError::Incomplete {
+        value.ok_or_else(|| OperatorError::Incomplete {
             server: ServerKind::Master,
             address: self.address.clone(),
             call: call.to_owned(),
@@ -196,7 +200,7 @@ impl Master {
         })
     }
 
-    fn failed(&self, call: &str, status: tonic::Status) -> OperatorError {
+    fn status_error(&self, call: &str, status: tonic::Status) -> OperatorError {
         OperatorError::from_status(ServerKind::Master, &self.address, call, status)
     }
 }

@@ -12,32 +12,40 @@ use crate::v1::master::{Call, call, response};
 impl Master {
     /// Returns whether the master is healthy enough to accept new work.
     pub async fn health(&self) -> Result<bool, OperatorError> {
-        let answer = self.ask(call::Type::GetHealth).await?;
-        self.part("GET_HEALTH", "get_health", answer.get_health.map(|part| part.healthy))
+        let answer = self.send_query(call::Type::GetHealth).await?;
+        self.required_field("GET_HEALTH", "get_health", answer.get_health.map(|part| part.healthy))
     }
 
     /// The flags that the master was started with.
     pub async fn flags(&self) -> Result<Vec<v1::Flag>, OperatorError> {
-        let answer = self.ask(call::Type::GetFlags).await?;
-        self.part("GET_FLAGS", "get_flags", answer.get_flags.map(|part| part.flags))
+        let answer = self.send_query(call::Type::GetFlags).await?;
+        self.required_field("GET_FLAGS", "get_flags", answer.get_flags.map(|part| part.flags))
     }
 
     /// Returns the version of the Mesos API that the master implements.
     pub async fn version(&self) -> Result<v1::VersionInfo, OperatorError> {
-        let answer = self.ask(call::Type::GetVersion).await?;
-        self.part("GET_VERSION", "get_version", answer.get_version.map(|part| part.version_info))
+        let answer = self.send_query(call::Type::GetVersion).await?;
+        self.required_field(
+            "GET_VERSION",
+            "get_version",
+            answer.get_version.map(|part| part.version_info),
+        )
     }
 
     /// All metrics, by the names that Mesos gives them.
     pub async fn metrics(&self) -> Result<Vec<v1::Metric>, OperatorError> {
-        let answer = self.ask(call::Type::GetMetrics).await?;
-        self.part("GET_METRICS", "get_metrics", answer.get_metrics.map(|part| part.metrics))
+        let answer = self.send_query(call::Type::GetMetrics).await?;
+        self.required_field(
+            "GET_METRICS",
+            "get_metrics",
+            answer.get_metrics.map(|part| part.metrics),
+        )
     }
 
     /// Returns the master's log verbosity; 0 is the lowest.
     pub async fn logging_level(&self) -> Result<u32, OperatorError> {
-        let answer = self.ask(call::Type::GetLoggingLevel).await?;
-        self.part(
+        let answer = self.send_query(call::Type::GetLoggingLevel).await?;
+        self.required_field(
             "GET_LOGGING_LEVEL",
             "get_logging_level",
             answer.get_logging_level.map(|part| part.level),
@@ -47,32 +55,32 @@ impl Master {
     /// Returns a snapshot of the tasks, executors, frameworks and agents. The response grows with
     /// the cluster.
     pub async fn state(&self) -> Result<response::GetState, OperatorError> {
-        let answer = self.ask(call::Type::GetState).await?;
-        self.part("GET_STATE", "get_state", answer.get_state)
+        let answer = self.send_query(call::Type::GetState).await?;
+        self.required_field("GET_STATE", "get_state", answer.get_state)
     }
 
     /// Returns the registered, recovered, unreachable and gone agents.
     pub async fn agents(&self) -> Result<response::GetAgents, OperatorError> {
         let answer = self.list(call::Type::GetAgents).await?;
-        self.part("GET_AGENTS", "get_agents", answer.get_agents)
+        self.required_field("GET_AGENTS", "get_agents", answer.get_agents)
     }
 
     /// Returns the current frameworks and the retained history of completed frameworks.
     pub async fn frameworks(&self) -> Result<response::GetFrameworks, OperatorError> {
         let answer = self.list(call::Type::GetFrameworks).await?;
-        self.part("GET_FRAMEWORKS", "get_frameworks", answer.get_frameworks)
+        self.required_field("GET_FRAMEWORKS", "get_frameworks", answer.get_frameworks)
     }
 
     /// Returns the running executors.
     pub async fn executors(&self) -> Result<response::GetExecutors, OperatorError> {
-        let answer = self.ask(call::Type::GetExecutors).await?;
-        self.part("GET_EXECUTORS", "get_executors", answer.get_executors)
+        let answer = self.send_query(call::Type::GetExecutors).await?;
+        self.required_field("GET_EXECUTORS", "get_executors", answer.get_executors)
     }
 
     /// Returns the operations on resources that are pending or not yet acknowledged.
     pub async fn operations(&self) -> Result<Vec<v1::Operation>, OperatorError> {
-        let answer = self.ask(call::Type::GetOperations).await?;
-        self.part(
+        let answer = self.send_query(call::Type::GetOperations).await?;
+        self.required_field(
             "GET_OPERATIONS",
             "get_operations",
             answer.get_operations.map(|part| part.operations),
@@ -82,33 +90,37 @@ impl Master {
     /// Returns the active and unreachable tasks, and the completed tasks that the master still remembers.
     pub async fn tasks(&self) -> Result<response::GetTasks, OperatorError> {
         let answer = self.list(call::Type::GetTasks).await?;
-        self.part("GET_TASKS", "get_tasks", answer.get_tasks)
+        self.required_field("GET_TASKS", "get_tasks", answer.get_tasks)
     }
 
     /// Returns the roles that frameworks, reservations or settings refer to.
     pub async fn roles(&self) -> Result<Vec<v1::Role>, OperatorError> {
-        let answer = self.ask(call::Type::GetRoles).await?;
-        self.part("GET_ROLES", "get_roles", answer.get_roles.map(|part| part.roles))
+        let answer = self.send_query(call::Type::GetRoles).await?;
+        self.required_field("GET_ROLES", "get_roles", answer.get_roles.map(|part| part.roles))
     }
 
     /// Returns the configured role weights. All other roles have weight 1.
     pub async fn weights(&self) -> Result<Vec<v1::WeightInfo>, OperatorError> {
-        let answer = self.ask(call::Type::GetWeights).await?;
-        self.part("GET_WEIGHTS", "get_weights", answer.get_weights.map(|part| part.weight_infos))
+        let answer = self.send_query(call::Type::GetWeights).await?;
+        self.required_field(
+            "GET_WEIGHTS",
+            "get_weights",
+            answer.get_weights.map(|part| part.weight_infos),
+        )
     }
 
     /// Returns the leading master and the time of its election.
     pub async fn leader(&self) -> Result<response::GetMaster, OperatorError> {
-        let answer = self.ask(call::Type::GetMaster).await?;
-        self.part("GET_MASTER", "get_master", answer.get_master)
+        let answer = self.send_query(call::Type::GetMaster).await?;
+        self.required_field("GET_MASTER", "get_master", answer.get_master)
     }
 
     /// Machines that are draining or down.
     pub async fn maintenance_status(
         &self,
     ) -> Result<v1::maintenance::ClusterStatus, OperatorError> {
-        let answer = self.ask(call::Type::GetMaintenanceStatus).await?;
-        self.part(
+        let answer = self.send_query(call::Type::GetMaintenanceStatus).await?;
+        self.required_field(
             "GET_MAINTENANCE_STATUS",
             "get_maintenance_status",
             answer.get_maintenance_status.map(|part| part.status),
@@ -117,8 +129,8 @@ impl Master {
 
     /// Returns the maintenance schedule.
     pub async fn maintenance_schedule(&self) -> Result<v1::maintenance::Schedule, OperatorError> {
-        let answer = self.ask(call::Type::GetMaintenanceSchedule).await?;
-        self.part(
+        let answer = self.send_query(call::Type::GetMaintenanceSchedule).await?;
+        self.required_field(
             "GET_MAINTENANCE_SCHEDULE",
             "get_maintenance_schedule",
             answer.get_maintenance_schedule.map(|part| part.schedule),
@@ -127,8 +139,8 @@ impl Master {
 
     /// Returns the quotas of all roles that have a quota.
     pub async fn quota(&self) -> Result<v1::quota::QuotaStatus, OperatorError> {
-        let answer = self.ask(call::Type::GetQuota).await?;
-        self.part("GET_QUOTA", "get_quota", answer.get_quota.map(|part| part.status))
+        let answer = self.send_query(call::Type::GetQuota).await?;
+        self.required_field("GET_QUOTA", "get_quota", answer.get_quota.map(|part| part.status))
     }
 
     /// Lists a directory on the master, such as the log directory.
@@ -161,6 +173,6 @@ impl Master {
                 ..Default::default()
             })
             .await?;
-        self.part("READ_FILE", "read_file", answer.read_file)
+        self.required_field("READ_FILE", "read_file", answer.read_file)
     }
 }

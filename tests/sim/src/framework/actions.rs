@@ -19,16 +19,16 @@ impl World {
             FrameworkAction::AcknowledgeOperation { agent, operation, uuid } => {
                 self.acknowledge_operation(number, agent, operation, uuid);
             }
-            FrameworkAction::Live { round } => {
+            FrameworkAction::Tick { round } => {
                 if self.frameworks[number].round == round {
-                    self.live(number);
+                    self.tick(number);
                 }
             }
-            FrameworkAction::Take => self.accept(number),
+            FrameworkAction::AcceptOffer => self.accept(number),
         }
     }
 
-    fn live(&mut self, number: usize) {
+    fn tick(&mut self, number: usize) {
         let framework = &mut self.frameworks[number];
         if !framework.subscribed {
             return;
@@ -38,10 +38,10 @@ impl World {
             _ => framework.rng.skewed(50 * MS, 2_000 * MS),
         };
         if self.settling {
-            self.live_later(number, 5_000 * MS);
+            self.schedule_tick(number, 5_000 * MS);
             return self.wind_down(number);
         }
-        self.live_later(number, pause);
+        self.schedule_tick(number, pause);
         let framework = &mut self.frameworks[number];
         if framework.profile == Profile::Lying && framework.rng.chance(60) {
             return self.send_invalid_call(number);
@@ -66,8 +66,8 @@ impl World {
                 self.call(number, call::Type::Revive, |_| {});
             }
             Some(6) => {
-                let away = framework.rng.skewed(10 * MS, 40_000 * MS);
-                self.crash_framework(number, away);
+                let downtime_ns = framework.rng.skewed(10 * MS, 40_000 * MS);
+                self.crash_framework(number, downtime_ns);
             }
             _ => {}
         }
@@ -83,7 +83,7 @@ impl World {
         if self.now_ns < self.declines_until {
             self.decline(number);
         }
-        if self.frameworks[number].doomed {
+        if self.frameworks[number].teardown_scheduled {
             return;
         }
         let framework = &mut self.frameworks[number];
@@ -91,7 +91,7 @@ impl World {
         for (id, task) in &mut framework.tasks {
             // Kill the tasks that never exit on their own. Send each KILL only once, to check that the cluster
             // completes a kill without retries from the framework.
-            if !task.over && task.endless && task.confirmed && !task.killed {
+            if !task.has_ended && task.endless && task.confirmed && !task.killed {
                 task.killed = true;
                 kills.push((id.clone(), task.agent.clone()));
             }
@@ -124,7 +124,7 @@ impl World {
         let conn = framework.stream.and_then(|stream| self.network.get(stream));
         let Some(master) = conn.map(|conn| conn.master) else { return };
         let id = framework.id.as_ref();
-        self.monitor.see(&Fact::Calls { framework: number, id, call: &call });
+        self.monitor.observe(&Fact::Calls { framework: number, id, call: &call });
         if framework.cut_until > self.now_ns {
             return;
         }
@@ -173,8 +173,8 @@ impl World {
 
     /// Reconciles all operations without a terminal status.
     fn reconcile_operations(&mut self, number: usize) {
-        let asked = self.frameworks[number].asked.iter();
-        let operations = Vec::from_iter(asked.map(|id| call::reconcile_operations::Operation {
+        let pending = self.frameworks[number].pending_operations.iter();
+        let operations = Vec::from_iter(pending.map(|id| call::reconcile_operations::Operation {
             operation_id: v1::OperationId { value: id.clone() },
             ..Default::default()
         }));
@@ -194,8 +194,8 @@ impl World {
         }
         let Some(id) = framework.offers.keys().next().cloned() else { return };
         let Some(offer) = framework.offers.remove(&id) else { return };
-        let mut left = offer.resources.clone();
-        let operations = framework.operations(&mut left);
+        let mut unused = offer.resources.clone();
+        let operations = framework.random_operations(&mut unused);
         let mut tasks = Vec::new();
         for _ in 0..framework.rng.between(1, 4) {
             if framework.next_task >= TASKS_MAX {
@@ -203,20 +203,20 @@ impl World {
             }
             let cpus = framework.rng.between(2, 15) as f64 / 10.0;
             let mem = framework.rng.between(32, 400) as f64;
-            let Some(mut resources) = carve(&mut left, cpus, mem) else { continue };
-            resources.extend(framework.take_volume(&mut left));
+            let Some(mut resources) = take_resources(&mut unused, cpus, mem) else { continue };
+            resources.extend(framework.take_volume(&mut unused));
             framework.next_task += 1;
             let name = format!("t{}", framework.next_task);
             let endless = framework.rng.chance(25);
             let behaviour = Behaviour {
                 runs_ms: (!endless).then(|| framework.rng.skewed(1, 20_000)),
                 exit_code: if framework.rng.chance(70) { 0 } else { 1 },
-                obeys: framework.rng.chance(80),
+                exits_on_sigterm: framework.rng.chance(80),
             };
             let known = KnownTask {
                 agent: offer.agent_id.value.clone(),
                 state: TaskState::TaskStaging,
-                over: false,
+                has_ended: false,
                 confirmed: false,
                 endless,
                 killed: false,
@@ -272,9 +272,11 @@ impl World {
 
     fn kill_some(&mut self, number: usize) {
         let framework = &mut self.frameworks[number];
-        let living = framework.tasks.iter().filter(|(_, task)| !task.over && task.confirmed);
-        let living = Vec::from_iter(living.map(|(id, task)| (id.clone(), task.agent.clone())));
-        let Some((id, agent)) = framework.rng.pick(&living).cloned() else { return };
+        let unfinished =
+            framework.tasks.iter().filter(|(_, task)| !task.has_ended && task.confirmed);
+        let unfinished =
+            Vec::from_iter(unfinished.map(|(id, task)| (id.clone(), task.agent.clone())));
+        let Some((id, agent)) = framework.rng.pick(&unfinished).cloned() else { return };
         self.kill(number, &id, &agent);
     }
 
@@ -290,8 +292,9 @@ impl World {
     /// Reconciles all unfinished tasks, except those whose launch may still be on its way to the master.
     pub(crate) fn reconcile(&mut self, number: usize) {
         let framework = &self.frameworks[number];
-        let asked = framework.tasks.iter().filter(|(_, task)| !task.over && task.confirmed);
-        let tasks = Vec::from_iter(asked.map(|(id, task)| call::reconcile::Task {
+        let unfinished =
+            framework.tasks.iter().filter(|(_, task)| !task.has_ended && task.confirmed);
+        let tasks = Vec::from_iter(unfinished.map(|(id, task)| call::reconcile::Task {
             task_id: v1::TaskId { value: id.clone() },
             agent_id: Some(v1::AgentId { value: task.agent.clone() }),
         }));
@@ -323,20 +326,24 @@ pub(super) fn task(
 }
 
 /// Takes `cpus` and `mem` from the remaining resources of an offer. Takes nothing unless both fit.
-fn carve(left: &mut Vec<v1::Resource>, cpus: f64, mem: f64) -> Option<Vec<v1::Resource>> {
-    let mut rest = left.clone();
+fn take_resources(
+    unused: &mut Vec<v1::Resource>,
+    cpus: f64,
+    mem: f64,
+) -> Option<Vec<v1::Resource>> {
+    let mut rest = unused.clone();
     let mut taken = Vec::new();
     for (name, amount) in [("cpus", cpus), ("mem", mem)] {
         let amount_of = |resource: &v1::Resource| resource.scalar.as_ref().map_or(0.0, |s| s.value);
-        let from = rest.iter_mut().find(|r| r.name == name && amount_of(r) >= amount)?;
-        let mut part = from.clone();
+        let source = rest.iter_mut().find(|r| r.name == name && amount_of(r) >= amount)?;
+        let mut part = source.clone();
         part.scalar = Some(v1::value::Scalar { value: amount });
         // Round to thousandths, the precision of Mesos resource amounts. This removes the error of the `f64`
         // subtraction.
-        let remaining = ((amount_of(from) - amount) * 1000.0).round() / 1000.0;
-        from.scalar = Some(v1::value::Scalar { value: remaining });
+        let remaining = ((amount_of(source) - amount) * 1000.0).round() / 1000.0;
+        source.scalar = Some(v1::value::Scalar { value: remaining });
         taken.push(part);
     }
-    *left = rest;
+    *unused = rest;
     Some(taken)
 }

@@ -14,8 +14,8 @@ impl World {
         match rng.below(10) {
             // Acknowledge with a random UUID, or with the UUID of another update.
             0 | 1 => {
-                let uuid = match rng.pick(&framework.heard) {
-                    Some(heard) if rng.chance(60) => heard.clone(),
+                let uuid = match rng.pick(&framework.received_uuids) {
+                    Some(received) if rng.chance(60) => received.clone(),
                     _ => bytes::Bytes::copy_from_slice(&rng.uuid()),
                 };
                 let known = Vec::from_iter(framework.tasks.iter());
@@ -34,7 +34,7 @@ impl World {
                 let stale = v1::OfferId { value: format!("c-O{}", rng.below(30)) };
                 let ids = vec![stale.clone(), stale];
                 let ids = ids.into_iter().take(1 + rng.below(2) as usize).collect();
-                let info = task("stale", &agent, scalar("cpus", 0.1), ends(), None);
+                let info = task("stale", &agent, scalar("cpus", 0.1), exits_quickly(), None);
                 self.launch(number, ids, vec![info], None);
             }
             // Launch with a task id that was already used, twice in one call.
@@ -42,8 +42,9 @@ impl World {
                 let known = Vec::from_iter(framework.tasks.keys().cloned());
                 let reused = rng.pick(&known).cloned().unwrap_or_else(|| "t1".to_owned());
                 let Some((_, offer)) = framework.offers.pop_first() else { return };
-                let info =
-                    |name: &str| task(name, &offer.agent_id, scalar("cpus", 0.1), ends(), None);
+                let info = |name: &str| {
+                    task(name, &offer.agent_id, scalar("cpus", 0.1), exits_quickly(), None)
+                };
                 let tasks = vec![info(&reused), info(&reused)];
                 self.launch(number, vec![offer.id.clone()], tasks, None);
             }
@@ -52,17 +53,17 @@ impl World {
                 let Some((_, offer)) = framework.offers.pop_first() else { return };
                 let other = v1::AgentId { value: "c-S99".to_owned() };
                 let agent = &offer.agent_id;
-                let silent = v1::TaskInfo {
+                let no_command = v1::TaskInfo {
                     command: None,
-                    ..task("silent", agent, scalar("cpus", 0.1), ends(), None)
+                    ..task("silent", agent, scalar("cpus", 0.1), exits_quickly(), None)
                 };
                 let tasks = vec![
-                    task("huge", agent, scalar("cpus", 1e6), ends(), None),
-                    task("elsewhere", &other, scalar("cpus", 0.1), ends(), None),
-                    task("empty", agent, Vec::new(), ends(), None),
-                    task("../../x", agent, scalar("cpus", 0.1), ends(), None),
-                    task("negative", agent, scalar("cpus", -1.0), ends(), None),
-                    silent,
+                    task("huge", agent, scalar("cpus", 1e6), exits_quickly(), None),
+                    task("elsewhere", &other, scalar("cpus", 0.1), exits_quickly(), None),
+                    task("empty", agent, Vec::new(), exits_quickly(), None),
+                    task("../../x", agent, scalar("cpus", 0.1), exits_quickly(), None),
+                    task("negative", agent, scalar("cpus", -1.0), exits_quickly(), None),
+                    no_command,
                 ];
                 self.launch(number, vec![offer.id.clone()], tasks, None);
             }
@@ -91,11 +92,11 @@ impl World {
                     ..call::Kill::default()
                 };
                 self.call(number, call::Type::Kill, |call| call.kill = Some(kill));
-                let asked = call::reconcile::Task {
+                let unknown_task = call::reconcile::Task {
                     task_id: v1::TaskId { value: name },
                     agent_id: Some(v1::AgentId { value: "c-S1".to_owned() }),
                 };
-                let reconcile = call::Reconcile { tasks: vec![asked] };
+                let reconcile = call::Reconcile { tasks: vec![unknown_task] };
                 self.call(number, call::Type::Reconcile, |call| call.reconcile = Some(reconcile));
             }
             // Decline a random offer id with a filter of NaN seconds.
@@ -109,8 +110,8 @@ impl World {
     }
 }
 
-fn ends() -> Behaviour {
-    Behaviour { runs_ms: Some(50), exit_code: 0, obeys: true }
+fn exits_quickly() -> Behaviour {
+    Behaviour { runs_ms: Some(50), exit_code: 0, exits_on_sigterm: true }
 }
 
 fn scalar(name: &str, value: f64) -> Vec<v1::Resource> {

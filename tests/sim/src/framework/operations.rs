@@ -11,9 +11,9 @@ use super::Framework;
 const OPERATIONS_MAX: u64 = 60;
 
 impl Framework {
-    /// Generates a list of random offer operations, such as RESERVE and CREATE. `left` holds the offer's unused
+    /// Generates a list of random offer operations, such as RESERVE and CREATE. `unused` holds the offer's unused
     /// resources. It is updated after each operation, so that the next operation can build on the result.
-    pub(super) fn operations(&mut self, left: &mut Vec<v1::Resource>) -> Vec<Operation> {
+    pub(super) fn random_operations(&mut self, unused: &mut Vec<v1::Resource>) -> Vec<Operation> {
         let mut operations = Vec::new();
         if self.role == "*" || !self.rng.chance(60) {
             return operations;
@@ -22,16 +22,16 @@ impl Framework {
             if self.next_operation >= OPERATIONS_MAX {
                 break;
             }
-            let Some(mut operation) = self.operation(left) else { continue };
+            let Some(mut operation) = self.random_operation(unused) else { continue };
             self.next_operation += 1;
-            let Some(made) = applied(left, &operation) else { continue };
+            let Some(converted) = apply_operation(unused, &operation) else { continue };
             // A resized volume can only be used in a later ACCEPT, so after a resize hide the volumes from the
             // remaining operations.
             let resizes = operation.grow_volume.is_some() || operation.shrink_volume.is_some();
-            *left = if resizes { without_volumes(&made) } else { made };
+            *unused = if resizes { without_volumes(&converted) } else { converted };
             if self.rng.chance(60) {
                 let id = format!("o{}", self.next_operation);
-                self.asked.insert(id.clone());
+                self.pending_operations.insert(id.clone());
                 operation.id = Some(v1::OperationId { value: id });
             }
             operations.push(operation);
@@ -39,36 +39,36 @@ impl Framework {
         operations
     }
 
-    fn operation(&mut self, left: &[v1::Resource]) -> Option<Operation> {
-        let of = |kind: Type| Operation { r#type: Some(kind as i32), ..Operation::default() };
-        let resource = self.rng.pick(left)?.clone();
+    fn random_operation(&mut self, unused: &[v1::Resource]) -> Option<Operation> {
+        let of_type = |kind: Type| Operation { r#type: Some(kind as i32), ..Operation::default() };
+        let resource = self.rng.pick(unused)?.clone();
         let dynamic = resource
             .reservations
             .last()
             .is_some_and(|top| top.r#type() == v1::resource::reservation_info::Type::Dynamic);
-        let own = resource.disk.as_ref().and_then(|disk| disk.persistence.as_ref());
+        let persistence = resource.disk.as_ref().and_then(|disk| disk.persistence.as_ref());
         let amount = resource.scalar.as_ref().map_or(0.0, |scalar| scalar.value);
         let part = |amount: f64| v1::Resource {
             scalar: Some(v1::value::Scalar { value: amount }),
             ..resource.clone()
         };
-        if own.is_some() && dynamic {
+        if persistence.is_some() && dynamic {
             return Some(match self.rng.between(0, 3) {
                 0 => Operation {
                     destroy: Some(operation::Destroy { volumes: vec![resource] }),
-                    ..of(Type::Destroy)
+                    ..of_type(Type::Destroy)
                 },
                 1 if amount > 2.0 => Operation {
                     shrink_volume: Some(Box::new(operation::ShrinkVolume {
                         volume: resource,
                         subtract: v1::value::Scalar { value: 1.0 },
                     })),
-                    ..of(Type::ShrinkVolume)
+                    ..of_type(Type::ShrinkVolume)
                 },
                 _ => return None,
             });
         }
-        if own.is_some() || resource.scalar.is_none() {
+        if persistence.is_some() || resource.scalar.is_none() {
             return None;
         }
         if !dynamic {
@@ -82,11 +82,11 @@ impl Framework {
                 ..Default::default()
             });
             let reserve = operation::Reserve { source: Vec::new(), resources: vec![reserved] };
-            return Some(Operation { reserve: Some(reserve), ..of(Type::Reserve) });
+            return Some(Operation { reserve: Some(reserve), ..of_type(Type::Reserve) });
         }
         if resource.name != "disk" || self.rng.chance(30) {
             let unreserve = operation::Unreserve { resources: vec![resource] };
-            return Some(Operation { unreserve: Some(unreserve), ..of(Type::Unreserve) });
+            return Some(Operation { unreserve: Some(unreserve), ..of_type(Type::Unreserve) });
         }
         let mut volume = part((amount / 2.0).ceil());
         volume.disk = Some(Box::new(v1::resource::DiskInfo {
@@ -103,28 +103,28 @@ impl Framework {
             source: None,
         }));
         let create = operation::Create { volumes: vec![volume] };
-        Some(Operation { create: Some(create), ..of(Type::Create) })
+        Some(Operation { create: Some(create), ..of_type(Type::Create) })
     }
 
     /// Randomly takes an offered volume for a task.
-    pub(super) fn take_volume(&mut self, left: &mut Vec<v1::Resource>) -> Option<v1::Resource> {
+    pub(super) fn take_volume(&mut self, unused: &mut Vec<v1::Resource>) -> Option<v1::Resource> {
         let is_volume = |resource: &v1::Resource| {
             resource.disk.as_ref().is_some_and(|disk| disk.persistence.is_some())
         };
-        let at = left.iter().position(is_volume)?;
-        self.rng.chance(60).then(|| left.remove(at))
+        let index = unused.iter().position(is_volume)?;
+        self.rng.chance(60).then(|| unused.remove(index))
     }
 }
 
-fn applied(left: &[v1::Resource], operation: &Operation) -> Option<Vec<v1::Resource>> {
-    let all = Resources::from_proto(left).ok()?;
+fn apply_operation(unused: &[v1::Resource], operation: &Operation) -> Option<Vec<v1::Resource>> {
+    let all = Resources::from_proto(unused).ok()?;
     let operation = ResourceOperation::from_proto(operation).ok()?;
     Some(all.convert(&operation.conversions()).ok()?.to_proto())
 }
 
 fn without_volumes(resources: &[v1::Resource]) -> Vec<v1::Resource> {
-    let volume = |resource: &&v1::Resource| {
+    let is_not_volume = |resource: &&v1::Resource| {
         resource.disk.as_ref().is_none_or(|disk| disk.persistence.is_none())
     };
-    resources.iter().filter(volume).cloned().collect()
+    resources.iter().filter(is_not_volume).cloned().collect()
 }

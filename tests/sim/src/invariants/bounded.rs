@@ -8,10 +8,10 @@ use crate::fact::Fact;
 use crate::world::World;
 
 /// Maximum events per virtual second: hundreds of times what a busy cluster of four agents needs.
-const PER_SECOND: u64 = 50_000;
+const EVENTS_PER_SECOND_MAX: u64 = 50_000;
 /// Maximum number of outgoing messages that a master may hold back until its log commits. The limit leaves room for the
 /// heartbeats, pings and replies that pile up with four frameworks if the log stalls for several seconds.
-const WAITING: usize = 5_000;
+const WAITING_MAX: usize = 5_000;
 
 #[derive(Default)]
 pub(super) struct Bounded {
@@ -24,7 +24,7 @@ impl Invariant for Bounded {
         "bounded"
     }
 
-    fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Step { now_ns, waiting } => {
                 let second = now_ns / 1_000_000_000;
@@ -32,14 +32,15 @@ impl Invariant for Bounded {
                     (self.second, self.events) = (second, 0);
                 }
                 self.events += 1;
-                if self.events > PER_SECOND || *waiting > PER_SECOND as usize {
+                if self.events > EVENTS_PER_SECOND_MAX || *waiting > EVENTS_PER_SECOND_MAX as usize
+                {
                     return Err(format!(
                         "too many events: {} within one virtual second",
                         self.events
                     ));
                 }
             }
-            Fact::Waiting { count } if *count > WAITING => {
+            Fact::Waiting { count } if *count > WAITING_MAX => {
                 return Err(format!(
                     "too many messages are waiting for the log to commit: {count}"
                 ));
@@ -49,14 +50,14 @@ impl Invariant for Bounded {
         Ok(())
     }
 
-    fn settled(&self, world: &World) -> Result<(), String> {
+    fn check_converged(&self, world: &World) -> Result<(), String> {
         let master = world.leader.and_then(|leader| world.masters.get(&leader));
         let statistics = master.ok_or("there is no leader")?.core.statistics();
         let tasks = statistics.tasks_now.iter().sum::<i64>();
-        let placed = world.log.registry.placements.len() as i64;
-        if tasks != placed {
+        let placements = world.log.registry.placements.len() as i64;
+        if tasks != placements {
             return Err(format!(
-                "the master counts {tasks} tasks, but the log has {placed} placements"
+                "the master counts {tasks} tasks, but the log has {placements} placements"
             ));
         }
         let connected = world.frameworks.iter().filter(|framework| framework.subscribed).count();

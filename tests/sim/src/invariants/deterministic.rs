@@ -8,14 +8,14 @@ use crate::run::Outcome;
 /// # Errors
 /// Returns the first line that differs.
 pub fn check(run: impl Fn() -> Outcome) -> Result<(), String> {
-    same(&[run(), run()])
+    check_same_trace(&[run(), run()])
 }
 
 /// Checks that two runs have the same trace.
 ///
 /// # Errors
 /// Returns the first line that differs.
-pub fn same(runs: &[Outcome; 2]) -> Result<(), String> {
+pub fn check_same_trace(runs: &[Outcome; 2]) -> Result<(), String> {
     let [first, second] = runs;
     let seed = first.seed;
     let lines = |index: usize| runs[index].trace.all().unwrap_or_default();

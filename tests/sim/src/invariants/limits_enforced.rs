@@ -32,8 +32,8 @@ impl LimitsEnforced {
         let total = self.totals.get(&agent).cloned().unwrap_or_default();
         // Compare only the amounts and ignore reservations. RESERVE and UNRESERVE may have changed the reservations in
         // the host's total, so they need not match the reservations of the running tasks.
-        let amounts = total.quantities().contains(&used.quantities());
-        match amounts && total.ports().contains(&used.ports()) {
+        let amounts_fit = total.quantities().contains(&used.quantities());
+        match amounts_fit && total.ports().contains(&used.ports()) {
             true => Ok(()),
             false => Err(format!("host {agent} has {total}, but {used} is in use")),
         }
@@ -45,9 +45,9 @@ impl Invariant for LimitsEnforced {
         "limits-enforced"
     }
 
-    fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
-            Fact::Reports { agent, message: ToMaster::Register(register), .. } => {
+            Fact::SentToMaster { agent, message: ToMaster::Register(register), .. } => {
                 let info = register.agent_info.clone().unwrap_or_default();
                 let total = Resources::from_proto(&info.resources).unwrap_or_default();
                 self.totals.insert(*agent, total.unallocated());
@@ -60,25 +60,25 @@ impl Invariant for LimitsEnforced {
                     self.completed.extend(id.map(|id| id.value.clone()));
                 }
             }
-            Fact::Began { agent, container, key, resources } => {
-                let of = self.running.entry(*agent).or_default();
-                of.insert((*container).clone(), ((*key).clone(), (*resources).clone()));
+            Fact::CommandStarted { agent, container, key, resources } => {
+                let containers = self.running.entry(*agent).or_default();
+                containers.insert((*container).clone(), ((*key).clone(), (*resources).clone()));
                 return self.check(*agent);
             }
-            Fact::Ended { agent, container, .. } => {
-                if let Some(of) = self.running.get_mut(agent) {
-                    of.remove(*container);
+            Fact::CommandEnded { agent, container, .. } => {
+                if let Some(containers) = self.running.get_mut(agent) {
+                    containers.remove(*container);
                 }
             }
             Fact::Rebooted { agent } => {
                 self.running.remove(agent);
             }
-            Fact::Reports { agent, message: ToMaster::StatusUpdate(update), .. } => {
+            Fact::SentToMaster { agent, message: ToMaster::StatusUpdate(update), .. } => {
                 let Some(status) = &update.status else { return Ok(()) };
                 let id = status.container_status.as_ref().and_then(|c| c.container_id.as_ref());
                 let id = id.map(ContainerId::from).filter(|_| is_terminal(status.state()));
                 let running = id.is_some_and(|id| {
-                    self.running.get(agent).is_some_and(|of| of.contains_key(&id))
+                    self.running.get(agent).is_some_and(|containers| containers.contains_key(&id))
                 });
                 if running {
                     let (task, state) = (&status.task_id.value, status.state().as_str_name());

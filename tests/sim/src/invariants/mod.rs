@@ -26,13 +26,13 @@ pub trait Invariant: Send {
     ///
     /// # Errors
     /// Describes the violation.
-    fn see(&mut self, fact: &Fact<'_>) -> Result<(), String>;
+    fn observe(&mut self, fact: &Fact<'_>) -> Result<(), String>;
 
     /// Checks that the cluster has converged. Called repeatedly after the faults have ended.
     ///
     /// # Errors
     /// Describes the state that has not converged yet.
-    fn settled(&self, _world: &World) -> Result<(), String> {
+    fn check_converged(&self, _world: &World) -> Result<(), String> {
         Ok(())
     }
 }
@@ -68,9 +68,9 @@ impl Default for Monitor {
 }
 
 impl Monitor {
-    pub(crate) fn see(&mut self, fact: &Fact<'_>) {
+    pub(crate) fn observe(&mut self, fact: &Fact<'_>) {
         for invariant in &mut self.invariants {
-            if let Err(detail) = invariant.see(fact) {
+            if let Err(detail) = invariant.observe(fact) {
                 let name = invariant.name().to_owned();
                 self.failure.get_or_insert(Failure { name, detail });
             }
@@ -95,10 +95,10 @@ impl Monitor {
         self.failure.take()
     }
 
-    pub(crate) fn settled(&self, world: &World) -> Result<(), Failure> {
+    pub(crate) fn check_converged(&self, world: &World) -> Result<(), Failure> {
         for invariant in &self.invariants {
             let name = || invariant.name().to_owned();
-            invariant.settled(world).map_err(|detail| Failure { name: name(), detail })?;
+            invariant.check_converged(world).map_err(|detail| Failure { name: name(), detail })?;
         }
         Ok(())
     }

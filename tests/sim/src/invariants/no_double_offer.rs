@@ -34,7 +34,7 @@ pub(super) struct NoDoubleOffer {
     masters: BTreeMap<usize, Allocations>,
 }
 
-fn plain(resources: &[v1::Resource]) -> Resources {
+fn unallocated(resources: &[v1::Resource]) -> Resources {
     Resources::from_proto(resources).unwrap_or_default().unallocated()
 }
 
@@ -49,20 +49,21 @@ impl Allocations {
 
     fn check(&self, agent: &str) -> Result<(), String> {
         let offered = self.offered(agent);
-        let mut out = offered.clone();
+        let mut claimed = offered.clone();
         for claim in self.tasks.values().filter(|claim| claim.agent == agent) {
-            out += &claim.resources;
+            claimed += &claim.resources;
         }
         let total = self.totals.get(agent).cloned().unwrap_or_default();
-        // `out` is the offered plus the allocated resources. It can include a reservation that `total` lacks: a task
-        // that was launched on a failed RESERVE holds that reservation until the agent rejects the task. So compare
-        // `out` by quantity only. The offered resources must be part of `total` including their reservations.
-        let amounts = total.quantities().contains(&out.quantities());
-        if total.contains(&out) || amounts && total.contains(&offered) {
+        // `claimed` is the offered plus the allocated resources. It can include a reservation that `total` lacks: a
+        // task that was launched on a failed RESERVE holds that reservation until the agent rejects the task. So
+        // compare `claimed` by quantity only. The offered resources must be part of `total` including their
+        // reservations.
+        let amounts_fit = total.quantities().contains(&claimed.quantities());
+        if total.contains(&claimed) || amounts_fit && total.contains(&offered) {
             return Ok(());
         }
         Err(format!(
-            "agent {agent} has {total}, but {out} is allocated or offered (offered: {offered})"
+            "agent {agent} has {total}, but {claimed} is allocated or offered (offered: {offered})"
         ))
     }
 
@@ -70,16 +71,16 @@ impl Allocations {
         match change {
             ViewChange::Agent { info, total, .. } => {
                 let id = info.id.as_ref().map(|id| id.value.clone()).unwrap_or_default();
-                self.totals.insert(id, plain(total));
+                self.totals.insert(id, unallocated(total));
             }
             ViewChange::AgentRemoved(id) => {
                 self.totals.remove(id.as_str());
             }
-            ViewChange::Offer(news) => {
+            ViewChange::Offer(added) => {
                 // Decode the offer from its wire format, so that the check sees exactly what the framework receives.
-                let offer = v1::Offer::decode(news.encoded.clone()).map_err(|e| e.to_string())?;
+                let offer = v1::Offer::decode(added.encoded.clone()).map_err(|e| e.to_string())?;
                 let agent = offer.agent_id.value.clone();
-                let resources = plain(&offer.resources);
+                let resources = unallocated(&offer.resources);
                 let claim = Claim { agent: agent.clone(), resources };
                 self.offers.insert(offer.id.value.clone(), claim);
                 self.check(&agent)?;
@@ -93,11 +94,12 @@ impl Allocations {
                     self.tasks.remove(&key);
                 } else {
                     let agent = task.agent_id.value.clone();
-                    self.tasks.insert(key, Claim { agent, resources: plain(&task.resources) });
+                    self.tasks
+                        .insert(key, Claim { agent, resources: unallocated(&task.resources) });
                 }
             }
-            ViewChange::TaskDelta(news) if is_terminal(news.state) => {
-                self.tasks.remove(&(news.framework.to_string(), news.task.to_string()));
+            ViewChange::TaskDelta(delta) if is_terminal(delta.state) => {
+                self.tasks.remove(&(delta.framework.to_string(), delta.task.to_string()));
             }
             ViewChange::TaskCompleted(framework, task) => {
                 self.tasks.remove(&(framework.to_string(), task.to_string()));
@@ -116,9 +118,9 @@ impl Invariant for NoDoubleOffer {
         "no-double-offer"
     }
 
-    fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
-            Fact::Leads { master, .. } => {
+            Fact::BecameLeader { master, .. } => {
                 self.masters.insert(*master, Allocations::default());
                 Ok(())
             }
@@ -129,29 +131,32 @@ impl Invariant for NoDoubleOffer {
 
     /// Checks that no resources have leaked. At the end of a run, no tasks are running, and frameworks neither accept
     /// nor decline their offers. So every resource that some framework may use must be in an outstanding offer.
-    fn settled(&self, world: &World) -> Result<(), String> {
-        let books = world.leader.and_then(|leader| self.masters.get(&leader));
-        let books = books.ok_or("there is no leader")?;
+    fn check_converged(&self, world: &World) -> Result<(), String> {
+        let allocations = world.leader.and_then(|leader| self.masters.get(&leader));
+        let allocations = allocations.ok_or("there is no leader")?;
         for agent in &world.agents {
             let process = agent.process.as_ref().ok_or("an agent is down")?;
             let id = process.core.info().and_then(|info| info.id.as_ref());
             let id = id.map(|id| id.value.as_str()).ok_or("an agent is not registered")?;
-            let offered = books.offered(id);
-            let total = books.totals.get(id).ok_or("the master does not know one of the agents")?;
-            let wanted = total.filter(|resource| {
+            let offered = allocations.offered(id);
+            let total =
+                allocations.totals.get(id).ok_or("the master does not know one of the agents")?;
+            let offerable = total.filter(|resource| {
                 world.frameworks.iter().any(|framework| {
-                    let may = Resources::from(resource.clone()).eligible_for(framework.role);
-                    framework.subscribed && !may.is_empty()
+                    let eligible = Resources::from(resource.clone()).eligible_for(framework.role);
+                    framework.subscribed && !eligible.is_empty()
                 })
             });
             // Resources may stay unoffered if they are below the minimum size of an offer: 0.01 CPUs or 32 MB.
-            let left = wanted.without(&offered);
-            let worth = world.frameworks.iter().filter(|framework| framework.subscribed).any(|f| {
-                let left = left.eligible_for(f.role);
-                left.cpus().thousandths() >= 10 || left.mem_mb().thousandths() >= 32_000
-            });
-            if worth {
-                return Err(format!("only {offered} of {wanted} is offered on agent {id}"));
+            let unoffered = offerable.without(&offered);
+            let is_worth_offering =
+                world.frameworks.iter().filter(|framework| framework.subscribed).any(|f| {
+                    let unoffered = unoffered.eligible_for(f.role);
+                    unoffered.cpus().thousandths() >= 10
+                        || unoffered.mem_mb().thousandths() >= 32_000
+                });
+            if is_worth_offering {
+                return Err(format!("only {offered} of {offerable} is offered on agent {id}"));
             }
         }
         Ok(())

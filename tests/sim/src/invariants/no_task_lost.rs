@@ -21,7 +21,7 @@ pub(super) struct NoTaskLost {
     states: BTreeMap<(usize, TaskKey), TaskState>,
     running: BTreeMap<(usize, ContainerId), TaskKey>,
     /// Tasks that the master reported as permanently ended.
-    over: BTreeSet<TaskKey>,
+    ended: BTreeSet<TaskKey>,
 }
 
 /// Returns true if a terminal update that the master itself generates with this reason is final: the task will never
@@ -36,15 +36,15 @@ impl Invariant for NoTaskLost {
         "no-task-lost"
     }
 
-    fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::View { master, change: ViewChange::Task(task) } => {
                 let key = (task.framework_id.value.clone(), task.task_id.value.clone());
                 self.states.insert((*master, key), task.state());
             }
-            Fact::View { master, change: ViewChange::TaskDelta(news) } => {
-                let key = (news.framework.to_string(), news.task.to_string());
-                self.states.insert((*master, key), news.state);
+            Fact::View { master, change: ViewChange::TaskDelta(delta) } => {
+                let key = (delta.framework.to_string(), delta.task.to_string());
+                self.states.insert((*master, key), delta.state);
             }
             Fact::View { master, change: ViewChange::TaskCompleted(framework, task) } => {
                 let key = (framework.to_string(), task.to_string());
@@ -53,27 +53,27 @@ impl Invariant for NoTaskLost {
                     return Err(format!("the master forgot task {key:?} in state {state:?}"));
                 }
             }
-            Fact::Began { agent, container, key, .. } => {
+            Fact::CommandStarted { agent, container, key, .. } => {
                 self.running.insert((*agent, (*container).clone()), (*key).clone());
-                if self.over.contains(*key) {
+                if self.ended.contains(*key) {
                     return Err(format!("task {key:?} starts after it was reported as ended"));
                 }
             }
-            Fact::Ended { agent, container, .. } => {
+            Fact::CommandEnded { agent, container, .. } => {
                 self.running.remove(&(*agent, (*container).clone()));
             }
-            Fact::Rebooted { agent } => self.running.retain(|(of, _), _| of != agent),
-            Fact::Hears { honest: true, id: Some(id), event, .. } => {
+            Fact::Rebooted { agent } => self.running.retain(|(host, _), _| host != agent),
+            Fact::FrameworkReceives { honest: true, id: Some(id), event, .. } => {
                 let Some(update) = &event.update else { return Ok(()) };
                 let status = &update.status;
-                let told = status.uuid.is_none() && is_terminal(status.state());
-                if told && is_final(status.reason()) {
+                let ended_by_master = status.uuid.is_none() && is_terminal(status.state());
+                if ended_by_master && is_final(status.reason()) {
                     let key = (id.to_string(), status.task_id.value.clone());
                     if self.running.values().any(|running| *running == key) {
                         let state = status.state().as_str_name();
                         return Err(format!("task {key:?} is running, but is reported as {state}"));
                     }
-                    self.over.insert(key);
+                    self.ended.insert(key);
                 }
             }
             _ => {}
@@ -81,13 +81,13 @@ impl Invariant for NoTaskLost {
         Ok(())
     }
 
-    fn settled(&self, world: &World) -> Result<(), String> {
+    fn check_converged(&self, world: &World) -> Result<(), String> {
         for (number, framework) in world.frameworks.iter().enumerate() {
-            let living = framework.tasks.iter().find(|(_, task)| {
+            let unfinished = framework.tasks.iter().find(|(_, task)| {
                 let unreachable = task.state == TaskState::TaskUnreachable;
-                !(task.over || unreachable && world.is_abandoned(&task.agent))
+                !(task.has_ended || unreachable && world.is_abandoned(&task.agent))
             });
-            if let Some((id, task)) = living {
+            if let Some((id, task)) = unfinished {
                 let state = task.state.as_str_name();
                 return Err(format!(
                     "framework {number} has no terminal update for task {id}; last state: {state}"
@@ -98,7 +98,9 @@ impl Invariant for NoTaskLost {
             }
         }
         let mut placements = world.log.registry.placements.iter();
-        if let Some((key, _)) = placements.find(|(_, at)| !world.is_abandoned(&at.agent_id)) {
+        if let Some((key, _)) =
+            placements.find(|(_, placement)| !world.is_abandoned(&placement.agent_id))
+        {
             return Err(format!("the log still has a placement for task {key:?}"));
         }
         for (number, agent) in world.agents.iter().enumerate() {

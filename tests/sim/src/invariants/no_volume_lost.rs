@@ -14,7 +14,7 @@ use mezzo_types::{Resource, ResourceOperation, Resources, is_same_or_subrole};
 use super::Invariant;
 use crate::fact::Fact;
 use crate::store::Records;
-use crate::volumes::place;
+use crate::volumes::volume_key;
 
 /// Identifies a volume by its role and its persistence id.
 type VolumeKey = (String, String);
@@ -24,7 +24,7 @@ pub(super) struct NoVolumeLost {
     /// The configured volumes of each agent, from its first registration.
     volumes: BTreeMap<String, Resources>,
     /// Volumes whose creation was requested, by agent.
-    made: BTreeMap<String, Vec<Resource>>,
+    created: BTreeMap<String, Vec<Resource>>,
     /// Volumes whose destruction was requested, by agent.
     destroyed: BTreeSet<(String, VolumeKey)>,
     /// Number of writes, by machine and volume.
@@ -37,7 +37,7 @@ fn volumes(resources: &[v1::Resource]) -> Resources {
 }
 
 impl NoVolumeLost {
-    fn offered(&self, offer: &v1::Offer) -> Result<(), String> {
+    fn check_offer(&self, offer: &v1::Offer) -> Result<(), String> {
         let role = offer.allocation_info.as_ref().and_then(|info| info.role.as_deref());
         let role = role.unwrap_or("*");
         for resource in &offer.resources {
@@ -48,55 +48,58 @@ impl NoVolumeLost {
             }
         }
         let agent = &offer.agent_id.value;
-        let brought = self.volumes.get(agent).cloned().unwrap_or_default();
+        let configured = self.volumes.get(agent).cloned().unwrap_or_default();
         for volume in volumes(&offer.resources).iter() {
-            let made = self.made.get(agent).is_some_and(|made| made.contains(volume));
-            if !made && !brought.contains_resource(volume) {
+            let is_created = self.created.get(agent).is_some_and(|made| made.contains(volume));
+            if !is_created && !configured.contains_resource(volume) {
                 return Err(format!("{volume} is offered on agent {agent}, but was never created"));
             }
         }
         Ok(())
     }
 
-    fn ordered(&mut self, placement: &OperationPlacement) {
+    fn record_operation(&mut self, placement: &OperationPlacement) {
         let Some(info) = &placement.info else { return };
         let Ok(operation) = ResourceOperation::from_proto(info) else { return };
         let operation = operation.unallocated();
         let agent = &placement.agent_id;
-        let made = self.made.entry(agent.clone()).or_default();
-        made.extend(operation.converted().persistent_volumes().iter().cloned());
+        let created = self.created.entry(agent.clone()).or_default();
+        created.extend(operation.converted().persistent_volumes().iter().cloned());
         if let ResourceOperation::Destroy { volumes } = &operation {
-            self.destroyed.extend(volumes.iter().map(|volume| (agent.clone(), place(volume))));
+            self.destroyed.extend(volumes.iter().map(|volume| (agent.clone(), volume_key(volume))));
         }
     }
 
-    fn removes(
+    fn check_removal(
         &mut self,
         agent: usize,
         volume: &Resource,
         flushed: &Records,
     ) -> Result<(), String> {
         let total = flushed.resources.as_ref().map(|record| volumes(&record.total));
-        if total.is_some_and(|total| total.iter().any(|there| place(there) == place(volume))) {
+        if total.is_some_and(|total| {
+            total.iter().any(|listed| volume_key(listed) == volume_key(volume))
+        }) {
             return Err(format!(
                 "host {agent} deletes {volume}, which its flushed records still list"
             ));
         }
-        let asked = self.destroyed.iter().any(|(_, destroyed)| *destroyed == place(volume));
-        if !asked {
+        let is_requested =
+            self.destroyed.iter().any(|(_, destroyed)| *destroyed == volume_key(volume));
+        if !is_requested {
             return Err(format!("host {agent} deletes {volume} without a DESTROY operation"));
         }
-        self.writes.remove(&(agent, place(volume)));
+        self.writes.remove(&(agent, volume_key(volume)));
         Ok(())
     }
 
-    fn writes(
+    fn check_write(
         &mut self,
         agent: usize,
         volume: &Resource,
         found: Option<u64>,
     ) -> Result<(), String> {
-        let writes = self.writes.entry((agent, place(volume))).or_default();
+        let writes = self.writes.entry((agent, volume_key(volume))).or_default();
         *writes += 1;
         match found {
             Some(found) if found == *writes => Ok(()),
@@ -115,7 +118,7 @@ impl Invariant for NoVolumeLost {
         "no-volume-lost"
     }
 
-    fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Committed { command, .. } => match &command.command {
                 Some(Kind::PutAgent(put)) => {
@@ -127,33 +130,36 @@ impl Invariant for NoVolumeLost {
                     }
                     let info = agent.info.unwrap_or_default();
                     let id = info.id.as_ref().map(|id| id.value.clone()).unwrap_or_default();
-                    let now = volumes(&info.resources);
+                    let configured = volumes(&info.resources);
                     // Treat all volumes that the agent already has as if a CREATE had requested them. A host keeps its
                     // volumes when it rejoins under a new agent id, but the log has no CREATE for that new id.
                     let total = volumes(&agent.total_resources);
-                    self.made.entry(id.clone()).or_default().extend(total.iter().cloned());
-                    let before = self.volumes.entry(id.clone()).or_insert_with(|| now.clone());
-                    if now != *before {
+                    self.created.entry(id.clone()).or_default().extend(total.iter().cloned());
+                    let before =
+                        self.volumes.entry(id.clone()).or_insert_with(|| configured.clone());
+                    if configured != *before {
                         return Err(format!(
-                            "the volumes of agent {id} changed from {before} to {now}"
+                            "the volumes of agent {id} changed from {before} to {configured}"
                         ));
                     }
                 }
                 Some(Kind::PutOperations(put)) => {
-                    put.operations.iter().for_each(|placement| self.ordered(placement));
+                    put.operations.iter().for_each(|placement| self.record_operation(placement));
                 }
                 _ => {}
             },
-            Fact::Removes { agent, volume, flushed } => {
-                return self.removes(*agent, volume, flushed);
+            Fact::RemovesVolume { agent, volume, flushed } => {
+                return self.check_removal(*agent, volume, flushed);
             }
-            Fact::Writes { agent, volume, found } => return self.writes(*agent, volume, *found),
+            Fact::WritesVolume { agent, volume, found } => {
+                return self.check_write(*agent, volume, *found);
+            }
             // Check only the offers that frameworks actually receive. The offers in a deposed leader's internal state
             // may be wrong, because that leader may assign an agent id that the new leader has given to another agent.
             // Frameworks never receive those offers, because the deposed leader cannot commit the assignment.
-            Fact::Told { event, .. } => {
+            Fact::SentToFramework { event, .. } => {
                 for offer in event.offers.iter().flat_map(|offers| &offers.offers) {
-                    self.offered(offer)?;
+                    self.check_offer(offer)?;
                 }
             }
             _ => {}

@@ -12,9 +12,9 @@ use crate::fact::Fact;
 pub(super) struct OneLeader {
     term: u64,
     /// The highest term that each agent has accepted.
-    seen: BTreeMap<usize, u64>,
+    accepted_terms: BTreeMap<usize, u64>,
     /// The highest term that each agent has reported to a master.
-    told: BTreeMap<usize, u64>,
+    reported_terms: BTreeMap<usize, u64>,
 }
 
 impl Invariant for OneLeader {
@@ -22,9 +22,9 @@ impl Invariant for OneLeader {
         "one-leader"
     }
 
-    fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
-            Fact::Leads { term, .. } => {
+            Fact::BecameLeader { term, .. } => {
                 if *term <= self.term {
                     return Err(format!(
                         "a master became leader in term {term}, although term {} was \
@@ -35,32 +35,32 @@ impl Invariant for OneLeader {
                 self.term = *term;
             }
             Fact::Registered { agent, term } => {
-                let seen = self.seen.entry(*agent).or_default();
-                if *term < *seen {
+                let accepted = self.accepted_terms.entry(*agent).or_default();
+                if *term < *accepted {
                     return Err(format!(
                         "agent {agent} accepts a master of term {term}, although it has \
-                         seen term {seen}"
+                         seen term {accepted}"
                     ));
                 }
-                *seen = *term;
+                *accepted = *term;
             }
             // An agent that leaves forgets its identity and its term.
             Fact::Leaves { agent } => {
-                self.seen.remove(agent);
-                self.told.remove(agent);
+                self.accepted_terms.remove(agent);
+                self.reported_terms.remove(agent);
             }
-            Fact::Reports { agent, message: ToMaster::Register(register), .. } => {
-                self.told.insert(*agent, register.highest_term);
+            Fact::SentToMaster { agent, message: ToMaster::Register(register), .. } => {
+                self.reported_terms.insert(*agent, register.highest_term);
             }
-            Fact::Ordered { agent, term, message: ToAgent::Registered(_), .. } => {
-                let told = self.told.get(agent).copied().unwrap_or_default();
-                // A master must not admit an agent whose reported term (`told`) is higher than the master's own term.
-                // Skip the check if that report is outdated, because the agent has since registered with a master of an
-                // even higher term (`seen`).
-                let seen = self.seen.get(agent).copied().unwrap_or_default();
-                if told > *term && seen <= told {
+            Fact::SentToAgent { agent, term, message: ToAgent::Registered(_), .. } => {
+                let reported = self.reported_terms.get(agent).copied().unwrap_or_default();
+                // A master must not admit an agent whose `reported` term is higher than the master's own term. Skip the
+                // check if that report is outdated, because the agent has since registered with a master of an even
+                // higher term (`accepted`).
+                let accepted = self.accepted_terms.get(agent).copied().unwrap_or_default();
+                if reported > *term && accepted <= reported {
                     return Err(format!(
-                        "the master of term {term} admits an agent that has seen term {told}"
+                        "the master of term {term} admits an agent that has seen term {reported}"
                     ));
                 }
             }

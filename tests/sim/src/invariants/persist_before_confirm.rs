@@ -31,7 +31,7 @@ pub(super) struct PersistBeforeConfirm {
 }
 
 impl PersistBeforeConfirm {
-    fn ordered(
+    fn check_sent_to_agent(
         &mut self,
         agent: usize,
         message: &ToAgent,
@@ -60,11 +60,11 @@ impl PersistBeforeConfirm {
                     framework.state() == framework_record::State::Completed
                 });
                 let position = run.position.unwrap_or_default();
-                let placed = registry.placements.get(&key).is_some_and(|placement| {
+                let has_placement = registry.placements.get(&key).is_some_and(|placement| {
                     (placement.launch_term, placement.launch_sequence)
                         == (position.term, position.sequence)
                 });
-                match placed || removed {
+                match has_placement || removed {
                     true => Ok(()),
                     false => Err(format!(
                         "task {key:?} is launched, but the log has no placement for it"
@@ -77,9 +77,11 @@ impl PersistBeforeConfirm {
                 // Once an agent is told that a terminal update was acknowledged, the registry must no longer place the
                 // task on that agent. A placement on another agent is allowed: it belongs to a different launch with
                 // the same task id.
-                let own = self.ids.get(&agent);
-                let placed = registry.placements.get(&key);
-                match placed.is_some_and(|placement| Some(&placement.agent_id) == own) {
+                let agent_id = self.ids.get(&agent);
+                let stored_placement = registry.placements.get(&key);
+                match stored_placement
+                    .is_some_and(|placement| Some(&placement.agent_id) == agent_id)
+                {
                     false => Ok(()),
                     true => Err(format!(
                         "the agent is allowed to forget task {key:?}, but the log still has its placement"
@@ -91,7 +93,7 @@ impl PersistBeforeConfirm {
     }
 }
 
-fn reports(
+fn check_sent_to_master(
     message: &ToMaster,
     written: &Records,
     recorded: &BTreeSet<Vec<u8>>,
@@ -100,17 +102,17 @@ fn reports(
         ToMaster::Register(register) => {
             let last = register.last_launch.unwrap_or_default();
             if last != written.last_launch {
-                let known = written.last_launch;
+                let stored = written.last_launch;
                 return Err(format!(
-                    "the agent reports last launch {last:?}, but its records have {known:?}"
+                    "the agent reports last launch {last:?}, but its records have {stored:?}"
                 ));
             }
-            let known = written.identity.as_ref();
-            let highest = known.map_or(0, |identity| identity.highest_term);
+            let stored_identity = written.identity.as_ref();
+            let highest = stored_identity.map_or(0, |identity| identity.highest_term);
             if register.highest_term != highest {
-                let told = register.highest_term;
+                let reported = register.highest_term;
                 return Err(format!(
-                    "the agent reports highest term {told}, but its records have {highest}"
+                    "the agent reports highest term {reported}, but its records have {highest}"
                 ));
             }
             for task in &register.tasks {
@@ -120,9 +122,9 @@ fn reports(
                 // Accept any task status that the agent has ever persisted, not only the latest. The agent may have
                 // held back the `Register` message until its new agent info was synced, and the task's status may have
                 // changed meanwhile. The agent reports the newer status in a separate update.
-                let told = task.latest.as_ref();
-                let was = told.is_some_and(|status| recorded.contains(status.uuid()));
-                if record.is_none_or(|record| record.latest != task.latest && !was) {
+                let reported = task.latest.as_ref();
+                let was_persisted = reported.is_some_and(|status| recorded.contains(status.uuid()));
+                if record.is_none_or(|record| record.latest != task.latest && !was_persisted) {
                     return Err(format!(
                         "the agent reports a status of task {key:?} that differs from its records"
                     ));
@@ -135,9 +137,9 @@ fn reports(
             let key = (update.framework_id.clone(), status.task_id.value.clone());
             // An agent must persist every status update before sending it. The one exception is its answer to a KILL of
             // a task that it does not know, which is recognised by its reason and its missing container status.
-            let answer = status.reason() == v1::task_status::Reason::ExecutorTerminated
+            let is_kill_answer = status.reason() == v1::task_status::Reason::ExecutorTerminated
                 && status.container_status.is_none();
-            match answer || recorded.contains(status.uuid()) {
+            match is_kill_answer || recorded.contains(status.uuid()) {
                 true => Ok(()),
                 false => Err(format!("an update of task {key:?} is sent before it is persisted")),
             }
@@ -151,12 +153,12 @@ impl Invariant for PersistBeforeConfirm {
         "persist-before-confirm"
     }
 
-    fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
-            Fact::Ordered { agent, message, registry, .. } => {
-                self.ordered(*agent, message, registry)
+            Fact::SentToAgent { agent, message, registry, .. } => {
+                self.check_sent_to_agent(*agent, message, registry)
             }
-            Fact::Told { event, registry, deposed, .. } => {
+            Fact::SentToFramework { event, registry, deposed, .. } => {
                 // Skip offers of a deposed leader, which may offer an agent that the new leader has removed. Such an
                 // offer is harmless, because a deposed leader cannot commit an ACCEPT.
                 let offers = event.offers.iter().filter(|_| !deposed);
@@ -177,7 +179,7 @@ impl Invariant for PersistBeforeConfirm {
                     )),
                 }
             }
-            Fact::Hears { id: Some(id), event, .. } => {
+            Fact::FrameworkReceives { id: Some(id), event, .. } => {
                 let Some(update) = &event.update else { return Ok(()) };
                 if let (Some(uuid), true) =
                     (&update.status.uuid, is_terminal(update.status.state()))
@@ -196,13 +198,13 @@ impl Invariant for PersistBeforeConfirm {
                 self.recorded.extend(record.status.iter().map(|status| status.uuid().to_vec()));
                 Ok(())
             }
-            Fact::Reports { agent, message, written } => {
+            Fact::SentToMaster { agent, message, written } => {
                 // Do not compare the `Register` message of an agent that is leaving the cluster with the agent's store.
                 // The agent may have queued the message and then deleted its id from the store, so the two may differ.
                 let registers = matches!(message, ToMaster::Register(_));
                 match registers && self.leaving.contains(agent) {
                     true => Ok(()),
-                    false => reports(message, written, &self.recorded),
+                    false => check_sent_to_master(message, written, &self.recorded),
                 }
             }
             Fact::Leaves { agent } => {

@@ -17,15 +17,15 @@ use crate::fact::{Fact, TaskKey};
 #[derive(Default)]
 pub(super) struct TasksSurviveRestarts {
     /// Tasks that a framework or an operator asked to kill.
-    wanted: BTreeSet<TaskKey>,
+    kill_requested: BTreeSet<TaskKey>,
     completed: BTreeSet<String>,
     /// Tasks that an agent was told to kill.
-    ordered: BTreeSet<(usize, TaskKey)>,
+    kill_sent: BTreeSet<(usize, TaskKey)>,
     shut_down: BTreeSet<(usize, String)>,
     /// Containers that exceeded a limit and may be killed.
-    doomed: BTreeSet<(usize, ContainerId)>,
+    exceeded_limit: BTreeSet<(usize, ContainerId)>,
     /// Containers whose task has a time limit.
-    timed: BTreeMap<(usize, ContainerId), ()>,
+    time_limited: BTreeMap<(usize, ContainerId), ()>,
     leaving: BTreeSet<usize>,
 }
 
@@ -34,14 +34,14 @@ impl Invariant for TasksSurviveRestarts {
         "tasks-survive-restarts"
     }
 
-    fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Calls { id: Some(id), call, .. } => {
                 let task = call.kill.as_ref().map(|kill| kill.task_id.value.clone());
-                self.wanted.extend(task.map(|task| (id.to_string(), task)));
+                self.kill_requested.extend(task.map(|task| (id.to_string(), task)));
             }
             Fact::OperatorKills { key } => {
-                self.wanted.insert(key.clone());
+                self.kill_requested.insert(key.clone());
             }
             Fact::Committed { command, .. } => {
                 let Some(Kind::PutFramework(put)) = &command.command else { return Ok(()) };
@@ -51,16 +51,16 @@ impl Invariant for TasksSurviveRestarts {
                     self.completed.extend(id.map(|id| id.value.clone()));
                 }
             }
-            Fact::Obeys { agent, message: ToAgent::KillTask(kill) } => {
+            Fact::AgentReceives { agent, message: ToAgent::KillTask(kill) } => {
                 let key = (kill.framework_id.clone(), kill.task_id.clone());
-                if !self.wanted.contains(&key) {
+                if !self.kill_requested.contains(&key) {
                     return Err(format!(
                         "agent {agent} is told to kill task {key:?} without a kill request"
                     ));
                 }
-                self.ordered.insert((*agent, key));
+                self.kill_sent.insert((*agent, key));
             }
-            Fact::Obeys { agent, message: ToAgent::ShutdownFramework(shutdown) } => {
+            Fact::AgentReceives { agent, message: ToAgent::ShutdownFramework(shutdown) } => {
                 let id = shutdown.framework_id.clone();
                 if !self.completed.contains(&id) {
                     return Err(format!(
@@ -70,22 +70,22 @@ impl Invariant for TasksSurviveRestarts {
                 self.shut_down.insert((*agent, id));
             }
             Fact::Limited { agent, container } => {
-                self.doomed.insert((*agent, (*container).clone()));
+                self.exceeded_limit.insert((*agent, (*container).clone()));
             }
-            Fact::Launches { agent, spec, .. } if timed(spec) => {
-                self.timed.insert((*agent, spec.container_id.clone()), ());
+            Fact::Launches { agent, spec, .. } if has_time_limit(spec) => {
+                self.time_limited.insert((*agent, spec.container_id.clone()), ());
             }
             Fact::Leaves { agent } => {
                 self.leaving.insert(*agent);
             }
-            Fact::Ends { agent, container, key, runs: true } => {
-                let own = (*agent, (*container).clone());
-                let may = self.ordered.contains(&(*agent, (*key).clone()))
+            Fact::StopsContainer { agent, container, key, runs: true } => {
+                let container_key = (*agent, (*container).clone());
+                let has_reason = self.kill_sent.contains(&(*agent, (*key).clone()))
                     || self.shut_down.contains(&(*agent, key.0.clone()))
-                    || self.doomed.contains(&own)
-                    || self.timed.contains_key(&own)
+                    || self.exceeded_limit.contains(&container_key)
+                    || self.time_limited.contains_key(&container_key)
                     || self.leaving.contains(agent);
-                if !may {
+                if !has_reason {
                     return Err(format!(
                         "agent {agent} kills the running task {key:?} without a reason"
                     ));
@@ -98,7 +98,7 @@ impl Invariant for TasksSurviveRestarts {
 }
 
 /// Returns true if the task has a time limit, which the agent enforces.
-fn timed(spec: &ContainerSpec) -> bool {
+fn has_time_limit(spec: &ContainerSpec) -> bool {
     match &spec.workload {
         Workload::Task(task) => task.max_completion_time.is_some(),
         Workload::Executor(_) => false,

@@ -19,18 +19,18 @@ type Launch = (usize, TaskKey, String);
 #[derive(Debug)]
 struct CreatedUpdate {
     /// The previous update in the sequence.
-    before: Option<Uuid16>,
+    previous: Option<Uuid16>,
     terminal: bool,
 }
 
 #[derive(Default)]
 pub(super) struct UpdatesInOrder {
-    made: BTreeMap<Uuid16, CreatedUpdate>,
+    created: BTreeMap<Uuid16, CreatedUpdate>,
     /// UUID of the latest status update of each task launch.
     newest: BTreeMap<Launch, Uuid16>,
     /// UUIDs of the updates that answer a KILL of an unknown task. They are sent only once, and are not ordered
     /// relative to the updates of any launch.
-    answers: BTreeSet<Uuid16>,
+    kill_answers: BTreeSet<Uuid16>,
     acknowledged: BTreeSet<Uuid16>,
     /// Ids of removed frameworks. A removed framework does not have to acknowledge the updates of its tasks.
     completed: BTreeSet<String>,
@@ -47,36 +47,36 @@ impl UpdatesInOrder {
         let launch = (agent, key, record.container_id.clone());
         for status in &record.updates {
             let Some(id) = uuid(status.uuid.as_ref()) else { continue };
-            if self.made.contains_key(&id) {
+            if self.created.contains_key(&id) {
                 continue;
             }
             // Find the previous update of the same launch. A record without a container id belongs to a launch that the
             // agent rejected. Such a launch has only one update, so there is no previous update.
-            let before = match record.container_id.is_empty() {
+            let previous = match record.container_id.is_empty() {
                 true => None,
                 false => self.newest.insert(launch.clone(), id),
             };
-            let ended = before.and_then(|before| self.made.get(&before));
-            if ended.is_some_and(|before| before.terminal) {
+            let previous_update = previous.and_then(|before| self.created.get(&before));
+            if previous_update.is_some_and(|before| before.terminal) {
                 return Err(format!("task {:?} has an update after its terminal update", launch.1));
             }
             let terminal = is_terminal(status.state());
-            self.made.insert(id, CreatedUpdate { before, terminal });
+            self.created.insert(id, CreatedUpdate { previous, terminal });
         }
         Ok(())
     }
 
-    fn arrives(&self, id: Uuid16, task: &str) -> Result<(), String> {
-        if self.answers.contains(&id) {
+    fn check_arrival(&self, id: Uuid16, task: &str) -> Result<(), String> {
+        if self.kill_answers.contains(&id) {
             return Ok(());
         }
-        let Some(made) = self.made.get(&id) else {
+        let Some(created) = self.created.get(&id) else {
             return Err(format!("update {id} of task {task} was not created by any agent"));
         };
-        match made.before {
-            Some(before) if !self.acknowledged.contains(&before) => {
-                Err(format!("update {id} of task {task} arrives before {before} was acknowledged"))
-            }
+        match created.previous {
+            Some(previous) if !self.acknowledged.contains(&previous) => Err(format!(
+                "update {id} of task {task} arrives before {previous} was acknowledged"
+            )),
             _ => Ok(()),
         }
     }
@@ -87,21 +87,21 @@ impl Invariant for UpdatesInOrder {
         "updates-in-order"
     }
 
-    fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
+    fn observe(&mut self, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
             Fact::Recorded { agent, change } => return self.record(*agent, change),
-            Fact::Reports { message: ToMaster::StatusUpdate(update), .. } => {
+            Fact::SentToMaster { message: ToMaster::StatusUpdate(update), .. } => {
                 let status = update.status.as_ref();
                 let id = status.and_then(|status| uuid(status.uuid.as_ref()));
-                let id = id.filter(|id| !self.made.contains_key(id));
+                let id = id.filter(|id| !self.created.contains_key(id));
                 if let Some(id) = id {
-                    self.answers.insert(id);
+                    self.kill_answers.insert(id);
                 }
             }
-            Fact::Hears { event, .. } => {
+            Fact::FrameworkReceives { event, .. } => {
                 let Some(update) = &event.update else { return Ok(()) };
                 if let Some(id) = uuid(update.status.uuid.as_ref()) {
-                    return self.arrives(id, &update.status.task_id.value);
+                    return self.check_arrival(id, &update.status.task_id.value);
                 }
             }
             Fact::Calls { call, .. } => {
@@ -117,10 +117,10 @@ impl Invariant for UpdatesInOrder {
                     self.completed.extend(id.map(|id| id.value.clone()));
                 }
             }
-            Fact::Obeys { message: ToAgent::Acknowledge(message), .. } => {
+            Fact::AgentReceives { message: ToAgent::Acknowledge(message), .. } => {
                 let Some(id) = Uuid16::from_slice(&message.uuid) else { return Ok(()) };
-                let forsaken = self.completed.contains(&message.framework_id);
-                if !self.acknowledged.contains(&id) && !forsaken {
+                let framework_removed = self.completed.contains(&message.framework_id);
+                if !self.acknowledged.contains(&id) && !framework_removed {
                     let task = &message.task_id;
                     return Err(format!(
                         "an agent is allowed to forget update {id} of task {task}, which \

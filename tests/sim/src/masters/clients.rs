@@ -53,7 +53,7 @@ enum RequestKind {
 #[derive(Debug)]
 struct PendingRequest {
     member: u64,
-    asked: RequestKind,
+    kind: RequestKind,
     invoked: u64,
 }
 
@@ -69,10 +69,10 @@ pub(crate) struct Clients {
     rng: Rng,
     history: History<&'static str, u64>,
     /// Unanswered requests, by request id (token).
-    open: BTreeMap<u64, PendingRequest>,
+    pending: BTreeMap<u64, PendingRequest>,
     next_token: u64,
     /// A logical clock for the linearizability check. It gives the start and the end of each request a unique time.
-    moment: u64,
+    clock: u64,
     pub(crate) reads: u64,
     pub(crate) writes: u64,
 }
@@ -80,14 +80,22 @@ pub(crate) struct Clients {
 impl Clients {
     pub(crate) fn new(rng: Rng) -> Self {
         let history = History::new(INITIAL);
-        Self { rng, history, open: BTreeMap::new(), next_token: 2, moment: 0, reads: 0, writes: 0 }
+        Self {
+            rng,
+            history,
+            pending: BTreeMap::new(),
+            next_token: 2,
+            clock: 0,
+            reads: 0,
+            writes: 0,
+        }
     }
 
-    fn ask(&mut self, member: u64, asked: RequestKind) -> u64 {
+    fn add_pending(&mut self, member: u64, kind: RequestKind) -> u64 {
         let token = self.next_token;
         self.next_token += 1;
-        self.moment += 1;
-        self.open.insert(token, PendingRequest { member, asked, invoked: self.moment });
+        self.clock += 1;
+        self.pending.insert(token, PendingRequest { member, kind, invoked: self.clock });
         token
     }
 
@@ -98,19 +106,19 @@ impl Clients {
     }
 
     pub(crate) fn read(&mut self, member: u64, role: usize) -> (u64, Request) {
-        (self.ask(member, RequestKind::Read { role }), Request::Read)
+        (self.add_pending(member, RequestKind::Read { role }), Request::Read)
     }
 
     pub(crate) fn write(&mut self, member: u64, role: usize) -> (u64, Request) {
         // Use the request's id, which is unique, as the value to write. The linearizability check requires that no
         // value is written twice.
         let value = self.next_token;
-        let token = self.ask(member, RequestKind::Write { role, value });
+        let token = self.add_pending(member, RequestKind::Write { role, value });
         (token, Request::Propose(self.entry(role, value)))
     }
 
     pub(crate) fn change(&mut self, member: u64) -> u64 {
-        self.ask(member, RequestKind::Change)
+        self.add_pending(member, RequestKind::Change)
     }
 
     /// Builds a log entry that sets the weight of `role` to `value`. The entry often also adds or removes a framework
@@ -151,15 +159,15 @@ impl Clients {
         | Answer::Read(token, _)
         | Answer::Refused(token)
         | Answer::Uncertain(token)) = answer;
-        let open = self.open.remove(token).filter(|open| open.member == member);
-        let Some(PendingRequest { asked, invoked, .. }) = open else {
+        let pending = self.pending.remove(token).filter(|open| open.member == member);
+        let Some(PendingRequest { kind, invoked, .. }) = pending else {
             return Err(format!(
                 "member {member} answers a request that is not pending: {answer:?}"
             ));
         };
-        self.moment += 1;
-        let returned = Some(self.moment);
-        let (role, call, returned) = match (asked, answer) {
+        self.clock += 1;
+        let returned = Some(self.clock);
+        let (role, call, returned) = match (kind, answer) {
             (RequestKind::Write { role, value }, Answer::Done(_)) => {
                 self.writes += 1;
                 (role, Call::Write(value), returned)
@@ -175,9 +183,9 @@ impl Clients {
             // Do not record membership changes and refused requests in the history. If a client later reads the value
             // of a refused write, the linearizability check finds no matching write and fails.
             (RequestKind::Change, _) | (_, Answer::Refused(_)) => return Ok(()),
-            (asked, answer) => {
+            (kind, answer) => {
                 return Err(format!(
-                    "member {member} answers {asked:?} with the wrong kind of answer: {answer:?}"
+                    "member {member} answers {kind:?} with the wrong kind of answer: {answer:?}"
                 ));
             }
         };
@@ -187,11 +195,11 @@ impl Clients {
 
     /// Records that `member` died. Its pending writes have an unknown outcome.
     pub(crate) fn died(&mut self, member: u64) {
-        for (token, open) in self.open.extract_if(.., |_, open| open.member == member) {
-            if let RequestKind::Write { role, value } = open.asked {
+        for (token, pending) in self.pending.extract_if(.., |_, pending| pending.member == member) {
+            if let RequestKind::Write { role, value } = pending.kind {
                 let call = Call::Write(value);
                 let operation =
-                    Operation { client: token, call, invoked: open.invoked, returned: None };
+                    Operation { client: token, call, invoked: pending.invoked, returned: None };
                 self.history.push(ROLES[role], operation);
             }
         }
@@ -199,14 +207,17 @@ impl Clients {
 
     /// Describes the oldest unanswered request, if any.
     pub(crate) fn unanswered(&self) -> Option<String> {
-        let (token, open) = self.open.first_key_value()?;
-        Some(format!("member {} has not answered {:?} (token {token})", open.member, open.asked))
+        let (token, pending) = self.pending.first_key_value()?;
+        Some(format!(
+            "member {} has not answered {:?} (token {token})",
+            pending.member, pending.kind
+        ))
     }
 
     /// Returns true if the request with the id `token` is unanswered.
     #[cfg(test)]
     pub(crate) fn is_waiting(&self, token: u64) -> bool {
-        self.open.contains_key(&token)
+        self.pending.contains_key(&token)
     }
 
     pub(crate) fn check_linearizable(&self) -> Result<(), Violation> {
@@ -216,24 +227,27 @@ impl Clients {
 
 impl World {
     /// Sends a random client request, usually to a leader.
-    pub(crate) fn client(&mut self) {
+    pub(crate) fn send_client_request(&mut self) {
         if self.now_ns >= self.clients_until_ns {
             return;
         }
         let pause = self.rng.skewed(5 * MS, 1_000 * MS);
         self.queue.push(self.now_ns + pause, SimEvent::Client);
         let (leaders, alive) = (self.leaders(), self.alive());
-        let among = if self.rng.chance(95) && !leaders.is_empty() { leaders } else { alive };
-        let Some(id) = self.rng.pick(&among).copied() else { return };
+        let candidates = if self.rng.chance(95) && !leaders.is_empty() { leaders } else { alive };
+        let Some(id) = self.rng.pick(&candidates).copied() else { return };
         let (token, request) = self.clients.request(id);
-        let life = self.members[&id].life;
+        let incarnation = self.members[&id].incarnation;
         let delay = self.rng.skewed(MS / 100, 10 * MS);
-        self.queue.push(self.now_ns + delay, SimEvent::Ask { member: id, life, token, request });
+        self.queue.push(
+            self.now_ns + delay,
+            SimEvent::ClientRequest { member: id, incarnation, token, request },
+        );
     }
 
     /// Delivers a client request to a master.
-    pub(crate) fn ask(&mut self, id: u64, token: u64, request: Request) {
-        self.monitor.asked(token, &request);
+    pub(crate) fn deliver_request(&mut self, id: u64, token: u64, request: Request) {
+        self.monitor.record_request(token, &request);
         self.act(id, |node, emit| {
             match request {
                 Request::Read => node.read_index(token, emit),
@@ -259,7 +273,7 @@ impl World {
     }
 
     /// Proposes a membership change, as an operator would.
-    pub(crate) fn change(&mut self, id: u64, change: MembershipChange) {
+    pub(crate) fn propose_change(&mut self, id: u64, change: MembershipChange) {
         if self.members.get(&id).is_none_or(|member| member.process.is_none()) {
             return;
         }

@@ -15,8 +15,8 @@ pub enum Disks {
     Faulty,
     /// Simulated disks without disk faults. The run injects only those faults that also work with real disks, such as
     /// crashes and partitions.
-    Sound,
-    /// RocksDB on real files. Gives the same trace as [`Disks::Sound`], but takes ten times as long.
+    Healthy,
+    /// RocksDB on real files. Gives the same trace as [`Disks::Healthy`], but takes ten times as long.
     Real,
 }
 
@@ -31,7 +31,7 @@ impl Disk {
     /// and uses `dir` only for other files, such as an incoming snapshot.
     pub(crate) fn new(disks: Disks, dir: &Path) -> Self {
         match disks {
-            Disks::Faulty | Disks::Sound => Disk::Simulated(simulated::Disk::new(dir)),
+            Disks::Faulty | Disks::Healthy => Disk::Simulated(simulated::Disk::new(dir)),
             Disks::Real => {
                 Disk::Real(TempDir::new_in(dir).expect("a temporary directory should be created"))
             }

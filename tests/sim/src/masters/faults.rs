@@ -11,7 +11,7 @@ use crate::world::MS;
 enum Kind {
     Dies,
     /// The process crashes just as its raft node emits an output, such as a message to another master.
-    DiesSpeaking,
+    DiesSending,
     /// The process, or its whole machine, dies during one of the next writes.
     DiesWriting,
     LosesPower,
@@ -27,9 +27,9 @@ enum Kind {
     HalfCut,
     Partition,
     /// A member loses its connection to the leader, although the leader is healthy.
-    LosesTouch,
+    LosesLeader,
     /// Changes the network's loss rate, duplication rate and delay.
-    Weather,
+    NetworkQuality,
     HandsOver,
     MasterJoins,
     MasterPromoted,
@@ -40,7 +40,7 @@ enum Kind {
 /// subset of the kinds, chosen from its seed.
 const KINDS: [(Kind, u64, bool); 17] = [
     (Kind::Dies, 10, true),
-    (Kind::DiesSpeaking, 6, true),
+    (Kind::DiesSending, 6, true),
     (Kind::DiesWriting, 12, false),
     (Kind::LosesPower, 10, false),
     (Kind::AllLosePower, 2, false),
@@ -50,8 +50,8 @@ const KINDS: [(Kind, u64, bool); 17] = [
     (Kind::CutOff, 10, true),
     (Kind::HalfCut, 8, true),
     (Kind::Partition, 6, true),
-    (Kind::LosesTouch, 4, true),
-    (Kind::Weather, 3, true),
+    (Kind::LosesLeader, 4, true),
+    (Kind::NetworkQuality, 3, true),
     (Kind::HandsOver, 4, true),
     (Kind::MasterJoins, 3, true),
     (Kind::MasterPromoted, 8, true),
@@ -65,7 +65,7 @@ const MEMBERS_MAX: u64 = 7;
 pub(crate) struct Faults {
     rng: Rng,
     weights: Vec<u64>,
-    left: u64,
+    remaining: u64,
     /// Upper bound of the pause between two bursts of faults.
     pause_max_ns: u64,
 }
@@ -73,48 +73,48 @@ pub(crate) struct Faults {
 impl Faults {
     pub(crate) fn new(mut rng: Rng, steps: u64, disks: Disks) -> Self {
         let mut weight = |(_, weight, real): &(Kind, u64, bool)| {
-            let drawn = rng.chance(60);
-            if drawn && (*real || disks == Disks::Faulty) { *weight } else { 0 }
+            let is_enabled = rng.chance(60);
+            if is_enabled && (*real || disks == Disks::Faulty) { *weight } else { 0 }
         };
         let weights = KINDS.iter().map(&mut weight).collect();
         let pause_max_ns = rng.skewed(500 * MS, 8_000 * MS);
-        Self { rng, weights, left: steps, pause_max_ns }
+        Self { rng, weights, remaining: steps, pause_max_ns }
     }
 
-    pub(crate) fn over(&self) -> bool {
-        self.left == 0
+    pub(crate) fn is_done(&self) -> bool {
+        self.remaining == 0
     }
 }
 
 impl World {
     pub(crate) fn fault(&mut self) {
-        let Some(left) = self.faults.left.checked_sub(1) else { return };
-        self.faults.left = left;
+        let Some(remaining) = self.faults.remaining.checked_sub(1) else { return };
+        self.faults.remaining = remaining;
         let rng = &mut self.faults.rng;
         // Inject faults in bursts, with time for an election in between.
-        let calm = if rng.chance(25) { self.faults.pause_max_ns } else { 0 };
-        let pause = rng.skewed(5 * MS, 200 * MS) + rng.below(calm);
+        let calm_max_ns = if rng.chance(25) { self.faults.pause_max_ns } else { 0 };
+        let pause = rng.skewed(5 * MS, 200 * MS) + rng.below(calm_max_ns);
         self.queue.push(self.now_ns + pause, SimEvent::Fault);
-        let Some(kind) = rng.weighted(&self.faults.weights).map(|place| KINDS[place].0) else {
+        let Some(kind) = rng.weighted(&self.faults.weights).map(|index| KINDS[index].0) else {
             return;
         };
         let (all, alive, leaders) =
             (Vec::from_iter(self.members.keys().copied()), self.alive(), self.leaders());
         let rng = &mut self.faults.rng;
         // Prefer leaders, where faults have the most effect.
-        let among = if rng.chance(40) && !leaders.is_empty() { &leaders } else { &alive };
-        let Some(one) = rng.pick(among).copied() else { return };
-        let leader = rng.pick(&leaders).copied().unwrap_or(one);
-        let other = rng.pick(&all).copied().unwrap_or(one);
+        let candidates = if rng.chance(40) && !leaders.is_empty() { &leaders } else { &alive };
+        let Some(target) = rng.pick(candidates).copied() else { return };
+        let leader = rng.pick(&leaders).copied().unwrap_or(target);
+        let other = rng.pick(&all).copied().unwrap_or(target);
         let (short, long) = (rng.skewed(MS, 2_000 * MS), rng.skewed(100 * MS, 10_000 * MS));
-        let few = rng.below(8) as u32;
+        let small_number = rng.below(8) as u32;
         let with_power = rng.chance(60);
-        let others = Vec::from_iter(all.iter().copied().filter(|other| *other != one));
+        let other_ids = Vec::from_iter(all.iter().copied().filter(|other| *other != target));
         self.note(format_args!("fault: {kind:?}"));
         match kind {
             Kind::Dies | Kind::LosesPower => {
-                self.kill(one, kind == Kind::LosesPower);
-                self.restart_later(one);
+                self.kill(target, kind == Kind::LosesPower);
+                self.restart_later(target);
             }
             Kind::AllLosePower => {
                 for id in all {
@@ -122,51 +122,53 @@ impl World {
                     self.restart_later(id);
                 }
             }
-            Kind::DiesSpeaking | Kind::DiesWriting => {
-                let Some(member) = self.members.get_mut(&one) else { return };
+            Kind::DiesSending | Kind::DiesWriting => {
+                let Some(member) = self.members.get_mut(&target) else { return };
                 let disk = member.disk.simulated();
                 member.dies_with_power = with_power && self.disks == Disks::Faulty;
-                if kind == Kind::DiesSpeaking {
-                    member.process.iter_mut().for_each(|it| it.dies_at_effect = Some(few));
+                if kind == Kind::DiesSending {
+                    member.process.iter_mut().for_each(|it| it.dies_at_effect = Some(small_number));
                 } else if let Some(disk) = disk {
-                    disk.die_after(Some(few));
+                    disk.die_after(Some(small_number));
                 }
             }
             Kind::DiskFails => {
-                self.members[&one].disk.simulated().into_iter().for_each(|it| it.fail())
+                self.members[&target].disk.simulated().into_iter().for_each(|it| it.fail())
             }
             Kind::DiskFull | Kind::Stalls => {
                 let until = self.now_ns + if kind == Kind::DiskFull { long } else { short };
-                let Some(member) = self.members.get_mut(&one) else { return };
+                let Some(member) = self.members.get_mut(&target) else { return };
                 member.stalled_until = until;
                 if let Some(disk) = member.disk.simulated().filter(|_| kind == Kind::DiskFull) {
                     disk.set_full(true);
-                    self.queue.push(until, SimEvent::DiskSpaceFreed { member: one });
+                    self.queue.push(until, SimEvent::DiskSpaceFreed { member: target });
                 }
             }
             Kind::CutOff => {
-                let cuts = others.iter().flat_map(|other| [(one, *other), (*other, one)]);
+                let cuts = other_ids.iter().flat_map(|other| [(target, *other), (*other, target)]);
                 self.cut_for(cuts.collect(), long);
             }
             Kind::HalfCut => {
-                let cuts = match few {
-                    0 | 1 => vec![(one, other)],
-                    2..5 => others.iter().map(|other| (one, *other)).collect(),
-                    _ => others.iter().map(|other| (*other, one)).collect(),
+                let cuts = match small_number {
+                    0 | 1 => vec![(target, other)],
+                    2..5 => other_ids.iter().map(|other| (target, *other)).collect(),
+                    _ => other_ids.iter().map(|other| (*other, target)).collect(),
                 };
                 self.cut_for(cuts, long);
             }
             Kind::Partition => {
-                let (near, far): (Vec<u64>, Vec<u64>) =
+                let (left_side, right_side): (Vec<u64>, Vec<u64>) =
                     all.into_iter().partition(|_| self.faults.rng.chance(50));
-                let cuts = near.iter().flat_map(|one| far.iter().map(move |other| (*one, *other)));
-                let cuts = cuts.flat_map(|(one, other)| [(one, other), (other, one)]);
+                let cuts = left_side
+                    .iter()
+                    .flat_map(|from| right_side.iter().map(move |other| (*from, *other)));
+                let cuts = cuts.flat_map(|(from, other)| [(from, other), (other, from)]);
                 self.cut_for(cuts.collect(), long);
             }
-            Kind::LosesTouch => {
-                self.queue.push(self.now_ns, SimEvent::Lost { member: one, of: leader });
+            Kind::LosesLeader => {
+                self.queue.push(self.now_ns, SimEvent::Lost { member: target, peer: leader });
             }
-            Kind::Weather => {
+            Kind::NetworkQuality => {
                 let mut percent = || [0, 1, 5, 30][self.faults.rng.below(4) as usize];
                 (self.network.lost_percent, self.network.repeated_percent) = (percent(), percent());
                 self.network.delay_max_ns = short;
@@ -177,18 +179,19 @@ impl World {
                 Ok(())
             }),
             Kind::MasterJoins => {
-                let new = self.members.len() as u64 + 1;
-                if new <= MEMBERS_MAX {
-                    self.add(new, &[]);
-                    self.change(leader, MembershipChange::AddLearner(new));
+                let new_id = self.members.len() as u64 + 1;
+                if new_id <= MEMBERS_MAX {
+                    self.add(new_id, &[]);
+                    self.propose_change(leader, MembershipChange::AddLearner(new_id));
                 } else {
-                    self.change(leader, MembershipChange::AddLearner(other));
+                    self.propose_change(leader, MembershipChange::AddLearner(other));
                 }
             }
             Kind::MasterPromoted => {
-                all.into_iter().for_each(|id| self.change(leader, MembershipChange::Promote(id)));
+                all.into_iter()
+                    .for_each(|id| self.propose_change(leader, MembershipChange::Promote(id)));
             }
-            Kind::MasterLeaves => self.change(leader, MembershipChange::Remove(other)),
+            Kind::MasterLeaves => self.propose_change(leader, MembershipChange::Remove(other)),
         }
     }
 

@@ -17,7 +17,7 @@ pub(crate) struct Member {
     pub(crate) tick_ns: u64,
     pub(crate) process: Option<Process>,
     /// Counts the starts of the member's process. Events for an earlier process are dropped.
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     /// Time until which the member is blocked by a busy disk or machine.
     pub(crate) stalled_until: u64,
     /// If true, an injected crash also cuts the machine's power, so unsynced writes may be lost. This applies to
@@ -58,7 +58,7 @@ impl Member {
             disk,
             tick_ns: Self::TICK_NS * percent / 100,
             process: None,
-            life: 0,
+            incarnation: 0,
             stalled_until: 0,
             dies_with_power: false,
         }

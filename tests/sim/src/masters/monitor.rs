@@ -20,31 +20,31 @@ pub(crate) struct Monitor {
 
 impl Monitor {
     pub(crate) fn leads(&mut self, member: u64, term: u64) {
-        let seen = self.leaders.leads(member, term);
-        self.check(OneLeaderPerTerm::NAME, seen);
+        let result = self.leaders.leads(member, term);
+        self.check(OneLeaderPerTerm::NAME, result);
     }
 
     /// Records a client request.
-    pub(crate) fn asked(&mut self, token: u64, request: &Request) {
+    pub(crate) fn record_request(&mut self, token: u64, request: &Request) {
         match request {
-            Request::Read => self.answers.read_asked(token, self.log.last()),
+            Request::Read => self.answers.read_requested(token, self.log.last()),
             Request::Propose(payload) => self.answers.proposed(token, payload),
         }
     }
 
-    /// Checks an event that the replicated log delivered to `member`. `before` is the index of the previous entry that
-    /// the member received.
-    pub(crate) fn check_event(&mut self, member: u64, before: u64, event: &LogEvent) {
+    /// Checks an event that the replicated log delivered to `member`. `previous` is the index of the previous
+    /// entry that the member received.
+    pub(crate) fn check_event(&mut self, member: u64, previous: u64, event: &LogEvent) {
         let answered = match event {
             LogEvent::Committed { index, term, payload, token } => {
                 let is_new = *index > self.log.last();
-                let seen = self.log.committed(member, before, *index, *term, payload);
-                self.check(StateMachineSafety::NAME, seen);
+                let result = self.log.committed(member, previous, *index, *term, payload);
+                self.check(StateMachineSafety::NAME, result);
                 self.answers.committed(*index, payload, *token, is_new)
             }
             LogEvent::Dropped { token, .. } => self.answers.refused(*token),
             LogEvent::ReadIndex { token, index } => {
-                self.answers.read(*token, *index, before, self.log.last_up_to(*index))
+                self.answers.read(*token, *index, previous, self.log.last_up_to(*index))
             }
             _ => return,
         };
@@ -52,14 +52,14 @@ impl Monitor {
     }
 
     /// Checks that `member` has persisted in `store` the state that this outgoing raft message reports, such as a vote.
-    pub(crate) fn sends(&mut self, member: u64, store: &Store, message: &[u8]) {
-        let kept = check_promises(store, message);
-        self.check("written-before-sent", kept.map_err(|detail| format!("{member}: {detail}")));
+    pub(crate) fn check_message(&mut self, member: u64, store: &Store, message: &[u8]) {
+        let result = check_promises(store, message);
+        self.check("written-before-sent", result.map_err(|detail| format!("{member}: {detail}")));
     }
 
     /// Checks a member's applied index after it has installed a snapshot. The new applied index `after` must lie
     /// between the old applied index `before` and the snapshot's `index`.
-    pub(crate) fn restored(&mut self, member: u64, before: u64, after: u64, index: u64) {
+    pub(crate) fn check_restored(&mut self, member: u64, before: u64, after: u64, index: u64) {
         if !(before..=index).contains(&after) {
             let detail = format!(
                 "member {member} had applied entry {before} and installed a snapshot up to entry {index}, but its \
@@ -69,13 +69,13 @@ impl Monitor {
         }
     }
 
-    pub(crate) fn has(&mut self, member: u64, index: u64, registry: &Registry) {
-        let seen = self.registries.has(member, index, registry);
-        self.check(RegistriesAgree::NAME, seen);
+    pub(crate) fn check_registry(&mut self, member: u64, index: u64, registry: &Registry) {
+        let result = self.registries.check_registry(member, index, registry);
+        self.check(RegistriesAgree::NAME, result);
     }
 
-    fn check(&mut self, name: &str, seen: Result<(), String>) {
-        if let Err(detail) = seen {
+    fn check(&mut self, name: &str, result: Result<(), String>) {
+        if let Err(detail) = result {
             self.fail(name, detail);
         }
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_replicated_log::simulation::{Recipient, Spool, describe, send_state};
 
-use super::process::living;
+use super::process::catch_crash;
 use super::world::{SimEvent, World};
 use crate::rng::Rng;
 use crate::world::MS;
@@ -14,7 +14,7 @@ pub(crate) struct Transfer {
     recipient: Recipient,
     /// The number of process starts of the sender and of the receiver when the transfer began. The transfer fails if
     /// either process has died or restarted since.
-    lives: [u64; 2],
+    incarnations: [u64; 2],
     frames: std::vec::IntoIter<Vec<u8>>,
     spool: Option<Spool>,
 }
@@ -81,13 +81,13 @@ impl World {
         self.queue.push(at, SimEvent::Message { from, to, message });
     }
 
-    pub(crate) fn arrive(&mut self, from: u64, to: u64, message: &[u8]) {
+    pub(crate) fn deliver_message(&mut self, from: u64, to: u64, message: &[u8]) {
         if self.network.cuts.contains(&(from, to)) {
             return;
         }
         if self.members.get(&to).is_none_or(|member| member.process.is_none()) {
             let at = self.now_ns + self.network.delay();
-            return self.queue.push(at, SimEvent::Unreachable { member: from, of: to });
+            return self.queue.push(at, SimEvent::Unreachable { member: from, peer: to });
         }
         self.note(format_args!("{from} -> {to}: {}", describe(message)));
         self.act(to, |node, emit| {
@@ -98,14 +98,14 @@ impl World {
         });
     }
 
-    fn life(&self, id: u64) -> Option<u64> {
-        self.members.get(&id).filter(|it| it.process.is_some()).map(|member| member.life)
+    fn incarnation(&self, id: u64) -> Option<u64> {
+        self.members.get(&id).filter(|it| it.process.is_some()).map(|member| member.incarnation)
     }
 
     pub(crate) fn send_state(&mut self, recipient: Recipient) {
         let Recipient { to, from, .. } = recipient;
         let is_busy = self.network.transfers.values().any(|other| other.recipient.to == to);
-        let lives = self.life(from).zip(self.life(to)).filter(|_| !is_busy);
+        let incarnations = self.incarnation(from).zip(self.incarnation(to)).filter(|_| !is_busy);
         let sender = self
             .members
             .get(&from)
@@ -119,13 +119,14 @@ impl World {
             send_state(process.store(), state, recipient, &mut sink).is_ok()
         });
         let at = self.now_ns + self.network.delay();
-        let Some((of_sender, of_receiver)) = lives.filter(|_| is_read) else {
-            return self.queue.push(at, SimEvent::Sent { recipient, is_whole: false });
+        let Some((sender_incarnation, receiver_incarnation)) = incarnations.filter(|_| is_read)
+        else {
+            return self.queue.push(at, SimEvent::Sent { recipient, is_complete: false });
         };
         self.note(format_args!("member {from} sends a snapshot to member {to}"));
         let transfer = Transfer {
             recipient,
-            lives: [of_sender, of_receiver],
+            incarnations: [sender_incarnation, receiver_incarnation],
             frames: frames.into_iter(),
             spool: None,
         };
@@ -136,20 +137,23 @@ impl World {
     }
 
     /// Delivers the next chunk (frame) of the snapshot transfer `number` to its receiver.
-    pub(crate) fn carry(&mut self, number: u64) {
+    pub(crate) fn deliver_frame(&mut self, number: u64) {
         let Some(mut transfer) = self.network.transfers.remove(&number) else { return };
         let recipient @ Recipient { to, from, .. } = transfer.recipient;
-        let lives = [self.life(from), self.life(to)] == transfer.lives.map(Some);
+        let both_alive =
+            [self.incarnation(from), self.incarnation(to)] == transfer.incarnations.map(Some);
         let is_cut = self.network.cuts.contains(&(from, to));
         let receiver = self.members.get(&to).and_then(|member| member.process.as_ref());
         let at = self.now_ns + self.network.delay();
-        let added = living(|| {
+        let added = catch_crash(|| {
             Ok(match (receiver, transfer.frames.next(), &mut transfer.spool) {
-                (Some(_), Some(frame), Some(spool)) if lives && !is_cut => spool.add(&frame).ok(),
-                (Some(process), Some(frame), none) if lives && !is_cut => {
+                (Some(_), Some(frame), Some(spool)) if both_alive && !is_cut => {
+                    spool.add(&frame).ok()
+                }
+                (Some(process), Some(frame), slot) if both_alive && !is_cut => {
                     let node = &process.node;
-                    *none = Spool::begin(process.store(), node.config(), node.group(), &frame).ok();
-                    none.as_ref().map(|_| false)
+                    *slot = Spool::begin(process.store(), node.config(), node.group(), &frame).ok();
+                    slot.as_ref().map(|_| false)
                 }
                 _ => None,
             })
@@ -157,7 +161,7 @@ impl World {
         let added = match added {
             Ok(added) => added,
             Err(end) => {
-                self.queue.push(at, SimEvent::Sent { recipient, is_whole: false });
+                self.queue.push(at, SimEvent::Sent { recipient, is_complete: false });
                 return self.handle_exit(to, Err(end));
             }
         };
@@ -165,12 +169,12 @@ impl World {
             self.network.transfers.insert(number, transfer);
             return self.queue.push(at, SimEvent::Frame { transfer: number });
         }
-        let is_whole = added == Some(true);
+        let is_complete = added == Some(true);
         self.note(format_args!(
-            "the snapshot transfer from member {from} to member {to} ended, complete: {is_whole}"
+            "the snapshot transfer from member {from} to member {to} ended, complete: {is_complete}"
         ));
-        self.queue.push(at, SimEvent::Sent { recipient, is_whole });
-        if let Some(spool) = transfer.spool.filter(|_| is_whole) {
+        self.queue.push(at, SimEvent::Sent { recipient, is_complete });
+        if let Some(spool) = transfer.spool.filter(|_| is_complete) {
             self.act(to, |node, emit| node.restore(spool, emit));
         }
     }

@@ -60,7 +60,7 @@ impl From<RegistryError> for End {
 }
 
 /// Runs `act` and catches a simulated crash.
-pub(crate) fn living<T>(act: impl FnOnce() -> Result<T, End>) -> Result<T, End> {
+pub(crate) fn catch_crash<T>(act: impl FnOnce() -> Result<T, End>) -> Result<T, End> {
     catch_unwind(AssertUnwindSafe(act)).unwrap_or_else(|panic| {
         if panic.is::<simulated::SimulatedCrash>() { Err(End::Died) } else { resume_unwind(panic) }
     })
@@ -74,7 +74,7 @@ impl Process {
     ) -> Result<Self, StartError> {
         let registry_store = RegistryStore::of(store.clone(), NEWEST_FORMAT);
         let (registry, applied) = registry_store.load().expect("the registry should load");
-        monitor.has(config.node_id, applied, &registry);
+        monitor.check_registry(config.node_id, applied, &registry);
         let node = Node::open(store, config, applied)?;
         let consumer = Consumer {
             id: config.node_id,
@@ -103,25 +103,25 @@ impl Process {
         let mut emit = |effect: Effect| {
             match dies_at_effect {
                 Some(0) => resume_unwind(Box::new(simulated::SimulatedCrash)),
-                Some(left) => *left -= 1,
+                Some(remaining) => *remaining -= 1,
                 None => {}
             }
             match effect {
-                Effect::Tell(event) => return consumer.hear(event, monitor),
+                Effect::Event(event) => return consumer.receive_event(event, monitor),
                 Effect::Send { ref message, .. } => {
-                    monitor.sends(consumer.id, consumer.store.store(), message);
+                    monitor.check_message(consumer.id, consumer.store.store(), message);
                 }
                 Effect::SendState(_) => {}
             }
             out.push(effect);
         };
-        living(|| {
+        catch_crash(|| {
             action(node, &mut emit)?;
             if !is_busy {
                 return Ok(node.drive(&mut emit)?);
             }
             node.drive_ahead(&mut emit)?;
-            if node.is_far_ahead() {
+            if node.is_at_write_limit() {
                 node.finish_write(&mut emit)?;
             }
             Ok(())
@@ -136,10 +136,10 @@ impl Process {
     /// Processes up to `limit` events from the replicated log, and reports the last applied index to the raft node.
     pub(crate) fn consume(&mut self, limit: usize, monitor: &mut Monitor) -> Result<(), End> {
         let Self { node, consumer, .. } = self;
-        living(|| {
+        catch_crash(|| {
             for _ in 0..limit {
                 let Some(event) = consumer.waiting.pop_front() else { break };
-                consumer.take(event, monitor)?;
+                consumer.apply_event(event, monitor)?;
             }
             Ok(node.applied(consumer.applied).map_err(LogError::Write)?)
         })
@@ -168,7 +168,7 @@ impl Process {
 }
 
 impl Consumer {
-    fn hear(&mut self, event: LogEvent, monitor: &mut Monitor) {
+    fn receive_event(&mut self, event: LogEvent, monitor: &mut Monitor) {
         monitor.check_event(self.id, self.delivered, &event);
         match event {
             LogEvent::Committed { index, .. } => self.delivered = index,
@@ -179,7 +179,7 @@ impl Consumer {
                 while let Some(event) = self.waiting.pop_front() {
                     // If an event cannot be processed, return without calling `hold.release()`. The replicated log then
                     // stops instead of installing the snapshot, as it would if the process had exited.
-                    if self.take(event, monitor).is_err() {
+                    if self.apply_event(event, monitor).is_err() {
                         return;
                     }
                 }
@@ -190,7 +190,7 @@ impl Consumer {
         self.waiting.push_back(event);
     }
 
-    fn take(&mut self, event: LogEvent, monitor: &mut Monitor) -> Result<(), End> {
+    fn apply_event(&mut self, event: LogEvent, monitor: &mut Monitor) -> Result<(), End> {
         match event {
             LogEvent::Committed { index, payload, token, .. } => {
                 let entry = CommandBatch::decode(payload.as_slice())
@@ -198,14 +198,14 @@ impl Consumer {
                 self.store.apply(index, &entry)?;
                 entry.commands.iter().for_each(|command| self.registry.apply(command));
                 self.applied = index;
-                monitor.has(self.id, index, &self.registry);
+                monitor.check_registry(self.id, index, &self.registry);
                 self.answers.extend(token.map(Answer::Done));
             }
             LogEvent::Restored { index } => {
                 let before = self.applied;
                 (self.registry, self.applied) = self.store.load()?;
-                monitor.restored(self.id, before, self.applied, index);
-                monitor.has(self.id, self.applied, &self.registry);
+                monitor.check_restored(self.id, before, self.applied, index);
+                monitor.check_registry(self.id, self.applied, &self.registry);
             }
             LogEvent::ReadIndex { token, .. } => {
                 self.answers.push(Answer::Read(token, self.registry.weights.clone()));

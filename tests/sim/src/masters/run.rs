@@ -12,7 +12,7 @@ use crate::run::{Outcome, Tier, panic_text};
 use crate::world::MS;
 
 /// Time for which clients continue after the last fault, so that they observe the final state.
-const CLIENTS_GO_ON_NS: u64 = 3_000 * MS;
+const CLIENTS_CONTINUE_NS: u64 = 3_000 * MS;
 
 /// Virtual time within which the masters must converge after the clients have stopped. It must exceed the longest delay
 /// in the replicated log: a leader may wait 16 election timeouts before it retries a failed snapshot transfer.
@@ -24,14 +24,14 @@ const CHECK_INTERVAL_NS: u64 = 200 * MS;
 /// Runs `seed` with `steps` faults.
 pub fn run(seed: u64, steps: u64, keep_trace: bool, disks: Disks) -> Outcome {
     let mut world = World::new(seed, steps, keep_trace, disks);
-    let story = catch_unwind(AssertUnwindSafe(|| {
-        while !world.faults.over() && world.step() {}
+    let result = catch_unwind(AssertUnwindSafe(|| {
+        while !world.faults.is_done() && world.step() {}
         if world.monitor.failure().is_none() {
             world.heal();
             settle(&mut world);
         }
     }));
-    if let Err(panic) = story {
+    if let Err(panic) = result {
         world.monitor.fail("no-panic", panic_text(&*panic));
     }
     // Check that the clients' reads and writes are linearizable, even if another invariant has already failed.
@@ -59,16 +59,16 @@ fn leading(member: &Member) -> Option<(&Process, Status)> {
 
 /// Runs until the group has converged.
 pub(crate) fn settle(world: &mut World) {
-    let end = world.clients_until_ns + SETTLES_WITHIN_NS;
-    let mut look = world.clients_until_ns + CHECK_INTERVAL_NS;
+    let deadline = world.clients_until_ns + SETTLES_WITHIN_NS;
+    let mut next_check_ns = world.clients_until_ns + CHECK_INTERVAL_NS;
     while world.step() {
-        if world.now_ns < look {
+        if world.now_ns < next_check_ns {
             continue;
         }
-        look = world.now_ns + CHECK_INTERVAL_NS;
-        match world.settled() {
+        next_check_ns = world.now_ns + CHECK_INTERVAL_NS;
+        match world.check_converged() {
             Ok(()) => return,
-            Err(detail) if world.now_ns >= end => {
+            Err(detail) if world.now_ns >= deadline => {
                 return world.monitor.fail("converges", detail);
             }
             Err(_) => {}
@@ -89,7 +89,7 @@ impl World {
             }
             self.queue.push(self.now_ns, SimEvent::Start { member: *id });
         }
-        self.clients_until_ns = self.now_ns + CLIENTS_GO_ON_NS;
+        self.clients_until_ns = self.now_ns + CLIENTS_CONTINUE_NS;
         self.note(format_args!("fault injection has ended"));
     }
 
@@ -97,9 +97,9 @@ impl World {
     ///
     /// # Errors
     /// Describes the first difference.
-    fn settled(&self) -> Result<(), String> {
-        if let Some(question) = self.clients.unanswered() {
-            return Err(question);
+    fn check_converged(&self) -> Result<(), String> {
+        if let Some(pending) = self.clients.unanswered() {
+            return Err(pending);
         }
         let leaders = Vec::from_iter(self.members.values().filter_map(leading));
         let [(leader, status)] = &leaders[..] else {
@@ -131,10 +131,10 @@ impl World {
             process.node.check_invariants();
         }
         let processes = self.members.values().filter_map(|member| member.process.as_ref());
-        let is_untold = |process: &&Process| {
+        let is_unnotified = |process: &&Process| {
             process.node.status().role == Role::Removed && !process.is_removed()
         };
-        if let Some(process) = processes.into_iter().find(is_untold) {
+        if let Some(process) = processes.into_iter().find(is_unnotified) {
             return Err(format!(
                 "a removed master was not notified of its removal: {:?}",
                 process.node.status()

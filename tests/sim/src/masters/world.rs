@@ -22,8 +22,8 @@ use crate::world::MS;
 /// Number of clients.
 pub(crate) const CLIENTS: u64 = 3;
 
-/// A scheduled event. A `life` field holds the number of times that the member's process had started when the event was
-/// scheduled. The event is dropped if the process has restarted since.
+/// A scheduled event. An `incarnation` field holds the number of times that the member's process had started
+/// when the event was scheduled. The event is dropped if the process has restarted since.
 #[derive(Debug)]
 pub(crate) enum SimEvent {
     Start {
@@ -31,11 +31,11 @@ pub(crate) enum SimEvent {
     },
     Tick {
         member: u64,
-        life: u64,
+        incarnation: u64,
     },
     Consume {
         member: u64,
-        life: u64,
+        incarnation: u64,
     },
     Message {
         from: u64,
@@ -48,21 +48,21 @@ pub(crate) enum SimEvent {
     },
     Sent {
         recipient: Recipient,
-        is_whole: bool,
+        is_complete: bool,
     },
-    /// Tells `member` that its message to the member `of` was not delivered, because `of` is down.
+    /// Tells `member` that its message to `peer` was not delivered, because `peer` is down.
     Unreachable {
         member: u64,
-        of: u64,
+        peer: u64,
     },
-    /// Tells `member` that its connection to the member `of` broke and cannot be reopened.
+    /// Tells `member` that its connection to `peer` broke and cannot be reopened.
     Lost {
         member: u64,
-        of: u64,
+        peer: u64,
     },
-    Ask {
+    ClientRequest {
         member: u64,
-        life: u64,
+        incarnation: u64,
         token: u64,
         request: Request,
     },
@@ -86,7 +86,7 @@ impl SimEvent {
             | SimEvent::Message { to: member, .. }
             | SimEvent::Unreachable { member, .. }
             | SimEvent::Lost { member, .. }
-            | SimEvent::Ask { member, .. } => Some(*member),
+            | SimEvent::ClientRequest { member, .. } => Some(*member),
             SimEvent::Sent { recipient, .. } => Some(recipient.from),
             _ => None,
         }
@@ -162,8 +162,8 @@ impl World {
         self.queue.push(self.now_ns + delay, SimEvent::Start { member: id });
     }
 
-    pub(crate) fn note(&mut self, what: Arguments<'_>) {
-        self.trace.line(self.now_ns, what);
+    pub(crate) fn note(&mut self, message: Arguments<'_>) {
+        self.trace.line(self.now_ns, message);
     }
 
     /// Handles the next event. Returns false if the queue is empty or an invariant has failed.
@@ -181,37 +181,37 @@ impl World {
     fn handle(&mut self, sim_event: SimEvent) {
         match sim_event {
             SimEvent::Start { member } => self.start(member),
-            SimEvent::Tick { member, life } => {
-                if let Some(found) = self.living(member, life) {
+            SimEvent::Tick { member, incarnation } => {
+                if let Some(found) = self.running_member(member, incarnation) {
                     let next = found.tick_ns;
-                    self.queue.push(self.now_ns + next, SimEvent::Tick { member, life });
+                    self.queue.push(self.now_ns + next, SimEvent::Tick { member, incarnation });
                     self.act(member, |node, _| node.tick());
                 }
             }
-            SimEvent::Consume { member, life } => self.consume(member, life),
-            SimEvent::Message { from, to, message } => self.arrive(from, to, &message),
-            SimEvent::Frame { transfer } => self.carry(transfer),
-            SimEvent::Sent { recipient, is_whole } => self.act(recipient.from, |node, _| {
-                node.state_sent(recipient, is_whole);
+            SimEvent::Consume { member, incarnation } => self.consume(member, incarnation),
+            SimEvent::Message { from, to, message } => self.deliver_message(from, to, &message),
+            SimEvent::Frame { transfer } => self.deliver_frame(transfer),
+            SimEvent::Sent { recipient, is_complete } => self.act(recipient.from, |node, _| {
+                node.state_sent(recipient, is_complete);
                 Ok(())
             }),
-            SimEvent::Unreachable { member, of } => self.act(member, |node, _| {
-                node.unreachable(of);
+            SimEvent::Unreachable { member, peer } => self.act(member, |node, _| {
+                node.unreachable(peer);
                 Ok(())
             }),
-            SimEvent::Lost { member, of } => self.act(member, |node, _| {
-                if node.leader() == Some(of) {
-                    let ticks = node.draw(3);
+            SimEvent::Lost { member, peer } => self.act(member, |node, _| {
+                if node.leader() == Some(peer) {
+                    let ticks = node.random_ticks(3);
                     node.forget_leader(ticks);
                 }
                 Ok(())
             }),
-            SimEvent::Ask { member, life, token, request } => {
-                if self.living(member, life).is_some() {
-                    self.ask(member, token, request);
+            SimEvent::ClientRequest { member, incarnation, token, request } => {
+                if self.running_member(member, incarnation).is_some() {
+                    self.deliver_request(member, token, request);
                 }
             }
-            SimEvent::Client => self.client(),
+            SimEvent::Client => self.send_client_request(),
             SimEvent::Fault => self.fault(),
             SimEvent::DiskSpaceFreed { member } => {
                 self.members[&member]
@@ -224,8 +224,10 @@ impl World {
         }
     }
 
-    fn living(&self, id: u64, life: u64) -> Option<&Member> {
-        self.members.get(&id).filter(|member| member.process.is_some() && member.life == life)
+    fn running_member(&self, id: u64, incarnation: u64) -> Option<&Member> {
+        self.members
+            .get(&id)
+            .filter(|member| member.process.is_some() && member.incarnation == incarnation)
     }
 
     pub(crate) fn alive(&self) -> Vec<u64> {
@@ -254,10 +256,10 @@ impl World {
             }
         };
         member.process = Some(process);
-        member.life += 1;
-        let (life, tick_ns) = (member.life, member.tick_ns);
+        member.incarnation += 1;
+        let (incarnation, tick_ns) = (member.incarnation, member.tick_ns);
         self.note(format_args!("{id} starts"));
-        self.queue.push(self.now_ns + tick_ns, SimEvent::Tick { member: id, life });
+        self.queue.push(self.now_ns + tick_ns, SimEvent::Tick { member: id, incarnation });
         // Start the raft node as a real master does: a single master campaigns at once, and a member of a larger group
         // campaigns after a few ticks unless it hears from a leader.
         self.act(id, |node, emit| {
@@ -265,7 +267,7 @@ impl World {
             if node.is_alone() {
                 return node.campaign();
             }
-            let ticks = node.draw(3);
+            let ticks = node.random_ticks(3);
             node.forget_leader(ticks);
             Ok(())
         });
@@ -281,41 +283,41 @@ impl World {
         let Some(process) = &mut member.process else { return };
         let mut out = Vec::new();
         let was_behind = process.is_behind();
-        let end = process.act(self.rng.chance(50), &mut self.monitor, &mut out, action);
+        let result = process.act(self.rng.chance(50), &mut self.monitor, &mut out, action);
         if let Some(term) = process.node.term_led() {
             self.monitor.leads(id, term);
         }
         if process.is_behind() && !was_behind {
             let delay = self.rng.skewed(MS / 100, 50 * MS);
-            let life = member.life;
-            self.queue.push(self.now_ns + delay, SimEvent::Consume { member: id, life });
+            let incarnation = member.incarnation;
+            self.queue.push(self.now_ns + delay, SimEvent::Consume { member: id, incarnation });
         }
         for effect in out {
             match effect {
                 Effect::Send { to, message } => self.send(id, to, message),
                 Effect::SendState(recipient) => self.send_state(recipient),
-                Effect::Tell(_) => {}
+                Effect::Event(_) => {}
             }
         }
         self.take_answers(id);
-        self.handle_exit(id, end);
+        self.handle_exit(id, result);
     }
 
-    fn consume(&mut self, id: u64, life: u64) {
-        if self.living(id, life).is_none() {
+    fn consume(&mut self, id: u64, incarnation: u64) {
+        if self.running_member(id, incarnation).is_none() {
             return;
         }
         let limit = self.rng.between(1, 16) as usize;
         let Some(process) = self.members.get_mut(&id).and_then(|it| it.process.as_mut()) else {
             return;
         };
-        let end = process.consume(limit, &mut self.monitor);
+        let result = process.consume(limit, &mut self.monitor);
         if process.is_behind() {
             let delay = self.rng.skewed(MS / 100, 20 * MS);
-            self.queue.push(self.now_ns + delay, SimEvent::Consume { member: id, life });
+            self.queue.push(self.now_ns + delay, SimEvent::Consume { member: id, incarnation });
         }
         self.take_answers(id);
-        self.handle_exit(id, end);
+        self.handle_exit(id, result);
     }
 
     /// Handles the exit of member `id`: cleans up and schedules a restart. Does nothing if `end` is `Ok`, which means
@@ -326,17 +328,17 @@ impl World {
         let has_failed = member.disk.simulated().is_some_and(|disk| disk.has_failed());
         match end {
             End::Died => {
-                let power = member.dies_with_power;
+                let loses_power = member.dies_with_power;
                 self.note(format_args!("member {id} crashes during an operation"));
-                self.kill(id, power);
+                self.kill(id, loses_power);
             }
             End::Failed(_) if has_failed => {
                 self.note(format_args!("member {id} exits because its disk fails"));
                 self.kill(id, false);
             }
-            End::Failed(why) => self
+            End::Failed(reason) => self
                 .monitor
-                .fail("no-unexpected-exit", format!("member {id} exited unexpectedly: {why}")),
+                .fail("no-unexpected-exit", format!("member {id} exited unexpectedly: {reason}")),
         }
         self.restart_later(id);
     }
@@ -347,27 +349,27 @@ impl World {
         self.queue.push(self.now_ns + delay, SimEvent::Start { member: id });
     }
 
-    /// Kills a process. If `power` is set, its machine also loses power, and unsynced writes may be lost.
-    pub(crate) fn kill(&mut self, id: u64, power: bool) {
+    /// Kills a process. If `loses_power` is set, its machine also loses power, and unsynced writes may be lost.
+    pub(crate) fn kill(&mut self, id: u64, loses_power: bool) {
         let Some(member) = self.members.get_mut(&id) else { return };
-        if member.process.take().is_none() && !power {
+        if member.process.take().is_none() && !loses_power {
             return;
         }
         member.stalled_until = 0;
         let mut kept = 0;
         if let Some(disk) = member.disk.simulated() {
             disk.die_after(None);
-            if power {
+            if loses_power {
                 kept = self.rng.below(2) * self.rng.below(disk.unsynced() as u64 + 1);
                 disk.lose_power(kept as usize);
             }
         }
-        let how = if power { "loses its power" } else { "dies" };
-        self.note(format_args!("member {id} {how}, {kept} unsynced writes are kept"));
+        let cause = if loses_power { "loses its power" } else { "dies" };
+        self.note(format_args!("member {id} {cause}, {kept} unsynced writes are kept"));
         self.clients.died(id);
         for other in self.alive() {
             let delay = self.rng.skewed(MS / 10, 100 * MS);
-            self.queue.push(self.now_ns + delay, SimEvent::Lost { member: other, of: id });
+            self.queue.push(self.now_ns + delay, SimEvent::Lost { member: other, peer: id });
         }
     }
 }

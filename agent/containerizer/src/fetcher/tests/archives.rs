@@ -5,11 +5,11 @@ use std::io::Cursor;
 use super::*;
 
 /// A tar archive from headers and contents; the headers' sizes and checksums are filled in.
-struct Pack(tar::Builder<Vec<u8>>);
+struct TarBuilder(tar::Builder<Vec<u8>>);
 
-impl Pack {
-    fn new() -> Pack {
-        Pack(tar::Builder::new(Vec::new()))
+impl TarBuilder {
+    fn new() -> TarBuilder {
+        TarBuilder(tar::Builder::new(Vec::new()))
     }
 
     fn entry(
@@ -19,7 +19,7 @@ impl Pack {
         mode: u32,
         link: &str,
         content: &[u8],
-    ) -> Pack {
+    ) -> TarBuilder {
         let mut header = tar::Header::new_gnu();
         // Write the names directly, because `set_path` rejects the hostile paths that these tests need.
         header.as_old_mut().name[..path.len()].copy_from_slice(path.as_bytes());
@@ -33,11 +33,11 @@ impl Pack {
         self
     }
 
-    fn file(self, path: &str, content: &[u8]) -> Pack {
+    fn file(self, path: &str, content: &[u8]) -> TarBuilder {
         self.entry(path, tar::EntryType::Regular, 0o644, "", content)
     }
 
-    fn symlink(self, path: &str, target: &str) -> Pack {
+    fn symlink(self, path: &str, target: &str) -> TarBuilder {
         self.entry(path, tar::EntryType::Symlink, 0o777, target, b"")
     }
 
@@ -46,9 +46,9 @@ impl Pack {
     }
 }
 
-pub(super) fn usual() -> Vec<u8> {
+pub(super) fn sample_tar() -> Vec<u8> {
     use tar::EntryType;
-    Pack::new()
+    TarBuilder::new()
         .entry("./", EntryType::Directory, 0o700, "", b"")
         .entry("dir/", EntryType::Directory, 0o500, "", b"")
         .entry("dir/run", EntryType::Regular, 0o4755, "", b"run")
@@ -60,21 +60,21 @@ pub(super) fn usual() -> Vec<u8> {
         .finish()
 }
 
-fn check_usual(place: &Fixture) {
-    assert_eq!(place.read("dir/run"), "run");
-    assert_eq!(place.mode("dir/run"), 0o755, "setuid is not kept");
-    assert_eq!(place.mode("dir"), 0o700, "the directory should be writable by its owner");
-    assert_eq!(place.read("made/on/the/way"), "way");
-    assert_eq!(place.read("dir/through"), "through a link inside");
-    assert_eq!(fs::read_link(place.sandbox().join("away")).unwrap(), Path::new("/etc/passwd"));
-    let inode = |name: &str| fs::metadata(place.sandbox().join(name)).unwrap().ino();
+fn assert_sample_unpacked(fixture: &Fixture) {
+    assert_eq!(fixture.read("dir/run"), "run");
+    assert_eq!(fixture.mode("dir/run"), 0o755, "setuid is not kept");
+    assert_eq!(fixture.mode("dir"), 0o700, "the directory should be writable by its owner");
+    assert_eq!(fixture.read("made/on/the/way"), "way");
+    assert_eq!(fixture.read("dir/through"), "through a link inside");
+    assert_eq!(fs::read_link(fixture.sandbox().join("away")).unwrap(), Path::new("/etc/passwd"));
+    let inode = |name: &str| fs::metadata(fixture.sandbox().join(name)).unwrap().ino();
     assert_eq!(inode("hard"), inode("dir/run"));
-    assert_eq!(fs::metadata(place.sandbox().join("dir/run")).unwrap().mtime(), 1_000_000_000);
+    assert_eq!(fs::metadata(fixture.sandbox().join("dir/run")).unwrap().mtime(), 1_000_000_000);
 }
 
 #[test]
 fn unpacks_tar_archives_however_compressed() {
-    let tar = usual();
+    let tar = sample_tar();
     let gzip = |bytes: &[u8]| {
         let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         encoder.write_all(bytes).unwrap();
@@ -106,18 +106,18 @@ fn unpacks_tar_archives_however_compressed() {
         ("b.txz", gzip(&tar)),
     ];
     for (name, bytes) in archives {
-        let place = Fixture::new();
-        let source = place.source(name, &bytes);
-        assert_eq!(place.fetch(uri(&source)).unwrap(), [PathBuf::from(name)], "{name}");
-        check_usual(&place);
+        let fixture = Fixture::new();
+        let source = fixture.source(name, &bytes);
+        assert_eq!(fixture.fetch(uri(&source)).unwrap(), [PathBuf::from(name)], "{name}");
+        assert_sample_unpacked(&fixture);
         assert_eq!(
-            fs::read(place.sandbox().join(name)).unwrap(),
+            fs::read(fixture.sandbox().join(name)).unwrap(),
             bytes,
             "the archive should be kept"
         );
         // Unpack again over the existing files.
-        place.fetch(uri(&source)).unwrap();
-        check_usual(&place);
+        fixture.fetch(uri(&source)).unwrap();
+        assert_sample_unpacked(&fixture);
         let plain = Fixture::new();
         plain.fetch(Uri { extract: Some(false), ..uri(&source) }).unwrap();
         assert_eq!(fs::read_dir(plain.sandbox()).unwrap().count(), 1);
@@ -125,10 +125,10 @@ fn unpacks_tar_archives_however_compressed() {
         plain.fetch(Uri { executable: Some(true), ..uri(&source) }).unwrap();
         assert_eq!(fs::read_dir(plain.sandbox()).unwrap().count(), 1);
     }
-    let place = Fixture::new();
-    let source = place.source("log.txt.gz", &gzip(b"text"));
-    place.fetch(uri(&source)).unwrap();
-    assert_eq!(place.read("log.txt"), "text");
+    let fixture = Fixture::new();
+    let source = fixture.source("log.txt.gz", &gzip(b"text"));
+    fixture.fetch(uri(&source)).unwrap();
+    assert_eq!(fixture.read("log.txt"), "text");
 }
 
 #[test]
@@ -154,29 +154,29 @@ fn long_names_and_extended_headers_are_understood() {
     pax.append(&header, &b"ab"[..]).unwrap();
 
     for bytes in [gnu.into_inner().unwrap(), pax.into_inner().unwrap()] {
-        let place = Fixture::new();
-        let source = place.source("a.tar", &bytes);
-        place.fetch(uri(&source)).unwrap();
-        assert_eq!(place.read(&long), "ab");
-        assert_eq!(place.mode(&long), 0o600);
+        let fixture = Fixture::new();
+        let source = fixture.source("a.tar", &bytes);
+        fixture.fetch(uri(&source)).unwrap();
+        assert_eq!(fixture.read(&long), "ab");
+        assert_eq!(fixture.mode(&long), 0o600);
     }
 }
 
 #[test]
 fn hostile_archives_are_refused_and_nothing_outside_is_touched() {
     use tar::EntryType;
-    let file = |path: &str| Pack::new().file(path, b"evil").finish();
-    let node = |kind| Pack::new().entry("n", kind, 0o644, "", b"").finish();
+    let file = |path: &str| TarBuilder::new().file(path, b"evil").finish();
+    let node = |kind| TarBuilder::new().entry("n", kind, 0o644, "", b"").finish();
     let cases = [
         (file("../evil"), "the archive's entry `../evil` has `..` in it"),
         (file("a/../../evil"), "the archive's entry `a/../../evil` has `..` in it"),
         (file("/tmp/evil"), "the archive's entry `/tmp/evil` is an absolute path"),
         (
-            Pack::new().symlink("out", "../outside").file("out/evil", b"evil").finish(),
+            TarBuilder::new().symlink("out", "../outside").file("out/evil", b"evil").finish(),
             "`out` leads out of the sandbox through a symbolic link",
         ),
         (
-            Pack::new()
+            TarBuilder::new()
                 .symlink("a", "b/..")
                 .symlink("b", "..")
                 .file("a/outside/evil", b"evil")
@@ -184,22 +184,22 @@ fn hostile_archives_are_refused_and_nothing_outside_is_touched() {
             "`a/outside` leads out of the sandbox through a symbolic link",
         ),
         (
-            Pack::new().symlink("out", "/").file("out/tmp/evil", b"evil").finish(),
+            TarBuilder::new().symlink("out", "/").file("out/tmp/evil", b"evil").finish(),
             "`out/tmp` leads out of the sandbox through a symbolic link",
         ),
         (
-            Pack::new()
+            TarBuilder::new()
                 .symlink("out", "../outside")
                 .entry("out/d", EntryType::Directory, 0o755, "", b"")
                 .finish(),
             "`out` leads out of the sandbox through a symbolic link",
         ),
         (
-            Pack::new().entry("h", EntryType::Link, 0o644, "../secret", b"").finish(),
+            TarBuilder::new().entry("h", EntryType::Link, 0o644, "../secret", b"").finish(),
             "the archive's entry `../secret` has `..` in it",
         ),
         (
-            Pack::new()
+            TarBuilder::new()
                 .symlink("out", "..")
                 .entry("h", EntryType::Link, 0o644, "out/secret", b"")
                 .finish(),
@@ -209,41 +209,41 @@ fn hostile_archives_are_refused_and_nothing_outside_is_touched() {
         (node(EntryType::Block), "the archive's entry `n` is a device; devices are not unpacked"),
         (node(EntryType::Fifo), "the archive's entry `n` is a pipe; pipes are not unpacked"),
         (
-            Pack::new().symlink("s", "").finish(),
+            TarBuilder::new().symlink("s", "").finish(),
             "the archive's entry `s` is a link without a target",
         ),
     ];
-    for (bytes, sentence) in cases {
-        let place = Fixture::new();
-        let secret = place.source("secret", b"secret");
-        let outside = place.directory.path().join("outside");
+    for (bytes, message) in cases {
+        let fixture = Fixture::new();
+        let secret = fixture.source("secret", b"secret");
+        let outside = fixture.directory.path().join("outside");
         fs::create_dir(&outside).unwrap();
-        let source = place.source("a.tar", &bytes);
-        assert_eq!(place.refuse(uri(&source)), sentence);
-        assert!(fs::read_dir(&outside).unwrap().next().is_none(), "{sentence}");
+        let source = fixture.source("a.tar", &bytes);
+        assert_eq!(fixture.fetch_error(uri(&source)), message);
+        assert!(fs::read_dir(&outside).unwrap().next().is_none(), "{message}");
         assert_eq!(fs::read(&secret).unwrap(), b"secret");
         assert_eq!(fs::metadata(&secret).unwrap().nlink(), 1);
-        assert_eq!(fs::read_dir(place.directory.path()).unwrap().count(), 4);
+        assert_eq!(fs::read_dir(fixture.directory.path()).unwrap().count(), 4);
     }
 }
 
 #[test]
 fn a_link_in_the_place_of_a_file_or_directory_is_replaced() {
-    let place = Fixture::new();
-    let secret = place.source("secret", b"secret");
-    fs::create_dir(place.directory.path().join("outside")).unwrap();
-    let bytes = Pack::new()
+    let fixture = Fixture::new();
+    let secret = fixture.source("secret", b"secret");
+    fs::create_dir(fixture.directory.path().join("outside")).unwrap();
+    let bytes = TarBuilder::new()
         .symlink("f", "../secret")
         .file("f", b"mine")
         .symlink("d", "../secret")
         .entry("d", tar::EntryType::Directory, 0o755, "", b"")
         .finish();
-    place.fetch(uri(&place.source("a.tar", &bytes))).unwrap();
+    fixture.fetch(uri(&fixture.source("a.tar", &bytes))).unwrap();
     assert_eq!(
-        (place.read("f").as_str(), fs::read(&secret).unwrap().as_slice()),
+        (fixture.read("f").as_str(), fs::read(&secret).unwrap().as_slice()),
         ("mine", &b"secret"[..])
     );
-    assert!(fs::symlink_metadata(place.sandbox().join("d")).unwrap().is_dir());
+    assert!(fs::symlink_metadata(fixture.sandbox().join("d")).unwrap().is_dir());
 }
 
 #[test]
@@ -262,7 +262,8 @@ fn decompression_bombs_are_stopped_at_the_limits() {
         zip.write_all(&zeros[..500 << 10]).unwrap();
     }
     let zip = zip.finish().unwrap().into_inner();
-    let many = (0..11).fold(Pack::new(), |pack, at| pack.file(&at.to_string(), b"")).finish();
+    let many =
+        (0..11).fold(TarBuilder::new(), |pack, index| pack.file(&index.to_string(), b"")).finish();
     // Announces a file name of two gigabytes without supplying it.
     let mut header = tar::Header::new_gnu();
     header.set_entry_type(tar::EntryType::GNULongName);
@@ -279,7 +280,7 @@ fn decompression_bombs_are_stopped_at_the_limits() {
     global.set_cksum();
     let global = global.as_bytes().to_vec();
     let cases = [
-        ("a.tgz", gzip(&Pack::new().file("z", &zeros).finish()), too_large),
+        ("a.tgz", gzip(&TarBuilder::new().file("z", &zeros).finish()), too_large),
         ("a.gz", gzip(&zeros), too_large),
         ("a.zip", zip, too_large),
         ("b.tar", many, "the archive has more than the limit of 10 entries"),
@@ -295,15 +296,15 @@ fn decompression_bombs_are_stopped_at_the_limits() {
         ),
         ("e.tar", headers, "the archive cannot be read: a tar entry has more than 16 headers"),
     ];
-    for (name, bytes, sentence) in cases {
-        let place = Fixture::with(limits);
-        assert_eq!(place.refuse(uri(&place.source(name, &bytes))), sentence, "{name}");
+    for (name, bytes, message) in cases {
+        let fixture = Fixture::with_limits(limits);
+        assert_eq!(fixture.fetch_error(uri(&fixture.source(name, &bytes))), message, "{name}");
     }
 }
 
 #[test]
 fn damaged_archives_are_refused() {
-    let tar = usual();
+    let tar = sample_tar();
     let mut flipped = tar.clone();
     flipped[512 + 3] ^= 1;
     let cases = [
@@ -320,21 +321,21 @@ fn damaged_archives_are_refused() {
         ),
         ("d.tar", Vec::new(), "the archive cannot be read: the file is empty or not a tar archive"),
     ];
-    for (name, bytes, sentence) in cases {
-        let place = Fixture::new();
-        assert_eq!(place.refuse(uri(&place.source(name, &bytes))), sentence, "{name}");
+    for (name, bytes, message) in cases {
+        let fixture = Fixture::new();
+        assert_eq!(fixture.fetch_error(uri(&fixture.source(name, &bytes))), message, "{name}");
     }
-    let beginnings: [(&str, &[u8]); 5] = [
+    let magic_numbers: [(&str, &[u8]); 5] = [
         ("e.tgz", &[0x1f, 0x8b]),
         ("f.zip", b"PK"),
         ("g.tar.xz", &[0xfd, b'7', b'z', b'X', b'Z', 0]),
         ("h.tar.bz2", b"BZh"),
         ("i.tar.zst", &[0x28, 0xb5, 0x2f, 0xfd]),
     ];
-    for (name, beginning) in beginnings {
-        let place = Fixture::new();
-        let sentence = place.refuse(uri(&place.source(name, &[beginning, &tar].concat())));
-        assert!(sentence.starts_with("the archive cannot be read: "), "{name}: {sentence}");
+    for (name, magic) in magic_numbers {
+        let fixture = Fixture::new();
+        let message = fixture.fetch_error(uri(&fixture.source(name, &[magic, &tar].concat())));
+        assert!(message.starts_with("the archive cannot be read: "), "{name}: {message}");
     }
 }
 
@@ -357,17 +358,17 @@ fn unpacks_zip_archives_and_refuses_hostile_ones() {
         }
         zip.finish().unwrap().into_inner()
     };
-    let place = Fixture::new();
+    let fixture = Fixture::new();
     let good = [
         ("d/", 0o755, ""),
         ("d/run", 0o4755, "run"),
         ("e/f", 0o600, "f"),
         ("l", 0o120777, "d/run"),
     ];
-    place.fetch(uri(&place.source("a.zip", &pack(&good)))).unwrap();
-    assert_eq!((place.read("d/run").as_str(), place.mode("d/run")), ("run", 0o755));
-    assert_eq!((place.read("e/f").as_str(), place.mode("e/f")), ("f", 0o600));
-    assert_eq!(place.read("l"), "run");
+    fixture.fetch(uri(&fixture.source("a.zip", &pack(&good)))).unwrap();
+    assert_eq!((fixture.read("d/run").as_str(), fixture.mode("d/run")), ("run", 0o755));
+    assert_eq!((fixture.read("e/f").as_str(), fixture.mode("e/f")), ("f", 0o600));
+    assert_eq!(fixture.read("l"), "run");
 
     type ZipEntry<'a> = (&'a str, u32, &'a str);
     let hostile: [(&[ZipEntry<'_>], &str); 3] = [
@@ -378,9 +379,9 @@ fn unpacks_zip_archives_and_refuses_hostile_ones() {
             "`out` leads out of the sandbox through a symbolic link",
         ),
     ];
-    for (entries, sentence) in hostile {
-        let place = Fixture::new();
-        assert_eq!(place.refuse(uri(&place.source("b.zip", &pack(entries)))), sentence);
-        assert!(!place.directory.path().join("evil").exists());
+    for (entries, message) in hostile {
+        let fixture = Fixture::new();
+        assert_eq!(fixture.fetch_error(uri(&fixture.source("b.zip", &pack(entries)))), message);
+        assert!(!fixture.directory.path().join("evil").exists());
     }
 }

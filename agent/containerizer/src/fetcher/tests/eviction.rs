@@ -13,14 +13,14 @@ fn fixture_on_disk() -> Fixture {
     let file_system = statfs(directory.path()).unwrap().filesystem_type();
     let is_on_disk = ![TMPFS_MAGIC, OVERLAYFS_SUPER_MAGIC].contains(&file_system);
     assert!(is_on_disk, "this test needs /var/tmp on a disk");
-    let place = Fixture { directory, fetcher: Fetcher::default() };
-    fs::create_dir(place.sandbox()).unwrap();
-    place
+    let fixture = Fixture { directory, fetcher: Fetcher::default() };
+    fs::create_dir(fixture.sandbox()).unwrap();
+    fixture
 }
 
 /// Returns the number of bytes that the files in the sandbox's top directory occupy in the page cache.
-fn cached_bytes(place: &Fixture) -> u64 {
-    let files = fs::read_dir(place.sandbox()).unwrap().map(|entry| entry.unwrap().path());
+fn cached_bytes(fixture: &Fixture) -> u64 {
+    let files = fs::read_dir(fixture.sandbox()).unwrap().map(|entry| entry.unwrap().path());
     let output = Command::new("fincore")
         .args(["--bytes", "--noheadings", "--output=RES"])
         .args(files)
@@ -33,7 +33,7 @@ fn cached_bytes(place: &Fixture) -> u64 {
 
 #[test]
 fn archive_and_unpacked_files_are_evicted() {
-    let place = fixture_on_disk();
+    let fixture = fixture_on_disk();
     let content = vec![1; CACHED_BYTES_MAX as usize / PENDING_MAX];
     let mut archive = tar::Builder::new(Vec::new());
     for index in 0..5 * PENDING_MAX {
@@ -42,17 +42,20 @@ fn archive_and_unpacked_files_are_evicted() {
         header.set_size(content.len() as u64);
         archive.append_data(&mut header, index.to_string(), content.as_slice()).unwrap();
     }
-    place.fetch(uri(&place.source("files.tar", &archive.into_inner().unwrap()))).unwrap();
-    let cached = cached_bytes(&place);
+    fixture.fetch(uri(&fixture.source("files.tar", &archive.into_inner().unwrap()))).unwrap();
+    let cached = cached_bytes(&fixture);
     assert!(cached <= CACHED_BYTES_MAX, "{cached} bytes are cached");
 }
 
 #[test]
 fn uris_of_one_fetch_share_the_cache_allowance() {
-    let place = fixture_on_disk();
+    let fixture = fixture_on_disk();
     let content = vec![1; CACHED_BYTES_MAX as usize];
-    let uris = ["a", "b", "c"].map(|name| uri(&place.source(name, &content)));
-    place.fetcher.fetch(&uris, &place.sandbox(), None, None, &CancellationToken::new()).unwrap();
-    let cached = cached_bytes(&place);
+    let uris = ["a", "b", "c"].map(|name| uri(&fixture.source(name, &content)));
+    fixture
+        .fetcher
+        .fetch(&uris, &fixture.sandbox(), None, None, &CancellationToken::new())
+        .unwrap();
+    let cached = cached_bytes(&fixture);
     assert!(cached <= CACHED_BYTES_MAX, "{cached} bytes are cached");
 }

@@ -20,7 +20,7 @@ pub(crate) struct LogLock {
 }
 
 impl LogLocks {
-    pub(crate) fn of(&self, inode: u64) -> Arc<LogLock> {
+    pub(crate) fn for_inode(&self, inode: u64) -> Arc<LogLock> {
         let mut by_inode = self.by_inode();
         by_inode.get(&inode).and_then(Weak::upgrade).unwrap_or_else(|| {
             let lock = Arc::new(LogLock { offsets: RwLock::new(()), inode, locks: self.clone() });
@@ -51,9 +51,9 @@ mod tests {
     #[test]
     fn lock_blocks_only_readers_of_the_same_file() {
         let locks = LogLocks::default();
-        let lock = locks.of(0);
+        let lock = locks.for_inode(0);
         let guard = lock.offsets.write().unwrap();
-        let is_readable = |inode: &u64| locks.of(*inode).offsets.try_read().is_ok();
+        let is_readable = |inode: &u64| locks.for_inode(*inode).offsets.try_read().is_ok();
         assert_eq!(Vec::from_iter((0..1000).filter(|inode| !is_readable(inode))), [0]);
         drop(guard);
         drop(lock);

@@ -13,9 +13,9 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// Creates the fixture under `at`. On tmpfs, holes can be punched but ranges cannot be collapsed.
-    fn new(at: &Path) -> Fixture {
-        let directory = tempfile::tempdir_in(at).expect("tempdir");
+    /// Creates the fixture under `parent`. On tmpfs, holes can be punched but ranges cannot be collapsed.
+    fn new(parent: &Path) -> Fixture {
+        let directory = tempfile::tempdir_in(parent).expect("tempdir");
         let probed = Method::probe(File::open(directory.path()).expect("opens"));
         let method = probed.expect("probes").expect("a file system that can rotate");
         File::create(directory.path().join("stdout")).expect("creates");
@@ -41,11 +41,11 @@ impl Fixture {
     /// Returns all retained output, oldest first, as a reader sees it.
     fn read(&self) -> Vec<u8> {
         let log = self.log();
-        let mut position = log.span().expect("span").kept;
+        let mut position = log.span().expect("span").oldest;
         let mut all = Vec::new();
         loop {
-            let (at, data) = log.read(position, 5000).expect("reads");
-            assert_eq!(at, position, "the retained output should have no gap");
+            let (start, data) = log.read(position, 5000).expect("reads");
+            assert_eq!(start, position, "the retained output should have no gap");
             if data.is_empty() {
                 return all;
             }
@@ -78,19 +78,19 @@ fn keeps_pieces_in_order_and_drops_oldest() {
             rotated += log.rotate(LIMITS, fixture.method).expect("rotates");
         }
         assert!(rotated > 5, "{rotated}");
-        assert!(!log.is_over(LIMITS));
+        assert!(!log.exceeds_limit(LIMITS));
         let kept = fixture.read();
         assert!(all.ends_with(&kept), "the log should hold the newest bytes without duplicates");
         // At least three full rotated files are retained, plus the current file.
         assert!(kept.len() as u64 >= 3 * LIMITS.max_bytes, "{}", kept.len());
         let span = log.span().expect("span");
         assert_eq!(span.end, all.len() as u64, "positions count from the first byte");
-        assert_eq!(span.kept, all.len() as u64 - kept.len() as u64);
+        assert_eq!(span.oldest, all.len() as u64 - kept.len() as u64);
         let names = std::fs::read_dir(fixture.directory.path()).expect("lists");
         assert_eq!(names.count(), 4, "stdout and three pieces");
         // Rotation has deleted the first bytes of the output, so a read at position 0 starts at the oldest remaining
         // byte.
-        assert_eq!(log.read(0, 10).expect("reads").0, span.kept);
+        assert_eq!(log.read(0, 10).expect("reads").0, span.oldest);
         // Reading the files directly gives the same data.
         let mut files = Vec::new();
         for name in ["stdout.3", "stdout.2", "stdout.1", "stdout"] {
@@ -120,11 +120,11 @@ fn a_writer_that_never_stops_loses_nothing_and_doubles_nothing() {
                 let log = fixture.log();
                 let mut seen = Vec::new();
                 loop {
-                    let over = done.load(Ordering::Acquire);
-                    let (at, data) = log.read(seen.len() as u64, 30_000).expect("reads");
-                    assert_eq!(at, seen.len() as u64);
+                    let is_done = done.load(Ordering::Acquire);
+                    let (start, data) = log.read(seen.len() as u64, 30_000).expect("reads");
+                    assert_eq!(start, seen.len() as u64);
                     seen.extend_from_slice(&data);
-                    if over && data.is_empty() {
+                    if is_done && data.is_empty() {
                         return seen;
                     }
                 }
@@ -154,22 +154,22 @@ fn a_crash_at_any_step_loses_nothing_and_doubles_nothing() {
         let mut written = 60_000;
         for step in ["draft", "half a draft", "gap", "punch", "rename"] {
             let head = log.head().expect("head");
-            let facts = log.file.metadata().expect("facts");
+            let metadata = log.file.metadata().expect("facts");
             let length = LIMITS.max_bytes;
-            log.draft(head, length, &facts).expect("drafts");
+            log.write_draft(head, length, &metadata).expect("drafts");
             match step {
                 "draft" => {}
                 "half a draft" => {
                     let draft = File::options().write(true).open(fixture.path(".stdout.rotating"));
                     draft.expect("opens").set_len(100).expect("cuts");
                 }
-                "gap" => log.make_room().expect("shifts"),
+                "gap" => log.shift_pieces().expect("shifts"),
                 "punch" => {
-                    log.make_room().expect("shifts");
+                    log.shift_pieces().expect("shifts");
                     punch(&log.file, head.offset, length).expect("punches");
                 }
                 _ => {
-                    log.make_room().expect("shifts");
+                    log.shift_pieces().expect("shifts");
                     punch(&log.file, head.offset, length).expect("punches");
                     log.rename(".stdout.rotating", "stdout.1").expect("renames");
                 }
@@ -237,12 +237,12 @@ fn rotates_a_huge_hole_at_once_and_without_using_space() {
         file.set_len(2 << 40).expect("the file should be extended");
         file.write_all(b"end").expect("writes");
         assert_eq!(log.rotate(LIMITS, fixture.method).expect("rotates"), 1);
-        assert!(!log.is_over(LIMITS));
+        assert!(!log.exceeds_limit(LIMITS));
         let names = std::fs::read_dir(fixture.directory.path()).expect("lists");
         let used = names.map(|entry| entry.expect("lists").metadata().expect("facts").blocks());
         assert!(used.sum::<u64>() * 512 < 1 << 20);
         let span = log.span().expect("span");
-        assert_eq!((span.kept, span.end), (0, (2 << 40) + 3));
+        assert_eq!((span.oldest, span.end), (0, (2 << 40) + 3));
         assert_eq!(log.read(0, 5).expect("reads").1, "begin");
         assert_eq!(log.read(2 << 40, 5).expect("reads").1, "end");
     }
@@ -253,7 +253,7 @@ fn rotates_a_huge_hole_at_once_and_without_using_space() {
 fn does_not_copy_preallocated_space() {
     let fixture = Fixture::new(&std::env::temp_dir());
     let (log, mut file) = (fixture.log(), fixture.append());
-    change(&file, FallocateFlags::empty(), 0, 64 << 20).expect("preallocates");
+    fallocate_range(&file, FallocateFlags::empty(), 0, 64 << 20).expect("preallocates");
     file.write_all(b"end").expect("writes");
     let mut reader = File::open(fixture.path("stdout")).expect("opens");
     reader.read_exact(&mut [0; 6000]).expect("reads");
@@ -279,7 +279,7 @@ fn renames_directories_that_have_the_names_of_pieces() {
         log.recover(fixture.method).expect("recovers");
         std::fs::create_dir_all(fixture.path(".stdout.rotating/x")).expect("creates");
         log.rotate(LIMITS, fixture.method).expect("rotates");
-        assert!(!log.is_over(LIMITS));
+        assert!(!log.exceeds_limit(LIMITS));
         assert!(fixture.read() == all);
         let left = std::fs::read_dir(fixture.directory.path()).expect("lists");
         let left = left.filter(|entry| entry.as_ref().expect("lists").path().join("x").is_dir());

@@ -39,7 +39,7 @@ fn blocked_files_delay_neither_recovery_nor_other_rotations() {
     let ((blocked, outputs), (other, _)) = (full_sandbox(), full_sandbox());
     let locks = LogLocks::default();
     let rotation = Rotation::start(other.path(), LIMITS, locks.clone()).unwrap();
-    let held = outputs.each_ref().map(|output| locks.of(output.metadata().unwrap().ino()));
+    let held = outputs.each_ref().map(|output| locks.for_inode(output.metadata().unwrap().ino()));
     let _guards = held.each_ref().map(|lock| lock.offsets.write().unwrap());
 
     rotation.watch(
@@ -48,17 +48,15 @@ fn blocked_files_delay_neither_recovery_nor_other_rotations() {
         blocked.path(),
         outputs.map(OwnedFd::from).each_ref(),
     );
-    wait_until("the blocked rotations", || rotation.0.rotator.turns.available_permits() == 0);
+    wait_until("the blocked rotations", || {
+        rotation.0.rotator.rotation_permits.available_permits() == 0
+    });
     let deadline = Instant::now() + Duration::from_secs(60);
     for number in 0..100 {
-        rotation.watch_again(
-            &format!("recovered-{number}").as_str().into(),
-            owner("a"),
-            blocked.path(),
-        );
+        rotation.resume(&format!("recovered-{number}").as_str().into(), owner("a"), blocked.path());
         assert!(Instant::now() < deadline, "recovery waits for each blocked container");
     }
-    rotation.watch_again(&"other".into(), owner("a"), other.path());
+    rotation.resume(&"other".into(), owner("a"), other.path());
     wait_until("the other rotation", || other.path().join("stdout.1").exists());
 }
 
@@ -88,7 +86,7 @@ fn backs_off_if_task_removes_data_during_the_copy() {
     let (sandbox, outputs) = full_sandbox();
     let locks = LogLocks::default();
     let rotation = Rotation::start(sandbox.path(), LIMITS, locks.clone()).unwrap();
-    let held = outputs.each_ref().map(|output| locks.of(output.metadata().unwrap().ino()));
+    let held = outputs.each_ref().map(|output| locks.for_inode(output.metadata().unwrap().ino()));
     let guards = held.each_ref().map(|lock| lock.offsets.write().unwrap());
 
     rotation.watch(
@@ -99,7 +97,7 @@ fn backs_off_if_task_removes_data_during_the_copy() {
     );
     let [stdout, stderr] = OUTPUTS.map(|name| {
         let draft = sandbox.path().join(format!(".{name}.rotating"));
-        wait_until("the copy", || draft.metadata().is_ok_and(|facts| facts.len() > 0));
+        wait_until("the copy", || draft.metadata().is_ok_and(|metadata| metadata.len() > 0));
         File::options().write(true).open(sandbox.path().join(name)).unwrap()
     });
     stdout.set_len(LIMITS.max_bytes).unwrap();
@@ -120,16 +118,18 @@ fn frameworks_take_turns() {
     let ((blocked, outputs), (other, _)) = (full_sandbox(), full_sandbox());
     let locks = LogLocks::default();
     let rotation = Rotation::start(other.path(), LIMITS, locks.clone()).unwrap();
-    let held = outputs.each_ref().map(|output| locks.of(output.metadata().unwrap().ino()));
+    let held = outputs.each_ref().map(|output| locks.for_inode(output.metadata().unwrap().ino()));
     let _guards = held.each_ref().map(|lock| lock.offsets.write().unwrap());
     let outputs = outputs.map(OwnedFd::from);
-    // Each of these containers would hold both turns for `ROTATION_TIMEOUT`.
+    // Each of these containers would hold both rotation permits for `ROTATION_TIMEOUT`.
     for number in 0..100 {
         let container = format!("busy-{number}").as_str().into();
         rotation.watch(&container, &owner("busy"), blocked.path(), outputs.each_ref());
     }
-    wait_until("the blocked rotations", || rotation.0.rotator.turns.available_permits() == 0);
+    wait_until("the blocked rotations", || {
+        rotation.0.rotator.rotation_permits.available_permits() == 0
+    });
 
-    rotation.watch_again(&"other".into(), owner("other"), other.path());
+    rotation.resume(&"other".into(), owner("other"), other.path());
     wait_until("the other rotation", || other.path().join("stdout.1").exists());
 }

@@ -25,7 +25,7 @@ impl Executor {
     }
 
     /// Returns the queued tasks that `matches` accepts, together with the other tasks of their task groups.
-    pub(crate) fn queued_with(
+    pub(crate) fn queued_with_groups(
         &self,
         key: &ExecutorKey,
         matches: impl Fn(&TaskId) -> bool,
@@ -83,7 +83,7 @@ impl Executor {
             return None;
         }
         let batch = self.queue.pop_ready()?;
-        self.used = true;
+        self.has_received_task = true;
         Some(batch)
     }
 
@@ -97,7 +97,7 @@ impl Executor {
         self.queue.begin_resize()
     }
 
-    pub(crate) fn confirm_resize(&mut self, grant: u64) {
-        self.queue.confirm_resize(grant);
+    pub(crate) fn confirm_resize(&mut self, resize_seq: u64) {
+        self.queue.confirm_resize(resize_seq);
     }
 }

@@ -51,11 +51,11 @@ impl Size {
         let decoded = decoded.saturating_sub(size_of::<AgentToMaster>() + size_of::<Register>());
         // Each `task_info` is an opaque bytes field, which the master decodes separately. Add the memory that the
         // decoded `TaskInfo`s take.
-        let described = lists.tasks.iter().chain(&lists.ending_tasks).map(|task| {
+        let task_info_sizes = lists.tasks.iter().chain(&lists.ending_tasks).map(|task| {
             let bytes = decoded_size::<v1::TaskInfo>(&task.task_info).unwrap_or_default();
             bytes.saturating_sub(size_of::<v1::TaskInfo>() + task.task_info.len())
         });
-        let decoded = decoded + described.sum::<usize>();
+        let decoded = decoded + task_info_sizes.sum::<usize>();
         Some(Size {
             bytes: message.len().max(decoded.div_ceil(DECODED_BYTES_PER_BYTE)),
             ranges,

@@ -22,8 +22,8 @@ pub(crate) enum KillCause {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Kill {
-    /// Time of the first kill request. If the request was made before the agent restarted, only the wall-clock time is
-    /// known and `mono_ns` is zero.
+    /// Time of the first kill request. If the request was made before the agent restarted, `mono_ns` is
+    /// computed from the checkpointed wall-clock time.
     pub(super) requested: Now,
     pub(super) grace: Duration,
     /// Grace period to put into the KILL event for the executor. It overrides the task's kill policy.

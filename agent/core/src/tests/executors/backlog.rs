@@ -2,18 +2,18 @@
 
 use mezzo_types::is_terminal;
 
-use super::super::{framework as framework_info, task, update};
+use super::super::{framework as framework_info, sent_update, task};
 use super::*;
 use crate::Change;
 
 const LARGE: usize = 3 << 20;
 
-fn large(state: TaskState, uuid: u8) -> v1::TaskStatus {
+fn large_status(state: TaskState, uuid: u8) -> v1::TaskStatus {
     v1::TaskStatus { data: Some(vec![uuid; LARGE].into()), ..status("t", state, uuid) }
 }
 
 /// Returns the bytes that the collected effects write to the checkpoint.
-pub(super) fn written(world: &World) -> usize {
+pub(super) fn written_bytes(world: &World) -> usize {
     let persisted = world.effects.iter().filter_map(|effect| match effect {
         Effect::Persist(persist) => Some(&persist.changes),
         _ => None,
@@ -32,7 +32,7 @@ pub(super) fn written(world: &World) -> usize {
 /// Acknowledges every update that arrives. Returns the first byte of each update's uuid.
 fn acknowledge_all(world: &mut World) -> Vec<u8> {
     let mut arrived = Vec::new();
-    while let Some(sent) = world.effects.iter().filter_map(update).next_back() {
+    while let Some(sent) = world.effects.iter().filter_map(sent_update).next_back() {
         let uuid = sent.status.unwrap_or_default().uuid.unwrap_or_default();
         arrived.push(uuid[0]);
         world.effects.clear();
@@ -45,23 +45,27 @@ fn acknowledge_all(world: &mut World) -> Vec<u8> {
 #[test]
 fn unacknowledged_updates_are_bounded_and_each_is_written_once() {
     let (mut world, container) = World::with_executor();
-    let mut taken = Vec::new();
+    let mut accepted = Vec::new();
     for uuid in 1..=20 {
-        world.executor_call(None, update_call(large(TaskState::TaskRunning, uuid)));
+        world.executor_call(None, update_call(large_status(TaskState::TaskRunning, uuid)));
         // Each large status is written to the checkpoint once as an update, and at most once more as the task's latest
         // status.
-        assert!(written(&world) < 3 * LARGE, "update {uuid} costs {} bytes", written(&world));
+        assert!(
+            written_bytes(&world) < 3 * LARGE,
+            "update {uuid} costs {} bytes",
+            written_bytes(&world)
+        );
         match executor_lines(&mut world).last().unwrap().as_str() {
-            "answer 9 Accepted" => taken.push(uuid),
+            "answer 9 Accepted" => accepted.push(uuid),
             answer => assert!(
                 answer.starts_with("answer 9 503") && answer.contains("has not acknowledged 307"),
                 "{answer}"
             ),
         }
     }
-    assert_eq!(taken, Vec::from_iter(1..=10));
+    assert_eq!(accepted, Vec::from_iter(1..=10));
 
-    world.executor_call(None, update_call(large(TaskState::TaskFinished, 21)));
+    world.executor_call(None, update_call(large_status(TaskState::TaskFinished, 21)));
     assert_eq!(executor_lines(&mut world), ["event 1 ACKNOWLEDGED t 21", "answer 9 Accepted"]);
     // The terminal update must be inside the task record, because earlier releases read only that record after a
     // downgrade.
@@ -70,11 +74,11 @@ fn unacknowledged_updates_are_bounded_and_each_is_written_once() {
     assert_eq!(record.updates[0].state(), TaskState::TaskFinished);
     assert!(record.encoded_len() < 4096);
 
-    let runs = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
-    world.restart(config(), &[(&container, runs)]);
+    let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+    world.restart(config(), &[(&container, alive)]);
     world.register(LINK, TERM);
-    taken.push(21);
-    assert_eq!(acknowledge_all(&mut world), taken);
+    accepted.push(21);
+    assert_eq!(acknowledge_all(&mut world), accepted);
     assert!(world.records.tasks.is_empty() && world.records.updates.is_empty());
 }
 
@@ -90,29 +94,29 @@ fn full_backlogs_do_not_starve_other_frameworks() {
             world.executor_call(None, for_framework(update_call(update)));
         } else {
             let owner = v1::FrameworkInfo { id: Some(framework_id.clone()), ..framework_info(&[]) };
-            world.run_with(&member("t"), true, owner);
+            world.run_with(&executor_task("t"), true, owner);
             let stream = ExecutorStreamId(framework as u64);
             world.executor_call(Some(stream), for_framework(subscribe_call(&[], vec![update])));
         }
         let refused = world.transcript().contains("answer 9 503");
         (refused, world.core.updates.backlog_bytes(&(&framework_id).into()))
     };
-    let mut held = 0;
+    let mut backlog_bytes = 0;
     for framework in 1..=FRAMEWORKS {
         for uuid in 1.. {
-            let (refused, bytes) = update(framework, large(TaskState::TaskRunning, uuid));
+            let (refused, bytes) = update(framework, large_status(TaskState::TaskRunning, uuid));
             if refused {
-                held += bytes;
+                backlog_bytes += bytes;
                 break;
             }
         }
     }
-    assert!(held < 256 << 20, "{} MiB", held >> 20);
+    assert!(backlog_bytes < 256 << 20, "{} MiB", backlog_bytes >> 20);
     let (refused, _) = update(FRAMEWORKS + 1, status("t", TaskState::TaskRunning, 1));
     assert!(!refused);
     let (refused, _) = update(FRAMEWORKS + 1, status("t", TaskState::TaskRunning, 2));
     assert!(!refused, "a small backlog is not refused");
-    let (refused, _) = update(1, large(TaskState::TaskFinished, 100));
+    let (refused, _) = update(1, large_status(TaskState::TaskFinished, 100));
     assert!(!refused, "a terminal update is always accepted");
 }
 
@@ -129,8 +133,8 @@ fn full_backlogs_of_one_principal_leave_a_share_for_other_principals() {
             principal: Some(principal.into()),
             ..framework_info(&[])
         };
-        world.run_with(&member("t"), true, owner);
-        let updates = (1..=10).map(|uuid| large(TaskState::TaskRunning, uuid)).collect();
+        world.run_with(&executor_task("t"), true, owner);
+        let updates = (1..=10).map(|uuid| large_status(TaskState::TaskRunning, uuid)).collect();
         let subscribe = for_framework(subscribe_call(&[], updates));
         world.executor_call(Some(ExecutorStreamId(number)), subscribe);
         world.effects.clear();
@@ -148,25 +152,26 @@ fn rejection_is_sent_once_when_backlog_is_full() {
     const REFUSALS: usize = 100;
     let (mut world, _) = World::with_executor();
     for uuid in 1..=10 {
-        world.executor_call(None, update_call(large(TaskState::TaskRunning, uuid)));
+        world.executor_call(None, update_call(large_status(TaskState::TaskRunning, uuid)));
     }
-    let left = (32 << 20) - world.core.updates.backlog_bytes(&"f".into());
+    let free_bytes = (32 << 20) - world.core.updates.backlog_bytes(&"f".into());
     let almost_all = v1::TaskStatus {
-        data: Some(vec![11; left - (64 << 10)].into()),
+        data: Some(vec![11; free_bytes - (64 << 10)].into()),
         ..status("t", TaskState::TaskRunning, 11)
     };
     world.executor_call(None, update_call(almost_all));
     for id in 0..REFUSALS {
         world.effects.clear();
         // The launch fails, because it names an executor that is not running and does not ask to start it.
-        let info = v1::TaskInfo { executor: Some(executor("other")), ..member(&id.to_string()) };
+        let info =
+            v1::TaskInfo { executor: Some(executor("other")), ..executor_task(&id.to_string()) };
         world.run_with(&info, false, framework_info(&[]));
-        assert_eq!(world.sent(), ["TASK_LOST"], "{id}");
+        assert_eq!(world.take_sent_states(), ["TASK_LOST"], "{id}");
     }
     let kept = world.records.tasks.len();
     assert!((2..REFUSALS).contains(&kept), "{kept}");
     world.run(&task("command"), framework_info(&[]));
-    assert_eq!(world.sent(), ["TASK_LOST"]);
+    assert_eq!(world.take_sent_states(), ["TASK_LOST"]);
     assert_eq!(world.records.tasks.len(), kept);
     // Another framework is not affected.
     let other = Some(v1::FrameworkId { value: "g".into() });
@@ -178,16 +183,16 @@ fn rejection_is_sent_once_when_backlog_is_full() {
 fn updates_in_records_of_an_earlier_release_arrive_in_order() {
     let (mut world, container) = World::with_executor();
     for uuid in 1..=3 {
-        world.executor_call(None, update_call(large(TaskState::TaskRunning, uuid)));
+        world.executor_call(None, update_call(large_status(TaskState::TaskRunning, uuid)));
     }
     let updates = std::mem::take(&mut world.records.updates);
     let record = world.records.tasks.get_mut(&("f".to_owned(), "t".to_owned())).unwrap();
     record.updates = updates.into_values().filter_map(|update| update.status).collect();
     record.latest = record.updates.last().cloned();
-    let runs = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
-    world.restart(config(), &[(&container, runs)]);
+    let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+    world.restart(config(), &[(&container, alive)]);
     world.subscribe(STREAM);
-    world.executor_call(None, update_call(large(TaskState::TaskRunning, 4)));
+    world.executor_call(None, update_call(large_status(TaskState::TaskRunning, 4)));
     world.register(LINK, TERM);
     assert_eq!(acknowledge_all(&mut world), [1, 2, 3, 4]);
     assert!(world.records.updates.is_empty());
@@ -197,7 +202,7 @@ fn updates_in_records_of_an_earlier_release_arrive_in_order() {
 fn deletes_updates_of_removed_framework() {
     let (mut world, _) = World::with_executor();
     for uuid in 1..=3 {
-        world.executor_call(None, update_call(large(TaskState::TaskRunning, uuid)));
+        world.executor_call(None, update_call(large_status(TaskState::TaskRunning, uuid)));
     }
     assert_eq!(world.records.updates.len(), 3);
     world.shutdown_framework();

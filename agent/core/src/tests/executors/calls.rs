@@ -21,24 +21,24 @@ fn accepts_duplicate_update_once() {
 #[test]
 fn refuses_calls_like_mesos() {
     let mut world = World::registered();
-    let refused = |world: &mut World, call: Call| {
+    let answer_to = |world: &mut World, call: Call| {
         world.executor_call(None, call);
         executor_lines(world).join(" ")
     };
     let update = || update_call(status("t", TaskState::TaskRunning, 1));
-    assert_eq!(refused(&mut world, update()), "answer 9 400: Framework cannot be found");
+    assert_eq!(answer_to(&mut world, update()), "answer 9 400: Framework cannot be found");
     world.run_first("t");
-    assert_eq!(refused(&mut world, update()), "answer 9 403: Executor is not subscribed");
+    assert_eq!(answer_to(&mut world, update()), "answer 9 403: Executor is not subscribed");
     let other = Call { executor_id: v1::ExecutorId { value: "x".into() }, ..update() };
-    assert_eq!(refused(&mut world, other), "answer 9 400: Executor cannot be found");
+    assert_eq!(answer_to(&mut world, other), "answer 9 400: Executor cannot be found");
     // A heartbeat is accepted even if its framework id is unknown.
     let heartbeat =
         Call { framework_id: v1::FrameworkId::default(), ..call(call::Type::Heartbeat) };
-    assert_eq!(refused(&mut world, heartbeat), "answer 9 Accepted");
+    assert_eq!(answer_to(&mut world, heartbeat), "answer 9 Accepted");
     let unknown = Call { r#type: Some(77), ..call(call::Type::Unknown) };
     world.subscribe(STREAM);
     world.effects.clear();
-    assert_eq!(refused(&mut world, unknown), "answer 9 501: call type 77 is unknown");
+    assert_eq!(answer_to(&mut world, unknown), "answer 9 501: call type 77 is unknown");
 }
 
 /// An executor's token is rejected if it was issued for an earlier container of that executor. Leftover processes of
@@ -53,27 +53,28 @@ fn token_is_valid_only_for_its_container() {
         world.handle(Input::ExecutorCall { request, stream: None, container, call });
         executor_lines(world).join(" ")
     };
-    let refused = answer(&mut world, "earlier".into());
+    let refusal = answer(&mut world, "earlier".into());
     assert!(
-        refused.starts_with("answer 9 403: the executor token is no longer valid"),
-        "{refused}"
+        refusal.starts_with("answer 9 403: the executor token is no longer valid"),
+        "{refusal}"
     );
     assert!(answer(&mut world, container).ends_with("answer 9 Accepted"));
 }
 
 #[test]
 fn validation_names_missing_field() {
-    let bad = |change: fn(&mut v1::TaskStatus)| {
+    let error_after = |change: fn(&mut v1::TaskStatus)| {
         let mut sent = status("t", TaskState::TaskRunning, 1);
         change(&mut sent);
         validate_call(&update_call(sent)).unwrap_err()
     };
-    assert_eq!(bad(|s| s.uuid = None), "Expecting 'uuid' to be present");
-    assert!(bad(|s| s.uuid = Some(vec![1; 15].into())).contains("15 bytes"));
-    assert!(bad(|s| s.source = None).contains("SOURCE_EXECUTOR"));
-    assert!(bad(|s| s.set_state(TaskState::TaskStaging)).contains("TASK_STAGING"));
-    let named = |s: &mut v1::TaskStatus| s.executor_id = Some(v1::ExecutorId { value: "x".into() });
-    assert!(bad(named).contains("does not match"));
+    assert_eq!(error_after(|s| s.uuid = None), "Expecting 'uuid' to be present");
+    assert!(error_after(|s| s.uuid = Some(vec![1; 15].into())).contains("15 bytes"));
+    assert!(error_after(|s| s.source = None).contains("SOURCE_EXECUTOR"));
+    assert!(error_after(|s| s.set_state(TaskState::TaskStaging)).contains("TASK_STAGING"));
+    let set_other_executor =
+        |s: &mut v1::TaskStatus| s.executor_id = Some(v1::ExecutorId { value: "x".into() });
+    assert!(error_after(set_other_executor).contains("does not match"));
     assert!(validate_call(&Call::default()).unwrap_err().contains("'type'"));
     for (kind, part) in [
         (call::Type::Subscribe, "subscribe"),
@@ -109,14 +110,14 @@ fn forwards_messages_while_receiver_is_connected() {
             data: b"hi".to_vec().into(),
         })
     };
-    world.master(message());
+    world.send_as_master(message());
     assert_eq!(executor_lines(&mut world), ["event 1 MESSAGE"]);
     let data = b"ho".to_vec().into();
-    let sent = Call { message: Some(call::Message { data }), ..call(call::Type::Message) };
-    world.executor_call(None, sent);
+    let message_call = Call { message: Some(call::Message { data }), ..call(call::Type::Message) };
+    world.executor_call(None, message_call);
     assert!(world.transcript().contains("send message of executor e"));
     world.handle(Input::ExecutorGone { stream: STREAM });
-    world.master(message());
+    world.send_as_master(message());
     assert_eq!(executor_lines(&mut world), Vec::<String>::new());
     assert_eq!(world.core.statistics().messages_invalid, 1);
 }
@@ -144,11 +145,11 @@ fn new_subscription_replaces_old_stream() {
 #[test]
 fn unknown_task_fields_reach_executor() {
     let mut world = World::registered();
-    let mut raw = member("t").encode_to_vec();
+    let mut raw = executor_task("t").encode_to_vec();
     // Append a protobuf field that `TaskInfo` does not define: number 900, with the varint value 7.
     raw.extend([0xa0, 0x38, 0x07]);
     world.sequence += 1;
-    world.master(master_to_agent::Message::RunTask(Box::new(RunTask {
+    world.send_as_master(master_to_agent::Message::RunTask(Box::new(RunTask {
         position: Some(LaunchPosition { term: TERM, sequence: world.sequence }),
         framework_info: Some(framework(&[])),
         task_info: raw.clone().into(),

@@ -1,10 +1,10 @@
 //! Tests that a large `TaskInfo`, `ExecutorInfo` or `FrameworkInfo` is checkpointed once, not at every state change.
 
-use super::backlog::written;
+use super::backlog::written_bytes;
 use super::*;
 
 const LARGE: usize = 250_000;
-const RUNS: ObservedState =
+const RUNNING: ObservedState =
     ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
 
 fn labels() -> Option<v1::Labels> {
@@ -59,7 +59,11 @@ fn command_task_writes_large_description_once() {
         world.kill("t", None);
         world.exited(&container, 15);
         world.acknowledge("t");
-        assert!((LARGE..LARGE + 20_000).contains(&written(&world)), "{} bytes", written(&world));
+        assert!(
+            (LARGE..LARGE + 20_000).contains(&written_bytes(&world)),
+            "{} bytes",
+            written_bytes(&world)
+        );
         assert!(world.records.tasks.is_empty() && world.records.descriptions.is_empty());
     }
 }
@@ -67,22 +71,22 @@ fn command_task_writes_large_description_once() {
 #[test]
 fn large_descriptions_survive_restart_without_being_rewritten() {
     let executor = Some(v1::ExecutorInfo { labels: labels(), ..executor("e") });
-    let info = v1::TaskInfo { labels: labels(), executor, ..member("t") };
+    let info = v1::TaskInfo { labels: labels(), executor, ..executor_task("t") };
     let (mut world, container) = start(&info, large_framework());
     world.subscribe(STREAM);
     world.executor_call(None, update_call(status("t", TaskState::TaskRunning, 1)));
-    world.restart(config(), &[(&container, RUNS)]);
+    world.restart(config(), &[(&container, RUNNING)]);
     assert_eq!(views_with_labels(&world), ["framework", "task", "executor"]);
     world.register(LINK, TERM);
     world.subscribe(STREAM);
-    world.run_with(&member("u"), false, large_framework());
+    world.run_with(&executor_task("u"), false, large_framework());
     for uuid in 2..10 {
         world.executor_call(None, update_call(status("t", TaskState::TaskRunning, uuid)));
         world.acknowledge("t");
     }
     world.shutdown_framework();
     world.exited(&container, 0);
-    assert!(written(&world) < 20_000, "{} bytes", written(&world));
+    assert!(written_bytes(&world) < 20_000, "{} bytes", written_bytes(&world));
     assert!(world.records.descriptions.is_empty());
 }
 
@@ -94,7 +98,7 @@ fn recovers_inline_description_of_previous_release() {
     record.task_info = large_task().encode_to_vec().into();
     record.framework_info = Some(large_framework());
     for _ in 0..2 {
-        world.restart(config(), &[(&container, RUNS)]);
+        world.restart(config(), &[(&container, RUNNING)]);
         assert_eq!(views_with_labels(&world), ["framework", "task"]);
         world.register(LINK, TERM);
         world.acknowledge("t");
@@ -109,13 +113,13 @@ fn recovers_inline_description_of_previous_release() {
 fn task_runs_on_with_summary_if_description_is_lost() {
     let (mut world, container) = start(&large_task(), large_framework());
     world.records.descriptions.clear();
-    world.restart(config(), &[(&container, RUNS)]);
+    world.restart(config(), &[(&container, RUNNING)]);
     assert_eq!(world.core.statistics().recovery_errors, 1);
     world.register(LINK, TERM);
     world.kill("t", None);
-    world.pass(29.0);
+    world.advance(29.0);
     assert!(!world.transcript().contains("destroy"));
-    world.pass(1.0);
+    world.advance(1.0);
     assert!(world.transcript().contains("destroy"));
 }
 
@@ -125,7 +129,7 @@ fn recovery_deletes_stale_descriptions() {
     // task remains, but the task record no longer refers to it.
     let (mut world, container) = start(&large_task(), framework(&[]));
     world.records.tasks.values_mut().for_each(|record| record.summarized = false);
-    world.restart(config(), &[(&container, RUNS)]);
+    world.restart(config(), &[(&container, RUNNING)]);
     assert!(views_with_labels(&world).is_empty() && world.records.descriptions.is_empty());
 
     let (mut world, _) = start(&large_task(), large_framework());

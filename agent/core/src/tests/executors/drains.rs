@@ -5,9 +5,9 @@ use crate::tests::drains::drain;
 
 /// Checks that the agent destroys a container after `seconds`, and not half a second earlier.
 fn assert_destroys_after(world: &mut World, seconds: f64) {
-    world.pass(seconds - 0.5);
+    world.advance(seconds - 0.5);
     assert!(!world.transcript().contains("destroy"));
-    world.pass(0.5);
+    world.advance(0.5);
     assert!(world.transcript().contains("destroy"));
 }
 
@@ -31,9 +31,9 @@ fn drain_destroys_executor_that_ignores_kill() {
 fn repeated_drain_sets_deadline_but_does_not_postpone_it() {
     let (mut world, _) = World::with_executor();
     drain(&mut world, None, false);
-    world.pass(30.0);
+    world.advance(30.0);
     drain(&mut world, Some(1.0), false);
-    world.pass(2.0);
+    world.advance(2.0);
     drain(&mut world, Some(1.0), false);
     assert_destroys_after(&mut world, 4.0);
 }
@@ -42,7 +42,7 @@ fn repeated_drain_sets_deadline_but_does_not_postpone_it() {
 fn drain_shuts_executor_down_after_its_last_update() {
     let (mut world, _) = World::with_executor();
     drain(&mut world, Some(1.0), false);
-    world.pass(2.0);
+    world.advance(2.0);
     world.effects.clear();
     world.update("t", TaskState::TaskFinished, 1);
     assert_eq!(
@@ -52,7 +52,7 @@ fn drain_shuts_executor_down_after_its_last_update() {
     assert_eq!(world.latest("t").state(), TaskState::TaskFinished);
     // The master considers the drain complete, so an operator can already reactivate the agent.
     let ended = mezzo_proto::internal::v1::Drain { config: None, ended: true };
-    world.master(master_to_agent::Message::Drain(ended));
+    world.send_as_master(master_to_agent::Message::Drain(ended));
     assert_destroys_after(&mut world, 1.0);
 }
 

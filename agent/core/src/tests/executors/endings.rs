@@ -10,9 +10,9 @@ fn destroys_executor_after_registration_timeout() {
     let mut world = World::registered();
     let container = world.run_first("t");
     world.started(&container);
-    world.pass(59.0);
+    world.advance(59.0);
     world.effects.clear();
-    world.pass(2.0);
+    world.advance(2.0);
     assert!(world.transcript().contains("destroy"));
     world.exited(&container, 9);
     let latest = world.latest("t");
@@ -29,12 +29,12 @@ fn registration_timeout_starts_after_the_pull() {
     let mut world = World::registered();
     let container = world.run_first("t");
     world.pulling(&container, "1 MB");
-    world.pass(600.0);
+    world.advance(600.0);
     world.pulled(&container);
     world.started(&container);
-    world.pass(59.0);
+    world.advance(59.0);
     assert!(!world.transcript().contains("destroy"));
-    world.pass(2.0);
+    world.advance(2.0);
     assert!(world.transcript().contains("destroy"));
 }
 
@@ -67,10 +67,10 @@ fn reports_exit_during_registration_only_if_registration_lists_executor() {
         world.exited(&container, 256);
         assert!(world.exits().is_empty());
         if registers_again {
-            world.master_on(link, master_to_agent::Message::ListTasks(ListTasks {}));
+            world.send_as_master_on(link, master_to_agent::Message::ListTasks(ListTasks {}));
         }
         let registered = Registered { agent_id: "S0".into(), term: TERM, ..Registered::default() };
-        world.master_on(link, master_to_agent::Message::Registered(registered));
+        world.send_as_master_on(link, master_to_agent::Message::Registered(registered));
         assert_eq!(world.exits(), expected);
     }
 }
@@ -96,7 +96,7 @@ fn exceeded_limit_survives_agent_crash() {
     let reason = Reason::ContainerLimitationDisk;
     let resources = vec![scalar("disk", 64.0)];
     world.limited(&container, Limitation { reason, message: "too much".into(), resources });
-    let ended = ObservedState::Ended { ending: CommandExit::Status(9), limitation: None };
+    let ended = ObservedState::Ended { exit: CommandExit::Status(9), limitation: None };
     world.restart(config(), &[(&container, ended)]);
     let latest = world.latest("t");
     assert_eq!(latest.reason(), reason);
@@ -129,11 +129,11 @@ fn shutdown_gives_the_executor_its_grace_period() {
     assert_eq!(executor_lines(&mut world), ["event 1 SHUTDOWN"]);
     world.run_next("u");
     assert_eq!(world.latest("u").reason(), Reason::ExecutorTerminated);
-    world.pass(4.0);
+    world.advance(4.0);
     world.update("t", TaskState::TaskKilled, 1);
     assert_eq!(world.latest("t").state(), TaskState::TaskKilled);
     world.effects.clear();
-    world.pass(1.5);
+    world.advance(1.5);
     assert!(world.transcript().starts_with("destroy after"));
     world.exited(&container, 9);
     assert!(world.records.executors.is_empty());
@@ -142,7 +142,7 @@ fn shutdown_gives_the_executor_its_grace_period() {
 #[test]
 fn executor_can_override_shutdown_grace_period() {
     let mut world = World::registered();
-    let mut info = member("t");
+    let mut info = executor_task("t");
     let period = Some(v1::DurationInfo { nanoseconds: 60_000_000_000 });
     info.executor.as_mut().unwrap().shutdown_grace_period = period;
     world.run_with(&info, true, framework(&[]));
@@ -150,9 +150,9 @@ fn executor_can_override_shutdown_grace_period() {
     world.started(&container);
     world.subscribe(STREAM);
     world.shutdown_executor();
-    world.pass(59.0);
+    world.advance(59.0);
     assert!(!world.transcript().contains("destroy"));
-    world.pass(2.0);
+    world.advance(2.0);
     assert!(world.transcript().contains("destroy"));
 }
 
@@ -185,7 +185,7 @@ fn drops_task_when_master_disagrees_about_executor() {
     let container = world.run_first("u");
     world.started(&container);
     world.subscribe(STREAM);
-    world.run_with(&member("v"), true, framework(&[]));
+    world.run_with(&executor_task("v"), true, framework(&[]));
     assert_eq!(world.latest("v").reason(), Reason::ExecutorTerminated);
     assert!(executor_lines(&mut world).contains(&"event 1 SHUTDOWN".to_owned()));
 }
@@ -193,10 +193,10 @@ fn drops_task_when_master_disagrees_about_executor() {
 #[test]
 fn rejects_default_executor_with_advice() {
     let mut world = World::registered();
-    let mut info = member("t");
-    let of = info.executor.as_mut().unwrap();
-    of.r#type = Some(v1::executor_info::Type::Default as i32);
-    of.command = None;
+    let mut info = executor_task("t");
+    let executor_info = info.executor.as_mut().unwrap();
+    executor_info.r#type = Some(v1::executor_info::Type::Default as i32);
+    executor_info.command = None;
     world.run_with(&info, true, framework(&[]));
     let latest = world.latest("t");
     assert_eq!((latest.state(), latest.reason()), (TaskState::TaskError, Reason::TaskInvalid));
@@ -210,7 +210,7 @@ fn rejects_default_executor_with_advice() {
 fn framework_removal_caps_executor_grace_period() {
     for shut_down_before in [false, true] {
         let mut world = World::registered();
-        let mut info = member("t");
+        let mut info = executor_task("t");
         let period = Some(v1::DurationInfo { nanoseconds: i64::MAX });
         info.executor.as_mut().unwrap().shutdown_grace_period = period;
         world.run_with(&info, true, framework(&[]));
@@ -222,7 +222,7 @@ fn framework_removal_caps_executor_grace_period() {
         }
         world.shutdown_framework();
         world.transcript();
-        world.pass(5.1);
+        world.advance(5.1);
         assert!(world.transcript().contains("destroy"), "shut down before: {shut_down_before}");
     }
 }

@@ -38,7 +38,7 @@ fn kill_is_delegated_to_executor() {
     world.kill("t", Some(grace(2.0)));
     assert_eq!(executor_lines(&mut world), ["event 1 KILL t"]);
     // The agent leaves the kill to the executor, and never sends SIGKILL itself.
-    world.pass(60.0);
+    world.advance(60.0);
     assert_eq!(world.transcript(), "");
     world.update("t", TaskState::TaskKilled, 1);
     assert_eq!(world.latest("t").state(), TaskState::TaskKilled);

@@ -49,18 +49,18 @@ fn task_is_queued_until_executor_subscribes() {
 fn view_shows_queued_tasks() {
     let mut world = World::registered();
     let container = world.run_first("t");
-    let waits = |world: &mut World| {
+    let waiting_flags = |world: &mut World| {
         let effects = std::mem::take(&mut world.effects);
-        let waits = effects.iter().filter_map(|effect| match effect {
+        let flags = effects.iter().filter_map(|effect| match effect {
             Effect::View(ViewChange::Task(task)) => Some(task.waiting),
             _ => None,
         });
-        waits.collect::<Vec<bool>>()
+        flags.collect::<Vec<bool>>()
     };
-    assert_eq!(waits(&mut world), [true]);
+    assert_eq!(waiting_flags(&mut world), [true]);
     world.started(&container);
     world.subscribe(STREAM);
-    assert_eq!(waits(&mut world).last(), Some(&false));
+    assert_eq!(waiting_flags(&mut world).last(), Some(&false));
 }
 
 #[test]
@@ -71,10 +71,10 @@ fn agent_completes_executor_status() {
     assert_eq!(latest.executor_id.unwrap().value, "e");
     assert_eq!(latest.agent_id.unwrap().value, "S0");
     assert_eq!(latest.source, Some(Source::Executor as i32));
-    let executor_lines = latest.container_status.unwrap();
-    assert_eq!(executor_lines.container_id, Some(container.to_proto()));
-    assert_eq!(executor_lines.executor_pid, Some(42));
-    assert!(latest.timestamp.is_some() && executor_lines.network_infos.len() == 1);
+    let container_status = latest.container_status.unwrap();
+    assert_eq!(container_status.container_id, Some(container.to_proto()));
+    assert_eq!(container_status.executor_pid, Some(42));
+    assert!(latest.timestamp.is_some() && container_status.network_infos.len() == 1);
 }
 
 /// Sends an update with the given container id and a forged pid, and returns the container status that the agent keeps.
@@ -96,12 +96,13 @@ fn nested(value: &str, parent: v1::ContainerId) -> v1::ContainerId {
 #[test]
 fn agent_overwrites_forged_pid_and_foreign_container_id() {
     let (mut world, container) = World::with_executor();
-    let own = container.to_proto();
+    let own_id = container.to_proto();
     let foreign = v1::ContainerId { value: "foreign".into(), parent: None };
-    let forged = [foreign.clone(), nested("child", foreign.clone()), nested(&own.value, foreign)];
+    let forged =
+        [foreign.clone(), nested("child", foreign.clone()), nested(&own_id.value, foreign)];
     for (uuid, id) in (1..=u8::MAX).zip(forged) {
         let kept = report_container(&mut world, id, uuid);
-        assert_eq!(kept.container_id.as_ref(), Some(&own));
+        assert_eq!(kept.container_id.as_ref(), Some(&own_id));
         assert_eq!(kept.executor_pid, Some(42));
     }
 }
@@ -123,7 +124,7 @@ fn additional_task_waits_for_container_resize() {
          persist container with pid 42\n\
          update 1 to cpus:2.1 after 7"
     );
-    world.confirm(&container, 1);
+    world.confirm_resize(&container, 1);
     assert_eq!(executor_lines(&mut world), ["event 1 LAUNCH u"]);
     // The container shrinks when the task ends.
     world.update("u", TaskState::TaskFinished, 2);
@@ -136,17 +137,17 @@ fn burst_of_tasks_shares_a_resize() {
     for n in 0..100 {
         world.run_next(&format!("n{n}"));
     }
-    let changes = |world: &mut World| {
+    let resize_lines = |world: &mut World| {
         let transcript = world.transcript();
-        let of = |line: &&str| line.starts_with("update");
-        transcript.lines().filter(of).map(str::to_owned).collect::<Vec<_>>()
+        let is_resize = |line: &&str| line.starts_with("update");
+        transcript.lines().filter(is_resize).map(str::to_owned).collect::<Vec<_>>()
     };
-    assert_eq!(changes(&mut world).len(), 1, "the first resize is in progress");
-    world.confirm(&container, 1);
-    let executor_lines = changes(&mut world);
-    assert_eq!(executor_lines.len(), 1, "{executor_lines:?}");
-    assert!(executor_lines[0].starts_with("update 100 to cpus:101.1"), "{executor_lines:?}");
-    world.confirm(&container, 100);
+    assert_eq!(resize_lines(&mut world).len(), 1, "the first resize is in progress");
+    world.confirm_resize(&container, 1);
+    let resizes = resize_lines(&mut world);
+    assert_eq!(resizes.len(), 1, "{resizes:?}");
+    assert!(resizes[0].starts_with("update 100 to cpus:101.1"), "{resizes:?}");
+    world.confirm_resize(&container, 100);
     assert_eq!(launch_events(&mut world), 99);
 }
 
@@ -161,7 +162,7 @@ fn failed_resize_destroys_executor() {
     let result = Err("no memory".to_owned());
     world.handle(Input::Container(ContainerEvent::Updated {
         container: container.clone(),
-        grant: 1,
+        resize_seq: 1,
         result,
     }));
     assert!(world.transcript().contains("destroy"));

@@ -3,7 +3,7 @@
 use mezzo_proto::internal::v1::{AgentTask, Register, UpdateFramework};
 
 use super::super::framework;
-use super::backlog::written;
+use super::backlog::written_bytes;
 use super::*;
 use crate::LinkId;
 
@@ -13,15 +13,15 @@ const LAUNCHES: usize = 160;
 const LARGE: usize = 2_800_000;
 
 fn with_data(id: &str) -> v1::TaskInfo {
-    v1::TaskInfo { data: Some(vec![7; LARGE].into()), ..member(id) }
+    v1::TaskInfo { data: Some(vec![7; LARGE].into()), ..executor_task(id) }
 }
 
-fn named(id: &str) -> v1::FrameworkInfo {
+fn framework_with_id(id: &str) -> v1::FrameworkInfo {
     v1::FrameworkInfo { id: Some(v1::FrameworkId { value: id.into() }), ..framework(&[]) }
 }
 
 /// Returns the size of all task records.
-fn recorded(world: &World) -> usize {
+fn recorded_bytes(world: &World) -> usize {
     world.records.tasks.values().map(|record| record.encoded_len()).sum()
 }
 
@@ -45,28 +45,28 @@ fn memory_of_queued_tasks_is_bounded() {
     for id in 1..LAUNCHES {
         world.run_with(&with_data(&id.to_string()), false, framework(&[]));
     }
-    let refused = |id: &usize| {
+    let is_refused = |id: &usize| {
         let record = &world.records.tasks[&("f".to_owned(), id.to_string())];
         record.latest.as_ref().is_some_and(|latest| latest.state() == TaskState::TaskLost)
     };
-    let refused = (1..LAUNCHES).filter(refused).count();
+    let refused = (1..LAUNCHES).filter(is_refused).count();
     let waiting = LAUNCHES - 1 - refused;
     assert!((30..40).contains(&waiting), "{waiting} tasks wait");
-    assert!(recorded(&world) < 96 << 20);
+    assert!(recorded_bytes(&world) < 96 << 20);
     let latest = world.latest("159");
     assert_eq!(latest.reason(), Reason::ContainerLaunchFailed);
     assert!(latest.message().contains("of the agent's memory"), "{}", latest.message());
 
     // Another framework is not affected.
     world.effects.clear();
-    world.run_with(&with_data("other"), true, named("g"));
+    world.run_with(&with_data("other"), true, framework_with_id("g"));
     assert!(world.transcript().contains("launch e as nobody"));
 
     // Once the executor subscribes, it receives each queued task with its full `data`. The agent then drops its own
     // copy of that data.
     world.started(&container);
     world.subscribe(STREAM);
-    world.confirm(&container, LAUNCHES as u64);
+    world.confirm_resize(&container, LAUNCHES as u64);
     let data = world.effects.iter().filter_map(|effect| match effect {
         Effect::ExecutorEvent { event, .. } => match &**event {
             ExecutorEvent::Launch(task) => v1::TaskInfo::decode(task.raw.clone()).unwrap().data,
@@ -75,7 +75,7 @@ fn memory_of_queued_tasks_is_bounded() {
         _ => None,
     });
     assert_eq!(data.filter(|data| data.len() == LARGE).count(), waiting);
-    assert!(recorded(&world) < LARGE + (1 << 20));
+    assert!(recorded_bytes(&world) < LARGE + (1 << 20));
     world.run_with(&with_data("next"), false, framework(&[]));
     assert!(world.records.tasks[&("f".to_owned(), "next".to_owned())].latest.is_none());
 }
@@ -88,7 +88,7 @@ fn labels_count_with_their_json_size() {
         let label = v1::Label { key: "k".into(), value: Some(character.repeat(250_000)) };
         for id in 0..70 {
             let labels = Some(v1::Labels { labels: vec![label.clone()] });
-            let info = v1::TaskInfo { labels, ..member(&id.to_string()) };
+            let info = v1::TaskInfo { labels, ..executor_task(&id.to_string()) };
             world.run_with(&info, id == 0, framework(&[]));
         }
         world
@@ -104,9 +104,9 @@ fn data_of_queued_task_survives_restart() {
     world.run_with(&with_data("t"), true, framework(&[]));
     let container = world.container_of("t");
     world.started(&container);
-    let runs = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
-    world.restart(config(), &[(&container, runs)]);
-    world.confirm(&container, 1);
+    let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
+    world.restart(config(), &[(&container, alive)]);
+    world.confirm_resize(&container, 1);
     world.subscribe(STREAM);
     assert!(world.effects.iter().any(|effect| matches!(
         effect,
@@ -121,12 +121,12 @@ fn data_of_queued_task_survives_restart() {
 fn changed_framework_does_not_cause_large_writes() {
     let mut world = World::registered();
     world.run_with(&with_data("t"), true, framework(&[]));
-    assert!(written(&world) > LARGE);
+    assert!(written_bytes(&world) > LARGE);
     world.effects.clear();
     let framework_info = Some(v1::FrameworkInfo { name: "changed".into(), ..framework(&[]) });
     let update = UpdateFramework { framework_info };
-    world.master(master_to_agent::Message::UpdateFramework(Box::new(update)));
-    assert!(written(&world) < 4096, "{} bytes", written(&world));
+    world.send_as_master(master_to_agent::Message::UpdateFramework(Box::new(update)));
+    assert!(written_bytes(&world) < 4096, "{} bytes", written_bytes(&world));
 }
 
 /// Simulates an attack: tasks whose `TaskInfo`s together would make the `Register` message too large for the master.
@@ -136,8 +136,11 @@ fn agent_with_large_tasks_can_register() {
     let label = v1::Label { key: "k".into(), value: Some("v".repeat(250_000)) };
     for id in 0..150 {
         let labels = Some(v1::Labels { labels: vec![label.clone()] });
-        let info =
-            v1::TaskInfo { labels, data: Some(vec![7; 100_000].into()), ..member(&id.to_string()) };
+        let info = v1::TaskInfo {
+            labels,
+            data: Some(vec![7; 100_000].into()),
+            ..executor_task(&id.to_string())
+        };
         world.run_with(&info, id == 0, framework(&[]));
     }
     world.effects.clear();
@@ -167,7 +170,7 @@ fn acknowledged_status_is_shortened() {
     world.executor_call(None, update_call(status));
     world.acknowledge_uuid("t", vec![1; 16].into());
     assert!(world.records.updates.is_empty());
-    assert!(recorded(&world) < 4096);
+    assert!(recorded_bytes(&world) < 4096);
     assert_eq!(world.latest("t").state(), TaskState::TaskRunning);
 }
 
@@ -176,15 +179,16 @@ fn acknowledged_status_is_shortened() {
 #[test]
 fn cost_of_launch_does_not_grow_with_executors_tasks() {
     let mut world = World::registered();
-    let large = v1::TaskInfo { resources: vec![scalar(&"x".repeat(100_000), 1.0)], ..member("t") };
+    let large =
+        v1::TaskInfo { resources: vec![scalar(&"x".repeat(100_000), 1.0)], ..executor_task("t") };
     world.run_with(&large, true, framework(&[]));
     let container = world.container_of("t");
     world.run_next("resizing");
     for id in 0..5000 {
-        world.run_unchecked(&member(&id.to_string()), framework(&[]), false);
-        assert!(written(&world) < 4096, "{} bytes", written(&world));
+        world.run_unchecked(&executor_task(&id.to_string()), framework(&[]), false);
+        assert!(written_bytes(&world) < 4096, "{} bytes", written_bytes(&world));
     }
     world.kill("0", None);
-    world.confirm(&container, 1);
+    world.confirm_resize(&container, 1);
     assert!(world.transcript().contains("cpus:5000.1"));
 }

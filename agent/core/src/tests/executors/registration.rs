@@ -15,14 +15,14 @@ impl World {
         &mut self,
         info: &v1::TaskInfo,
         owner: v1::FrameworkInfo,
-        first: bool,
+        launch_executor: bool,
     ) {
         self.sequence += 1;
         let run = master_to_agent::Message::RunTask(Box::new(RunTask {
             position: Some(LaunchPosition { term: TERM, sequence: self.sequence }),
             framework_info: Some(owner),
             task_info: info.encode_to_vec().into(),
-            launch_executor: first,
+            launch_executor,
             role: String::new(),
         }));
         let message = Box::new(MasterToAgent { message: Some(run) });
@@ -52,7 +52,7 @@ fn info(task: &AgentTask) -> v1::TaskInfo {
     v1::TaskInfo::decode(task.task_info.clone()).unwrap()
 }
 
-fn owner(id: &str) -> v1::FrameworkInfo {
+fn framework_with_id(id: &str) -> v1::FrameworkInfo {
     v1::FrameworkInfo { id: Some(v1::FrameworkId { value: id.into() }), ..framework(&[]) }
 }
 
@@ -60,13 +60,13 @@ fn owner(id: &str) -> v1::FrameworkInfo {
 /// so the task comes last in the agent's `Register` message.
 fn launch_victim(world: &mut World) -> v1::TaskInfo {
     let victim = v1::TaskInfo { resources: vec![scalar("cpus", 1.0)], ..task("victim") };
-    world.run_unchecked(&victim, owner("z"), false);
+    world.run_unchecked(&victim, framework_with_id("z"), false);
     victim
 }
 
 fn assert_fully_listed(register: &Register, victim: &v1::TaskInfo) {
     assert_eq!(register.tasks.last().map(info).as_ref(), Some(victim));
-    assert_eq!(register.frameworks.last(), Some(&owner("z")));
+    assert_eq!(register.frameworks.last(), Some(&framework_with_id("z")));
 }
 
 fn container_status(root: &ContainerId, parents: usize) -> Option<v1::ContainerStatus> {
@@ -76,7 +76,7 @@ fn container_status(root: &ContainerId, parents: usize) -> Option<v1::ContainerS
 }
 
 fn parents(status: &v1::TaskStatus) -> usize {
-    let id = status.container_status.as_ref().and_then(|of| of.container_id.as_ref());
+    let id = status.container_status.as_ref().and_then(|container| container.container_id.as_ref());
     std::iter::successors(id, |id| id.parent.as_deref()).count() - 1
 }
 
@@ -107,7 +107,7 @@ fn cuts_deeply_nested_container_id_from_earlier_release() {
     world.restart(config(), &[]);
     let register = world.accepted_registration();
     assert_eq!(register.tasks[0].latest.as_ref().map(parents), Some(8));
-    let update = world.effects.iter().find_map(super::super::update).unwrap();
+    let update = world.effects.iter().find_map(super::super::sent_update).unwrap();
     assert_eq!(update.status.as_ref().map(parents), Some(8));
 }
 
@@ -117,7 +117,7 @@ fn launch_padded(world: &mut World, padding: &v1::Resource) {
     for id in 0..300 {
         let resources = vec![scalar("cpus", 0.5), padding.clone()];
         let padded = v1::TaskInfo { resources, ..task(&id.to_string()) };
-        world.run_unchecked(&padded, owner(["a", "b"][id % 2]), false);
+        world.run_unchecked(&padded, framework_with_id(["a", "b"][id % 2]), false);
     }
 }
 
@@ -174,7 +174,7 @@ fn registers_despite_many_large_frameworks() {
         let mut world = World::registered();
         for id in 0..1100 {
             let (name, roles) = ("n".repeat(name_bytes), vec!["r".to_owned(); roles]);
-            let large = v1::FrameworkInfo { name, roles, ..owner(&format!("a{id}")) };
+            let large = v1::FrameworkInfo { name, roles, ..framework_with_id(&format!("a{id}")) };
             world.run_unchecked(&task("t"), large, false);
         }
         let victim = launch_victim(&mut world);
@@ -190,7 +190,8 @@ fn registers_despite_many_large_frameworks() {
 /// accepts in a `Register` message.
 #[test]
 fn registers_despite_repeated_port_ranges() {
-    let range = |at: u64| v1::value::Range { begin: 31_000 + 2 * at, end: 31_000 + 2 * at };
+    let range =
+        |index: u64| v1::value::Range { begin: 31_000 + 2 * index, end: 31_000 + 2 * index };
     let ports = v1::Resource {
         name: "ports".into(),
         r#type: v1::value::Type::Ranges as i32,
@@ -199,7 +200,11 @@ fn registers_despite_repeated_port_ranges() {
     };
     let mut world = World::registered();
     let executor = v1::ExecutorInfo { resources: vec![ports.clone(); 51], ..executor("e") };
-    world.run_with(&v1::TaskInfo { executor: Some(executor), ..member("t") }, true, owner("f"));
+    world.run_with(
+        &v1::TaskInfo { executor: Some(executor), ..executor_task("t") },
+        true,
+        framework_with_id("f"),
+    );
     let register = world.accepted_registration();
     assert_eq!(register.executors[0].executor_info.as_ref().unwrap().resources, [ports]);
 }
@@ -208,18 +213,22 @@ fn registers_despite_repeated_port_ranges() {
 /// large, or their updates would overflow the send queue to the master.
 #[test]
 fn limits_number_of_tasks_per_principal() {
-    let of = |principal: &str, id: &str| v1::FrameworkInfo {
+    let principal_framework = |principal: &str, id: &str| v1::FrameworkInfo {
         principal: Some(principal.into()),
-        ..owner(id)
+        ..framework_with_id(id)
     };
     let mut world = World::registered();
     for id in 0..8100 {
-        world.run_unchecked(&task(&id.to_string()), of("greedy", ["a", "b"][id % 2]), false);
+        world.run_unchecked(
+            &task(&id.to_string()),
+            principal_framework("greedy", ["a", "b"][id % 2]),
+            false,
+        );
     }
-    let refusal = world.effects.iter().find_map(super::super::update).unwrap().status.unwrap();
+    let refusal = world.effects.iter().find_map(super::super::sent_update).unwrap().status.unwrap();
     assert_eq!(refusal.state(), TaskState::TaskLost);
     assert!(refusal.message().contains("8000 tasks and executors"), "{}", refusal.message());
-    world.run_unchecked(&task("t"), of("other", "z"), false);
+    world.run_unchecked(&task("t"), principal_framework("other", "z"), false);
     assert!(world.transcript().contains("launch t as nobody"));
     assert_eq!(world.accepted_registration().tasks.len(), 8001);
 }
@@ -228,18 +237,18 @@ fn limits_number_of_tasks_per_principal() {
 /// so far that only a few tasks fit.
 #[test]
 fn many_frameworks_of_one_principal_leave_memory_for_other_principals() {
-    let of = |principal: &str, id: &str| v1::FrameworkInfo {
+    let principal_framework = |principal: &str, id: &str| v1::FrameworkInfo {
         principal: Some(principal.into()),
-        ..owner(id)
+        ..framework_with_id(id)
     };
     let large = |id: &str| v1::TaskInfo { name: "x".repeat(3_000_000), ..task(id) };
     let mut world = World::registered();
     for id in (0..400).map(|id| id.to_string()) {
         let task = if id.len() < 3 { large(&id) } else { task(&id) };
-        world.run_unchecked(&task, of("greedy", &id), false);
+        world.run_unchecked(&task, principal_framework("greedy", &id), false);
     }
-    world.run_unchecked(&large("more"), of("greedy", "y"), false);
+    world.run_unchecked(&large("more"), principal_framework("greedy", "y"), false);
     assert!(!world.transcript().contains("launch more"), "the memory should be used up");
-    world.run_unchecked(&large("t"), of("other", "z"), false);
+    world.run_unchecked(&large("t"), principal_framework("other", "z"), false);
     assert!(world.transcript().contains("launch t as nobody"));
 }

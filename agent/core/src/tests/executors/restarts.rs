@@ -12,10 +12,10 @@ fn executor_survives_agent_restart() {
     world.update("t", TaskState::TaskRunning, 1);
     // The executor received this task, but has sent no update yet.
     world.run_next("u");
-    world.confirm(&container, 1);
+    world.confirm_resize(&container, 1);
     // The agent sent task `v`, but the executor never received it.
     world.run_next("v");
-    world.confirm(&container, 2);
+    world.confirm_resize(&container, 2);
     // Task `w` is still queued on the agent, and has not been sent to the executor.
     world.run_next("w");
     world.restart(config(), &[(&container, running())]);
@@ -24,9 +24,9 @@ fn executor_survives_agent_restart() {
     let update = update_call(status("t", TaskState::TaskFinished, 3));
     world.executor_call(None, update);
     assert_eq!(executor_lines(&mut world), ["answer 9 403: Executor is not subscribed"]);
-    let again =
+    let replayed =
         vec![status("t", TaskState::TaskRunning, 1), status("t", TaskState::TaskFinished, 3)];
-    world.executor_call(Some(STREAM), subscribe_call(&["u"], again));
+    world.executor_call(Some(STREAM), subscribe_call(&["u"], replayed));
     assert_eq!(
         executor_lines(&mut world),
         [
@@ -41,7 +41,7 @@ fn executor_survives_agent_restart() {
     assert_eq!(world.latest("v").reason(), Reason::AgentRestarted);
     assert_eq!(world.latest("v").state(), TaskState::TaskLost);
     assert!(world.records.tasks[&("f".to_owned(), "u".to_owned())].latest.is_none());
-    world.confirm(&container, 9);
+    world.confirm_resize(&container, 9);
     assert_eq!(executor_lines(&mut world), ["event 1 LAUNCH w"]);
 }
 
@@ -53,9 +53,9 @@ fn replayed_acknowledged_updates_are_not_forwarded() {
     world.acknowledge("t");
     world.acknowledge("t");
     world.restart(config(), &[(&container, running())]);
-    let again =
+    let replayed =
         vec![status("t", TaskState::TaskStarting, 1), status("t", TaskState::TaskRunning, 2)];
-    world.executor_call(Some(STREAM), subscribe_call(&[], again));
+    world.executor_call(Some(STREAM), subscribe_call(&[], replayed));
     assert!(world.records.tasks.values().next().unwrap().updates.is_empty());
 }
 
@@ -63,9 +63,9 @@ fn replayed_acknowledged_updates_are_not_forwarded() {
 fn destroys_executor_after_reregistration_timeout() {
     let (mut world, container) = World::with_executor();
     world.restart(config(), &[(&container, running())]);
-    world.pass(1.9);
+    world.advance(1.9);
     assert!(!world.transcript().contains("destroy"));
-    world.pass(0.2);
+    world.advance(0.2);
     assert!(world.transcript().contains("destroy"));
     world.exited(&container, 9);
     let latest = world.latest("t");
@@ -80,11 +80,11 @@ fn executor_survives_overload_of_any_length() {
     world.restart(config(), &[(&container, running())]);
     for _ in 0..10 {
         world.handle(Input::PortOverloaded);
-        world.pass(100.0);
+        world.advance(100.0);
     }
     assert!(!world.transcript().contains("destroy"));
     world.executor_call(Some(STREAM), subscribe_call(&["t"], Vec::new()));
-    world.pass(1000.0);
+    world.advance(1000.0);
     assert!(!world.transcript().contains("destroy"));
 }
 
@@ -93,9 +93,9 @@ fn destroys_missing_executor_after_overload_ends() {
     let (mut world, container) = World::with_executor();
     world.restart(config(), &[(&container, running())]);
     world.handle(Input::PortOverloaded);
-    world.pass(149.0);
+    world.advance(149.0);
     assert!(!world.transcript().contains("destroy"));
-    world.pass(2.0);
+    world.advance(2.0);
     assert!(world.transcript().contains("destroy"));
     world.exited(&container, 9);
     assert_eq!(world.latest("t").reason(), Reason::ExecutorReregistrationTimeout);
@@ -104,13 +104,13 @@ fn destroys_missing_executor_after_overload_ends() {
 #[test]
 fn partition_aware_framework_gets_precise_state() {
     let mut world = World::registered();
-    let aware = || framework(&[capability::Type::PartitionAware]);
-    world.run_with(&member("t"), true, aware());
+    let partition_aware = || framework(&[capability::Type::PartitionAware]);
+    world.run_with(&executor_task("t"), true, partition_aware());
     let container = world.container_of("t");
     world.started(&container);
     world.subscribe(STREAM);
     world.restart(config(), &[(&container, running())]);
-    world.pass(3.0);
+    world.advance(3.0);
     world.exited(&container, 9);
     assert_eq!(world.latest("t").state(), TaskState::TaskGone);
 }
@@ -130,14 +130,14 @@ fn executor_recovery_follows_observed_container() {
     let container = world.container_of("a");
     world.restart(config(), &[(&container, ObservedState::Launching)]);
     world.started(&container);
-    world.confirm(&container, 1);
+    world.confirm_resize(&container, 1);
     world.subscribe(STREAM);
     assert!(executor_lines(&mut world).contains(&"event 1 LAUNCH_GROUP a b".to_owned()));
 
     // Case: the executor exited while the agent was down.
     let (mut world, container) = World::with_executor();
-    let ending = CommandExit::Status(0);
-    world.restart(config(), &[(&container, ObservedState::Ended { ending, limitation: None })]);
+    let exit = CommandExit::Status(0);
+    world.restart(config(), &[(&container, ObservedState::Ended { exit, limitation: None })]);
     assert_eq!(world.latest("t").reason(), Reason::ExecutorTerminated);
 
     // Case: the agent restarts while the executor is shutting down.
@@ -146,14 +146,14 @@ fn executor_recovery_follows_observed_container() {
     world.restart(config(), &[(&container, running())]);
     world.subscribe(STREAM);
     assert_eq!(executor_lines(&mut world), ["answer 9 Subscribed", "event 1 SHUTDOWN"]);
-    world.pass(6.0);
+    world.advance(6.0);
     assert!(world.transcript().contains("destroy"));
 
     // Case: the host rebooted.
     let (mut world, _) = World::with_executor();
-    let mut later = config();
-    later.boot_id = "boot-2".into();
-    world.restart(later, &[]);
+    let mut rebooted = config();
+    rebooted.boot_id = "boot-2".into();
+    world.restart(rebooted, &[]);
     assert!(world.records.executors.is_empty() && world.records.tasks.is_empty());
 }
 
@@ -168,28 +168,28 @@ fn drops_queued_task_whose_secrets_were_lost() {
     let variable = v1::environment::Variable { secret: Some(secret), ..Default::default() };
     let environment = Some(v1::Environment { variables: vec![variable] });
     let check = v1::CommandInfo { environment, ..Default::default() };
-    let knowing = |id: &str| {
+    let task_with_secret = |id: &str| {
         let check = v1::HealthCheck { command: Some(check.clone()), ..Default::default() };
-        v1::TaskInfo { health_check: Some(check), ..member(id) }
+        v1::TaskInfo { health_check: Some(check), ..executor_task(id) }
     };
-    world.run_with(&knowing("u"), false, framework(&[]));
+    world.run_with(&task_with_secret("u"), false, framework(&[]));
     let record = |world: &World, id: &str| {
         world.records.tasks[&("f".to_owned(), id.to_owned())].task_info.clone()
     };
-    let holds = |bytes: &[u8]| bytes.windows(7).any(|part| part == b"hunter2");
-    assert!(!holds(&record(&world, "u")));
+    let contains_secret = |bytes: &[u8]| bytes.windows(7).any(|part| part == b"hunter2");
+    assert!(!contains_secret(&record(&world, "u")));
     world.effects.clear();
-    world.confirm(&container, 1);
-    let handed_over = world.effects.iter().any(|effect| match effect {
+    world.confirm_resize(&container, 1);
+    let delivered = world.effects.iter().any(|effect| match effect {
         Effect::ExecutorEvent { event, .. } => match &**event {
-            ExecutorEvent::Launch(task) => holds(&task.raw),
+            ExecutorEvent::Launch(task) => contains_secret(&task.raw),
             _ => false,
         },
         _ => false,
     });
-    assert!(handed_over, "the executor must receive the secret");
+    assert!(delivered, "the executor must receive the secret");
     // Task `v` is still queued when the agent restarts, so the agent loses its secret and cannot deliver it.
-    world.run_with(&knowing("v"), false, framework(&[]));
+    world.run_with(&task_with_secret("v"), false, framework(&[]));
     world.restart(config(), &[(&container, running())]);
     world.register(LINK, TERM);
     world.executor_call(Some(STREAM), subscribe_call(&["t", "u"], Vec::new()));

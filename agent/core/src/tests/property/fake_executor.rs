@@ -11,8 +11,10 @@ use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::executor::{call, event};
 use mezzo_types::ContainerId;
 
-use super::super::executors::{call as call_of, executor, member, status, update_call};
-use super::{Host, Scenario, framework};
+use super::super::executors::{
+    call as executor_call, executor, executor_task, status, update_call,
+};
+use super::{HostState, Scenario, framework};
 use crate::{Effect, ExecutorEvent, ExecutorStreamId, Input, RequestId};
 
 /// The state of a single run of the executor.
@@ -32,9 +34,9 @@ pub(super) struct FakeExecutor {
 pub(super) struct ExecutorModel {
     pub(super) runs: BTreeMap<ContainerId, FakeExecutor>,
     /// True if the modelled master believes that the executor is running.
-    counted: bool,
+    known_to_master: bool,
     /// Unconfirmed container resizes.
-    grants: Vec<(ContainerId, u64)>,
+    pending_resizes: Vec<(ContainerId, u64)>,
     streams: u64,
     uuids: u8,
     epoch: u8,
@@ -42,17 +44,19 @@ pub(super) struct ExecutorModel {
 
 impl ExecutorModel {
     /// Applies an effect that concerns executors. Returns the container of an executor that is asked to shut down.
-    pub(super) fn take(&mut self, effect: &Effect) -> Option<ContainerId> {
+    pub(super) fn apply_effect(&mut self, effect: &Effect) -> Option<ContainerId> {
         match effect {
-            Effect::Update { container, grant, .. } => {
-                self.grants.push((container.clone(), *grant));
+            Effect::Update { container, resize_seq, .. } => {
+                self.pending_resizes.push((container.clone(), *resize_seq));
                 None
             }
             Effect::Send { message, .. } => {
                 match &message.message {
-                    Some(agent_to_master::Message::ExecutorExited(_)) => self.counted = false,
+                    Some(agent_to_master::Message::ExecutorExited(_)) => {
+                        self.known_to_master = false
+                    }
                     Some(agent_to_master::Message::Register(register)) => {
-                        self.counted = !register.executors.is_empty();
+                        self.known_to_master = !register.executors.is_empty();
                     }
                     _ => {}
                 }
@@ -67,15 +71,15 @@ impl ExecutorModel {
         let found =
             self.runs.iter_mut().find(|(_, fake_executor)| fake_executor.stream == Some(stream));
         let (container, fake_executor) = found?;
-        let mut launched = |id: &v1::TaskId| {
+        let mut record_launch = |id: &v1::TaskId| {
             let new = fake_executor.tasks.insert(id.value.clone(), false).is_none();
             assert!(new, "task {} is handed over twice", id.value);
             fake_executor.unacknowledged.insert(id.value.clone());
         };
         match event {
-            ExecutorEvent::Launch(task) => launched(&task.info.task_id),
+            ExecutorEvent::Launch(task) => record_launch(&task.info.task_id),
             ExecutorEvent::LaunchGroup(tasks) => {
-                tasks.iter().for_each(|task| launched(&task.info.task_id));
+                tasks.iter().for_each(|task| record_launch(&task.info.task_id));
             }
             ExecutorEvent::Other(event) => match event.r#type() {
                 event::Type::Kill => {
@@ -84,9 +88,9 @@ impl ExecutorModel {
                         .extend(event.kill.iter().map(|kill| kill.task_id.value.clone()));
                 }
                 event::Type::Acknowledged => {
-                    let known = event.acknowledged.as_ref().expect("ACKNOWLEDGED has a payload");
-                    fake_executor.updates.retain(|held| held.uuid.as_ref() != Some(&known.uuid));
-                    fake_executor.unacknowledged.remove(&known.task_id.value);
+                    let ack = event.acknowledged.as_ref().expect("ACKNOWLEDGED has a payload");
+                    fake_executor.updates.retain(|update| update.uuid.as_ref() != Some(&ack.uuid));
+                    fake_executor.unacknowledged.remove(&ack.task_id.value);
                 }
                 event::Type::Shutdown => return Some(container.clone()),
                 _ => {}
@@ -96,13 +100,13 @@ impl ExecutorModel {
     }
 
     /// Breaks the connection of the executor in this container.
-    pub(super) fn cut(&mut self, container: &ContainerId) -> Option<ExecutorStreamId> {
+    pub(super) fn disconnect(&mut self, container: &ContainerId) -> Option<ExecutorStreamId> {
         self.runs.get_mut(container)?.stream.take()
     }
 
     /// Drops all connections and pending resizes, as a crash of the agent does.
-    pub(super) fn lose_agent(&mut self) {
-        self.grants.clear();
+    pub(super) fn agent_crashed(&mut self) {
+        self.pending_resizes.clear();
         self.runs.values_mut().for_each(|fake_executor| fake_executor.stream = None);
     }
 
@@ -116,26 +120,27 @@ impl ExecutorModel {
 }
 
 impl Scenario {
-    fn some_executor(&mut self) -> Option<ContainerId> {
-        let runs = |id: &&ContainerId| self.host.get(*id) == Some(&Host::Running);
-        let running: Vec<ContainerId> = self.executors.runs.keys().filter(runs).cloned().collect();
-        let at = self.below(running.len());
-        running.get(at).cloned()
+    fn random_executor(&mut self) -> Option<ContainerId> {
+        let is_running = |id: &&ContainerId| self.host.get(*id) == Some(&HostState::Running);
+        let running: Vec<ContainerId> =
+            self.executors.runs.keys().filter(is_running).cloned().collect();
+        let index = self.random_below(running.len());
+        running.get(index).cloned()
     }
 
     pub(super) fn launch_in_executor(&mut self) {
-        let count = 1 + self.below(2);
+        let count = 1 + self.random_below(2);
         let mut ids = Vec::new();
         for _ in 0..count {
             self.launched += 1;
             ids.push(format!("x{}", self.launched));
         }
-        self.names.extend(ids.iter().cloned());
+        self.task_ids.extend(ids.iter().cloned());
         self.world.sequence += 1;
         let position =
             Some(LaunchPosition { term: super::super::TERM, sequence: self.world.sequence });
-        let launch_executor = !std::mem::replace(&mut self.executors.counted, true);
-        let raw = |id: &String| prost::Message::encode_to_vec(&member(id)).into();
+        let launch_executor = !std::mem::replace(&mut self.executors.known_to_master, true);
+        let raw = |id: &String| prost::Message::encode_to_vec(&executor_task(id)).into();
         let message = match ids.as_slice() {
             [id] => master_to_agent::Message::RunTask(Box::new(RunTask {
                 position,
@@ -153,19 +158,19 @@ impl Scenario {
                 role: String::new(),
             })),
         };
-        self.world.master_on(self.link, message);
+        self.world.send_as_master_on(self.link, message);
     }
 
     pub(super) fn subscribe(&mut self) {
-        let Some(id) = self.some_executor() else { return };
+        let Some(id) = self.random_executor() else { return };
         self.executors.streams += 1;
         let stream = ExecutorStreamId(self.executors.streams);
         let fake_executor =
             self.executors.runs.get_mut(&id).expect("the id was picked from this map");
         fake_executor.stream = Some(stream);
-        let tasks = fake_executor.unacknowledged.iter().map(|id| member(id)).collect();
+        let tasks = fake_executor.unacknowledged.iter().map(|id| executor_task(id)).collect();
         let updates = fake_executor.updates.iter().cloned().map(|status| call::Update { status });
-        let mut call = call_of(call::Type::Subscribe);
+        let mut call = executor_call(call::Type::Subscribe);
         call.subscribe = Some(call::Subscribe {
             unacknowledged_tasks: tasks,
             unacknowledged_updates: updates.collect(),
@@ -181,8 +186,8 @@ impl Scenario {
 
     /// Makes an executor generate an update, even while it is disconnected.
     pub(super) fn send_executor_update(&mut self) {
-        let Some(id) = self.some_executor() else { return };
-        let choice = self.below(8);
+        let Some(id) = self.random_executor() else { return };
+        let choice = self.random_below(8);
         let uuid = self.executors.uuid();
         let fake_executor =
             self.executors.runs.get_mut(&id).expect("the id was picked from this map");
@@ -191,9 +196,12 @@ impl Scenario {
         let (task, state) = match killed {
             Some(task) => (task, TaskState::TaskKilled),
             None => {
-                let at = choice % fake_executor.tasks.len().max(1);
-                let Some((task, runs)) = fake_executor.tasks.iter_mut().nth(at) else { return };
-                let state = match (std::mem::replace(runs, true), choice) {
+                let index = choice % fake_executor.tasks.len().max(1);
+                let Some((task, reported_running)) = fake_executor.tasks.iter_mut().nth(index)
+                else {
+                    return;
+                };
+                let state = match (std::mem::replace(reported_running, true), choice) {
                     (false, 0) => TaskState::TaskFailed,
                     (false, _) | (true, 1) => TaskState::TaskRunning,
                     (true, _) => TaskState::TaskFinished,
@@ -212,15 +220,19 @@ impl Scenario {
     }
 
     /// Completes the oldest pending container resize. One in twenty resizes fails.
-    pub(super) fn confirm(&mut self) {
-        if self.executors.grants.is_empty() {
+    pub(super) fn complete_resize(&mut self) {
+        if self.executors.pending_resizes.is_empty() {
             return;
         }
-        let (container, grant) = self.executors.grants.remove(0);
-        let result = match self.below(20) {
+        let (container, resize_seq) = self.executors.pending_resizes.remove(0);
+        let result = match self.random_below(20) {
             0 => Err("no room".to_owned()),
             _ => Ok(()),
         };
-        self.world.handle(Input::Container(ContainerEvent::Updated { container, grant, result }));
+        self.world.handle(Input::Container(ContainerEvent::Updated {
+            container,
+            resize_seq,
+            result,
+        }));
     }
 }

@@ -23,13 +23,13 @@ impl LayerWriter<'_> {
             Marker::Opaque if parent.path.as_os_str().is_empty() => self.has_opaque_root = true,
             Marker::Opaque => {
                 let path = parent.path;
-                self.within(&path, |layer, directory| layer.make_opaque(&directory.path))?;
+                self.with_directory(&path, |layer, directory| layer.make_opaque(&directory.path))?;
             }
             Marker::Whiteout(name) if parent.child_below(name, &self.root.location)?.is_some() => {
                 let path = parent.path;
-                self.within(&path, |layer, parent| layer.hide(parent, name))?;
+                self.with_directory(&path, |layer, parent| layer.hide(parent, name))?;
             }
-            Marker::Whiteout(_) | Marker::Meaningless => {}
+            Marker::Whiteout(_) | Marker::Invalid => {}
         }
         Ok(())
     }

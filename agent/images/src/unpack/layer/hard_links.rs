@@ -53,7 +53,7 @@ impl LayerWriter<'_> {
             }
         }
         let source = self.root.directory(&target_parent)?;
-        self.within(parent, |layer, parent| {
+        self.with_directory(parent, |layer, parent| {
             if parent.path != target_parent || name != target_name {
                 let link = || linkat(&source, target_name, parent, name, AtFlags::empty());
                 layer.root.replace(parent, name, link)?;

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use super::http::{Request, Response, Server};
 use super::image::TestImage;
 use super::registry::has_password;
-use super::{run, until};
+use super::{run, wait_until};
 
 pub struct DockerRegistry {
     pub host: String,
@@ -42,7 +42,7 @@ impl DockerRegistry {
         command.arg("serve").arg(config_path).stdout(output.try_clone().unwrap()).stderr(output);
         let process = command.spawn().unwrap();
         let mut registry = DockerRegistry { host: String::new(), process, directory };
-        until(|| {
+        wait_until(|| {
             let log = fs::read_to_string(&log).unwrap();
             assert!(registry.process.try_wait().unwrap().is_none(), "{log}");
             let address =

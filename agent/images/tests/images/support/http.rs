@@ -26,7 +26,7 @@ impl Request {
         self.headers.get(name).map(String::as_str)
     }
 
-    pub fn gets(&self, part: &str) -> bool {
+    pub fn is_get_of(&self, part: &str) -> bool {
         self.method == "GET" && self.target.contains(part)
     }
 }
@@ -104,8 +104,8 @@ impl Server {
     }
 
     /// Counts the GET requests whose target contains `part`.
-    pub fn gets(&self, part: &str) -> usize {
-        self.requests().iter().filter(|request| request.gets(part)).count()
+    pub fn get_count(&self, part: &str) -> usize {
+        self.requests().iter().filter(|request| request.is_get_of(part)).count()
     }
 
     /// Counts the connections that are being served.

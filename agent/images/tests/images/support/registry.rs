@@ -66,7 +66,7 @@ impl Registry {
         let (gate, part) = (Arc::new(Once::new()), part.to_owned());
         let shared = gate.clone();
         self.filter(move |request, response| {
-            if request.gets(&part) {
+            if request.is_get_of(&part) {
                 shared.wait();
             }
             response
@@ -74,7 +74,7 @@ impl Registry {
         gate
     }
 
-    pub fn behave(&self) {
+    pub fn clear_filter(&self) {
         self.state.write().unwrap().filter = None;
     }
 }

@@ -31,22 +31,23 @@ type LogEnd = (u64, u64);
 
 struct Node {
     election: Election,
-    board: Announcement,
+    announcement: Announcement,
     is_up: bool,
     log: LogEnd,
     term: u64,
     voted_in: u64,
     is_leading: bool,
     /// The simulation step at which this node last heard from a leader, and the index of that leader.
-    heard: Option<(u64, usize)>,
+    last_heartbeat: Option<(u64, usize)>,
     /// The simulation step at which this node's campaign times out if it gets no response.
-    asks_until: u64,
+    campaign_deadline: u64,
     /// The last simulation step at which this node was the leader and could reach a majority of the nodes.
     reached_majority: u64,
     has_session: bool,
-    /// The simulation step at which this node next reads the list of znodes. `seen` is the list that it read last.
-    looks_at: u64,
-    seen: Option<Vec<u32>>,
+    /// The simulation step at which this node next reads the list of znodes. `last_read` is the list that it
+    /// read last.
+    next_read_step: u64,
+    last_read: Option<Vec<u32>>,
 }
 
 struct World {
@@ -54,16 +55,16 @@ struct World {
     step: u64,
     nodes: Vec<Node>,
     /// Pairs of nodes that cannot reach each other.
-    cut: BTreeSet<(usize, usize)>,
+    partitions: BTreeSet<(usize, usize)>,
     zookeeper_is_up: bool,
     /// The simulated list of znodes: the sequence number of each znode, and the index of the node that owns it.
     order: Vec<(u32, usize)>,
     next_number: u32,
     /// If true, a follower never notices that its leader is gone.
-    believes_for_ever: bool,
+    misses_leader_loss: bool,
     /// If true, a node that loses its campaign keeps its znode first in the list, so that no other node gets to
     /// campaign. This is a deliberate bug that the test must find.
-    keeps_places: bool,
+    keeps_positions: bool,
     leaders: Vec<(u64, usize)>,
 }
 
@@ -73,34 +74,34 @@ impl World {
         let size = if random.next_u64().is_multiple_of(2) { 3 } else { 5 };
         let node = |number: u64| Node {
             election: Election::new(SETTINGS, [seed, number]),
-            board: Announcement::default(),
+            announcement: Announcement::default(),
             is_up: true,
             log: (0, 0),
             term: 0,
             voted_in: 0,
             is_leading: false,
-            heard: None,
-            asks_until: 0,
+            last_heartbeat: None,
+            campaign_deadline: 0,
             reached_majority: 0,
             has_session: true,
-            looks_at: 0,
-            seen: None,
+            next_read_step: 0,
+            last_read: None,
         };
         World {
             nodes: (0..size).map(node).collect(),
-            believes_for_ever: random.next_u64().is_multiple_of(3),
+            misses_leader_loss: random.next_u64().is_multiple_of(3),
             random,
             step: ELECTION_TIMEOUT_STEPS,
-            cut: BTreeSet::new(),
+            partitions: BTreeSet::new(),
             zookeeper_is_up: true,
             order: Vec::new(),
             next_number: 0,
-            keeps_places: false,
+            keeps_positions: false,
             leaders: Vec::new(),
         }
     }
 
-    fn below(&mut self, limit: u64) -> u64 {
+    fn random_below(&mut self, limit: u64) -> u64 {
         self.random.next_u64() % limit
     }
 
@@ -114,30 +115,32 @@ impl World {
     }
 
     fn reaches(&self, a: usize, b: usize) -> bool {
-        self.nodes[a].is_up && self.nodes[b].is_up && !self.cut.contains(&(a.min(b), a.max(b)))
+        self.nodes[a].is_up
+            && self.nodes[b].is_up
+            && !self.partitions.contains(&(a.min(b), a.max(b)))
     }
 
-    fn reached_from(&self, who: usize) -> Vec<usize> {
+    fn reachable_from(&self, who: usize) -> Vec<usize> {
         (0..self.nodes.len()).filter(|other| self.reaches(who, *other)).collect()
     }
 
     /// Runs one step of a leader. It steps down if it sees a higher term or has lost its majority.
     fn lead(&mut self, who: usize) {
-        let reached = self.reached_from(who);
+        let reached = self.reachable_from(who);
         let term = self.nodes[who].term;
-        let is_passed = reached.iter().any(|other| self.nodes[*other].term > term);
+        let sees_higher_term = reached.iter().any(|other| self.nodes[*other].term > term);
         let step = self.step;
         if reached.len() >= self.majority() {
             self.nodes[who].reached_majority = step;
         }
-        let is_alone = step - self.nodes[who].reached_majority >= ELECTION_TIMEOUT_STEPS;
-        if is_passed || is_alone {
+        let lost_majority = step - self.nodes[who].reached_majority >= ELECTION_TIMEOUT_STEPS;
+        if sees_higher_term || lost_majority {
             self.nodes[who].is_leading = false;
-            self.nodes[who].heard = None;
+            self.nodes[who].last_heartbeat = None;
             return;
         }
         // A leader with a majority commits an entry with probability 1/4. Nodes that it cannot reach fall behind.
-        if reached.len() >= self.majority() && self.below(4) == 0 {
+        if reached.len() >= self.majority() && self.random_below(4) == 0 {
             self.nodes[who].log = (term, self.nodes[who].log.1 + 1);
         }
         let log = self.nodes[who].log;
@@ -146,7 +149,7 @@ impl World {
             node.term = term;
             node.is_leading = false;
             node.log = log;
-            node.heard = Some((step, who));
+            node.last_heartbeat = Some((step, who));
         }
     }
 
@@ -154,25 +157,27 @@ impl World {
     /// leader, or has heard from a leader other than `candidate` within the election timeout.
     fn has_lease(&self, voter: usize, candidate: usize) -> bool {
         let node = &self.nodes[voter];
-        let hears = node.heard.is_some_and(|(step, leader)| {
+        let has_recent_heartbeat = node.last_heartbeat.is_some_and(|(step, leader)| {
             leader != candidate && self.step - step < ELECTION_TIMEOUT_STEPS
         });
-        voter != candidate && (node.is_leading || hears)
+        voter != candidate && (node.is_leading || has_recent_heartbeat)
     }
 
     /// Runs a campaign of node `who`: first the pre-vote, then the vote.
     fn campaign(&mut self, who: usize) {
-        self.tell(who, RaftView::Campaigning);
+        self.report_view(who, RaftView::Campaigning);
         let log = self.nodes[who].log;
-        let reached = self.reached_from(who);
-        let would = |world: &World, voter: &usize| {
+        let reached = self.reachable_from(who);
+        let would_vote = |world: &World, voter: &usize| {
             world.nodes[*voter].log <= log && !world.has_lease(*voter, who)
         };
-        let voters = Vec::from_iter(reached.iter().copied().filter(|voter| would(self, voter)));
+        let voters =
+            Vec::from_iter(reached.iter().copied().filter(|voter| would_vote(self, voter)));
         if voters.len() < self.majority() {
             // If no majority is reachable, the campaign times out instead of being rejected.
-            let waits = if reached.len() < self.majority() { ELECTION_TIMEOUT_STEPS } else { 0 };
-            self.nodes[who].asks_until = self.step + waits;
+            let wait_steps =
+                if reached.len() < self.majority() { ELECTION_TIMEOUT_STEPS } else { 0 };
+            self.nodes[who].campaign_deadline = self.step + wait_steps;
             return;
         }
         let term = 1 + reached.iter().map(|other| self.nodes[*other].term).max().unwrap_or(0);
@@ -189,7 +194,7 @@ impl World {
             return;
         }
         assert!(
-            self.leaders.iter().all(|(of, leader)| *of != term || *leader == who),
+            self.leaders.iter().all(|(leader_term, leader)| *leader_term != term || *leader == who),
             "two leaders in term {term}"
         );
         self.leaders.push((term, who));
@@ -204,10 +209,10 @@ impl World {
     /// Returns the node's view of leadership.
     fn view(&self, who: usize) -> RaftView {
         let node = &self.nodes[who];
-        let believes = node.heard.is_some_and(|(step, _)| {
-            self.believes_for_ever || self.step - step < ELECTION_TIMEOUT_STEPS
+        let knows_leader = node.last_heartbeat.is_some_and(|(step, _)| {
+            self.misses_leader_loss || self.step - step < ELECTION_TIMEOUT_STEPS
         });
-        match (node.is_leading, self.step < node.asks_until, believes) {
+        match (node.is_leading, self.step < node.campaign_deadline, knows_leader) {
             (true, ..) => RaftView::Leading,
             (_, true, _) => RaftView::Campaigning,
             (_, _, true) => RaftView::Following,
@@ -215,41 +220,42 @@ impl World {
         }
     }
 
-    fn tell(&mut self, who: usize, view: RaftView) {
+    fn report_view(&mut self, who: usize, view: RaftView) {
         let now = self.now();
         self.nodes[who].election.handle(now, Input::Raft(view));
     }
 
     /// Lets node `who` read the list of znodes, and then create or delete a znode if it needs to.
-    fn look(&mut self, who: usize) {
+    fn read_znodes(&mut self, who: usize) {
         let now = self.now();
-        self.nodes[who].looks_at = self.step + 1 + self.below(6);
+        self.nodes[who].next_read_step = self.step + 1 + self.random_below(6);
         if !self.zookeeper_is_up || !self.nodes[who].has_session {
-            self.nodes[who].seen = None;
+            self.nodes[who].last_read = None;
             self.nodes[who].election.handle(now, Input::Order(None));
             return;
         }
-        let owner = |of: usize| if of == who { ZnodeOwner::Us } else { ZnodeOwner::Other };
+        let owner = |index: usize| if index == who { ZnodeOwner::Us } else { ZnodeOwner::Other };
         let name =
             |number: u32| NodeName::parse(&format!("json.info_{number:010}")).expect("a name");
-        let nodes = Vec::from_iter(
-            self.order
-                .iter()
-                .map(|(number, of)| AnnouncementNode { name: name(*number), owner: owner(*of) }),
-        );
-        match self.nodes[who].board.step(now, DesiredState::Listed, &nodes) {
+        let nodes =
+            Vec::from_iter(self.order.iter().map(|(number, index)| AnnouncementNode {
+                name: name(*number),
+                owner: owner(*index),
+            }));
+        match self.nodes[who].announcement.step(now, DesiredState::Listed, &nodes) {
             Step::Create => {
                 self.order.push((self.next_number, who));
                 self.next_number += 1;
             }
             Step::Delete(gone) => self.order.retain(|(number, _)| name(*number) != gone),
-            Step::Rest { .. } => {}
+            Step::Wait { .. } => {}
         }
         let seen = Vec::from_iter(self.order.iter().map(|(number, _)| *number));
-        if self.nodes[who].seen.as_ref() != Some(&seen) {
-            let place = |(_, of): &(u32, usize)| Candidate { address: None, is_ours: *of == who };
-            let order = self.order.iter().map(place).collect();
-            self.nodes[who].seen = Some(seen);
+        if self.nodes[who].last_read.as_ref() != Some(&seen) {
+            let candidate =
+                |(_, index): &(u32, usize)| Candidate { address: None, is_ours: *index == who };
+            let order = self.order.iter().map(candidate).collect();
+            self.nodes[who].last_read = Some(seen);
             self.nodes[who].election.handle(now, Input::Order(Some(order)));
         }
     }
@@ -265,11 +271,11 @@ impl World {
             }
         }
         for who in up(self) {
-            if self.nodes[who].looks_at <= self.step {
-                self.look(who);
+            if self.nodes[who].next_read_step <= self.step {
+                self.read_znodes(who);
             }
             let view = self.view(who);
-            self.tell(who, view);
+            self.report_view(who, view);
             let now = self.now();
             if self.nodes[who].election.poll_timeout().is_some_and(|due| now.reached(due)) {
                 self.nodes[who].election.handle_timeout(now);
@@ -277,17 +283,17 @@ impl World {
             while let Some(effect) = self.nodes[who].election.poll_effect() {
                 match effect {
                     Effect::Campaign => self.campaign(who),
-                    Effect::GiveUpPlace if self.keeps_places => {}
-                    Effect::GiveUpPlace => self.nodes[who].board.step_back(),
+                    Effect::GiveUpPlace if self.keeps_positions => {}
+                    Effect::GiveUpPlace => self.nodes[who].announcement.step_back(),
                 }
             }
         }
     }
 
     fn end_session(&mut self, who: usize) {
-        self.order.retain(|(_, of)| *of != who);
+        self.order.retain(|(_, owner)| *owner != who);
         self.nodes[who].has_session = false;
-        self.nodes[who].looks_at = 0;
+        self.nodes[who].next_read_step = 0;
     }
 
     fn stop(&mut self, who: usize) {
@@ -296,57 +302,57 @@ impl World {
         let node = &mut self.nodes[who];
         node.is_up = false;
         node.is_leading = false;
-        node.heard = None;
-        node.board = Announcement::default();
+        node.last_heartbeat = None;
+        node.announcement = Announcement::default();
         node.election = Election::new(SETTINGS, [seed, 0]);
-        node.seen = None;
+        node.last_read = None;
     }
 
     fn fault(&mut self) {
         let size = self.nodes.len() as u64;
-        let who = self.below(size) as usize;
-        let other = self.below(size) as usize;
-        match self.below(8) {
+        let who = self.random_below(size) as usize;
+        let other = self.random_below(size) as usize;
+        match self.random_below(8) {
             0 => self.stop(who),
             1 | 2 => self.nodes[who].is_up = true,
             3 if who != other => {
-                self.cut.insert((who.min(other), who.max(other)));
+                self.partitions.insert((who.min(other), who.max(other)));
             }
-            4 => self.cut.clear(),
+            4 => self.partitions.clear(),
             5 => self.end_session(who),
             6 => self.nodes[who].has_session = self.nodes[who].is_up,
-            7 => self.zookeeper_is_up = self.below(3) > 0,
+            7 => self.zookeeper_is_up = self.random_below(3) > 0,
             _ => {}
         }
     }
 
     /// Restores a healthy majority and returns it. The remaining nodes are down, or can reach only ZooKeeper.
     fn heal(&mut self) -> Vec<usize> {
-        let mut well = Vec::from_iter(0..self.nodes.len());
-        while well.len() > self.majority() && self.below(2) == 0 {
-            let out = self.below(well.len() as u64) as usize;
-            well.remove(out);
+        let mut healthy = Vec::from_iter(0..self.nodes.len());
+        while healthy.len() > self.majority() && self.random_below(2) == 0 {
+            let removed = self.random_below(healthy.len() as u64) as usize;
+            healthy.remove(removed);
         }
         self.zookeeper_is_up = true;
-        self.cut.clear();
+        self.partitions.clear();
         for who in 0..self.nodes.len() {
-            if well.contains(&who) {
+            if healthy.contains(&who) {
                 self.nodes[who].is_up = true;
-            } else if self.below(2) == 0 {
+            } else if self.random_below(2) == 0 {
                 self.stop(who);
             } else {
-                self.cut
+                self.partitions
                     .extend((0..self.nodes.len()).map(|other| (who.min(other), who.max(other))));
             }
             self.nodes[who].has_session = self.nodes[who].is_up;
         }
-        well
+        healthy
     }
 
     /// Injects faults, then heals a majority. Fails unless that majority ends with a stable leader.
     fn run(mut self) -> Result<(), String> {
         for _ in 0..CHAOS_STEPS {
-            if self.below(12) == 0 {
+            if self.random_below(12) == 0 {
                 self.fault();
             }
             self.advance();
@@ -377,8 +383,8 @@ impl World {
 #[test]
 fn from_any_state_a_node_with_a_complete_log_ends_up_leading() {
     for seed in 0..500 {
-        if let Err(what) = World::new(seed).run() {
-            panic!("seed {seed}: {what}");
+        if let Err(problem) = World::new(seed).run() {
+            panic!("seed {seed}: {problem}");
         }
     }
 }
@@ -386,7 +392,7 @@ fn from_any_state_a_node_with_a_complete_log_ends_up_leading() {
 #[test]
 fn finds_deadlock_if_contenders_keep_their_position() {
     let stuck = (0..100).filter(|seed| {
-        let world = World { keeps_places: true, ..World::new(*seed) };
+        let world = World { keeps_positions: true, ..World::new(*seed) };
         world.run().is_err()
     });
     assert!(stuck.count() >= 5, "a first node whose log is behind blocks the others");
@@ -397,7 +403,7 @@ fn same_seed_gives_same_run() {
     let trace = |seed| {
         let mut world = World::new(seed);
         for _ in 0..CHAOS_STEPS {
-            if world.below(12) == 0 {
+            if world.random_below(12) == 0 {
                 world.fault();
             }
             world.advance();

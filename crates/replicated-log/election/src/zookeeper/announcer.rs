@@ -55,10 +55,10 @@ struct Requests {
     desired: DesiredState,
     /// Number of calls to [`Announcer::lead`]. An increase tells the background task that this master has become the
     /// leader again.
-    leads: u64,
+    lead_calls: u64,
     /// Number of calls to [`Announcer::step_back`]. Each call asks to move this master's znode to the end of the list
     /// of masters.
-    steps_back: u64,
+    step_back_calls: u64,
 }
 
 /// Announces a master in ZooKeeper with a znode, as Mesos does, so that clients can find the leader. The announcement
@@ -79,23 +79,23 @@ impl Announcer {
     /// Opens a session. The master is announced only after [`lead`](Self::lead) or [`follow`](Self::follow).
     /// Requires a tokio runtime.
     pub fn start(url: ZooKeeperUrl, info: &MasterInfo, settings: AnnouncerSettings) -> Self {
-        let (requests, noted) = watch::channel(Requests::default());
-        let (teller, status) = watch::channel(AnnouncerStatus::default());
-        let keeper = AnnouncerTask {
+        let (requests, requests_receiver) = watch::channel(Requests::default());
+        let (status_sender, status) = watch::channel(AnnouncerStatus::default());
+        let announcer_task = AnnouncerTask {
             url,
             address: announcement::address(info),
             content: announcement::content(info),
             session_timeout: settings.session_timeout,
-            requests: noted,
-            status: teller,
-            board: Announcement::default(),
-            noted: Requests::default(),
+            requests: requests_receiver,
+            status: status_sender,
+            announcement: Announcement::default(),
+            handled_requests: Requests::default(),
             last_logged_stray: None,
             must_protect: false,
-            zero: Instant::now(),
+            started_at: Instant::now(),
             backoff: Backoff::new(session::PAUSES, settings.seed),
         };
-        let task = tokio::spawn(keeper.run());
+        let task = tokio::spawn(announcer_task.run());
         Announcer { requests, status, task }
     }
 
@@ -104,7 +104,7 @@ impl Announcer {
     pub fn lead(&self) {
         self.requests.send_modify(|requests| {
             requests.desired = DesiredState::First;
-            requests.leads += 1;
+            requests.lead_calls += 1;
         });
     }
 
@@ -118,13 +118,13 @@ impl Announcer {
     /// Withdraws the announcement by deleting the znode.
     pub fn leave(&self) {
         self.requests.send_if_modified(|requests| {
-            std::mem::replace(&mut requests.desired, DesiredState::Away) != DesiredState::Away
+            std::mem::replace(&mut requests.desired, DesiredState::Absent) != DesiredState::Absent
         });
     }
 
     /// Deletes and recreates this follower's znode, which moves the znode to the end of the list of masters.
     pub fn step_back(&self) {
-        self.requests.send_modify(|requests| requests.steps_back += 1);
+        self.requests.send_modify(|requests| requests.step_back_calls += 1);
     }
 
     /// Returns a watch on the list of masters in ZooKeeper, and on the current ZooKeeper error, if any.
@@ -148,15 +148,15 @@ struct AnnouncerTask {
     session_timeout: Duration,
     requests: watch::Receiver<Requests>,
     status: watch::Sender<AnnouncerStatus>,
-    board: Announcement,
-    /// The value of `requests` that was last passed to `board`, the znode's state machine. A difference between the two
-    /// values shows that the [`Announcer`] has made a new request.
-    noted: Requests,
+    announcement: Announcement,
+    /// The value of `requests` that was last passed to `announcement`, the znode's state machine. A difference
+    /// between the two values shows that the [`Announcer`] has made a new request.
+    handled_requests: Requests,
     /// The highest-numbered znode that was logged as impossible to delete. Prevents repeated warnings.
     last_logged_stray: Option<NodeName>,
     /// True if the URL has a password and this session has not yet restricted write access to the masters' path.
     must_protect: bool,
-    zero: Instant,
+    started_at: Instant,
     backoff: Backoff,
 }
 
@@ -172,7 +172,7 @@ impl AnnouncerTask {
                     // Cancel-safe: a ZooKeeper session that is still being opened has created no znodes, so nothing
                     // needs cleaning up.
                     opened = opening => opened,
-                    () = gone(&mut self.requests) => return,
+                    () = handle_dropped(&mut self.requests) => return,
                 }
             };
             match opened {
@@ -192,27 +192,27 @@ impl AnnouncerTask {
     /// Runs one session until it ends.
     async fn session(&mut self, client: &Client) -> Result<(), HandleGone> {
         let mut steps = 0;
-        self.board.begin_session();
+        self.announcement.begin_session();
         self.must_protect = self.url.user().is_some();
         loop {
             match self.reconcile_znode(client, &mut steps).await {
                 Ok(()) => {}
                 Err(StepError::HandleGone) => {
-                    self.remove_ours(client).await;
+                    self.remove_own_znodes(client).await;
                     return Err(HandleGone);
                 }
-                Err(StepError::By(error)) => {
-                    let trouble = SessionError::of(&error, &self.url);
-                    let is_over = matches!(trouble, SessionError::Over(_));
-                    let is_cut = matches!(trouble, SessionError::Cut(_));
-                    self.report_error(trouble);
-                    if is_over {
+                Err(StepError::ZooKeeper(error)) => {
+                    let session_error = SessionError::of(&error, &self.url);
+                    let has_ended = matches!(session_error, SessionError::Ended(_));
+                    let is_disconnected = matches!(session_error, SessionError::Disconnected(_));
+                    self.report_error(session_error);
+                    if has_ended {
                         return Ok(());
                     }
-                    if is_cut {
+                    if is_disconnected {
                         tokio::select! {
-                            () = session::settled(client) => {}
-                            () = gone(&mut self.requests) => return Err(HandleGone),
+                            () = session::reconnected_or_ended(client) => {}
+                            () = handle_dropped(&mut self.requests) => return Err(HandleGone),
                         }
                     }
                     self.pause().await?;
@@ -225,14 +225,14 @@ impl AnnouncerTask {
     /// state, or waits for a change if there is nothing to do.
     async fn reconcile_znode(&mut self, client: &Client, steps: &mut u32) -> Result<(), StepError> {
         let requests = *self.requests.borrow_and_update();
-        if requests.leads != self.noted.leads {
-            self.board.begin_to_lead();
+        if requests.lead_calls != self.handled_requests.lead_calls {
+            self.announcement.begin_to_lead();
         }
-        if requests.steps_back != self.noted.steps_back {
-            self.board.step_back();
+        if requests.step_back_calls != self.handled_requests.step_back_calls {
+            self.announcement.step_back();
         }
-        self.noted = requests;
-        let Some((nodes, contents, changed)) = self.read_znodes(client, requests.desired).await?
+        self.handled_requests = requests;
+        let Some((nodes, addresses, changed)) = self.read_znodes(client, requests.desired).await?
         else {
             // The parent znode of the masters' znodes does not exist, and this master currently wants no znode. Leave
             // the parent missing, and wait for the next request.
@@ -243,15 +243,15 @@ impl AnnouncerTask {
             };
         };
         if self.must_protect {
-            protection::protect(client, &self.url).await.map_err(StepError::By)?;
+            protection::protect(client, &self.url).await.map_err(StepError::ZooKeeper)?;
             self.must_protect = false;
             // Protecting the path may have deleted znodes, so read them again.
             return Ok(());
         }
-        self.publish(AnnouncerStatus { order: Some(places(&nodes, contents)), problem: None });
+        self.publish(AnnouncerStatus { order: Some(candidates(&nodes, addresses)), problem: None });
         let now = Now { mono_ns: self.mono_ns(), unix_ns: 0 };
-        let step = self.board.step(now, requests.desired, &nodes);
-        if matches!(step, Step::Rest { .. }) {
+        let step = self.announcement.step(now, requests.desired, &nodes);
+        if matches!(step, Step::Wait { .. }) {
             *steps = 0;
             self.backoff.reset();
         } else {
@@ -265,21 +265,24 @@ impl AnnouncerTask {
                 let acl = protection::acl(&self.url);
                 let options = CreateMode::EphemeralSequential.with_acls(Acls::new(&acl));
                 let path = format!("{}/{PREFIX}", self.url.path());
-                client.create(&path, &self.content, &options).await.map_err(StepError::By)?;
+                client
+                    .create(&path, &self.content, &options)
+                    .await
+                    .map_err(StepError::ZooKeeper)?;
                 Ok(())
             }
             Step::Delete(name) => match client.delete(&self.path_of(&name), None).await {
                 Ok(()) | Err(Error::NoNode) => Ok(()),
-                Err(error) => Err(StepError::By(error)),
+                Err(error) => Err(StepError::ZooKeeper(error)),
             },
-            Step::Rest { until_mono_ns } => {
-                let until = until_mono_ns.map(|ns| self.zero + Duration::from_nanos(ns));
+            Step::Wait { until_mono_ns } => {
+                let until = until_mono_ns.map(|ns| self.started_at + Duration::from_nanos(ns));
                 tokio::select! {
                     // All arms are cancel-safe: they only wait for a change, and the next call to `reconcile_znode`
                     // reads the znodes and the requests again.
                     _ = changed.changed() => Ok(()),
-                    () = session::cut(client) => {
-                        Err(StepError::By(Error::ConnectionLoss))
+                    () = session::disconnected(client) => {
+                        Err(StepError::ZooKeeper(Error::ConnectionLoss))
                     }
                     changed = self.requests.changed() => match changed {
                         Ok(()) => Ok(()),
@@ -291,9 +294,9 @@ impl AnnouncerTask {
         }
     }
 
-    /// Returns the masters' znodes sorted by sequence number, the master address in each znode, and a watcher that
-    /// fires when the list changes. If the parent znode is missing, creates it first. Exception: if `desired` is
-    /// `Away`, a missing parent is not created and the result is `None`.
+    /// Returns the masters' znodes sorted by sequence number, the master address in each znode, and a watcher
+    /// that fires when the list changes. If the parent znode is missing, creates it first. Exception: if
+    /// `desired` is `Absent`, a missing parent is not created and the result is `None`.
     async fn read_znodes(
         &mut self,
         client: &Client,
@@ -301,14 +304,17 @@ impl AnnouncerTask {
     ) -> Result<Option<(Vec<Node>, Vec<Option<Address>>, OneshotWatcher)>, StepError> {
         let (names, changed) = match client.list_and_watch_children(self.url.path()).await {
             Ok(found) => found,
-            Err(Error::NoNode) if desired == DesiredState::Away => return Ok(None),
+            Err(Error::NoNode) if desired == DesiredState::Absent => return Ok(None),
             Err(Error::NoNode) => {
                 let acl = protection::acl(&self.url);
                 let options = CreateMode::Persistent.with_acls(Acls::new(&acl));
-                client.mkdir(self.url.path(), &options).await.map_err(StepError::By)?;
-                client.list_and_watch_children(self.url.path()).await.map_err(StepError::By)?
+                client.mkdir(self.url.path(), &options).await.map_err(StepError::ZooKeeper)?;
+                client
+                    .list_and_watch_children(self.url.path())
+                    .await
+                    .map_err(StepError::ZooKeeper)?
             }
-            Err(error) => return Err(StepError::By(error)),
+            Err(error) => return Err(StepError::ZooKeeper(error)),
         };
         let mut nodes = Vec::new();
         let mut addresses = Vec::new();
@@ -318,9 +324,9 @@ impl AnnouncerTask {
             }
             let path = self.path_of(&name);
             let Some((content, stat)) =
-                session::read_ephemeral(client, &path).await.map_err(StepError::By)?
+                session::read_ephemeral(client, &path).await.map_err(StepError::ZooKeeper)?
             else {
-                self.remove_stray(client, name).await.map_err(StepError::By)?;
+                self.remove_stray(client, name).await.map_err(StepError::ZooKeeper)?;
                 continue;
             };
             let address = name.read(&content).as_ref().and_then(announcement::address);
@@ -360,8 +366,8 @@ impl AnnouncerTask {
     }
 
     /// Deletes our znodes on shutdown, so that clients need not wait for the session timeout.
-    async fn remove_ours(&mut self, client: &Client) {
-        if let Ok(Some((nodes, _, _))) = self.read_znodes(client, DesiredState::Away).await {
+    async fn remove_own_znodes(&mut self, client: &Client) {
+        if let Ok(Some((nodes, _, _))) = self.read_znodes(client, DesiredState::Absent).await {
             for node in nodes.iter().filter(|node| node.owner == ZnodeOwner::Us) {
                 // Ignore a failed deletion: ZooKeeper deletes the znode anyway when the session ends.
                 let _ = client.delete(&self.path_of(&node.name), None).await;
@@ -374,30 +380,30 @@ impl AnnouncerTask {
     }
 
     fn mono_ns(&self) -> u64 {
-        u64::try_from(self.zero.elapsed().as_nanos()).unwrap_or(u64::MAX)
+        u64::try_from(self.started_at.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
     async fn pause(&mut self) -> Result<(), HandleGone> {
         let pause = self.backoff.pause();
         tokio::select! {
             () = tokio::time::sleep(pause) => Ok(()),
-            () = gone(&mut self.requests) => Err(HandleGone),
+            () = handle_dropped(&mut self.requests) => Err(HandleGone),
         }
     }
 
-    fn report_error(&self, trouble: SessionError) {
+    fn report_error(&self, error: SessionError) {
         // If ZooKeeper only rejected a request, it is still reachable, so the last known list of masters stays valid.
-        let order = match &trouble {
+        let order = match &error {
             SessionError::Refused(_) => self.status.borrow().order.clone(),
-            SessionError::Over(_) | SessionError::Cut(_) => None,
+            SessionError::Ended(_) | SessionError::Disconnected(_) => None,
         };
-        self.publish(AnnouncerStatus { order, problem: Some(trouble.sentence().to_owned()) });
+        self.publish(AnnouncerStatus { order, problem: Some(error.message().to_owned()) });
     }
 
     /// Publishes the status, and logs when a problem starts or ends.
     fn publish(&self, status: AnnouncerStatus) {
-        self.status.send_if_modified(|known| {
-            match (&known.problem, &status.problem) {
+        self.status.send_if_modified(|current| {
+            match (&current.problem, &status.problem) {
                 (None, Some(problem)) => tracing::warn!(
                     zookeeper = %self.url, problem,
                     "could not announce the master in ZooKeeper; the master keeps running and will retry"
@@ -410,26 +416,26 @@ impl AnnouncerTask {
                 }
                 _ => {}
             }
-            std::mem::replace(known, status.clone()) != status
+            std::mem::replace(current, status.clone()) != status
         });
     }
 }
 
 /// Reason why a step was not completed.
 enum StepError {
-    By(Error),
+    ZooKeeper(Error),
     HandleGone,
 }
 
-fn places(nodes: &[Node], addresses: Vec<Option<Address>>) -> Vec<Candidate> {
-    let place =
+fn candidates(nodes: &[Node], addresses: Vec<Option<Address>>) -> Vec<Candidate> {
+    let candidate =
         |(node, address): (&Node, _)| Candidate { address, is_ours: node.owner == ZnodeOwner::Us };
-    nodes.iter().zip(addresses).map(place).collect()
+    nodes.iter().zip(addresses).map(candidate).collect()
 }
 
 /// Waits until the [`Announcer`] is dropped. Watches a clone of `requests`, so that the caller still sees new requests
 /// as unread.
-async fn gone(requests: &mut watch::Receiver<Requests>) {
+async fn handle_dropped(requests: &mut watch::Receiver<Requests>) {
     let mut requests = requests.clone();
     while requests.changed().await.is_ok() {}
 }

@@ -34,7 +34,7 @@ pub struct Contender {
 #[derive(Debug, Clone, Copy, Default)]
 struct RaftReport {
     view: RaftView,
-    lost: u64,
+    lost_campaigns: u64,
 }
 
 impl Contender {
@@ -42,31 +42,31 @@ impl Contender {
     pub fn start(
         url: ZooKeeperUrl,
         info: &MasterInfo,
-        board: AnnouncerSettings,
+        settings: AnnouncerSettings,
         election: ElectionSettings,
     ) -> Self {
-        let election = Election::new(election, board.seed);
+        let election = Election::new(election, settings.seed);
         // Wait two session timeouts before warning that there is no leader: a dead leader's znode stays first until its
         // session times out.
-        let warn_after = board.session_timeout.saturating_mul(2);
-        let board = Announcer::start(url, info, board);
-        board.follow();
-        let status = board.status();
+        let warn_after = settings.session_timeout.saturating_mul(2);
+        let announcer = Announcer::start(url, info, settings);
+        announcer.follow();
+        let status = announcer.status();
         let (raft, views) = watch::channel(RaftReport::default());
         // This channel tells the master that it is its turn to campaign. One unread signal is enough, so the capacity
         // is 1 and further signals are dropped.
-        let (teller, turns) = mpsc::channel(1);
-        let task = tokio::spawn(compete(election, board, views, teller, warn_after));
+        let (turn_sender, turns) = mpsc::channel(1);
+        let task = tokio::spawn(compete(election, announcer, views, turn_sender, warn_after));
         Contender { raft, turns, status, task }
     }
 
     /// Tells the contender that raft's view of the leadership has changed. The caller should report `Leaderless` when
     /// the leader has sent nothing for an election timeout.
     pub fn raft(&self, view: RaftView) {
-        self.raft.send_modify(|told| {
+        self.raft.send_modify(|report| {
             let ends = matches!(view, RaftView::Leaderless | RaftView::Following);
-            told.lost += u64::from(told.view == RaftView::Campaigning && ends);
-            told.view = view;
+            report.lost_campaigns += u64::from(report.view == RaftView::Campaigning && ends);
+            report.view = view;
         });
     }
 
@@ -93,19 +93,19 @@ impl Contender {
 /// Runs the election. Logs a warning if another znode stays first for `warn_after` while there is no leader.
 async fn compete(
     mut election: Election,
-    board: Announcer,
+    announcer: Announcer,
     mut views: watch::Receiver<RaftReport>,
     turns: mpsc::Sender<()>,
     warn_after: Duration,
 ) {
-    let zero = Instant::now();
-    let mut status = board.status();
+    let started_at = Instant::now();
+    let mut status = announcer.status();
     status.mark_changed();
     let mut lost = 0;
-    let mut awaited: Option<Candidate> = None;
+    let mut blocker: Option<Candidate> = None;
     let mut warn_at = None;
     loop {
-        let due = election.poll_timeout().map(|ns| zero + Duration::from_nanos(ns));
+        let due = election.poll_timeout().map(|ns| started_at + Duration::from_nanos(ns));
         let inputs = tokio::select! {
             // All arms are cancel-safe: watches keep their value, and an expired deadline stays expired.
             changed = status.changed() => match changed {
@@ -113,13 +113,13 @@ async fn compete(
                 Err(_) => break,
             },
             changed = views.changed() => match changed {
-                Ok(()) => seen(*views.borrow_and_update(), &mut lost),
+                Ok(()) => inputs_from(*views.borrow_and_update(), &mut lost),
                 Err(_) => break,
             },
             () = sleep_until(due) => Vec::new(),
             () = sleep_until(warn_at) => {
                 warn_at = None;
-                let address = awaited.as_ref().and_then(|first| first.address.as_ref());
+                let address = blocker.as_ref().and_then(|first| first.address.as_ref());
                 tracing::warn!(
                     announced = address.map_or("no valid master address", Address::as_str),
                     "the znode with the lowest number blocks the election; if it does not belong \
@@ -131,11 +131,11 @@ async fn compete(
         let is_leaderless = views.borrow().view == RaftView::Leaderless;
         let first = status.borrow().order.as_ref().and_then(|order| order.first().cloned());
         let first = first.filter(|first| is_leaderless && !first.is_ours);
-        if first != awaited {
+        if first != blocker {
             warn_at = first.as_ref().and_then(|_| Instant::now().checked_add(warn_after));
-            awaited = first;
+            blocker = first;
         }
-        let mono_ns = u64::try_from(zero.elapsed().as_nanos()).unwrap_or(u64::MAX);
+        let mono_ns = u64::try_from(started_at.elapsed().as_nanos()).unwrap_or(u64::MAX);
         let now = Now { mono_ns, unix_ns: 0 };
         for input in inputs {
             election.handle(now, input);
@@ -155,21 +155,21 @@ async fn compete(
                         "this master did not win the election; moving its znode to the end of the \
                          order in ZooKeeper so that the next master can campaign"
                     );
-                    board.step_back();
+                    announcer.step_back();
                 }
             }
         }
     }
-    board.close().await;
+    announcer.close().await;
 }
 
 /// Converts raft's latest state to inputs for the [`Election`] state machine. A campaign may have started and been lost
 /// since the previous report. In that case a `Campaigning` input comes first, so that the state machine notices the
 /// loss.
-fn seen(told: RaftReport, lost: &mut u64) -> Vec<Input> {
-    let missed = std::mem::replace(lost, told.lost) != told.lost;
+fn inputs_from(report: RaftReport, lost: &mut u64) -> Vec<Input> {
+    let missed = std::mem::replace(lost, report.lost_campaigns) != report.lost_campaigns;
     let campaign = missed.then_some(Input::Raft(RaftView::Campaigning));
-    campaign.into_iter().chain([Input::Raft(told.view)]).collect()
+    campaign.into_iter().chain([Input::Raft(report.view)]).collect()
 }
 
 async fn sleep_until(due: Option<Instant>) {

@@ -26,7 +26,7 @@ pub(crate) struct MasterList {
     /// `masters` still holds an older list.
     pub is_current: bool,
     /// True once the znodes have been read.
-    pub has_looked: bool,
+    pub has_read: bool,
     /// True if the latest read of the znodes ignored a master that could not be verified.
     pub has_unverified: bool,
     /// The error that currently prevents reading the znodes.
@@ -50,7 +50,7 @@ impl MasterListWatcher {
     /// of masters. Cancel-safe.
     pub async fn first(&mut self) -> MasterList {
         let is_known =
-            |master_list: &MasterList| master_list.has_looked || master_list.problem.is_some();
+            |master_list: &MasterList| master_list.has_read || master_list.problem.is_some();
         self.wait_for(is_known).await
     }
 
@@ -68,9 +68,9 @@ impl MasterListWatcher {
     }
 
     async fn wait_for(&mut self, wanted: impl Fn(&MasterList) -> bool) -> MasterList {
-        let seen =
+        let result =
             self.0.wait_for(|master_list| wanted(master_list)).await.ok().map(|seen| seen.clone());
-        match seen {
+        match result {
             Some(master_list) => master_list,
             // The watching task has stopped. This should not happen, because that task runs until all receivers are
             // dropped.
@@ -89,13 +89,13 @@ impl Watcher {
     async fn run(self, mut backoff: Backoff) {
         let closed = async |sender: &watch::Sender<MasterList>| sender.closed().await;
         loop {
-            let trouble = tokio::select! {
+            let problem = tokio::select! {
                 // Both arms are cancel-safe. The session is cancelled only when all receivers of the list are gone, and
                 // then this task ends.
                 () = closed(&self.sender) => return,
-                trouble = self.session(&mut backoff) => trouble,
+                problem = self.session(&mut backoff) => problem,
             };
-            self.report_problem(trouble);
+            self.report_problem(problem);
             tokio::select! {
                 () = closed(&self.sender) => return,
                 () = tokio::time::sleep(backoff.pause()) => {}
@@ -107,20 +107,20 @@ impl Watcher {
     async fn session(&self, backoff: &mut Backoff) -> String {
         let client = match session::open(&self.url, self.settings.session_timeout).await {
             Ok(client) => client,
-            Err(error) => return SessionError::of(&error, &self.url).sentence().to_owned(),
+            Err(error) => return SessionError::of(&error, &self.url).message().to_owned(),
         };
         loop {
             match self.read_and_watch(&client).await {
                 Ok(()) => backoff.reset(),
                 Err(error) => match SessionError::of(&error, &self.url) {
-                    SessionError::Over(sentence) => return sentence,
-                    SessionError::Cut(sentence) => {
-                        self.report_problem(sentence);
-                        session::settled(&client).await;
+                    SessionError::Ended(message) => return message,
+                    SessionError::Disconnected(message) => {
+                        self.report_problem(message);
+                        session::reconnected_or_ended(&client).await;
                         tokio::time::sleep(backoff.pause()).await;
                     }
-                    SessionError::Refused(sentence) => {
-                        self.report_problem(sentence);
+                    SessionError::Refused(message) => {
+                        self.report_problem(message);
                         tokio::time::sleep(backoff.pause()).await;
                     }
                 },
@@ -187,15 +187,15 @@ impl Watcher {
     /// Publishes the list of masters. `unverified` is the first master that was left out for lack of verification.
     fn publish_masters(&self, masters: Vec<Address>, unverified: Option<Address>) {
         self.sender.send_if_modified(|master_list| {
-            let mut now = MasterList {
+            let mut updated = MasterList {
                 is_current: !masters.is_empty(),
-                has_looked: true,
+                has_read: true,
                 has_unverified: unverified.is_some(),
                 problem: None,
                 masters,
             };
-            if now.masters.is_empty() {
-                now.masters.clone_from(&master_list.masters);
+            if updated.masters.is_empty() {
+                updated.masters.clone_from(&master_list.masters);
             }
             if let Some(master) = &unverified
                 && !master_list.has_unverified
@@ -212,7 +212,7 @@ impl Watcher {
             if master_list.problem.is_some() {
                 tracing::info!(zookeeper = %self.url, "ZooKeeper is available again");
             }
-            std::mem::replace(master_list, now.clone()) != now
+            std::mem::replace(master_list, updated.clone()) != updated
         });
     }
 
@@ -224,8 +224,8 @@ impl Watcher {
                     "could not get the leader from ZooKeeper; using the last known leader meanwhile"
                 );
             }
-            let was = master_list.problem.replace(problem.clone());
-            was.as_ref() != Some(&problem)
+            let previous = master_list.problem.replace(problem.clone());
+            previous.as_ref() != Some(&problem)
         });
     }
 }

@@ -79,8 +79,8 @@ async fn restrict(client: &Client, url: &ZooKeeperUrl) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns whether only the password of `url` can change the masters' path and the master's znode at `path`. `read` is
-/// the znode's metadata from the time when its content was read.
+/// Returns whether only the password of `url` can change the masters' path and the master's znode at `path`.
+/// `stat_at_read` is the znode's metadata from the time when its content was read.
 ///
 /// Returns false if `url` has no password. Without a password, the client cannot tell the masters' ACL from the ACL of
 /// an attacker who has locked the path with another password, because ZooKeeper hides the password hashes in ACLs. The
@@ -90,12 +90,12 @@ pub(super) async fn verify(
     client: &Client,
     url: &ZooKeeperUrl,
     path: &str,
-    read: &Stat,
+    stat_at_read: &Stat,
 ) -> Result<bool, Error> {
     let Some(owner) = auth_id(url) else { return Ok(false) };
     match tokio::try_join!(client.get_acl(url.path()), client.get_acl(path)) {
         Ok(((path_acl, _), (znode_acl, stat))) => {
-            let is_unchanged = stat.mzxid == read.mzxid;
+            let is_unchanged = stat.mzxid == stat_at_read.mzxid;
             Ok(is_unchanged && is_owned_by(&path_acl, &owner) && is_owned_by(&znode_acl, &owner))
         }
         Err(Error::NoNode | Error::NoAuth) => Ok(false),

@@ -39,9 +39,9 @@ pub(super) async fn read_ephemeral(
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum SessionError {
     /// The session has ended, and a new session must be opened.
-    Over(String),
+    Ended(String),
     /// The connection is lost, and the client looks for another server by itself.
-    Cut(String),
+    Disconnected(String),
     /// ZooKeeper rejected the request.
     Refused(String),
 }
@@ -50,11 +50,11 @@ impl SessionError {
     pub fn of(error: &Error, url: &ZooKeeperUrl) -> Self {
         let text = error.to_string();
         match error {
-            Error::NoHosts | Error::Timeout => SessionError::Over("no server answers".to_owned()),
+            Error::NoHosts | Error::Timeout => SessionError::Ended("no server answers".to_owned()),
             Error::SessionExpired | Error::SessionMoved | Error::ClientClosed => {
-                SessionError::Over(text)
+                SessionError::Ended(text)
             }
-            Error::AuthFailed => SessionError::Over(format!(
+            Error::AuthFailed => SessionError::Ended(format!(
                 "authentication failed for user {}",
                 url.user().map_or("nobody", |user| user)
             )),
@@ -66,15 +66,15 @@ impl SessionError {
             | Error::QuotaExceeded
             | Error::NotReadOnly
             | Error::BadArguments(_) => SessionError::Refused(text),
-            _ => SessionError::Cut(text),
+            _ => SessionError::Disconnected(text),
         }
     }
 
-    pub fn sentence(&self) -> &str {
+    pub fn message(&self) -> &str {
         match self {
-            SessionError::Over(text) | SessionError::Cut(text) | SessionError::Refused(text) => {
-                text
-            }
+            SessionError::Ended(text)
+            | SessionError::Disconnected(text)
+            | SessionError::Refused(text) => text,
         }
     }
 }
@@ -94,7 +94,7 @@ fn refusal(url: &ZooKeeperUrl) -> String {
 }
 
 /// Waits until the client has reconnected to ZooKeeper, or until its session has ended. Cancel-safe.
-pub(super) async fn settled(client: &Client) {
+pub(super) async fn reconnected_or_ended(client: &Client) {
     let mut states = client.state_watcher();
     let mut state = states.state();
     while state == SessionState::Disconnected {
@@ -103,7 +103,7 @@ pub(super) async fn settled(client: &Client) {
 }
 
 /// Waits until the connection is lost or the session is over. Cancel-safe.
-pub(super) async fn cut(client: &Client) {
+pub(super) async fn disconnected(client: &Client) {
     let mut states = client.state_watcher();
     let mut state = states.state();
     while state == SessionState::SyncConnected || state == SessionState::ConnectedReadOnly {

@@ -10,14 +10,14 @@ use crate::Violation;
 impl RoleTree {
     /// Checks that every node holds the sum of its children and is sorted correctly.
     pub(in super::super) fn check(&self) -> Result<(), Violation> {
-        for (at, node) in &self.nodes {
-            let id = NodeId(at as u32);
+        for (index, node) in &self.nodes {
+            let id = NodeId(index as u32);
             let (mut held, mut order, mut places) =
                 (Amounts::default(), BTreeMap::new(), Vec::new());
-            for below in node.children.values() {
-                let child = &self.nodes[below.at()];
+            for child_id in node.children.values() {
+                let child = &self.nodes[child_id.index()];
                 held.add(&child.held);
-                order.extend(child.filed.map(|rank| (rank, *below)));
+                order.extend(child.stored_rank.map(|rank| (rank, *child_id)));
                 places.push(child.place);
             }
             let name = &node.name;
@@ -46,20 +46,20 @@ impl RoleTree {
             if id == ROOT {
                 continue;
             }
-            require(node.is_live() == node.filed.is_some(), "the-live-are-filed", || {
+            require(node.is_live() == node.stored_rank.is_some(), "the-live-are-filed", || {
                 format!(
                     "role tree node `{name}` has the rank {:?}: a node must have a rank if and \
                      only if a framework in its subtree wants offers",
-                    node.filed
+                    node.stored_rank
                 )
             })?;
-            let alone = self.nodes[node.parent.at()].order.len() == 1;
+            let is_only_child = self.nodes[node.parent.index()].order.len() == 1;
             let rank = node.is_live().then(|| self.rank(node));
-            require(alone || rank == node.filed, "filed-by-rank", || {
+            require(is_only_child || rank == node.stored_rank, "filed-by-rank", || {
                 format!(
                     "role tree node `{name}` should have the rank {rank:?} in the allocation \
                      order, but has {:?}",
-                    node.filed
+                    node.stored_rank
                 )
             })?;
         }

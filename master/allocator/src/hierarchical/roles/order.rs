@@ -27,10 +27,10 @@ pub(super) struct Rank {
     ///
     /// The lower 64 bits are the dominant share. [`Sorter::Random`] uses a random number instead (`Node::turn`), which
     /// shuffles the siblings. Either value is stored as the bits of a non-negative `f64`, which sort like the number.
-    pub(super) turn_and_share: u128,
+    pub(super) priority_and_share: u128,
     /// Tie-breakers. The upper 64 bits are the number of allocations to the node so far, so that nodes with equal
     /// shares take turns. The lower 64 bits are the node's position when the siblings are sorted by name.
-    pub(super) served_and_place: u128,
+    pub(super) offers_and_place: u128,
 }
 
 fn pair(first: u64, second: u64) -> u128 {
@@ -42,8 +42,8 @@ impl RoleTree {
     /// dominant shares.
     pub(in super::super) fn refresh(&mut self) {
         if self.cluster.rescale() {
-            let ids = Vec::from_iter(self.nodes.iter().map(|(at, _)| NodeId(at as u32)));
-            ids.into_iter().for_each(|id| self.file(id));
+            let ids = Vec::from_iter(self.nodes.iter().map(|(index, _)| NodeId(index as u32)));
+            ids.into_iter().for_each(|id| self.reposition(id));
         }
     }
 
@@ -51,7 +51,7 @@ impl RoleTree {
     pub(in super::super) fn visit<'a, B>(
         &'a self,
         from: NodeId,
-        mut with: impl FnMut(NodeId, &'a Client) -> ControlFlow<B>,
+        mut visitor: impl FnMut(NodeId, &'a Client) -> ControlFlow<B>,
     ) -> ControlFlow<B> {
         if !self.is_live(from) {
             return ControlFlow::Continue(());
@@ -59,10 +59,10 @@ impl RoleTree {
         let mut levels = SmallVec::<[_; LEVELS]>::new();
         let mut next = Some(from);
         while let Some(id) = next {
-            let id = self.fork(id);
-            let node = &self.nodes[id.at()];
+            let id = self.first_branching_node(id);
+            let node = &self.nodes[id.index()];
             match &node.kind {
-                Kind::Client(client) => with(id, client)?,
+                Kind::Client(client) => visitor(id, client)?,
                 Kind::Role { .. } | Kind::Own => levels.push(node.order.iter()),
             }
             next = loop {
@@ -78,9 +78,9 @@ impl RoleTree {
 
     /// Descends the role tree from `from` while exactly one child wants offers. Returns the first node at which several
     /// children want offers, or no child does.
-    fn fork(&self, from: NodeId) -> NodeId {
+    fn first_branching_node(&self, from: NodeId) -> NodeId {
         let mut id = from;
-        while let Some(only) = self.nodes[id.at()].order.only() {
+        while let Some(only) = self.nodes[id.index()].order.only() {
             id = only;
         }
         id
@@ -91,10 +91,11 @@ impl RoleTree {
         if nodes.len() > 1 {
             nodes.sort_by_cached_key(|node| {
                 let mut ranks = SmallVec::<[_; LEVELS]>::new();
-                let mut at = node.at();
-                while let Some(Node { filed: Some(rank), parent, .. }) = self.nodes.get(at) {
+                let mut index = node.index();
+                while let Some(Node { stored_rank: Some(rank), parent, .. }) = self.nodes.get(index)
+                {
                     ranks.push(*rank);
-                    at = parent.at();
+                    index = parent.index();
                 }
                 ranks.reverse();
                 ranks
@@ -104,53 +105,53 @@ impl RoleTree {
 
     /// Returns whether any client (a framework in a role) in the node's subtree wants offers.
     pub(in super::super) fn is_live(&self, node: NodeId) -> bool {
-        self.nodes.get(node.at()).is_some_and(Node::is_live)
+        self.nodes.get(node.index()).is_some_and(Node::is_live)
     }
 
     /// Moves the node to its position in its parent's allocation order. Removes the node from that order if no
     /// framework in its subtree wants offers.
-    pub(super) fn file(&mut self, id: NodeId) {
-        let node = &self.nodes[id.at()];
+    pub(super) fn reposition(&mut self, id: NodeId) {
+        let node = &self.nodes[id.index()];
         if id == ROOT {
             return;
         }
         if !node.is_live() {
-            return self.unfile(id);
+            return self.remove_from_order(id);
         }
         let parent = node.parent;
-        let filed = node.filed;
-        if filed.is_none() {
-            self.join(id);
+        let stored_rank = node.stored_rank;
+        if stored_rank.is_none() {
+            self.draw_initial_turn(id);
         }
-        let siblings = &self.nodes[parent.at()].order;
-        match (filed, siblings.len()) {
+        let siblings = &self.nodes[parent.index()].order;
+        match (stored_rank, siblings.len()) {
             (Some(_), 1) => return,
             (None, 1) => {
-                let alone = siblings.only();
-                alone.into_iter().for_each(|alone| self.refile(alone));
+                let only_child = siblings.only();
+                only_child.into_iter().for_each(|only_child| self.reinsert(only_child));
             }
             _ => {}
         }
-        self.refile(id);
+        self.reinsert(id);
     }
 
-    pub(super) fn refile(&mut self, id: NodeId) {
-        let node = &self.nodes[id.at()];
+    pub(super) fn reinsert(&mut self, id: NodeId) {
+        let node = &self.nodes[id.index()];
         let rank = self.rank(node);
-        if node.filed != Some(rank) {
-            self.unfile(id);
-            let node = &mut self.nodes[id.at()];
-            node.filed = Some(rank);
+        if node.stored_rank != Some(rank) {
+            self.remove_from_order(id);
+            let node = &mut self.nodes[id.index()];
+            node.stored_rank = Some(rank);
             let parent = node.parent;
-            self.nodes[parent.at()].order.insert(rank, id);
+            self.nodes[parent.index()].order.insert(rank, id);
         }
     }
 
-    pub(super) fn unfile(&mut self, id: NodeId) {
-        let node = &mut self.nodes[id.at()];
-        if let Some(rank) = node.filed.take() {
+    pub(super) fn remove_from_order(&mut self, id: NodeId) {
+        let node = &mut self.nodes[id.index()];
+        if let Some(rank) = node.stored_rank.take() {
             let parent = node.parent;
-            self.nodes[parent.at()].order.remove(rank);
+            self.nodes[parent.index()].order.remove(rank);
         }
     }
 
@@ -162,21 +163,21 @@ impl RoleTree {
     }
 
     pub(super) fn rank(&self, node: &Node) -> Rank {
-        let (turn, share) = match self.sorter(node) {
+        let (priority, share) = match self.sorter(node) {
             Sorter::Fair => (1, self.cluster.share(&node.held, node.weight)),
             Sorter::Random => (1, node.turn),
             Sorter::Priority => {
                 (u64::MAX - node.weight.to_order(), self.cluster.share(&node.held, Weight::ONE))
             }
         };
-        let turn = match node.quota_priority {
-            QuotaPriority::Owed => 0,
-            QuotaPriority::Usual => turn,
+        let priority = match node.quota_priority {
+            QuotaPriority::GuaranteeUnmet => 0,
+            QuotaPriority::Normal => priority,
             QuotaPriority::Full => u64::MAX,
         };
         Rank {
-            turn_and_share: pair(turn, share.to_bits()),
-            served_and_place: pair(node.served, node.place),
+            priority_and_share: pair(priority, share.to_bits()),
+            offers_and_place: pair(node.offer_count, node.place),
         }
     }
 
@@ -188,14 +189,14 @@ impl RoleTree {
     /// Implements `Sorter::Random`: after `client` (a framework in a role) got an offer, moves it back in the
     /// allocation order by adding a random amount to its sort key, `turn`. Does the same for its ancestors in the role
     /// tree.
-    pub(super) fn take_turns(&mut self, client: NodeId) {
+    pub(super) fn advance_turns(&mut self, client: NodeId) {
         let mut id = client;
         while id != ROOT {
-            let node = &self.nodes[id.at()];
+            let node = &self.nodes[id.index()];
             let (parent, turn, weight) = (node.parent, node.turn, node.weight);
-            let wait = self.wait(weight);
-            self.nodes[id.at()].turn = turn + wait;
-            self.nodes[parent.at()].time = turn;
+            let wait = self.random_delay(weight);
+            self.nodes[id.index()].turn = turn + wait;
+            self.nodes[parent.index()].time = turn;
             id = parent;
         }
     }
@@ -203,18 +204,18 @@ impl RoleTree {
     /// Under [`Sorter::Random`], gives a node that starts to want offers a random sort key (`turn`); the smallest key
     /// gets the next offer. The new key is above that of the sibling that got the latest offer. Otherwise a node that
     /// was idle would keep its old, small key and get many offers in a row.
-    fn join(&mut self, id: NodeId) {
-        let node = &self.nodes[id.at()];
-        let time = self.nodes[node.parent.at()].time;
+    fn draw_initial_turn(&mut self, id: NodeId) {
+        let node = &self.nodes[id.index()];
+        let time = self.nodes[node.parent.index()].time;
         if self.sorter(node) == Sorter::Random && node.turn <= time {
-            let wait = self.wait(node.weight);
-            self.nodes[id.at()].turn = time + wait;
+            let wait = self.random_delay(node.weight);
+            self.nodes[id.index()].turn = time + wait;
         }
     }
 
-    fn wait(&mut self, weight: Weight) -> f64 {
+    fn random_delay(&mut self, weight: Weight) -> f64 {
         // A uniform random number in (0, 1], from the top 53 bits. Zero is excluded because its logarithm is infinite.
-        let chance = ((self.random.next_u64() >> 11) + 1) as f64 / (1u64 << 53) as f64;
-        -chance.ln() / weight.to_f64()
+        let uniform = ((self.random.next_u64() >> 11) + 1) as f64 / (1u64 << 53) as f64;
+        -uniform.ln() / weight.to_f64()
     }
 }

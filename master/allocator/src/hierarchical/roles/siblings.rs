@@ -17,13 +17,13 @@ pub(super) struct Siblings {
     /// Entries that were inserted in ascending order. An entry removed from the middle remains as a tombstone (`None`).
     queue: VecDeque<(Rank, Option<NodeId>)>,
     /// Number of tombstones. The first and last entries of the queue are never tombstones.
-    gaps: usize,
+    tombstones: usize,
     tree: BTreeMap<Rank, NodeId>,
 }
 
 impl Siblings {
     pub(super) fn len(&self) -> usize {
-        self.queue.len() - self.gaps + self.tree.len()
+        self.queue.len() - self.tombstones + self.tree.len()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -49,7 +49,7 @@ impl Siblings {
 
     pub(super) fn remove(&mut self, rank: Rank) {
         // Check the front first: the removed node is usually the node that was just served.
-        let at = match (self.queue.front(), self.tree.first_key_value()) {
+        let index = match (self.queue.front(), self.tree.first_key_value()) {
             (Some((first, _)), _) if *first == rank => Ok(0),
             (_, Some((first, _))) if *first == rank => {
                 self.tree.pop_first();
@@ -57,8 +57,8 @@ impl Siblings {
             }
             _ => self.queue.binary_search_by_key(&rank, |(rank, _)| *rank),
         };
-        match at {
-            Ok(at) if self.queue[at].1.take().is_some() => self.gaps += 1,
+        match index {
+            Ok(index) if self.queue[index].1.take().is_some() => self.tombstones += 1,
             _ => {
                 self.tree.remove(&rank);
                 return;
@@ -66,15 +66,15 @@ impl Siblings {
         }
         while let Some((_, None)) = self.queue.front() {
             self.queue.pop_front();
-            self.gaps -= 1;
+            self.tombstones -= 1;
         }
         while let Some((_, None)) = self.queue.back() {
             self.queue.pop_back();
-            self.gaps -= 1;
+            self.tombstones -= 1;
         }
-        if self.gaps > self.queue.len() / 2 {
+        if self.tombstones > self.queue.len() / 2 {
             self.queue.retain(|(_, id)| id.is_some());
-            self.gaps = 0;
+            self.tombstones = 0;
         }
     }
 
@@ -121,10 +121,10 @@ mod tests {
             steps in proptest::collection::vec((0_u64..24, any::<bool>()), 0..200),
         ) {
             let (mut siblings, mut plain) = (Siblings::default(), BTreeMap::new());
-            for (at, (turn, comes)) in steps.into_iter().enumerate() {
-                let rank = Rank { turn_and_share: turn.into(), served_and_place: 0 };
-                if comes && !plain.contains_key(&rank) {
-                    let id = NodeId(at as u32);
+            for (index, (turn, inserts)) in steps.into_iter().enumerate() {
+                let rank = Rank { priority_and_share: turn.into(), offers_and_place: 0 };
+                if inserts && !plain.contains_key(&rank) {
+                    let id = NodeId(index as u32);
                     siblings.insert(rank, id);
                     plain.insert(rank, id);
                 } else {

@@ -10,7 +10,7 @@ use super::*;
 type Demand = (u32, u32);
 
 fn task((cpus, mem): Demand) -> Resources {
-    room(cpus, mem)
+    cpus_mem(cpus, mem)
 }
 
 /// Runs the allocator on a cluster of size `total`. A user launches one task from each offer that is large enough,
@@ -19,18 +19,18 @@ fn fill(total: Demand, demands: &[Demand], weights: &[u32]) -> Vec<u32> {
     let config = AllocatorConfig { min_allocatable: Vec::new(), ..AllocatorConfig::default() };
     let mut a = HierarchicalAllocator::new(config);
     for (user, weight) in weights.iter().enumerate() {
-        a.set_weight(at(0), &format!("u{user}"), f64::from(*weight));
+        a.set_weight(at_ms(0), &format!("u{user}"), f64::from(*weight));
     }
     for user in 0..demands.len() {
         a.add_framework(
-            at(0),
+            at_ms(0),
             &format!("f{user}").as_str().into(),
             in_roles(&[&format!("u{user}")]),
         );
     }
-    add_agent(&mut a, at(0), "s", room(total.0, total.1));
+    add_agent(&mut a, at_ms(0), "s", cpus_mem(total.0, total.1));
     let mut tasks = vec![0; demands.len()];
-    while let Some(due) = a.poll_timeout().filter(|due| *due < at(1_000_000).mono_ns) {
+    while let Some(due) = a.poll_timeout().filter(|due| *due < at_ms(1_000_000).mono_ns) {
         let now = Now { mono_ns: due, ..Now::default() };
         for offer in a.allocate(now) {
             let user: usize = offer.framework.as_str()[1..].parse().unwrap();
@@ -64,8 +64,8 @@ fn demand() -> impl Strategy<Value = Demand> {
 const TOTAL: Demand = (240, 240);
 
 /// Returns how many tasks with this demand fit.
-fn fitting(room: (u32, u32), demand: Demand) -> u32 {
-    (room.0 / demand.0).min(room.1 / demand.1)
+fn fitting(capacity: (u32, u32), demand: Demand) -> u32 {
+    (capacity.0 / demand.0).min(capacity.1 / demand.1)
 }
 
 proptest! {
@@ -78,7 +78,7 @@ proptest! {
         for (user, demand) in demands.iter().enumerate() {
             // Tasks are indivisible, so every other user may hold one task more than its fair share. Subtract the
             // resources of these tasks from this user's 1/n of the cluster.
-            let ahead = |of: fn(&Demand) -> u32| demands.iter().map(of).sum::<u32>() - of(demand);
+            let ahead = |component: fn(&Demand) -> u32| demands.iter().map(component).sum::<u32>() - component(demand);
             let part = |total: u32, ahead: u32| (total / demands.len() as u32).saturating_sub(ahead);
             let part = (part(TOTAL.0, ahead(|d| d.0)), part(TOTAL.1, ahead(|d| d.1)));
             prop_assert!(tasks[user] + 1 >= fitting(part, *demand), "{user} has {tasks:?}");
@@ -117,13 +117,13 @@ proptest! {
     fn declining_does_not_starve_other_frameworks(refuse_ms in 0..200u64, agents in 1..20u32) {
         let mut a = allocator();
         for id in ["bad1", "bad2", "good"] {
-            a.add_framework(at(0), &id.into(), in_roles(&[id]));
+            a.add_framework(at_ms(0), &id.into(), in_roles(&[id]));
         }
         for agent in 0..agents {
-            add_agent(&mut a, at(0), &format!("s{agent}"), room(1, 64));
+            add_agent(&mut a, at_ms(0), &format!("s{agent}"), cpus_mem(1, 64));
         }
         let mut got = 0;
-        while let Some(due) = a.poll_timeout().filter(|due| *due < at(2000).mono_ns) {
+        while let Some(due) = a.poll_timeout().filter(|due| *due < at_ms(2000).mono_ns) {
             let now = Now { mono_ns: due, ..Now::default() };
             for offer in a.allocate(now) {
                 if offer.framework.as_str() == "good" {

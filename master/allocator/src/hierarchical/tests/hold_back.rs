@@ -3,19 +3,19 @@
 use super::*;
 
 fn amounts(cpus: u32) -> mezzo_types::Quantities {
-    room(cpus, 0).quantities()
+    cpus_mem(cpus, 0).quantities()
 }
 
 /// Sets up an agent with four CPUs, all used by one-CPU tasks of `small`, while `large` needs all four.
 fn contended(hold_back: Option<Duration>) -> HierarchicalAllocator {
     let config = AllocatorConfig { hold_back, ..AllocatorConfig::default() };
     let mut a = HierarchicalAllocator::new(config);
-    a.add_framework(at(0), &"small".into(), in_roles(&["r"]));
-    add_agent(&mut a, at(0), "s1", room(4, 400));
-    assert_eq!(allocate(&mut a, at(0)).len(), 1);
+    a.add_framework(at_ms(0), &"small".into(), in_roles(&["r"]));
+    add_agent(&mut a, at_ms(0), "s1", cpus_mem(4, 400));
+    assert_eq!(allocate(&mut a, at_ms(0)).len(), 1);
     let mut large = in_roles(&["r"]);
     large.min_allocatable.insert("r".to_owned(), vec![amounts(4)]);
-    a.add_framework(at(0), &"large".into(), large);
+    a.add_framework(at_ms(0), &"large".into(), large);
     a
 }
 
@@ -24,9 +24,9 @@ fn churn(a: &mut HierarchicalAllocator, seconds: std::ops::Range<u64>) -> Vec<St
     let mut lines = Vec::new();
     let mut held = 4;
     for second in seconds {
-        let now = at(second * 1000);
+        let now = at_ms(second * 1000);
         if held > 0 {
-            recover(a, now, "small", "s1", &room(1, 100).allocate("r"), None);
+            recover(a, now, "small", "s1", &cpus_mem(1, 100).allocate("r"), None);
             held -= 1;
         }
         let offers = allocate(a, now);
@@ -60,21 +60,25 @@ fn hold_back_expires_and_has_cooldown() {
     // `large`. The CPU that is freed at second 1 is offered to `small`. By second 11, `large` has waited 10 s, so the
     // allocator withholds the second CPU for it.
     for second in [1, 11] {
-        recover(&mut a, at(second * 1000), "small", "s1", &room(1, 100).allocate("r"), None);
-        let offers = allocate(&mut a, at(second * 1000));
+        recover(&mut a, at_ms(second * 1000), "small", "s1", &cpus_mem(1, 100).allocate("r"), None);
+        let offers = allocate(&mut a, at_ms(second * 1000));
         assert_eq!(offers.len(), usize::from(second == 1), "{offers:?}");
     }
-    assert_eq!(a.poll_timeout(), Some(at(21_000).mono_ns));
-    assert_eq!(allocate(&mut a, at(21_000)), ["small r s1 cpus:1; mem:100"]);
+    assert_eq!(a.poll_timeout(), Some(at_ms(21_000).mono_ns));
+    assert_eq!(allocate(&mut a, at_ms(21_000)), ["small r s1 cpus:1; mem:100"]);
 
     // At second 21 the allocator stopped withholding the agent for `large`, because the 10 s limit expired. A cooldown
     // of 90 s follows, in which the agent cannot be withheld again. A framework that never gets its large offer thus
     // cannot starve small frameworks.
-    recover(&mut a, at(110_000), "small", "s1", &room(1, 100).allocate("r"), None);
-    assert_eq!(allocate(&mut a, at(110_000)), ["small r s1 cpus:1; mem:100"]);
-    recover(&mut a, at(111_000), "small", "s1", &room(1, 100).allocate("r"), None);
-    assert_eq!(allocate(&mut a, at(111_000)), [""; 0], "the resources should be held back again");
+    recover(&mut a, at_ms(110_000), "small", "s1", &cpus_mem(1, 100).allocate("r"), None);
+    assert_eq!(allocate(&mut a, at_ms(110_000)), ["small r s1 cpus:1; mem:100"]);
+    recover(&mut a, at_ms(111_000), "small", "s1", &cpus_mem(1, 100).allocate("r"), None);
+    assert_eq!(
+        allocate(&mut a, at_ms(111_000)),
+        [""; 0],
+        "the resources should be held back again"
+    );
     a.suppress(&"large".into(), &[]);
-    recover(&mut a, at(112_000), "small", "s1", &room(1, 100).allocate("r"), None);
-    assert_eq!(allocate(&mut a, at(112_000)), ["small r s1 cpus:2; mem:200"]);
+    recover(&mut a, at_ms(112_000), "small", "s1", &cpus_mem(1, 100).allocate("r"), None);
+    assert_eq!(allocate(&mut a, at_ms(112_000)), ["small r s1 cpus:2; mem:200"]);
 }

@@ -50,15 +50,15 @@ enum Event {
         refuse_ms: Option<u64>,
     },
     /// Reserves or unreserves part of an allocation.
-    ConvertGiven {
+    ConvertAllocated {
         allocation: usize,
-        back: bool,
+        unreserve: bool,
     },
     /// Reserves or unreserves free resources for a role.
-    ConvertLeft {
+    ConvertFree {
         agent: usize,
         role: usize,
-        back: bool,
+        unreserve: bool,
     },
     Wait {
         ms: u64,
@@ -109,27 +109,27 @@ fn event_or_operation() -> impl Strategy<Value = Event> {
     prop_oneof![
         6 => event(),
         3 => (any::<usize>(), any::<bool>())
-            .prop_map(|(allocation, back)| Event::ConvertGiven { allocation, back }),
+            .prop_map(|(allocation, unreserve)| Event::ConvertAllocated { allocation, unreserve }),
         1 => (any::<usize>(), 0..ROLES.len(), any::<bool>())
-            .prop_map(|(agent, role, back)| Event::ConvertLeft { agent, role, back }),
+            .prop_map(|(agent, role, unreserve)| Event::ConvertFree { agent, role, unreserve }),
     ]
 }
 
-/// Returns a conversion that reserves one CPU for the role, or unreserves it if `back` is set.
-fn conversion(role: &str, back: bool) -> Conversion {
+/// Returns a conversion that reserves one CPU for the role, or unreserves it if `unreserve` is set.
+fn conversion(role: &str, unreserve: bool) -> Conversion {
     let dynamic = Reservation {
         role: role.into(),
         kind: ReservationKind::Dynamic,
         principal: None,
         labels: Default::default(),
     };
-    let plain = room(1, 0);
+    let unreserved = cpus_mem(1, 0);
     let step = Conversion {
-        converted: plain.push_reservation(&dynamic),
-        consumed: plain,
+        converted: unreserved.push_reservation(&dynamic),
+        consumed: unreserved,
         last_copy: false,
     };
-    if back { step.reversed() } else { step }
+    if unreserve { step.reversed() } else { step }
 }
 
 /// Applies test events to an allocator, and tracks allocations and decline filters separately to check the allocator's
@@ -138,8 +138,8 @@ struct AllocatorHarness {
     allocator: HierarchicalAllocator,
     ms: u64,
     agents: Vec<(AgentId, Resources)>,
-    made: u32,
-    given: Vec<Allocation>,
+    agents_added: u32,
+    allocations: Vec<Allocation>,
     refused: Vec<(Allocation, u64)>,
     log: Vec<String>,
 }
@@ -155,33 +155,33 @@ fn id(framework: usize) -> FrameworkId {
 impl AllocatorHarness {
     fn new(sorter: Sorter) -> Self {
         AllocatorHarness {
-            allocator: ordered(sorter),
+            allocator: allocator_with_sorter(sorter),
             ms: 0,
             agents: Vec::new(),
-            made: 0,
-            given: Vec::new(),
+            agents_added: 0,
+            allocations: Vec::new(),
             refused: Vec::new(),
             log: Vec::new(),
         }
     }
 
-    fn all(sorter: Sorter, events: &[Event]) -> Result<Self, TestCaseError> {
-        let mut play = AllocatorHarness::new(sorter);
+    fn run_all(sorter: Sorter, events: &[Event]) -> Result<Self, TestCaseError> {
+        let mut harness = AllocatorHarness::new(sorter);
         for event in events {
-            play.play(event);
-            play.allocate()?;
+            harness.apply(event);
+            harness.allocate()?;
         }
-        Ok(play)
+        Ok(harness)
     }
 
-    fn play(&mut self, event: &Event) {
-        let now = at(self.ms);
+    fn apply(&mut self, event: &Event) {
+        let now = at_ms(self.ms);
         let agents = self.agents.len().max(1);
         match event {
             Event::AddAgent { cpus, mem } => {
-                let id = AgentId::from(format!("s{}", self.made));
-                self.made += 1;
-                let total = room(*cpus, *mem);
+                let id = AgentId::from(format!("s{}", self.agents_added));
+                self.agents_added += 1;
+                let total = cpus_mem(*cpus, *mem);
                 self.allocator.add_agent(
                     now,
                     &id,
@@ -191,14 +191,14 @@ impl AllocatorHarness {
                 );
                 self.agents.push((id, total));
             }
-            Event::RemoveAgent(at) if !self.agents.is_empty() => {
-                let (id, _) = self.agents.remove(at % agents);
+            Event::RemoveAgent(index) if !self.agents.is_empty() => {
+                let (id, _) = self.agents.remove(index % agents);
                 self.allocator.remove_agent(&id);
-                self.given.retain(|given| given.agent != id);
+                self.allocations.retain(|given| given.agent != id);
             }
             Event::Resize { agent, cpus, mem } if !self.agents.is_empty() => {
                 let (id, total) = &mut self.agents[agent % agents];
-                *total = room(*cpus, *mem);
+                *total = cpus_mem(*cpus, *mem);
                 self.allocator.update_agent(now, id, total.clone());
             }
             Event::Active { agent, active } if !self.agents.is_empty() => {
@@ -212,28 +212,28 @@ impl AllocatorHarness {
             Event::AddFramework { framework, roles } => {
                 self.allocator.add_framework(now, &id(*framework), options(roles));
                 let options = options(roles);
-                self.forget(*framework, |role| !options.roles.contains(role));
+                self.forget_filters(*framework, |role| !options.roles.contains(role));
             }
             Event::UpdateFramework { framework, roles } => {
                 self.allocator.update_framework(now, &id(*framework), options(roles));
                 let options = options(roles);
-                self.forget(*framework, |role| !options.roles.contains(role));
+                self.forget_filters(*framework, |role| !options.roles.contains(role));
             }
             Event::RemoveFramework(framework) => {
                 self.allocator.remove_framework(&id(*framework));
-                self.forget(*framework, |_| true);
+                self.forget_filters(*framework, |_| true);
             }
             Event::Connected { framework, connected: true } => {
                 self.allocator.activate_framework(now, &id(*framework));
             }
             Event::Connected { framework, connected: false } => {
                 self.allocator.deactivate_framework(&id(*framework));
-                self.forget(*framework, |_| true);
+                self.forget_filters(*framework, |_| true);
             }
             Event::Suppress(framework) => self.allocator.suppress(&id(*framework), &[]),
             Event::Revive(framework) => {
                 self.allocator.revive(now, &id(*framework), &[]);
-                self.forget(*framework, |_| true);
+                self.forget_filters(*framework, |_| true);
             }
             Event::Weight { role, weight } => {
                 self.allocator.set_weight(now, ROLES[*role], f64::from(*weight));
@@ -241,86 +241,91 @@ impl AllocatorHarness {
             Event::Recover { allocation, all, refuse_ms } => {
                 self.recover(*allocation, *all, *refuse_ms)
             }
-            Event::ConvertGiven { allocation, back } if !self.given.is_empty() => {
-                let at_index = allocation % self.given.len();
-                let given = &mut self.given[at_index];
-                let plain = conversion(&given.role, *back);
+            Event::ConvertAllocated { allocation, unreserve } if !self.allocations.is_empty() => {
+                let index = allocation % self.allocations.len();
+                let held = &mut self.allocations[index];
+                let unallocated = conversion(&held.role, *unreserve);
                 let step = Conversion {
-                    consumed: plain.consumed.allocate(given.role.clone()),
-                    converted: plain.converted.allocate(given.role.clone()),
+                    consumed: unallocated.consumed.allocate(held.role.clone()),
+                    converted: unallocated.converted.allocate(held.role.clone()),
                     last_copy: false,
                 };
                 let steps = std::slice::from_ref(&step);
                 let allocator = &mut self.allocator;
                 // Convert (reserve or unreserve) only if this allocation contains the CPU. The allocator would also
                 // accept the call if the framework held the CPU through another allocation, but the test could then not
-                // update `given`.
-                let here = given.resources.convert(steps).is_ok();
-                if here
-                    && allocator
-                        .convert_allocated(now, &given.framework, &given.agent, steps)
-                        .is_ok()
+                // update `self.allocations`.
+                let is_in_allocation = held.resources.convert(steps).is_ok();
+                if is_in_allocation
+                    && allocator.convert_allocated(now, &held.framework, &held.agent, steps).is_ok()
                 {
-                    given.resources = given
+                    held.resources = held
                         .resources
                         .convert(steps)
                         .expect("the allocation contains the resource");
                     let mut agents = self.agents.iter_mut();
-                    let agent = agents.find(|(id, _)| *id == given.agent).expect("known");
-                    agent.1 = agent.1.convert(&[plain]).expect("the agent has the resource");
+                    let agent = agents.find(|(id, _)| *id == held.agent).expect("known");
+                    agent.1 = agent.1.convert(&[unallocated]).expect("the agent has the resource");
                 }
             }
-            Event::ConvertLeft { agent, role, back } if !self.agents.is_empty() => {
+            Event::ConvertFree { agent, role, unreserve } if !self.agents.is_empty() => {
                 let (id, total) = &mut self.agents[agent % agents];
-                let step = conversion(ROLES[*role], *back);
+                let step = conversion(ROLES[*role], *unreserve);
                 if self.allocator.convert_available(now, id, std::slice::from_ref(&step)).is_ok() {
                     *total = total.convert(&[step]).expect("the agent has the resource");
                 }
             }
-            Event::ConvertGiven { .. } | Event::ConvertLeft { .. } => {}
+            Event::ConvertAllocated { .. } | Event::ConvertFree { .. } => {}
             Event::Wait { ms } => self.ms += ms,
         }
     }
 
     fn recover(&mut self, allocation: usize, all: bool, refuse_ms: Option<u64>) {
-        if self.given.is_empty() {
+        if self.allocations.is_empty() {
             return;
         }
-        let at_index = allocation % self.given.len();
-        let given = &mut self.given[at_index];
-        let one = room(1, 64).allocate(given.role.clone());
-        let back = match given.resources.checked_sub(&one) {
+        let index = allocation % self.allocations.len();
+        let held = &mut self.allocations[index];
+        let part = cpus_mem(1, 64).allocate(held.role.clone());
+        let recovered = match held.resources.checked_sub(&part) {
             Some(rest) if !all => {
-                given.resources = rest;
-                one
+                held.resources = rest;
+                part
             }
-            _ => std::mem::take(&mut given.resources),
+            _ => std::mem::take(&mut held.resources),
         };
-        let given = Allocation { resources: back.clone(), ..given.clone() };
-        self.given.retain(|given| !given.resources.is_empty());
+        let released = Allocation { resources: recovered.clone(), ..held.clone() };
+        self.allocations.retain(|given| !given.resources.is_empty());
         let refuse = refuse_ms.map(Duration::from_millis);
-        self.allocator.recover(at(self.ms), &given.framework, &given.agent, &back, refuse);
+        self.allocator.recover(
+            at_ms(self.ms),
+            &released.framework,
+            &released.agent,
+            &recovered,
+            refuse,
+        );
         if let Some(ms) = refuse_ms {
-            let framework = self.allocator.frameworks.get(&given.framework);
-            if framework.is_some_and(|f| f.active && f.options.roles.contains(&*given.role)) {
-                self.refused.push((given, self.ms + ms.max(100)));
+            let framework = self.allocator.frameworks.get(&released.framework);
+            if framework.is_some_and(|f| f.active && f.options.roles.contains(&*released.role)) {
+                self.refused.push((released, self.ms + ms.max(100)));
             }
         }
     }
 
-    fn forget(&mut self, framework: usize, role: impl Fn(&str) -> bool) {
+    fn forget_filters(&mut self, framework: usize, matches_role: impl Fn(&str) -> bool) {
         let framework = id(framework);
-        self.refused.retain(|(refused, _)| refused.framework != framework || !role(&refused.role));
+        self.refused
+            .retain(|(refused, _)| refused.framework != framework || !matches_role(&refused.role));
     }
 
     /// Runs a pass and checks that every allocation is allowed.
     fn allocate(&mut self) -> Result<(), TestCaseError> {
-        let allocations = self.allocator.allocate(at(self.ms));
+        let allocations = self.allocator.allocate(at_ms(self.ms));
         prop_assert_eq!(self.allocator.check_invariants(), Ok(()));
         for new in allocations {
             self.log.push(format!("{} {}", self.ms, line(&new)));
             let total = self.agents.iter().find(|(id, _)| *id == new.agent).map(|(_, total)| total);
-            let before = self.given.iter().filter(|given| given.agent == new.agent);
+            let before = self.allocations.iter().filter(|given| given.agent == new.agent);
             let before: Resources = before.map(|given| given.resources.unallocated()).sum();
             for (name, amount) in new.resources.quantities().iter() {
                 let sum = before.quantities().get(name).saturating_add(amount);
@@ -334,7 +339,7 @@ impl AllocatorHarness {
                     same && *until > self.ms && refused.resources.contains(&new.resources);
                 prop_assert!(!blocked, "{} was refused until {until}", line(&new));
             }
-            self.given.push(new);
+            self.allocations.push(new);
         }
         Ok(())
     }
@@ -345,7 +350,7 @@ proptest! {
 
     #[test]
     fn agrees_with_progressive_filling(events in vec(plain_event(), 1..60)) {
-        let mut play = AllocatorHarness::new(Sorter::Fair);
+        let mut harness = AllocatorHarness::new(Sorter::Fair);
         let mut reference = Reference::default();
         let mut known = BTreeSet::new();
         for event in &events {
@@ -357,11 +362,11 @@ proptest! {
             {
                 continue;
             }
-            let before = play.given.clone();
-            play.play(event);
+            let before = harness.allocations.clone();
+            harness.apply(event);
             match event {
                 Event::AddAgent { cpus, mem } => {
-                    reference.add_agent(&format!("s{}", play.made - 1), room(*cpus, *mem));
+                    reference.add_agent(&format!("s{}", harness.agents_added - 1), cpus_mem(*cpus, *mem));
                 }
                 Event::AddFramework { framework, roles } => {
                     let framework = format!("f{framework}");
@@ -372,27 +377,27 @@ proptest! {
                     reference.weights.insert(ROLES[*role].to_owned(), *weight);
                 }
                 Event::Recover { allocation, .. } if !before.is_empty() => {
-                    let given = &before[allocation % before.len()];
-                    let still = |now: &&Allocation| {
-                        (&now.framework, &now.role, &now.agent)
-                            == (&given.framework, &given.role, &given.agent)
+                    let affected = &before[allocation % before.len()];
+                    let is_same_client = |other: &&Allocation| {
+                        (&other.framework, &other.role, &other.agent)
+                            == (&affected.framework, &affected.role, &affected.agent)
                     };
-                    let sum = |of: &[Allocation]| -> Resources {
-                        of.iter().filter(still).map(|given| given.resources.unallocated()).sum()
+                    let sum = |allocations: &[Allocation]| -> Resources {
+                        allocations.iter().filter(is_same_client).map(|given| given.resources.unallocated()).sum()
                     };
-                    let back = sum(&before).checked_sub(&sum(&play.given)).unwrap();
-                    let (role, framework) = (&given.role, given.framework.as_str());
-                    reference.recover(role, framework, given.agent.as_str(), &back);
+                    let recovered = sum(&before).checked_sub(&sum(&harness.allocations)).unwrap();
+                    let (role, framework) = (&affected.role, affected.framework.as_str());
+                    reference.recover(role, framework, affected.agent.as_str(), &recovered);
                 }
                 _ => {}
             }
             if let Event::Wait { .. } = event {
-                let from = play.log.len();
-                play.allocate()?;
-                let time = format!("{} ", play.ms);
+                let from = harness.log.len();
+                harness.allocate()?;
+                let time = format!("{} ", harness.ms);
                 // The allocator may visit agents in any order, but each agent must go to the same framework as in the
                 // reference implementation.
-                for line in &play.log[from..] {
+                for line in &harness.log[from..] {
                     let line = line.trim_start_matches(&time);
                     let agent = line.split(' ').nth(2).unwrap_or_default();
                     let expected = reference.offer(agent);
@@ -407,7 +412,7 @@ proptest! {
 proptest! {
     #[test]
     fn never_offers_allocated_or_refused_resources(sorter in sorter(), events in vec(event(), 1..120)) {
-        AllocatorHarness::all(sorter, &events)?;
+        AllocatorHarness::run_all(sorter, &events)?;
     }
 
     #[test]
@@ -415,23 +420,23 @@ proptest! {
         sorter in sorter(),
         events in vec(event_or_operation(), 1..120),
     ) {
-        AllocatorHarness::all(sorter, &events)?;
+        AllocatorHarness::run_all(sorter, &events)?;
     }
 
     #[test]
     fn the_same_history_gives_the_same_offers(sorter in sorter(), events in vec(event(), 1..80)) {
-        prop_assert_eq!(AllocatorHarness::all(sorter, &events)?.log, AllocatorHarness::all(sorter, &events)?.log);
+        prop_assert_eq!(AllocatorHarness::run_all(sorter, &events)?.log, AllocatorHarness::run_all(sorter, &events)?.log);
     }
 
     /// Once all decline filters have expired, every resource that can be offered is offered.
     #[test]
     fn eventually_offers_all_free_resources(sorter in sorter(), events in vec(event(), 1..80)) {
-        let mut play = AllocatorHarness::all(sorter, &events)?;
-        play.play(&Event::AddFramework { framework: 0, roles: vec![0] });
-        while let Some(next) = play.allocator.poll_timeout() {
-            play.ms = play.ms.max(next.div_ceil(1_000_000));
-            play.allocate()?;
+        let mut harness = AllocatorHarness::run_all(sorter, &events)?;
+        harness.apply(&Event::AddFramework { framework: 0, roles: vec![0] });
+        while let Some(next) = harness.allocator.poll_timeout() {
+            harness.ms = harness.ms.max(next.div_ceil(1_000_000));
+            harness.allocate()?;
         }
-        prop_assert!(play.allocator.work_queue.has_no_candidates(), "{:?}", play.log);
+        prop_assert!(harness.allocator.work_queue.has_no_candidates(), "{:?}", harness.log);
     }
 }

@@ -17,106 +17,106 @@ fn quota(guarantee: Option<u32>, limit: Option<u32>) -> Quota {
 }
 
 fn framework(allocator: &mut HierarchicalAllocator, id: &str, role: &str) {
-    allocator.add_framework(at(0), &id.into(), in_roles(&[role]));
+    allocator.add_framework(at_ms(0), &id.into(), in_roles(&[role]));
 }
 
 #[test]
 fn role_and_descendants_share_one_limit() {
     let mut allocator = allocator();
-    allocator.set_quota(at(0), "a", quota(None, Some(5)));
+    allocator.set_quota(at_ms(0), "a", quota(None, Some(5)));
     framework(&mut allocator, "f", "a/x");
     framework(&mut allocator, "g", "a");
-    add_agent(&mut allocator, at(0), "s1", room(4, 64));
-    add_agent(&mut allocator, at(0), "s2", room(4, 64));
-    let lines = allocate(&mut allocator, at(0));
+    add_agent(&mut allocator, at_ms(0), "s1", cpus_mem(4, 64));
+    add_agent(&mut allocator, at_ms(0), "s2", cpus_mem(4, 64));
+    let lines = allocate(&mut allocator, at_ms(0));
     assert_eq!(lines, ["g a s1 cpus:4; mem:64", "f a/x s2 cpus:1; mem:64"]);
     // Resources beyond the limit go to other roles.
-    allocator.add_framework(at(0), &"h".into(), in_roles(&["b"]));
-    assert_eq!(allocate(&mut allocator, at(10)), ["h b s2 cpus:3"]);
+    allocator.add_framework(at_ms(0), &"h".into(), in_roles(&["b"]));
+    assert_eq!(allocate(&mut allocator, at_ms(10)), ["h b s2 cpus:3"]);
 }
 
 #[test]
 fn unused_reservations_count_towards_limit() {
     let mut allocator = allocator();
-    allocator.set_quota(at(0), "a", quota(None, Some(5)));
+    allocator.set_quota(at_ms(0), "a", quota(None, Some(5)));
     framework(&mut allocator, "f", "a");
-    let mut total = room(8, 64);
-    total += &reserved(room(3, 0), "a/x");
-    add_agent(&mut allocator, at(0), "s1", total);
-    assert_eq!(allocate(&mut allocator, at(0)), ["f a s1 cpus:2; mem:64"]);
+    let mut total = cpus_mem(8, 64);
+    total += &reserved(cpus_mem(3, 0), "a/x");
+    add_agent(&mut allocator, at_ms(0), "s1", total);
+    assert_eq!(allocate(&mut allocator, at_ms(0)), ["f a s1 cpus:2; mem:64"]);
 }
 
 #[test]
 fn regained_quota_is_offered_on_other_agents() {
     let mut allocator = allocator();
-    allocator.set_quota(at(0), "a", quota(None, Some(4)));
+    allocator.set_quota(at_ms(0), "a", quota(None, Some(4)));
     framework(&mut allocator, "f", "a");
     for agent in ["s1", "s2", "s3"] {
-        add_agent(&mut allocator, at(0), agent, room(4, 0));
+        add_agent(&mut allocator, at_ms(0), agent, cpus_mem(4, 0));
     }
-    assert_eq!(allocate(&mut allocator, at(0)), ["f a s1 cpus:4"]);
-    let part = room(2, 0).allocate("a");
-    recover(&mut allocator, at(10), "f", "s1", &part, Some(Duration::from_secs(60)));
-    let lines = allocate(&mut allocator, at(20));
+    assert_eq!(allocate(&mut allocator, at_ms(0)), ["f a s1 cpus:4"]);
+    let part = cpus_mem(2, 0).allocate("a");
+    recover(&mut allocator, at_ms(10), "f", "s1", &part, Some(Duration::from_secs(60)));
+    let lines = allocate(&mut allocator, at_ms(20));
     assert_eq!(lines, ["f a s2 cpus:2"], "s1 was refused, and the other agents were held back");
-    allocator.set_quota(at(30), "a", Quota::default());
-    assert_eq!(allocate(&mut allocator, at(40)), ["f a s2 cpus:2", "f a s3 cpus:4"]);
+    allocator.set_quota(at_ms(30), "a", Quota::default());
+    assert_eq!(allocate(&mut allocator, at_ms(40)), ["f a s2 cpus:2", "f a s3 cpus:4"]);
 }
 
 #[test]
 fn zero_limit_excludes_resource() {
     let mut allocator = allocator();
-    allocator.set_quota(at(0), "a", quota(None, Some(0)));
+    allocator.set_quota(at_ms(0), "a", quota(None, Some(0)));
     framework(&mut allocator, "f", "a");
-    add_agent(&mut allocator, at(0), "s1", room(4, 64));
-    assert_eq!(allocate(&mut allocator, at(0)), ["f a s1 mem:64"]);
+    add_agent(&mut allocator, at_ms(0), "s1", cpus_mem(4, 64));
+    assert_eq!(allocate(&mut allocator, at_ms(0)), ["f a s1 mem:64"]);
 }
 
 #[test]
 fn unmet_guarantee_is_served_first_and_withheld_from_other_roles() {
     let mut allocator = allocator();
-    allocator.set_quota(at(0), "a", quota(Some(6), None));
+    allocator.set_quota(at_ms(0), "a", quota(Some(6), None));
     framework(&mut allocator, "g", "b");
-    add_agent(&mut allocator, at(0), "s1", room(4, 64));
-    add_agent(&mut allocator, at(0), "s2", room(4, 64));
+    add_agent(&mut allocator, at_ms(0), "s1", cpus_mem(4, 64));
+    add_agent(&mut allocator, at_ms(0), "s2", cpus_mem(4, 64));
     // 8 CPUs are free and 6 are guaranteed to another role, so only 2 are offered.
-    let lines = allocate(&mut allocator, at(0));
+    let lines = allocate(&mut allocator, at_ms(0));
     assert_eq!(lines, ["g b s1 cpus:2; mem:64", "g b s2 mem:64"]);
     framework(&mut allocator, "f", "a");
-    assert_eq!(allocate(&mut allocator, at(10)), ["f a s1 cpus:2", "f a s2 cpus:4"]);
+    assert_eq!(allocate(&mut allocator, at_ms(10)), ["f a s1 cpus:2", "f a s2 cpus:4"]);
     // Role `a` now has its guarantee, so a new agent goes to the role with the smaller dominant share. That is still
     // role `a`, because role `b` holds most of the memory.
-    add_agent(&mut allocator, at(20), "s3", room(4, 64));
-    let lines = allocate(&mut allocator, at(30));
+    add_agent(&mut allocator, at_ms(20), "s3", cpus_mem(4, 64));
+    let lines = allocate(&mut allocator, at_ms(30));
     assert_eq!(lines, ["f a s3 cpus:4; mem:64"]);
 }
 
 #[test]
 fn releases_headroom_when_other_agents_cover_guarantee() {
     let mut allocator = allocator();
-    allocator.set_quota(at(0), "a", quota(Some(4), None));
+    allocator.set_quota(at_ms(0), "a", quota(Some(4), None));
     framework(&mut allocator, "g", "b");
-    add_agent(&mut allocator, at(0), "s1", room(4, 0));
-    assert_eq!(allocate(&mut allocator, at(0)), [""; 0]);
+    add_agent(&mut allocator, at_ms(0), "s1", cpus_mem(4, 0));
+    assert_eq!(allocate(&mut allocator, at_ms(0)), [""; 0]);
     // Resources that were withheld for the guarantee are offered once other agents have enough free to cover it.
-    add_agent(&mut allocator, at(10), "s2", room(4, 0));
-    assert_eq!(allocate(&mut allocator, at(20)), ["g b s1 cpus:4"]);
-    allocator.set_quota(at(30), "a", Quota::default());
-    assert_eq!(allocate(&mut allocator, at(40)), ["g b s2 cpus:4"]);
+    add_agent(&mut allocator, at_ms(10), "s2", cpus_mem(4, 0));
+    assert_eq!(allocate(&mut allocator, at_ms(20)), ["g b s1 cpus:4"]);
+    allocator.set_quota(at_ms(30), "a", Quota::default());
+    assert_eq!(allocate(&mut allocator, at_ms(40)), ["g b s2 cpus:4"]);
 }
 
 #[test]
 fn role_below_guarantee_receives_withheld_resources() {
     let mut allocator = allocator();
-    allocator.set_quota(at(0), "b", quota(Some(1), None));
+    allocator.set_quota(at_ms(0), "b", quota(Some(1), None));
     framework(&mut allocator, "f", "a");
-    add_agent(&mut allocator, at(0), "s1", room(1, 0));
-    add_agent(&mut allocator, at(0), "s2", room(5, 0));
-    assert_eq!(allocate(&mut allocator, at(0)), ["f a s1 cpus:1", "f a s2 cpus:4"]);
-    allocator.set_quota(at(10), "a", quota(Some(5), None));
-    assert_eq!(allocate(&mut allocator, at(20)), [""; 0]);
+    add_agent(&mut allocator, at_ms(0), "s1", cpus_mem(1, 0));
+    add_agent(&mut allocator, at_ms(0), "s2", cpus_mem(5, 0));
+    assert_eq!(allocate(&mut allocator, at_ms(0)), ["f a s1 cpus:1", "f a s2 cpus:4"]);
+    allocator.set_quota(at_ms(10), "a", quota(Some(5), None));
+    assert_eq!(allocate(&mut allocator, at_ms(20)), [""; 0]);
     allocator.remove_agent(&"s1".into());
-    assert_eq!(allocate(&mut allocator, at(30)), ["f a s2 cpus:1"]);
+    assert_eq!(allocate(&mut allocator, at_ms(30)), ["f a s2 cpus:1"]);
 }
 
 #[test]
@@ -124,30 +124,30 @@ fn framework_without_minimum_uses_small_remainder_of_limit() {
     let mut allocator = allocator();
     let limits = [(ResourceName::CPUS, 4), (ResourceName::MEM, 64)];
     let limits = limits.map(|(name, units)| (name, Scalar::from_units(units))).into();
-    allocator.set_quota(at(0), "a", Quota { limits, ..Quota::default() });
-    let mut content = in_roles(&["a"]);
-    content.min_allocatable.insert("a".to_owned(), Vec::new());
-    allocator.add_framework(at(0), &"f".into(), content);
-    add_agent(&mut allocator, at(0), "s1", room(4, 64));
-    add_agent(&mut allocator, at(0), "s2", room(4, 64));
-    assert_eq!(allocate(&mut allocator, at(0)), ["f a s1 cpus:4; mem:64"]);
+    allocator.set_quota(at_ms(0), "a", Quota { limits, ..Quota::default() });
+    let mut no_minimum = in_roles(&["a"]);
+    no_minimum.min_allocatable.insert("a".to_owned(), Vec::new());
+    allocator.add_framework(at_ms(0), &"f".into(), no_minimum);
+    add_agent(&mut allocator, at_ms(0), "s1", cpus_mem(4, 64));
+    add_agent(&mut allocator, at_ms(0), "s2", cpus_mem(4, 64));
+    assert_eq!(allocate(&mut allocator, at_ms(0)), ["f a s1 cpus:4; mem:64"]);
     let refuse = Some(Duration::from_secs(60));
-    recover(&mut allocator, at(10), "f", "s1", &room(0, 16).allocate("a"), refuse);
-    assert_eq!(allocate(&mut allocator, at(20)), ["f a s2 mem:16"]);
+    recover(&mut allocator, at_ms(10), "f", "s1", &cpus_mem(0, 16).allocate("a"), refuse);
+    assert_eq!(allocate(&mut allocator, at_ms(20)), ["f a s2 mem:16"]);
 }
 
 #[test]
 fn awaited_agents_count_towards_quota() {
     let mut allocator = allocator();
-    allocator.set_quota(at(0), "a", quota(None, Some(4)));
+    allocator.set_quota(at_ms(0), "a", quota(None, Some(4)));
     framework(&mut allocator, "f", "a");
-    allocator.await_agent(&"old".into(), room(8, 0));
-    allocator.charge_awaited(&"old".into(), "a/x", &room(3, 0).allocate("a/x"));
-    add_agent(&mut allocator, at(0), "s1", room(8, 0));
-    assert_eq!(allocate(&mut allocator, at(0)), ["f a s1 cpus:1"]);
+    allocator.await_agent(&"old".into(), cpus_mem(8, 0));
+    allocator.charge_awaited(&"old".into(), "a/x", &cpus_mem(3, 0).allocate("a/x"));
+    add_agent(&mut allocator, at_ms(0), "s1", cpus_mem(8, 0));
+    assert_eq!(allocate(&mut allocator, at_ms(0)), ["f a s1 cpus:1"]);
     allocator.remove_agent(&"old".into());
-    add_agent(&mut allocator, at(10), "s2", room(8, 0));
-    let lines = allocate(&mut allocator, at(20));
+    add_agent(&mut allocator, at_ms(10), "s2", cpus_mem(8, 0));
+    let lines = allocate(&mut allocator, at_ms(20));
     assert_eq!(lines.len(), 1, "{lines:?}");
     assert!(lines[0].ends_with("cpus:3"), "{lines:?}");
 }
@@ -182,20 +182,20 @@ fn event() -> impl Strategy<Value = Event> {
 
 /// Returns the CPUs that should count against the role's quota, in thousandths: the unreserved CPUs allocated to the
 /// role and its subroles, plus their reserved CPUs.
-fn consumed(role: &str, given: &[Allocation], agents: &[(AgentId, Resources)]) -> i64 {
-    let below = |of: &str| of == role || of.starts_with(&format!("{role}/"));
+fn consumed(role: &str, allocations: &[Allocation], agents: &[(AgentId, Resources)]) -> i64 {
+    let is_in_subtree = |other: &str| other == role || other.starts_with(&format!("{role}/"));
     let cpus = |resources: &Resources| resources.cpus().thousandths();
-    let held = given.iter().filter(|given| below(&given.role));
+    let held = allocations.iter().filter(|given| is_in_subtree(&given.role));
     let held: i64 = held.map(|given| cpus(&given.resources.unreserved())).sum();
     let reserved = |total: &Resources| {
-        cpus(&total.filter(|resource| resource.reservation_role().is_some_and(below)))
+        cpus(&total.filter(|resource| resource.reservation_role().is_some_and(is_in_subtree)))
     };
     held + agents.iter().map(|(_, total)| reserved(total)).sum::<i64>()
 }
 
-fn free(given: &[Allocation], agents: &[(AgentId, Resources)]) -> i64 {
+fn free(allocations: &[Allocation], agents: &[(AgentId, Resources)]) -> i64 {
     let total = agents.iter().map(|(_, total)| total.unreserved().cpus().thousandths());
-    let held = given.iter().map(|given| given.resources.unreserved().cpus().thousandths());
+    let held = allocations.iter().map(|given| given.resources.unreserved().cpus().thousandths());
     total.sum::<i64>() - held.sum::<i64>()
 }
 
@@ -209,7 +209,7 @@ proptest! {
         sorter in super::properties::sorter(),
         events in vec(event(), 1..60),
     ) {
-        let mut allocator = ordered(sorter);
+        let mut allocator = allocator_with_sorter(sorter);
         let mut agents: Vec<(AgentId, Resources)> = Vec::new();
         let mut given: Vec<Allocation> = Vec::new();
         let mut quotas: BTreeMap<&str, Quota> = BTreeMap::new();
@@ -218,86 +218,86 @@ proptest! {
         for event in events {
             ms += 10;
             match event {
-                Event::Agent { cpus, reserved: kept } => {
+                Event::Agent { cpus, reserved: reserved_cpus } => {
                     let id = AgentId::from(format!("s{made}"));
                     made += 1;
-                    let mut total = room(cpus, 0);
-                    total += &reserved(room(kept, 0), "a/x");
-                    allocator.add_agent(at(ms), &id, total.clone(), BTreeMap::new(), AgentOptions::default());
+                    let mut total = cpus_mem(cpus, 0);
+                    total += &reserved(cpus_mem(reserved_cpus, 0), "a/x");
+                    allocator.add_agent(at_ms(ms), &id, total.clone(), BTreeMap::new(), AgentOptions::default());
                     agents.push((id, total));
                 }
-                Event::RemoveAgent(which) if !agents.is_empty() => {
-                    let (id, _) = agents.remove(which % agents.len());
+                Event::RemoveAgent(index) if !agents.is_empty() => {
+                    let (id, _) = agents.remove(index % agents.len());
                     allocator.remove_agent(&id);
                     given.retain(|given| given.agent != id);
                 }
                 Event::RemoveAgent(_) => {}
                 Event::Framework { framework, role } => {
                     let id = FrameworkId::from(format!("f{framework}"));
-                    allocator.add_framework(at(ms), &id, in_roles(&[ROLES[role]]));
+                    allocator.add_framework(at_ms(ms), &id, in_roles(&[ROLES[role]]));
                     frameworks.insert(framework, ROLES[role]);
                 }
                 Event::Quota { role, guarantee, limit } => {
                     let role = ["a", "b", "c"][role];
                     let guarantee = guarantee.min(limit.or(guarantee));
-                    allocator.set_quota(at(ms), role, quota(guarantee, limit));
+                    allocator.set_quota(at_ms(ms), role, quota(guarantee, limit));
                     quotas.insert(role, quota(guarantee, limit));
                 }
                 Event::Recover { allocation, refuse } if !given.is_empty() => {
-                    let back = given.remove(allocation % given.len());
+                    let recovered = given.remove(allocation % given.len());
                     let refuse = refuse.then_some(Duration::from_millis(200));
-                    let Allocation { framework, agent, resources, .. } = &back;
-                    allocator.recover(at(ms), framework, agent, resources, refuse);
+                    let Allocation { framework, agent, resources, .. } = &recovered;
+                    allocator.recover(at_ms(ms), framework, agent, resources, refuse);
                 }
                 Event::Recover { .. } => {}
                 Event::Wait(more) => ms += more,
             }
             let before = given.clone();
-            given.extend(allocator.allocate(at(ms)));
+            given.extend(allocator.allocate(at_ms(ms)));
             allocator.check_invariants().unwrap();
-            let is = |role: &str, given: &[Allocation]| consumed(role, given, &agents);
+            let consumed_by = |role: &str, given: &[Allocation]| consumed(role, given, &agents);
             for (role, quota) in &quotas {
                 if let Some(limit) = quota.limits.get(&ResourceName::CPUS) {
-                    let (had, has) = (is(role, &before), is(role, &given));
+                    let (had, has) = (consumed_by(role, &before), consumed_by(role, &given));
                     prop_assert!(has <= limit.thousandths().max(had), "{role} has {has} of {limit}");
                 }
             }
             let owed = |given: &[Allocation]| -> i64 {
                 let owed = quotas.iter().map(|(role, quota)| {
                     let guarantee = quota.guarantees.get(&ResourceName::CPUS).thousandths();
-                    (guarantee - is(role, given)).max(0)
+                    (guarantee - consumed_by(role, given)).max(0)
                 });
                 owed.sum()
             };
-            let short = |given: &[Allocation]| (owed(given) - free(given, &agents)).max(0);
-            prop_assert!(short(&given) <= short(&before), "guarantees need {}, but {} is free", owed(&given), free(&given, &agents));
+            let shortfall = |given: &[Allocation]| (owed(given) - free(given, &agents)).max(0);
+            prop_assert!(shortfall(&given) <= shortfall(&before), "guarantees need {}, but {} is free", owed(&given), free(&given, &agents));
         }
         // Let all decline filters expire.
         for _ in 0..20 {
             ms += 300;
-            given.extend(allocator.allocate(at(ms)));
+            given.extend(allocator.allocate(at_ms(ms)));
         }
         let quota_of = |role: &str| quotas.get(mezzo_types::top_level_role(role));
-        let has = |role: &str| consumed(mezzo_types::top_level_role(role), &given, &agents);
+        let consumed_by = |role: &str| consumed(mezzo_types::top_level_role(role), &given, &agents);
         let unmet = |role: &str| {
             let guarantees = quota_of(role).map(|quota| quota.guarantees.get(&ResourceName::CPUS));
-            (guarantees.unwrap_or_default().thousandths() - has(role)).max(0)
+            (guarantees.unwrap_or_default().thousandths() - consumed_by(role)).max(0)
         };
         let owed: i64 = quotas.keys().map(|role| unmet(role)).sum();
         for role in frameworks.values() {
             let limit = quota_of(role).and_then(|quota| quota.limits.get(&ResourceName::CPUS));
-            let below_limit = limit.map_or(i64::MAX, |limit| limit.thousandths() - has(role));
+            let below_limit = limit.map_or(i64::MAX, |limit| limit.thousandths() - consumed_by(role));
             let spare = if owed == 0 {
                 i64::MAX
             } else {
                 (free(&given, &agents) - owed).max(0) + unmet(role)
             };
             for agent in &agents {
-                let own: Vec<_> =
+                let on_agent: Vec<_> =
                     given.iter().filter(|given| given.agent == agent.0).cloned().collect();
-                let left = free(&own, std::slice::from_ref(agent));
-                let may = left.min(below_limit).min(spare);
-                prop_assert!(may < 10, "{role} could have {may} of {}", agent.0);
+                let left = free(&on_agent, std::slice::from_ref(agent));
+                let offerable = left.min(below_limit).min(spare);
+                prop_assert!(offerable < 10, "{role} could have {offerable} of {}", agent.0);
             }
         }
     }

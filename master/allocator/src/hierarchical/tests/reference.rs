@@ -24,26 +24,32 @@ impl Reference {
         self.agents.push((id.to_owned(), total.clone(), total));
     }
 
-    pub(super) fn recover(&mut self, role: &str, framework: &str, agent: &str, what: &Resources) {
+    pub(super) fn recover(
+        &mut self,
+        role: &str,
+        framework: &str,
+        agent: &str,
+        resources: &Resources,
+    ) {
         let client = (role.to_owned(), framework.to_owned());
         let held = self.held.get_mut(&client).unwrap();
-        *held = held.checked_sub(what).unwrap();
+        *held = held.checked_sub(resources).unwrap();
         let found = self.agents.iter_mut().find(|(id, _, _)| id == agent).unwrap();
-        found.2 += what;
+        found.2 += resources;
     }
 
     /// Allocates the agent's free resources. Returns the allocation in the format of [`line`].
     pub(super) fn offer(&mut self, agent: &str) -> Option<String> {
-        let at = self.agents.iter().position(|(id, _, _)| id == agent)?;
-        let left = self.agents[at].2.clone();
+        let index = self.agents.iter().position(|(id, _, _)| id == agent)?;
+        let free = self.agents[index].2.clone();
         let minimum = AllocatorConfig::default().min_allocatable;
-        if !minimum.iter().any(|least| left.quantities().contains(least)) {
+        if !minimum.iter().any(|alternative| free.quantities().contains(alternative)) {
             return None;
         }
         let (role, framework) = self.next("")?;
-        let line = format!("{framework} {role} {agent} {left}");
-        self.agents[at].2 = Resources::new();
-        *self.held.entry((role.clone(), framework.clone())).or_default() += left;
+        let line = format!("{framework} {role} {agent} {free}");
+        self.agents[index].2 = Resources::new();
+        *self.held.entry((role.clone(), framework.clone())).or_default() += free;
         *self.served.entry((role, framework)).or_default() += 1;
         Some(line)
     }
@@ -54,28 +60,29 @@ impl Reference {
         agents.iter().filter_map(|agent| self.offer(agent)).collect()
     }
 
-    /// Returns the next client (a framework in a role) to serve below the role `above`; an empty string means the root.
-    fn next(&self, above: &str) -> Option<(String, String)> {
-        let below = |role: &str| match above {
+    /// Returns the next client (a framework in a role) to serve below the role `parent`, which is empty for the
+    /// root.
+    fn next(&self, parent: &str) -> Option<(String, String)> {
+        let relative_path = |role: &str| match parent {
             "" => Some(role.to_owned()),
-            _ => Some(role.strip_prefix(above)?.strip_prefix('/')?.to_owned()),
+            _ => Some(role.strip_prefix(parent)?.strip_prefix('/')?.to_owned()),
         };
         let mut children = BTreeSet::new();
         for (role, _) in &self.clients {
-            if let Some(rest) = below(role) {
+            if let Some(rest) = relative_path(role) {
                 children.insert(rest.split('/').next().unwrap().to_owned());
             }
         }
-        let own = Vec::from_iter(self.clients.iter().filter(|(role, _)| role == above));
-        if !own.is_empty() {
+        let own_clients = Vec::from_iter(self.clients.iter().filter(|(role, _)| role == parent));
+        if !own_clients.is_empty() {
             children.insert(".".to_owned());
         }
-        let path = |child: &String| match above {
+        let path = |child: &String| match parent {
             "" => child.clone(),
-            _ => format!("{above}/{child}"),
+            _ => format!("{parent}/{child}"),
         };
         let within = |child: &String, role: &str| match child.as_str() {
-            "." => role == above,
+            "." => role == parent,
             _ => role == path(child) || role.starts_with(&format!("{}/", path(child))),
         };
         let rank = |child: &String| {
@@ -88,21 +95,23 @@ impl Reference {
             return self.next(&path(&first.1));
         }
         let rank = |framework: &String| {
-            let is = |client: &(String, String)| client.0 == above && client.1 == *framework;
-            (self.share(1, is), self.served(is))
+            let is_client =
+                |client: &(String, String)| client.0 == parent && client.1 == *framework;
+            (self.share(1, is_client), self.served(is_client))
         };
-        let ranked = own.into_iter().map(|(_, framework)| (rank(framework), framework.clone()));
-        ranked.min_by(compare).map(|(_, framework)| (above.to_owned(), framework))
+        let ranked =
+            own_clients.into_iter().map(|(_, framework)| (rank(framework), framework.clone()));
+        ranked.min_by(compare).map(|(_, framework)| (parent.to_owned(), framework))
     }
 
-    fn served(&self, of: impl Fn(&(String, String)) -> bool) -> u64 {
-        self.served.iter().filter(|(client, _)| of(client)).map(|(_, times)| *times).sum()
+    fn served(&self, selects: impl Fn(&(String, String)) -> bool) -> u64 {
+        self.served.iter().filter(|(client, _)| selects(client)).map(|(_, times)| *times).sum()
     }
 
-    fn share(&self, weight: u32, of: impl Fn(&(String, String)) -> bool) -> Fraction {
+    fn share(&self, weight: u32, selects: impl Fn(&(String, String)) -> bool) -> Fraction {
         let total: Resources = self.agents.iter().map(|(_, total, _)| total).sum();
         let held: Resources =
-            self.held.iter().filter(|(client, _)| of(client)).map(|(_, held)| held).sum();
+            self.held.iter().filter(|(client, _)| selects(client)).map(|(_, held)| held).sum();
         let thousandths = |scalar: Scalar| u128::try_from(scalar.thousandths()).unwrap();
         let mut largest = (0, 1);
         for (name, amount) in held.quantities().iter() {

@@ -44,7 +44,7 @@ impl Agent {
     /// Returns whether an operation, such as RESERVE, failed on the agent. Tasks may then hold resources that do not
     /// exist, because the master lets tasks use an operation's result before the agent confirms it.
     pub(crate) fn has_failed_operation(&self) -> bool {
-        self.doubtful
+        self.has_failed_operation
     }
 
     /// Returns the log position that must be committed before the master sends messages to the agent or offers its

@@ -31,7 +31,7 @@ pub(crate) struct Agent {
     pub(in crate::agents) confirmed: Resources,
     /// True if an operation, such as RESERVE, failed on the agent. The master may already have launched tasks that use
     /// the operation's result. Such tasks hold resources that do not exist, and the agent rejects them.
-    pub(in crate::agents) doubtful: bool,
+    pub(in crate::agents) has_failed_operation: bool,
     pub(in crate::agents) operations: OperationsOfAgent,
     /// Connection of the agent, if there is one.
     pub(super) link: Option<LinkId>,
@@ -42,7 +42,7 @@ pub(crate) struct Agent {
     pub(in crate::agents) last_launch: LaunchPosition,
     pub(in crate::agents) ping_due_ns: u64,
     /// True if any message arrived since the last ping was sent.
-    pub(in crate::agents) heard: bool,
+    pub(in crate::agents) received_since_ping: bool,
     /// Number of consecutive ping intervals without any message from the agent.
     pub(in crate::agents) silent_intervals: u32,
     /// The agent's position in the queue of agents to be marked unreachable, if it is queued.
@@ -55,7 +55,7 @@ pub(crate) struct Agent {
     pub(super) unreachable_since_unix_ns: Option<i64>,
     /// Time at which the agent disconnected. When a principal's memory budget is used up, the master drops the records
     /// of its longest-disconnected agents. `None` means that this agent's record is not a candidate for dropping.
-    pub(super) away_since_unix_ns: Option<i64>,
+    pub(super) droppable_since_unix_ns: Option<i64>,
     pub(super) tasks: BTreeSet<(FrameworkId, TaskId)>,
     /// Executors that have not ended. They hold their own resources, in addition to the resources of their tasks.
     pub(in crate::agents) executors: BTreeMap<ExecutorKey, Executor>,
@@ -94,20 +94,20 @@ impl Agent {
             boot_id: String::new(),
             confirmed: total.clone(),
             total,
-            doubtful: false,
+            has_failed_operation: false,
             operations: OperationsOfAgent::default(),
             link: None,
             admitted: Position(0),
             registered_unix_ns: 0,
             last_launch: LaunchPosition::default(),
             ping_due_ns: 0,
-            heard: false,
+            received_since_ping: false,
             silent_intervals: 0,
             removal: None,
             reregister_due_ns: None,
             since_unix_ns: 0,
             unreachable_since_unix_ns: None,
-            away_since_unix_ns: None,
+            droppable_since_unix_ns: None,
             tasks: BTreeSet::new(),
             executors: BTreeMap::new(),
             ending: BTreeMap::new(),
@@ -177,16 +177,15 @@ impl Agent {
     /// being in the same region.
     pub(crate) fn options(&self, master: Option<&v1::DomainInfo>) -> AgentOptions {
         let fault_domain = |domain: &v1::DomainInfo| domain.fault_domain.clone();
-        let own = self.info.domain.as_ref().and_then(fault_domain);
+        let agent_domain = self.info.domain.as_ref().and_then(fault_domain);
         let master = master.and_then(fault_domain);
         AgentOptions {
             hostname: self.info.hostname.as_str().into(),
-            remote_region: own
-                .as_ref()
-                .zip(master)
-                .is_some_and(|(own, of)| own.region != of.region),
-            region: own.as_ref().map(|own| own.region.name.as_str().into()),
-            zone: own.as_ref().map(|own| own.zone.name.as_str().into()),
+            remote_region: agent_domain.as_ref().zip(master).is_some_and(
+                |(agent_domain, master_domain)| agent_domain.region != master_domain.region,
+            ),
+            region: agent_domain.as_ref().map(|domain| domain.region.name.as_str().into()),
+            zone: agent_domain.as_ref().map(|domain| domain.zone.name.as_str().into()),
             attributes: Attributes::from_proto(&self.info.attributes).unwrap_or_default(),
         }
     }
@@ -200,7 +199,7 @@ impl Agent {
     }
 
     /// Drops the details of an unreachable agent, which sends them again when it returns.
-    pub(super) fn keep_identity(&mut self) {
+    pub(super) fn drop_details(&mut self) {
         self.info = identity(&self.info);
         self.version = String::new();
         self.total = Resources::default();

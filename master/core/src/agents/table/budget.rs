@@ -52,10 +52,10 @@ pub(super) struct AgentBudgets {
 struct Budget {
     bytes: usize,
     /// Disconnected agents whose records may be dropped to make room, with the time of disconnection, oldest first.
-    away: BTreeSet<(i64, AgentId)>,
+    droppable: BTreeSet<(i64, AgentId)>,
     /// State of the token bucket that limits how fast the principal registers new agents: the monotonic time at which
     /// the bucket will be full again.
-    rested_ns: u64,
+    bucket_full_at_ns: u64,
     /// For each custom scalar resource name (see [`custom_names`]), the number of the principal's agents that have it.
     names: BTreeMap<ResourceName, usize>,
 }
@@ -73,7 +73,9 @@ impl AgentBudgets {
         for name in custom_names(&agent.info) {
             *budget.names.entry(name).or_default() += 1;
         }
-        budget.away.extend(agent.away_since_unix_ns.map(|since| (since, agent.id.clone())));
+        budget
+            .droppable
+            .extend(agent.droppable_since_unix_ns.map(|since| (since, agent.id.clone())));
     }
 
     /// Subtracts an agent from its principal's budget. The agent must not have changed since it was added.
@@ -87,8 +89,8 @@ impl AgentBudgets {
                 budget.names.remove(&name);
             }
         }
-        if let Some(since) = agent.away_since_unix_ns {
-            budget.away.remove(&(since, agent.id.clone()));
+        if let Some(since) = agent.droppable_since_unix_ns {
+            budget.droppable.remove(&(since, agent.id.clone()));
         }
     }
 
@@ -99,13 +101,13 @@ impl AgentBudgets {
     ) -> Result<(), Violation> {
         let mut sums: BTreeMap<_, (usize, BTreeSet<_>)> = BTreeMap::new();
         for agent in agents {
-            let (bytes, away) = sums.entry(agent.principal.clone()).or_default();
+            let (bytes, droppable) = sums.entry(agent.principal.clone()).or_default();
             *bytes += agent.bytes;
-            away.extend(agent.away_since_unix_ns.map(|since| (since, agent.id.clone())));
+            droppable.extend(agent.droppable_since_unix_ns.map(|since| (since, agent.id.clone())));
         }
         for (principal, budget) in &self.by_principal {
-            let (bytes, away) = sums.remove(principal).unwrap_or_default();
-            if budget.bytes != bytes || budget.away != away {
+            let (bytes, droppable) = sums.remove(principal).unwrap_or_default();
+            if budget.bytes != bytes || budget.droppable != droppable {
                 return Err(Violation {
                     name: "bounded",
                     detail: format!(
@@ -132,7 +134,7 @@ impl AgentBudgets {
 impl Agents {
     /// Applies the rate limit on registering new agents of one principal. `bytes` is the memory that the new agent
     /// needs. Fails if the principal's agents register too fast.
-    pub(crate) fn pace(
+    pub(crate) fn check_registration_rate(
         &mut self,
         now: Now,
         principal: &Option<Arc<str>>,
@@ -141,15 +143,15 @@ impl Agents {
         let duration_ns =
             |bytes: usize| (bytes as u64).saturating_mul(1_000_000_000) / NEW_BYTES_PER_SECOND;
         let budget = self.budgets.by_principal.entry(principal.clone()).or_default();
-        let rested_ns = budget.rested_ns.max(now.mono_ns) + duration_ns(bytes);
-        if rested_ns > now.mono_ns + duration_ns(self.budgets.bytes_max) {
+        let bucket_full_at_ns = budget.bucket_full_at_ns.max(now.mono_ns) + duration_ns(bytes);
+        if bucket_full_at_ns > now.mono_ns + duration_ns(self.budgets.bytes_max) {
             return Err(format!(
                 "new agents of {principal} are registering too fast: this agent will retry until it is \
                  admitted",
                 principal = owner(principal.as_deref())
             ));
         }
-        budget.rested_ns = rested_ns;
+        budget.bucket_full_at_ns = bucket_full_at_ns;
         Ok(())
     }
 
@@ -158,15 +160,16 @@ impl Agents {
     /// dropped.
     pub(crate) fn next_to_forget(
         &mut self,
-        known: Option<&AgentId>,
+        claimed_id: Option<&AgentId>,
         principal: &Option<Arc<str>>,
         bytes: usize,
     ) -> Result<Option<AgentId>, String> {
-        let own = known.and_then(|id| self.by_id.get(id));
-        let own = own.filter(|agent| agent.principal == *principal).map_or(0, |own| own.bytes);
+        let existing = claimed_id.and_then(|id| self.by_id.get(id));
+        let existing_bytes =
+            existing.filter(|agent| agent.principal == *principal).map_or(0, |own| own.bytes);
         let Some(budget) = self.budgets.by_principal.get_mut(principal) else { return Ok(None) };
-        while budget.bytes.saturating_sub(own) + bytes > self.budgets.bytes_max {
-            let Some((_, id)) = budget.away.pop_first() else {
+        while budget.bytes.saturating_sub(existing_bytes) + bytes > self.budgets.bytes_max {
+            let Some((_, id)) = budget.droppable.pop_first() else {
                 return Err(format!(
                     "the agents of {} take {} bytes of the master's memory, and this agent does \
                      not fit into their per-principal limit of {} bytes: stop some of these agents, or give the \
@@ -177,10 +180,10 @@ impl Agents {
                 ));
             };
             let Some(agent) = self.by_id.get_mut(&id) else { continue };
-            // `pop_first` above removed the agent from `away`, the list of disconnected agents whose records may be
-            // dropped. Do not put it back, even if its record must be kept, so that later calls do not examine it
+            // `pop_first` above removed the agent from `droppable`, the list of disconnected agents whose records may
+            // be dropped. Do not put it back, even if its record must be kept, so that later calls do not examine it
             // again.
-            agent.away_since_unix_ns = None;
+            agent.droppable_since_unix_ns = None;
             if agent.may_be_forgotten() {
                 return Ok(Some(id));
             }
@@ -192,17 +195,17 @@ impl Agents {
     /// agent would lose its tasks, so its principal may use up to twice the memory budget. A limit is still needed,
     /// because a malicious agent can report tasks that do not exist.
     pub(crate) fn check_growth(&self, agent: &Agent, bytes: usize) -> Result<(), String> {
-        let used = self.budgets.by_principal.get(&agent.principal).map_or(0, |of| of.bytes);
-        let more = bytes.saturating_sub(agent.bytes);
-        let most = self.budgets.bytes_max.saturating_mul(2);
-        if more == 0 || used + more <= most {
+        let used = self.budgets.by_principal.get(&agent.principal).map_or(0, |budget| budget.bytes);
+        let growth = bytes.saturating_sub(agent.bytes);
+        let limit = self.budgets.bytes_max.saturating_mul(2);
+        if growth == 0 || used + growth <= limit {
             return Ok(());
         }
         Err(format!(
-            "the agents of {} would take {} bytes of the master's memory, but the limit is {most} \
+            "the agents of {} would take {} bytes of the master's memory, but the limit is {limit} \
              bytes: stop some of these agents, or give the agents separate principals",
             owner(agent.principal.as_deref()),
-            used + more
+            used + growth
         ))
     }
 
@@ -213,17 +216,19 @@ impl Agents {
         principal: &Option<Arc<str>>,
         info: &v1::AgentInfo,
     ) -> Result<(), String> {
-        let known = self.budgets.by_principal.get(principal).map(|budget| &budget.names);
-        let mut new = custom_names(info);
-        new.retain(|name| known.is_none_or(|known| !known.contains_key(name)));
-        let Some(longest) = new.iter().map(|name| name.as_str().len()).max() else { return Ok(()) };
+        let known_names = self.budgets.by_principal.get(principal).map(|budget| &budget.names);
+        let mut new_names = custom_names(info);
+        new_names.retain(|name| known_names.is_none_or(|known| !known.contains_key(name)));
+        let Some(longest) = new_names.iter().map(|name| name.as_str().len()).max() else {
+            return Ok(());
+        };
         if longest > RESOURCE_NAME_BYTES_MAX {
             return Err(format!(
                 "the name of a resource has {longest} bytes: it may have at most \
                  {RESOURCE_NAME_BYTES_MAX}"
             ));
         }
-        let count = known.map_or(0, BTreeMap::len) + new.len();
+        let count = known_names.map_or(0, BTreeMap::len) + new_names.len();
         if count <= NAMES_MAX {
             return Ok(());
         }
@@ -236,7 +241,7 @@ impl Agents {
 
     /// Removes the budgets of principals that have no agents and have not registered any recently.
     pub(crate) fn prune_budgets(&mut self, now: Now) {
-        let is_used = |budget: &Budget| budget.bytes > 0 || budget.rested_ns > now.mono_ns;
+        let is_used = |budget: &Budget| budget.bytes > 0 || budget.bucket_full_at_ns > now.mono_ns;
         self.budgets.by_principal.retain(|_, budget| is_used(budget));
     }
 

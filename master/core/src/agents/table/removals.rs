@@ -31,7 +31,7 @@ impl Removals {
     }
 
     /// Returns whether the queue contains exactly the `expected` entries.
-    pub(super) fn are(&self, expected: &BTreeMap<Ticket, AgentId>) -> bool {
+    pub(super) fn matches(&self, expected: &BTreeMap<Ticket, AgentId>) -> bool {
         self.queue == *expected
     }
 }

@@ -43,7 +43,7 @@ fn agent_is_in_one_state_at_a_time() {
 
 #[test]
 fn check_finds_each_broken_index() {
-    let finds = |break_index: fn(&mut Agents), part: &str| {
+    let assert_detected = |break_index: fn(&mut Agents), part: &str| {
         let mut agents = Agents::default();
         agents.insert_connected(NOW, LinkId(7), agent());
         assert_eq!(agents.check(), Ok(()));
@@ -51,10 +51,10 @@ fn check_finds_each_broken_index() {
         let violation = agents.check().expect_err(part);
         assert!(violation.detail.contains(part), "{violation}");
     };
-    finds(|agents| agents.by_link.clear(), "agent connections");
-    finds(|agents| _ = agents.unreachable.insert((1, "a".into())), "unreachable");
-    finds(|agents| _ = agents.recovered.insert("a".into()), "listed as awaited");
-    finds(|agents| _ = agents.gone.insert("a".into(), 1), "still in the agent table");
-    finds(|agents| _ = agents.gone.insert("b".into(), 1), "index of gone agents");
-    finds(|agents| agents.budgets = AgentBudgets::default(), "no memory budget");
+    assert_detected(|agents| agents.by_link.clear(), "agent connections");
+    assert_detected(|agents| _ = agents.unreachable.insert((1, "a".into())), "unreachable");
+    assert_detected(|agents| _ = agents.recovered.insert("a".into()), "listed as awaited");
+    assert_detected(|agents| _ = agents.gone.insert("a".into(), 1), "still in the agent table");
+    assert_detected(|agents| _ = agents.gone.insert("b".into(), 1), "index of gone agents");
+    assert_detected(|agents| agents.budgets = AgentBudgets::default(), "no memory budget");
 }

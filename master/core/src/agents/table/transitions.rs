@@ -45,14 +45,14 @@ impl Agent {
             Ok(confirmed) => self.confirmed = confirmed,
             // The agent confirmed an operation that cannot be applied to the resources that the master has recorded for
             // it, so that record is wrong. The agent's next registration corrects the record.
-            Err(_) => self.doubtful = true,
+            Err(_) => self.has_failed_operation = true,
         }
     }
 
     /// Records that an operation, such as RESERVE, failed on the agent. The agent's total resources still include the
     /// operation's result, so the caller must fix them with `correct_total`.
     pub(crate) fn fail_operation(&mut self) {
-        self.doubtful = true;
+        self.has_failed_operation = true;
     }
 
     /// Replaces the agent's total resources with `total`, which must include the results of pending operations. Returns

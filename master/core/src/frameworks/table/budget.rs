@@ -31,8 +31,8 @@ const BYTES_MAX: usize = 1 << 30;
 /// Limits on one agent registration: the number of reported frameworks that the master does not know, and the total
 /// number of their roles. Agents report such frameworks after the registry was lost. The limits are needed because the
 /// master handles no other request while it adds these frameworks.
-const RETURNED_FRAMEWORKS_MAX: usize = 1000;
-const RETURNED_ROLES_MAX: usize = 20_000;
+const REPORTED_FRAMEWORKS_MAX: usize = 1000;
+const REPORTED_ROLES_MAX: usize = 20_000;
 
 /// Fixed memory overhead of a framework: its streams, queues and timers.
 const FRAMEWORK_BYTES: usize = 16 << 10;
@@ -58,7 +58,8 @@ fn allocation_work(info: &v1::FrameworkInfo, constraints: &ConstraintsOfRoles) -
         .flat_map(|minimum| &minimum.quantities)
         .map(|alternative| alternative.quantities.len())
         .sum();
-    let matching: usize = constraints.by_role.values().map(|of_role| of_role.extra_work()).sum();
+    let matching: usize =
+        constraints.by_role.values().map(|role_constraints| role_constraints.extra_work()).sum();
     levels + amounts + matching
 }
 
@@ -75,8 +76,8 @@ pub(super) struct FrameworkBudgets {
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct FrameworkBytes {
     /// Size of the FrameworkInfo and the offer constraints.
-    own: usize,
-    /// Size of the FrameworkInfo alone, which `own` includes.
+    base: usize,
+    /// Size of the FrameworkInfo alone, which `base` includes.
     pub(super) info: usize,
     /// Size of the framework's tasks, executors and operations.
     tasks: usize,
@@ -88,15 +89,16 @@ pub(crate) struct FrameworkBytes {
 impl FrameworkBytes {
     pub(crate) fn new(info: &v1::FrameworkInfo, constraints: &ConstraintsOfRoles) -> Self {
         let work = allocation_work(info, constraints);
-        let read: usize = constraints.by_role.values().map(|of_role| of_role.bytes()).sum();
-        let constraints = read + memory_of(&*constraints.said);
+        let parsed_bytes: usize =
+            constraints.by_role.values().map(|role_constraints| role_constraints.bytes()).sum();
+        let constraints = parsed_bytes + memory_of(&*constraints.original);
         let roles = roles_bytes(info);
         let info = memory_of(info);
-        Self { own: FRAMEWORK_BYTES + roles + info + constraints, info, tasks: 0, work }
+        Self { base: FRAMEWORK_BYTES + roles + info + constraints, info, tasks: 0, work }
     }
 
     pub(crate) fn total(self) -> usize {
-        self.own + self.tasks
+        self.base + self.tasks
     }
 }
 
@@ -137,38 +139,38 @@ impl FrameworkBudgets {
         self.add(framework);
     }
 
-    /// Adds the size of a task or executor to the memory usage of its principal and of its framework (`own`).
-    pub(super) fn keep(
+    /// Adds the size of a task or executor to the memory usage of its principal and of its framework.
+    pub(super) fn charge(
         &mut self,
         principal: &Option<String>,
-        own: &mut FrameworkBytes,
+        framework_bytes: &mut FrameworkBytes,
         bytes: usize,
     ) {
-        own.tasks += bytes;
+        framework_bytes.tasks += bytes;
         if let Some(used) = self.by_principal.get_mut(principal) {
             *used += bytes;
         }
     }
 
-    /// Subtracts the size of a task or executor from the memory usage of its principal and of its framework (`own`).
-    pub(super) fn forget(
+    /// Subtracts the size of a task or executor from the memory usage of its principal and of its framework.
+    pub(super) fn discharge(
         &mut self,
         principal: &Option<String>,
-        own: &mut FrameworkBytes,
+        framework_bytes: &mut FrameworkBytes,
         bytes: usize,
     ) {
-        own.tasks = own.tasks.saturating_sub(bytes);
+        framework_bytes.tasks = framework_bytes.tasks.saturating_sub(bytes);
         if let Some(used) = self.by_principal.get_mut(principal) {
             *used = used.saturating_sub(bytes);
         }
     }
 
     /// Checks that the principal's frameworks stay within `WORK_MAX` if their estimated allocator cost
-    /// ([`allocation_work`]) grows by `more`.
-    fn check_work(&self, principal: Option<&str>, more: usize) -> Result<(), String> {
+    /// ([`allocation_work`]) grows by `extra`.
+    fn check_work(&self, principal: Option<&str>, extra: usize) -> Result<(), String> {
         let used = self.work_by_principal.get(&principal.map(str::to_owned)).copied();
-        let wanted = used.unwrap_or_default() + more;
-        if more == 0 || wanted <= WORK_MAX {
+        let wanted = used.unwrap_or_default() + extra;
+        if extra == 0 || wanted <= WORK_MAX {
             return Ok(());
         }
         Err(format!(
@@ -179,11 +181,11 @@ impl FrameworkBudgets {
         ))
     }
 
-    /// Checks that `more` additional bytes fit into the principal's budget.
-    pub(super) fn check(&self, principal: Option<&str>, more: usize) -> Result<(), String> {
+    /// Checks that `extra` bytes fit into the principal's budget.
+    pub(super) fn check(&self, principal: Option<&str>, extra: usize) -> Result<(), String> {
         let used =
             self.by_principal.get(&principal.map(str::to_owned)).copied().unwrap_or_default();
-        let wanted = used + more;
+        let wanted = used + extra;
         if wanted <= self.bytes_max {
             return Ok(());
         }
@@ -214,11 +216,11 @@ impl Frameworks {
         principal: Option<&str>,
         bytes: FrameworkBytes,
     ) -> Result<(), String> {
-        let more = bytes.own.saturating_sub(known.map_or(0, |known| known.bytes.own));
+        let extra = bytes.base.saturating_sub(known.map_or(0, |known| known.bytes.base));
         let owner = known.and_then(|known| known.principal.as_deref()).or(principal);
-        let more_work = bytes.work.saturating_sub(known.map_or(0, |known| known.bytes.work));
-        self.budgets.check_work(owner, more_work)?;
-        if more == 0 { Ok(()) } else { self.budgets.check(owner, more) }
+        let extra_work = bytes.work.saturating_sub(known.map_or(0, |known| known.bytes.work));
+        self.budgets.check_work(owner, extra_work)?;
+        if extra == 0 { Ok(()) } else { self.budgets.check(owner, extra) }
     }
 
     /// Checks that the principal's memory budget has room for the tasks to be launched, and for their executor if it is
@@ -231,8 +233,8 @@ impl Frameworks {
     ) -> Result<(), String> {
         let Some(framework) = self.by_id.get(framework) else { return Ok(()) };
         let tasks: usize = tasks.into_iter().map(size::of_task).sum();
-        let more = tasks + executor.map_or(0, memory_of);
-        self.budgets.check(framework.principal.as_deref(), more)
+        let extra = tasks + executor.map_or(0, memory_of);
+        self.budgets.check(framework.principal.as_deref(), extra)
     }
 
     /// Returns whether the master may store `bytes` more for a task or executor that an agent reports. The limit here
@@ -254,12 +256,12 @@ impl Frameworks {
     ) -> bool {
         let Some(framework) = self.by_id.get_mut(framework) else { return false };
         let Some(mut task) = framework.tasks.get_mut(id) else { return false };
-        let more = bytes.saturating_sub(task.status_bytes);
-        if more > 0 && self.budgets.check(framework.principal.as_deref(), more).is_err() {
+        let extra = bytes.saturating_sub(task.status_bytes);
+        if extra > 0 && self.budgets.check(framework.principal.as_deref(), extra).is_err() {
             return false;
         }
-        task.status_bytes += more;
-        self.budgets.keep(&framework.principal, &mut framework.bytes, more);
+        task.status_bytes += extra;
+        self.budgets.charge(&framework.principal, &mut framework.bytes, extra);
         true
     }
 
@@ -272,15 +274,15 @@ impl Frameworks {
         let Some(Framework { principal, bytes, operations, .. }) = self.by_id.get_mut(id) else {
             return;
         };
-        self.budgets.forget(principal, bytes, operations.charge());
+        self.budgets.discharge(principal, bytes, operations.charge());
         change(operations);
-        self.budgets.keep(principal, bytes, operations.charge());
+        self.budgets.charge(principal, bytes, operations.charge());
     }
 
     /// Checks the number and size of the unknown frameworks in an agent's registration, before the master adds them.
     /// These frameworks have no authenticated principal, so they count against the memory budget of unauthenticated
     /// callers.
-    pub(crate) fn check_returned(&self, frameworks: &[v1::FrameworkInfo]) -> Result<(), String> {
+    pub(crate) fn check_reported(&self, frameworks: &[v1::FrameworkInfo]) -> Result<(), String> {
         let is_unknown = |info: &&v1::FrameworkInfo| {
             let id = info.id.as_ref().map(|id| id.value.as_str());
             id.is_some_and(|id| !self.by_id.contains_key(id))
@@ -288,17 +290,17 @@ impl Frameworks {
         let unknown = frameworks.iter().filter(is_unknown);
         let count = unknown.clone().count();
         let roles: usize = unknown.clone().map(|info| info.roles.len()).sum();
-        if count > RETURNED_FRAMEWORKS_MAX || roles > RETURNED_ROLES_MAX {
+        if count > REPORTED_FRAMEWORKS_MAX || roles > REPORTED_ROLES_MAX {
             return Err(format!(
                 "the agent reports {count} frameworks that this cluster does not know, with \
-                 {roles} roles in total: a registration may add at most {RETURNED_FRAMEWORKS_MAX} \
-                 frameworks and {RETURNED_ROLES_MAX} roles; stop the tasks of some of these \
+                 {roles} roles in total: a registration may add at most {REPORTED_FRAMEWORKS_MAX} \
+                 frameworks and {REPORTED_ROLES_MAX} roles; stop the tasks of some of these \
                  frameworks on the agent"
             ));
         }
-        let more: usize =
+        let extra: usize =
             unknown.map(|info| FRAMEWORK_BYTES + roles_bytes(info) + memory_of(info)).sum();
-        if more == 0 { Ok(()) } else { self.budgets.check(None, more) }
+        if extra == 0 { Ok(()) } else { self.budgets.check(None, extra) }
     }
 
     /// Checks that each budget equals the sum over the stored frameworks, tasks and executors. `executor_bytes` returns
@@ -311,10 +313,10 @@ impl Frameworks {
         let mut sums: BTreeMap<_, usize> = BTreeMap::new();
         for framework in self.iter() {
             let tasks: usize = framework.tasks.iter().map(Task::bytes).sum();
-            let kept = tasks + executor_bytes(framework) + framework.operations.charge();
-            if framework.bytes.tasks != kept {
+            let actual = tasks + executor_bytes(framework) + framework.operations.charge();
+            if framework.bytes.tasks != actual {
                 return broken(format!(
-                    "the tasks, executors and operations of framework '{}' take {kept} bytes, but \
+                    "the tasks, executors and operations of framework '{}' take {actual} bytes, but \
                      its memory budget records {}",
                     framework.id, framework.bytes.tasks
                 ));

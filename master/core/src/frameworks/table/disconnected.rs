@@ -59,8 +59,8 @@ impl Frameworks {
         &self,
         principal: &Option<String>,
     ) -> impl Iterator<Item = &Framework> {
-        let known = self.disconnected.by_principal.get(principal);
-        let surplus = known.filter(|known| known.len() > DISCONNECTED_MAX);
+        let disconnected = self.disconnected.by_principal.get(principal);
+        let surplus = disconnected.filter(|disconnected| disconnected.len() > DISCONNECTED_MAX);
         surplus.into_iter().flatten().filter_map(|(_, id)| self.by_id.get(id))
     }
 }

@@ -66,7 +66,7 @@ impl Framework {
             bytes: FrameworkBytes::new(&info, constraints),
             info,
             principal,
-            offer_constraints: Arc::clone(&constraints.said),
+            offer_constraints: Arc::clone(&constraints.original),
             stream: None,
             heartbeat_due_ns: 0,
             failover_due_ns: None,
@@ -189,8 +189,8 @@ impl Framework {
 
     /// Returns the agents that run the framework's tasks and executors.
     pub(crate) fn agents(&self) -> BTreeSet<&AgentId> {
-        let of_tasks = self.tasks.iter().map(|task| &task.agent);
-        of_tasks.chain(self.executors.iter().map(|(agent, _)| agent)).collect()
+        let task_agents = self.tasks.iter().map(|task| &task.agent);
+        task_agents.chain(self.executors.iter().map(|(agent, _)| agent)).collect()
     }
 
     /// Returns the memory that the FrameworkInfo uses, in bytes.
@@ -217,15 +217,15 @@ impl Frameworks {
         let framework = self.by_id.get_mut(id)?;
         self.budgets.replace(framework, bytes);
         let before = std::mem::replace(&mut framework.offer_constraints, offer_constraints);
-        let replaced = FrameworkChanges {
+        let changes = FrameworkChanges {
             info: framework.info != *info,
             offer_constraints: before != framework.offer_constraints,
         };
-        if replaced.info {
+        if changes.info {
             framework.roles = roles_of(info);
             framework.info = info.clone();
         }
-        Some(replaced)
+        Some(changes)
     }
 
     /// Sets the framework's principal, if it has none yet.
@@ -234,7 +234,7 @@ impl Frameworks {
         id: &FrameworkId,
         principal: &str,
     ) -> Option<&mut Framework> {
-        let framework = self.by_id.get_mut(id).filter(|of| of.principal.is_none())?;
+        let framework = self.by_id.get_mut(id).filter(|framework| framework.principal.is_none())?;
         let since = framework.disconnected_ns;
         self.disconnected.remove(framework);
         self.budgets.remove(framework);

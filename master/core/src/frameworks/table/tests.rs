@@ -25,7 +25,7 @@ fn check(frameworks: &Frameworks) -> Result<(), Violation> {
 #[test]
 fn framework_is_connected_disconnected_or_banned() {
     let (mut frameworks, id) = frameworks();
-    frameworks.await_return(NOW, &id);
+    frameworks.track_disconnected(NOW, &id);
     assert!(frameworks.connect(&id, StreamId(7)).is_some());
     assert_eq!((frameworks.count(), frameworks.of_stream(StreamId(7))), ((1, 0), Some(&id)));
     assert_eq!(frameworks.disconnect(&id), Some(StreamId(7)));

@@ -45,12 +45,16 @@ impl Master {
         let measured =
             size::executor(&executor).and_then(|()| transaction.measure([(&task, length)]));
         let checked = measured.and_then(|task_bytes| {
-            let wanted = self.check_executor(transaction, &executor, |context, of, taken| {
-                let context = Context { id_taken: taken(&task.task_id.value), ..context };
-                validation::executor_task(&task, &executor, &context, &of)
-            })?;
-            let started = wanted.executor.as_ref().map(|_| &executor);
-            self.frameworks.check_task_budget(&transaction.framework, [&task], started)?;
+            let wanted = self.check_executor(
+                transaction,
+                &executor,
+                |context, executor_context, is_id_taken| {
+                    let context = Context { id_taken: is_id_taken(&task.task_id.value), ..context };
+                    validation::executor_task(&task, &executor, &context, &executor_context)
+                },
+            )?;
+            let new_executor = wanted.executor.as_ref().map(|_| &executor);
+            self.frameworks.check_task_budget(&transaction.framework, [&task], new_executor)?;
             Ok((task_bytes, wanted))
         });
         match checked {
@@ -91,12 +95,25 @@ impl Master {
             Err(denied) => Err((Reason::TaskGroupUnauthorized, denied.to_string())),
             Ok(()) => measured
                 .and_then(|task_bytes| {
-                    let wanted =
-                        self.check_executor(transaction, &executor, |context, of, taken| {
-                            validation::task_group(&tasks, &executor, &context, &of, taken)
-                        })?;
-                    let started = wanted.executor.as_ref().map(|_| &executor);
-                    self.frameworks.check_task_budget(&transaction.framework, &tasks, started)?;
+                    let wanted = self.check_executor(
+                        transaction,
+                        &executor,
+                        |context, executor_context, is_id_taken| {
+                            validation::task_group(
+                                &tasks,
+                                &executor,
+                                &context,
+                                &executor_context,
+                                is_id_taken,
+                            )
+                        },
+                    )?;
+                    let new_executor = wanted.executor.as_ref().map(|_| &executor);
+                    self.frameworks.check_task_budget(
+                        &transaction.framework,
+                        &tasks,
+                        new_executor,
+                    )?;
                     Ok((task_bytes, wanted))
                 })
                 .map_err(|message| {
@@ -153,21 +170,21 @@ impl Master {
             id_taken: false,
         };
         let key: ExecutorKey = (transaction.framework.clone(), (&executor.executor_id).into());
-        let known =
+        let existing =
             self.agents.get(&transaction.agent).and_then(|agent| agent.executors().get(&key));
-        let of = ExecutorContext {
+        let executor_context = ExecutorContext {
             framework: &transaction.framework,
-            known: known.map(|known| (&known.info, known.role.as_str())),
+            existing: existing.map(|existing| (&existing.info, existing.role.as_str())),
         };
-        let taken = |id: &str| framework.tasks().contains(id);
-        check(context, of, &taken)
+        let is_id_taken = |id: &str| framework.tasks().contains(id);
+        check(context, executor_context, &is_id_taken)
     }
 
     fn launch_checked(
         &mut self,
         transaction: &mut AcceptTransaction,
         checked: ValidatedTasks,
-        group: bool,
+        is_group: bool,
     ) {
         let ValidatedTasks { task_bytes, tasks, executor, wanted } = checked;
         transaction.task_bytes = task_bytes;
@@ -183,8 +200,8 @@ impl Master {
             let executor = Executor { info, role: transaction.role.clone(), resources };
             self.add_executor(&transaction.agent, key, executor);
         }
-        let kind = if group { OperationType::LaunchGroup } else { OperationType::Launch };
-        self.statistics.operation_of(&transaction.framework, kind);
+        let kind = if is_group { OperationType::LaunchGroup } else { OperationType::Launch };
+        self.statistics.count_operation(&transaction.framework, kind);
         let mut task_infos = Vec::new();
         for ((task, bytes), resources) in tasks.into_iter().zip(wanted.tasks) {
             self.take(transaction, &resources);
@@ -201,13 +218,13 @@ impl Master {
             });
             let key = (transaction.framework.clone(), id);
             let (agent, role) = (transaction.agent.clone(), transaction.role.clone());
-            let mut placed = Task::new(key, agent, role, resources, launch);
-            placed.describe(&task);
-            placed.executor = Some(executor_id.clone());
-            self.place_task(transaction, placed, &task);
+            let mut record = Task::new(key, agent, role, resources, launch);
+            record.describe(&task);
+            record.executor = Some(executor_id.clone());
+            self.place_task(transaction, record, &task);
         }
         let position = Some(launch.into());
-        transaction.orders.push(if group {
+        transaction.messages.push(if is_group {
             master_to_agent::Message::RunTaskGroup(Box::new(RunTaskGroup {
                 position,
                 framework_info,
@@ -247,10 +264,10 @@ fn measure_group(
 ) -> Result<usize, String> {
     size::executor(executor)?;
     let executor_bytes = memory_of(executor);
-    transaction.measure(tasks.iter().enumerate().map(|(at, task)| {
-        let own = bytes.get(at).map_or_else(|| task.encoded_len(), Bytes::len);
+    transaction.measure(tasks.iter().enumerate().map(|(index, task)| {
+        let task_bytes = bytes.get(index).map_or_else(|| task.encoded_len(), Bytes::len);
         let added = if task.executor.is_none() { executor_bytes } else { 0 };
-        (task, own + added)
+        (task, task_bytes + added)
     }))
 }
 

@@ -76,7 +76,7 @@ impl Master {
             launch_sequence: launch.sequence,
         });
         let task_info = bytes.unwrap_or_else(|| task.encode_to_vec().into());
-        transaction.orders.push(master_to_agent::Message::RunTask(Box::new(RunTask {
+        transaction.messages.push(master_to_agent::Message::RunTask(Box::new(RunTask {
             position: Some(launch.into()),
             framework_info: Some(framework_info),
             task_info,
@@ -84,13 +84,13 @@ impl Master {
             role: transaction.role.clone(),
         })));
         let key = (transaction.framework.clone(), id);
-        let mut placed =
+        let mut record =
             Task::new(key, transaction.agent.clone(), transaction.role.clone(), wanted, launch);
-        placed.describe(&task);
-        placed.count(&mut self.statistics);
-        self.statistics.operation_of(&transaction.framework, OperationType::Launch);
-        self.output.view(ViewChange::Task(placed.to_view(Some(&task))));
-        self.frameworks.insert_task(placed);
+        record.describe(&task);
+        record.count(&mut self.statistics);
+        self.statistics.count_operation(&transaction.framework, OperationType::Launch);
+        self.output.view(ViewChange::Task(record.to_view(Some(&task))));
+        self.frameworks.insert_task(record);
     }
 
     /// Rejects a launch that has an operation id. Launches are reported through task statuses instead.
@@ -125,8 +125,8 @@ impl Master {
         reason: Reason,
         message: &str,
     ) {
-        let order = format!("LAUNCH task '{}' on {agent}", task.value);
-        self.audit(framework, order, Err(message));
+        let description = format!("LAUNCH task '{}' on {agent}", task.value);
+        self.audit(framework, description, Err(message));
         let state = TaskState::TaskError;
         let status =
             from_master(now, &TaskId::from(task), Some(agent), state, Some(reason), message);

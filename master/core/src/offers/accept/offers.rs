@@ -64,8 +64,8 @@ impl Master {
         reason: Reason,
         message: &str,
     ) {
-        let aware = self.frameworks.get(framework).is_some_and(|f| f.partition_aware());
-        let state = lost_or(aware, TaskState::TaskDropped);
+        let partition_aware = self.frameworks.get(framework).is_some_and(|f| f.partition_aware());
+        let state = lost_or(partition_aware, TaskState::TaskDropped);
         for operation in operations {
             for task in tasks_of(operation) {
                 let status = from_master(

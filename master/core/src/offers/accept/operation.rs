@@ -34,21 +34,21 @@ impl Master {
         let outcome = self.try_operate(now, transaction, &message);
         self.audit(
             &transaction.framework,
-            order(&message, &transaction.agent),
+            audit_description(&message, &transaction.agent),
             outcome.as_ref().copied().map_err(String::as_str),
         );
-        if let Err(sentence) = outcome {
+        if let Err(error) = outcome {
             self.statistics.operations_refused += 1;
             let state = v1::OperationState::OperationError;
             self.statistics.operations.count_new(message.r#type(), state);
             let Some(id) = &message.id else { return };
             let name = message.r#type().as_str_name();
-            let sentence = format!("{name} on agent '{}': {sentence}", transaction.agent);
+            let error_message = format!("{name} on agent '{}': {error}", transaction.agent);
             self.send_operation_error(
                 &transaction.framework,
                 Some(&transaction.agent),
                 id,
-                &sentence,
+                &error_message,
             );
         }
     }
@@ -69,7 +69,7 @@ impl Master {
                      operations: acknowledge their terminal statuses first"
                 ));
             }
-            for (owner_kind, bytes, most) in [
+            for (owner_kind, bytes, limit) in [
                 ("framework", framework.operations().bytes(), FRAMEWORK_BYTES_MAX),
                 (
                     "principal",
@@ -78,9 +78,9 @@ impl Master {
                 ),
                 ("agent", agent.operations().bytes(), AGENT_BYTES_MAX),
             ] {
-                if bytes >= most {
+                if bytes >= limit {
                     return Err(format!(
-                        "the {owner_kind} has {bytes} bytes of unacknowledged offer operations: the limit is {most}; \
+                        "the {owner_kind} has {bytes} bytes of unacknowledged offer operations: the limit is {limit}; \
                          try again after the terminal statuses of these operations have been acknowledged"
                     ));
                 }
@@ -97,8 +97,8 @@ impl Master {
         let operation =
             ResourceOperation::from_proto(message).map_err(|fault| fault.to_string())?;
         let operation = operation.with_volumes_of(agent.total());
-        let may = framework.may_operate(&self.acls, &operation, agent.total());
-        may.map_err(|denied| denied.to_string())?;
+        let authorized = framework.may_operate(&self.acls, &operation, agent.total());
+        authorized.map_err(|denied| denied.to_string())?;
         // Frameworks may omit the allocation role of the resources.
         let operation = operation.map(|resource| {
             resource.allocation_role.get_or_insert_with(|| transaction.role.as_str().into());
@@ -114,32 +114,33 @@ impl Master {
         let principal = framework.acl_principal().map(str::to_owned);
         agent.operations().backlog.check(principal.as_deref(), operation.kind())?;
         let steps = operation.conversions();
-        let plain = operation.unallocated().conversions();
-        agent.total_after(&plain)?;
+        let unallocated_steps = operation.unallocated().conversions();
+        agent.total_after(&unallocated_steps)?;
         // As in Mesos, a resized volume is not available to the rest of this ACCEPT.
         let resizes =
             matches!(operation, ResourceOperation::Grow { .. } | ResourceOperation::Shrink { .. });
         let (remaining, resized) = if resizes {
-            let left =
+            let remaining =
                 transaction.remaining.checked_sub(&operation.consumed()).ok_or_else(|| {
-                    let (wanted, left) = (operation.consumed(), &transaction.remaining);
+                    let (wanted, available) = (operation.consumed(), &transaction.remaining);
                     format!(
                         "the operation needs {}, but only {} is available",
                         wanted.unallocated(),
-                        left.unallocated()
+                        available.unallocated()
                     )
                 })?;
-            (left, operation.converted())
+            (remaining, operation.converted())
         } else {
             // Try the operation first on a copy of the resources without allocation roles, and discard the result. If
             // the operation fails, the error message is then not cluttered with those roles.
             transaction
                 .remaining
                 .unallocated()
-                .convert(&plain)
+                .convert(&unallocated_steps)
                 .map_err(|error| error.to_string())?;
-            let left = transaction.remaining.convert(&steps).map_err(|error| error.to_string())?;
-            (left, Resources::default())
+            let remaining =
+                transaction.remaining.convert(&steps).map_err(|error| error.to_string())?;
+            (remaining, Resources::default())
         };
         if matches!(operation, ResourceOperation::Destroy { .. }) {
             self.rescind_volumes(now, &transaction.agent, &operation.consumed().unallocated());
@@ -159,9 +160,9 @@ impl Master {
             message.id.clone(),
             &operation,
         );
-        if let Some((placement, order)) = begun {
+        if let Some((placement, agent_message)) = begun {
             transaction.operations.push(placement);
-            transaction.orders.push(order);
+            transaction.messages.push(agent_message);
         }
         Ok(())
     }
@@ -169,11 +170,11 @@ impl Master {
     /// Rescinds the agent's offers that contain any of the volumes that are about to be destroyed.
     fn rescind_volumes(&mut self, now: Now, agent: &AgentId, volumes: &Resources) {
         let Some(agent) = self.agents.get(agent) else { return };
-        let holds = |id: &&OfferId| {
+        let contains_volume = |id: &&OfferId| {
             let offer = self.offers.get(id).map(|offer| offer.resources.unallocated());
             offer.is_some_and(|offer| volumes.iter().any(|volume| offer.contains_resource(volume)))
         };
-        let offers: Vec<OfferId> = agent.offers().iter().filter(holds).cloned().collect();
+        let offers: Vec<OfferId> = agent.offers().iter().filter(contains_volume).cloned().collect();
         for offer in offers {
             self.rescind_offer(now, &offer);
         }
@@ -198,7 +199,7 @@ impl Master {
 }
 
 /// Describes the operation for the audit log.
-fn order(message: &v1::offer::Operation, agent: &AgentId) -> String {
+fn audit_description(message: &v1::offer::Operation, agent: &AgentId) -> String {
     let name = message.r#type().as_str_name();
     match ResourceOperation::from_proto(message) {
         Ok(operation) => format!("{name} {} on {agent}", operation.subject().unallocated()),

@@ -31,7 +31,7 @@ pub(super) struct AcceptTransaction {
     pub(super) offered: Resources,
     pub(super) operations: Vec<OperationPlacement>,
     pub(super) placements: Vec<Placement>,
-    pub(super) orders: Vec<master_to_agent::Message>,
+    pub(super) messages: Vec<master_to_agent::Message>,
     /// Total encoded size of the tasks launched so far, as they are sent to the agent.
     pub(super) task_bytes: usize,
     /// Size of the FrameworkInfo in memory. Each launch message carries a copy.
@@ -56,7 +56,7 @@ impl AcceptTransaction {
             resized: Resources::default(),
             operations: Vec::new(),
             placements: Vec::new(),
-            orders: Vec::new(),
+            messages: Vec::new(),
             task_bytes: 0,
             framework_bytes,
         }
@@ -79,7 +79,7 @@ impl AcceptTransaction {
         &self,
         tasks: impl IntoIterator<Item = (&'a v1::TaskInfo, usize)>,
     ) -> Result<usize, String> {
-        if self.orders.len() * self.framework_bytes > ACCEPT_BYTES_MAX {
+        if self.messages.len() * self.framework_bytes > ACCEPT_BYTES_MAX {
             return Err(format!(
                 "this ACCEPT has too many launches: each launch carries a copy of the \
                  framework_info ({} bytes), and the copies may total at most {ACCEPT_BYTES_MAX} \
@@ -107,7 +107,7 @@ pub(super) struct UnusedResources {
     pub(super) agent: AgentId,
     /// Resources that the operations of the ACCEPT created, such as new reservations and volumes, and that no task
     /// uses.
-    pub(super) made: Resources,
+    pub(super) created: Resources,
     /// Offered resources that no operation used or changed.
     pub(super) declined: Resources,
 }
@@ -120,16 +120,16 @@ impl Master {
         operations: Vec<v1::offer::Operation>,
         task_infos: &[Bytes],
     ) {
-        let decoded = count_tasks(&operations);
-        let mut raw =
-            if task_infos.len() == decoded { task_infos } else { Default::default() }.iter();
+        let task_count = count_tasks(&operations);
+        let mut encoded_tasks =
+            if task_infos.len() == task_count { task_infos } else { Default::default() }.iter();
         for operation in operations {
-            // `raw` has the encoded bytes of every task in the call, in order. Take this operation's share whatever its
-            // type, because an operation that is not a launch can still contain tasks. Otherwise the bytes of such an
-            // unvalidated task would be sent to the agent in place of a later, validated task.
+            // `encoded_tasks` has the bytes of every task in the call, in order. Take this operation's share whatever
+            // its type, because an operation that is not a launch can still contain tasks. Otherwise the bytes of such
+            // an unvalidated task would be sent to the agent in place of a later, validated task.
             let (launched, grouped) = tasks_in(&operation);
-            let launched: Vec<Bytes> = raw.by_ref().take(launched).cloned().collect();
-            let grouped: Vec<Bytes> = raw.by_ref().take(grouped).cloned().collect();
+            let launched: Vec<Bytes> = encoded_tasks.by_ref().take(launched).cloned().collect();
+            let grouped: Vec<Bytes> = encoded_tasks.by_ref().take(grouped).cloned().collect();
             match operation_type(&operation) {
                 Some(OperationType::Launch | OperationType::LaunchGroup)
                     if operation.id.is_some() =>
@@ -171,9 +171,9 @@ impl Master {
     /// allocated once for each task that uses it. If the offers have no copy of the volume left, an additional copy is
     /// allocated to the framework.
     pub(super) fn take(&mut self, transaction: &mut AcceptTransaction, wanted: &Resources) {
-        let more = wanted.shared().without(&transaction.remaining.shared());
-        if !more.is_empty() {
-            self.allocator.charge(&transaction.framework, &transaction.agent, &more);
+        let extra_shared = wanted.shared().without(&transaction.remaining.shared());
+        if !extra_shared.is_empty() {
+            self.allocator.charge(&transaction.framework, &transaction.agent, &extra_shared);
         }
         transaction.remaining = transaction.remaining.without(wanted);
     }
@@ -187,7 +187,7 @@ impl Master {
             offered,
             operations,
             placements,
-            orders,
+            messages,
             ..
         } = transaction;
         let changed = !operations.is_empty();
@@ -206,16 +206,16 @@ impl Master {
         // The agent is always connected here, because its offers are rescinded when its connection closes. Even if a
         // launch were not sent, the task is in the registry, so the framework would be notified of its loss.
         if let Some(link) = self.agents.get(&agent).and_then(|a| a.link()) {
-            for order in orders {
-                self.output.send_agent(link, order, position);
+            for message in messages {
+                self.output.send_agent(link, message, position);
             }
         }
         if changed {
             self.view_agent(&agent);
         }
-        let made = (&remaining + &resized).without(&offered);
-        let declined = remaining.without(&made);
-        UnusedResources { agent, made, declined }
+        let created = (&remaining + &resized).without(&offered);
+        let declined = remaining.without(&created);
+        UnusedResources { agent, created, declined }
     }
 
     /// Returns the sequence number for the agent's next launch or operation. The agent uses the number to apply each

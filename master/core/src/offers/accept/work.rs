@@ -48,7 +48,7 @@ impl Master {
     /// Checks the work of the launches. Each launch copies and sorts the offered resources, even if it fails.
     fn check_launch_work(&self, accept: &call::Accept) -> Result<(), String> {
         let operations = &accept.operations;
-        let groups = operations.iter().filter(|of| of.launch_group.is_some()).count();
+        let groups = operations.iter().filter(|operation| operation.launch_group.is_some()).count();
         let launches = count_tasks(operations) + groups;
         if launches <= FEW_LAUNCHES {
             return Ok(());
@@ -65,20 +65,22 @@ impl Master {
         let reserved = operations.iter().flat_map(|of| &of.reserve).flat_map(|of| &of.resources);
         let created = operations.iter().flat_map(|of| &of.create).flat_map(|of| &of.volumes);
         let resources = scanned.iter().chain(reserved).chain(created);
-        let each: usize = resources.map(|of| 1 + resource_bytes(of) / LAUNCH_BYTES).sum();
-        if launches * each <= WORK_MAX {
+        let work_per_launch: usize =
+            resources.map(|resource| 1 + resource_bytes(resource) / LAUNCH_BYTES).sum();
+        if launches * work_per_launch <= WORK_MAX {
             return Ok(());
         }
         Err(format!(
             "accept.operations has {launches} tasks and task groups, but the limit per call is {} \
              because the agent has many reservations and volumes; use several calls",
-            FEW_LAUNCHES.max(WORK_MAX / each)
+            FEW_LAUNCHES.max(WORK_MAX / work_per_launch)
         ))
     }
 
     /// Checks the work of operations such as RESERVE. A single operation is always allowed.
     fn check_operation_work(&self, accept: &call::Accept) -> Result<(), String> {
-        let changes = accept.operations.iter().filter(|of| resource_lists(of).next().is_some());
+        let changes =
+            accept.operations.iter().filter(|operation| resource_lists(operation).next().is_some());
         let operations = changes.clone().count();
         if operations <= 1 {
             return Ok(());
@@ -87,11 +89,11 @@ impl Master {
         let mut resources = weight(&agent.total().to_proto());
         // Each DESTROY scans the agent's tasks, including the tasks that this call launches.
         let tasks = agent.tasks().len() + count_tasks(&accept.operations);
-        let destroys = changes.clone().filter(|of| of.destroy.is_some()).count();
+        let destroys = changes.clone().filter(|operation| operation.destroy.is_some()).count();
         let mut work = if destroys == 0 { 0 } else { destroys * self.destroy_work(agent, accept) };
         for operation in changes {
-            let named: usize = resource_lists(operation).map(<[_]>::len).sum();
-            work += (PASSES + named) * resources;
+            let resource_count: usize = resource_lists(operation).map(<[_]>::len).sum();
+            work += (PASSES + resource_count) * resources;
             // Later operations also scan the reservations and volumes that this operation adds.
             resources += operation.reserve.as_ref().map_or(0, |reserve| weight(&reserve.resources));
             resources += operation.create.as_ref().map_or(0, |create| weight(&create.volumes));
@@ -108,10 +110,10 @@ impl Master {
 
     /// Estimates the work of scanning the resources of the agent's tasks and of the tasks that the call launches.
     fn destroy_work(&self, agent: &Agent, accept: &call::Accept) -> usize {
-        let placed = agent.tasks().iter().filter_map(|(f, task)| self.frameworks.task(f, task));
-        let placed = placed.map(|task| task.resources.iter().count());
+        let existing = agent.tasks().iter().filter_map(|(f, task)| self.frameworks.task(f, task));
+        let existing = existing.map(|task| task.resources.iter().count());
         let launched = accept.operations.iter().flat_map(tasks_of).map(|task| task.resources.len());
-        placed.chain(launched).map(|resources| resources.max(TASK_WORK)).sum()
+        existing.chain(launched).map(|resources| resources.max(TASK_WORK)).sum()
     }
 }
 

@@ -11,9 +11,9 @@
 //! | 1 | everything that is not named below |
 //! | 2 | the format itself ([`PutFormat`]), [`Feature::MasterVersions`], [`Feature::Digests`] |
 //!
-//! To add a command or field: extend this table, raise [`NEWEST_FORMAT`] (once per release), add a [`Feature`], and
-//! check [`Master::may`] before writing it. This includes new fields of existing commands, which older masters would
-//! drop.
+//! To add a command or field: extend this table, raise [`NEWEST_FORMAT`] (once per release), add a
+//! [`Feature`], and check [`Master::supports`] before writing it. This includes new fields of existing
+//! commands, which older masters would drop.
 
 use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::storage::v1::{CommandBatch, MasterRecord, PutFormat, PutMasters};
@@ -61,17 +61,17 @@ pub enum TooNew {
     Command,
 }
 
-/// Checks that a master that supports formats up to `known` can apply `batch`. Skipping unknown content would make its
-/// state diverge.
+/// Checks that a master that supports formats up to `supported` can apply `batch`. Skipping unknown content
+/// would make its state diverge.
 ///
 /// # Errors
 /// Fails if the batch contains an unknown command or a newer format.
-pub fn check_known(batch: &CommandBatch, known: u32) -> Result<(), TooNew> {
+pub fn check_known(batch: &CommandBatch, supported: u32) -> Result<(), TooNew> {
     for command in &batch.commands {
         match &command.command {
             None => return Err(TooNew::Command),
-            Some(Kind::PutFormat(put)) if put.format > known => {
-                return Err(TooNew::Format { found: put.format, known });
+            Some(Kind::PutFormat(put)) if put.format > supported => {
+                return Err(TooNew::Format { found: put.format, known: supported });
             }
             Some(_) => {}
         }
@@ -88,13 +88,13 @@ impl Registry {
 
 impl Master {
     /// Returns whether all masters support the feature, so that it may be used.
-    pub(super) fn may(&self, feature: Feature) -> bool {
+    pub(super) fn supports(&self, feature: Feature) -> bool {
         self.masters.format >= feature.since()
     }
 
     /// Returns whether agents may reregister with a task digest.
-    pub(crate) fn may_take_digests(&self) -> bool {
-        self.may(Feature::Digests)
+    pub(crate) fn accepts_digests(&self) -> bool {
+        self.supports(Feature::Digests)
     }
 
     /// Returns the log position that must be committed before agents may use the features of the current format.
@@ -103,7 +103,7 @@ impl Master {
     }
 
     /// Checks whether a master that supports formats up to `format` may join.
-    pub(super) fn check_newcomer(&self, format: u32) -> Result<(), Refusal> {
+    pub(super) fn check_joining_master(&self, format: u32) -> Result<(), Refusal> {
         let format = format.max(FIRST_FORMAT);
         if format >= self.masters.format {
             return Ok(());
@@ -116,11 +116,11 @@ impl Master {
         )))
     }
 
-    /// Records the software release of each master in `said`, and the newest registry format that it supports. Masters
-    /// that are not listed stay unchanged.
-    pub(crate) fn record_master_versions(&mut self, said: Vec<MasterRecord>) -> Outcome {
+    /// Records the software release of each master in `versions`, and the newest registry format that it
+    /// supports. Masters that are not listed stay unchanged.
+    pub(crate) fn record_master_versions(&mut self, versions: Vec<MasterRecord>) -> Outcome {
         let mut changed = Vec::new();
-        for MasterRecord { node_id, release, format, .. } in said {
+        for MasterRecord { node_id, release, format, .. } in versions {
             let Some(master) = self.masters.by_node.get_mut(&node_id) else { continue };
             if (&master.release, master.format) != (&release, format) {
                 master.release = release;
@@ -131,13 +131,13 @@ impl Master {
         // The fields `release` and `format` may be written to the registry only once the cluster supports
         // `Feature::MasterVersions`. So write the records of all masters when that feature becomes available, and only
         // the changed records afterwards.
-        let were_written = self.may(Feature::MasterVersions);
+        let were_written = self.supports(Feature::MasterVersions);
         self.raise_format();
-        if self.may(Feature::MasterVersions) {
-            let is_news =
+        if self.supports(Feature::MasterVersions) {
+            let needs_write =
                 |master: &&MasterRecord| !were_written || changed.contains(&master.node_id);
             let masters: Vec<MasterRecord> =
-                self.masters.by_node.values().filter(is_news).cloned().collect();
+                self.masters.by_node.values().filter(needs_write).cloned().collect();
             if !masters.is_empty() {
                 self.output.persist(Kind::PutMasters(PutMasters { masters }));
             }

@@ -10,7 +10,7 @@ use mezzo_authorization::Action;
 use mezzo_master_allocator::Quota;
 use mezzo_types::{Now, OfferId, Quantities, ResourceOperation, Resources, top_level_role};
 
-use super::of;
+use super::allocator_quota;
 use crate::effect::Refusal;
 use crate::master::Master;
 
@@ -23,7 +23,7 @@ struct ConsumptionChange<'a> {
 
 impl<'a> ConsumptionChange<'a> {
     /// Returns the change that a RESERVE causes, or `None` for another operation.
-    fn of_reservation(operation: &'a ResourceOperation) -> Option<Self> {
+    fn from_reservation(operation: &'a ResourceOperation) -> Option<Self> {
         let ResourceOperation::Reserve { source, resources } = operation else { return None };
         let (added, released) =
             (reserved_beyond(resources, source), reserved_beyond(source, resources));
@@ -40,7 +40,7 @@ impl Master {
         operation: &ResourceOperation,
         rescindable: &dyn Fn(&str) -> bool,
     ) -> Result<(), Refusal> {
-        if self.quotas.is_empty() || self.fits_beside_offers(principal, operation) {
+        if self.quotas.is_empty() || self.fits_without_rescinding(principal, operation) {
             return Ok(());
         }
         self.check_without_offers(principal, operation, &|_| true).map_err(Refusal::Forbidden)?;
@@ -62,7 +62,7 @@ impl Master {
         operation: &ResourceOperation,
         rescindable: &dyn Fn(&str) -> bool,
     ) {
-        let Some(change) = ConsumptionChange::of_reservation(operation) else { return };
+        let Some(change) = ConsumptionChange::from_reservation(operation) else { return };
         for role in change.added.keys() {
             let Some(quota) = self.binding_quota(principal, role) else { continue };
             let consumed = self.allocator.quota_consumption(role);
@@ -100,8 +100,12 @@ impl Master {
     /// Returns whether the operation respects the quotas even if no offer is rescinded. This check uses only the
     /// allocator's sums. If it passes, the offers need not be scanned, because rescinding an offer only makes more
     /// room.
-    fn fits_beside_offers(&self, principal: Option<&str>, operation: &ResourceOperation) -> bool {
-        let Some(change) = ConsumptionChange::of_reservation(operation) else { return true };
+    fn fits_without_rescinding(
+        &self,
+        principal: Option<&str>,
+        operation: &ResourceOperation,
+    ) -> bool {
+        let Some(change) = ConsumptionChange::from_reservation(operation) else { return true };
         if self.check_limits(principal, &change).is_err() {
             return false;
         }
@@ -126,10 +130,12 @@ impl Master {
         operation: &ResourceOperation,
         ignored: &dyn Fn(&str) -> bool,
     ) -> Result<(), String> {
-        let Some(mut change) = ConsumptionChange::of_reservation(operation) else { return Ok(()) };
+        let Some(mut change) = ConsumptionChange::from_reservation(operation) else {
+            return Ok(());
+        };
         for (_, offer) in self.offers.iter().filter(|(_, offer)| ignored(&offer.role)) {
             let released = change.released.entry(top_level_role(&offer.role)).or_default();
-            released.add_all(&open_amounts(&offer.resources));
+            released.add_all(&unreserved_amounts(&offer.resources));
         }
         self.check_limits(principal, &change)?;
         self.check_guarantees(principal, &change)
@@ -166,11 +172,14 @@ impl Master {
     ) -> Result<(), String> {
         let missing = self.missing_headroom(principal, change);
         for (role, added) in &change.added {
-            let own = self.quotas.by_role.get(*role).map(|quota| of(quota).guarantees);
+            let guarantees =
+                self.quotas.by_role.get(*role).map(|quota| allocator_quota(quota).guarantees);
             let consumed = self.consumption_after(role, change);
             for (name, amount) in added.iter() {
-                let is_own = own.as_ref().is_some_and(|own| consumed.get(name) <= own.get(name));
-                if !is_own && !missing.get(name).is_zero() {
+                let is_guaranteed = guarantees
+                    .as_ref()
+                    .is_some_and(|guarantees| consumed.get(name) <= guarantees.get(name));
+                if !is_guaranteed && !missing.get(name).is_zero() {
                     return Err(format!(
                         "reserving {name}:{amount} for role '{role}' would leave too little free \
                          for the quota guarantees of other roles: reserve less, or ask an operator \
@@ -232,7 +241,8 @@ impl Master {
     /// Returns the role's quota, unless `principal` may update that quota.
     fn binding_quota(&self, principal: Option<&str>, role: &str) -> Option<Quota> {
         let quota = self.quotas.by_role.get(role)?;
-        (!self.acls.allow(principal, Action::UpdateQuotas, Some(role))).then(|| of(quota))
+        (!self.acls.allow(principal, Action::UpdateQuotas, Some(role)))
+            .then(|| allocator_quota(quota))
     }
 
     /// Returns the offers to the `selected` roles, each with the amounts that it adds to its role's quota consumption.
@@ -240,13 +250,13 @@ impl Master {
         self.offers
             .iter()
             .filter(|(_, offer)| selected(&offer.role))
-            .map(|(id, offer)| (id.clone(), open_amounts(&offer.resources)))
+            .map(|(id, offer)| (id.clone(), unreserved_amounts(&offer.resources)))
             .collect()
     }
 }
 
 /// Returns the amounts of the resources that are neither reserved nor revocable.
-fn open_amounts(resources: &Resources) -> Quantities {
+fn unreserved_amounts(resources: &Resources) -> Quantities {
     resources.unreserved().non_revocable().quantities()
 }
 

@@ -72,7 +72,7 @@ pub(crate) struct Task {
     pub(crate) unreachable_since_unix_ns: Option<i64>,
     /// The state under which the task is counted in the per-state task metrics. After a failover it is `None` until the
     /// agent reports the task.
-    pub(crate) counted: Option<TaskState>,
+    pub(crate) counted_state: Option<TaskState>,
 }
 
 impl Task {
@@ -103,7 +103,7 @@ impl Task {
             holds_resources: true,
             kill: None,
             unreachable_since_unix_ns: None,
-            counted: None,
+            counted_state: None,
         }
     }
 
@@ -153,7 +153,7 @@ impl Task {
 
     /// Moves the task to `state` in the per-state task metrics. `None` removes the task from them.
     pub(crate) fn count_as(&mut self, statistics: &mut Statistics, state: Option<TaskState>) {
-        let before = std::mem::replace(&mut self.counted, state);
+        let before = std::mem::replace(&mut self.counted_state, state);
         statistics.task_moved(before.map(|s| s as i32), state.map(|s| s as i32));
     }
 
@@ -176,8 +176,8 @@ impl Task {
                 TaskStatus { uuid: None, ..reported.clone() }
             }
             _ => {
-                let known = mezzo_types::is_terminal(self.state).then_some(self.state);
-                let state = known.unwrap_or(lost);
+                let terminal_state = mezzo_types::is_terminal(self.state).then_some(self.state);
+                let state = terminal_state.unwrap_or(lost);
                 from_master(now, &self.id, Some(&self.agent), state, Some(reason), message)
             }
         }
@@ -198,8 +198,8 @@ impl Task {
             status_update_uuid: self.unacknowledged.as_ref().and_then(|s| s.uuid.clone()),
             labels: info.and_then(|i| i.labels.clone()),
             discovery: info.and_then(|i| i.discovery.clone()),
-            container: info.and_then(|i| i.container.as_ref().map(shown)),
-            health_check: info.and_then(|i| i.health_check.as_ref().map(shown)),
+            container: info.and_then(|i| i.container.as_ref().map(without_secrets)),
+            health_check: info.and_then(|i| i.health_check.as_ref().map(without_secrets)),
             kill_policy: info.and_then(|i| i.kill_policy),
             user: info.and_then(user_of).map(str::to_owned),
             limits: info.map(|i| i.limits.clone()).unwrap_or_default(),
@@ -220,8 +220,8 @@ impl Task {
 }
 
 /// Returns a copy without secrets, for the API view (the copy of the state that serves reads).
-pub(crate) fn shown<T: HasSecrets>(whole: &T) -> T {
-    let mut shown = whole.clone();
-    shown.withhold_secrets();
-    shown
+pub(crate) fn without_secrets<T: HasSecrets>(value: &T) -> T {
+    let mut copy = value.clone();
+    copy.withhold_secrets();
+    copy
 }

@@ -105,7 +105,7 @@ fn limits_memory_of_unacknowledged_operations() {
     assert_eq!(flood(&mut rig, 40..50).0.len(), 1, "an acknowledgement frees memory");
 
     rig.cluster.call(rig.stream, &rig.id, call::Type::Teardown, |_| ()).expect("removed");
-    rig.stream = rig.cluster.subscribe(capable());
+    rig.stream = rig.cluster.subscribe(capable_framework());
     rig.id = rig.events().remove(0).subscribed.expect("SUBSCRIBED").framework_id;
     rig.next_offer();
     let (sent, refusal) = flood(&mut rig, 0..10);
@@ -116,7 +116,8 @@ fn limits_memory_of_unacknowledged_operations() {
     // Use the role `batch` for the second principal, because `web` is too close to the per-role size limit for another
     // reservation of this size.
     let (principal, roles) = (Some("other".into()), vec!["batch".into()]);
-    rig.stream = rig.cluster.subscribe(v1::FrameworkInfo { principal, roles, ..capable() });
+    rig.stream =
+        rig.cluster.subscribe(v1::FrameworkInfo { principal, roles, ..capable_framework() });
     rig.id = rig.events().remove(0).subscribed.expect("SUBSCRIBED").framework_id;
     rig.next_offer();
     let (sent, refusal) = flood(&mut rig, 0..20);
@@ -136,7 +137,10 @@ fn limits_memory_of_pending_operations_per_principal() {
         rig.cluster.operate(&rig.agent, large.clone()).expect("below the limit");
     }
     let refused = rig.cluster.operate(&rig.agent, reserve("cpus:1")).expect_err("at the limit");
-    assert!(matches!(&refused, Refusal::Conflict(why) if why.contains("bytes of")), "{refused}");
+    assert!(
+        matches!(&refused, Refusal::Conflict(message) if message.contains("bytes of")),
+        "{refused}"
+    );
     let pending = rig.sent();
 
     // The framework and the operator both lack a principal, so they share one limit on pending operations.
@@ -148,7 +152,7 @@ fn limits_memory_of_pending_operations_per_principal() {
     let principal = Some("other".to_owned());
     let mut resources = reserved("cpus:1");
     resources[0].reservations[0].principal.clone_from(&principal);
-    rig.stream = rig.cluster.subscribe(v1::FrameworkInfo { principal, ..capable() });
+    rig.stream = rig.cluster.subscribe(v1::FrameworkInfo { principal, ..capable_framework() });
     rig.id = rig.events().remove(0).subscribed.expect("SUBSCRIBED").framework_id;
     rig.next_offer();
     rig.accept(vec![reserve_all(resources)]);
@@ -185,7 +189,10 @@ fn limits_pending_volumes_of_an_operator_until_the_agent_confirms() {
         .cluster
         .operate(&rig.agent, destroy(volume("0", 1)))
         .expect_err("the request should exceed the limit");
-    assert!(matches!(&refused, Refusal::Conflict(why) if why.contains("256 volumes")), "{refused}");
+    assert!(
+        matches!(&refused, Refusal::Conflict(message) if message.contains("256 volumes")),
+        "{refused}"
+    );
 
     let sent = rig.sent();
     rig.finish(&sent[0], 1);
@@ -205,7 +212,10 @@ fn rejects_volume_whose_role_is_too_long_for_a_directory_name() {
     };
     create_in("r".repeat(255)).expect("created");
     let refused = create_in(format!("eng/{}", "r".repeat(252))).expect_err("too long");
-    assert!(matches!(&refused, Refusal::BadRequest(why) if why.contains("256 bytes")), "{refused}");
+    assert!(
+        matches!(&refused, Refusal::BadRequest(message) if message.contains("256 bytes")),
+        "{refused}"
+    );
 }
 
 #[test]
@@ -288,7 +298,7 @@ fn limits_operation_status_of_an_agent() {
     };
     let operation_uuid = rig.sent().remove(0).operation_uuid;
     let update = OperationUpdate { operation_uuid, status: Some(status), ..Default::default() };
-    rig.cluster.agent_says(rig.link, ToMaster::OperationUpdate(Box::new(update)));
+    rig.cluster.send_from_agent(rig.link, ToMaster::OperationUpdate(Box::new(update)));
     let operation = rig.cluster.master.operations.iter().next().expect("not acknowledged");
     assert!(operation.ended());
     assert!(mezzo_proto::memory_of(operation.latest()) < 10_000);

@@ -4,24 +4,24 @@ use mezzo_proto::v1::quota::QuotaConfig;
 
 use super::*;
 use crate::OperatorCommand;
-use crate::tests::operator_commands::done;
+use crate::tests::operator_commands::assert_done;
 
 const NO_QUOTA_UPDATES: &str =
     r#"{"update_quotas": [{"principals": {"type": "ANY"}, "roles": {"type": "NONE"}}]}"#;
 
 /// Limits the role `web` to two of the agent's four CPUs, and offers these two CPUs.
-fn limited(acls: &str) -> Rig {
+fn rig_with_limit(acls: &str) -> Rig {
     let mut rig = Rig::new();
     let limits = [("cpus".to_owned(), v1::value::Scalar { value: 2.0 })].into();
     let quotas = vec![QuotaConfig { role: "web".to_owned(), limits, ..QuotaConfig::default() }];
-    done(&mut rig.cluster, OperatorCommand::UpdateQuotas { quotas, force: false });
+    assert_done(&mut rig.cluster, OperatorCommand::UpdateQuotas { quotas, force: false });
     rig.set_acls(acls);
     rig.next_offer();
     rig
 }
 
 /// Guarantees `web_cpus` to the role `web`, and three of the agent's four CPUs to `db`, which has no framework.
-fn guaranteed(acls: &str, web_cpus: f64) -> Rig {
+fn rig_with_guarantees(acls: &str, web_cpus: f64) -> Rig {
     let mut rig = Rig::new();
     let quota = |role: &str, value| QuotaConfig {
         role: role.to_owned(),
@@ -29,7 +29,7 @@ fn guaranteed(acls: &str, web_cpus: f64) -> Rig {
         ..QuotaConfig::default()
     };
     let quotas = vec![quota("db", 3.0), quota("web", web_cpus)];
-    done(&mut rig.cluster, OperatorCommand::UpdateQuotas { quotas, force: true });
+    assert_done(&mut rig.cluster, OperatorCommand::UpdateQuotas { quotas, force: true });
     rig.set_acls(acls);
     rig.next_offer();
     rig
@@ -49,7 +49,7 @@ pub(super) fn reserve_cpu(roles: &[&str]) -> Operation {
 
 #[test]
 fn rejects_reservation_above_quota_limit() {
-    let mut rig = limited(NO_QUOTA_UPDATES);
+    let mut rig = rig_with_limit(NO_QUOTA_UPDATES);
     rig.cluster.operate(&rig.agent, reserve("cpus:2")).expect("offers do not count");
     for role in ["web", "web/a"] {
         let refusal = rig.cluster.operate(&rig.agent, reserve_cpu(&[role])).expect_err("too much");
@@ -63,7 +63,7 @@ fn rejects_reservation_above_quota_limit() {
 
 #[test]
 fn reservation_rescinds_offer_above_quota_limit() {
-    let mut rig = limited(NO_QUOTA_UPDATES);
+    let mut rig = rig_with_limit(NO_QUOTA_UPDATES);
     rig.cluster.operate(&rig.agent, reserve("cpus:1")).expect("within the limit");
     let rescind = rig.events().into_iter().find_map(|event| event.rescind).expect("RESCIND");
     assert_eq!(rescind.offer_id, rig.offer.id);
@@ -71,13 +71,13 @@ fn reservation_rescinds_offer_above_quota_limit() {
 
 #[test]
 fn caller_that_may_update_quota_reserves_above_limit() {
-    let mut rig = limited("{}");
+    let mut rig = rig_with_limit("{}");
     rig.cluster.operate(&rig.agent, reserve("cpus:3")).expect("the caller is exempt");
 }
 
 #[test]
 fn rejects_reservation_that_takes_guarantee_of_other_role() {
-    let mut rig = guaranteed(NO_QUOTA_UPDATES, 0.5);
+    let mut rig = rig_with_guarantees(NO_QUOTA_UPDATES, 0.5);
     let refusal = rig.cluster.operate(&rig.agent, reserve("cpus:2")).expect_err("too much");
     assert_eq!(refusal.http_code(), 403);
     assert!(refusal.to_string().contains("guarantees of other roles"), "{refusal}");
@@ -86,26 +86,26 @@ fn rejects_reservation_that_takes_guarantee_of_other_role() {
 
 #[test]
 fn reservation_rescinds_offer_that_guarantee_needs() {
-    let mut rig = guaranteed(NO_QUOTA_UPDATES, 0.5);
+    let mut rig = rig_with_guarantees(NO_QUOTA_UPDATES, 0.5);
     rig.cluster.operate(&rig.agent, reserve("cpus:1")).expect("offers do not count");
     assert!(rig.saw_rescind());
 }
 
 #[test]
 fn role_reserves_own_guarantee_in_overcommitted_cluster() {
-    let mut rig = guaranteed(NO_QUOTA_UPDATES, 2.0);
+    let mut rig = rig_with_guarantees(NO_QUOTA_UPDATES, 2.0);
     rig.cluster.operate(&rig.agent, reserve("cpus:2")).expect("within the guarantee");
 }
 
 #[test]
 fn caller_that_may_update_quota_reserves_guarantee_of_other_role() {
-    let mut rig = guaranteed("{}", 0.5);
+    let mut rig = rig_with_guarantees("{}", 0.5);
     rig.cluster.operate(&rig.agent, reserve("cpus:4")).expect("the caller is exempt");
 }
 
 #[test]
 fn quota_limit_does_not_let_tenant_rescind_offer_of_other_role() {
-    let mut rig = limited(
+    let mut rig = rig_with_limit(
         r#"{"permissive": false,
             "reserve_resources": [{"principals": {"type": "ANY"}, "roles": {"values": ["web/a"]}}]}"#,
     );
@@ -117,10 +117,10 @@ fn quota_limit_does_not_let_tenant_rescind_offer_of_other_role() {
 #[test]
 fn scans_no_offers_if_quotas_leave_room_for_reservation() {
     for (mut rig, operation) in [
-        (limited("{}"), reserve("cpus:3")),
-        (guaranteed("{}", 0.5), reserve("cpus:4")),
-        (limited(NO_QUOTA_UPDATES), reserve("mem:1")),
-        (guaranteed(NO_QUOTA_UPDATES, 0.5), reserve_cpu(&["db"])),
+        (rig_with_limit("{}"), reserve("cpus:3")),
+        (rig_with_guarantees("{}", 0.5), reserve("cpus:4")),
+        (rig_with_limit(NO_QUOTA_UPDATES), reserve("mem:1")),
+        (rig_with_guarantees(NO_QUOTA_UPDATES, 0.5), reserve_cpu(&["db"])),
     ] {
         let operation = ResourceOperation::from_proto(&operation).expect("valid");
         let rescindable = |role: &str| -> bool { panic!("scanned an offer to '{role}'") };
@@ -135,7 +135,7 @@ fn rejects_reservation_that_takes_offered_guarantee_of_other_role() {
     let mut rig = Rig::new();
     let guarantees = [("cpus".to_owned(), v1::value::Scalar { value: 4.0 })].into();
     let quotas = vec![QuotaConfig { role: "web".to_owned(), guarantees, ..QuotaConfig::default() }];
-    done(&mut rig.cluster, OperatorCommand::UpdateQuotas { quotas, force: false });
+    assert_done(&mut rig.cluster, OperatorCommand::UpdateQuotas { quotas, force: false });
     rig.set_acls(NO_QUOTA_UPDATES);
     let refusal = rig.cluster.operate(&rig.agent, reserve_cpu(&["db"])).expect_err("guaranteed");
     assert!(refusal.to_string().contains("guarantees of other roles"), "{refusal}");

@@ -25,7 +25,7 @@ struct Case {
 impl Case {
     /// Sends the call to a new leader, and checks that the leader still works. Returns the number of bytes that the
     /// call added to the log, or `None` if the call added nothing or was partly rejected.
-    fn attempt(&self, what: &str, sizes: &Sizes) -> Option<usize> {
+    fn attempt(&self, description: &str, sizes: &Sizes) -> Option<usize> {
         let mut world = World::new();
         for call in &self.setup {
             world.send_operator_call(call.clone());
@@ -40,17 +40,17 @@ impl Case {
                 || event.update_operation_status.is_some()
                 || event.error.is_some()
         });
-        world.check(&format!("{} with {what}", self.name));
+        world.check(&format!("{} with {description}", self.name));
         (bytes > 0 && !has_failure).then_some(bytes)
     }
 
     /// Sends the call with each string at its largest accepted size, then with all strings large together, and then
     /// with each list at its largest accepted length. Returns the most bytes that an accepted call added to the log.
     fn search_limits(&self) -> usize {
-        let mut most_bytes: usize = 0;
-        let mut attempt = |what: String, paddings, list| {
-            let bytes = self.attempt(&what, &Sizes { paddings, list });
-            most_bytes = most_bytes.max(bytes.unwrap_or(0));
+        let mut max_bytes: usize = 0;
+        let mut attempt = |description: String, paddings, list| {
+            let bytes = self.attempt(&description, &Sizes { paddings, list });
+            max_bytes = max_bytes.max(bytes.unwrap_or(0));
             bytes
         };
         let mut limits = Vec::new();
@@ -77,7 +77,7 @@ impl Case {
                 attempt(format!("{count} elements in {path}"), up_to(padding), Some((index, count)))
             });
         }
-        most_bytes
+        max_bytes
     }
 }
 
@@ -141,7 +141,8 @@ fn prerequisites(kind: master::call::Type) -> &'static [master::call::Type] {
 fn operator_cases(schema: &Schema) -> Vec<Case> {
     let world = World::new();
     let template = |kind: &master::call::Type| {
-        let (_, body) = OPERATOR_CALLS.iter().find(|(of, _)| of == kind).expect("a template");
+        let (_, body) =
+            OPERATOR_CALLS.iter().find(|(call_type, _)| call_type == kind).expect("a template");
         world.operator_call(*kind, body).encode_to_vec()
     };
     let case = |(kind, _): &(master::call::Type, &str)| Case {
@@ -182,9 +183,9 @@ fn registration_case(schema: &Schema) -> Case {
 /// largest accepted call must add to the log. Reaching that minimum proves that the search got past validation.
 fn check_limits(cases: &[Case], expected: &[(&str, usize)]) {
     let logged = Vec::from_iter(cases.iter().map(|case| (case.name, case.search_limits())));
-    for (call, least) in expected {
-        let is_reached = logged.iter().any(|(name, bytes)| name == call && bytes >= least);
-        assert!(is_reached, "no {call} added {least} bytes to the log: {logged:?}");
+    for (call, minimum) in expected {
+        let is_reached = logged.iter().any(|(name, bytes)| name == call && bytes >= minimum);
+        assert!(is_reached, "no {call} added {minimum} bytes to the log: {logged:?}");
     }
 }
 
@@ -238,7 +239,7 @@ fn leader_refuses_command_larger_than_log_entry() {
     let maintenance = PutMaintenance { schedule: None, machines: machines.into() };
     let mut world = World::recover(Registry { maintenance, ..Registry::default() });
     let command = Box::new(OperatorCommand::StartMaintenance(vec![id("h".to_owned())]));
-    let refusal = world.ask(|request| Input::Command { request, command });
+    let refusal = world.request(|request| Input::Command { request, command });
     assert!(matches!(refusal, Some(Refusal::TooLarge(_))), "{refusal:?}");
     assert_eq!(std::mem::take(&mut world.leader.unlogged).len(), 1);
     world.check("a command that is larger than a log entry");

@@ -8,7 +8,7 @@ use mezzo_master_core::Registry;
 #[derive(Debug, Default)]
 pub(crate) struct RegistriesAgree {
     /// The first registry observed at each index.
-    known: BTreeMap<u64, Registry>,
+    by_index: BTreeMap<u64, Registry>,
 }
 
 impl RegistriesAgree {
@@ -18,20 +18,20 @@ impl RegistriesAgree {
     ///
     /// # Errors
     /// Fails if another master had a different registry at that index.
-    pub(crate) fn has(
+    pub(crate) fn check_registry(
         &mut self,
         member: u64,
         index: u64,
         registry: &Registry,
     ) -> Result<(), String> {
-        match self.known.get(&index) {
-            Some(known) if known == registry => Ok(()),
-            Some(known) => Err(format!(
+        match self.by_index.get(&index) {
+            Some(earlier) if earlier == registry => Ok(()),
+            Some(earlier) => Err(format!(
                 "at entry {index}, member {member} has the registry {registry:?}, but \
-                 another member had {known:?}"
+                 another member had {earlier:?}"
             )),
             None => {
-                self.known.insert(index, registry.clone());
+                self.by_index.insert(index, registry.clone());
                 Ok(())
             }
         }

@@ -24,7 +24,7 @@ impl ResponsesMatchLog {
     }
 
     /// Records a read request. `last` is the last committed index.
-    pub(crate) fn read_asked(&mut self, token: u64, last: u64) {
+    pub(crate) fn read_requested(&mut self, token: u64, last: u64) {
         self.reads.insert(token, last);
     }
 
@@ -71,7 +71,7 @@ impl ResponsesMatchLog {
     /// Checks the answer to the read request `token`.
     ///
     /// - `index` is the log index at which the read was served.
-    /// - `told` is the index up to which the serving member has received committed entries.
+    /// - `delivered` is the index up to which the serving member has received committed entries.
     /// - `last` is the index of the last committed entry at or before `index`.
     ///
     /// # Errors
@@ -81,14 +81,14 @@ impl ResponsesMatchLog {
         &mut self,
         token: u64,
         index: u64,
-        told: u64,
+        delivered: u64,
         last: u64,
     ) -> Result<(), String> {
         match self.reads.remove(&token) {
             Some(committed) if index < committed => {
                 Err(format!("read {token} at entry {index} misses entry {committed}"))
             }
-            Some(_) if told < last => Err(format!(
+            Some(_) if delivered < last => Err(format!(
                 "read {token} is answered before entry {last}, which it depends on, was delivered"
             )),
             Some(_) => Ok(()),

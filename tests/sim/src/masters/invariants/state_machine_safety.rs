@@ -13,31 +13,35 @@ pub(crate) struct StateMachineSafety {
 impl StateMachineSafety {
     pub(crate) const NAME: &str = "state-machine-safety";
 
-    /// Records that `member` received a committed entry. `before` is the index of its previous entry.
+    /// Records that `member` received a committed entry. `previous` is the index of its previous entry.
     ///
     /// # Errors
     /// Fails if the entry or its position differs from what other members received.
     pub(crate) fn committed(
         &mut self,
         member: u64,
-        before: u64,
+        previous: u64,
         index: u64,
         term: u64,
         payload: &[u8],
     ) -> Result<(), String> {
-        if index <= before {
-            return Err(format!("member {member} receives entry {index} after entry {before}"));
+        if index <= previous {
+            return Err(format!("member {member} receives entry {index} after entry {previous}"));
         }
-        let between = (Bound::Excluded(before), Bound::Excluded(index));
+        let between = (Bound::Excluded(previous), Bound::Excluded(index));
         if let Some((missed, _)) = self.entries.range(between).next() {
             return Err(format!(
                 "member {member} receives entry {index}, but never received entry {missed}"
             ));
         }
         match self.entries.get(&index) {
-            Some((known, bytes)) if (*known, bytes.as_slice()) == (term, payload) => Ok(()),
-            Some((known, _)) => Err(format!(
-                "entry {index} of term {known} was committed, but member {member} has a different entry at that \
+            Some((committed_term, bytes))
+                if (*committed_term, bytes.as_slice()) == (term, payload) =>
+            {
+                Ok(())
+            }
+            Some((committed_term, _)) => Err(format!(
+                "entry {index} of term {committed_term} was committed, but member {member} has a different entry at that \
                  index, of term {term}"
             )),
             None => {

@@ -20,7 +20,7 @@ use mezzo_store::simulated::SimulatedCrash;
 use mezzo_store::{crashed_copy, written_logs};
 use tempfile::TempDir;
 
-use super::snapshots::with_an_arrived_state;
+use super::snapshots::with_received_snapshot;
 use super::*;
 use crate::masters::disk::Disk;
 
@@ -33,7 +33,7 @@ fn directory(world: &World, id: u64) -> &Path {
 
 /// Copies the store in `directory` as it would be after a crash that loses the last `lost` bytes of its write-ahead
 /// log.
-fn after_death(directory: &Path, lost: u64) -> Disk {
+fn disk_after_crash(directory: &Path, lost: u64) -> Disk {
     let copy = TempDir::new_in("/dev/shm")
         .or_else(|_| TempDir::new())
         .expect("a temporary directory should be created");
@@ -46,31 +46,31 @@ type DisksAtCrash = Rc<RefCell<BTreeMap<u64, Disk>>>;
 
 /// Arranges a crash: the `nth` time that any process reaches the fault point `step`, that process dies.
 fn die_at(world: &World, step: &'static str, nth: u32) -> DisksAtCrash {
-    let left = DisksAtCrash::default();
+    let copies_at_crash = DisksAtCrash::default();
     let stores: Vec<(u64, PathBuf)> =
         world.members.keys().map(|id| (*id, directory(world, *id).to_owned())).collect();
-    let (slot, mut passed) = (Rc::clone(&left), 0);
+    let (slot, mut passed) = (Rc::clone(&copies_at_crash), 0);
     on_step(Some(Box::new(move |name| {
         passed += u32::from(name == step);
         if name == step && passed == nth {
-            let copies = stores.iter().map(|(id, store)| (*id, after_death(store, 0)));
+            let copies = stores.iter().map(|(id, store)| (*id, disk_after_crash(store, 0)));
             slot.borrow_mut().extend(copies);
             resume_unwind(Box::new(SimulatedCrash));
         }
     })));
-    left
+    copies_at_crash
 }
 
-/// Waits until a member crashes at `step`, a named fault point in the replicated log's code. Then replaces that
-/// member's store with the copy in `left`, which was taken at the moment of the crash. Returns the member's id.
-fn wait_for_crash(world: &mut World, left: &DisksAtCrash, step: &str) -> u64 {
+/// Waits until a member crashes at `step`, a named fault point in the replicated log's code. Then replaces
+/// that member's store with its copy in `copies_at_crash`. Returns the member's id.
+fn wait_for_crash(world: &mut World, copies_at_crash: &DisksAtCrash, step: &str) -> u64 {
     let expected = format!("a member crashes at {step}");
     let count = world.members.len();
     world.run_until(&expected, |world| world.alive().len() < count);
     on_step(None);
     let dead = world.members.values_mut().find(|member| member.process.is_none());
     let dead = dead.expect("a member should have crashed");
-    dead.disk = left
+    dead.disk = copies_at_crash
         .borrow_mut()
         .remove(&dead.id)
         .expect("the crashed member's store should have been copied");
@@ -78,43 +78,43 @@ fn wait_for_crash(world: &mut World, left: &DisksAtCrash, step: &str) -> u64 {
 }
 
 /// Starts the third member of [`World::with_one_behind`] and waits until it has installed the snapshot.
-fn take_over(world: &mut World) {
+fn install_snapshot(world: &mut World) {
     world.start(3);
     world.run_until("member 3 installs the snapshot", |world| world.has_caught_up(3));
 }
 
 /// Returns the names of the fault points that a member passes while it installs a snapshot.
-fn steps_of_a_takeover() -> BTreeSet<&'static str> {
+fn snapshot_install_steps() -> BTreeSet<&'static str> {
     let steps = Rc::new(RefCell::new(BTreeSet::new()));
-    let mut world = World::with_one_behind(Disks::Sound);
+    let mut world = World::with_one_behind(Disks::Healthy);
     let passed = Rc::clone(&steps);
     on_step(Some(Box::new(move |name| {
         passed.borrow_mut().insert(name);
     })));
-    take_over(&mut world);
+    install_snapshot(&mut world);
     on_step(None);
     steps.take().into_iter().filter(|step| step.starts_with("state.")).collect()
 }
 
 #[test]
 fn member_catches_up_after_crash_at_any_snapshot_step() {
-    let steps = steps_of_a_takeover();
+    let steps = snapshot_install_steps();
     assert!(steps.len() >= 9, "{steps:?}");
     for step in steps {
         let mut world = World::with_one_behind(Disks::Real);
-        let applied = world.applied_at_rest(3);
-        let left = die_at(&world, step, 1);
+        let applied = world.applied_on_disk(3);
+        let copies_at_crash = die_at(&world, step, 1);
         world.start(3);
-        assert_eq!(wait_for_crash(&mut world, &left, step), 3);
+        assert_eq!(wait_for_crash(&mut world, &copies_at_crash, step), 3);
         let is_in_place = ["state.installed", "state.let.go", "state.restored"].contains(&step);
-        assert_eq!(world.applied_at_rest(3) > applied, is_in_place, "{step}");
+        assert_eq!(world.applied_on_disk(3) > applied, is_in_place, "{step}");
         world.settle();
     }
 }
 
 /// Starts member 3 on a copy of its store in which the write-ahead log has lost its last `lost` bytes.
 fn start_after_loss(world: &mut World, lost: u64) -> Process {
-    let disk = after_death(directory(world, 3), lost);
+    let disk = disk_after_crash(directory(world, 3), lost);
     let config = world.members[&3].config.clone();
     let process =
         Process::start(disk.open(), &config, &mut world.monitor).expect("the process should start");
@@ -125,7 +125,7 @@ fn start_after_loss(world: &mut World, lost: u64) -> Process {
 
 #[test]
 fn installs_term_and_vote_atomically_with_snapshot() {
-    let (mut world, spool) = with_an_arrived_state();
+    let (mut world, spool) = with_received_snapshot();
     let term = world.status(world.leader()).term;
     world.act(3, |node, emit| {
         node.restore(spool, emit)?;
@@ -147,7 +147,7 @@ fn installs_term_and_vote_atomically_with_snapshot() {
 #[test]
 fn power_loss_during_snapshot_install_leaves_old_or_new_state() {
     let mut world = World::with_one_behind(Disks::Real);
-    take_over(&mut world);
+    install_snapshot(&mut world);
     let logs = written_logs(directory(&world, 3)).expect("the write-ahead logs should be readable");
     let length = logs.iter().map(|(_, written)| written).sum::<u64>();
     let lost = (0..length.min(3000)).step_by(61);
@@ -164,7 +164,7 @@ fn member_catches_up_after_power_loss_in_any_snapshot_write() {
         let mut kept = 0;
         loop {
             let mut world = World::with_one_behind(Disks::Faulty);
-            let applied = world.applied_at_rest(3);
+            let applied = world.applied_on_disk(3);
             world.start(3);
             let disk =
                 world.members[&3].disk.simulated().expect("the disk should be simulated").clone();
@@ -181,7 +181,7 @@ fn member_catches_up_after_power_loss_in_any_snapshot_write() {
             let unsynced = disk.unsynced();
             disk.lose_power(kept);
             interrupted += 1;
-            if world.applied_at_rest(3) == applied {
+            if world.applied_on_disk(3) == applied {
                 old += 1
             } else {
                 new += 1
@@ -203,9 +203,9 @@ fn group_survives_crash_at_any_membership_change_step() {
             let mut world = World::scenario(3, 1000, Disks::Real);
             world.add(4, &[]);
             world.run_until("the new member starts", |world| world.alive().contains(&4));
-            let left = die_at(&world, step, nth);
-            world.change(world.leader(), MembershipChange::AddLearner(4));
-            let dead = wait_for_crash(&mut world, &left, step);
+            let copies_at_crash = die_at(&world, step, nth);
+            world.propose_change(world.leader(), MembershipChange::AddLearner(4));
+            let dead = wait_for_crash(&mut world, &copies_at_crash, step);
             world.settle();
             assert_eq!(world.status(dead).learners, [4]);
         }

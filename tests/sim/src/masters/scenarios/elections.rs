@@ -3,15 +3,15 @@
 use super::*;
 
 /// Returns a converged group of three and its members, with the leader first.
-fn three(retain_bytes: u64) -> (World, [u64; 3]) {
-    let world = World::scenario(3, retain_bytes, Disks::Sound);
+fn group_of_three(retain_bytes: u64) -> (World, [u64; 3]) {
+    let world = World::scenario(3, retain_bytes, Disks::Healthy);
     let leader = world.leader();
     (world, [leader, 1 + leader % 3, 1 + (leader + 1) % 3])
 }
 
 /// Cuts the leader off from both followers, and makes the followers act as if they had noticed the broken connection:
 /// `next` campaigns first. Checks that `next` is leader within two raft ticks, long before an election timeout.
-fn lead_without(world: &mut World, [leader, next, third]: [u64; 3]) {
+fn replace_leader(world: &mut World, [leader, next, third]: [u64; 3]) {
     world.isolate(leader);
     world.forget_leader(next, 1);
     world.forget_leader(third, 5);
@@ -21,8 +21,8 @@ fn lead_without(world: &mut World, [leader, next, third]: [u64; 3]) {
 
 #[test]
 fn disconnected_leader_is_replaced_before_lease_expires() {
-    let (mut world, members) = three(1000);
-    lead_without(&mut world, members);
+    let (mut world, members) = group_of_three(1000);
+    replace_leader(&mut world, members);
     world.write(members[1]);
     world.run_until("a majority commits", |world| world.clients.unanswered().is_none());
     world.settle();
@@ -30,7 +30,7 @@ fn disconnected_leader_is_replaced_before_lease_expires() {
 
 #[test]
 fn leader_stays_when_one_follower_disconnects() {
-    let (mut world, [leader, next, _]) = three(1000);
+    let (mut world, [leader, next, _]) = group_of_three(1000);
     let term = world.status(leader).term;
     // One follower loses its connection to the leader and campaigns. The other follower stays connected.
     world.forget_leader(next, 1);
@@ -41,8 +41,8 @@ fn leader_stays_when_one_follower_disconnects() {
 
 #[test]
 fn deposed_leader_does_not_answer_reads() {
-    let (mut world, members) = three(1000);
-    lead_without(&mut world, members);
+    let (mut world, members) = group_of_three(1000);
+    replace_leader(&mut world, members);
     let [leader, next, _] = members;
     world.write(next);
     world.run_until("a majority commits", |world| world.clients.unanswered().is_none());
@@ -58,22 +58,22 @@ fn deposed_leader_does_not_answer_reads() {
 
 #[test]
 fn proposal_overtaken_by_snapshot_is_uncertain() {
-    let (mut world, members) = three(60);
+    let (mut world, members) = group_of_three(60);
     let [leader, next, third] = members;
     let token = world.write(leader);
     // The proposal reaches the followers, but their responses are lost.
     world.network.cut(&[(next, leader), (third, leader)]);
     world.run_for(20 * MS);
-    lead_without(&mut world, members);
+    replace_leader(&mut world, members);
     world.isolate(leader);
     for _ in 0..6 {
         world.write(next);
         world.run_for(100 * MS);
     }
     world.settle();
-    let story = world.trace.all().expect("the full trace should be kept");
+    let trace = world.trace.all().expect("the full trace should be kept");
     assert!(
-        story.contains(&format!("member {leader} does not know the outcome of request {token}")),
-        "{story}"
+        trace.contains(&format!("member {leader} does not know the outcome of request {token}")),
+        "{trace}"
     );
 }

@@ -6,25 +6,25 @@ use super::*;
 
 #[test]
 fn group_grows_from_one_to_three_and_removes_first_member() {
-    let mut world = World::scenario(1, 200, Disks::Sound);
+    let mut world = World::scenario(1, 200, Disks::Healthy);
     for id in [2, 3] {
         world.add(id, &[]);
         world.run_until("the new member starts", |world| world.alive().contains(&id));
         assert_eq!(world.status(id).role, Role::Joining);
-        world.change(1, MembershipChange::AddLearner(id));
+        world.propose_change(1, MembershipChange::AddLearner(id));
         world.settle();
-        world.change(1, MembershipChange::Promote(id));
+        world.propose_change(1, MembershipChange::Promote(id));
         world.settle();
     }
     let status = world.status(1);
     assert_eq!((status.role, status.voters), (Role::Leader, vec![1, 2, 3]));
     // A leader refuses to remove itself, so this request has no effect. The removal succeeds below, after member 1 has
     // handed leadership to member 2.
-    world.change(1, MembershipChange::Remove(1));
+    world.propose_change(1, MembershipChange::Remove(1));
     world.hand_over(1, 2);
     world.settle();
     assert_eq!(world.leader(), 2);
-    world.change(2, MembershipChange::Remove(1));
+    world.propose_change(2, MembershipChange::Remove(1));
     world.settle();
     world.run_until("member 1 learns of its removal", |world| world.process(1).is_removed());
     assert_eq!(world.status(1).role, Role::Removed);
@@ -40,8 +40,8 @@ fn group_grows_from_one_to_three_and_removes_first_member() {
 
 /// Returns a group and the id of its leader. The leader's log holds an uncommitted entry that removes the leader itself
 /// from the group. Another master proposed that entry while it was briefly the leader.
-fn with_a_leader_that_is_taken_out() -> (World, u64) {
-    let mut world = World::scenario(3, 1000, Disks::Sound);
+fn with_leader_being_removed() -> (World, u64) {
+    let mut world = World::scenario(3, 1000, Disks::Healthy);
     let leader = world.leader();
     let (next, third) = (1 + leader % 3, 1 + (leader + 1) % 3);
     world.hand_over(leader, next);
@@ -51,7 +51,7 @@ fn with_a_leader_that_is_taken_out() -> (World, u64) {
     // The new leader proposes to remove the former leader. Only the former leader receives that entry, and its response
     // is lost, so the entry stays uncommitted.
     world.network.cut(&[(next, third), (third, next), (leader, next)]);
-    world.change(next, MembershipChange::Remove(leader));
+    world.propose_change(next, MembershipChange::Remove(leader));
     world.run_for(10 * MS);
     world.isolate(next);
     world.forget_leader(leader, 1);
@@ -61,7 +61,7 @@ fn with_a_leader_that_is_taken_out() -> (World, u64) {
     (world, leader)
 }
 
-fn leave(world: &mut World, leader: u64) {
+fn wait_for_removal(world: &mut World, leader: u64) {
     world.run_until("the leader is removed from the group", |world| {
         world.status(leader).role == Role::Removed
     });
@@ -69,12 +69,12 @@ fn leave(world: &mut World, leader: u64) {
 
 #[test]
 fn removed_member_answers_pending_proposal() {
-    let (mut world, leader) = with_a_leader_that_is_taken_out();
+    let (mut world, leader) = with_leader_being_removed();
     let token = world.write(leader);
     assert!(world.clients.is_waiting(token));
     // In the log, the entry that removes the leader comes before the client's write. So the removal can commit while
     // the write is still pending. The removed leader must still answer the client.
-    leave(&mut world, leader);
+    wait_for_removal(&mut world, leader);
     world.run_ticks(1);
     assert!(!world.clients.is_waiting(token));
     world.settle();
@@ -84,7 +84,7 @@ fn removed_member_answers_pending_proposal() {
 /// The simulation found this bug with seed 252802697.
 #[test]
 fn leader_removed_during_partition_answers_pending_proposal() {
-    let mut world = World::scenario(3, 1000, Disks::Sound);
+    let mut world = World::scenario(3, 1000, Disks::Healthy);
     let former = world.leader();
     world.isolate(former);
     let token = world.write(former);
@@ -92,7 +92,7 @@ fn leader_removed_during_partition_answers_pending_proposal() {
     world.run_until("another master is elected", |world| successor(world).is_some());
     let successor = successor(&world).expect("another master should lead");
     world.run_ticks(2);
-    world.change(successor, MembershipChange::Remove(former));
+    world.propose_change(successor, MembershipChange::Remove(former));
     world.run_until("the former leader is removed", |world| {
         !world.status(successor).voters.contains(&former)
     });
@@ -107,10 +107,10 @@ fn leader_removed_during_partition_answers_pending_proposal() {
 
 #[test]
 fn removed_member_answers_pending_read() {
-    let (mut world, leader) = with_a_leader_that_is_taken_out();
+    let (mut world, leader) = with_leader_being_removed();
     let token = world.read(leader);
     assert!(world.clients.is_waiting(token), "the read should wait for a majority");
-    leave(&mut world, leader);
+    wait_for_removal(&mut world, leader);
     world.run_ticks(1);
     assert!(!world.clients.is_waiting(token));
     let token = world.read(leader);

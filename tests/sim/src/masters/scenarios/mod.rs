@@ -47,9 +47,9 @@ impl World {
 
     fn check(&self, expected: &str) {
         if let Some(failure) = self.monitor.failure() {
-            let story = Vec::from_iter(self.trace.tail()).join("\n");
+            let trace_tail = Vec::from_iter(self.trace.tail()).join("\n");
             panic!(
-                "{story}\nwhile expecting that {expected}: invariant `{}` is broken: {}",
+                "{trace_tail}\nwhile expecting that {expected}: invariant `{}` is broken: {}",
                 failure.name, failure.detail
             );
         }
@@ -61,8 +61,8 @@ impl World {
         while !done(self) {
             self.step();
             self.check(expected);
-            let story = || Vec::from_iter(self.trace.tail()).join("\n");
-            assert!(self.now_ns < end, "{}\nnever: {expected}", story());
+            let trace_tail = || Vec::from_iter(self.trace.tail()).join("\n");
+            assert!(self.now_ns < end, "{}\nnever: {expected}", trace_tail());
         }
     }
 
@@ -93,14 +93,14 @@ impl World {
     /// Sends a write to member `id` and returns the request id (token).
     fn write(&mut self, id: u64) -> u64 {
         let (token, request) = self.clients.write(id, 0);
-        self.ask(id, token, request);
+        self.deliver_request(id, token, request);
         token
     }
 
     /// Sends a read to member `id` and returns the request id (token).
     fn read(&mut self, id: u64) -> u64 {
         let (token, request) = self.clients.read(id, 0);
-        self.ask(id, token, request);
+        self.deliver_request(id, token, request);
         token
     }
 
@@ -153,7 +153,7 @@ impl World {
     }
 
     /// Returns the index of the last applied entry, from the store of a member that is down.
-    fn applied_at_rest(&self, id: u64) -> u64 {
+    fn applied_on_disk(&self, id: u64) -> u64 {
         let store = RegistryStore::of(self.members[&id].disk.open(), NEWEST_FORMAT);
         store.load().expect("the registry should load").1
     }

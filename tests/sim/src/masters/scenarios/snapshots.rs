@@ -5,22 +5,26 @@ use mezzo_replicated_log::{GroupId, LogError, LogEvent, StateError};
 
 use super::*;
 
-/// Creates the snapshot that member `from` would send to member 3, and passes each chunk (frame) to `take`.
-fn send(world: &World, from: u64, take: &mut dyn FnMut(&[u8]) -> Result<(), StateError>) {
+/// Creates the snapshot that member `from` would send to member 3, and passes each chunk to `on_frame`.
+fn send_snapshot(
+    world: &World,
+    from: u64,
+    on_frame: &mut dyn FnMut(&[u8]) -> Result<(), StateError>,
+) {
     let recipient = Recipient { to: 3, from, term: world.status(from).term };
     let families = world.members[&from]
         .config
         .state
         .clone()
         .expect("the snapshot's column families should be configured");
-    let mut sink = |frame: Vec<u8>| take(&frame);
+    let mut sink = |frame: Vec<u8>| on_frame(&frame);
     send_state(world.process(from).store(), &families, recipient, &mut sink)
         .expect("the snapshot should be sent");
 }
 
 /// Returns a group whose third member is isolated and lags behind. Also returns a snapshot that this member has fully
 /// received but not yet installed. The snapshot comes from a leader with a higher term than the member has seen.
-pub(super) fn with_an_arrived_state() -> (World, Spool) {
+pub(super) fn with_received_snapshot() -> (World, Spool) {
     let mut world = World::with_one_behind(Disks::Real);
     let former = world.leader();
     world.hand_over(former, 3 - former);
@@ -34,10 +38,10 @@ pub(super) fn with_an_arrived_state() -> (World, Spool) {
     );
     let third = world.process(3);
     let mut spool: Option<Spool> = None;
-    send(&world, leader, &mut |frame| match &mut spool {
+    send_snapshot(&world, leader, &mut |frame| match &mut spool {
         Some(spool) => spool.add(frame).map(drop),
-        none => {
-            *none = Some(Spool::begin(third.store(), third.node.config(), None, frame)?);
+        slot => {
+            *slot = Some(Spool::begin(third.store(), third.node.config(), None, frame)?);
             Ok(())
         }
     });
@@ -46,13 +50,13 @@ pub(super) fn with_an_arrived_state() -> (World, Spool) {
 
 #[test]
 fn dropping_hold_aborts_restore_and_keeps_state() {
-    let (mut world, spool) = with_an_arrived_state();
+    let (mut world, spool) = with_received_snapshot();
     let (registry, applied) = (world.process(3).registry().clone(), world.process(3).applied());
     let mut holds = 0;
     let process = world.members.get_mut(&3).and_then(|member| member.process.as_mut());
     let outcome =
         process.expect("the process should be running").node.restore(spool, &mut |effect| {
-            if let Effect::Tell(LogEvent::Restoring { hold }) = effect {
+            if let Effect::Event(LogEvent::Restoring { hold }) = effect {
                 holds += 1;
                 drop(hold);
             }
@@ -69,19 +73,19 @@ fn dropping_hold_aborts_restore_and_keeps_state() {
 
 #[test]
 fn refused_snapshot_is_retried_with_backoff() {
-    let mut world = World::with_one_behind(Disks::Sound);
+    let mut world = World::with_one_behind(Disks::Healthy);
     world.members.get_mut(&3).expect("member 3 should exist").config.max_snapshot_bytes = 0;
     world.start(3);
     let begin = world.trace.all().map_or(0, str::len);
     world.run_ticks(300);
-    let story = &world.trace.all().expect("the full trace should be kept")[begin..];
-    let offers = story.lines().filter(|line| line.ends_with("sends a snapshot to member 3"));
+    let trace = &world.trace.all().expect("the full trace should be kept")[begin..];
+    let attempts = trace.lines().filter(|line| line.ends_with("sends a snapshot to member 3"));
     let seconds = |line: &str| line.split_whitespace().next()?.parse::<f64>().ok();
-    let offers = Vec::from_iter(offers.filter_map(seconds));
+    let attempts = Vec::from_iter(attempts.filter_map(seconds));
     // The leader must back off between its attempts to send the snapshot, so expect only a few attempts. Without
     // backoff it could retry with every heartbeat, which is every second tick.
-    assert!((4..10).contains(&offers.len()), "{offers:?}");
-    let waits = Vec::from_iter(offers.windows(2).map(|pair| pair[1] - pair[0]));
+    assert!((4..10).contains(&attempts.len()), "{attempts:?}");
+    let waits = Vec::from_iter(attempts.windows(2).map(|pair| pair[1] - pair[0]));
     assert!(waits.is_sorted() && waits.last() > waits.first(), "{waits:?}");
     world.members.get_mut(&3).expect("member 3 should exist").config.max_snapshot_bytes = u64::MAX;
     world.kill(3, false);
@@ -90,10 +94,10 @@ fn refused_snapshot_is_retried_with_backoff() {
 
 #[test]
 fn rejects_snapshot_of_other_group_or_with_missing_frame() {
-    let world = World::scenario(3, 1000, Disks::Sound);
+    let world = World::scenario(3, 1000, Disks::Healthy);
     let mut frames = Vec::new();
     let from = if world.leader() == 3 { 1 } else { world.leader() };
-    send(&world, from, &mut |frame| {
+    send_snapshot(&world, from, &mut |frame| {
         frames.push(frame.to_vec());
         Ok(())
     });
