@@ -149,11 +149,13 @@ fn temporary_next_to(to: &Path) -> std::io::Result<NamedTempFile> {
         .tempfile_in(directory.unwrap_or(Path::new(".")))
 }
 
-/// Returns the path under which the agent's file API serves a file in the task's sandbox. The path contains the
-/// executor id. This function uses the task id there, because the two ids are equal for a command task.
+/// Returns the path under which the agent's file API serves a file in the task's sandbox. The sandbox belongs to the
+/// task's executor. A command task has no executor id, and its sandbox is named after the task.
 fn virtual_path(task: &Task, path: &str) -> String {
-    let (framework, id) = (&task.framework_id.value, &task.task_id.value);
-    format!("/frameworks/{framework}/executors/{id}/runs/latest/{}", path.trim_start_matches("./"))
+    let framework = &task.framework_id.value;
+    let executor = task.executor_id.as_ref().map_or(&task.task_id.value, |id| &id.value);
+    let path = path.trim_start_matches("./");
+    format!("/frameworks/{framework}/executors/{executor}/runs/latest/{path}")
 }
 
 fn request(task: &Task, path: &str) -> FileRequest {

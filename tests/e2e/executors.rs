@@ -464,6 +464,22 @@ async fn executor_sandbox_has_mesos_layout() {
     assert!(stdout.contains("/executors/puppet/runs/"), "{stdout}");
 }
 
+#[tokio::test]
+async fn cli_lists_and_prints_files_of_a_custom_executors_task() {
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
+    let mut framework = TestFramework::connect(&cluster).await;
+    framework.launch(&executor("echo hello > greeting; exit 3"), "t", "wait").await;
+    framework.until_ended("t").await;
+    let stdout = |arguments: &[&str]| {
+        let output = cluster.mezzo(arguments).expect("mezzo should run");
+        assert!(output.status.success(), "{arguments:?}: {output:?}");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
+    let listing = stdout(&["fs", "t"]);
+    assert!(listing.contains("greeting"), "{listing}");
+    assert_eq!(stdout(&["fs", "t", "greeting"]), "hello\n");
+}
+
 /// Returns the next message of a gRPC stream.
 async fn next(stream: &mut tonic::Streaming<ConnectResponse>) -> Option<connect_response::Message> {
     let result = tokio::time::timeout(scaled_timeout(TIMEOUT_S), stream.message()).await;
