@@ -68,7 +68,8 @@ impl ContainerArguments {
 }
 
 fn parse_option(text: &str) -> Result<(String, String), String> {
-    match text.trim_start_matches('-').split_once('=').unwrap_or((text, "")) {
+    let text = text.trim_start_matches('-');
+    match text.split_once('=').unwrap_or((text, "")) {
         ("", _) => Err("the name before the = is missing".to_owned()),
         (name, value) => Ok((name.to_owned(), value.to_owned())),
     }
@@ -92,6 +93,15 @@ fn parse_volume(text: &str) -> Result<Volume, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn docker_option_may_start_with_dashes() {
+        let option = |name: &str, value: &str| Ok((name.to_owned(), value.to_owned()));
+        assert_eq!(parse_option("--shm-size=1g"), option("shm-size", "1g"));
+        assert_eq!(parse_option("--init"), option("init", ""));
+        assert_eq!(parse_option("init"), option("init", ""));
+        parse_option("--=1g").expect_err("an option needs a name");
+    }
 
     #[test]
     fn the_source_decides_the_kind_of_volume() {
