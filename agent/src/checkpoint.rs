@@ -245,7 +245,7 @@ fn skip_unreadable(checkpoint: &mut Checkpoint, record: &str, error: &prost::Dec
 }
 
 /// Adds a checkpoint change from the core to a write batch.
-pub(crate) fn add(batch: &mut Batch, change: Change) {
+pub(crate) fn add_change(batch: &mut Batch, change: Change) {
     match change {
         Change::PutIdentity(identity) => batch.add_put(AGENT, IDENTITY, identity.encode_to_vec()),
         Change::DeleteIdentity => batch.add_delete(AGENT, IDENTITY),
@@ -336,40 +336,40 @@ mod tests {
         let resources = ResourcesRecord { configured: total.clone(), total };
         let (uuid, other) = (mezzo_types::Uuid16([1; 16]), mezzo_types::Uuid16([2; 16]));
         {
-            let records = CheckpointStore::open(work.path()).unwrap();
+            let store = CheckpointStore::open(work.path()).unwrap();
             let mut batch = Batch::new();
-            add(&mut batch, Change::PutIdentity(Box::new(identity.clone())));
-            add(&mut batch, Change::PutLastLaunch(position));
-            add(&mut batch, Change::PutTask("f".into(), "t".into(), Box::new(task.clone())));
-            add(&mut batch, Change::PutTask("f".into(), "u".into(), Box::new(task.clone())));
+            add_change(&mut batch, Change::PutIdentity(Box::new(identity.clone())));
+            add_change(&mut batch, Change::PutLastLaunch(position));
+            add_change(&mut batch, Change::PutTask("f".into(), "t".into(), Box::new(task.clone())));
+            add_change(&mut batch, Change::PutTask("f".into(), "u".into(), Box::new(task.clone())));
             for number in [1, 2] {
                 let status = Some(v1::TaskStatus {
                     task_id: v1::TaskId { value: "t".into() },
                     ..Default::default()
                 });
                 let record = UpdateRecord { framework_id: "f".into(), number, status };
-                add(&mut batch, Change::PutUpdate(Box::new(record)));
+                add_change(&mut batch, Change::PutUpdate(Box::new(record)));
             }
-            add(&mut batch, Change::DeleteUpdate("f".into(), "t".into(), 1));
-            add(&mut batch, Change::PutContainer(Box::new(container.clone())));
-            add(&mut batch, Change::PutDrain(Some(DrainRecord::default())));
-            add(&mut batch, Change::DeleteTask("f".into(), "u".into()));
-            add(
+            add_change(&mut batch, Change::DeleteUpdate("f".into(), "t".into(), 1));
+            add_change(&mut batch, Change::PutContainer(Box::new(container.clone())));
+            add_change(&mut batch, Change::PutDrain(Some(DrainRecord::default())));
+            add_change(&mut batch, Change::DeleteTask("f".into(), "u".into()));
+            add_change(
                 &mut batch,
                 Change::PutExecutor("f".into(), "e".into(), Box::new(executor.clone())),
             );
-            add(
+            add_change(
                 &mut batch,
                 Change::PutExecutor("f".into(), "g".into(), Box::new(executor.clone())),
             );
-            add(&mut batch, Change::DeleteExecutor("f".into(), "g".into()));
-            add(&mut batch, Change::PutResources(Box::new(resources.clone())));
+            add_change(&mut batch, Change::DeleteExecutor("f".into(), "g".into()));
+            add_change(&mut batch, Change::PutResources(Box::new(resources.clone())));
             for uuid in [uuid, other] {
                 let record = OperationRecord { framework_id: "f".into(), ..Default::default() };
-                add(&mut batch, Change::PutOperation(uuid, Box::new(record)));
+                add_change(&mut batch, Change::PutOperation(uuid, Box::new(record)));
             }
-            add(&mut batch, Change::DeleteOperation(other));
-            records.write(batch, |_| {}).unwrap();
+            add_change(&mut batch, Change::DeleteOperation(other));
+            store.write(batch, |_| {}).unwrap();
         }
         let found = CheckpointStore::open(work.path()).unwrap().load().unwrap();
         assert_eq!(found.identity, Some(identity));
@@ -400,18 +400,18 @@ mod tests {
     #[test]
     fn corrupt_resources_record_is_fatal() {
         let work = tempfile::tempdir().unwrap();
-        let records = CheckpointStore::open(work.path()).unwrap();
+        let store = CheckpointStore::open(work.path()).unwrap();
         let damaged = Batch::new().put(AGENT, RESOURCES, vec![0xff; 3]);
-        records.write(damaged, |_| {}).unwrap();
-        assert!(matches!(records.load(), Err(CheckpointError::Resources(_))));
+        store.write(damaged, |_| {}).unwrap();
+        assert!(matches!(store.load(), Err(CheckpointError::Resources(_))));
     }
 
     #[test]
     fn damaged_records_are_counted() {
         let work = tempfile::tempdir().unwrap();
-        let records = CheckpointStore::open(work.path()).unwrap();
+        let store = CheckpointStore::open(work.path()).unwrap();
         let damaged = Batch::new().put(TASKS, b"f\0t".to_vec(), vec![0xff; 3]);
-        records.write(damaged, |_| {}).unwrap();
-        assert_eq!(records.load().unwrap().unreadable, 1);
+        store.write(damaged, |_| {}).unwrap();
+        assert_eq!(store.load().unwrap().unreadable, 1);
     }
 }

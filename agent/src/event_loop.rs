@@ -122,7 +122,7 @@ struct EventLoop {
     link: Option<(LinkId, LinkHandle)>,
     executors: Executors,
     volume_creator: VolumeCreator,
-    synced: watch::Sender<SyncProgress>,
+    sync_progress: watch::Sender<SyncProgress>,
     /// True if the last `Input::DiskSpace` told the core that the disk has too little space for new work.
     is_disk_short: bool,
     full_disk: FullDisk,
@@ -146,8 +146,8 @@ impl Agent {
         mut heartbeat: Heartbeat,
         shutdown: impl Future<Output = Shutdown> + Send + 'static,
     ) -> Result<Outcome, LoopError> {
-        let (synced, mut syncs) = watch::channel(SyncProgress::default());
-        let mut running = EventLoop {
+        let (sync_progress, mut sync_receiver) = watch::channel(SyncProgress::default());
+        let mut event_loop = EventLoop {
             agent: self,
             outbox: Outbox::default(),
             position: Position::NONE,
@@ -157,73 +157,73 @@ impl Agent {
             volume_creator: VolumeCreator::default(),
             received_bytes: 0,
             bytes_since_write: 0,
-            synced,
+            sync_progress,
             is_disk_short: false,
             full_disk: FullDisk::default(),
             left: None,
             needs_poll: false,
             message_at: Instant::now(),
         };
-        running.watch_full_store()?;
+        event_loop.watch_full_store()?;
         tokio::pin!(shutdown);
         let mut shutdown_requested = false;
         loop {
-            running.settle()?;
-            if let Some(reason) = running.left.take() {
-                running.await_leave_confirmation(&mut inbox.links).await;
+            event_loop.process_effects()?;
+            if let Some(reason) = event_loop.left.take() {
+                event_loop.await_leave_confirmation(&mut inbox.links).await;
                 return Ok(Outcome::Left(reason));
             }
-            let timeout = running.agent.core.poll_timeout();
+            let timeout = event_loop.agent.core.poll_timeout();
             tokio::select! {
                 // Cancel-safe: a message is either returned or stays in the channel. If the channel closes, the event
                 // loop continues without a master, because containers still need the event loop.
-                Some(event) = inbox.links.recv() => running.link_event(event),
+                Some(event) = inbox.links.recv() => event_loop.handle_link_event(event),
                 // Cancel-safe, as above.
                 event = inbox.containers.recv() => match event {
-                    Some(event) => running.container_event(event),
+                    Some(event) => event_loop.handle_container_event(event),
                     None => return Err(LoopError::Containers),
                 },
                 // Cancel-safe, as above. The event loop continues if the API has shut down and the channel is closed.
-                Some(message) = inbox.executors.recv(), if running.executors.has_capacity() => {
-                    running.executor_message(message);
+                Some(message) = inbox.executors.recv(), if event_loop.executors.has_capacity() => {
+                    event_loop.handle_executor_message(message);
                 }
-                // Cancel-safe. The channel cannot close, because `running` holds the sender.
-                _ = syncs.changed() => running.handle_sync_progress(&mut syncs)?,
+                // Cancel-safe. The channel cannot close, because `event_loop` holds the sender.
+                _ = sync_receiver.changed() => event_loop.handle_sync_progress(&mut sync_receiver)?,
                 // Cancel-safe.
-                actions = running.agent.volumes.released() => {
-                    actions.into_iter().for_each(|action| running.carry_out(action));
+                actions = event_loop.agent.volumes.wait_for_released_actions() => {
+                    actions.into_iter().for_each(|action| event_loop.carry_out(action));
                 }
                 // Cancel-safe.
-                (operation, outcome) = running.volume_creator.finished() => {
-                    running.volumes_made(operation, outcome);
+                (operation, outcome) = event_loop.volume_creator.finished() => {
+                    event_loop.handle_volumes_made(operation, outcome);
                 }
-                () = sleep_until(running.agent.clock, timeout) => running.handle_timeout(),
-                () = tokio::time::sleep(FULL_DISK_CHECK_DELAY), if running.outbox.needs_review() => {}
+                () = sleep_until(event_loop.agent.clock, timeout) => event_loop.handle_timeout(),
+                () = tokio::time::sleep(FULL_DISK_CHECK_DELAY), if event_loop.outbox.needs_review() => {}
                 () = heartbeat.due() => {}
                 // `shutdown_requested` keeps this future from being polled again after it has resolved.
-                order = &mut shutdown, if !shutdown_requested => {
+                request = &mut shutdown, if !shutdown_requested => {
                     shutdown_requested = true;
-                    match order {
-                        Shutdown::Stop => return running.write().map(|()| Outcome::Stopped),
-                        Shutdown::Leave => running.input(Input::Leave),
-                        Shutdown::EndTasksAndLeave => running.input(Input::EndTasksAndLeave),
+                    match request {
+                        Shutdown::Stop => return event_loop.write().map(|()| Outcome::Stopped),
+                        Shutdown::Leave => event_loop.handle_input(Input::Leave),
+                        Shutdown::EndTasksAndLeave => event_loop.handle_input(Input::EndTasksAndLeave),
                     }
                     tracing::info!("leaving the cluster and killing all tasks");
                 }
             }
             // Batch other pending inputs into this round's write.
             for _ in 0..INPUTS_PER_ROUND {
-                if running.received_bytes > BYTES_PER_ROUND {
+                if event_loop.received_bytes > BYTES_PER_ROUND {
                     break;
                 }
                 if let Ok(event) = inbox.containers.try_recv() {
-                    running.container_event(event);
+                    event_loop.handle_container_event(event);
                 } else if let Ok(event) = inbox.links.try_recv() {
-                    running.link_event(event);
-                } else if running.executors.has_capacity()
+                    event_loop.handle_link_event(event);
+                } else if event_loop.executors.has_capacity()
                     && let Ok(message) = inbox.executors.try_recv()
                 {
-                    running.executor_message(message);
+                    event_loop.handle_executor_message(message);
                 } else {
                     break;
                 }
@@ -246,7 +246,7 @@ async fn sleep_until(clock: Clock, mono_ns: Option<u64>) {
 }
 
 impl EventLoop {
-    fn input(&mut self, input: Input) {
+    fn handle_input(&mut self, input: Input) {
         let now = self.agent.clock.now();
         self.agent.core.handle(now, input);
     }
@@ -264,12 +264,12 @@ impl EventLoop {
         self.agent.core.handle_timeout(now);
     }
 
-    fn link_event(&mut self, event: LinkEvent) {
+    fn handle_link_event(&mut self, event: LinkEvent) {
         match event {
             LinkEvent::Up { link, handle } => {
                 mezzo_fault_points::hit!("agent.link.up");
                 self.link = Some((link, handle));
-                self.input(Input::LinkUp { link });
+                self.handle_input(Input::LinkUp { link });
             }
             LinkEvent::Message { link, message, memory } => {
                 self.received_bytes += memory.num_permits();
@@ -277,22 +277,22 @@ impl EventLoop {
                 mezzo_fault_points::hit!("agent.master.received");
                 self.message_at = Instant::now();
                 self.check_disk_space(&message);
-                self.input(Input::Master { link, message });
+                self.handle_input(Input::Master { link, message });
                 mezzo_fault_points::hit!("agent.master.handled");
             }
             LinkEvent::Down { link } => {
                 self.link.take_if(|(current, _)| *current == link);
-                self.input(Input::LinkDown { link });
+                self.handle_input(Input::LinkDown { link });
             }
         }
     }
 
-    fn executor_message(&mut self, message: ExecutorMessage) {
+    fn handle_executor_message(&mut self, message: ExecutorMessage) {
         let input = self.executors.accept_message(message);
-        self.input(input);
+        self.handle_input(input);
     }
 
-    fn container_event(&mut self, event: ContainerEvent) {
+    fn handle_container_event(&mut self, event: ContainerEvent) {
         match &event {
             ContainerEvent::Started { container, .. } => {
                 mezzo_fault_points::hit!("agent.launch.started");
@@ -310,27 +310,27 @@ impl EventLoop {
             | ContainerEvent::Limited { .. }
             | ContainerEvent::Checked { .. } => {}
         }
-        self.input(Input::Container(event));
+        self.handle_input(Input::Container(event));
     }
 
-    fn volumes_made(&mut self, operation: Uuid16, outcome: Result<(), String>) {
+    fn handle_volumes_made(&mut self, operation: Uuid16, outcome: Result<(), String>) {
         if let Err(error) = &outcome {
             tracing::warn!(%operation, %error, "could not create persistent volumes");
         }
-        self.input(Input::VolumesMade { operation, outcome });
+        self.handle_input(Input::VolumesMade { operation, outcome });
     }
 
     /// Persists and carries out the core's effects, until no more follow.
-    fn settle(&mut self) -> Result<(), LoopError> {
+    fn process_effects(&mut self) -> Result<(), LoopError> {
         self.received_bytes = 0;
-        self.settle_once()?;
+        self.process_effects_once()?;
         while std::mem::take(&mut self.needs_poll) {
-            self.settle_once()?;
+            self.process_effects_once()?;
         }
         Ok(())
     }
 
-    fn settle_once(&mut self) -> Result<(), LoopError> {
+    fn process_effects_once(&mut self) -> Result<(), LoopError> {
         let mut batch = Batch::new();
         let mut sync = false;
         let before = self.position;
@@ -349,7 +349,7 @@ impl EventLoop {
                 effect => {
                     if let Effect::Launch { spec, .. } = &effect {
                         let container = spec.container_id.clone();
-                        self.agent.launch_times.begin(container, self.message_at);
+                        self.agent.launch_times.received_at(container, self.message_at);
                     }
                     let has_registered =
                         matches!(effect, Effect::View(ViewChange::Registered(Some(_))));
@@ -377,7 +377,7 @@ impl EventLoop {
             }
             changed
         });
-        while let Some(action) = self.outbox.release() {
+        while let Some(action) = self.outbox.pop_ready() {
             if let Some(action) = self.agent.volumes.postpone(action) {
                 self.carry_out(action);
             }

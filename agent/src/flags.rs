@@ -359,8 +359,8 @@ pub struct Variables(pub Vec<(String, String)>);
 
 impl Variables {
     fn to_json(&self) -> String {
-        let value = |(name, value): &(String, String)| (name.clone(), value.clone().into());
-        serde_json::Value::Object(self.0.iter().map(value).collect()).to_string()
+        let to_entry = |(name, value): &(String, String)| (name.clone(), value.clone().into());
+        serde_json::Value::Object(self.0.iter().map(to_entry).collect()).to_string()
     }
 }
 
@@ -476,9 +476,9 @@ impl Flags {
     pub(crate) fn secret_paths(&self, master_password_file: Option<PathBuf>) -> Vec<PathBuf> {
         let IdentityFlags { credential, token, tls_key, .. } = &self.identity;
         let AccessFlags { http_credentials, jwt_keys, jwt_secret_key, .. } = &self.access;
-        let all =
+        let secret_flags =
             [credential, token, tls_key, http_credentials, jwt_keys, jwt_secret_key, &self.secrets];
-        let paths = all.into_iter().chain([&self.images.docker_config]).flatten().cloned();
+        let paths = secret_flags.into_iter().chain([&self.images.docker_config]).flatten().cloned();
         let authorizer = match &self.access.acls {
             Some(AclsFlag::Authorizer(socket)) => Some(socket.clone()),
             _ => None,

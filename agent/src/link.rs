@@ -44,7 +44,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const MULTI_MASTER_CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Delay between attempts to connect to a master that ZooKeeper announces as the new leader, while that master does not
 /// accept the agent's stream.
-const SUCCESSOR_PAUSE: Duration = Duration::from_secs(5);
+const NEW_LEADER_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Time allowed for opening the stream. A leader responds immediately, a follower within about a second.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -152,8 +152,8 @@ pub(crate) async fn keep_connected(
 ) {
     let mut leader_search = masters.detector.leader_search(PAUSES);
     let mut failure_log = FailureLog::new(masters.redacted());
-    let (protector, detector) = (local.clone(), masters.detector.clone());
-    tokio::spawn(async move { protector.protect_all(&detector).await });
+    let (port_protector, detector) = (local.clone(), masters.detector.clone());
+    tokio::spawn(async move { port_protector.protect_all(&detector).await });
     for number in 1.. {
         let link = LinkId(number);
         let next = tokio::select! {
@@ -164,7 +164,7 @@ pub(crate) async fn keep_connected(
         let address = match next {
             Ok(address) => address,
             Err(error) => {
-                failure_log.failed(&error);
+                failure_log.log_failure(&error);
                 continue;
             }
         };
@@ -173,17 +173,17 @@ pub(crate) async fn keep_connected(
         local.protect(&address).await;
         match open(&masters, &local, &address).await {
             Ok((handle, stream)) => {
-                let began = tokio::time::Instant::now();
+                let connected_at = tokio::time::Instant::now();
                 leader_search.established();
                 failure_log = FailureLog::new(masters.redacted());
                 host.send_if_modified(|host| {
                     std::mem::replace(host, address.host().to_owned()) != address.host()
                 });
-                let successor = wait_for_new_leader(&masters, &local, &leader_search);
-                let Ok(leader) = forward(link, handle, stream, &events, successor).await else {
+                let new_leader = wait_for_new_leader(&masters, &local, &leader_search);
+                let Ok(leader) = forward(link, handle, stream, &events, new_leader).await else {
                     return;
                 };
-                leader_search.lost(began.elapsed() >= STABLE_LINK_DURATION);
+                leader_search.lost(connected_at.elapsed() >= STABLE_LINK_DURATION);
                 leader_search.refused(leader.as_deref());
             }
             Err(error) => {
@@ -193,7 +193,7 @@ pub(crate) async fn keep_connected(
                         failure_log.log_untrusted_peer(&error);
                     }
                     DialError::Open { status, .. } if is_refusal(status) => {
-                        failure_log.refused(&error)
+                        failure_log.log_refusal(&error)
                     }
                     _ if error.leader().is_some() => {
                         tracing::debug!(
@@ -202,7 +202,7 @@ pub(crate) async fn keep_connected(
                              the leader"
                         );
                     }
-                    _ => failure_log.failed(&error),
+                    _ => failure_log.log_failure(&error),
                 }
             }
         }
@@ -224,7 +224,7 @@ fn is_unreadable(status: &tonic::Status) -> bool {
 struct FailureLog {
     masters: String,
     is_reported: bool,
-    is_distrust_reported: bool,
+    is_untrusted_peer_reported: bool,
     /// The last refusal that was logged.
     refusal: String,
 }
@@ -234,14 +234,14 @@ impl FailureLog {
         FailureLog {
             masters,
             is_reported: false,
-            is_distrust_reported: false,
+            is_untrusted_peer_reported: false,
             refusal: String::new(),
         }
     }
 
     /// Logs that the master does not let this agent join, unless the same error was logged last. This is logged even if
     /// another connection failure was logged before, because only an operator can resolve a refusal.
-    fn refused(&mut self, error: &DialError) {
+    fn log_refusal(&mut self, error: &DialError) {
         let error = error.to_string();
         if self.refusal != error {
             tracing::error!(error, "the master does not let this agent join the cluster; retrying");
@@ -252,7 +252,7 @@ impl FailureLog {
     /// Logs that an untrusted user owns the port of a local master. This is logged even if another connection failure
     /// was logged before.
     fn log_untrusted_peer(&mut self, error: &DialError) {
-        if !std::mem::replace(&mut self.is_distrust_reported, true) {
+        if !std::mem::replace(&mut self.is_untrusted_peer_reported, true) {
             let error = mezzo_telemetry::chain(error).to_string();
             tracing::error!(
                 error,
@@ -262,7 +262,7 @@ impl FailureLog {
         }
     }
 
-    fn failed(&mut self, error: &(dyn std::error::Error + 'static)) {
+    fn log_failure(&mut self, error: &(dyn std::error::Error + 'static)) {
         let error = mezzo_telemetry::chain(error).to_string();
         if std::mem::replace(&mut self.is_reported, true) {
             tracing::debug!(error, "could not find the leading master");
@@ -334,9 +334,9 @@ async fn open(
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(usize::MAX);
     let connecting = client.connect(messages);
-    let answer = tokio::time::timeout(ANSWER_TIMEOUT, connecting).await;
-    let answer = answer.map_err(|_| DialError::NoResponse { address: address.clone() })?;
-    let incoming = answer
+    let response = tokio::time::timeout(ANSWER_TIMEOUT, connecting).await;
+    let response = response.map_err(|_| DialError::NoResponse { address: address.clone() })?;
+    let incoming = response
         .map_err(|status| DialError::Open { address: address.clone(), status: Box::new(status) })?
         .into_inner();
     Ok((handle, Stream { incoming, closed, back_pressure }))
@@ -354,7 +354,7 @@ async fn wait_for_new_leader(
 ) -> Address {
     let mut is_logged = false;
     loop {
-        let address = leader_search.moved().await;
+        let address = leader_search.wait_for_leader_change().await;
         match open(masters, local, &address).await {
             Ok(_) => return address,
             Err(error) => {
@@ -366,25 +366,26 @@ async fn wait_for_new_leader(
                          respond as the leader; staying connected to the current master"
                     );
                 }
-                tokio::time::sleep(SUCCESSOR_PAUSE).await;
+                tokio::time::sleep(NEW_LEADER_RETRY_DELAY).await;
             }
         }
     }
 }
 
-/// Forwards the master's messages to the event loop. Stops when the master or the event loop closes the stream, or when
-/// `successor` resolves because another master has become the leader. Returns the new leader's address, if known.
+/// Forwards the master's messages to the event loop. Stops when the master or the event loop closes the
+/// stream, or when `new_leader` resolves because another master has become the leader. Returns the new
+/// leader's address, if known.
 async fn forward(
     link: LinkId,
     handle: LinkHandle,
     mut stream: Stream,
     events: &mpsc::Sender<LinkEvent>,
-    successor: impl Future<Output = Address>,
+    new_leader: impl Future<Output = Address>,
 ) -> Result<Option<String>, LoopGone> {
     events.send(LinkEvent::Up { link, handle }).await.map_err(|_| LoopGone)?;
     let memory = Arc::new(Semaphore::new(INCOMING_BYTES_MAX));
     let mut leader = None;
-    let mut successor = std::pin::pin!(successor);
+    let mut new_leader = std::pin::pin!(new_leader);
     loop {
         let next_message = async {
             stream.back_pressure.wait_for_capacity().await;
@@ -418,7 +419,7 @@ async fn forward(
             },
             // Switch to a new leader that ZooKeeper has announced. Waiting for the old stream to end is not enough,
             // because a hung master never closes its streams. Cancel-safe: the same future is polled in each iteration.
-            address = &mut successor => {
+            address = &mut new_leader => {
                 tracing::info!(leader = %address, "ZooKeeper announced a new leading master; reconnecting to it");
                 leader = Some(address.to_string());
                 break;
@@ -523,17 +524,19 @@ mod tests {
     async fn reconnects_after_link_closes() {
         let address = serve(DisconnectingMaster).await;
         let (mut inbox, link_task) = spawn_link(&address);
-        let mut last = 0;
+        let mut last_link_id = 0;
         for _ in 0..3 {
             let (link, handle) = expect_link_up(&mut inbox).await;
-            assert!(link.0 > last, "link ids must increase");
-            last = link.0;
+            assert!(link.0 > last_link_id, "link ids must increase");
+            last_link_id = link.0;
             handle.send(AgentToMaster::default(), |_| None).unwrap();
             let Some(LinkEvent::Message { link, .. }) = inbox.recv().await else {
                 panic!("the master's answer must arrive")
             };
-            assert_eq!(link.0, last);
-            assert!(matches!(inbox.recv().await, Some(LinkEvent::Down { link }) if link.0 == last));
+            assert_eq!(link.0, last_link_id);
+            assert!(
+                matches!(inbox.recv().await, Some(LinkEvent::Down { link }) if link.0 == last_link_id)
+            );
         }
         drop(inbox);
         link_task.await.unwrap();

@@ -125,10 +125,10 @@ impl Meter {
         let _guard = self.lock_measuring();
         let features = Features::new(containers.features());
         let (mut kernel, totals) = containers.accounts().usage_snapshot();
-        let tasks = self.view.metered(None).into_iter();
+        let tasks = self.view.meter_targets(None).into_iter();
         let read = |target: MeterTarget| {
             let kernel = kernel.remove(&target.container);
-            self.reading(containers, target, kernel, &features)
+            self.measure_container(containers, target, kernel, &features)
         };
         let tasks = tasks.filter_map(read).collect();
         (Readings { tasks, features }, totals)
@@ -139,7 +139,7 @@ impl Meter {
         let Some(containers) = &self.containers else { return Readings::default() };
         let _guard = self.lock_measuring();
         let features = Features::new(containers.features());
-        let tasks = self.view.metered(None).into_iter().filter(wanted);
+        let tasks = self.view.meter_targets(None).into_iter().filter(wanted);
         let tasks = self.measure_each(containers, tasks, &features);
         Readings { tasks, features }
     }
@@ -151,10 +151,14 @@ impl Meter {
         let _guard = self.lock_measuring();
         let features = Features::new(containers.features());
         let accounts = containers.accounts();
-        let tasks =
-            self.measure_each(containers, self.view.metered(Some(key)).into_iter(), &features);
-        let refusals = tasks.iter().flat_map(|task| accounts.denials(&task.target.container));
-        let denials = refusals.filter_map(|refusal| kernel::denial(&refusal)).collect();
+        let tasks = self.measure_each(
+            containers,
+            self.view.meter_targets(Some(key)).into_iter(),
+            &features,
+        );
+        let denied_accesses =
+            tasks.iter().flat_map(|task| accounts.denials(&task.target.container));
+        let denials = denied_accesses.filter_map(|access| kernel::denial(&access)).collect();
         (Readings { tasks, features }, denials)
     }
 
@@ -168,7 +172,7 @@ impl Meter {
     ) -> Vec<Reading> {
         let read = |target: MeterTarget| {
             let kernel = containers.accounts().usage(&target.container);
-            self.reading(containers, target, kernel, features)
+            self.measure_container(containers, target, kernel, features)
         };
         tasks.filter_map(read).collect()
     }
@@ -177,7 +181,7 @@ impl Meter {
         self.measuring.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn reading(
+    fn measure_container(
         &self,
         containers: &Containerizer,
         target: MeterTarget,
@@ -187,7 +191,7 @@ impl Meter {
         let usage = containers.usage(&target.container)?;
         let mut statistics = statistics(&target, &usage, self.clock.now().unix_secs_f64());
         if let Some(kernel) = &kernel {
-            kernel::fill(&mut statistics, &kernel.counters, &features.enabled);
+            kernel::fill_mesos_statistics(&mut statistics, &kernel.counters, &features.enabled);
         }
         Some(Reading { target, usage, kernel, statistics })
     }
@@ -195,20 +199,20 @@ impl Meter {
 
 /// Converts usage to Mesos' format. `timestamp` is in Unix seconds. Values that are not measured stay unset.
 fn statistics(target: &MeterTarget, usage: &Usage, timestamp: f64) -> v1::ResourceStatistics {
-    let count = |count: u64| Some(u32::try_from(count).unwrap_or(u32::MAX));
+    let to_u32 = |count: u64| Some(u32::try_from(count).unwrap_or(u32::MAX));
     let mut statistics = v1::ResourceStatistics {
         timestamp,
         cpus_limit: target.cpus_limit,
         cpus_soft_limit: Some(target.cpus),
-        threads: usage.pids.and_then(count),
+        threads: usage.pids.and_then(to_u32),
         ..v1::ResourceStatistics::default()
     };
     if let Some(cpu) = &usage.cpu {
         let seconds = |ns: u64| Some(ns as f64 / 1e9);
         statistics.cpus_user_time_secs = seconds(cpu.user_ns);
         statistics.cpus_system_time_secs = seconds(cpu.system_ns);
-        statistics.cpus_nr_periods = count(cpu.periods);
-        statistics.cpus_nr_throttled = count(cpu.throttled_periods);
+        statistics.cpus_nr_periods = to_u32(cpu.periods);
+        statistics.cpus_nr_throttled = to_u32(cpu.throttled_periods);
         statistics.cpus_throttled_time_secs = seconds(cpu.throttled_ns);
     }
     if let Some(memory) = &usage.memory {
@@ -284,8 +288,8 @@ mod tests {
         let usage = Usage { memory: Some(memory), ..Usage::default() };
         let requested = statistics(&target, &usage, 1.5).mem_soft_limit_bytes;
         assert_eq!(requested, Some(48 << 20), "the kernel has no soft limit");
-        let nothing = statistics(&target, &Usage::default(), 1.5);
-        assert_eq!((nothing.cpus_soft_limit, nothing.cpus_user_time_secs), (Some(0.5), None));
-        assert_eq!((nothing.mem_total_bytes, nothing.threads), (None, None));
+        let unmeasured = statistics(&target, &Usage::default(), 1.5);
+        assert_eq!((unmeasured.cpus_soft_limit, unmeasured.cpus_user_time_secs), (Some(0.5), None));
+        assert_eq!((unmeasured.mem_total_bytes, unmeasured.threads), (None, None));
     }
 }

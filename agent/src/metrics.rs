@@ -51,10 +51,10 @@ pub(crate) fn register(
     statistics: watch::Receiver<Statistics>,
     sandboxes: Sandboxes,
     clock: Clock,
-    recovery: Duration,
+    recovery_time: Duration,
 ) {
     metrics.register_system();
-    metrics.gauge("slave/recovery_time_secs").set(recovery.as_secs_f64());
+    metrics.gauge("slave/recovery_time_secs").set(recovery_time.as_secs_f64());
     metrics.source(move |readings| {
         readings.gauge("slave/uptime_secs", clock.now().mono_ns as f64 / 1e9);
         read_view(&view, readings);
@@ -73,8 +73,8 @@ pub(crate) fn register_store(metrics: &Metrics, store: &Store) {
         readings.counter("slave/store_writes", counts.writes);
         readings.counter("slave/store_syncs", counts.syncs);
         readings.gauge("slave/store_held", counts.held as f64);
-        let refusing = store.check_disk_space().is_err();
-        readings.gauge("slave/store_refusing", f64::from(u8::from(refusing)));
+        let is_disk_short = store.check_disk_space().is_err();
+        readings.gauge("slave/store_refusing", f64::from(u8::from(is_disk_short)));
         let slow = store.slowness().is_some();
         readings.gauge("slave/store_slow", f64::from(u8::from(slow)));
     });
@@ -116,8 +116,8 @@ pub(crate) fn register_port(metrics: &Metrics, limiter: ConnectionLimiter) {
     metrics.source(move |readings| {
         readings.gauge("slave/http_connections", limiter.open() as f64);
         readings.counter("slave/http_connections_refused", limiter.refused());
-        readings.counter("slave/http_connections_displaced", limiter.displaced());
-        readings.counter("slave/http_connections_overdue", limiter.overdue());
+        readings.counter("slave/http_connections_displaced", limiter.evicted());
+        readings.counter("slave/http_connections_overdue", limiter.timed_out());
     });
 }
 
@@ -125,12 +125,12 @@ fn read_view(view: &View, readings: &mut Readings) {
     let counts = view.counts();
     readings.gauge("slave/registered", f64::from(u8::from(counts.registered)));
     readings.gauge("slave/frameworks_active", counts.frameworks as f64);
-    let mut count = |name: &str, state: &[TaskState]| {
-        let tasks = state.iter().filter_map(|state| counts.tasks.get(state)).sum::<usize>();
+    let mut set_task_gauge = |name: &str, states: &[TaskState]| {
+        let tasks = states.iter().filter_map(|state| counts.tasks.get(state)).sum::<usize>();
         readings.gauge(name, tasks as f64);
     };
     for (state, name) in ACTIVE_STATES {
-        count(name, &[state]);
+        set_task_gauge(name, &[state]);
     }
     let executors = &counts.executors;
     readings.gauge("slave/executors_registering", executors.registering as f64);

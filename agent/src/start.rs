@@ -310,7 +310,7 @@ impl PreparedAgent {
         let resources = Resources::from_proto(&self.info.resources).unwrap_or_default();
         let offered_ports = offered_ports::to_enforce(flags.ports_policy, &resources.ports())
             .map_err(AgentError::OfferedPorts)?;
-        let own_files = [store_path(&self.work_dir), self.work_dir.join(EXECUTOR_KEY)];
+        let private_files = [store_path(&self.work_dir), self.work_dir.join(EXECUTOR_KEY)];
         let secret_paths = flags.secret_paths(self.master_password_file.clone());
         let config = ContainerizerConfig {
             cgroups_root: flags.cgroups_root.clone(),
@@ -326,7 +326,7 @@ impl PreparedAgent {
             port_reservation: Some(Arc::clone(&self.port_reservation)),
             executors: flags.executor_settings(self.access.tokens.clone()),
             secrets: Secrets::new(flags.secrets.as_deref()),
-            hidden: own_files.into_iter().chain(secret_paths).collect(),
+            hidden: private_files.into_iter().chain(secret_paths).collect(),
             // The agent has raised its own open file limit for its connections; tasks get the original limit.
             open_files: mezzo_http_server::open_files_at_start(),
             volume_roots: VolumeRoot::all(&self.work_dir, &resources),
@@ -359,18 +359,22 @@ struct AgentWithContainers {
 impl AgentWithContainers {
     fn recover(self, flags: &Flags) -> Result<RecoveredAgent, AgentError> {
         let AgentWithContainers { mut prepared, containers, events, observed } = self;
-        let mut seed = seed().map_err(AgentError::Seed)?;
+        let mut id_source = random_id_source().map_err(AgentError::Seed)?;
         let ip = reachable_ip(flags.ip).to_string();
         let config = core_config(flags, prepared.info.clone(), containers.boot_id(), &ip);
         let checkpoint = std::mem::take(&mut prepared.checkpoint);
-        let tasks = checkpoint.tasks.len();
-        let ids = [seed.next_u64(), seed.next_u64()];
+        let task_count = checkpoint.tasks.len();
+        let seed = [id_source.next_u64(), id_source.next_u64()];
         let now = prepared.clock.now();
         let core =
-            Core::recover(now, config, checkpoint, &observed, ids).map_err(AgentError::Recover)?;
+            Core::recover(now, config, checkpoint, &observed, seed).map_err(AgentError::Recover)?;
         containers.start_accounting();
         mezzo_fault_points::hit!("agent.start.recovered");
-        tracing::info!(tasks, containers = observed.len(), "recovered tasks and containers");
+        tracing::info!(
+            tasks = task_count,
+            containers = observed.len(),
+            "recovered tasks and containers"
+        );
         Ok(RecoveredAgent { prepared, containers, events, core })
     }
 }
@@ -416,10 +420,17 @@ impl RecoveredAgent {
         }
         let metrics = Metrics::new();
         let (statistics, statistics_receiver) = watch::channel(core.statistics().clone());
-        let recovery = clock.now().since(0);
+        let recovery_time = clock.now().since(0);
         let sandboxes = containers.sandboxes().clone();
         let locks = sandboxes.locks();
-        metrics::register(&metrics, view.clone(), statistics_receiver, sandboxes, clock, recovery);
+        metrics::register(
+            &metrics,
+            view.clone(),
+            statistics_receiver,
+            sandboxes,
+            clock,
+            recovery_time,
+        );
         metrics::register_store(&metrics, records.store());
         let volumes = VolumeQueue::new(Volumes::start(&work_dir, core.total()));
         let launch_times = LaunchTimes::new(metrics.timer("containerizer/launch_ms"));
@@ -427,10 +438,10 @@ impl RecoveredAgent {
         let files = Files::new(view.clone(), &work_dir, locks, open_files);
         let files = files.map_err(AgentError::Inotify)?;
         let store = records.store().clone();
-        let connections = connection_limit_for(raise_open_files(), Share::Half);
-        let limits = Limits { peer: flags.peer_timeout, ..Limits::new(connections) };
+        let connection_limit = connection_limit_for(raise_open_files(), Share::Half);
+        let limits = Limits { peer: flags.peer_timeout, ..Limits::new(connection_limit) };
         let limiter = ConnectionLimiter::new(
-            connections,
+            connection_limit,
             flags.access.authenticates_all_apis(&flags.identity),
         );
         let ephemeral_ports = offered_ports::ephemeral().map_err(AgentError::EphemeralPorts)?;
@@ -468,7 +479,7 @@ impl RecoveredAgent {
         };
         let router = api::router(context).await.map_err(AgentError::Api)?;
         let acls = mezzo_plugins::current_acls(flags.access.acls.as_ref());
-        let router = Caller::add_middleware(router, acls, api::endpoint, api::GUARDED);
+        let router = Caller::add_middleware(router, acls, api::endpoint, api::GUARDED_ENDPOINTS);
         let router = match authenticator {
             Some(authenticator) => authenticator.wrap(router),
             None => router,
@@ -476,8 +487,9 @@ impl RecoveredAgent {
 
         let (link_events, links) = mpsc::channel(LINK_EVENTS_MAX);
         let master_user = flags.master_user.as_ref().map(|user| user.uid);
-        let local = LocalMasters::new(Some(containers.accounts().clone()), master_user);
-        let link_task = tokio::spawn(link::keep_connected(masters, local, link_events, host));
+        let local_masters = LocalMasters::new(Some(containers.accounts().clone()), master_user);
+        let link_task =
+            tokio::spawn(link::keep_connected(masters, local_masters, link_events, host));
         let agent = Agent {
             core,
             clock,
@@ -582,7 +594,7 @@ fn reachable_ip(ip: IpAddr) -> IpAddr {
 }
 
 /// Returns a randomly seeded id source, because ids must differ from those of every other run of every agent.
-fn seed() -> io::Result<IdSource> {
+fn random_id_source() -> io::Result<IdSource> {
     let mut bytes = [0; 16];
     std::fs::File::open("/dev/urandom")?.read_exact(&mut bytes)?;
     let (first, second) = bytes.split_at(8);

@@ -314,20 +314,23 @@ impl View {
 
     /// Returns the running command tasks and executors whose resource usage can be measured. If `only` names a task,
     /// returns only the entry for that task's container.
-    pub(crate) fn metered(&self, only: Option<&(FrameworkId, TaskId)>) -> Vec<MeterTarget> {
+    pub(crate) fn meter_targets(&self, only: Option<&(FrameworkId, TaskId)>) -> Vec<MeterTarget> {
         let state = self.read();
         let Some(key) = only else {
-            let executors = state.executors.values().map(|executor| metered(executor));
-            return state.tasks.values().filter_map(Entry::metered).chain(executors).collect();
+            let executors =
+                state.executors.values().map(|executor| executor_meter_target(executor));
+            return state.tasks.values().filter_map(Entry::meter_target).chain(executors).collect();
         };
         let Some(entry) = state.tasks.get(key) else { return Vec::new() };
         match &entry.task.executor_id {
-            None => entry.metered().into_iter().collect(),
+            None => entry.meter_target().into_iter().collect(),
             Some(executor) => {
                 let executor = state.executors.get(&(key.0.clone(), executor.clone()));
                 // The task shares its executor's container, so report the usage of that container under the task's id.
-                let target = executor
-                    .map(|executor| MeterTarget { task: key.1.clone(), ..metered(executor) });
+                let target = executor.map(|executor| MeterTarget {
+                    task: key.1.clone(),
+                    ..executor_meter_target(executor)
+                });
                 target.into_iter().collect()
             }
         }
@@ -439,12 +442,12 @@ impl State {
                     .stage
                     .send_if_modified(|stage| std::mem::replace(stage, task.stage) != task.stage);
                 entry.task = task;
-                entry.note_status();
+                entry.record_status();
             }
             None => {
                 let stage = watch::Sender::new(task.stage);
                 let mut entry = Entry { task, statuses: VecDeque::new(), stage };
-                entry.note_status();
+                entry.record_status();
                 self.tasks.insert(key, entry);
             }
         }
@@ -452,7 +455,7 @@ impl State {
 }
 
 impl Entry {
-    fn note_status(&mut self) {
+    fn record_status(&mut self) {
         let Some(status) = &self.task.status else { return };
         if self.statuses.back().is_none_or(|last| last.uuid != status.uuid) {
             push_bounded(&mut self.statuses, (**status).clone(), STATUSES_MAX);
@@ -523,7 +526,7 @@ impl Entry {
         Some(Executor { info, own_resources: Resources::default() })
     }
 
-    fn metered(&self) -> Option<MeterTarget> {
+    fn meter_target(&self) -> Option<MeterTarget> {
         if self.task.stage == TaskStage::Ended || self.task.executor_id.is_some() {
             return None;
         }
@@ -550,7 +553,7 @@ impl Entry {
 }
 
 /// Describes an executor's container for the meter. The usage includes the executor's tasks.
-fn metered(executor: &ExecutorView) -> MeterTarget {
+fn executor_meter_target(executor: &ExecutorView) -> MeterTarget {
     let cpus = executor.resources.cpus().to_f64();
     MeterTarget {
         framework: executor.framework_id.clone(),
@@ -589,7 +592,7 @@ mod tests {
 
     use super::*;
 
-    fn put(view: &View, framework: &str, stage: TaskStage, state: v1::TaskState) {
+    fn put_task(view: &View, framework: &str, stage: TaskStage, state: v1::TaskState) {
         let status = v1::TaskStatus {
             state: state as i32,
             uuid: Some(vec![state as u8; 16].into()),
@@ -615,28 +618,28 @@ mod tests {
     #[test]
     fn a_task_moves_from_launched_to_completed() {
         let view = View::default();
-        put(&view, "f", TaskStage::Launching, v1::TaskState::TaskStarting);
-        let located = view.locate(&anonymous(), None, &"t".into()).unwrap().unwrap();
-        assert_eq!(*located.stage.borrow(), TaskStage::Launching);
-        put(&view, "f", TaskStage::Running, v1::TaskState::TaskRunning);
-        put(&view, "f", TaskStage::Running, v1::TaskState::TaskRunning);
-        assert_eq!(*located.stage.borrow(), TaskStage::Running);
+        put_task(&view, "f", TaskStage::Launching, v1::TaskState::TaskStarting);
+        let location = view.locate(&anonymous(), None, &"t".into()).unwrap().unwrap();
+        assert_eq!(*location.stage.borrow(), TaskStage::Launching);
+        put_task(&view, "f", TaskStage::Running, v1::TaskState::TaskRunning);
+        put_task(&view, "f", TaskStage::Running, v1::TaskState::TaskRunning);
+        assert_eq!(*location.stage.borrow(), TaskStage::Running);
         let tasks = view.tasks();
         assert_eq!(tasks.launched_tasks[0].statuses.len(), 2);
         assert_eq!(view.counts().tasks[&v1::TaskState::TaskRunning], 1);
-        assert_eq!(view.metered(None).len(), 1);
-        put(&view, "f", TaskStage::Ended, v1::TaskState::TaskFinished);
+        assert_eq!(view.meter_targets(None).len(), 1);
+        put_task(&view, "f", TaskStage::Ended, v1::TaskState::TaskFinished);
         assert_eq!(view.tasks().terminated_tasks.len(), 1);
-        assert!(view.counts().tasks.is_empty() && view.metered(None).is_empty());
+        assert!(view.counts().tasks.is_empty() && view.meter_targets(None).is_empty());
         view.apply(ViewChange::TaskGone("f".into(), "t".into()));
         assert_eq!(view.tasks().completed_tasks.len(), 1);
-        assert_eq!(*located.stage.borrow(), TaskStage::Ended);
+        assert_eq!(*location.stage.borrow(), TaskStage::Ended);
     }
 
     #[test]
     fn limits_memory_of_earlier_statuses() {
         let view = View::default();
-        put(&view, "f", TaskStage::Running, v1::TaskState::TaskRunning);
+        put_task(&view, "f", TaskStage::Running, v1::TaskState::TaskRunning);
         let mut task = view.read().tasks.values().next().unwrap().task.clone();
         for uuid in 0..16 {
             let status = task.status.as_mut().unwrap();
@@ -688,7 +691,7 @@ mod tests {
     fn locates_reused_task_id_in_linear_time() {
         let view = View::default();
         for _ in 0..COMPLETED_TASKS_MAX {
-            put(&view, "f", TaskStage::Ended, v1::TaskState::TaskFinished);
+            put_task(&view, "f", TaskStage::Ended, v1::TaskState::TaskFinished);
             view.apply(ViewChange::TaskGone("f".into(), "t".into()));
         }
         let template = view.read().completed.iter().next().unwrap().task.clone();
@@ -712,7 +715,7 @@ mod tests {
         assert_eq!(view.drain(), None, "the drain must end at once on an idle agent");
         view.apply(ViewChange::Framework("f".into(), Arc::default()));
         drain();
-        put(&view, "f", TaskStage::Running, v1::TaskState::TaskRunning);
+        put_task(&view, "f", TaskStage::Running, v1::TaskState::TaskRunning);
         assert_eq!(view.drain(), Some((v1::DrainConfig::default(), 5)));
         view.apply(ViewChange::TaskGone("f".into(), "t".into()));
         view.apply(ViewChange::FrameworkGone("f".into()));
@@ -726,8 +729,8 @@ mod tests {
     #[test]
     fn distinguishes_same_task_id_in_two_frameworks() {
         let view = View::default();
-        put(&view, "f", TaskStage::Running, v1::TaskState::TaskRunning);
-        put(&view, "g", TaskStage::Running, v1::TaskState::TaskRunning);
+        put_task(&view, "f", TaskStage::Running, v1::TaskState::TaskRunning);
+        put_task(&view, "g", TaskStage::Running, v1::TaskState::TaskRunning);
         assert!(view.locate(&anonymous(), None, &"t".into()).is_err());
         let found = view.locate(&anonymous(), Some(&"g".into()), &"t".into()).unwrap().unwrap();
         assert_eq!(found.container, Some("c-g".into()));

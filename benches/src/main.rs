@@ -99,13 +99,13 @@ fn run(arguments: &[String]) -> Result<()> {
         bail!("unknown flag `{unknown}`; the only flag is {QUICK}");
     }
     let sizes = if flags.is_empty() { Sizes::FULL } else { Sizes::QUICK };
-    let known = BENCHES.map(|(name, _)| name);
+    let known_names = BENCHES.map(|(name, _)| name);
     let selects = |argument: &str, name: &str| {
         name.strip_prefix(argument).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
-    let is_unknown = |argument: &&&String| !known.iter().any(|name| selects(argument, name));
+    let is_unknown = |argument: &&&String| !known_names.iter().any(|name| selects(argument, name));
     if let Some(unknown) = names.iter().find(is_unknown) {
-        bail!("unknown benchmark `{unknown}`; valid names are: {}", known.join(", "));
+        bail!("unknown benchmark `{unknown}`; valid names are: {}", known_names.join(", "));
     }
     for (name, bench) in BENCHES {
         if names.is_empty() || names.iter().any(|argument| selects(argument, name)) {

@@ -35,14 +35,14 @@ pub struct Baseline {
 }
 
 impl Baseline {
-    /// Computes the baseline from Mezzo's samples (`ours`) and the reference's samples (`theirs`). Samples with the
-    /// same index were measured in the same round.
+    /// Computes the baseline from Mezzo's `samples` and the `reference` samples. Samples with the same index
+    /// were measured in the same round.
     ///
     /// # Panics
     /// If there are no samples.
-    pub fn paired(ours: &[f64], theirs: &[f64]) -> Baseline {
-        let ratios = ours.iter().zip(theirs).map(|(ours, theirs)| ours / theirs);
-        Baseline { value: median(theirs), ratio: median(&Vec::from_iter(ratios)) }
+    pub fn paired(samples: &[f64], reference: &[f64]) -> Baseline {
+        let ratios = samples.iter().zip(reference).map(|(ours, theirs)| ours / theirs);
+        Baseline { value: median(reference), ratio: median(&Vec::from_iter(ratios)) }
     }
 }
 

@@ -78,8 +78,8 @@ fn principal(text: &str) -> Result<String, String> {
 
 pub(crate) fn certs(arguments: &CertsArguments) -> Result<(), Failure> {
     let CertsArguments { principal, host, days, dir } = arguments;
-    if let Some(shared) = check_directory(dir)? {
-        warn(&replaceable_message(&shared));
+    if let Some(insecure_dir) = check_directory(dir)? {
+        warn(&replaceable_message(&insecure_dir));
     }
     let files = issue(dir, principal, host, *days)?;
     let flags =
@@ -135,8 +135,8 @@ pub(crate) fn issue(
     let path = |name: &str| dir.join(name);
     let (tls_cert, tls_key) =
         (path(&format!("{principal}.pem")), path(&format!("{principal}-key.pem")));
-    write(&tls_key, &key.serialize_pem())?;
-    write(&tls_cert, &certificate.pem())?;
+    write_file(&tls_key, &key.serialize_pem())?;
+    write_file(&tls_cert, &certificate.pem())?;
     Ok(IdentityFlags {
         tls_ca: Some(path("ca.pem")),
         tls_cert: Some(tls_cert),
@@ -181,13 +181,13 @@ fn create_authority(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     set_validity(&mut params, AUTHORITY_DAYS);
     let certificate = params.self_signed(&key).map_err(authority_error)?;
-    write(&dir.join("ca-key.pem"), &key.serialize_pem())?;
-    write(&dir.join("ca.pem"), &certificate.pem())?;
+    write_file(&dir.join("ca-key.pem"), &key.serialize_pem())?;
+    write_file(&dir.join("ca.pem"), &certificate.pem())?;
     Ok(Issuer::new(params, key))
 }
 
 /// Writes a file atomically. Key files are readable only by their owner.
-fn write(path: &Path, text: &str) -> Result<(), Failure> {
+fn write_file(path: &Path, text: &str) -> Result<(), Failure> {
     let is_key = path.to_string_lossy().ends_with("-key.pem");
     let temporary = path.with_extension("new");
     let write_atomically = || {

@@ -118,7 +118,7 @@ fn rows(explanation: &ExplainResponse, about_agent: bool) -> Vec<ExplanationRow>
     for claim in &explanation.claims {
         let is_role_quota =
             |quota: &&ConsumedQuota| claim.role.split('/').next() == Some(&quota.role);
-        let quota = explanation.quotas.iter().find(is_role_quota).map(quota);
+        let quota = explanation.quotas.iter().find(is_role_quota).map(format_quota);
         let row = |agents, reason, example_agent_id| ExplanationRow {
             framework: claim.framework_id.clone(),
             role: claim.role.clone(),
@@ -185,7 +185,7 @@ fn reason(verdict: &AgentsVerdict) -> String {
 }
 
 /// Formats usage and quota per resource: `cpus 3, guaranteed 2, at most 4; …`.
-fn quota(quota: &ConsumedQuota) -> String {
+fn format_quota(quota: &ConsumedQuota) -> String {
     let mut parts = BTreeMap::<&String, String>::new();
     for (amounts, word) in [(&quota.guarantees, "guaranteed"), (&quota.limits, "at most")] {
         for (name, amount) in amounts {

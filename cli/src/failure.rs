@@ -112,12 +112,12 @@ impl Failure {
     fn render(&self, colored: bool) -> String {
         let (error, hint, reset) =
             if colored { ("\x1b[1;31m", "\x1b[1;36m", "\x1b[0m") } else { ("", "", "") };
-        let mut text = format!("{error}error:{reset} {}\n", terminal::lines(&self.message));
+        let mut text = format!("{error}error:{reset} {}\n", terminal::escape_lines(&self.message));
         for cause in &self.causes {
-            let _ = writeln!(text, "  because: {}", terminal::lines(cause));
+            let _ = writeln!(text, "  because: {}", terminal::escape_lines(cause));
         }
-        if let Some(advice) = &self.hint {
-            let _ = writeln!(text, "{hint}hint:{reset} {}", terminal::lines(advice));
+        if let Some(hint_text) = &self.hint {
+            let _ = writeln!(text, "{hint}hint:{reset} {}", terminal::escape_lines(hint_text));
         }
         text
     }
@@ -131,13 +131,13 @@ impl std::fmt::Display for Failure {
 
 /// Prints an informational line on stderr.
 pub(crate) fn note(text: &str) {
-    let _ = writeln!(std::io::stderr(), "{}", terminal::lines(text));
+    let _ = writeln!(std::io::stderr(), "{}", terminal::escape_lines(text));
 }
 
 /// Prints a warning on stderr.
 pub(crate) fn warn(text: &str) {
     let (mark, reset) = if colored() { ("\x1b[1;33m", "\x1b[0m") } else { ("", "") };
-    let _ = writeln!(std::io::stderr(), "{mark}warning:{reset} {}", terminal::lines(text));
+    let _ = writeln!(std::io::stderr(), "{mark}warning:{reset} {}", terminal::escape_lines(text));
 }
 
 /// Returns whether to use colour: stderr is a terminal and `NO_COLOR` is not set (no-color.org).

@@ -49,8 +49,8 @@ pub(crate) struct CpArguments {
 /// Lists a directory, or prints a file.
 pub(crate) async fn fs(global: &Global, arguments: &FsArguments) -> Result<(), Failure> {
     let (agent, task) = open(global, &arguments.task, arguments.framework.as_deref()).await?;
-    let listed = agent.list_files(virtual_path(&task, &arguments.path)).await;
-    let list_error = match listed {
+    let listing = agent.list_files(virtual_path(&task, &arguments.path)).await;
+    let list_error = match listing {
         Ok(infos) => {
             let rows: Vec<FileRow> = infos.iter().map(FileRow::new).collect();
             return output::print(global.output, &rows);
@@ -80,13 +80,13 @@ pub(crate) async fn cp(global: &Global, arguments: &CpArguments) -> Result<(), F
         return copy(&agent, request(&task, path), follow::stdout()?).await.map(drop);
     }
     let to = destination(&arguments.to, path);
-    let failed = |error: std::io::Error| {
+    let write_error = |error: std::io::Error| {
         Failure::from_error(format!("could not write {}", to.display()), &error)
     };
-    let temporary = temporary_next_to(&to).map_err(failed)?;
-    let file = File::from_std(temporary.as_file().try_clone().map_err(failed)?);
+    let temporary = temporary_next_to(&to).map_err(write_error)?;
+    let file = File::from_std(temporary.as_file().try_clone().map_err(write_error)?);
     let bytes = copy(&agent, request(&task, path), file).await?;
-    temporary.persist(&to).map_err(|error| failed(error.error))?;
+    temporary.persist(&to).map_err(|error| write_error(error.error))?;
     note(&format!("{bytes} bytes copied to {}", to.display()));
     Ok(())
 }

@@ -66,10 +66,10 @@ fn has_id_prefix(id: &str, part: &str) -> bool {
     let Some(rest) = id.strip_prefix(part).filter(|_| !part.is_empty()) else { return false };
     // Check whether the prefix cuts a number in two, as `S1` does in `S10`. `before` is the prefix's last word without
     // its leading letters (`1`), and `after` is the rest of that word in the id (`0`).
-    let is_end = |c: char| !c.is_ascii_alphanumeric();
-    let before = part.rsplit(is_end).next().unwrap_or_default();
+    let is_separator = |c: char| !c.is_ascii_alphanumeric();
+    let before = part.rsplit(is_separator).next().unwrap_or_default();
     let before = before.trim_start_matches(|c: char| c.is_ascii_alphabetic());
-    let after = rest.split(is_end).next().unwrap_or_default();
+    let after = rest.split(is_separator).next().unwrap_or_default();
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     !(is_number(before) && is_number(after))
 }
@@ -81,19 +81,19 @@ pub(crate) fn has_exact_match(tasks: &GetTasks, wanted: &str) -> bool {
     names.any(|name| name == wanted)
 }
 
-fn ambiguous(wanted: &str, several: &[&Task]) -> Failure {
-    let ids: Vec<String> = several
+fn ambiguous(wanted: &str, matching_tasks: &[&Task]) -> Failure {
+    let ids: Vec<String> = matching_tasks
         .iter()
         .take(8)
         .map(|task| format!("{} (framework {})", task.task_id.value, task.framework_id.value))
         .collect();
     let failure = Failure::new(format!(
         "{} active tasks match {wanted:?}: {}{}",
-        several.len(),
+        matching_tasks.len(),
         ids.join(", "),
-        if several.len() > ids.len() { ", …" } else { "" }
+        if matching_tasks.len() > ids.len() { ", …" } else { "" }
     ));
-    match several.iter().all(|task| task.task_id == several[0].task_id) {
+    match matching_tasks.iter().all(|task| task.task_id == matching_tasks[0].task_id) {
         true => failure.hint("choose one with --framework ID"),
         false => failure.hint("use the full id of one of these tasks"),
     }
@@ -328,7 +328,7 @@ mod tests {
 
     use super::*;
 
-    fn entry(id: &str, framework: &str, state: TaskState, timestamp: f64) -> Task {
+    fn test_task(id: &str, framework: &str, state: TaskState, timestamp: f64) -> Task {
         Task {
             task_id: v1::TaskId { value: id.to_owned() },
             framework_id: v1::FrameworkId { value: framework.to_owned() },
@@ -341,14 +341,14 @@ mod tests {
     fn cluster() -> GetTasks {
         GetTasks {
             tasks: vec![
-                entry("web", "f1", TaskState::TaskRunning, 5.0),
-                entry("twin", "f1", TaskState::TaskRunning, 5.0),
-                entry("twin", "f2", TaskState::TaskStaging, 6.0),
+                test_task("web", "f1", TaskState::TaskRunning, 5.0),
+                test_task("twin", "f1", TaskState::TaskRunning, 5.0),
+                test_task("twin", "f2", TaskState::TaskStaging, 6.0),
             ],
             completed_tasks: vec![
-                entry("web", "f0", TaskState::TaskFinished, 9.0),
-                entry("old", "f1", TaskState::TaskFailed, 1.0),
-                entry("old", "f2", TaskState::TaskFinished, 2.0),
+                test_task("web", "f0", TaskState::TaskFinished, 9.0),
+                test_task("old", "f1", TaskState::TaskFailed, 1.0),
+                test_task("old", "f2", TaskState::TaskFinished, 2.0),
             ],
             ..Default::default()
         }

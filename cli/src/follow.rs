@@ -66,17 +66,18 @@ pub(crate) async fn copy(
     let mut request = source.request;
     // File offset at which the next chunk should start, used to warn about gaps in the output. `None` while the offset
     // is not known.
-    let mut expected = u64::try_from(request.offset).ok().filter(|offset| *offset > 0);
+    let mut expected_offset = u64::try_from(request.offset).ok().filter(|offset| *offset > 0);
     let mut retry = RetryState::default();
     loop {
         let failure = match source.master.agent(&source.agent).await {
             Err(error) => error,
             Ok(agent) => {
-                match read(&agent, &mut request, &mut expected, &mut retry, &mut sink).await {
+                match read(&agent, &mut request, &mut expected_offset, &mut retry, &mut sink).await
+                {
                     Ok(()) => return Ok(()),
-                    Err(Stop::Interrupted(interrupted)) => return Err(interrupted),
-                    Err(Stop::Operator(error)) if error.is_not_found() => return Ok(()),
-                    Err(Stop::Operator(error)) => error,
+                    Err(ReadError::Copy(error)) => return Err(error),
+                    Err(ReadError::Operator(error)) if error.is_not_found() => return Ok(()),
+                    Err(ReadError::Operator(error)) => error,
                 }
             }
         };
@@ -88,7 +89,7 @@ pub(crate) async fn copy(
             || failure.is_not_found()
             || (1..TOKEN_ATTEMPTS_MAX).contains(&retry.rejected_tokens);
         let timeout = if *task_ended.borrow() { RETRY_TIMEOUT_AFTER_END } else { RETRY_TIMEOUT };
-        let unavailable_for = retry.since.get_or_insert_with(Instant::now).elapsed();
+        let unavailable_for = retry.unavailable_since.get_or_insert_with(Instant::now).elapsed();
         if !is_transient || unavailable_for >= timeout {
             return Err(CopyError::Read(failure.to_string()));
         }
@@ -103,15 +104,15 @@ pub(crate) async fn copy(
 /// Retry state while the agent is unavailable.
 #[derive(Default)]
 struct RetryState {
-    since: Option<Instant>,
+    unavailable_since: Option<Instant>,
     has_warned: bool,
     /// Number of consecutive connection attempts in which the agent rejected the access token.
     rejected_tokens: u32,
 }
 
-enum Stop {
+enum ReadError {
     Operator(OperatorError),
-    Interrupted(CopyError),
+    Copy(CopyError),
 }
 
 /// Copies the file from the agent to `sink`, starting at `request.offset`. Advances that offset as data is written, so
@@ -119,27 +120,29 @@ enum Stop {
 async fn read(
     agent: &Agent,
     request: &mut FileRequest,
-    expected: &mut Option<u64>,
+    expected_offset: &mut Option<u64>,
     retry: &mut RetryState,
     sink: &mut (impl AsyncWrite + Unpin),
-) -> Result<(), Stop> {
-    let mut reader = agent.read_file(request.clone()).await.map_err(Stop::Operator)?;
+) -> Result<(), ReadError> {
+    let mut reader = agent.read_file(request.clone()).await.map_err(ReadError::Operator)?;
     *retry = RetryState::default();
-    while let Some(chunk) = reader.next().await.map_err(Stop::Operator)? {
-        if let Some(warning) = expected.and_then(|expected| gap_warning(expected, chunk.offset)) {
+    while let Some(chunk) = reader.next().await.map_err(ReadError::Operator)? {
+        if let Some(warning) =
+            expected_offset.and_then(|expected_offset| gap_warning(expected_offset, chunk.offset))
+        {
             warn(&warning);
         }
-        write(sink, &chunk.data).await.map_err(Stop::Interrupted)?;
+        write(sink, &chunk.data).await.map_err(ReadError::Copy)?;
         let end = chunk.offset.saturating_add(chunk.data.len() as u64);
         request.offset = i64::try_from(end).unwrap_or(i64::MAX);
-        *expected = Some(end);
+        *expected_offset = Some(end);
     }
     Ok(())
 }
 
 /// Returns a warning if a chunk does not start where the previous chunk ended.
-fn gap_warning(expected: u64, offset: u64) -> Option<String> {
-    match offset.checked_sub(expected) {
+fn gap_warning(expected_offset: u64, offset: u64) -> Option<String> {
+    match offset.checked_sub(expected_offset) {
         Some(0) => None,
         Some(lost) => Some(format!(
             "{lost} bytes of output are missing: log rotation deleted them, or they were never written"

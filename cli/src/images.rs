@@ -16,7 +16,7 @@ use crate::{find, quantity};
 const AGENTS_AT_ONCE: usize = 16;
 
 /// Length of `sha256:` and twelve digits, which is how Docker abbreviates digests.
-const SHORT_DIGEST: usize = 19;
+const SHORT_DIGEST_LEN: usize = 19;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ImagesArguments {
@@ -47,7 +47,7 @@ enum ImagesCommand {
 }
 
 pub(crate) async fn images(global: &Global, arguments: ImagesArguments) -> Result<(), Failure> {
-    let agents = Agents { global, only: arguments.agent.as_deref() };
+    let agents = Agents { global, agent_filter: arguments.agent.as_deref() };
     match arguments.command.unwrap_or(ImagesCommand::Ls) {
         ImagesCommand::Ls => list(&agents).await,
         ImagesCommand::Pull { image } => {
@@ -77,12 +77,12 @@ pub(crate) async fn images(global: &Global, arguments: ImagesArguments) -> Resul
 }
 
 async fn list(agents: &Agents<'_>) -> Result<(), Failure> {
-    let rows = async |agent: Agent, host: &str| {
+    let fetch_rows = async |agent: Agent, host: &str| {
         Ok(Vec::from_iter(
             agent.images().await?.into_iter().map(|image| ImageRow::new(image, host)),
         ))
     };
-    let mut outcomes = agents.for_each_agent(rows).await?;
+    let mut outcomes = agents.for_each_agent(fetch_rows).await?;
     let mut rows = Vec::from_iter(outcomes.results.drain(..).flatten());
     rows.sort_by(|a, b| (&a.name, &a.agent).cmp(&(&b.name, &b.agent)));
     output::print(agents.global.output, &rows)?;
@@ -106,7 +106,7 @@ async fn remove(agents: &Agents<'_>, image: &str) -> Result<(), Failure> {
 /// The agents that a command applies to.
 struct Agents<'a> {
     global: &'a Global,
-    only: Option<&'a str>,
+    agent_filter: Option<&'a str>,
 }
 
 struct AgentResults<T> {
@@ -123,8 +123,8 @@ impl Agents<'_> {
     ) -> Result<AgentResults<T>, Failure> {
         let master = self.global.connect().await?;
         let mut agents = master.agents().await?.agents;
-        if let Some(only) = self.only {
-            let id = find::agent_id(&master, only).await?;
+        if let Some(wanted) = self.agent_filter {
+            let id = find::agent_id(&master, wanted).await?;
             agents.retain(|agent| agent.agent_info.id.as_ref() == Some(&id));
         }
         if agents.is_empty() {
@@ -198,5 +198,5 @@ impl Row for ImageRow {
 }
 
 pub(crate) fn short_digest(digest: &str) -> &str {
-    digest.get(..SHORT_DIGEST).unwrap_or(digest)
+    digest.get(..SHORT_DIGEST_LEN).unwrap_or(digest)
 }

@@ -88,10 +88,10 @@ async fn print(
 ) -> Result<(), Failure> {
     // Check that all files exist before copying any of them. If the agent is down, this check fails immediately,
     // whereas `copy` would wait for the agent to come back.
-    let connected = master.agent(agent).await?;
+    let agent_client = master.agent(agent).await?;
     let mut copies = Vec::new();
     for (path, to_stderr) in arguments.files() {
-        let request = request(&connected, task, path, arguments).await?;
+        let request = request(&agent_client, task, path, arguments).await?;
         let source = Source { master: master.clone(), agent: agent.clone(), request };
         copies.push(copy(source, to_stderr, is_terminal(task.state())));
     }
@@ -114,7 +114,7 @@ async fn request(
         with_rotated: true,
     };
     match arguments.tail {
-        Some(lines) => request.offset = offset_of_last(agent, &request, lines).await?,
+        Some(lines) => request.offset = offset_of_last_lines(agent, &request, lines).await?,
         None => drop(agent.read_file(request.clone()).await?),
     }
     request.follow = arguments.follow;
@@ -138,7 +138,7 @@ async fn copy(source: Source, to_stderr: bool, has_ended: bool) -> Result<(), Fa
 }
 
 /// Returns where the last `lines` lines of a file begin.
-async fn offset_of_last(
+async fn offset_of_last_lines(
     agent: &Agent,
     request: &FileRequest,
     lines: u32,
@@ -153,7 +153,7 @@ async fn offset_of_last(
             tail.extend_from_slice(&chunk.data);
         }
         let offset = i64::try_from(offset.unwrap_or_default()).unwrap_or(i64::MAX);
-        match beginning_of_last(&tail, lines) {
+        match start_of_last_lines(&tail, lines) {
             Some(start) => return Ok(offset.saturating_add(start as i64)),
             // Too few lines were found, but the whole file or `TAIL_BYTES_MAX` bytes have been read. Print all that was
             // read.
@@ -164,7 +164,7 @@ async fn offset_of_last(
 }
 
 /// Returns the offset at which the last `lines` lines of `text` begin, or `None` if `text` has at most that many lines.
-fn beginning_of_last(text: &[u8], lines: u32) -> Option<usize> {
+fn start_of_last_lines(text: &[u8], lines: u32) -> Option<usize> {
     let trimmed = text.strip_suffix(b"\n").unwrap_or(text);
     let newlines = trimmed.iter().enumerate().rev().filter(|(_, byte)| **byte == b'\n');
     newlines.map(|(index, _)| index + 1).nth(lines as usize - 1)
@@ -208,7 +208,7 @@ mod tests {
             ("a\n\n", 1, Some(2)),
             ("", 1, None),
         ] {
-            assert_eq!(beginning_of_last(text.as_bytes(), lines), beginning, "{text:?} {lines}");
+            assert_eq!(start_of_last_lines(text.as_bytes(), lines), beginning, "{text:?} {lines}");
         }
     }
 }

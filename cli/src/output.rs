@@ -46,7 +46,7 @@ pub(crate) fn print<R: Row>(format: Format, rows: &[R]) -> Result<(), Failure> {
 
 /// Prints text to stdout, escaping control characters other than newlines and tabs.
 pub(crate) fn print_text(text: &str) -> Result<(), Failure> {
-    print_raw(&terminal::lines(text))
+    print_raw(&terminal::escape_lines(text))
 }
 
 /// Prints text to stdout without escaping: for scripts, and for text whose escape sequences this program wrote itself.
@@ -67,7 +67,8 @@ pub(crate) fn table<R: Row>(rows: &[R]) -> String {
     let mut last_cells = Vec::new();
     for mut cells in std::iter::once(headings).chain(rows.iter().map(R::cells)) {
         last_cells.push(cells.pop().unwrap_or_default());
-        let aligned = cells.iter().map(|cell| truncated(&terminal::name(cell), CELL_CHARS_MAX));
+        let aligned =
+            cells.iter().map(|cell| truncated(&terminal::escape_name(cell), CELL_CHARS_MAX));
         table.add_row(aligned.chain([PLACEHOLDER.to_owned()]).collect::<Vec<_>>());
     }
     for column in table.column_iter_mut() {
@@ -76,7 +77,7 @@ pub(crate) fn table<R: Row>(rows: &[R]) -> String {
     let mut text = String::new();
     for (line, last) in table.lines().zip(&last_cells) {
         let aligned = line.trim_end().strip_suffix(PLACEHOLDER).unwrap_or_default();
-        text.push_str(format!("{aligned}{}", terminal::name(last)).trim_end());
+        text.push_str(format!("{aligned}{}", terminal::escape_name(last)).trim_end());
         text.push('\n');
     }
     text
@@ -97,7 +98,7 @@ pub(crate) fn json<R: Serialize>(rows: &[R]) -> Result<String, Failure> {
         text.push_str(if position == 0 { "\n" } else { ",\n" });
         let object = serde_json::to_string(row)
             .map_err(|error| Failure::from_error("could not write the list as JSON", &error))?;
-        text.push_str(&terminal::json(&object));
+        text.push_str(&terminal::escape_json(&object));
     }
     text.push_str(if rows.is_empty() { "]\n" } else { "\n]\n" });
     Ok(text)

@@ -16,9 +16,9 @@ pub(crate) fn parse_amount(text: &str) -> Result<f64, String> {
 /// Parses a duration such as `500ms`, `30s`, `1.5m`, `2h` or `1d`; a bare number means seconds. Also accepts Mesos'
 /// units, as in `5secs` and `10mins`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let split = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(split);
-    let seconds = match unit {
+    let unit_start = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
+    let (number, unit) = text.split_at(unit_start);
+    let unit_seconds = match unit {
         "ms" => 0.001,
         "" | "s" | "sec" | "secs" => 1.0,
         "m" | "min" | "mins" => 60.0,
@@ -28,9 +28,12 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     };
     let number: f64 =
         number.trim().parse().map_err(|_| "expected a duration, such as 30s or 5m".to_owned())?;
-    Duration::try_from_secs_f64(number * seconds).ok().filter(|time| !time.is_zero()).ok_or_else(
-        || "the duration must be greater than zero and less than 2^64 seconds".to_owned(),
-    )
+    Duration::try_from_secs_f64(number * unit_seconds)
+        .ok()
+        .filter(|time| !time.is_zero())
+        .ok_or_else(|| {
+            "the duration must be greater than zero and less than 2^64 seconds".to_owned()
+        })
 }
 
 /// Sums a scalar resource. Adds thousandths as integers to avoid rounding errors.

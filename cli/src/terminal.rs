@@ -6,17 +6,17 @@ use std::borrow::Cow;
 use mezzo_telemetry::needs_escaping;
 
 /// Escapes all control characters, including newlines. Use it for names and table cells.
-pub(crate) fn name(text: &str) -> Cow<'_, str> {
+pub(crate) fn escape_name(text: &str) -> Cow<'_, str> {
     escaped(text, |_| false, rust_escape)
 }
 
-/// Like [`name`], but keeps newlines and tabs. Use it for messages and reports.
-pub(crate) fn lines(text: &str) -> Cow<'_, str> {
+/// Like [`escape_name`], but keeps newlines and tabs. Use it for messages and reports.
+pub(crate) fn escape_lines(text: &str) -> Cow<'_, str> {
     escaped(text, |c| matches!(c, '\n' | '\t'), rust_escape)
 }
 
-/// Like [`lines`], but for JSON text. This is needed because JSON encoding leaves some control characters unescaped.
-pub(crate) fn json(text: &str) -> Cow<'_, str> {
+/// Like [`escape_lines`], but for JSON text. JSON encoding alone leaves some control characters unescaped.
+pub(crate) fn escape_json(text: &str) -> Cow<'_, str> {
     // One `\uXXXX` escape is enough: all characters that get escaped are below U+10000, so none needs a surrogate pair.
     escaped(text, |c| c == '\n', |c| format!("\\u{:04x}", u32::from(c)))
 }
@@ -31,13 +31,13 @@ fn escaped(
     keeps: impl Fn(char) -> bool,
     escape: impl Fn(char) -> String,
 ) -> Cow<'_, str> {
-    let is_bad = |c: char| needs_escaping(c) && !keeps(c);
-    if !text.contains(is_bad) {
+    let must_escape = |c: char| needs_escaping(c) && !keeps(c);
+    if !text.contains(must_escape) {
         return text.into();
     }
     let mut safe = String::with_capacity(text.len());
     for c in text.chars() {
-        match is_bad(c) {
+        match must_escape(c) {
             true => safe.push_str(&escape(c)),
             false => safe.push(c),
         }
@@ -51,10 +51,10 @@ mod tests {
 
     #[test]
     fn escape_sequences_are_shown() {
-        assert_eq!(name("web-1 é 中"), "web-1 é 中");
-        assert_eq!(name("a\u{1b}]0;title\u{7}\nb"), "a\\u{1b}]0;title\\u{7}\\nb");
-        assert_eq!(name("\u{9b}2J\u{202e}x"), "\\u{9b}2J\\u{202e}x");
-        assert_eq!(lines("a\n\tb\r\u{1b}[1A"), "a\n\tb\\r\\u{1b}[1A");
-        assert_eq!(json("[\n\"\u{9b}\u{7f}\"\n]"), "[\n\"\\u009b\\u007f\"\n]");
+        assert_eq!(escape_name("web-1 é 中"), "web-1 é 中");
+        assert_eq!(escape_name("a\u{1b}]0;title\u{7}\nb"), "a\\u{1b}]0;title\\u{7}\\nb");
+        assert_eq!(escape_name("\u{9b}2J\u{202e}x"), "\\u{9b}2J\\u{202e}x");
+        assert_eq!(escape_lines("a\n\tb\r\u{1b}[1A"), "a\n\tb\\r\\u{1b}[1A");
+        assert_eq!(escape_json("[\n\"\u{9b}\u{7f}\"\n]"), "[\n\"\\u009b\\u007f\"\n]");
     }
 }

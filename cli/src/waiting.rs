@@ -8,9 +8,9 @@ use mezzo_sdk::{Demand, Framework};
 use crate::quantity;
 
 /// Key of the label that holds the number of waiting tasks.
-const COUNT: &str = "mezzo.waiting";
+const COUNT_LABEL: &str = "mezzo.waiting";
 /// Key of the label that holds the resources that each waiting task needs.
-const DEMAND: &str = "mezzo.waiting.demand";
+const DEMAND_LABEL: &str = "mezzo.waiting.demand";
 
 /// The tasks of one framework that wait for an offer.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -24,18 +24,18 @@ impl WaitingTasks {
     pub(crate) fn add_labels(&self, framework: Framework) -> Framework {
         let Demand { cpus, mem_mb, disk_mb, ports, gpus } = self.demand;
         framework
-            .label(COUNT, self.count.to_string())
-            .label(DEMAND, format!("{cpus} {mem_mb} {disk_mb} {ports} {gpus}"))
+            .label(COUNT_LABEL, self.count.to_string())
+            .label(DEMAND_LABEL, format!("{cpus} {mem_mb} {disk_mb} {ports} {gpus}"))
     }
 
     /// Parses a framework's labels. Any framework can set them, so they may be malformed.
-    pub(crate) fn of(info: &FrameworkInfo) -> Option<WaitingTasks> {
+    pub(crate) fn from_labels(info: &FrameworkInfo) -> Option<WaitingTasks> {
         let label = |key: &str| {
             let mut labels = info.labels.iter().flat_map(|labels| &labels.labels);
             labels.find(|label| label.key == key)?.value.as_deref()
         };
-        let count = label(COUNT)?.parse().ok()?;
-        let mut amounts = label(DEMAND)?.split(' ').map(|amount| amount.parse::<f64>().ok());
+        let count = label(COUNT_LABEL)?.parse().ok()?;
+        let mut amounts = label(DEMAND_LABEL)?.split(' ').map(|amount| amount.parse::<f64>().ok());
         let mut next = || amounts.next().flatten().filter(|amount| amount.is_finite());
         let demand = Demand {
             cpus: next()?,
@@ -102,10 +102,11 @@ mod tests {
     fn round_trips_through_labels() {
         let waiting = WaitingTasks { count: 3, demand: DEMAND };
         let info = waiting.add_labels(Framework::new("f", "u")).into();
-        assert_eq!(WaitingTasks::of(&info), Some(waiting));
-        assert_eq!(WaitingTasks::of(&Framework::new("f", "u").into()), None);
-        let malformed = Framework::new("f", "u").label(COUNT, "1").label(super::DEMAND, "1 NaN");
-        assert_eq!(WaitingTasks::of(&malformed.into()), None);
+        assert_eq!(WaitingTasks::from_labels(&info), Some(waiting));
+        assert_eq!(WaitingTasks::from_labels(&Framework::new("f", "u").into()), None);
+        let malformed =
+            Framework::new("f", "u").label(COUNT_LABEL, "1").label(super::DEMAND_LABEL, "1 NaN");
+        assert_eq!(WaitingTasks::from_labels(&malformed.into()), None);
     }
 
     #[test]

@@ -40,8 +40,8 @@ fn unreachable_master_error_shows_address_and_hint() {
         assert_eq!(output.status.code(), Some(1), "{arguments:?}");
         assert_eq!(text(&output.stdout), "", "{arguments:?}");
         let stderr = text(&output.stderr);
-        let first = format!("error: no master answers at {address}\n");
-        assert!(stderr.starts_with(&first), "{arguments:?}: {stderr}");
+        let first_line = format!("error: no master answers at {address}\n");
+        assert!(stderr.starts_with(&first_line), "{arguments:?}: {stderr}");
         assert!(stderr.contains("Connection refused"), "{arguments:?}: {stderr}");
         assert!(stderr.contains("hint: --master HOST:PORT[,HOST:PORT...]"), "{stderr}");
     }

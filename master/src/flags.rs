@@ -205,7 +205,7 @@ pub struct Flags {
 
 impl Flags {
     /// Returns the core's configuration. The `MasterInfo` is filled in when this master becomes the leader.
-    pub(crate) fn core(&self) -> Config {
+    pub(crate) fn core_config(&self) -> Config {
         let mut config = Config::new(v1::MasterInfo::default());
         config.root_submissions = self.root_submissions;
         config.require_agent_domain = self.require_agent_domain;
@@ -238,7 +238,7 @@ impl Flags {
     pub(crate) fn flag_values(&self) -> Vec<v1::Flag> {
         let rate = self.agent_removal_rate_limit;
         let rate = rate.map(|limit| format!("{}/{}", limit.permits, format_duration(limit.per)));
-        let set = [
+        let values = [
             ("ip", Some(self.ip.to_string())),
             ("port", Some(self.port.to_string())),
             ("hostname", self.hostname.clone()),
@@ -285,7 +285,7 @@ impl Flags {
         let identity_and_pages = self.identity.flag_values().chain(self.pages.flag_values());
         let identity_and_pages = identity_and_pages.map(|(name, value)| (name, Some(value)));
         let groups = self.access.flag_values().chain(self.allocation.flag_values());
-        set.into_iter().chain(identity_and_pages).filter_map(flag).chain(groups).collect()
+        values.into_iter().chain(identity_and_pages).filter_map(flag).chain(groups).collect()
     }
 }
 

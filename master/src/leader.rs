@@ -130,7 +130,7 @@ struct InFlight {
     /// The core numbers its commands with consecutive positions. This entry and the earlier entries contain all
     /// commands up to this position. Once the entry is committed, the messages that wait for this position or an
     /// earlier position are sent.
-    completes: Position,
+    last_position: Position,
     bytes: usize,
     since: Instant,
 }
@@ -157,12 +157,12 @@ pub(crate) struct Leader<L> {
     in_flight: VecDeque<InFlight>,
     in_flight_bytes: usize,
     /// Commands that are not appended to the log yet.
-    gathered: Entries,
+    unappended: Entries,
     persisted: Position,
     /// Positions of commands that were too large for the log. Messages that depend on them are not sent.
     unlogged: BTreeSet<Position>,
-    /// Time at which the commands in `gathered` must be appended to the log; `None` if no command is waiting.
-    gathered_due: Option<Instant>,
+    /// Time at which the commands in `unappended` must be appended to the log; `None` if no command is waiting.
+    append_due: Option<Instant>,
     /// True if the core was told that the disk is full.
     disk_full: bool,
     confirmations: Confirmations,
@@ -202,10 +202,10 @@ impl<L: Log> Leader<L> {
             greeted: HashSet::new(),
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
-            gathered: Entries::default(),
+            unappended: Entries::default(),
             persisted: Position(0),
             unlogged: BTreeSet::new(),
-            gathered_due: None,
+            append_due: None,
             disk_full: false,
             confirmations: Confirmations::default(),
             audit: Audit::default(),
@@ -218,7 +218,7 @@ impl<L: Log> Leader<L> {
 
     /// Sets the ACLs for frameworks and operators. Without ACLs everything is allowed.
     pub(crate) fn with_acls(mut self, acls: CurrentAcls) -> Self {
-        self.core.handle(self.clock.now(), Input::Acls(acls.now()));
+        self.core.handle(self.clock.now(), Input::Acls(acls.snapshot()));
         self.acls = acls;
         self
     }
@@ -250,16 +250,16 @@ impl<L: Log> Leader<L> {
         loop {
             let timeout = self.core.poll_timeout();
             let sleep = tokio::time::sleep_until(self.clock.instant(timeout.unwrap_or(u64::MAX)));
-            let gathered_due = self.gathered_due;
-            let gathering = async {
-                match gathered_due {
+            let append_due = self.append_due;
+            let append_timer = async {
+                match append_due {
                     Some(due) => tokio::time::sleep_until(due).await,
                     None => std::future::pending().await,
                 }
             };
             // The arms are polled in order of priority:
             // 1. The watchdog's heartbeat, which is rarely due and so cannot starve the other arms.
-            // 2. Notices from the log, because a commit lets waiting messages be sent.
+            // 2. Notifications from the log, because a commit lets waiting messages be sent.
             // 3. Inputs.
             // 4. Timers, which may be late without harm.
             // All arms are cancel-safe.
@@ -274,7 +274,7 @@ impl<L: Log> Leader<L> {
                     }
                 }
                 // Backpressure: take no input while the log is behind.
-                message = self.inbox.recv(), if self.gathered.has_room() => {
+                message = self.inbox.recv(), if self.unappended.has_room() => {
                     let Some(message) = message else { return Ok(()) };
                     let mut begun = Instant::now();
                     let end = begun + ROUND_TIME;
@@ -294,7 +294,7 @@ impl<L: Log> Leader<L> {
                     let now = self.clock.now();
                     self.core.handle_timeout(now);
                 }
-                () = gathering, if self.may_append() => self.append()?,
+                () = append_timer, if self.may_append() => self.append()?,
                 changed = stop.changed() => {
                     if changed.is_err() || *stop.borrow() {
                         return Ok(());
@@ -303,7 +303,7 @@ impl<L: Log> Leader<L> {
             }
             self.apply_effects()?;
             self.meters.dispatches.set(notifications.len() as f64);
-            self.meters.queued.set(self.gathered.len() as f64);
+            self.meters.queued.set(self.unappended.len() as f64);
         }
     }
 
@@ -405,8 +405,8 @@ impl<L: Log> Leader<L> {
         self.in_flight_bytes -= entry.bytes;
         self.meters.store.observe(entry.since.elapsed());
         mezzo_fault_points::hit!("master.outbox.released");
-        self.confirmations.committed(entry.completes);
-        for (to, outgoing) in self.outbox.committed(entry.completes) {
+        self.confirmations.committed(entry.last_position);
+        for (to, outgoing) in self.outbox.committed(entry.last_position) {
             self.deliver(to, outgoing);
         }
     }
@@ -421,9 +421,9 @@ impl<L: Log> Leader<L> {
                     self.persisted = self.persisted.next();
                     if !is_removal(&command) {
                         urgent = true;
-                        self.confirmations.promised(self.persisted);
+                        self.confirmations.set_view_position(self.persisted);
                     }
-                    if let Err(too_large) = self.gathered.push(self.persisted, *command) {
+                    if let Err(too_large) = self.unappended.push(self.persisted, *command) {
                         self.note_unlogged(&too_large);
                     }
                 }
@@ -451,13 +451,13 @@ impl<L: Log> Leader<L> {
                 Effect::Halt(reason) => anyhow::bail!(reason),
             }
         }
-        self.audit.settled();
-        if urgent || self.gathered.len() >= REMOVALS_MAX {
-            self.gathered_due = Some(Instant::now());
-        } else if !self.gathered.is_empty() && self.gathered_due.is_none() {
-            self.gathered_due = Some(Instant::now() + REMOVALS_WAIT);
+        self.audit.forget_closed();
+        if urgent || self.unappended.len() >= REMOVALS_MAX {
+            self.append_due = Some(Instant::now());
+        } else if !self.unappended.is_empty() && self.append_due.is_none() {
+            self.append_due = Some(Instant::now() + REMOVALS_WAIT);
         }
-        if self.gathered_due.is_some_and(|due| due <= Instant::now()) {
+        if self.append_due.is_some_and(|due| due <= Instant::now()) {
             self.append()?;
         }
         if let Some(token) = self.confirmations.next_round()
@@ -478,11 +478,11 @@ impl<L: Log> Leader<L> {
     /// Appends the waiting commands to the log, until the number or size of uncommitted entries reaches its limit.
     fn append(&mut self) -> anyhow::Result<()> {
         while self.may_append() {
-            let Some((entry, completes, bytes)) = self.gathered.next() else {
-                self.gathered_due = None;
+            let Some((entry, last_position, bytes)) = self.unappended.next() else {
+                self.append_due = None;
                 break;
             };
-            self.in_flight.push_back(InFlight { completes, bytes, since: Instant::now() });
+            self.in_flight.push_back(InFlight { last_position, bytes, since: Instant::now() });
             self.in_flight_bytes += bytes;
             mezzo_fault_points::hit!("master.log.appending");
             self.log.append(entry.encode_to_vec())?;

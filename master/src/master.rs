@@ -126,7 +126,10 @@ pub async fn run(
     ready: impl FnOnce(SocketAddr),
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), MasterError> {
-    if !flags.ip.is_loopback() && !flags.insecure && !flags.access.is_closed(&flags.identity) {
+    if !flags.ip.is_loopback()
+        && !flags.insecure
+        && !flags.access.authenticates_all_writes(&flags.identity)
+    {
         return Err(MasterError::NotLoopback(flags.ip));
     }
     let has_peers = flags.initial_cluster.len() > 1 || !flags.join.is_empty();
@@ -164,7 +167,7 @@ pub async fn run(
     let registry_error = |source| MasterError::Registry { path: flags.work_dir.clone(), source };
     let store = RegistryStore::open_up_to(&flags.work_dir, flags.format());
     let store = store.map_err(registry_error)?;
-    let disk = store.store().clone();
+    let disk_store = store.store().clone();
     // Bind the port first, so that this master never stores or announces an address on which it cannot listen.
     let address = SocketAddr::new(flags.ip, flags.port);
     let listen_error = |source| MasterError::Listen { address, source };
@@ -172,47 +175,63 @@ pub async fn run(
     let address = listener.local_addr().map_err(listen_error)?;
     mezzo_fault_points::hit!("master.start.bound");
 
-    let node = NodeIdentity::determine(&flags, &identity, &disk, address).await;
+    let node = NodeIdentity::determine(&flags, &identity, &disk_store, address).await;
     let node = node.map_err(|error| MasterError::Log(error.into()))?;
-    let (syncs, fetch) = (Timer::new(), Timer::new());
-    let observer = syncs.clone();
-    disk.observe_syncs(move |duration| observer.observe(duration));
-    let fetching = fetch.start();
+    let (sync_timer, fetch_timer) = (Timer::new(), Timer::new());
+    let observer = sync_timer.clone();
+    disk_store.observe_syncs(move |duration| observer.observe(duration));
+    let fetch_timing = fetch_timer.start();
     let (campaigns, trusts_network) = (flags.election.campaigns(), flags.insecure);
     let (replica, registry) = Replica::start(store, &node, campaigns, &identity, trusts_network)
         .map_err(MasterError::Log)?;
-    drop(fetching);
+    drop(fetch_timing);
     let standby = Standby::new(&flags, clock, &registry);
     drop(registry);
 
     let (role, role_receiver) = watch::channel(Role::Following { leader: None });
     let metrics = Arc::new(Metrics::new());
     metrics::register_follower(&metrics, clock);
-    metrics::register_store(&metrics, &disk, &syncs);
+    metrics::register_store(&metrics, &disk_store, &sync_timer);
     metrics::register_log(&metrics, replica.membership());
     let open_files = mezzo_http_server::raise_open_files();
-    let connections = mezzo_http_server::connection_limit_for(open_files, Share::Most);
-    let limiter = ConnectionLimiter::new(connections, flags.access.is_closed(&flags.identity));
-    metrics::register_port(&metrics, limiter.clone());
-    let limits = Limits { peer: flags.peer_timeout, ..Limits::new(connections) };
+    let connection_limit =
+        mezzo_http_server::connection_limit_for(open_files, Share::ThreeQuarters);
+    let limiter = ConnectionLimiter::new(
+        connection_limit,
+        flags.access.authenticates_all_writes(&flags.identity),
+    );
+    metrics::register_connections(&metrics, limiter.clone());
+    let limits = Limits { peer: flags.peer_timeout, ..Limits::new(connection_limit) };
     let budget = Budget::new(MEMORY_BYTES);
     let (stale_readers, stale_readers_receiver) = watch::channel(standby.readers());
-    let dispatcher = Dispatcher::new(role_receiver, metrics, disk.clone(), stale_readers_receiver);
+    let dispatcher =
+        Dispatcher::new(role_receiver, metrics, disk_store.clone(), stale_readers_receiver);
     let router = dispatcher.router(replica.inbox());
-    let router = Caller::add_middleware(router, acls.clone(), api::endpoint, api::GUARDED);
+    let router =
+        Caller::add_middleware(router, acls.clone(), api::endpoint, api::GUARDED_ENDPOINTS);
     let router = local_callers::guard(router);
     let router = match authenticator {
         Some(authenticator) => authenticator.wrap(router),
         None => router,
     };
-    let (port, memory, pages) = (limiter.clone(), budget.clone(), flags.page_rules());
-    let serving = mezzo_http_server::serve(listener, router, limits, port, memory, acceptor, pages);
+    let (port_limiter, memory_budget, page_rules) =
+        (limiter.clone(), budget.clone(), flags.page_rules());
+    let serving = mezzo_http_server::serve(
+        listener,
+        router,
+        limits,
+        port_limiter,
+        memory_budget,
+        acceptor,
+        page_rules,
+    );
     // At shutdown, open connections are dropped, not drained. Frameworks and agents reconnect to the next
     // leader.
     let _serving = AbortOnDrop(tokio::spawn(async move { match serving.await {} }));
 
     let cluster_id = &standby.rest().counters.cluster_id;
-    let zookeeper = zookeeper(&flags, zookeeper_url, &node, cluster_id, replica.membership())?;
+    let zookeeper =
+        register_in_zookeeper(&flags, zookeeper_url, &node, cluster_id, replica.membership())?;
     let shared = SharedState {
         zookeeper,
         flags,
@@ -223,8 +242,8 @@ pub async fn run(
         limits,
         budget,
         limiter,
-        syncs,
-        fetch,
+        syncs: sync_timer,
+        fetch: fetch_timer,
         acls,
         static_routes: api::static_routes().map_err(MasterError::Api)?,
     };
@@ -257,7 +276,7 @@ pub async fn run(
     if let Some(zookeeper) = shared.zookeeper {
         zookeeper.close().await;
     }
-    match (outcome, disk.failure()) {
+    match (outcome, disk_store.failure()) {
         (Err(MasterError::Stopped), _) | (Ok(()), _) => Ok(()),
         (Err(_), Some(failure @ WriteError::Reopen { .. })) => Err(MasterError::Restart(failure)),
         (outcome, _) => outcome,
@@ -292,7 +311,7 @@ fn zookeeper_url(flags: &Flags, is_encrypted: bool) -> Result<Option<ZooKeeperUr
 }
 
 /// Registers this master in ZooKeeper, if `url` is set.
-fn zookeeper(
+fn register_in_zookeeper(
     flags: &Flags,
     url: Option<ZooKeeperUrl>,
     node: &NodeIdentity,
@@ -327,7 +346,7 @@ async fn run_terms(
         let following = follow(shared, &mut replica, &mut standby, role, heartbeat(), &mut stopped);
         let Some(term) = following.await? else { return Err(MasterError::Stopped) };
         mezzo_fault_points::hit!("master.start.recovered");
-        let introduced = replica.introduce(&mut standby, &shared.node).await;
+        let introduced = replica.record_leader(&mut standby, &shared.node).await;
         if !introduced.map_err(|error| MasterError::Leader(error.into()))? {
             continue;
         }
@@ -352,11 +371,11 @@ async fn run_terms(
 /// leadership. While the master led, it had no standby and applied committed entries only to the store.
 async fn reload_standby(shared: &SharedState, replica: &Replica) -> Result<Standby, MasterError> {
     let (store, flags, clock) = (replica.store().clone(), shared.flags.clone(), shared.clock);
-    let read = move || {
+    let load_standby = move || {
         let (registry, _) = store.load()?;
         Ok(Standby::new(&flags, clock, &registry))
     };
-    match tokio::task::spawn_blocking(read).await {
+    match tokio::task::spawn_blocking(load_standby).await {
         Ok(standby) => standby.map_err(|source| MasterError::Registry {
             path: shared.flags.work_dir.clone(),
             source,
@@ -389,7 +408,7 @@ async fn follow(
             () = heartbeat.due() => {}
             term = &mut following => {
                 let term = term.map_err(|error| match error {
-                    ReplicaError::Stranded => MasterError::StepDownTimeout,
+                    ReplicaError::StepDownTimeout => MasterError::StepDownTimeout,
                     other => MasterError::Follower(other.into()),
                 });
                 return term.map(Some);

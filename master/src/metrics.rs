@@ -64,7 +64,7 @@ pub(crate) fn register(metrics: &Metrics, statistics: watch::Receiver<Statistics
     metrics.family_source(move |families| read_message_families(&for_families.borrow(), families));
     metrics.source(move |readings| {
         let statistics = statistics.borrow();
-        read(&statistics, clock, readings);
+        read_statistics(&statistics, clock, readings);
         messages::read(&statistics, readings);
     });
     metrics.snapshot_source(move |readings| read_messages(&for_snapshot.borrow(), readings));
@@ -80,8 +80,8 @@ pub(crate) fn register_follower(metrics: &Metrics, clock: Clock) {
 }
 
 /// Registers the store's metrics: sync latency, buffered writes, and whether the disk is full or slow.
-pub(crate) fn register_store(metrics: &Metrics, store: &Store, syncs: &Timer) {
-    metrics.register_timer("master/store_sync_ms", syncs);
+pub(crate) fn register_store(metrics: &Metrics, store: &Store, sync_timer: &Timer) {
+    metrics.register_timer("master/store_sync_ms", sync_timer);
     let store = store.clone();
     metrics.source(move |readings| {
         let counts = store.counts();
@@ -108,16 +108,16 @@ pub(crate) fn register_queues(metrics: &Metrics, queues: Queues) {
 }
 
 /// Registers the connection metrics.
-pub(crate) fn register_port(metrics: &Metrics, limiter: ConnectionLimiter) {
+pub(crate) fn register_connections(metrics: &Metrics, limiter: ConnectionLimiter) {
     metrics.source(move |readings| {
         readings.gauge("master/http_connections", limiter.open() as f64);
         readings.counter("master/http_connections_refused", limiter.refused());
-        readings.counter("master/http_connections_displaced", limiter.displaced());
-        readings.counter("master/http_connections_overdue", limiter.overdue());
+        readings.counter("master/http_connections_displaced", limiter.evicted());
+        readings.counter("master/http_connections_overdue", limiter.timed_out());
     });
 }
 
-fn read(statistics: &Statistics, clock: Clock, readings: &mut Readings) {
+fn read_statistics(statistics: &Statistics, clock: Clock, readings: &mut Readings) {
     readings.gauge("master/elected", 1.0);
     readings.gauge("master/uptime_secs", clock.now().mono_ns as f64 / 1e9);
     for (state, name) in GAUGE_STATES {
@@ -191,9 +191,9 @@ fn read_message_families(statistics: &Statistics, families: &mut Families) {
 
 /// Returns the call counters of each principal, or nothing if there are more than [`PRINCIPALS_MAX`] principals.
 fn message_counts(statistics: &Statistics) -> impl Iterator<Item = (&String, &MessageCounts)> {
-    let all = &statistics.messages;
-    let reported = if all.len() > PRINCIPALS_MAX { 0 } else { all.len() };
-    all.iter().take(reported).map(|(principal, counts)| (principal, &**counts))
+    let by_principal = &statistics.messages;
+    let reported_count = if by_principal.len() > PRINCIPALS_MAX { 0 } else { by_principal.len() };
+    by_principal.iter().take(reported_count).map(|(principal, counts)| (principal, &**counts))
 }
 
 fn count_for<T: Copy + Default>(by_state: &[T; 14], state: TaskState) -> T {

@@ -24,7 +24,7 @@ use tower::ServiceExt as _;
 use crate::api::{self, Readers};
 
 /// The gRPC metadata key with the leader's `host:port`.
-pub(crate) const LEADER: &str = "mezzo-leader";
+pub(crate) const LEADER_METADATA_KEY: &str = "mezzo-leader";
 
 /// Maximum time for which a request is held while no leader is known. It is much longer than an election takes, and
 /// shorter than client timeouts.
@@ -63,15 +63,15 @@ impl Dispatcher {
 
     /// Builds the router. Raft requests go to the raft gRPC service, and all other requests go to this dispatcher.
     pub(crate) fn router(self, inbox: Inbox) -> Router {
-        let log = tonic::service::Routes::new(service(inbox)).prepare().into_axum_router();
+        let raft_routes = tonic::service::Routes::new(service(inbox)).prepare().into_axum_router();
         // Exempt the connections that carry raft requests from the server's limit on busy connections. Otherwise heavy
         // client traffic could delay raft messages until the leader steps down. Other clients cannot abuse the
         // exemption, because only masters pass the access checks of the raft service.
-        let log = log.layer(map_request(async |request: Request| {
+        let raft_routes = raft_routes.layer(map_request(async |request: Request| {
             Priority::raise(request.extensions());
             request
         }));
-        log.fallback(move |request: Request| self.clone().answer(request))
+        raft_routes.fallback(move |request: Request| self.clone().answer(request))
     }
 
     async fn answer(mut self, request: Request) -> Response {
@@ -132,7 +132,7 @@ fn not_leader_status(leader: Option<&str>) -> Status {
     let mut status =
         Status::unavailable(format!("this master is not the leader; the leader is {leader}"));
     if let Ok(leader) = MetadataValue::try_from(leader) {
-        status.metadata_mut().insert(LEADER, leader);
+        status.metadata_mut().insert(LEADER_METADATA_KEY, leader);
     }
     status
 }
@@ -165,8 +165,8 @@ mod tests {
         let response = redirect_to_leader(&request, Some("m2:5050"));
         assert_eq!(response.status(), StatusCode::OK);
         assert_eq!(response.headers()["grpc-status"], "14");
-        assert_eq!(response.headers()[LEADER], "m2:5050");
+        assert_eq!(response.headers()[LEADER_METADATA_KEY], "m2:5050");
         let response = redirect_to_leader(&request, None);
-        assert!(response.headers().get(LEADER).is_none());
+        assert!(response.headers().get(LEADER_METADATA_KEY).is_none());
     }
 }

@@ -18,10 +18,10 @@ pub fn generate(schema: &Schema, set: &FileDescriptorSet) -> String {
         [(requests, "decode_checked(bytes)"), (responses, "Ok(Self::decode(bytes)?)")]
     {
         for name in names {
-            let rust = &schema.messages[name.trim_start_matches('.')].rust;
+            let rust_path = &schema.messages[name.trim_start_matches('.')].rust_path;
             let _ = writeln!(
                 out,
-                "impl FromWire for {rust} {{
+                "impl FromWire for {rust_path} {{
                     fn from_wire(bytes: &[u8]) -> Result<Self, DecodeError> {{ {decode} }}
                 }}"
             );

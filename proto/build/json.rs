@@ -20,10 +20,10 @@ pub fn generate(schema: &Schema) -> String {
     let mut out = String::new();
     let is_v1 = |name: &str| name.starts_with("mezzo.v1.");
     for value in schema.enums.values().filter(|e| is_v1(&e.name)) {
-        let rust = &value.rust;
+        let rust_path = &value.rust_path;
         let _ = write!(
             out,
-            "impl JsonEnum for {rust} {{
+            "impl JsonEnum for {rust_path} {{
                 const NAMES: &'static [&'static str] = &{:?};
                 fn number(name: &str) -> Option<i32> {{ Self::from_str_name(name).map(|v| v as i32) }}
                 fn name(number: i32) -> Option<&'static str> {{ Self::try_from(number).ok().map(|v| v.as_str_name()) }}
@@ -50,7 +50,7 @@ fn implement(out: &mut String, schema: &Schema, message: &Message) {
         impl JsonMessage for {} {{
             const REQUIRED: &'static [&'static str] = &{required:?};
             fn write_fields(&self, out: &mut Fields<'_>) {{\n",
-        message.rust
+        message.rust_path
     );
     let has_empty_lists = WITH_EMPTY_LISTS.contains(&message.name.as_str());
     for field in message.fields.iter().filter(|field| field.number <= MESOS_FIELDS_MAX) {
@@ -73,7 +73,7 @@ fn implement(out: &mut String, schema: &Schema, message: &Message) {
 
 fn enum_type(schema: &Schema, kind: &Kind) -> Option<String> {
     match kind {
-        Kind::Enum(name) => Some(schema.enums[name].rust.clone()),
+        Kind::Enum(name) => Some(schema.enums[name].rust_path.clone()),
         _ => None,
     }
 }
@@ -89,22 +89,23 @@ fn write_field(out: &mut String, schema: &Schema, field: &Field) {
         let _ = writeln!(
             out,
             "if let Some({}::{ident}(value)) = &self.{} {{ {call}; }}",
-            oneof.rust, oneof.ident
+            oneof.rust_path, oneof.ident
         );
         return;
     }
     // A field with an explicit default in the `.proto` file is written even when unset, as Mesos does.
-    let always = field.has_default && !field.deprecated && field.label == Cardinality::Optional;
+    let is_always_written =
+        field.has_default && !field.deprecated && field.label == Cardinality::Optional;
     let _ = match (field.label, &enum_path) {
         (Cardinality::Required | Cardinality::Implicit, Some(enum_path)) => {
             writeln!(out, "out.number_of::<{enum_path}>({name:?}, self.{ident});")
         }
         (Cardinality::Required, None) => writeln!(out, "out.value({name:?}, &self.{ident});"),
         (Cardinality::Implicit, None) => writeln!(out, "out.implicit({name:?}, &self.{ident});"),
-        (Cardinality::Optional, Some(enum_path)) if always => {
+        (Cardinality::Optional, Some(enum_path)) if is_always_written => {
             writeln!(out, "out.number_of::<{enum_path}>({name:?}, self.{ident}() as i32);")
         }
-        (Cardinality::Optional, None) if always => {
+        (Cardinality::Optional, None) if is_always_written => {
             writeln!(out, "out.text_or_number({name:?}, self.{ident}());")
         }
         (Cardinality::Optional, Some(enum_path)) => writeln!(
@@ -125,7 +126,7 @@ fn read_field(out: &mut String, schema: &Schema, field: &Field) {
     let Field { name, ident, .. } = field;
     let enum_path = enum_type(schema, &field.kind);
     if let Some(oneof) = &field.oneof {
-        let variant = format!("{}::{ident}", oneof.rust);
+        let variant = format!("{}::{ident}", oneof.rust_path);
         let _ = match &enum_path {
             Some(enum_path) => writeln!(
                 out,

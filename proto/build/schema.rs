@@ -15,13 +15,13 @@ pub struct Message {
     /// Full name, e.g. `mezzo.v1.Offer.Operation`.
     pub name: String,
     /// Path of the Rust type, e.g. `crate::v1::offer::Operation`.
-    pub rust: String,
+    pub rust_path: String,
     pub fields: Vec<Field>,
 }
 
 pub struct Enum {
     pub name: String,
-    pub rust: String,
+    pub rust_path: String,
     pub values: Vec<String>,
 }
 
@@ -65,7 +65,7 @@ pub enum Cardinality {
 pub struct Oneof {
     pub ident: String,
     /// Path of the Rust enum.
-    pub rust: String,
+    pub rust_path: String,
 }
 
 impl Schema {
@@ -102,22 +102,25 @@ impl Schema {
 
     fn add_message(&mut self, proto: &DescriptorProto, scope: &str, module: &str, proto3: bool) {
         let name = format!("{scope}.{}", proto.name());
-        let inner = format!("{module}::{}", snake(proto.name()));
+        let nested_module = format!("{module}::{}", snake(proto.name()));
         for value in &proto.enum_type {
-            self.add_enum(value, &name, &inner);
+            self.add_enum(value, &name, &nested_module);
         }
         let mut map_values = BTreeMap::new();
         for nested in &proto.nested_type {
             if nested.options.as_ref().is_some_and(|o| o.map_entry()) {
                 map_values.insert(format!("{name}.{}", nested.name()), kind(&nested.field[1]));
             } else {
-                self.add_message(nested, &name, &inner, proto3);
+                self.add_message(nested, &name, &nested_module, proto3);
             }
         }
         let fields = proto.field.iter().map(|field| {
             let oneof = field.oneof_index.filter(|_| !field.proto3_optional()).map(|index| {
                 let oneof = proto.oneof_decl[index as usize].name();
-                Oneof { ident: snake(oneof), rust: format!("{inner}::{}", camel(oneof)) }
+                Oneof {
+                    ident: snake(oneof),
+                    rust_path: format!("{nested_module}::{}", camel(oneof)),
+                }
             });
             let mut kind = kind(field);
             let mut label = match field.label() {
@@ -149,15 +152,15 @@ impl Schema {
             }
         });
         let fields = fields.collect();
-        let rust = format!("{module}::{}", camel(proto.name()));
-        self.messages.insert(name.clone(), Message { name, rust, fields });
+        let rust_path = format!("{module}::{}", camel(proto.name()));
+        self.messages.insert(name.clone(), Message { name, rust_path, fields });
     }
 
     fn add_enum(&mut self, proto: &EnumDescriptorProto, scope: &str, module: &str) {
         let name = format!("{scope}.{}", proto.name());
-        let rust = format!("{module}::{}", camel(proto.name()));
+        let rust_path = format!("{module}::{}", camel(proto.name()));
         let values = proto.value.iter().map(|v| v.name().to_owned()).collect();
-        self.enums.insert(name.clone(), Enum { name, rust, values });
+        self.enums.insert(name.clone(), Enum { name, rust_path, values });
     }
 }
 

@@ -10,10 +10,10 @@ pub fn generate(schema: &Schema) -> String {
         let _ = writeln!(
             out,
             "impl Required for {} {{ const SHAPE: &'static Shape = &{}; }}",
-            message.rust,
-            constant(message)
+            message.rust_path,
+            shape_name(message)
         );
-        let _ = writeln!(out, "static {}: Shape = Shape {{ fields: &[", constant(message));
+        let _ = writeln!(out, "static {}: Shape = Shape {{ fields: &[", shape_name(message));
         let mut fields: Vec<&Field> = message.fields.iter().collect();
         // The decoder finds fields by binary search.
         fields.sort_by_key(|field| field.number);
@@ -21,7 +21,7 @@ pub fn generate(schema: &Schema) -> String {
             let required = field.label == Cardinality::Required;
             let inner = match &field.kind {
                 Kind::Message(name) if schema.messages.contains_key(name) => {
-                    let inner = constant(&schema.messages[name]);
+                    let inner = shape_name(&schema.messages[name]);
                     match field.label {
                         Cardinality::Map => format!("Inner::MapOf(&{inner})"),
                         Cardinality::Repeated => format!("Inner::Each(&{inner})"),
@@ -33,19 +33,19 @@ pub fn generate(schema: &Schema) -> String {
                 }
                 // Check the value of a required enum field: as in Mesos, an unknown value counts as a missing field.
                 Kind::Enum(name) if required => {
-                    format!("Inner::Enum({}::is_valid)", schema.enums[name].rust)
+                    format!("Inner::Enum({}::is_valid)", schema.enums[name].rust_path)
                 }
                 Kind::String if field.label == Cardinality::Map => "Inner::MapOfStrings".to_owned(),
                 Kind::String => "Inner::String".to_owned(),
                 _ => "Inner::Opaque".to_owned(),
             };
-            let element = element(schema, message, field);
+            let element_bytes = element_bytes_expr(schema, message, field);
             // List only the fields that a scan must look at: fields that are required, use heap memory, or have
             // content to validate or measure.
-            if required || element != "0" || inner != "Inner::Opaque" {
+            if required || element_bytes != "0" || inner != "Inner::Opaque" {
                 let _ = writeln!(
                     out,
-                    "FieldShape {{ number: {}, name: {:?}, required: {required}, inner: {inner}, element: {element} }},",
+                    "FieldShape {{ number: {}, name: {:?}, required: {required}, inner: {inner}, element: {element_bytes} }},",
                     field.number, field.name
                 );
             }
@@ -57,9 +57,9 @@ pub fn generate(schema: &Schema) -> String {
 
 /// Returns a Rust expression for the heap bytes that one decoded value of the field needs in addition to its encoded
 /// bytes.
-fn element(schema: &Schema, message: &Message, field: &Field) -> String {
+fn element_bytes_expr(schema: &Schema, message: &Message, field: &Field) -> String {
     let size = |name: &String| match schema.messages.get(name) {
-        Some(message) => format!("std::mem::size_of::<{}>()", message.rust),
+        Some(message) => format!("std::mem::size_of::<{}>()", message.rust_path),
         // A type that is not in the schema is one of Google's well-known types, such as `Duration`. Those hold only a
         // few numbers, so 64 bytes are enough.
         None => "64".to_owned(),
@@ -79,6 +79,6 @@ fn element(schema: &Schema, message: &Message, field: &Field) -> String {
     }
 }
 
-fn constant(message: &Message) -> String {
+fn shape_name(message: &Message) -> String {
     message.name.replace('.', "_").to_uppercase()
 }

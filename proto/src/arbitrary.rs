@@ -95,7 +95,7 @@ impl Descriptors {
 
     /// Generates an encoded message of type `name`, such as `.mezzo.v1.TaskInfo`. If `options.drop_required` caused a
     /// required field to be omitted, also returns the path of that field.
-    pub fn bytes(&self, name: &str, options: Options, tape: &[u8]) -> (Vec<u8>, Option<String>) {
+    pub fn generate(&self, name: &str, options: Options, tape: &[u8]) -> (Vec<u8>, Option<String>) {
         let mut generator =
             Generator { descriptors: self, options, tape: Tape::new(tape), dropped: None };
         let mut out = Vec::new();
@@ -155,9 +155,10 @@ impl Generator<'_> {
                         continue;
                     }
                     let count = usize::from(self.tape.next() % 3);
-                    let map = descriptors.messages.get(field.type_name()).is_some_and(is_map_entry);
+                    let is_map =
+                        descriptors.messages.get(field.type_name()).is_some_and(is_map_entry);
                     for i in 0..count {
-                        if map {
+                        if is_map {
                             self.entry(field, &path, i, depth, out);
                         } else {
                             self.value(field, &format!("{path}[{i}]"), depth, out);

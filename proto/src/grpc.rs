@@ -15,7 +15,7 @@ const BUFFER_BYTES: usize = 512;
 /// Ready messages are batched up to this size before they are sent. This is tonic's default.
 const BATCH_BYTES: usize = 32 * 1024;
 
-fn buffers() -> BufferSettings {
+fn default_buffer_settings() -> BufferSettings {
     BufferSettings::new(BUFFER_BYTES, BATCH_BYTES)
 }
 
@@ -75,7 +75,7 @@ impl<T: Message, U> Encoder for CheckedCodec<T, U> {
     }
 
     fn buffer_settings(&self) -> BufferSettings {
-        buffers()
+        default_buffer_settings()
     }
 }
 
@@ -89,7 +89,7 @@ impl<T, U: FromWire> Decoder for CheckedCodec<T, U> {
     }
 
     fn buffer_settings(&self) -> BufferSettings {
-        buffers()
+        default_buffer_settings()
     }
 }
 

@@ -62,19 +62,19 @@ pub struct Decoder {
     buffer: BytesMut,
     /// Length of the record at the start of `buffer`, once it is known.
     length: Option<usize>,
-    failed: Option<RecordError>,
+    error: Option<RecordError>,
 }
 
 impl Decoder {
     /// Creates a decoder that accepts records of at most `limit` bytes.
     pub fn new(limit: usize) -> Self {
-        Self { limit, buffer: BytesMut::new(), length: None, failed: None }
+        Self { limit, buffer: BytesMut::new(), length: None, error: None }
     }
 
     /// Appends received bytes. Drain the records with [`next_record`](Self::next_record) before
     /// pushing more.
     pub fn push(&mut self, bytes: &[u8]) {
-        if self.failed.is_none() {
+        if self.error.is_none() {
             self.buffer.extend_from_slice(bytes);
         }
     }
@@ -84,7 +84,7 @@ impl Decoder {
     /// # Errors
     /// The length prefix is invalid or exceeds the limit. Every later call returns the same error.
     pub fn next_record(&mut self) -> Result<Option<Bytes>, RecordError> {
-        if let Some(error) = &self.failed {
+        if let Some(error) = &self.error {
             return Err(error.clone());
         }
         let length = match self.length {
@@ -94,7 +94,7 @@ impl Decoder {
                 Ok(None) => return Ok(None),
                 Err(error) => {
                     self.buffer.clear();
-                    self.failed = Some(error.clone());
+                    self.error = Some(error.clone());
                     return Err(error);
                 }
             },
@@ -113,7 +113,7 @@ impl Decoder {
     /// # Errors
     /// The stream ended inside a record, or had failed before.
     pub fn finish(self) -> Result<(), RecordError> {
-        let missing = match (self.failed, self.length) {
+        let missing = match (self.error, self.length) {
             (Some(error), _) => return Err(error),
             (None, Some(length)) => Missing::Bytes(length.saturating_sub(self.buffer.len())),
             (None, None) if self.buffer.is_empty() => return Ok(()),
@@ -126,16 +126,19 @@ impl Decoder {
         let head = &self.buffer[..self.buffer.len().min(MAX_DIGITS + 1)];
         let end = head.iter().position(|byte| *byte == b'\n');
         let digits = &head[..end.unwrap_or(head.len())];
-        let bad = || RecordError::BadLength { got: String::from_utf8_lossy(head).into_owned() };
+        let bad_length =
+            || RecordError::BadLength { got: String::from_utf8_lossy(head).into_owned() };
         // Reject an invalid length at its first bad byte, without waiting for a newline.
         if !digits.iter().all(u8::is_ascii_digit) || (end.is_none() && head.len() > MAX_DIGITS) {
-            return Err(bad());
+            return Err(bad_length());
         }
         let Some(end) = end else { return Ok(None) };
-        let length: u64 =
-            std::str::from_utf8(digits).ok().and_then(|text| text.parse().ok()).ok_or_else(bad)?;
-        let fits = usize::try_from(length).ok().filter(|length| *length <= self.limit);
-        let length = fits.ok_or(RecordError::TooLong { length, limit: self.limit })?;
+        let length: u64 = std::str::from_utf8(digits)
+            .ok()
+            .and_then(|text| text.parse().ok())
+            .ok_or_else(bad_length)?;
+        let checked_length = usize::try_from(length).ok().filter(|length| *length <= self.limit);
+        let length = checked_length.ok_or(RecordError::TooLong { length, limit: self.limit })?;
         let _ = self.buffer.split_to(end + 1);
         Ok(Some(length))
     }

@@ -31,7 +31,7 @@ pub const MAX_DECODED_BYTES: usize = 256 * 1024 * 1024;
 
 /// The scan counts the occurrences of each field in a message's `Shape`. For up to this many fields, the counters are
 /// on the stack; more fields need a heap allocation.
-const FEW_FIELDS: usize = 24;
+const STACK_FIELDS_MAX: usize = 24;
 
 /// Maximum number of missing fields to report.
 const MAX_MISSING: usize = 32;
@@ -81,9 +81,9 @@ pub fn decode_checked<T: Required>(bytes: &[u8]) -> Result<T, DecodeError> {
 /// # Errors
 /// See [`decode_checked`]. Bytes that pass this check may still fail to decode.
 pub fn decoded_size<T: Required>(bytes: &[u8]) -> Result<usize, DecodeError> {
-    let mut walk = Traversal { missing: Vec::new(), memory: size_of::<T>() + bytes.len() };
-    walk.message(bytes, T::SHAPE, 0, &Path::Top)?;
-    let Traversal { missing, memory } = walk;
+    let mut traversal = Traversal { missing: Vec::new(), memory: size_of::<T>() + bytes.len() };
+    traversal.message(bytes, T::SHAPE, 0, &Path::Top)?;
+    let Traversal { missing, memory } = traversal;
     if missing.is_empty() { Ok(memory) } else { Err(DecodeError::Missing { fields: missing }) }
 }
 
@@ -145,20 +145,20 @@ impl Traversal {
         Ok(())
     }
 
-    /// Scans a nested message. If its field occurred several times, `whole` is a copy that concatenates the
-    /// occurrences. That copy counts towards the memory limit, because every level of nesting can hold such a copy at
-    /// the same time.
+    /// Scans a nested message. If its field occurred several times, `merged` is a copy that concatenates the
+    /// occurrences. That copy counts towards the memory limit, because every level of nesting can hold such a
+    /// copy at the same time.
     fn nested_message(
         &mut self,
-        whole: Cow<'_, [u8]>,
+        merged: Cow<'_, [u8]>,
         shape: &Shape,
         depth: usize,
         path: &Path<'_>,
     ) -> Result<(), DecodeError> {
-        if let Cow::Owned(copy) = &whole {
+        if let Cow::Owned(copy) = &merged {
             self.count(copy.len())?;
         }
-        self.message(&whole, shape, depth, path)
+        self.message(&merged, shape, depth, path)
     }
 
     fn message(
@@ -171,7 +171,7 @@ impl Traversal {
         if depth == MAX_DEPTH {
             return Err(DecodeError::TooDeep { limit: MAX_DEPTH });
         }
-        let (mut on_stack, mut on_heap) = ([0usize; FEW_FIELDS], Vec::new());
+        let (mut on_stack, mut on_heap) = ([0usize; STACK_FIELDS_MAX], Vec::new());
         let counts = match on_stack.get_mut(..shape.fields.len()) {
             Some(on_stack) => on_stack,
             None => {
@@ -199,7 +199,7 @@ impl Traversal {
                 // Protobuf merges repeated occurrences of a singular message.
                 (Inner::One(_), Wire::Bytes(part)) => {
                     match singular.iter_mut().find(|(j, _)| *j == i) {
-                        Some((_, whole)) => whole.to_mut().extend_from_slice(part),
+                        Some((_, merged)) => merged.to_mut().extend_from_slice(part),
                         None => singular.push((i, Cow::Borrowed(part))),
                     }
                 }
@@ -222,10 +222,10 @@ impl Traversal {
             }
             counts[i] += 1;
         }
-        for (i, whole) in singular {
+        for (i, merged) in singular {
             let FieldShape { name, inner, .. } = &shape.fields[i];
             if let Inner::One(shape) = inner {
-                self.nested_message(whole, shape, depth + 1, &Path::Field(path, name))?;
+                self.nested_message(merged, shape, depth + 1, &Path::Field(path, name))?;
             }
         }
         for (field, count) in shape.fields.iter().zip(counts) {
@@ -249,7 +249,7 @@ fn map_entry(entry: &[u8]) -> Result<(String, EntryValue<'_>), DecodeError> {
         match field? {
             (1, Wire::Bytes(text)) => key = String::from_utf8_lossy(text).into_owned(),
             (2, Wire::Bytes(part)) => match &mut value {
-                Some(whole) => whole.to_mut().extend_from_slice(part),
+                Some(merged) => merged.to_mut().extend_from_slice(part),
                 None => value = Some(Cow::Borrowed(part)),
             },
             _ => {}

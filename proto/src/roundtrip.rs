@@ -20,7 +20,7 @@ fn check<T: Required + JsonMessage + PartialEq + std::fmt::Debug>(
 ) {
     // `FULL` sets every field that has a default value. Encoding then has no defaults to fill in, so a round trip must
     // return an equal message.
-    let (bytes, _) = descriptors.bytes(name, FULL, tape);
+    let (bytes, _) = descriptors.generate(name, FULL, tape);
     let message: T = decode_checked(&bytes).expect("valid bytes");
     let round_tripped: T =
         decode_checked(&message.encode_to_vec()).expect("the encoded message should decode");
@@ -33,7 +33,7 @@ fn check<T: Required + JsonMessage + PartialEq + std::fmt::Debug>(
 
     // JSON output fills in the defaults of unset fields, so the first round trip may change the message. A second round
     // trip must produce the same JSON.
-    let (bytes, _) = descriptors.bytes(name, SPARSE, tape);
+    let (bytes, _) = descriptors.generate(name, SPARSE, tape);
     let message: T = decode_checked(&bytes).expect("valid bytes");
     let text = json::to_vec(&message);
     let round_tripped: T = json::from_slice(&text).expect("the encoded JSON should parse");
@@ -52,7 +52,7 @@ fn check_missing<T: Required + JsonMessage>(
     tape: &[u8],
 ) {
     let options = Options { drop_required: Some(field_index), ..SPARSE };
-    let (bytes, dropped) = descriptors.bytes(name, options, tape);
+    let (bytes, dropped) = descriptors.generate(name, options, tape);
     match (decode_checked::<T>(&bytes), dropped) {
         (Ok(_), None) => {}
         (Err(DecodeError::Missing { fields }), Some(path)) => assert_eq!(fields, [path]),
@@ -113,7 +113,7 @@ proptest! {
 
     #[test]
     fn raw_tasks_match_decoded_tasks_in_order(tape in tape()) {
-        let (accept, _) = DESCRIPTORS.bytes(".mezzo.v1.scheduler.Call.Accept", SPARSE, &tape);
+        let (accept, _) = DESCRIPTORS.generate(".mezzo.v1.scheduler.Call.Accept", SPARSE, &tape);
         let accept = scheduler::call::Accept::decode(accept.as_slice()).unwrap();
         let call = scheduler::Call { accept: Some(accept), ..Default::default() };
         let bytes = bytes::Bytes::from(call.encode_to_vec());
@@ -145,7 +145,7 @@ proptest! {
         tape in tape(),
         damage in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>(), 0u8..3), 1..6),
     ) {
-        let (valid, _) = DESCRIPTORS.bytes(".mezzo.v1.scheduler.Call", SPARSE, &tape);
+        let (valid, _) = DESCRIPTORS.generate(".mezzo.v1.scheduler.Call", SPARSE, &tape);
         let text = json::to_vec(&scheduler::Call::decode(valid.as_slice()).unwrap());
         for mut bytes in [valid, text] {
             for (index, value, mutation) in &damage {

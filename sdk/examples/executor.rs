@@ -99,7 +99,8 @@ async fn schedule(master: &str, durations: &[String], transport: Transport) -> R
         match events.next().await? {
             Event::Offers(offers) => {
                 for offer in &offers {
-                    let tasks = waiting.drain(..).map(|(n, time)| task(n, time, offer, transport));
+                    let tasks =
+                        waiting.drain(..).map(|(n, seconds)| task(n, seconds, offer, transport));
                     let tasks = tasks.collect::<Result<Vec<_>, _>>()?;
                     if tasks.is_empty() {
                         calls.decline(vec![offer.id.clone()], None).await?;

@@ -7,19 +7,19 @@ use std::time::Duration;
 #[derive(Debug, Clone)]
 pub(crate) struct Backoff {
     first: Duration,
-    longest: Duration,
+    max: Duration,
     next: Duration,
 }
 
 impl Backoff {
-    pub(crate) fn new(first: Duration, longest: Duration) -> Self {
-        let longest = longest.max(first);
-        Backoff { first, longest, next: first }
+    pub(crate) fn new(first: Duration, max: Duration) -> Self {
+        let max = max.max(first);
+        Backoff { first, max, next: first }
     }
 
     pub(crate) fn next_pause(&mut self) -> Duration {
         let pause = self.next;
-        self.next = pause.saturating_mul(2).min(self.longest);
+        self.next = pause.saturating_mul(2).min(self.max);
         pause.mul_f64(1.0 - 0.5 * random_fraction())
     }
 

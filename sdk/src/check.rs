@@ -66,7 +66,7 @@ pub struct Check {
     timing: CheckTiming,
 }
 
-fn shell(line: impl Into<String>) -> Probe {
+fn shell_probe(line: impl Into<String>) -> Probe {
     Probe::Command(v1::CommandInfo {
         shell: Some(true),
         value: Some(line.into()),
@@ -74,7 +74,7 @@ fn shell(line: impl Into<String>) -> Probe {
     })
 }
 
-fn program<A: Into<String>>(argv: impl IntoIterator<Item = A>) -> Probe {
+fn argv_probe<A: Into<String>>(argv: impl IntoIterator<Item = A>) -> Probe {
     let arguments: Vec<String> = argv.into_iter().map(Into::into).collect();
     Probe::Command(v1::CommandInfo {
         shell: Some(false),
@@ -85,35 +85,39 @@ fn program<A: Into<String>>(argv: impl IntoIterator<Item = A>) -> Probe {
 }
 
 impl HealthCheck {
-    fn of(probe: Probe) -> Self {
+    fn from_probe(probe: Probe) -> Self {
         let timing = CheckTiming::default();
         HealthCheck { probe, timing, ipv6: false, grace: None, consecutive_failures: None }
     }
 
     /// Runs `sh -c line` as the task's user, in its sandbox. Exit code 0 means success.
     pub fn shell(line: impl Into<String>) -> Self {
-        Self::of(shell(line))
+        Self::from_probe(shell_probe(line))
     }
 
     /// Like [`shell`](Self::shell), but runs a program without a shell.
     pub fn argv<A: Into<String>>(argv: impl IntoIterator<Item = A>) -> Self {
-        Self::of(program(argv))
+        Self::from_probe(argv_probe(argv))
     }
 
     /// Sends a GET request over loopback. Status 200 to 399 means success. `path` must start with a
     /// slash.
     pub fn http(port: impl Into<CheckPort>, path: impl Into<String>) -> Self {
-        Self::of(Probe::Http { scheme: None, port: port.into(), path: path.into() })
+        Self::from_probe(Probe::Http { scheme: None, port: port.into(), path: path.into() })
     }
 
     /// Like [`http`](Self::http), but with TLS. The certificate is not verified.
     pub fn https(port: impl Into<CheckPort>, path: impl Into<String>) -> Self {
-        Self::of(Probe::Http { scheme: Some("https"), port: port.into(), path: path.into() })
+        Self::from_probe(Probe::Http {
+            scheme: Some("https"),
+            port: port.into(),
+            path: path.into(),
+        })
     }
 
     /// Opens a TCP connection over loopback. An accepted connection means success.
     pub fn tcp(port: impl Into<CheckPort>) -> Self {
-        Self::of(Probe::Tcp { port: port.into() })
+        Self::from_probe(Probe::Tcp { port: port.into() })
     }
 
     /// Connects to `::1` instead of `127.0.0.1`.
@@ -191,28 +195,28 @@ impl HealthCheck {
 }
 
 impl Check {
-    fn of(probe: Probe) -> Self {
+    fn from_probe(probe: Probe) -> Self {
         Check { probe, timing: CheckTiming::default() }
     }
 
     /// Like [`HealthCheck::shell`]; the result is the exit code.
     pub fn shell(line: impl Into<String>) -> Self {
-        Self::of(shell(line))
+        Self::from_probe(shell_probe(line))
     }
 
     /// Like [`HealthCheck::argv`]; the result is the exit code.
     pub fn argv<A: Into<String>>(argv: impl IntoIterator<Item = A>) -> Self {
-        Self::of(program(argv))
+        Self::from_probe(argv_probe(argv))
     }
 
     /// Like [`HealthCheck::http`]; the result is the status code.
     pub fn http(port: impl Into<CheckPort>, path: impl Into<String>) -> Self {
-        Self::of(Probe::Http { scheme: None, port: port.into(), path: path.into() })
+        Self::from_probe(Probe::Http { scheme: None, port: port.into(), path: path.into() })
     }
 
     /// Like [`HealthCheck::tcp`]; the result is whether the connection succeeded.
     pub fn tcp(port: impl Into<CheckPort>) -> Self {
-        Self::of(Probe::Tcp { port: port.into() })
+        Self::from_probe(Probe::Tcp { port: port.into() })
     }
 
     /// See [`HealthCheck::delay`].
@@ -274,14 +278,14 @@ fn resolve_port(port: CheckPort, ports: &[u64]) -> u32 {
 /// Returns a task's ports in ascending order, so that index `i` holds the value of the task's environment variable
 /// `PORT<i>`. Returns at most 512 ports, the maximum number of those variables.
 pub(crate) fn ports_of(resources: &[v1::Resource]) -> Vec<u64> {
-    const MAX: usize = 512;
+    const PORTS_MAX: usize = 512;
     let ranges = resources
         .iter()
         .filter(|resource| resource.name == "ports")
         .flat_map(|resource| resource.ranges.iter().flat_map(|ranges| &ranges.range));
     let mut bounds: Vec<(u64, u64)> = ranges.map(|range| (range.begin, range.end)).collect();
     bounds.sort_unstable();
-    bounds.into_iter().flat_map(|(begin, end)| begin..=end).take(MAX).collect()
+    bounds.into_iter().flat_map(|(begin, end)| begin..=end).take(PORTS_MAX).collect()
 }
 
 #[cfg(test)]
@@ -323,14 +327,14 @@ mod tests {
 
     #[test]
     fn converts_durations_to_seconds_and_omits_unset_fields() {
-        let half = Duration::from_millis(500);
-        let check = HealthCheck::shell("true").delay(half).grace(Duration::ZERO);
+        let half_second = Duration::from_millis(500);
+        let check = HealthCheck::shell("true").delay(half_second).grace(Duration::ZERO);
         let info = task_info(Task::command("t", "t").health_check(check));
         let health = info.health_check.expect("a health check");
         assert_eq!((health.delay_seconds, health.grace_period_seconds), (Some(0.5), Some(0.0)));
         assert_eq!((health.interval_seconds, health.timeout_seconds), (None, None));
         assert_eq!(health.command.and_then(|command| command.value).as_deref(), Some("true"));
-        let check = Check::argv(["ready", "-q"]).interval(half).timeout(half);
+        let check = Check::argv(["ready", "-q"]).interval(half_second).timeout(half_second);
         let check = task_info(Task::command("t", "t").check(check)).check.expect("a check");
         assert_eq!((check.interval_seconds, check.timeout_seconds), (Some(0.5), Some(0.5)));
         let command = check.command.expect("a command").command;

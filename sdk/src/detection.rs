@@ -53,12 +53,12 @@ impl Detector {
 
     /// Waits until ZooKeeper has named a leader other than `known` for one second, and returns that leader.
     /// Ignores `rejected`, a master that has already answered "not the leader" to this client. Cancel-safe.
-    pub(crate) async fn moved(
+    pub(crate) async fn wait_for_new_leader(
         &self,
         known: Option<&Address>,
         rejected: Option<&Address>,
     ) -> Address {
-        self.inner.moved(known, rejected).await
+        self.inner.wait_for_leader_change(known, rejected).await
     }
 
     pub(crate) fn target(&self, address: &Address) -> Target {
@@ -74,15 +74,15 @@ impl Detector {
         &self,
         connect: impl Fn(Target) -> C,
     ) -> Result<T, ConnectError> {
-        let mut last = None;
+        let mut last_error = None;
         let mut unreachable = UnreachableAddresses::default();
         for address in self.candidates().await? {
             match connect(self.target(&address)).await {
                 Ok(connected) => return Ok(connected),
-                Err(error) => last = Some(unreachable.merge(error)),
+                Err(error) => last_error = Some(unreachable.merge(error)),
             }
         }
-        Err(last.unwrap_or(no_address(self.server)))
+        Err(last_error.unwrap_or(no_address(self.server)))
     }
 
     fn detection_error(&self, error: DetectError) -> ConnectError {

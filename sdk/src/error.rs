@@ -46,7 +46,7 @@ pub enum ConnectError {
     },
 
     /// No server accepts connections at the address.
-    #[error("no {server} answers at {address}{}", next_step(*.server, .address))]
+    #[error("no {server} answers at {address}{}", dev_cluster_hint(*.server, .address))]
     Unreachable {
         /// The kind of server.
         server: ServerKind,
@@ -111,7 +111,7 @@ pub enum ConnectError {
 /// Address of the master that `mezzo dev` starts, which is the default of `--master`.
 const DEV_MASTER: &str = "127.0.0.1:5050";
 
-fn next_step(server: ServerKind, address: &str) -> &'static str {
+fn dev_cluster_hint(server: ServerKind, address: &str) -> &'static str {
     match (server, address) {
         (ServerKind::Master, DEV_MASTER) => "; to start a local cluster, run `mezzo dev`",
         _ => "",
@@ -262,7 +262,7 @@ pub enum SubscriptionEnd {
 #[non_exhaustive]
 pub enum OperatorError {
     /// The server refused the call.
-    #[error("the {server} at {address} refused {call}: {message}{}", advice(*.server, *.code))]
+    #[error("the {server} at {address} refused {call}: {message}{}", agent_auth_hint(*.server, *.code))]
     Refused {
         /// The kind of server.
         server: ServerKind,
@@ -334,7 +334,7 @@ pub enum OperatorError {
 /// Returns a hint to append to a 401 error from an agent, or an empty string for other errors. The client authenticates
 /// to agents with a token from the masters, not with the user's credentials. The cause may therefore be the masters'
 /// configuration, which the agent's own message cannot explain.
-fn advice(server: ServerKind, code: u16) -> &'static str {
+fn agent_auth_hint(server: ServerKind, code: u16) -> &'static str {
     match (server, code) {
         (ServerKind::Agent, 401) => {
             "; agents authenticate callers with tokens from the masters: start the masters \

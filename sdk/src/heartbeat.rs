@@ -35,7 +35,7 @@ impl Watchdog {
     }
 
     /// Records a heartbeat.
-    pub(crate) fn beat(&mut self, now: Instant) {
+    pub(crate) fn record_heartbeat(&mut self, now: Instant) {
         self.interval.get_or_insert(self.default_interval);
         self.received(now);
     }
@@ -64,7 +64,7 @@ mod tests {
         let mut watchdog = Watchdog::new(Duration::from_secs(15));
         watchdog.received(start);
         assert_eq!(watchdog.deadline(), None, "no interval was announced");
-        watchdog.beat(start);
+        watchdog.record_heartbeat(start);
         assert_eq!(watchdog.deadline(), at(75));
         watchdog.announced(Some(Duration::from_secs(2)), start);
         assert_eq!(watchdog.deadline(), at(10));

@@ -10,7 +10,7 @@ use crate::v1;
 #[derive(Debug, Clone)]
 pub struct OfferCapacity {
     agent_id: v1::AgentId,
-    left: Vec<v1::Resource>,
+    remaining: Vec<v1::Resource>,
     /// The remaining resources that a task must request explicitly, such as persistent volumes.
     special: Vec<v1::Resource>,
 }
@@ -19,8 +19,8 @@ impl OfferCapacity {
     /// Starts with all the offer's resources. Revocable and shared resources, persistent volumes, disks with a source, and
     /// resources of resource providers go only to tasks that name them with [`Task::resource`].
     pub fn of(offer: &v1::Offer) -> Self {
-        let (left, special) = offer.resources.iter().cloned().partition(is_plain);
-        OfferCapacity { agent_id: offer.agent_id.clone(), left, special }
+        let (remaining, special) = offer.resources.iter().cloned().partition(is_plain);
+        OfferCapacity { agent_id: offer.agent_id.clone(), remaining, special }
     }
 
     /// Places `task` on the offer: subtracts its resources from the remaining capacity, and returns a `TaskInfo` to
@@ -28,11 +28,11 @@ impl OfferCapacity {
     /// not fit.
     pub fn fit(&mut self, task: &Task) -> Option<v1::TaskInfo> {
         let demand = task.demand();
-        let (mut left, mut special) = (self.left.clone(), self.special.clone());
+        let (mut remaining, mut special) = (self.remaining.clone(), self.special.clone());
         let mut taken = Vec::new();
-        for wanted in task.particular_resources() {
-            taken.push(take_particular(
-                if is_plain(wanted) { &mut left } else { &mut special },
+        for wanted in task.specific_resources() {
+            taken.push(take_matching(
+                if is_plain(wanted) { &mut remaining } else { &mut special },
                 wanted,
             )?);
         }
@@ -42,23 +42,23 @@ impl OfferCapacity {
             ("disk", demand.disk_mb),
             ("gpus", f64::from(demand.gpus)),
         ] {
-            take_scalar(&mut left, name, thousandths(amount), &mut taken)?;
+            take_scalar(&mut remaining, name, thousandths(amount), &mut taken)?;
         }
-        take_ports(&mut left, demand.ports, &mut taken)?;
-        (self.left, self.special) = (left, special);
+        take_ports(&mut remaining, demand.ports, &mut taken)?;
+        (self.remaining, self.special) = (remaining, special);
         Some(task.on(self.agent_id.clone(), taken))
     }
 
     /// Returns the remaining amount of a scalar resource: `cpus`, or `mem` and `disk` in megabytes.
     pub fn scalar(&self, name: &str) -> f64 {
         let sum: i64 =
-            self.left.iter().filter(|resource| resource.name == name).map(amount_of).sum();
+            self.remaining.iter().filter(|resource| resource.name == name).map(amount_of).sum();
         sum as f64 / 1000.0
     }
 
     /// Returns the number of remaining ports.
     pub fn ports(&self) -> u64 {
-        self.left
+        self.remaining
             .iter()
             .filter(|resource| resource.name == "ports")
             .flat_map(|resource| resource.ranges.iter().flat_map(|ranges| &ranges.range))
@@ -93,16 +93,16 @@ fn amount_of(resource: &v1::Resource) -> i64 {
 }
 
 /// Returns the indexes of the resources called `name`, reserved resources first.
-fn positions_reserved_first(left: &[v1::Resource], name: &str) -> Vec<usize> {
+fn positions_reserved_first(remaining: &[v1::Resource], name: &str) -> Vec<usize> {
     let mut positions: Vec<usize> =
-        (0..left.len()).filter(|position| left[*position].name == name).collect();
-    positions.sort_by_key(|position| !is_reserved(&left[*position]));
+        (0..remaining.len()).filter(|position| remaining[*position].name == name).collect();
+    positions.sort_by_key(|position| !is_reserved(&remaining[*position]));
     positions
 }
 
-/// Subtracts `wanted` from the matching resource in `left`. A resource matches if its amount is sufficient and it
-/// equals `wanted` in everything but the amount and the allocation info.
-fn take_particular(left: &mut [v1::Resource], wanted: &v1::Resource) -> Option<v1::Resource> {
+/// Subtracts `wanted` from the matching resource in `remaining`. A resource matches if its amount is
+/// sufficient and it equals `wanted` in everything but the amount and the allocation info.
+fn take_matching(remaining: &mut [v1::Resource], wanted: &v1::Resource) -> Option<v1::Resource> {
     let is_same = |offered: &&mut v1::Resource| {
         let like_offered = v1::Resource {
             scalar: offered.scalar,
@@ -111,7 +111,7 @@ fn take_particular(left: &mut [v1::Resource], wanted: &v1::Resource) -> Option<v
         };
         **offered == like_offered && amount_of(offered) >= amount_of(wanted).max(1)
     };
-    let offered = left.iter_mut().find(is_same)?;
+    let offered = remaining.iter_mut().find(is_same)?;
     // A shared resource is not subtracted from the offer, because several tasks can use it at once.
     if offered.shared.is_none() {
         let rest = amount_of(offered) - amount_of(wanted);
@@ -121,21 +121,21 @@ fn take_particular(left: &mut [v1::Resource], wanted: &v1::Resource) -> Option<v
 }
 
 fn take_scalar(
-    left: &mut [v1::Resource],
+    remaining: &mut [v1::Resource],
     name: &str,
     mut wanted: i64,
     taken: &mut Vec<v1::Resource>,
 ) -> Option<()> {
-    for position in positions_reserved_first(left, name) {
-        let available = amount_of(&left[position]);
+    for position in positions_reserved_first(remaining, name) {
+        let available = amount_of(&remaining[position]);
         let part = wanted.min(available);
         if part <= 0 {
             continue;
         }
-        let mut piece = left[position].clone();
+        let mut piece = remaining[position].clone();
         piece.scalar = Some(v1::value::Scalar { value: part as f64 / 1000.0 });
         taken.push(piece);
-        left[position].scalar =
+        remaining[position].scalar =
             Some(v1::value::Scalar { value: (available - part) as f64 / 1000.0 });
         wanted -= part;
     }
@@ -143,14 +143,14 @@ fn take_scalar(
 }
 
 fn take_ports(
-    left: &mut [v1::Resource],
+    remaining: &mut [v1::Resource],
     mut wanted: usize,
     taken: &mut Vec<v1::Resource>,
 ) -> Option<()> {
-    for position in positions_reserved_first(left, "ports") {
+    for position in positions_reserved_first(remaining, "ports") {
         let mut piece = Vec::new();
         let mut rest = Vec::new();
-        let ranges = left[position].ranges.take().unwrap_or_default();
+        let ranges = remaining[position].ranges.take().unwrap_or_default();
         for range in ranges.range.into_iter().filter(|range| range.begin <= range.end) {
             let count = (range.end - range.begin).saturating_add(1).min(wanted as u64);
             if count > 0 {
@@ -165,11 +165,11 @@ fn take_ports(
             }
         }
         if !piece.is_empty() {
-            let mut resource = left[position].clone();
+            let mut resource = remaining[position].clone();
             resource.ranges = Some(v1::value::Ranges { range: piece });
             taken.push(resource);
         }
-        left[position].ranges = Some(v1::value::Ranges { range: rest });
+        remaining[position].ranges = Some(v1::value::Ranges { range: rest });
     }
     (wanted == 0).then_some(())
 }

@@ -50,7 +50,7 @@ pub fn volume(
     id: impl Into<String>,
     container_path: impl Into<String>,
 ) -> v1::Resource {
-    let principal = disk.reservations.last().and_then(|reserved| reserved.principal.clone());
+    let principal = disk.reservations.last().and_then(|reservation| reservation.principal.clone());
     let info = disk.disk.get_or_insert_default();
     info.persistence = Some(v1::resource::disk_info::Persistence { id: id.into(), principal });
     info.volume = Some(v1::Volume {

@@ -161,7 +161,7 @@ impl Task {
         self
     }
 
-    pub(crate) fn particular_resources(&self) -> &[v1::Resource] {
+    pub(crate) fn specific_resources(&self) -> &[v1::Resource] {
         &self.resources
     }
 

@@ -20,10 +20,10 @@ fn run(name: &str, arguments: &[&str]) {
         python("pymesos-0.3.15", &script("install.sh")).expect("pymesos should be installed");
     let output =
         Command::new(python).arg(script(name)).args(arguments).output().expect("Python should run");
-    let (out, err) =
+    let (stdout, stderr) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success(), "{out}{err}");
-    assert!(out.contains("all went as it should"), "{out}{err}");
+    assert!(output.status.success(), "{stdout}{stderr}");
+    assert!(stdout.contains("all went as it should"), "{stdout}{stderr}");
 }
 
 #[test]

@@ -85,7 +85,7 @@ fn messages(pool: &DescriptorPool) -> Vec<MessageDescriptor> {
 /// Returns the fields and enum values of a message that the test cases must cover, as pairs of field name and enum
 /// number. A field whose enum is from the storage package has one pair per non-zero value. Any other field has one pair
 /// with the number 0.
-fn parts(message: &MessageDescriptor) -> BTreeSet<(String, i32)> {
+fn required_coverage(message: &MessageDescriptor) -> BTreeSet<(String, i32)> {
     let parts_of = |field: FieldDescriptor| match field.kind() {
         Kind::Enum(values) if values.package_name() == PACKAGE => {
             let numbers = values.values().map(|value| value.number()).filter(|number| *number != 0);
@@ -96,13 +96,13 @@ fn parts(message: &MessageDescriptor) -> BTreeSet<(String, i32)> {
     message.fields().flat_map(parts_of).collect()
 }
 
-fn covered_parts(message: &DynamicMessage) -> BTreeSet<(String, i32)> {
-    let all = parts(&message.descriptor());
+fn coverage_of(message: &DynamicMessage) -> BTreeSet<(String, i32)> {
+    let required = required_coverage(&message.descriptor());
     let covered = message.fields().map(|(field, value)| {
         let number = value.as_enum_number().unwrap_or_default();
         (field.name().to_owned(), number)
     });
-    let covered = covered.map(|(name, number)| match all.contains(&(name.clone(), number)) {
+    let covered = covered.map(|(name, number)| match required.contains(&(name.clone(), number)) {
         true => (name, number),
         false => (name, 0),
     });
@@ -118,28 +118,28 @@ fn sample(message: &MessageDescriptor, missing: &BTreeSet<(String, i32)>) -> Dyn
             continue;
         };
         match number {
-            0 => set(&mut sample, &field, value(&field)),
-            number => set(&mut sample, &field, Value::EnumNumber(*number)),
+            0 => set_unless_oneof_taken(&mut sample, &field, sample_value(&field)),
+            number => set_unless_oneof_taken(&mut sample, &field, Value::EnumNumber(*number)),
         }
     }
     sample
 }
 
 /// Sets a field, unless another field of the same `oneof` is already set.
-fn set(message: &mut DynamicMessage, field: &FieldDescriptor, value: Value) {
-    let taken = field.containing_oneof().is_some_and(|oneof| {
+fn set_unless_oneof_taken(message: &mut DynamicMessage, field: &FieldDescriptor, value: Value) {
+    let is_oneof_taken = field.containing_oneof().is_some_and(|oneof| {
         oneof.fields().any(|other| other != *field && message.has_field(&other))
     });
-    if !taken {
+    if !is_oneof_taken {
         message.set_field(field, value);
     }
 }
 
 /// Returns a recognisable value: the field's name for strings, and the field's number for numbers.
-fn value(field: &FieldDescriptor) -> Value {
+fn sample_value(field: &FieldDescriptor) -> Value {
     let number = field.number();
     if let (true, Kind::Message(entry)) = (field.is_map(), field.kind()) {
-        let value = value(&entry.map_entry_value_field());
+        let value = sample_value(&entry.map_entry_value_field());
         return Value::Map(HashMap::from([(MapKey::String("key".to_owned()), value)]));
     }
     let value = match field.kind() {
@@ -166,12 +166,12 @@ fn value(field: &FieldDescriptor) -> Value {
 fn filled_message(message: &MessageDescriptor) -> DynamicMessage {
     let mut filled = DynamicMessage::new(message.clone());
     for field in message.fields() {
-        let is_short = match field.kind() {
+        let is_flat = match field.kind() {
             Kind::Message(inner) => inner.fields().all(|field| field.kind().as_message().is_none()),
             _ => true,
         };
-        if is_short || field.is_required() || message.package_name() == PACKAGE {
-            set(&mut filled, &field, value(&field));
+        if is_flat || field.is_required() || message.package_name() == PACKAGE {
+            set_unless_oneof_taken(&mut filled, &field, sample_value(&field));
         }
     }
     filled
@@ -189,24 +189,25 @@ fn stored_records_keep_meaning_and_encoding() {
         let found = DynamicMessage::decode(message.clone(), bytes.as_slice())
             .expect("the record should decode");
         assert_eq!(found, expected, "the stored bytes of {name} now decode to a different message");
-        let written = rewrite(name, &bytes);
-        let written = written.unwrap_or_else(|| panic!("add {name} to the list of records"));
-        assert_eq!(to_hex(&written), to_hex(&bytes), "{name} is now encoded differently: {text}");
-        covered.entry(name.to_owned()).or_default().extend(covered_parts(&expected));
+        let reencoded = rewrite(name, &bytes);
+        let reencoded = reencoded.unwrap_or_else(|| panic!("add {name} to the list of records"));
+        assert_eq!(to_hex(&reencoded), to_hex(&bytes), "{name} is now encoded differently: {text}");
+        covered.entry(name.to_owned()).or_default().extend(coverage_of(&expected));
     }
     let mut missing = Vec::new();
     for message in messages(&pool) {
         let covered = covered.remove(message.name()).unwrap_or_default();
-        let mut left: BTreeSet<_> = parts(&message).difference(&covered).cloned().collect();
-        while !left.is_empty() {
-            let sample = sample(&message, &left);
-            let newly_covered = covered_parts(&sample);
+        let mut uncovered: BTreeSet<_> =
+            required_coverage(&message).difference(&covered).cloned().collect();
+        while !uncovered.is_empty() {
+            let sample = sample(&message, &uncovered);
+            let newly_covered = coverage_of(&sample);
             assert!(
-                !left.is_disjoint(&newly_covered),
-                "{}: cannot generate a test case that covers {left:?}",
+                !uncovered.is_disjoint(&newly_covered),
+                "{}: cannot generate a test case that covers {uncovered:?}",
                 message.name()
             );
-            left.retain(|part| !newly_covered.contains(part));
+            uncovered.retain(|part| !newly_covered.contains(part));
             missing.push(sample);
         }
     }

@@ -11,7 +11,7 @@ const VALUES: &str = include_str!("schema/values.tsv");
 const ADDITIONS: &str = include_str!("schema/additions.tsv");
 
 /// The first number for Mezzo's additions. Mesos' numbers are lower.
-const FIRST_OWN_NUMBER: i32 = 10_001;
+const FIRST_EXTENSION_NUMBER: i32 = 10_001;
 
 /// The schema as two tables, of fields and of enum values, each in declaration order.
 #[derive(Default)]
@@ -27,8 +27,8 @@ impl Tables {
         let mut tables = Self::default();
         for file in set.file.iter().filter(|file| file.package().starts_with("mezzo.v1")) {
             let scope = mesos_name(file.package());
-            file.message_type.iter().for_each(|message| tables.message(message, &scope));
-            file.enum_type.iter().for_each(|value| tables.enumeration(value, &scope));
+            file.message_type.iter().for_each(|message| tables.add_message(message, &scope));
+            file.enum_type.iter().for_each(|value| tables.add_enum(value, &scope));
         }
         tables
     }
@@ -38,17 +38,17 @@ impl Tables {
         Self { fields: lines(FIELDS), values: lines(VALUES) }
     }
 
-    fn message(&mut self, message: &DescriptorProto, scope: &str) {
+    fn add_message(&mut self, message: &DescriptorProto, scope: &str) {
         let name = format!("{scope}.{}", message.name());
         if message.field.is_empty() {
             self.fields.push(format!("{name}\t\t\t\t\t\t\t"));
         }
-        self.fields.extend(message.field.iter().map(|field| line(field, message, &name)));
-        message.enum_type.iter().for_each(|value| self.enumeration(value, &name));
-        message.nested_type.iter().for_each(|nested| self.message(nested, &name));
+        self.fields.extend(message.field.iter().map(|field| field_row(field, message, &name)));
+        message.enum_type.iter().for_each(|value| self.add_enum(value, &name));
+        message.nested_type.iter().for_each(|nested| self.add_message(nested, &name));
     }
 
-    fn enumeration(&mut self, descriptor: &EnumDescriptorProto, scope: &str) {
+    fn add_enum(&mut self, descriptor: &EnumDescriptorProto, scope: &str) {
         for value in &descriptor.value {
             self.values.push(format!(
                 "{scope}.{}\t{}\t{}",
@@ -66,7 +66,7 @@ fn mesos_name(name: &str) -> String {
     name.strip_prefix("mezzo.v1").map_or(name.to_owned(), |rest| format!("mesos.v1{rest}"))
 }
 
-fn line(field: &FieldDescriptorProto, message: &DescriptorProto, name: &str) -> String {
+fn field_row(field: &FieldDescriptorProto, message: &DescriptorProto, name: &str) -> String {
     let label = match field.label() {
         Label::Optional => "optional",
         Label::Required => "required",
@@ -131,23 +131,23 @@ fn additions_are_listed_and_use_reserved_numbers() {
     let names = |lines: &[String]| -> BTreeSet<String> {
         lines.iter().filter_map(|line| line.split('\t').next()).map(str::to_owned).collect()
     };
-    let known = &names(&mesos.fields) | &names(&mesos.values);
+    let mesos_types = &names(&mesos.fields) | &names(&mesos.values);
     // Messages that exist only in Mezzo cannot collide with Mesos' numbers.
-    added.retain(|line| line.split('\t').next().is_some_and(|owner| known.contains(owner)));
+    added.retain(|line| line.split('\t').next().is_some_and(|owner| mesos_types.contains(owner)));
     for line in &added {
         let number = line.split('\t').nth(1).and_then(|number| number.parse::<i32>().ok());
         assert!(
-            number.is_some_and(|n| n >= FIRST_OWN_NUMBER),
+            number.is_some_and(|n| n >= FIRST_EXTENSION_NUMBER),
             "an addition uses a number in Mesos' range: {line}"
         );
     }
     let listed: BTreeSet<&str> = ADDITIONS.lines().skip(1).collect();
     let found: BTreeSet<&str> = added.into_iter().collect();
     let unlisted: Vec<&&str> = found.difference(&listed).collect();
-    let gone: Vec<&&str> = listed.difference(&found).collect();
+    let stale: Vec<&&str> = listed.difference(&found).collect();
     assert!(
-        unlisted.is_empty() && gone.is_empty(),
-        "missing from additions.tsv: {unlisted:#?}; listed there but not in the schema: {gone:#?}"
+        unlisted.is_empty() && stale.is_empty(),
+        "missing from additions.tsv: {unlisted:#?}; listed there but not in the schema: {stale:#?}"
     );
 }
 
@@ -159,7 +159,7 @@ fn fields_are_declared_in_the_order_of_mesos() {
         for line in lines {
             let mut columns = line.split('\t');
             let (message, number) = (columns.next().unwrap_or(""), columns.next().unwrap_or(""));
-            if number.parse::<i32>().is_ok_and(|number| number < FIRST_OWN_NUMBER) {
+            if number.parse::<i32>().is_ok_and(|number| number < FIRST_EXTENSION_NUMBER) {
                 orders.entry(message.to_owned()).or_default().push(number.to_owned());
             }
         }

@@ -41,23 +41,26 @@ pub fn check(name: &str, traffic: &[RecordedMessage]) {
 }
 
 fn transcript(traffic: &[RecordedMessage]) -> String {
-    let mut names = Names::default();
+    let mut placeholders = Placeholders::default();
     let mut out = String::new();
     for message in traffic {
         match message {
-            RecordedMessage::Call { request_line, body, code, answer } => {
-                let body = body.clone().map(|body| names.mask("", body));
+            RecordedMessage::Call { request_line, body, code, response_body } => {
+                let body = body.clone().map(|body| placeholders.mask("", body));
                 let body = body.map_or(String::new(), |body| format!(" {body}"));
                 let code = code.map_or("no answer".to_owned(), |code| code.to_string());
                 // Include the response body only for errors. Another test covers the bodies of successful responses.
-                let refused = code.starts_with(['4', '5']);
-                let answer =
-                    if refused { format!(": {}", names.in_text(answer)) } else { String::new() };
-                let _ = writeln!(out, "> {request_line}{body}\n  = {code}{answer}");
+                let is_error = code.starts_with(['4', '5']);
+                let error_body = if is_error {
+                    format!(": {}", placeholders.replace_known_ids(response_body))
+                } else {
+                    String::new()
+                };
+                let _ = writeln!(out, "> {request_line}{body}\n  = {code}{error_body}");
             }
             RecordedMessage::Event(event) if event["type"] == "HEARTBEAT" => {}
             RecordedMessage::Event(event) => {
-                let _ = writeln!(out, "< {}", names.mask("", event.clone()));
+                let _ = writeln!(out, "< {}", placeholders.mask("", event.clone()));
             }
         }
     }
@@ -66,12 +69,12 @@ fn transcript(traffic: &[RecordedMessage]) -> String {
 
 /// Placeholders for values that vary between runs, named after the field in which each first appeared.
 #[derive(Default)]
-struct Names {
+struct Placeholders {
     by_text: BTreeMap<String, String>,
     counts: BTreeMap<&'static str, usize>,
 }
 
-impl Names {
+impl Placeholders {
     fn mask(&mut self, field: &str, value: Value) -> Value {
         match value {
             Value::Object(fields) => {
@@ -88,12 +91,12 @@ impl Names {
                 Value::Array(values.into_iter().map(|value| self.mask(&singular, value)).collect())
             }
             Value::Number(_) if is_volatile_number(field) => Value::from("…"),
-            Value::String(text) => Value::String(self.text(field, text)),
+            Value::String(text) => Value::String(self.mask_string(field, text)),
             other => other,
         }
     }
 
-    fn text(&mut self, field: &str, text: String) -> String {
+    fn mask_string(&mut self, field: &str, text: String) -> String {
         if let Some(name) = self.by_text.get(&text) {
             return name.clone();
         }
@@ -109,8 +112,8 @@ impl Names {
             "hostname" | "ip" | "pid" | "sandbox_path" | "version" | "ip_address" => {
                 return "…".to_owned();
             }
-            "command" => return portable(&text),
-            _ => return self.in_text(&text),
+            "command" => return mask_command(&text),
+            _ => return self.replace_known_ids(&text),
         };
         let count = self.counts.entry(kind).or_default();
         *count += 1;
@@ -120,7 +123,7 @@ impl Names {
     }
 
     /// Replaces known ids in free text.
-    fn in_text(&self, text: &str) -> String {
+    fn replace_known_ids(&self, text: &str) -> String {
         // Replace longer ids first, because one id may be a prefix of another.
         let mut known: Vec<(&String, &String)> = self.by_text.iter().collect();
         known.sort_by_key(|(id, _)| std::cmp::Reverse(id.len()));
@@ -132,7 +135,7 @@ impl Names {
 }
 
 /// Masks the paths and addresses in a command, which depend on the machine and the run.
-fn portable(command: &str) -> String {
+fn mask_command(command: &str) -> String {
     let is_local = |word: &str| word.contains('/') || word.parse::<SocketAddr>().is_ok();
     let words = command.split(' ').map(|word| if is_local(word) { "…" } else { word });
     words.collect::<Vec<_>>().join(" ")

@@ -12,8 +12,8 @@ use mezzo_proto::{DecodeError, Required, decode_checked};
 struct Case {
     /// The file that contains the case, and the name of the case.
     name: String,
-    second: String,
-    third: String,
+    second_line: String,
+    third_line: String,
 }
 
 /// Returns the cases in a file. A missing file has no cases.
@@ -24,13 +24,13 @@ fn cases(file: &str) -> Vec<Case> {
     let blocks = text.split("\n\n").map(str::trim).filter(|block| !block.is_empty());
     blocks
         .map(|block| {
-            let [name, second, third] = block.lines().collect::<Vec<_>>()[..] else {
+            let [name, second_line, third_line] = block.lines().collect::<Vec<_>>()[..] else {
                 panic!("{file}: a test case must have three lines: {block}")
             };
             Case {
                 name: format!("{file}, {name}"),
-                second: second.to_owned(),
-                third: third.to_owned(),
+                second_line: second_line.to_owned(),
+                third_line: third_line.to_owned(),
             }
         })
         .collect()
@@ -106,7 +106,7 @@ impl Api for scheduler::ApiResult {
 fn check<M: Api>() {
     let cases = cases(&format!("{}.txt", M::NAME));
     let mut kinds = BTreeSet::new();
-    for Case { name, second: text, third: hex } in &cases {
+    for Case { name, second_line: text, third_line: hex } in &cases {
         let bytes = unhex(hex);
         let decoded: M = decode_checked(&bytes).unwrap_or_else(|error| panic!("{name}: {error}"));
         let parsed: M =
@@ -143,7 +143,7 @@ pub(crate) fn to_hex(bytes: &[u8]) -> String {
 /// Checks that JSON includes the defaults of fields that the protobuf bytes omit.
 fn check_defaults<M: Api>() -> usize {
     let cases = cases(&format!("defaults/{}.txt", M::NAME));
-    for Case { name, second: text, third: hex } in &cases {
+    for Case { name, second_line: text, third_line: hex } in &cases {
         let decoded: M =
             decode_checked(&unhex(hex)).unwrap_or_else(|error| panic!("{name}: {error}"));
         assert_eq!(&json::to_string(&decoded), text, "{name}");
@@ -159,7 +159,7 @@ fn check_defaults<M: Api>() -> usize {
 /// Checks non-canonical JSON, which Mesos never writes but either accepts or rejects.
 fn check_tolerant<M: Api>() -> usize {
     let cases = cases(&format!("tolerant/{}.txt", M::NAME));
-    for Case { name, second: text, third: expected } in &cases {
+    for Case { name, second_line: text, third_line: expected } in &cases {
         let got = match json::from_slice::<M>(text.as_bytes()) {
             Ok(message) => json::to_string(&message),
             Err(error) => format!("refused: {error}"),
@@ -172,10 +172,10 @@ fn check_tolerant<M: Api>() -> usize {
 /// Checks that the error lists all missing required fields, named as Google's protobuf names them.
 fn check_broken<M: Api>() -> usize {
     let cases = cases(&format!("broken/{}.txt", M::NAME));
-    for Case { name, second: hex, third: sentence } in &cases {
+    for Case { name, second_line: hex, third_line: expected_error } in &cases {
         let error = decode_checked::<M>(&unhex(hex)).expect_err(name);
         let DecodeError::Missing { fields } = &error else { panic!("{name}: {error}") };
-        let expected = sentence
+        let expected = expected_error
             .strip_prefix("Missing required fields: ")
             .expect("the error should list the missing fields");
         let found: BTreeSet<&str> = fields.iter().map(String::as_str).collect();

@@ -11,11 +11,11 @@ use tempfile::TempDir;
 use crate::http::{JSON, SCHEDULER, request_to};
 
 /// An executor's SUBSCRIBE call.
-const EXECUTOR: &str = r#"{"type":"SUBSCRIBE","framework_id":{"value":"f"},"executor_id":{"value":"e"},"subscribe":{}}"#;
+const EXECUTOR_SUBSCRIBE: &str = r#"{"type":"SUBSCRIBE","framework_id":{"value":"f"},"executor_id":{"value":"e"},"subscribe":{}}"#;
 /// Basic authentication (RFC 7617) for `ops:open sesame` and `bob:hunter2`.
 pub(crate) const OPS: (&str, &str) = ("Authorization", "Basic b3BzOm9wZW4gc2VzYW1l");
 const BOB: (&str, &str) = ("Authorization", "Basic Ym9iOmh1bnRlcjI=");
-const WRONG: (&str, &str) = ("Authorization", "Basic b3BzOmh1bnRlcjI=");
+const WRONG_PASSWORD: (&str, &str) = ("Authorization", "Basic b3BzOmh1bnRlcjI=");
 
 /// `{"sub": "ops", "exp": 4102444800}`, signed by HS256 with `secret`.
 pub(crate) const TOKEN: &str = "eyJhbGciOiAiSFMyNTYifQ.eyJzdWIiOiAib3BzIiwgImV4cCI6IDQxMDI0NDQ4MDB9.oc5dgzOz-KY5xTqCdqmeqSJB_1Guno2F2UVCdXPzmrY";
@@ -99,13 +99,16 @@ fn master_requires_authentication() {
     let weights = br#"{"type":"GET_WEIGHTS"}"#;
     let request = |method, path, headers: &[_], body| {
         let headers = [&[JSON], headers].concat();
-        let answer = request_to(cluster.address(), method, path, &headers, body);
-        (answer.code, answer.header("www-authenticate").map(str::to_owned))
+        let response = request_to(cluster.address(), method, path, &headers, body);
+        (response.code, response.header("www-authenticate").map(str::to_owned))
     };
     let realm = |name: &str| (401, Some(format!("Basic realm=\"{name}\"")));
     let ok = (200, None);
     assert_eq!(request("POST", "/api/v1", &[], weights), realm("mesos-master-readwrite"));
-    assert_eq!(request("POST", "/api/v1", &[WRONG], weights), realm("mesos-master-readwrite"));
+    assert_eq!(
+        request("POST", "/api/v1", &[WRONG_PASSWORD], weights),
+        realm("mesos-master-readwrite")
+    );
     for credential in [OPS, BOB, OPS] {
         assert_eq!(request("POST", "/api/v1", &[credential], weights), ok, "{credential:?}");
     }
@@ -125,12 +128,13 @@ fn master_requires_authentication() {
         combined_output(&refused)
     );
     let ops = keys.flag("credential", "ops");
-    let greeted = cluster.mezzo(&["run", &ops, "--", "echo", "hello"]).expect("mezzo should run");
+    let echo_output =
+        cluster.mezzo(&["run", &ops, "--", "echo", "hello"]).expect("mezzo should run");
     assert_eq!(
-        (greeted.status.code(), combined_output(&greeted).contains("hello")),
+        (echo_output.status.code(), combined_output(&echo_output).contains("hello")),
         (Some(0), true),
         "{}",
-        combined_output(&greeted)
+        combined_output(&echo_output)
     );
     let listed = cluster.mezzo(&["ps", "--all", &ops]).expect("mezzo should run");
     assert!(listed.status.success(), "{}", combined_output(&listed));
@@ -157,8 +161,8 @@ fn rejects_stream_id_of_another_principal() {
     let call = |caller: (&str, &str), kind: &str| {
         let framework = &subscribed["subscribed"]["framework_id"];
         let call = serde_json::json!({"type": kind, "framework_id": framework});
-        let answer = post(&[caller, ("Mesos-Stream-Id", stream_id.as_str())], call);
-        (answer.code, answer.body())
+        let response = post(&[caller, ("Mesos-Stream-Id", stream_id.as_str())], call);
+        (response.code, response.body())
     };
     let (code, message) = call(BOB, "TEARDOWN");
     assert_eq!(code, 400, "{message}");
@@ -200,8 +204,8 @@ fn agent_authenticates_operators_and_executors() {
     let cluster = Cluster::start(options).expect("the cluster should start");
     let request = |method, path, headers: &[_], body: &str| {
         let headers = [&[JSON], headers].concat();
-        let answer = request_to(cluster.agent_address(), method, path, &headers, body.as_bytes());
-        (answer.code, answer.header("www-authenticate").map(str::to_owned))
+        let response = request_to(cluster.agent_address(), method, path, &headers, body.as_bytes());
+        (response.code, response.header("www-authenticate").map(str::to_owned))
     };
     let unauthorized = |realm: &str| (401, Some(format!("Basic realm=\"{realm}\"")));
     let health = r#"{"type":"GET_HEALTH"}"#;
@@ -210,15 +214,18 @@ fn agent_authenticates_operators_and_executors() {
         assert_eq!(request("GET", path, &[BOB], "").0, 200, "{path}");
     }
     assert_eq!(request("POST", "/api/v1", &[], health), unauthorized("mesos-agent-readwrite"));
-    assert_eq!(request("POST", "/api/v1", &[WRONG], health), unauthorized("mesos-agent-readwrite"));
+    assert_eq!(
+        request("POST", "/api/v1", &[WRONG_PASSWORD], health),
+        unauthorized("mesos-agent-readwrite")
+    );
     assert_eq!(request("POST", "/api/v1", &[OPS], health), (200, None));
     assert_eq!(request("GET", "/health", &[], ""), (200, None));
 
-    let token = (401, Some("Bearer realm=\"mesos-agent-executor\"".to_owned()));
+    let bearer_challenge = (401, Some("Bearer realm=\"mesos-agent-executor\"".to_owned()));
     for credential in [&[][..], &[OPS], &[("Authorization", "Bearer x.y.z")]] {
         assert_eq!(
-            request("POST", "/api/v1/executor", credential, EXECUTOR),
-            token,
+            request("POST", "/api/v1/executor", credential, EXECUTOR_SUBSCRIBE),
+            bearer_challenge,
             "{credential:?}"
         );
     }
@@ -226,9 +233,9 @@ fn agent_authenticates_operators_and_executors() {
     crate::sdk_examples::run_executor_example(&cluster, "grpc");
     crate::sdk_examples::run_executor_example(&cluster, "http");
 
-    let greet = ["run", &keys.flag("credential", "ops"), "--", "echo", "hello"];
-    let greeted = cluster.mezzo(&greet).expect("mezzo should run");
-    assert!(combined_output(&greeted).contains("hello"), "{}", combined_output(&greeted));
+    let echo_args = ["run", &keys.flag("credential", "ops"), "--", "echo", "hello"];
+    let echo_output = cluster.mezzo(&echo_args).expect("mezzo should run");
+    assert!(combined_output(&echo_output).contains("hello"), "{}", combined_output(&echo_output));
 }
 
 /// Tests the example in the documentation, because users copy it.
@@ -283,7 +290,7 @@ fn documented_acls_allow_and_deny_as_described() {
     cluster.set_agent_flags(&[&keys.flag("credential", "guest")]);
     cluster.start_agent_alone().expect("the agent should start");
     let refused = |cluster: &Cluster| {
-        (cluster.logged(mezzo_tests::Daemon::Agent, "'guest' may not register_agents") > 0)
+        (cluster.count_log_lines(mezzo_tests::Daemon::Agent, "'guest' may not register_agents") > 0)
             .then_some(())
     };
     cluster.wait("the refusal to appear in the log", refused).expect("the wait should succeed");
@@ -297,8 +304,9 @@ fn rejects_agent_with_unknown_credential() {
     cluster.set_agent_flags(&[&keys.flag("credential", "wrong")]);
     cluster.start_agent_alone().expect("the agent should start");
     let refused = |cluster: &Cluster| {
-        (cluster.logged(mezzo_tests::Daemon::Agent, "the principal or secret is wrong") > 0)
-            .then_some(())
+        (cluster.count_log_lines(mezzo_tests::Daemon::Agent, "the principal or secret is wrong")
+            > 0)
+        .then_some(())
     };
     cluster.wait("the refusal to appear in the log", refused).expect("the wait should succeed");
 }
@@ -321,10 +329,10 @@ fn masters_authenticate_each_other() {
     masters.set_flags(&flags);
     masters.start_founders().expect("the masters should elect a leader");
     let ops = keys.flag("credential", "ops");
-    let set = masters.mezzo(&["weights", "set", "eng=2.5", &ops]).expect("mezzo should run");
-    assert!(set.status.success(), "{}", combined_output(&set));
+    let set_output = masters.mezzo(&["weights", "set", "eng=2.5", &ops]).expect("mezzo should run");
+    assert!(set_output.status.success(), "{}", combined_output(&set_output));
     let leader = masters.leader().expect("a master should be leader");
-    masters.end(leader, Signal::SIGKILL).expect("the master should exit");
+    masters.signal_and_wait(leader, Signal::SIGKILL).expect("the master should exit");
     masters.leader().expect("a new leader should be elected");
     let weights = masters.mezzo(&["weights", "list", &ops]).expect("mezzo should run");
     assert!(combined_output(&weights).contains("2.5"), "{}", combined_output(&weights));
@@ -334,9 +342,9 @@ fn masters_authenticate_each_other() {
     let path = "/mezzo.replicated_log.v1.ReplicatedLog/Messages";
     let other = masters.address((leader + 1) % 3).to_owned();
     let grpc = ("Content-Type", "application/grpc");
-    for (credential, code) in [(OPS, "7"), (WRONG, "16")] {
-        let answer = request_to(&other, "POST", path, &[grpc, credential], b"");
-        assert_eq!(answer.header("grpc-status"), Some(code));
+    for (credential, code) in [(OPS, "7"), (WRONG_PASSWORD, "16")] {
+        let response = request_to(&other, "POST", path, &[grpc, credential], b"");
+        assert_eq!(response.header("grpc-status"), Some(code));
     }
 }
 
@@ -344,10 +352,10 @@ fn masters_authenticate_each_other() {
 fn accepts_jwt_instead_of_secret() {
     let keys = Keys::new();
     // A symmetric JWK with the key `secret`. The token is for `ops` and expires in 2100.
-    let set = keys.write("keys", r#"{"keys":[{"kty":"oct","k":"c2VjcmV0"}]}"#);
+    let jwk_set = keys.write("keys", r#"{"keys":[{"kty":"oct","k":"c2VjcmV0"}]}"#);
     let token = keys.write("token", TOKEN);
-    let (set, token) = (set.display(), token.display());
-    let flags = [format!("--jwt-keys={set}")];
+    let (jwk_set, token) = (jwk_set.display(), token.display());
+    let flags = [format!("--jwt-keys={jwk_set}")];
     let master_flags = [&flags[..], &["--authenticate-http-readonly=false".to_owned()]].concat();
     // The agent authenticates with a token too.
     let agent_flags = [&flags[..], &[format!("--token={token}")]].concat();
@@ -355,9 +363,9 @@ fn accepts_jwt_instead_of_secret() {
     let cluster = Cluster::start(options).expect("the agent's token should be accepted");
     let refused = cluster.mezzo(&["run", "--", "true"]).expect("mezzo should run");
     assert!(!refused.status.success(), "{}", combined_output(&refused));
-    let greeted = cluster.mezzo(&["run", &format!("--token={token}"), "--", "echo", "hello"]);
-    let greeted = greeted.expect("mezzo should run");
-    assert!(combined_output(&greeted).contains("hello"), "{}", combined_output(&greeted));
+    let echo_output = cluster.mezzo(&["run", &format!("--token={token}"), "--", "echo", "hello"]);
+    let echo_output = echo_output.expect("mezzo should run");
+    assert!(combined_output(&echo_output).contains("hello"), "{}", combined_output(&echo_output));
 }
 
 /// Runs a third-party program. Returns whether it succeeded, and its output.
@@ -421,41 +429,49 @@ fn tls_encrypts_traffic_of_masters_agents_and_clients() {
     for index in 0..3 {
         masters.start_founder(index).expect("the master should start");
     }
-    let set = masters
+    let set_output = masters
         .mezzo(&[&["weights", "set", "eng=2.5"], &as_ops[..]].concat())
         .expect("mezzo should run");
-    assert!(set.status.success(), "{}{}", combined_output(&set), masters.logs());
+    assert!(set_output.status.success(), "{}{}", combined_output(&set_output), masters.logs());
     for command in [&["weights", "list"][..], &["run", "--", "true"]] {
-        let plain = masters.mezzo(command).expect("mezzo should run");
-        assert!(!plain.status.success(), "{}", combined_output(&plain));
-        assert!(combined_output(&plain).contains("requires TLS"), "{}", combined_output(&plain));
+        let plaintext_output = masters.mezzo(command).expect("mezzo should run");
+        assert!(!plaintext_output.status.success(), "{}", combined_output(&plaintext_output));
+        assert!(
+            combined_output(&plaintext_output).contains("requires TLS"),
+            "{}",
+            combined_output(&plaintext_output)
+        );
     }
 
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     cluster.set_master(&masters.addresses());
     cluster.set_agent_flags(&certificates.flags_for("agent").each_ref().map(String::as_str));
     cluster.start_agent_alone().expect("the agent should start");
-    let greet = [&["run"], &as_ops[..], &["--", "echo", "hello"]].concat();
-    let greeted = cluster.mezzo(&greet).expect("mezzo should run");
+    let echo_args = [&["run"], &as_ops[..], &["--", "echo", "hello"]].concat();
+    let echo_output = cluster.mezzo(&echo_args).expect("mezzo should run");
     // The task's output comes from the agent, whose port is also encrypted.
     assert!(
-        combined_output(&greeted).contains("hello"),
+        combined_output(&echo_output).contains("hello"),
         "{}{}",
-        combined_output(&greeted),
+        combined_output(&echo_output),
         cluster.logs()
     );
     // The agent accepts plaintext only from local executors. The source address 127.0.0.2 stands in for a remote
     // client.
-    let plain = format!("http://{}/api/v1/executor", cluster.agent_address());
+    let plaintext_url = format!("http://{}/api/v1/executor", cluster.agent_address());
     let post = ["--silent", "--include", "--header", "Content-Type: application/json", "--data"];
-    for (from, answer) in [("127.0.0.1", "mesos-agent-executor"), ("127.0.0.2", "is encrypted")] {
-        let (_, text) =
-            run("curl", &[&post[..], &[EXECUTOR, "--interface", from, &plain]].concat());
-        assert!(text.contains(answer), "from {from}: {text}");
+    for (source_ip, expected_text) in
+        [("127.0.0.1", "mesos-agent-executor"), ("127.0.0.2", "is encrypted")]
+    {
+        let (_, text) = run(
+            "curl",
+            &[&post[..], &[EXECUTOR_SUBSCRIBE, "--interface", source_ip, &plaintext_url]].concat(),
+        );
+        assert!(text.contains(expected_text), "from {source_ip}: {text}");
     }
-    let state = format!("https://{}/state", cluster.agent_address());
+    let state_url = format!("https://{}/state", cluster.agent_address());
     let ca = certificates.path("ca.pem");
-    let (_, refused) = run("curl", &["--silent", "--include", "--cacert", &ca, &state]);
+    let (_, refused) = run("curl", &["--silent", "--include", "--cacert", &ca, &state_url]);
     assert!(refused.contains(" 401") && refused.contains("mesos-agent-readonly"), "{refused}");
 }
 
@@ -476,26 +492,26 @@ fn enables_tls_without_downtime() {
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     cluster.set_master(&masters.addresses());
     cluster.start_agent_alone().expect("the agent should start");
-    let greeting = |cluster: &Cluster, client_flags: &[&str]| {
-        let greet = [&["run"], client_flags, &["--", "echo", "hello"]].concat();
-        let greeted = cluster.mezzo(&greet).expect("mezzo should run");
+    let assert_echo_runs = |cluster: &Cluster, client_flags: &[&str]| {
+        let echo_args = [&["run"], client_flags, &["--", "echo", "hello"]].concat();
+        let echo_output = cluster.mezzo(&echo_args).expect("mezzo should run");
         assert!(
-            greeted.status.success() && combined_output(&greeted).contains("hello"),
+            echo_output.status.success() && combined_output(&echo_output).contains("hello"),
             "{}",
-            combined_output(&greeted)
+            combined_output(&echo_output)
         );
     };
-    let lasting = ["run", "--detach", "--name=lasting", "--", "sleep", "1000"];
-    let lasting = cluster.mezzo(&lasting).expect("mezzo should run");
-    assert!(lasting.status.success(), "{}", combined_output(&lasting));
+    let sleep_args = ["run", "--detach", "--name=lasting", "--", "sleep", "1000"];
+    let sleep_output = cluster.mezzo(&sleep_args).expect("mezzo should run");
+    assert!(sleep_output.status.success(), "{}", combined_output(&sleep_output));
 
     let restart = |masters: &mut Masters, flags: &[&str], client_flags: &[&str]| {
         masters.set_flags(&[flags, &["--root-submissions"]].concat());
         for index in 0..3 {
-            masters.end(index, Signal::SIGTERM).expect("the master should exit");
+            masters.signal_and_wait(index, Signal::SIGTERM).expect("the master should exit");
             masters.start_founder(index).expect("the master should start");
             // Wait until this master has caught up before stopping the next.
-            let is_back = |masters: &Masters| {
+            let has_caught_up = |masters: &Masters| {
                 let listed =
                     masters.mezzo(&[&["masters", "--output=json"], client_flags].concat()).ok()?;
                 let listed: serde_json::Value = serde_json::from_slice(&listed.stdout).ok()?;
@@ -505,22 +521,22 @@ fn enables_tls_without_downtime() {
                 listed.as_array()?.iter().all(is_caught_up).then_some(())
             };
             masters
-                .wait("the restarted master to catch up", is_back)
+                .wait("the restarted master to catch up", has_caught_up)
                 .expect("the wait should succeed");
         }
     };
     restart(&mut masters, &[&master_tls[..], &["--allow-plaintext"]].concat(), &[]);
-    greeting(&cluster, &[]);
+    assert_echo_runs(&cluster, &[]);
     cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
     cluster.set_agent_flags(&[&agent_tls[..], &["--allow-plaintext"]].concat());
     cluster.start_agent_alone().expect("the agent should start");
-    greeting(&cluster, &[]);
-    greeting(&cluster, &as_ops);
+    assert_echo_runs(&cluster, &[]);
+    assert_echo_runs(&cluster, &as_ops);
     restart(&mut masters, &master_tls, &as_ops);
     cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
     cluster.set_agent_flags(&agent_tls);
     cluster.start_agent_alone().expect("the agent should start");
-    greeting(&cluster, &as_ops);
+    assert_echo_runs(&cluster, &as_ops);
     assert!(!cluster.mezzo(&["ps"]).expect("mezzo should run").status.success());
     let listed = cluster.mezzo(&[&["ps"], &as_ops[..]].concat()).expect("mezzo should run");
     assert!(combined_output(&listed).contains("lasting"), "{}", combined_output(&listed));
@@ -569,7 +585,7 @@ fn tls_works_with_curl_and_openssl() {
     let url = |path: &str| format!("https://{address}{path}");
     let quiet =
         ["--silent", "--show-error", "--output", "/dev/null", "--write-out", "%{http_code}"];
-    let curl = |more: &[&str]| run("curl", &[&quiet, more].concat());
+    let curl = |extra_args: &[&str]| run("curl", &[&quiet, extra_args].concat());
 
     let (health, flags, weights) = (url("/health"), url("/flags"), url("/weights"));
     let write = ["--request", "PUT", "--data", r#"[{"role":"eng","weight":2}]"#, &weights];
@@ -600,24 +616,24 @@ fn tls_works_with_curl_and_openssl() {
             );
         }
     }
-    let (succeeded, answer) = curl(&[&url("/health")]);
-    assert!(!succeeded && answer.contains("certificate"), "{answer}");
+    let (succeeded, text) = curl(&[&url("/health")]);
+    assert!(!succeeded && text.contains("certificate"), "{text}");
     // A client without credentials is rejected; a client certificate is sufficient.
     assert_eq!(curl(&["--cacert", &ca, &url("/state")]), (true, "401".to_owned()));
     let (certificate, key) = (certificates.path("ops.pem"), certificates.path("ops-key.pem"));
-    let state = url("/state");
-    let as_ops = ["--cacert", &ca, "--cert", &certificate, "--key", &key, &state];
+    let state_url = url("/state");
+    let as_ops = ["--cacert", &ca, "--cert", &certificate, "--key", &key, &state_url];
     assert_eq!(curl(&as_ops), (true, "200".to_owned()));
     assert_eq!(curl(&[&format!("http://{address}/health")]), (true, "400".to_owned()));
 
     for (version, name) in [("-tls1_2", "TLSv1.2"), ("-tls1_3", "TLSv1.3")] {
         let arguments =
             ["s_client", "-connect", address, "-CAfile", &ca, version, "-verify_return_error"];
-        let (succeeded, answer) = run("openssl", &arguments);
-        let is_verified = answer.contains("Verify return code: 0 (ok)");
-        assert!(succeeded && is_verified && answer.contains(name), "{answer}");
+        let (succeeded, text) = run("openssl", &arguments);
+        let is_verified = text.contains("Verify return code: 0 (ok)");
+        assert!(succeeded && is_verified && text.contains(name), "{text}");
     }
-    let (succeeded, answer) =
+    let (succeeded, text) =
         run("openssl", &["s_client", "-connect", address, "-CAfile", &ca, "-tls1_1"]);
-    assert!(!succeeded, "older TLS versions should be refused: {answer}");
+    assert!(!succeeded, "older TLS versions should be refused: {text}");
 }

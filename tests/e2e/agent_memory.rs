@@ -13,7 +13,7 @@ use crate::framework::scalar;
 const LAUNCHES: usize = 160;
 /// Number of launches per ACCEPT: the most that the master accepts in one call with tasks of this size.
 const LAUNCHES_PER_CALL: usize = 8;
-const DATA: usize = 2_800_000;
+const DATA_BYTES: usize = 2_800_000;
 const CPUS: f64 = 0.01;
 const MEM: f64 = 1.0;
 /// Maximum peak memory that the test allows the agent, in KiB. It includes the roughly 100 MiB of tasks that the agent
@@ -36,14 +36,14 @@ fn task(number: usize, agent: &v1::AgentId) -> v1::TaskInfo {
         agent_id: agent.clone(),
         executor: Some(executor),
         resources: vec![scalar("cpus", CPUS), scalar("mem", MEM)],
-        data: Some(vec![7; DATA].into()),
+        data: Some(vec![7; DATA_BYTES].into()),
         ..v1::TaskInfo::default()
     }
 }
 
 /// Returns the number of tasks that fit in an offer. An offer may be small, because it may hold only the resources that
 /// a few rejected tasks have just freed.
-fn fitting(offer: &v1::Offer) -> usize {
+fn tasks_that_fit(offer: &v1::Offer) -> usize {
     let amount = |name: &str| -> f64 {
         let matching = offer.resources.iter().filter(|resource| resource.name == name);
         matching.filter_map(|resource| resource.scalar.as_ref()).map(|scalar| scalar.value).sum()
@@ -78,10 +78,11 @@ async fn agent_limits_memory_of_tasks_queued_for_executor() {
             match events.next().await.expect("the subscription should stay open") {
                 Event::Offers(offers) if launched < LAUNCHES => {
                     for offer in offers {
-                        let count = LAUNCHES_PER_CALL.min(fitting(&offer));
-                        let next = launched..(launched + count).min(LAUNCHES);
-                        launched = next.end;
-                        let task_infos = next.map(|number| task(number, &offer.agent_id)).collect();
+                        let count = LAUNCHES_PER_CALL.min(tasks_that_fit(&offer));
+                        let numbers = launched..(launched + count).min(LAUNCHES);
+                        launched = numbers.end;
+                        let task_infos =
+                            numbers.map(|number| task(number, &offer.agent_id)).collect();
                         let launch = offer::Operation {
                             r#type: Some(operation::Type::Launch as i32),
                             launch: Some(operation::Launch { task_infos }),

@@ -33,7 +33,7 @@ const AGENT: &str = "Basic YWdlbnQ6YTE=";
 /// tasks, and records the `Authorization` header of each request that it receives.
 #[derive(Clone, Default)]
 struct Spy {
-    seen: Arc<Mutex<Vec<String>>>,
+    authorizations: Arc<Mutex<Vec<String>>>,
 }
 
 impl Spy {
@@ -68,17 +68,18 @@ impl Spy {
         request
             .metadata_mut()
             .insert("authorization", AGENT.parse().expect("the header should be valid"));
-        let answer = AgentLinkClient::new(channel)
+        let response = AgentLinkClient::new(channel)
             .connect(request)
             .await
             .expect("the master should accept the agent's stream");
-        let mut incoming = answer.into_inner();
+        let mut incoming = response.into_inner();
         tokio::spawn(async move {
             while let Ok(Some(envelope)) = incoming.message().await {
                 match envelope.message {
                     Some(ToAgent::Ping(_)) => send(&outgoing, ToMaster::Pong(Pong {})).await,
                     Some(ToAgent::RunTask(run)) => {
-                        send(&outgoing, ToMaster::StatusUpdate(Box::new(running(&run)))).await;
+                        send(&outgoing, ToMaster::StatusUpdate(Box::new(running_update(&run))))
+                            .await;
                     }
                     _ => {}
                 }
@@ -92,7 +93,7 @@ impl Spy {
         let authorization = authorization.map(|authorization| {
             authorization.to_str().expect("the value should be valid text").to_owned()
         });
-        self.seen
+        self.authorizations
             .lock()
             .expect("the mutex should not be poisoned")
             .push(authorization.unwrap_or_default());
@@ -104,7 +105,7 @@ async fn send(outgoing: &mpsc::Sender<AgentToMaster>, message: ToMaster) {
     let _ = outgoing.send(AgentToMaster { message: Some(message) }).await;
 }
 
-fn running(run: &RunTask) -> StatusUpdate {
+fn running_update(run: &RunTask) -> StatusUpdate {
     let task = v1::TaskInfo::decode(run.task_info.clone()).expect("the task should decode");
     let framework = run
         .framework_info
@@ -197,10 +198,11 @@ async fn fake_agent_cannot_reuse_client_credentials() {
             &["top", "--count=1", "--interval=1ms"],
         ] {
             cluster.mezzo(&[command, &[auth_flag.as_str()]].concat()).expect("mezzo should run");
-            let seen =
-                std::mem::take(&mut *spy.seen.lock().expect("the mutex should not be poisoned"));
-            assert!(!seen.is_empty(), "{command:?} did not call the agent");
-            for authorization in seen {
+            let authorizations = std::mem::take(
+                &mut *spy.authorizations.lock().expect("the mutex should not be poisoned"),
+            );
+            assert!(!authorizations.is_empty(), "{command:?} did not call the agent");
+            for authorization in authorizations {
                 let authorization = ("Authorization", authorization.as_str());
                 assert!(
                     authorization.1.starts_with("Bearer "),
@@ -248,18 +250,18 @@ fn agent_accepts_tokens_issued_by_master() {
     .spawn()
     .expect("the process should start");
     let mut lines = BufReader::new(logs.stdout.take().expect("the output should be piped")).lines();
-    let mut next = || {
+    let mut next_line = || {
         lines
             .next()
             .expect("the output should have another line")
             .expect("the line should be readable")
     };
-    assert_eq!(next(), "one");
+    assert_eq!(next_line(), "one");
     // After a restart, the agent has a new key, so `mezzo` needs a new token.
     cluster.kill_agent().expect("the agent should be killed");
     cluster.start_agent().expect("the agent should register");
     std::fs::write(trigger_file, "").expect("the write should succeed");
-    assert_eq!(next(), "two");
+    assert_eq!(next_line(), "two");
     logs.kill().expect("the process should be killed");
     logs.wait().expect("the process should exit");
 }

@@ -46,7 +46,7 @@ fn explain(cluster: &Cluster, subject: &[&str]) -> Value {
 
 #[tokio::test]
 async fn constraints_filter_offers_and_explain_gives_reason() {
-    let flags = |all: [&str; 2]| all.map(str::to_owned).to_vec();
+    let flags = |values: [&str; 2]| values.map(str::to_owned).to_vec();
     let agent_flags = flags(["--attributes=rack:r1", "--domain=eu/a"]);
     let master_flags = flags(["--log-level=info,mezzo::allocation=trace", "--domain=eu/b"]);
     let options = Options { master_flags, agent_flags, ..Options::default() };
@@ -68,9 +68,9 @@ async fn constraints_filter_offers_and_explain_gives_reason() {
     );
     assert_eq!(row["dominant_share"], 1.0, "offered resources should count towards the share");
 
-    let bad = calls.update_framework(picky(), vec![], Some(on_racks("r("))).await;
-    let bad = bad.expect_err("an invalid regular expression should be refused").to_string();
-    assert!(bad.contains("'r(', which cannot be used"), "{bad}");
+    let result = calls.update_framework(picky(), vec![], Some(on_racks("r("))).await;
+    let error = result.expect_err("an invalid regular expression should be refused").to_string();
+    assert!(error.contains("'r(', which cannot be used"), "{error}");
     calls
         .update_framework(picky(), vec![], Some(on_racks("r[2-9]")))
         .await
@@ -85,7 +85,7 @@ async fn constraints_filter_offers_and_explain_gives_reason() {
         "did not offer the agent to a framework agent={agent} framework={framework} role=* why=the \
          offer constraints exclude the agent"
     );
-    assert!(cluster.logged(Daemon::Master, &skip_message) > 0, "{}", cluster.logs());
+    assert!(cluster.count_log_lines(Daemon::Master, &skip_message) > 0, "{}", cluster.logs());
     assert_eq!((&row["agents"], &row["example_agent_id"]), (&1.into(), &agent.as_str().into()));
 
     calls

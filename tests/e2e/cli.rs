@@ -100,18 +100,18 @@ fn daemons_refuse_world_writable_directory() {
     std::fs::create_dir(&writable).expect("the directory should be created");
     let mode = std::os::unix::fs::PermissionsExt::from_mode(0o1777);
     std::fs::set_permissions(&writable, mode).expect("chmod should succeed");
-    for line in [
+    for arguments in [
         &["master", "--port=0", "--work-dir=writable"][..],
         &["agent", "--port=0", "--work-dir=writable", "--runtime-dir=run"],
         &["agent", "--port=0", "--work-dir=work", "--runtime-dir=writable"],
         &["dev", "--port=0", "--agent-port=0", "--data-dir=writable"],
     ] {
         let mut mezzo = Command::new(binary("mezzo").expect("the binary should be built"));
-        mezzo.args(line).current_dir(directory.path());
+        mezzo.args(arguments).current_dir(directory.path());
         let output = output(&mut mezzo).expect("the command should run");
         let error = text(&output.stderr);
-        assert_eq!(output.status.code(), Some(1), "{line:?}: {error}");
-        assert!(error.contains("chmod o-w"), "{line:?}: {error}");
+        assert_eq!(output.status.code(), Some(1), "{arguments:?}: {error}");
+        assert!(error.contains("chmod o-w"), "{arguments:?}: {error}");
     }
 }
 

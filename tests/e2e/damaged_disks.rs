@@ -82,14 +82,14 @@ fn check_torn_log(cluster: &mut Cluster) {
 fn check_unwritable_store(cluster: &mut Cluster) {
     cluster.kill_agent().expect("the agent should be killed");
     let store = cluster.agent_work_dir().join("meta");
-    let protect = |flag: &str| {
+    let chattr = |flag: &str| {
         let status = Command::new("chattr").arg(flag).arg(&store).status();
         assert!(status.expect("chattr should be installed (e2fsprogs)").success());
     };
-    protect("+i");
+    chattr("+i");
     cluster.start_agent_alone().expect_err("the agent should reject an unwritable store");
     assert!(cluster.logs().contains("is not writable by this user"), "{}", cluster.logs());
-    protect("-i");
+    chattr("-i");
     cluster.start_agent().expect("the agent should start");
 }
 
@@ -110,8 +110,8 @@ async fn check_damaged_log(cluster: &mut Cluster, probe: &mut Probe) {
     }
     cluster.kill_agent().expect("the agent should be killed");
     damage(cluster, |bytes| {
-        let early = bytes.len() / 4;
-        bytes[early] ^= 0x55;
+        let offset = bytes.len() / 4;
+        bytes[offset] ^= 0x55;
     });
     cluster.start_agent_alone().expect_err("the agent should reject a damaged store");
     let logs = cluster.logs();
@@ -140,14 +140,15 @@ fn rejects_and_preserves_store_with_newer_format() {
         open()
             .write_and_sync(Batch::new().put("later", "key", "value"))
             .expect("the store should be writable");
-        let (work, run) = (text(&work_dir), text(&cluster.directory().join("run")));
-        let mut start = vec![daemon, "--port=0", "--work-dir", &work];
+        let (work_arg, runtime_dir) =
+            (path_string(&work_dir), path_string(&cluster.directory().join("run")));
+        let mut start_args = vec![daemon, "--port=0", "--work-dir", &work_arg];
         if daemon == "agent" {
             let agent_flags = ["--master=127.0.0.1:5050", "--resources=cpus:1;mem:64;disk:64"];
-            start.extend(["--runtime-dir", &run].into_iter().chain(agent_flags));
+            start_args.extend(["--runtime-dir", &runtime_dir].into_iter().chain(agent_flags));
         }
-        for line in [&start[..], &[daemon, "repair", "--yes", "--work-dir", &work]] {
-            let output = cluster.mezzo(line).expect("mezzo should run");
+        for arguments in [&start_args[..], &[daemon, "repair", "--yes", "--work-dir", &work_arg]] {
+            let output = cluster.mezzo(arguments).expect("mezzo should run");
             let errors = String::from_utf8_lossy(&output.stderr).into_owned();
             assert_eq!(output.status.code(), Some(1), "{errors}");
             assert!(errors.contains("has format 99, written by a newer Mezzo"), "{errors}");
@@ -157,7 +158,7 @@ fn rejects_and_preserves_store_with_newer_format() {
     }
 }
 
-fn text(path: &Path) -> String {
+fn path_string(path: &Path) -> String {
     path.display().to_string()
 }
 
@@ -190,8 +191,8 @@ async fn full_sandbox_disk_fails_launches_until_gc() {
     cluster.kill_agent().expect("the agent should be killed");
     cluster.set_agent_flags(&["--disk-watch-interval", "100ms"]);
     cluster.start_agent().expect("the agent should start");
-    let clean = |cluster: &Cluster| sandboxes(cluster, "fills").is_empty().then_some(());
-    cluster.wait("the full sandbox to be removed", clean).expect("the wait should succeed");
+    let is_collected = |cluster: &Cluster| sandboxes(cluster, "fills").is_empty().then_some(());
+    cluster.wait("the full sandbox to be removed", is_collected).expect("the wait should succeed");
     let removed = |cluster: &Cluster| {
         let removing = cluster.agent_work_dir().join("slaves/.removing").read_dir().ok()?;
         (removing.count() == 0).then_some(())
@@ -249,17 +250,17 @@ async fn agent_recovers_from_exhausted_quota() {
 
     // Regression test: the agent delayed a kill until it could write to its store. On a full disk, it therefore could
     // not kill the task that had filled the disk.
-    let init = doomed.container_status.and_then(|status| status.executor_pid);
-    let process = format!("/proc/{}", init.expect("the task should have a pid"));
+    let init_pid = doomed.container_status.and_then(|status| status.executor_pid);
+    let proc_dir = format!("/proc/{}", init_pid.expect("the task should have a pid"));
     let mut kill = cluster.mezzo_in_background(&["kill", "doomed"]).expect("mezzo should start");
-    probe.until_seen("the task is killed", || !Path::new(&process).exists()).await;
+    probe.until_seen("the task is killed", || !Path::new(&proc_dir).exists()).await;
 
     create_go_file(&cluster);
     disk.free().expect("the disk space should be freed");
     let is_registered = |cluster: &Cluster| {
         let health = cluster.get(cluster.agent_address(), "/health").ok()?;
-        let registered = cluster.get(cluster.agent_address(), "/metrics/snapshot").ok()?;
-        (health.is_empty() && registered.contains("\"slave/registered\":1")).then_some(())
+        let metrics = cluster.get(cluster.agent_address(), "/metrics/snapshot").ok()?;
+        (health.is_empty() && metrics.contains("\"slave/registered\":1")).then_some(())
     };
     cluster.wait("the agent to re-register", is_registered).expect("the wait should succeed");
     assert_eq!(cluster.agent_pid(), pid);

@@ -8,12 +8,12 @@ use mezzo_tests::{end_of, first_line, output, scaled_timeout};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// Processes whose command line contains `mark`.
-fn processes(mark: &str) -> Vec<String> {
+/// Returns the command lines of the processes whose command line contains `marker`.
+fn processes_matching(marker: &str) -> Vec<String> {
     let entries = std::fs::read_dir("/proc").expect("/proc should be readable").flatten();
     let lines = entries.filter_map(|entry| std::fs::read(entry.path().join("cmdline")).ok());
     let lines = lines.map(|line| String::from_utf8_lossy(&line).replace('\0', " "));
-    lines.filter(|line| line.contains(mark)).collect()
+    lines.filter(|line| line.contains(marker)).collect()
 }
 
 #[test]
@@ -22,10 +22,10 @@ fn dev_runs_task_and_cleans_up_on_interrupt() {
         .prefix("mezzo-dev-")
         .tempdir()
         .expect("a temporary directory should be created");
-    let mark = directory.path().to_string_lossy().into_owned();
+    let data_dir = directory.path().to_string_lossy().into_owned();
     let mezzo = mezzo_tests::binary("mezzo").expect("the binary should be built");
     let mut dev = Command::new(&mezzo)
-        .args(["dev", "--data-dir", &mark, "--port", "0", "--agent-port", "0"])
+        .args(["dev", "--data-dir", &data_dir, "--port", "0", "--agent-port", "0"])
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .spawn()
@@ -46,7 +46,7 @@ fn dev_runs_task_and_cleans_up_on_interrupt() {
     let output = run(&["run", "--detach", "--", "sleep", &duration]);
     assert!(output.status.success(), "{output:?}");
     assert!(
-        !processes(&format!("sleep {duration}")).is_empty(),
+        !processes_matching(&format!("sleep {duration}")).is_empty(),
         "the task should still be running"
     );
     kill(
@@ -57,13 +57,13 @@ fn dev_runs_task_and_cleans_up_on_interrupt() {
     let status = end_of(&mut dev).expect("the process should exit");
     assert!(status.success(), "{status}");
     assert_eq!(
-        processes(&format!("sleep {duration}")),
+        processes_matching(&format!("sleep {duration}")),
         [""; 0],
         "the task should have been killed"
     );
-    assert_eq!(processes(&mark), [""; 0], "no launcher should remain");
+    assert_eq!(processes_matching(&data_dir), [""; 0], "no launcher should remain");
     let mounts = std::fs::read_to_string("/proc/self/mounts").expect("the file should be readable");
-    assert!(!mounts.contains(&mark));
+    assert!(!mounts.contains(&data_dir));
 }
 
 #[test]

@@ -19,7 +19,7 @@ struct Attack {
     cluster: Cluster,
     probe: Probe,
     /// The directory of the attacker's first process in `/proc`.
-    process: String,
+    proc_dir: String,
     _disk: Disk,
 }
 
@@ -38,9 +38,9 @@ impl Attack {
         // The kernel charges the task for its cached files, which exceed the default memory of a test task.
         probe.launch(attacker.mem(256.0));
         let status = probe.until_state("fills", TaskState::TaskRunning).await;
-        let init = status.container_status.and_then(|status| status.executor_pid);
-        let process = format!("/proc/{}", init.expect("the task should have a pid"));
-        Attack { cluster, probe, process, _disk: disk }
+        let init_pid = status.container_status.and_then(|status| status.executor_pid);
+        let proc_dir = format!("/proc/{}", init_pid.expect("the task should have a pid"));
+        Attack { cluster, probe, proc_dir, _disk: disk }
     }
 
     async fn until_agent_shows(&mut self, path: &str, text: &str) {
@@ -59,9 +59,9 @@ impl Attack {
         let has_agent =
             || self.cluster.master_metric("master/slaves_active").is_ok_and(|count| count > 0.0);
         self.probe.until_seen("the agent registers with the new master", has_agent).await;
-        let Attack { cluster, probe, process, .. } = self;
+        let Attack { cluster, probe, proc_dir, .. } = self;
         let mut kill = cluster.mezzo_in_background(&["kill", "fills"]).expect("mezzo should start");
-        probe.until_seen("the attacker is killed", || !Path::new(process).exists()).await;
+        probe.until_seen("the attacker is killed", || !Path::new(proc_dir).exists()).await;
         probe.until_ended("fills").await;
         kill.wait().expect("`mezzo kill` should exit");
 

@@ -14,8 +14,8 @@ pub(crate) const SMALL_DISK_MIB: u64 = 96;
 
 /// Returns a task command that runs until the file `go` exists in the cluster's directory.
 pub(crate) fn script_until_go_file(cluster: &Cluster) -> String {
-    let go = cluster.directory().join("go");
-    format!("while [ ! -e {} ]; do sleep 0.05; done; exit 5", go.display())
+    let go_file = cluster.directory().join("go");
+    format!("while [ ! -e {} ]; do sleep 0.05; done; exit 5", go_file.display())
 }
 
 pub(crate) fn create_go_file(cluster: &Cluster) {
@@ -30,12 +30,12 @@ pub(crate) async fn assert_expected_exit(probe: &mut Probe, id: &str) {
 
 /// Modifies the written part of the newest write-ahead log of a closed store.
 pub(crate) fn damage_log(store: &Path, change: impl FnOnce(&mut Vec<u8>)) {
-    let (newest, written) = written_logs(store)
+    let (newest, written_bytes) = written_logs(store)
         .expect("the write-ahead logs should be readable")
         .pop()
         .expect("the store should have a write-ahead log");
     let mut bytes = fs::read(&newest).expect("the file should be readable");
-    bytes.truncate(written as usize);
+    bytes.truncate(written_bytes as usize);
     change(&mut bytes);
     fs::write(&newest, bytes).expect("the write should succeed");
 }
@@ -114,7 +114,7 @@ async fn full_master_disk_rejects_launches_and_frameworks_until_freed() {
 
 /// Checks that a disk failure stops the agent with a clear message, and that its tasks survive and are recovered.
 async fn check_disk_failure(
-    break_it: fn(&Disk),
+    break_disk: fn(&Disk),
     repair: Option<fn(&Disk)>,
     expected_message: &str,
 ) {
@@ -126,13 +126,13 @@ async fn check_disk_failure(
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
-    break_it(&disk);
+    break_disk(&disk);
     probe.launch(task("shows it").shell("true"));
     let status = tokio::select! {
         // Keep the framework handling events, so that it sends the launch. The agent notices the broken disk when it
         // stores that task.
         () = probe.until("nothing", |_| false) => unreachable!(),
-        status = tokio::task::spawn_blocking(move || (cluster.agent_ended(), cluster)) => status,
+        status = tokio::task::spawn_blocking(move || (cluster.wait_for_agent_exit(), cluster)) => status,
     };
     let (status, mut cluster) = status.expect("the waiting thread should not panic");
     assert_eq!(status.expect("the agent should exit").code(), Some(1));
@@ -173,7 +173,7 @@ async fn read_only_disk_stops_agent_but_not_tasks() {
 }
 
 /// Corrupts a byte in the first record of the store's MANIFEST. Damage at the end would look like an incomplete write.
-fn damage(store: &Path) {
+fn damage_manifest(store: &Path) {
     let files = store
         .read_dir()
         .expect("the directory should be readable")
@@ -194,8 +194,8 @@ async fn repaired_agent_keeps_tasks() {
     probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
     let work_dir = cluster.agent_work_dir().display().to_string();
-    let repair = |cluster: &Cluster, yes: &[&str]| {
-        let arguments = [&["agent", "repair", "--work-dir", &work_dir], yes].concat();
+    let repair = |cluster: &Cluster, extra_args: &[&str]| {
+        let arguments = [&["agent", "repair", "--work-dir", &work_dir], extra_args].concat();
         let output = cluster.mezzo(&arguments).expect("mezzo should run");
         let text = [output.stdout, output.stderr].concat();
         (output.status.code(), String::from_utf8_lossy(&text).into_owned())
@@ -203,7 +203,7 @@ async fn repaired_agent_keeps_tasks() {
     let (code, text) = repair(&cluster, &[]);
     assert!(code == Some(1) && text.contains("is in use by process"), "{text}");
     cluster.kill_agent().expect("the agent should be killed");
-    damage(&cluster.agent_work_dir().join("meta"));
+    damage_manifest(&cluster.agent_work_dir().join("meta"));
     cluster.start_agent().expect_err("the agent should reject a damaged store");
     assert!(cluster.logs().contains("`mezzo agent repair`"), "{}", cluster.logs());
     let (code, text) = repair(&cluster, &[]);
@@ -222,7 +222,7 @@ async fn repaired_master_keeps_cluster() {
     probe.launch(task("runs").shell(script_until_go_file(&cluster)));
     probe.until_running("runs").await;
     cluster.kill_master().expect("the master should be killed");
-    damage(&cluster.master_work_dir().join("store"));
+    damage_manifest(&cluster.master_work_dir().join("store"));
     cluster.start_master().expect_err("the master should reject a damaged store");
     assert!(cluster.logs().contains("`mezzo master repair`"), "{}", cluster.logs());
     let work_dir = cluster.master_work_dir().display().to_string();
@@ -242,11 +242,11 @@ async fn rejects_work_dir_of_another_daemon() {
     let start = |daemon: &str, work_dir: &Path| {
         let runtime = cluster.directory().join("other-run").display().to_string();
         let work_dir = work_dir.display().to_string();
-        let mut line = vec![daemon, "--port=0", "--work-dir", &work_dir];
+        let mut arguments = vec![daemon, "--port=0", "--work-dir", &work_dir];
         if daemon == "agent" {
-            line.extend(["--runtime-dir", &runtime, "--resources=cpus:1;mem:64;disk:64"]);
+            arguments.extend(["--runtime-dir", &runtime, "--resources=cpus:1;mem:64;disk:64"]);
         }
-        let output = cluster.mezzo(&line).expect("mezzo should run");
+        let output = cluster.mezzo(&arguments).expect("mezzo should run");
         assert_eq!(output.status.code(), Some(1));
         String::from_utf8_lossy(&output.stderr).into_owned()
     };

@@ -13,13 +13,13 @@ use mezzo_tests::{Cluster, Masters, Options};
 use prost::Message;
 use tempfile::TempDir;
 
-use crate::http::{Answer, JSON, request_to};
+use crate::http::{HttpResponse, JSON, request_to};
 
 /// Basic authentication (RFC 7617) for `ops:o1` and `guest:g1`.
 const OPS: &str = "Basic b3BzOm8x";
 const GUEST: &str = "Basic Z3Vlc3Q6ZzE=";
 /// A token for the nonexistent executor `e` of framework `f` in container `c`, signed with HS256 and the key `secret`.
-const EXECUTOR: &str = "Bearer eyJhbGciOiJIUzI1NiJ9.eyJmaWQiOiJmIiwiZWlkIjoiZSIsImNpZCI6ImMifQ.inxFfVFk1XnCI0rG2HF9XUDGjVwp-Yl8MHV3mbj_xzM";
+const EXECUTOR_TOKEN: &str = "Bearer eyJhbGciOiJIUzI1NiJ9.eyJmaWQiOiJmIiwiZWlkIjoiZSIsImNpZCI6ImMifQ.inxFfVFk1XnCI0rG2HF9XUDGjVwp-Yl8MHV3mbj_xzM";
 /// A string that the test puts in all data that the unauthorized principal `guest` must not see, to detect leaks.
 const MARK: &str = "marker";
 
@@ -31,7 +31,7 @@ struct Fixture {
     _files: TempDir,
     /// The flag that authenticates a CLI command as `ops`.
     as_ops: String,
-    runner: Child,
+    run_process: Child,
     /// Ids of two frameworks that the test tears down: one through the v1 API, the other through `/teardown`.
     frameworks: [String; 2],
     /// Id of the framework that runs the task.
@@ -114,13 +114,13 @@ impl Fixture {
         let frameworks = [disconnected_framework(), disconnected_framework()];
 
         let run = ["run", &ops, "--role", MARK, "--name", MARK, "--", "sleep", "1000"];
-        let runner = cluster.mezzo_in_background(&run).expect("mezzo should start");
+        let run_process = cluster.mezzo_in_background(&run).expect("mezzo should start");
         let mut fixture = Fixture {
             masters,
             cluster,
             _files: files,
             as_ops: ops,
-            runner,
+            run_process,
             frameworks,
             task_framework: String::new(),
             task: String::new(),
@@ -143,7 +143,14 @@ impl Fixture {
 
     /// Sends a request to the master three times: unauthenticated, as `guest` and as an authorized caller. Returns the
     /// outcomes as a row of the access table in `docs/endpoint-access.md`.
-    fn row(&self, label: &str, method: &str, path: &str, kind: Kind, body: &[u8]) -> String {
+    fn master_row(
+        &self,
+        label: &str,
+        method: &str,
+        path: &str,
+        kind: ResponseKind,
+        body: &[u8],
+    ) -> String {
         self.row_at(self.masters.address(0), label, method, path, kind, body)
     }
 
@@ -153,47 +160,47 @@ impl Fixture {
         label: &str,
         method: &str,
         path: &str,
-        kind: Kind,
+        kind: ResponseKind,
         body: &[u8],
     ) -> String {
         let send = |authorization: Option<&str>| {
-            let kind_of_body = match kind {
-                Kind::Grpc | Kind::GrpcList | Kind::GrpcStream => {
+            let content_type = match kind {
+                ResponseKind::Grpc | ResponseKind::GrpcList | ResponseKind::GrpcStream => {
                     ("Content-Type", "application/grpc")
                 }
-                Kind::Once | Kind::Stream => JSON,
+                ResponseKind::Unary | ResponseKind::Stream => JSON,
             };
-            let mut headers = vec![kind_of_body];
+            let mut headers = vec![content_type];
             headers.extend(authorization.map(|authorization| ("Authorization", authorization)));
             outcome(request_to(address, method, path, &headers, body), kind)
         };
         // The executor API accepts only executor tokens, so its authorized caller is an executor instead of `ops`.
         let is_executor_api =
             path == "/api/v1/executor" || path.starts_with("/mezzo.v1.executor.Executor/");
-        let authorized = if is_executor_api { EXECUTOR } else { OPS };
+        let authorized = if is_executor_api { EXECUTOR_TOKEN } else { OPS };
         // The authorized caller goes last, because its request succeeds and may change the cluster's state.
-        let (nobody, guest, ops) = (send(None), send(Some(GUEST)), send(Some(authorized)));
+        let (anonymous, guest, ops) = (send(None), send(Some(GUEST)), send(Some(authorized)));
         assert!(ops.refusal.is_none(), "{label}: {}", ops.text);
         let cell = |result: &Outcome| match &result.refusal {
             Some(refusal) => refusal.clone(),
             None if ops.text.contains(MARK) && !result.text.contains(MARK) => "nothing".to_owned(),
             None => "yes".to_owned(),
         };
-        format!("| `{label}` | {} | {} | {} |", cell(&nobody), cell(&guest), cell(&ops))
+        format!("| `{label}` | {} | {} | {} |", cell(&anonymous), cell(&guest), cell(&ops))
     }
 }
 
 impl Drop for Fixture {
     fn drop(&mut self) {
         // The `mezzo run` process may have exited already, when its framework was removed.
-        let _ = self.runner.kill();
-        let _ = self.runner.wait();
+        let _ = self.run_process.kill();
+        let _ = self.run_process.wait();
     }
 }
 
 #[derive(Clone, Copy)]
-enum Kind {
-    Once,
+enum ResponseKind {
+    Unary,
     /// A streaming HTTP response; wait only for its first record.
     Stream,
     Grpc,
@@ -209,34 +216,34 @@ struct Outcome {
 }
 
 /// Reads a response and detects a refusal: `401`, `403` or the equivalent gRPC status.
-fn outcome(mut answer: Answer, kind: Kind) -> Outcome {
-    let by_status = match (answer.code, answer.header("grpc-status")) {
+fn outcome(mut response: HttpResponse, kind: ResponseKind) -> Outcome {
+    let status_refusal = match (response.code, response.header("grpc-status")) {
         (401, _) | (_, Some("16")) => Some("401"),
         (403, _) | (_, Some("7")) => Some("403"),
         _ => None,
     };
     let text = match kind {
-        Kind::Stream if answer.code == 200 => answer.chunk(),
-        Kind::GrpcStream if by_status.is_none() => {
+        ResponseKind::Stream if response.code == 200 => response.chunk(),
+        ResponseKind::GrpcStream if status_refusal.is_none() => {
             // The stream may start with the ten-byte result of the SUBSCRIBE call. Read more than that, so that the
             // first event is included.
             let mut events = Vec::new();
             while events.len() <= 10 {
-                events.extend(answer.chunk());
+                events.extend(response.chunk());
             }
             events
         }
-        Kind::GrpcList if by_status.is_none() => {
-            let chunks = std::iter::repeat_with(|| answer.chunk());
+        ResponseKind::GrpcList if status_refusal.is_none() => {
+            let chunks = std::iter::repeat_with(|| response.chunk());
             chunks.take_while(|chunk| !chunk.is_empty()).flatten().collect()
         }
-        Kind::Grpc | Kind::GrpcList | Kind::GrpcStream => Vec::new(),
-        Kind::Once | Kind::Stream => answer.body().into_bytes(),
+        ResponseKind::Grpc | ResponseKind::GrpcList | ResponseKind::GrpcStream => Vec::new(),
+        ResponseKind::Unary | ResponseKind::Stream => response.body().into_bytes(),
     };
     let text = String::from_utf8_lossy(&text).into_owned();
     // The master refuses a framework with an error message on its stream, not with a status code.
-    let by_message = text.contains("Not authorized").then_some("403");
-    Outcome { refusal: by_status.or(by_message).map(str::to_owned), text }
+    let message_refusal = text.contains("Not authorized").then_some("403");
+    Outcome { refusal: status_refusal.or(message_refusal).map(str::to_owned), text }
 }
 
 /// Returns the body of each mutating operator call.
@@ -316,21 +323,22 @@ fn legacy_requests(
     fixture: &Fixture,
     mutations: &[(Type, serde_json::Value)],
 ) -> Vec<(&'static str, &'static str, String)> {
-    let part = |call_type: Type, name: &str| {
+    let field_json = |call_type: Type, name: &str| {
         let found = mutations.iter().find(|(kind, _)| *kind == call_type);
         found.expect("the call type should be listed").1[name].to_string()
     };
     // These form-encoded requests name a nonexistent agent, so they change nothing. They still test authorization,
     // which the master checks before it looks up the agent.
-    let form =
-        |call_type: Type, name: &str| format!("slaveId=nobody&{name}={}", part(call_type, name));
+    let form = |call_type: Type, name: &str| {
+        format!("slaveId=nobody&{name}={}", field_json(call_type, name))
+    };
     vec![
-        ("PUT", "/weights", part(Type::UpdateWeights, "weight_infos")),
-        ("POST", "/quota", part(Type::SetQuota, "quota_request")),
+        ("PUT", "/weights", field_json(Type::UpdateWeights, "weight_infos")),
+        ("POST", "/quota", field_json(Type::SetQuota, "quota_request")),
         ("DELETE", "/quota/ROLE", String::new()),
-        ("POST", "/maintenance/schedule", part(Type::UpdateMaintenanceSchedule, "schedule")),
-        ("POST", "/machine/down", part(Type::StartMaintenance, "machines")),
-        ("POST", "/machine/up", part(Type::StopMaintenance, "machines")),
+        ("POST", "/maintenance/schedule", field_json(Type::UpdateMaintenanceSchedule, "schedule")),
+        ("POST", "/machine/down", field_json(Type::StartMaintenance, "machines")),
+        ("POST", "/machine/up", field_json(Type::StopMaintenance, "machines")),
         ("POST", "/reserve", form(Type::ReserveResources, "resources")),
         ("POST", "/unreserve", form(Type::UnreserveResources, "resources")),
         ("POST", "/create-volumes", form(Type::CreateVolumes, "volumes")),
@@ -348,7 +356,7 @@ fn framed(message: &impl Message) -> Vec<u8> {
 
 /// Calls each master endpoint and returns the rows of the access table in `docs/endpoint-access.md`. Read-only calls
 /// run first, because the mutating calls would change their results.
-fn table(fixture: &Fixture) -> Vec<String> {
+fn master_table(fixture: &Fixture) -> Vec<String> {
     let mut rows = Vec::new();
     for path in [
         "/health",
@@ -373,24 +381,31 @@ fn table(fixture: &Fixture) -> Vec<String> {
         "/files/read",
         "/files/download",
     ] {
-        rows.push(fixture.row(&format!("GET {path}"), "GET", path, Kind::Once, b""));
+        rows.push(fixture.master_row(
+            &format!("GET {path}"),
+            "GET",
+            path,
+            ResponseKind::Unary,
+            b"",
+        ));
     }
     let subscribe = format!(
         r#"{{"type":"SUBSCRIBE","subscribe":{{"framework_info":{{"user":"root","name":"{MARK}"}}}}}}"#
     );
     let scheduler = "/api/v1/scheduler";
-    rows.push(fixture.row(
+    rows.push(fixture.master_row(
         "SUBSCRIBE of schedulers",
         "POST",
         scheduler,
-        Kind::Stream,
+        ResponseKind::Stream,
         subscribe.as_bytes(),
     ));
 
-    let by_grpc = |service: &str, kind: Kind, message: &[u8]| {
-        fixture.row(service, "POST", &format!("/{service}"), kind, message)
+    let grpc_row = |service: &str, kind: ResponseKind, message: &[u8]| {
+        fixture.master_row(service, "POST", &format!("/{service}"), kind, message)
     };
-    let grpc = |service: &str, message: &[u8]| by_grpc(service, Kind::Grpc, message);
+    let unary_grpc_row =
+        |service: &str, message: &[u8]| grpc_row(service, ResponseKind::Grpc, message);
     let subscribe =
         mezzo_proto::json::from_slice(subscribe.as_bytes()).expect("the call should be valid JSON");
     let connect = v1::scheduler::ConnectRequest { seq: 0, call: Some(subscribe) };
@@ -402,29 +417,40 @@ fn table(fixture: &Fixture) -> Vec<String> {
     let role = v1::master::explain_request::Subject::Role(MARK.to_owned());
     let explain = v1::master::ExplainRequest { subject: Some(role) };
     let remove = v1::master::RemoveMasterRequest { node_id: 99 };
-    let nothing = framed(&());
-    rows.push(grpc("grpc.health.v1.Health/Check", &nothing));
-    rows.push(grpc("grpc.reflection.v1.ServerReflection/ServerReflectionInfo", &nothing));
+    let empty_message = framed(&());
+    rows.push(unary_grpc_row("grpc.health.v1.Health/Check", &empty_message));
+    rows.push(unary_grpc_row(
+        "grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
+        &empty_message,
+    ));
     let scheduler = "mezzo.v1.scheduler.Scheduler/Connect";
-    rows.push(by_grpc(scheduler, Kind::GrpcStream, &framed(&connect)));
-    rows.push(by_grpc("mezzo.v1.master.Operator/Subscribe", Kind::GrpcStream, &nothing));
-    rows.push(grpc("mezzo.v1.master.Operator/Invoke", &framed(&flags)));
+    rows.push(grpc_row(scheduler, ResponseKind::GrpcStream, &framed(&connect)));
+    rows.push(grpc_row(
+        "mezzo.v1.master.Operator/Subscribe",
+        ResponseKind::GrpcStream,
+        &empty_message,
+    ));
+    rows.push(unary_grpc_row("mezzo.v1.master.Operator/Invoke", &framed(&flags)));
     let list = v1::master::Call { r#type: Some(Type::GetTasks as i32), ..Default::default() };
-    rows.push(by_grpc("mezzo.v1.master.Operator/List", Kind::GrpcList, &framed(&list)));
+    rows.push(grpc_row("mezzo.v1.master.Operator/List", ResponseKind::GrpcList, &framed(&list)));
     let page = v1::master::ListPageRequest { call: Some(list), ..Default::default() };
-    rows.push(by_grpc("mezzo.v1.master.Operator/ListPage", Kind::GrpcList, &framed(&page)));
+    rows.push(grpc_row(
+        "mezzo.v1.master.Operator/ListPage",
+        ResponseKind::GrpcList,
+        &framed(&page),
+    ));
     let agent_id = Some(v1::AgentId { value: fixture.agent.clone() });
     let token = v1::master::IssueAgentTokenRequest { agent_id };
-    rows.push(grpc("mezzo.v1.master.Operator/IssueAgentToken", &framed(&token)));
-    rows.push(grpc("mezzo.v1.master.Masters/List", &nothing));
-    rows.push(grpc("mezzo.v1.master.Masters/Add", &nothing));
-    rows.push(grpc("mezzo.v1.master.Masters/Remove", &framed(&remove)));
-    rows.push(grpc("mezzo.v1.master.Masters/HandOver", &nothing));
-    rows.push(grpc("mezzo.v1.master.Masters/Backup", &nothing));
-    rows.push(grpc("mezzo.v1.master.Allocation/Explain", &framed(&explain)));
-    rows.push(grpc("mezzo.internal.v1.AgentLink/Connect", &nothing));
-    rows.push(grpc("mezzo.replicated_log.v1.ReplicatedLog/Messages", &nothing));
-    rows.push(grpc("mezzo.replicated_log.v1.ReplicatedLog/State", &nothing));
+    rows.push(unary_grpc_row("mezzo.v1.master.Operator/IssueAgentToken", &framed(&token)));
+    rows.push(unary_grpc_row("mezzo.v1.master.Masters/List", &empty_message));
+    rows.push(unary_grpc_row("mezzo.v1.master.Masters/Add", &empty_message));
+    rows.push(unary_grpc_row("mezzo.v1.master.Masters/Remove", &framed(&remove)));
+    rows.push(unary_grpc_row("mezzo.v1.master.Masters/HandOver", &empty_message));
+    rows.push(unary_grpc_row("mezzo.v1.master.Masters/Backup", &empty_message));
+    rows.push(unary_grpc_row("mezzo.v1.master.Allocation/Explain", &framed(&explain)));
+    rows.push(unary_grpc_row("mezzo.internal.v1.AgentLink/Connect", &empty_message));
+    rows.push(unary_grpc_row("mezzo.replicated_log.v1.ReplicatedLog/Messages", &empty_message));
+    rows.push(unary_grpc_row("mezzo.replicated_log.v1.ReplicatedLog/State", &empty_message));
 
     let mutations = mutating_calls(fixture);
     let mut read_only_types: BTreeSet<i32> = (1..=39).collect();
@@ -438,17 +464,24 @@ fn table(fixture: &Fixture) -> Vec<String> {
         if let Some(content) = content {
             call[name.to_lowercase()] = content.clone();
         }
-        let stream = if kind == Type::Subscribe { Kind::Stream } else { Kind::Once };
-        fixture.row(name, "POST", "/api/v1", stream, call.to_string().as_bytes())
+        let response_kind =
+            if kind == Type::Subscribe { ResponseKind::Stream } else { ResponseKind::Unary };
+        fixture.master_row(name, "POST", "/api/v1", response_kind, call.to_string().as_bytes())
     };
     let path = serde_json::json!({ "path": "/master/log", "offset": 0 });
     for kind in read_only_types.into_iter().filter_map(|number| Type::try_from(number).ok()) {
         let asks_for_file = matches!(kind, Type::ListFiles | Type::ReadFile);
         rows.push(call(kind, asks_for_file.then_some(&path)));
     }
-    rows.push(grpc("mezzo.v1.master.Operator/KillTask", &framed(&kill)));
+    rows.push(unary_grpc_row("mezzo.v1.master.Operator/KillTask", &framed(&kill)));
     rows.extend(legacy_requests(fixture, &mutations).iter().map(|(method, path, body)| {
-        fixture.row(&format!("{method} {path}"), method, path, Kind::Once, body.as_bytes())
+        fixture.master_row(
+            &format!("{method} {path}"),
+            method,
+            path,
+            ResponseKind::Unary,
+            body.as_bytes(),
+        )
     }));
     rows.extend(mutations.iter().map(|(kind, content)| call(*kind, Some(content))));
     rows
@@ -477,7 +510,14 @@ fn agent_table(fixture: &Fixture) -> Vec<String> {
         "/logging/toggle",
         "/files/debug",
     ] {
-        rows.push(fixture.row_at(address, &format!("GET {path}"), "GET", path, Kind::Once, b""));
+        rows.push(fixture.row_at(
+            address,
+            &format!("GET {path}"),
+            "GET",
+            path,
+            ResponseKind::Unary,
+            b"",
+        ));
     }
     for (name, file) in [("browse", ""), ("read", "/stdout"), ("download", "/stdout")] {
         let path = format!("/files/{name}?path={sandbox}{file}");
@@ -486,7 +526,7 @@ fn agent_table(fixture: &Fixture) -> Vec<String> {
             &format!("GET /files/{name}"),
             "GET",
             &path,
-            Kind::Once,
+            ResponseKind::Unary,
             b"",
         ));
     }
@@ -504,7 +544,14 @@ fn agent_table(fixture: &Fixture) -> Vec<String> {
             call[name.to_lowercase()] = content.clone();
         }
         let body = call.to_string();
-        rows.push(fixture.row_at(address, name, "POST", "/api/v1", Kind::Once, body.as_bytes()));
+        rows.push(fixture.row_at(
+            address,
+            name,
+            "POST",
+            "/api/v1",
+            ResponseKind::Unary,
+            body.as_bytes(),
+        ));
     }
     let subscribe = r#"{"type":"SUBSCRIBE","framework_id":{"value":"f"},"executor_id":{"value":"e"},"subscribe":{}}"#;
     let subscribe = subscribe.as_bytes();
@@ -513,7 +560,7 @@ fn agent_table(fixture: &Fixture) -> Vec<String> {
         "SUBSCRIBE of executors",
         "POST",
         "/api/v1/executor",
-        Kind::Once,
+        ResponseKind::Unary,
         subscribe,
     ));
     let subscribe =
@@ -540,7 +587,7 @@ fn agent_table(fixture: &Fixture) -> Vec<String> {
             service,
             "POST",
             &format!("/{service}"),
-            Kind::Grpc,
+            ResponseKind::Grpc,
             &message,
         ));
     }
@@ -567,8 +614,8 @@ fn endpoint_access_matches_documented_tables() {
     let fixture = Fixture::new();
     // Test the agent's endpoints first, because some of the calls to the master shut the agent down.
     let agent_rows = agent_table(&fixture);
-    let table = table(&fixture);
-    assert_documented("Master", &table);
+    let master_rows = master_table(&fixture);
+    assert_documented("Master", &master_rows);
     assert_documented("Agent", &agent_rows);
 
     let state = |authorization| {

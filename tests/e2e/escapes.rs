@@ -112,16 +112,18 @@ async fn task_cannot_escape_container() {
     let mut probe = Probe::connect(&cluster).await;
     let path_file = cluster.directory().join("place");
     probe.launch(task("neighbour").shell(format!("pwd >{}; sleep 1000", path_file.display())));
-    let other = || std::fs::read_to_string(&path_file).ok().filter(|path| path.ends_with('\n'));
-    probe.until_seen("the neighbouring task to start", || other().is_some()).await;
+    let read_other_sandbox =
+        || std::fs::read_to_string(&path_file).ok().filter(|path| path.ends_with('\n'));
+    probe.until_seen("the neighbouring task to start", || read_other_sandbox().is_some()).await;
     let agent = cluster.agent_pid().expect("the agent should be running").to_string();
-    let work = cluster.agent_work_dir().display().to_string();
-    let run = cluster.directory().join("run").display().to_string();
-    let other = other().expect("the other task's path should be known").trim_end().to_owned();
+    let work_dir = cluster.agent_work_dir().display().to_string();
+    let runtime_dir = cluster.directory().join("run").display().to_string();
+    let other_sandbox =
+        read_other_sandbox().expect("the other task's path should be known").trim_end().to_owned();
     let volume = cluster.agent_work_dir().join("volumes/roles/web/v");
     std::fs::create_dir_all(volume).expect("the directory should be created");
     for user in ["root", "nobody"] {
-        let argv = ["python3", "-c", ATTEMPTS, &work, &run, &agent, &other];
+        let argv = ["python3", "-c", ATTEMPTS, &work_dir, &runtime_dir, &agent, &other_sandbox];
         let status = probe.run(task(user).user(user).argv(argv)).await;
         let logs = cluster.mezzo(&["logs", user]).expect("mezzo should run").stdout;
         let logs = String::from_utf8_lossy(&logs);
@@ -144,11 +146,11 @@ async fn agent_and_launcher_drop_unneeded_privileges() {
     let launcher =
         std::fs::read_dir("/proc").expect("/proc should be readable").flatten().find_map(|entry| {
             let pid = entry.file_name().to_str()?.parse().ok()?;
-            let line = std::fs::read(entry.path().join("cmdline")).ok()?;
-            let line = String::from_utf8_lossy(&line).into_owned();
-            let is_ours = line.contains("mezzo-launcher")
-                && line.contains(&cluster.directory().display().to_string());
-            is_ours.then_some(pid)
+            let cmdline = std::fs::read(entry.path().join("cmdline")).ok()?;
+            let cmdline = String::from_utf8_lossy(&cmdline).into_owned();
+            let is_cluster_launcher = cmdline.contains("mezzo-launcher")
+                && cmdline.contains(&cluster.directory().display().to_string());
+            is_cluster_launcher.then_some(pid)
         });
     for pid in [agent, launcher.expect("the launcher should be running")] {
         let status = status(pid);

@@ -10,10 +10,10 @@ use crate::framework::{Probe, task};
 /// Runs a command that has to succeed, and returns its output.
 fn mezzo(cluster: &Cluster, arguments: &[&str]) -> String {
     let output = cluster.mezzo(arguments).expect("mezzo should run");
-    let (out, err) =
+    let (stdout, stderr) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success(), "{arguments:?}: {out}{err}{}", cluster.logs());
-    format!("{out}{err}")
+    assert!(output.status.success(), "{arguments:?}: {stdout}{stderr}{}", cluster.logs());
+    format!("{stdout}{stderr}")
 }
 
 /// Runs a command that must fail, and returns its stderr.
@@ -24,7 +24,7 @@ fn stderr_of_failure(cluster: &Cluster, arguments: &[&str]) -> String {
 }
 
 /// Waits until a command's output contains `text`.
-fn until(cluster: &mut Cluster, arguments: &[&str], text: &str) -> String {
+fn wait_for_output(cluster: &mut Cluster, arguments: &[&str], text: &str) -> String {
     let poll = |cluster: &Cluster| {
         let output = cluster.mezzo(arguments).ok()?;
         let printed = [output.stdout, output.stderr].concat();
@@ -52,7 +52,7 @@ fn ps_lists_unschedulable_task_with_reason() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let run = ["run", "--name=huge", "--cpus=100000", "--", "true"];
     let huge = cluster.mezzo_in_background(&run).expect("mezzo should start");
-    let listed = until(&mut cluster, &["ps"], "no agent has 100000 CPUs");
+    let listed = wait_for_output(&mut cluster, &["ps"], "no agent has 100000 CPUs");
     assert!(listed.contains("waiting") && listed.contains("huge"), "{listed}");
     kill(
         Pid::from_raw(i32::try_from(huge.id()).expect("the pid should fit in i32")),
@@ -75,8 +75,8 @@ fn cli_shows_why_task_failed() {
     let run = ["run", "--detach", "--name=loud", "--", "sh", "-c", script];
     // Ignore the exit status of `mezzo run --detach`: it may fail if the task ends before it is seen running.
     cluster.mezzo(&run).expect("mezzo should run");
-    until(&mut cluster, &["logs", "loud"], "why it failed");
-    until(&mut cluster, &["ps", "--all"], "exit 4");
+    wait_for_output(&mut cluster, &["logs", "loud"], "why it failed");
+    wait_for_output(&mut cluster, &["ps", "--all"], "exit 4");
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn drains_and_reactivates_agent_with_detached_tasks() {
     mezzo(&cluster, &["run", "--detach", "--name=web", "--", "sleep", "1000"]);
     // An agent can also be selected by hostname.
     mezzo(&cluster, &["drain", "127.0.0.1"]);
-    until(&mut cluster, &["agents"], "drained");
+    wait_for_output(&mut cluster, &["agents"], "drained");
     mezzo(&cluster, &["reactivate", "127.0.0.1"]);
     let frameworks = |cluster: &Cluster| {
         let listed = mezzo(cluster, &["frameworks", "--output=json"]);
@@ -123,7 +123,7 @@ async fn removes_disconnected_framework() {
     probe.until_running("orphan").await;
     let id = probe.calls.framework_id().value.clone();
     drop(probe);
-    until(&mut cluster, &["ps"], "orphan");
+    wait_for_output(&mut cluster, &["ps"], "orphan");
     mezzo(&cluster, &["frameworks", "remove", &id]);
     let gone = |cluster: &Cluster| cluster.container_cgroups().is_empty().then_some(());
     cluster.wait("the framework's task to end", gone).expect("the wait should succeed");

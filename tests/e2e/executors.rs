@@ -16,11 +16,11 @@ use mezzo_tests::{Cluster, Options, python, scaled_timeout};
 use prost::Message;
 
 use crate::framework::scalar;
-use crate::http::{Answer, JSON, PROTOBUF, request_to};
+use crate::http::{HttpResponse, JSON, PROTOBUF, request_to};
 
 const TIMEOUT_S: u64 = 120;
-const EXECUTOR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/pymesos_executor.py");
-const INSTALL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/conformance/pymesos/install.sh");
+const EXECUTOR_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/pymesos_executor.py");
+const INSTALL_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/conformance/pymesos/install.sh");
 const PATH: &str = "/api/v1/executor";
 
 /// Builds the operation for the next offer, given its agent id.
@@ -51,8 +51,9 @@ fn executor(command: &str) -> v1::ExecutorInfo {
 
 /// Installs pymesos on first use and returns the test executor that is built on it.
 fn test_executor() -> v1::ExecutorInfo {
-    let python = python("pymesos-0.3.15", Path::new(INSTALL)).expect("pymesos should be installed");
-    executor(&format!("exec {} {EXECUTOR}", python.display()))
+    let python =
+        python("pymesos-0.3.15", Path::new(INSTALL_SCRIPT)).expect("pymesos should be installed");
+    executor(&format!("exec {} {EXECUTOR_SCRIPT}", python.display()))
 }
 
 fn task(id: &str, behavior: &str, agent: &v1::AgentId) -> v1::TaskInfo {
@@ -119,7 +120,7 @@ impl TestFramework {
         self.calls.revive(Vec::new()).await.expect("REVIVE should succeed");
     }
 
-    async fn until(&mut self, what: &str, done: impl Fn(&Self) -> bool) {
+    async fn until(&mut self, description: &str, done: impl Fn(&Self) -> bool) {
         let run = async {
             while !done(self) {
                 match self.events.next().await.expect("the subscription should stay open") {
@@ -127,7 +128,7 @@ impl TestFramework {
                         for offer in offers {
                             self.agent = Some(offer.agent_id.clone());
                             let operations = self.waiting.pop_front();
-                            let operations = operations.map(|make| make(&offer.agent_id));
+                            let operations = operations.map(|build| build(&offer.agent_id));
                             let operations: Vec<_> = operations.into_iter().collect();
                             // If there is nothing to launch, decline the offer for an hour. The next launch sends
                             // REVIVE to get offers again.
@@ -155,7 +156,7 @@ impl TestFramework {
         };
         if tokio::time::timeout(scaled_timeout(TIMEOUT_S), run).await.is_err() {
             panic!(
-                "timed out waiting for {what}; updates: {:#?}; messages: {:?}; failures: {:?}",
+                "timed out waiting for {description}; updates: {:#?}; messages: {:?}; failures: {:?}",
                 self.updates, self.messages, self.failures
             );
         }
@@ -164,23 +165,23 @@ impl TestFramework {
     async fn until_state(&mut self, task: &str, state: TaskState) -> v1::TaskStatus {
         let is_match =
             |status: &&v1::TaskStatus| status.task_id.value == task && status.state() == state;
-        let what = format!("{task} to be {}", state.as_str_name());
-        self.until(&what, |rig| rig.updates.iter().any(|status| is_match(&status))).await;
+        let description = format!("{task} to be {}", state.as_str_name());
+        self.until(&description, |rig| rig.updates.iter().any(|status| is_match(&status))).await;
         self.updates.iter().find(is_match).cloned().expect("the awaited event should have arrived")
     }
 
     async fn until_ended(&mut self, task: &str) -> v1::TaskStatus {
         let is_match =
             |status: &&v1::TaskStatus| status.task_id.value == task && is_terminal(status.state());
-        let what = format!("{task} to end");
-        self.until(&what, |rig| rig.updates.iter().any(|status| is_match(&status))).await;
+        let description = format!("{task} to end");
+        self.until(&description, |rig| rig.updates.iter().any(|status| is_match(&status))).await;
         self.updates.iter().find(is_match).cloned().expect("the awaited event should have arrived")
     }
 
     async fn until_message(&mut self, prefix: &str) -> String {
         let is_match = |message: &&String| message.starts_with(prefix);
-        let what = format!("a message '{prefix}'");
-        self.until(&what, |rig| rig.messages.iter().any(|message| is_match(&message))).await;
+        let description = format!("a message '{prefix}'");
+        self.until(&description, |rig| rig.messages.iter().any(|message| is_match(&message))).await;
         self.messages.iter().find(is_match).cloned().expect("the awaited event should have arrived")
     }
 
@@ -320,8 +321,8 @@ async fn kills_executor_that_never_subscribes() {
 /// Returns the agent's response to GET_EXECUTORS.
 fn executors(cluster: &Cluster) -> serde_json::Value {
     let body = br#"{"type":"GET_EXECUTORS"}"#;
-    let answer = request_to(cluster.agent_address(), "POST", "/api/v1", &[JSON], body);
-    serde_json::from_str(&answer.body()).expect("the JSON should parse")
+    let response = request_to(cluster.agent_address(), "POST", "/api/v1", &[JSON], body);
+    serde_json::from_str(&response.body()).expect("the JSON should parse")
 }
 
 fn raw_call(rig: &TestFramework, kind: call::Type) -> Call {
@@ -333,7 +334,7 @@ fn raw_call(rig: &TestFramework, kind: call::Type) -> Call {
     }
 }
 
-fn send(cluster: &Cluster, call: &Call) -> Answer {
+fn send(cluster: &Cluster, call: &Call) -> HttpResponse {
     let body = call.encode_to_vec();
     request_to(cluster.agent_address(), "POST", PATH, &[PROTOBUF], &body)
 }
@@ -342,23 +343,24 @@ fn send(cluster: &Cluster, call: &Call) -> Answer {
 async fn executor_endpoint_responds_like_mesos() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut rig = TestFramework::connect(&cluster).await;
-    let refused = |headers: &[(&str, &str)], method: &str, body: &str, code: u16, part: &str| {
-        for path in [PATH, "/slave(1)/api/v1/executor"] {
-            let address = cluster.agent_address();
-            let answer = request_to(address, method, path, headers, body.as_bytes());
-            assert_eq!(answer.code, code, "{method} {headers:?} {body}");
-            let text = answer.body();
-            assert!(text.contains(part), "{text:?} lacks {part:?}");
-        }
-    };
+    let assert_response =
+        |headers: &[(&str, &str)], method: &str, body: &str, code: u16, part: &str| {
+            for path in [PATH, "/slave(1)/api/v1/executor"] {
+                let address = cluster.agent_address();
+                let response = request_to(address, method, path, headers, body.as_bytes());
+                assert_eq!(response.code, code, "{method} {headers:?} {body}");
+                let text = response.body();
+                assert!(text.contains(part), "{text:?} lacks {part:?}");
+            }
+        };
     let ids = r#""framework_id":{"value":"f"},"executor_id":{"value":"e"}"#;
-    refused(&[], "GET", "", 405, "POST");
-    refused(&[], "POST", "{}", 400, "Expecting 'Content-Type' to be present");
-    refused(&[("Content-Type", "text/plain")], "POST", "{}", 415, "application/json");
-    refused(&[JSON], "POST", "{", 400, "Failed to parse");
-    refused(&[JSON], "POST", "{}", 400, "framework_id");
-    refused(&[JSON], "POST", &format!("{{{ids}}}"), 400, "Expecting 'type' to be present");
-    refused(
+    assert_response(&[], "GET", "", 405, "POST");
+    assert_response(&[], "POST", "{}", 400, "Expecting 'Content-Type' to be present");
+    assert_response(&[("Content-Type", "text/plain")], "POST", "{}", 415, "application/json");
+    assert_response(&[JSON], "POST", "{", 400, "Failed to parse");
+    assert_response(&[JSON], "POST", "{}", 400, "framework_id");
+    assert_response(&[JSON], "POST", &format!("{{{ids}}}"), 400, "Expecting 'type' to be present");
+    assert_response(
         &[JSON],
         "POST",
         &format!(r#"{{"type":"SUBSCRIBE",{ids}}}"#),
@@ -366,9 +368,9 @@ async fn executor_endpoint_responds_like_mesos() {
         "Expecting 'subscribe' to be present",
     );
     let subscribe = format!(r#"{{"type":"SUBSCRIBE",{ids},"subscribe":{{}}}}"#);
-    refused(&[JSON, ("Accept", "text/html")], "POST", &subscribe, 406, "Accept");
-    refused(&[JSON], "POST", &subscribe, 400, "Framework cannot be found");
-    refused(&[JSON], "POST", &format!(r#"{{"type":"HEARTBEAT",{ids}}}"#), 202, "");
+    assert_response(&[JSON, ("Accept", "text/html")], "POST", &subscribe, 406, "Accept");
+    assert_response(&[JSON], "POST", &subscribe, 400, "Framework cannot be found");
+    assert_response(&[JSON], "POST", &format!(r#"{{"type":"HEARTBEAT",{ids}}}"#), 202, "");
 
     rig.launch(&executor("sleep 1000"), "t", "wait").await;
     let mut is_listed = false;
@@ -385,13 +387,13 @@ async fn executor_endpoint_responds_like_mesos() {
         message: Some(call::Message { data: b"hi".to_vec().into() }),
         ..raw_call(&rig, call::Type::Message)
     };
-    let answer = send(&cluster, &message);
-    assert_eq!(answer.code, 403);
-    assert_eq!(answer.body(), "Executor is not subscribed");
+    let response = send(&cluster, &message);
+    assert_eq!(response.code, 403);
+    assert_eq!(response.body(), "Executor is not subscribed");
     let other =
         Call { executor_id: v1::ExecutorId { value: "nobody".to_owned() }, ..message.clone() };
-    let answer = send(&cluster, &other);
-    assert_eq!((answer.code, answer.body().as_str()), (400, "Executor cannot be found"));
+    let response = send(&cluster, &other);
+    assert_eq!((response.code, response.body().as_str()), (400, "Executor cannot be found"));
 
     let subscribe = Call {
         subscribe: Some(call::Subscribe::default()),
@@ -408,15 +410,15 @@ async fn executor_endpoint_responds_like_mesos() {
         None,
         "an executor's subscription should have no stream id"
     );
-    let mut next =
+    let mut next_event =
         || ExecutorEvent::decode(stream.record().as_slice()).expect("the event should decode");
-    let first = next();
+    let first = next_event();
     assert_eq!(first.r#type(), event::Type::Subscribed);
     let subscribed = first.subscribed.expect("the event should be SUBSCRIBED");
     assert_eq!(subscribed.executor_info.name(), "a puppet");
     assert_eq!(subscribed.framework_info.id.as_ref(), Some(rig.calls.framework_id()));
     assert!(subscribed.agent_info.id.is_some() && subscribed.container_id.is_some());
-    let second = next();
+    let second = next_event();
     assert_eq!(second.launch.expect("the event should be LAUNCH").task.task_id.value, "t");
 
     assert_eq!(send(&cluster, &message).code, 202);
@@ -432,13 +434,13 @@ async fn executor_endpoint_responds_like_mesos() {
     let mut bad = status.clone();
     bad.uuid = Some(vec![7; 3].into());
     update.update = Some(call::Update { status: bad });
-    let answer = send(&cluster, &update);
-    assert_eq!(answer.code, 400);
-    assert!(answer.body().contains("3 bytes"));
+    let response = send(&cluster, &update);
+    assert_eq!(response.code, 400);
+    assert!(response.body().contains("3 bytes"));
     update.update = Some(call::Update { status });
-    let answer = send(&cluster, &update);
-    assert_eq!((answer.code, answer.body().as_str()), (202, ""));
-    let acknowledged = next().acknowledged.expect("the event should be ACKNOWLEDGED");
+    let response = send(&cluster, &update);
+    assert_eq!((response.code, response.body().as_str()), (202, ""));
+    let acknowledged = next_event().acknowledged.expect("the event should be ACKNOWLEDGED");
     assert_eq!((acknowledged.task_id.value.as_str(), acknowledged.uuid[0]), ("t", 7));
     assert_eq!(rig.until_ended("t").await.state(), TaskState::TaskFinished);
 
@@ -481,7 +483,9 @@ async fn cli_lists_and_prints_files_of_a_custom_executors_task() {
 }
 
 /// Returns the next message of a gRPC stream.
-async fn next(stream: &mut tonic::Streaming<ConnectResponse>) -> Option<connect_response::Message> {
+async fn next_message(
+    stream: &mut tonic::Streaming<ConnectResponse>,
+) -> Option<connect_response::Message> {
     let result = tokio::time::timeout(scaled_timeout(TIMEOUT_S), stream.message()).await;
     result
         .expect("the agent should answer in time")
@@ -521,7 +525,7 @@ async fn executor_api_works_over_grpc() {
     let (calls, mut stream) = opened.expect("the executor should subscribe");
     let (mut results, mut events) = (Vec::new(), Vec::new());
     while results.is_empty() || events.len() < 2 {
-        match next(&mut stream).await.expect("the stream should have another message") {
+        match next_message(&mut stream).await.expect("the stream should have another message") {
             connect_response::Message::Result(result) => results.push(result),
             connect_response::Message::Event(event) => events.push(event),
         }
@@ -535,7 +539,7 @@ async fn executor_api_works_over_grpc() {
     let mut bad = raw_call(&rig, call::Type::Update);
     bad.update = Some(call::Update::default());
     calls.send(request(2, &bad)).await.expect("the call should be sent");
-    let Some(connect_response::Message::Result(result)) = next(&mut stream).await else {
+    let Some(connect_response::Message::Result(result)) = next_message(&mut stream).await else {
         panic!("the agent should answer the call with a result")
     };
     assert_eq!((result.seq, result.code), (2, 400));
@@ -552,7 +556,7 @@ async fn executor_api_works_over_grpc() {
     calls.send(request(3, &good)).await.expect("the call should be sent");
     let (mut acknowledged, mut answered) = (false, false);
     while !(acknowledged && answered) {
-        match next(&mut stream).await.expect("the stream should have another message") {
+        match next_message(&mut stream).await.expect("the stream should have another message") {
             connect_response::Message::Result(result) => {
                 assert_eq!((result.seq, result.code), (3, 202));
                 answered = true;

@@ -7,18 +7,18 @@ use nix::sys::signal::Signal;
 
 use crate::framework::{Probe, task};
 
-fn masters() -> Masters {
+fn start_masters() -> Masters {
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
-    let list = masters.addresses();
+    let addresses = masters.addresses();
     for index in 0..3 {
-        masters.start(index, &founder_flags(&list)).expect("the process should start");
+        masters.start(index, &founder_flags(&addresses)).expect("the process should start");
     }
     masters.leader().expect("a master should be leader");
     masters
 }
 
-fn founder_flags(list: &str) -> [&str; 3] {
-    ["--initial-cluster", list, "--root-submissions"]
+fn founder_flags(addresses: &str) -> [&str; 3] {
+    ["--initial-cluster", addresses, "--root-submissions"]
 }
 
 /// Waits until the agent is registered with the current leader.
@@ -34,29 +34,32 @@ pub(crate) fn wait_for_agent(masters: &mut Masters) {
 
 fn assert_output_contains(cluster: &Cluster, arguments: &[&str], expected: &str) {
     let output = cluster.mezzo(arguments).expect("mezzo should run");
-    let (out, err) =
+    let (stdout, stderr) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success() && out.contains(expected), "{arguments:?}: {out}{err}");
+    assert!(
+        output.status.success() && stdout.contains(expected),
+        "{arguments:?}: {stdout}{stderr}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_find_new_leader_from_master_list() {
-    let mut masters = masters();
-    let list = masters.addresses();
+    let mut masters = start_masters();
+    let addresses = masters.addresses();
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
-    cluster.set_master(&list);
+    cluster.set_master(&addresses);
     cluster.start_agent_alone().expect("the agent should start");
     wait_for_agent(&mut masters);
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("sleeper").shell("sleep 1000"));
     probe.until_running("sleeper").await;
     assert_output_contains(&cluster, &["run", "--name=ended", "--", "echo", "kept"], "kept");
-    let operator = Master::connect(&list).await.expect("connect should succeed");
+    let operator = Master::connect(&addresses).await.expect("connect should succeed");
     for round in 0..3 {
         // Make a call, so that the client is connected to the current leader when that leader is killed.
         operator.agents().await.expect("the leader should list the agents");
         let leader = masters.leader().expect("a master should be leader");
-        masters.end(leader, Signal::SIGKILL).expect("the master should exit");
+        masters.signal_and_wait(leader, Signal::SIGKILL).expect("the master should exit");
         masters.leader().expect("a new leader should be elected");
         wait_for_agent(&mut masters);
         // The new leader can launch on the re-registered agent.
@@ -66,16 +69,16 @@ async fn clients_find_new_leader_from_master_list() {
         // A new leader does not know tasks that ended before the failover, but `mezzo logs` finds them on the agent.
         assert_output_contains(&cluster, &["logs", "ended"], "kept");
         operator.agents().await.expect("the new leader should list the agents");
-        masters.start(leader, &founder_flags(&list)).expect("the master should restart");
+        masters.start(leader, &founder_flags(&addresses)).expect("the master should restart");
     }
-    assert!(probe.end_of("sleeper").is_none(), "the task should still be running");
+    assert!(probe.terminal_status("sleeper").is_none(), "the task should still be running");
     // `--master` also works with only a follower's address, because the follower redirects to the leader, and with a
     // file that lists the masters.
     let leader = masters.leader().expect("a master should be leader");
-    let other = masters.address((leader + 1) % 3).to_owned();
-    assert_output_contains(&cluster, &["--master", &other, "ps"], "sleeper");
+    let follower = masters.address((leader + 1) % 3).to_owned();
+    assert_output_contains(&cluster, &["--master", &follower, "ps"], "sleeper");
     let file = cluster.directory().join("masters");
-    std::fs::write(&file, &list).expect("the write should succeed");
+    std::fs::write(&file, &addresses).expect("the write should succeed");
     assert_output_contains(
         &cluster,
         &["--master", &format!("file://{}", file.display()), "ps"],

@@ -28,15 +28,15 @@ pub(crate) struct Probe {
     pub(crate) events: Events,
     waiting: Vec<Task>,
     /// The `max_completion_time` of each task, by task id.
-    limits: BTreeMap<String, Duration>,
+    completion_limits: BTreeMap<String, Duration>,
     /// All received updates, by task, in order.
     pub(crate) updates: BTreeMap<String, Vec<TaskStatus>>,
 }
 
 impl Probe {
     pub(crate) async fn connect(cluster: &Cluster) -> Self {
-        let aware = v1::framework_info::capability::Type::PartitionAware;
-        Self::connect_as(cluster, Self::framework().capability(aware)).await
+        let partition_aware = v1::framework_info::capability::Type::PartitionAware;
+        Self::connect_as(cluster, Self::framework().capability(partition_aware)).await
     }
 
     /// Subscribes with GPU_RESOURCES, to get offers from agents with GPUs.
@@ -46,9 +46,9 @@ impl Probe {
     }
 
     /// Subscribes without PARTITION_AWARE, like a legacy framework.
-    pub(crate) async fn connect_plain(cluster: &Cluster) -> Self {
-        let aware = v1::framework_info::capability::Type::PartitionAware;
-        Self::connect_as(cluster, Self::framework().without_capability(aware)).await
+    pub(crate) async fn connect_legacy(cluster: &Cluster) -> Self {
+        let partition_aware = v1::framework_info::capability::Type::PartitionAware;
+        Self::connect_as(cluster, Self::framework().without_capability(partition_aware)).await
     }
 
     fn framework() -> Framework {
@@ -63,7 +63,7 @@ impl Probe {
             calls,
             events,
             waiting: Vec::new(),
-            limits: BTreeMap::new(),
+            completion_limits: BTreeMap::new(),
             updates: BTreeMap::new(),
         }
     }
@@ -73,12 +73,12 @@ impl Probe {
     }
 
     /// Sets `max_completion_time` for a task that is not launched yet.
-    pub(crate) fn limit(&mut self, task: &str, time: Duration) {
-        self.limits.insert(task.to_owned(), time);
+    pub(crate) fn set_max_completion_time(&mut self, task: &str, time: Duration) {
+        self.completion_limits.insert(task.to_owned(), time);
     }
 
     /// Handles events until `done` holds.
-    pub(crate) async fn until(&mut self, what: &str, done: impl Fn(&Self) -> bool) {
+    pub(crate) async fn until(&mut self, description: &str, done: impl Fn(&Self) -> bool) {
         let run = async {
             while !done(self) {
                 let event = self.events.next().await.expect("the subscription should stay open");
@@ -87,7 +87,7 @@ impl Probe {
         };
         if tokio::time::timeout(scaled_timeout(TIMEOUT_S), run).await.is_err() {
             panic!(
-                "waited {} s for {what}; updates: {:#?}",
+                "waited {} s for {description}; updates: {:#?}",
                 scaled_timeout(TIMEOUT_S).as_secs(),
                 self.updates
             );
@@ -95,7 +95,7 @@ impl Probe {
     }
 
     /// Handles events while polling `done`, for a condition that no event signals.
-    pub(crate) async fn until_seen(&mut self, what: &str, done: impl Fn() -> bool) {
+    pub(crate) async fn until_seen(&mut self, description: &str, done: impl Fn() -> bool) {
         let run = async {
             while !done() {
                 // The timeout loses no event, because `events.next()` is cancel-safe.
@@ -105,14 +105,14 @@ impl Probe {
                 }
             }
         };
-        let ended = tokio::time::timeout(scaled_timeout(TIMEOUT_S), run).await;
+        let result = tokio::time::timeout(scaled_timeout(TIMEOUT_S), run).await;
         let (waited, updates) = (scaled_timeout(TIMEOUT_S).as_secs(), &self.updates);
-        assert!(ended.is_ok(), "waited {waited} s for {what}; updates: {updates:#?}");
+        assert!(result.is_ok(), "waited {waited} s for {description}; updates: {updates:#?}");
     }
 
     async fn handle_event(&mut self, event: Event) {
         match event {
-            Event::Offers(offers) => self.place(&offers).await,
+            Event::Offers(offers) => self.launch_waiting(&offers).await,
             Event::Update(status) => {
                 let id = status.task_id.value.clone();
                 self.updates.entry(id).or_default().push(status);
@@ -121,14 +121,15 @@ impl Probe {
         }
     }
 
-    async fn place(&mut self, offers: &[v1::Offer]) {
+    async fn launch_waiting(&mut self, offers: &[v1::Offer]) {
         for offer in offers {
             let mut capacity = OfferCapacity::of(offer);
             let mut placed: Vec<_> =
                 self.waiting.iter().map_while(|task| capacity.fit(task)).collect();
             let tasks = Vec::from_iter(self.waiting.drain(..placed.len()));
             for task in &mut placed {
-                task.max_completion_time = self.limits.get(&task.task_id.value).map(duration);
+                task.max_completion_time =
+                    self.completion_limits.get(&task.task_id.value).map(duration);
             }
             match self.calls.launch(offer, placed).await {
                 Ok(()) => {}
@@ -141,19 +142,21 @@ impl Probe {
     }
 
     pub(crate) async fn until_running(&mut self, task: &str) {
-        self.until("the task to run", |probe| probe.has(task, TaskState::TaskRunning)).await;
+        self.until("the task to run", |probe| probe.has_reached(task, TaskState::TaskRunning))
+            .await;
     }
 
     /// Handles events until the newest update of the task has this state, and returns it.
     pub(crate) async fn until_state(&mut self, task: &str, state: TaskState) -> TaskStatus {
-        let newest = |probe: &Self| probe.updates.get(task).and_then(|all| all.last()).cloned();
-        let what = format!("{task} to be {}", state.as_str_name());
-        self.until(&what, |probe| newest(probe).is_some_and(|s| s.state() == state)).await;
+        let newest =
+            |probe: &Self| probe.updates.get(task).and_then(|updates| updates.last()).cloned();
+        let description = format!("{task} to be {}", state.as_str_name());
+        self.until(&description, |probe| newest(probe).is_some_and(|s| s.state() == state)).await;
         newest(self).expect("the awaited update should have arrived")
     }
 
-    pub(crate) fn has(&self, task: &str, state: TaskState) -> bool {
-        self.updates.get(task).is_some_and(|all| all.iter().any(|s| s.state() == state))
+    pub(crate) fn has_reached(&self, task: &str, state: TaskState) -> bool {
+        self.updates.get(task).is_some_and(|updates| updates.iter().any(|s| s.state() == state))
     }
 
     /// Runs one task to its end and returns its last status.
@@ -176,11 +179,11 @@ impl Probe {
     }
 
     pub(crate) async fn until_ended(&mut self, id: &str) -> TaskStatus {
-        self.until("the task to end", |probe| probe.end_of(id).is_some()).await;
-        self.end_of(id).cloned().expect("the task should have ended")
+        self.until("the task to end", |probe| probe.terminal_status(id).is_some()).await;
+        self.terminal_status(id).cloned().expect("the task should have ended")
     }
 
-    pub(crate) fn end_of(&self, id: &str) -> Option<&TaskStatus> {
+    pub(crate) fn terminal_status(&self, id: &str) -> Option<&TaskStatus> {
         self.updates.get(id)?.iter().find(|status| is_terminal(status.state()))
     }
 }
@@ -194,11 +197,11 @@ pub(crate) async fn until_both_run(first: (&mut Probe, &str), second: (&mut Prob
         is_running: &Cell<bool>,
         other_is_running: &Cell<bool>,
     ) {
-        let seen = |probe: &Probe| {
-            is_running.set(probe.has(task, TaskState::TaskRunning));
+        let both_running = |probe: &Probe| {
+            is_running.set(probe.has_reached(task, TaskState::TaskRunning));
             is_running.get() && other_is_running.get()
         };
-        probe.until("both tasks to run", seen).await;
+        probe.until("both tasks to run", both_running).await;
     }
     let (first_runs, second_runs) = (Cell::new(false), Cell::new(false));
     tokio::select! {

@@ -83,7 +83,7 @@ async fn refuse_half_a_gpu(probe: &mut Probe) {
     assert!(status.message().contains("GPUs must be whole numbers"), "{}", status.message());
 }
 
-async fn check(ebpf: &str) {
+async fn check_gpu_isolation(ebpf: &str) {
     let mut cluster = cluster(ebpf);
     let mut probe = Probe::connect_for_gpus(&cluster).await;
     refuse_half_a_gpu(&mut probe).await;
@@ -103,8 +103,8 @@ async fn check(ebpf: &str) {
     let none = gpu_report(&mut cluster, "none", "first");
     // The agent can deny access to a GPU only with eBPF or the cgroup v1 devices controller. Without either, every task
     // can open both GPUs.
-    let guarded = ebpf == "auto" || Path::new("/sys/fs/cgroup/devices").is_dir();
-    if guarded {
+    let is_enforced = ebpf == "auto" || Path::new("/sys/fs/cgroup/devices").is_dir();
+    if is_enforced {
         assert_eq!((&one.0, &two.0), (&one.1, &two.1));
         assert_eq!(none, (vec![], vec![]));
     } else {
@@ -112,7 +112,7 @@ async fn check(ebpf: &str) {
     }
     let metrics =
         cluster.get(cluster.agent_address(), "/metrics/snapshot").expect("GET should succeed");
-    for (name, enabled) in [("guarded", guarded), ("guarded_by_ebpf", ebpf == "auto")] {
+    for (name, enabled) in [("guarded", is_enforced), ("guarded_by_ebpf", ebpf == "auto")] {
         let line = format!("\"slave/devices_{name}\":{}", u8::from(enabled));
         assert!(metrics.contains(&line), "the metrics lack {line}: {metrics}");
     }
@@ -132,17 +132,17 @@ async fn check(ebpf: &str) {
     assert_eq!(probe.until_ended("one").await.state(), TaskState::TaskKilled);
     probe.until_running("three").await;
     assert_eq!(gpu_report(&mut cluster, "three", "first"), one);
-    assert!(probe.end_of("two").is_none());
+    assert!(probe.terminal_status("two").is_none());
 }
 
 #[tokio::test]
 async fn gpu_is_exclusive_to_one_task() {
-    check("auto").await;
+    check_gpu_isolation("auto").await;
 }
 
 #[tokio::test]
 async fn gpu_is_exclusive_to_one_task_without_ebpf() {
-    check("off").await;
+    check_gpu_isolation("off").await;
 }
 
 /// The master offers a task's GPU again as soon as the task ends, possibly before the agent has destroyed the task's

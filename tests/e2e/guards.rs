@@ -72,8 +72,10 @@ async fn only_owning_task_can_bind_port() {
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?} {logs:?}");
     let violations_logged = |times: usize| {
         move |cluster: &Cluster| {
-            let count = cluster
-                .logged(Daemon::Agent, "a task tried to use a port that it was not allocated");
+            let count = cluster.count_log_lines(
+                Daemon::Agent,
+                "a task tried to use a port that it was not allocated",
+            );
             (count >= times).then_some(())
         }
     };
@@ -81,7 +83,7 @@ async fn only_owning_task_can_bind_port() {
     cluster
         .wait("four refused binds to be logged", violations_logged(4))
         .expect("the wait should succeed");
-    assert_eq!(probe.end_of("owner"), None);
+    assert_eq!(probe.terminal_status("owner"), None);
 
     // The default policy only counts and logs violations, because Mesos workloads bind arbitrary ports.
     let unconfined = Options { agent_flags: vec![ISOLATION.to_owned()], ..Options::default() };
@@ -117,8 +119,10 @@ async fn port_enforcement_continues_without_agent() {
     };
     let wait_for_attempts = |cluster: &mut Cluster| {
         let before = count(cluster);
-        let more = |cluster: &Cluster| (count(cluster) > before + 1000).then_some(());
-        cluster.wait("a thousand bind attempts", more).expect("every attempt should be refused");
+        let has_more_attempts = |cluster: &Cluster| (count(cluster) > before + 1000).then_some(());
+        cluster
+            .wait("a thousand bind attempts", has_more_attempts)
+            .expect("every attempt should be refused");
     };
     wait_for_attempts(&mut cluster);
     cluster.signal_agent(Signal::SIGSTOP).expect("the signal should be sent");
@@ -194,7 +198,8 @@ async fn task_opens_only_default_and_allowed_devices() {
     let logs = cluster.mezzo(&["logs", "--stderr", "opens"]).expect("mezzo should run");
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?} {logs:?}");
     let denials_logged = |cluster: &Cluster| {
-        (cluster.logged(Daemon::Agent, "a task was denied access to a device") >= 2).then_some(())
+        (cluster.count_log_lines(Daemon::Agent, "a task was denied access to a device") >= 2)
+            .then_some(())
     };
     cluster
         .wait("the refused devices to be logged", denials_logged)
@@ -242,7 +247,7 @@ async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
     restart(&mut cluster, &[&bpffs]).expect("the agent should restart");
     let status = probe.run_on_new_offers("runs", "true").await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
-    let warnings = cluster.logged(Daemon::Agent, "is not in a bpffs; mount one");
+    let warnings = cluster.count_log_lines(Daemon::Agent, "is not in a bpffs; mount one");
     assert_eq!(warnings, 1, "{}", cluster.logs());
     let metrics = cluster.get(cluster.agent_address(), "/metrics").expect("GET should succeed");
     assert!(metrics.contains(r#"mezzo_ebpf_feature{feature="ports"} 0"#), "{metrics}");
@@ -250,7 +255,7 @@ async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
     for no_ebpf_flag in [&bpffs, "--ebpf=off"] {
         // The agent must exit with an error. If it exits early, `restart` itself fails; otherwise wait for the exit.
         if restart(&mut cluster, &[no_ebpf_flag, "--ports-policy=enforce"]).is_ok() {
-            assert!(!cluster.agent_ended().expect("the agent should exit").success());
+            assert!(!cluster.wait_for_agent_exit().expect("the agent should exit").success());
         }
         let logs = cluster.logs();
         assert!(logs.contains("--ports-policy=enforce is not available on this machine"), "{logs}");

@@ -14,7 +14,7 @@ use crate::framework::{Probe, task};
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Configures a check with no delay, a short interval and no grace period.
-fn eager(check: HealthCheck) -> HealthCheck {
+fn eager_health_check(check: HealthCheck) -> HealthCheck {
     check.delay(Duration::ZERO).interval(CHECK_INTERVAL).grace(Duration::ZERO)
 }
 
@@ -78,17 +78,21 @@ async fn kills_task_after_three_failed_health_checks() {
     up.on();
     let mut probe = Probe::connect(&cluster).await;
     let server = "trap 'exit 0' TERM; while :; do sleep 1000 & wait; done";
-    probe.launch(task("t").shell(server).health_check(eager(up.check())));
+    probe.launch(task("t").shell(server).health_check(eager_health_check(up.check())));
     probe.until("the task to be healthy", |probe| health(probe, "t") == [true]).await;
-    let listed = cluster.mezzo(&["ps"]).expect("mezzo should run");
-    let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
-    assert!(listed.contains(" healthy "), "{listed}");
+    let output = cluster.mezzo(&["ps"]).expect("mezzo should run");
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(stdout.contains(" healthy "), "{stdout}");
     up.off();
-    let ending = probe.until_ended("t").await;
+    let final_status = probe.until_ended("t").await;
     assert_eq!(health(&probe, "t"), [true, false, false, false]);
     // The task exits with 0 on SIGTERM, but is still reported as killed.
-    assert_eq!(ending.state(), TaskState::TaskKilled, "{ending:?}");
-    assert_eq!((ending.healthy, ending.reason), (Some(false), None), "{ending:?}");
+    assert_eq!(final_status.state(), TaskState::TaskKilled, "{final_status:?}");
+    assert_eq!(
+        (final_status.healthy, final_status.reason),
+        (Some(false), None),
+        "{final_status:?}"
+    );
     let running = |status: &&TaskStatus| status.state() == TaskState::TaskRunning;
     let last = updates(&probe, "t").iter().rev().find(running);
     let message = last.expect("the task should have a status update").message().to_owned();
@@ -106,7 +110,7 @@ async fn grace_period_ends_at_first_success() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let up = Switch::new(&cluster, "up");
     let mut probe = Probe::connect(&cluster).await;
-    let check = eager(up.check()).grace(Duration::from_secs(3600));
+    let check = eager_health_check(up.check()).grace(Duration::from_secs(3600));
     probe.launch(task("t").shell("exec sleep 1000").health_check(check));
     probe.until_running("t").await;
     cluster
@@ -118,9 +122,9 @@ async fn grace_period_ends_at_first_success() {
     probe.until("the first health status", |probe| !health(probe, "t").is_empty()).await;
     assert_eq!(health(&probe, "t"), [true]);
     up.off();
-    let ending = probe.until_ended("t").await;
+    let final_status = probe.until_ended("t").await;
     assert_eq!(health(&probe, "t"), [true, false, false, false]);
-    assert_eq!(ending.state(), TaskState::TaskKilled);
+    assert_eq!(final_status.state(), TaskState::TaskKilled);
 }
 
 #[tokio::test]
@@ -129,7 +133,7 @@ async fn health_checks_survive_agent_restart() {
     let up = Switch::new(&cluster, "up");
     up.on();
     let mut probe = Probe::connect(&cluster).await;
-    probe.launch(task("t").shell("exec sleep 1000").health_check(eager(up.check())));
+    probe.launch(task("t").shell("exec sleep 1000").health_check(eager_health_check(up.check())));
     probe.until("the task to be healthy", |probe| health(probe, "t") == [true]).await;
     cluster.kill_agent().expect("the agent should be killed");
     cluster.start_agent().expect("the agent should start");
@@ -144,9 +148,9 @@ async fn health_checks_survive_agent_restart() {
         "an unchanged health status should not be reported again"
     );
     up.off();
-    let ending = probe.until_ended("t").await;
+    let final_status = probe.until_ended("t").await;
     assert_eq!(health(&probe, "t"), [true, false, false, false]);
-    assert_eq!((ending.state(), ending.healthy), (TaskState::TaskKilled, Some(false)));
+    assert_eq!((final_status.state(), final_status.healthy), (TaskState::TaskKilled, Some(false)));
 }
 
 /// Returns the command of a web server. `/health` and `/ready` return 200 while a file of that name exists, and 503
@@ -173,7 +177,7 @@ async fn http_checks_report_health_and_readiness() {
     let mut probe = Probe::connect(&cluster).await;
     let server = web_server(&cluster.directory().display().to_string());
     // The grace period covers the failures until the server listens.
-    let check = eager(HealthCheck::http(CheckPort::Own(0), "/health"));
+    let check = eager_health_check(HealthCheck::http(CheckPort::Own(0), "/health"));
     let check = check.grace(Duration::from_secs(3600));
     let readiness = eager_check(Check::http(CheckPort::Own(0), "/ready"));
     probe.launch(task("web").ports(1).shell(server).health_check(check).check(readiness));
@@ -198,14 +202,14 @@ async fn http_checks_report_health_and_readiness() {
     let status = updates(&probe, "web").last().expect("the task should have a status update");
     assert_eq!(status.reason(), Reason::TaskCheckStatusUpdated);
     assert_eq!(status.healthy, Some(true), "a check update should keep the health status");
-    let listed = cluster.mezzo(&["ps"]).expect("mezzo should run");
-    let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
-    assert!(listed.contains("healthy, HTTP 200"), "{listed}");
+    let output = cluster.mezzo(&["ps"]).expect("mezzo should run");
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(stdout.contains("healthy, HTTP 200"), "{stdout}");
     healthy.off();
-    let ending = probe.until_ended("web").await;
-    assert_eq!((ending.state(), ending.healthy), (TaskState::TaskKilled, Some(false)));
+    let final_status = probe.until_ended("web").await;
+    assert_eq!((final_status.state(), final_status.healthy), (TaskState::TaskKilled, Some(false)));
     // The terminal update has no check result.
-    let http = ending
+    let http = final_status
         .check_status
         .and_then(|status| status.http)
         .expect("the last update should have an HTTP check status");
@@ -219,11 +223,11 @@ async fn tcp_check_fails_without_listener() {
     let cluster = Cluster::start(Options { resources, ..Options::default() })
         .expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    let check = eager(HealthCheck::tcp(CheckPort::Own(0))).consecutive_failures(2);
+    let check = eager_health_check(HealthCheck::tcp(CheckPort::Own(0))).consecutive_failures(2);
     let no_listener = task("deaf").ports(1).shell("exec sleep 1000").health_check(check.clone());
-    let ending = probe.run(no_listener).await;
+    let final_status = probe.run(no_listener).await;
     assert_eq!(health(&probe, "deaf"), [false, false]);
-    assert_eq!((ending.state(), ending.healthy), (TaskState::TaskKilled, Some(false)));
+    assert_eq!((final_status.state(), final_status.healthy), (TaskState::TaskKilled, Some(false)));
     let server = "exec python3 -c \"import os, socket, time
 s = socket.create_server(('127.0.0.1', int(os.environ['PORT0']))); time.sleep(1000)\"";
     let check = check.grace(Duration::from_secs(3600));
@@ -237,9 +241,10 @@ async fn hanging_check_kills_task_and_is_cleaned_up() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let hang = HealthCheck::shell("setsid sleep 1234567 & sleep 1234567");
-    let check = eager(hang).timeout(Duration::from_millis(300)).consecutive_failures(1);
-    let ending = probe.run(task("t").shell("exec sleep 1000").health_check(check)).await;
-    assert_eq!((ending.state(), ending.healthy), (TaskState::TaskKilled, Some(false)));
+    let check =
+        eager_health_check(hang).timeout(Duration::from_millis(300)).consecutive_failures(1);
+    let final_status = probe.run(task("t").shell("exec sleep 1000").health_check(check)).await;
+    assert_eq!((final_status.state(), final_status.healthy), (TaskState::TaskKilled, Some(false)));
     let messages = updates(&probe, "t").iter().filter_map(|status| status.message.as_deref());
     let messages: Vec<&str> = messages.collect();
     assert!(
@@ -259,11 +264,14 @@ async fn rejects_invalid_check_with_reason() {
     let mut probe = Probe::connect(&cluster).await;
     // `Own(0)` means the first port allocated to the task, but this task requests no ports.
     let check = HealthCheck::tcp(CheckPort::Own(0));
-    let ending = probe.run(task("t").shell("true").health_check(check)).await;
-    assert_eq!((ending.state(), ending.reason()), (TaskState::TaskError, Reason::TaskInvalid));
+    let final_status = probe.run(task("t").shell("true").health_check(check)).await;
+    assert_eq!(
+        (final_status.state(), final_status.reason()),
+        (TaskState::TaskError, Reason::TaskInvalid)
+    );
     let expected =
         "task 't' is invalid: health_check.tcp.port is 0, but it must be between 1 and 65535";
-    assert_eq!(ending.message(), expected);
+    assert_eq!(final_status.message(), expected);
 }
 
 #[tokio::test]

@@ -9,13 +9,13 @@ use mezzo_proto::v1::scheduler::{Call, Event, call};
 use mezzo_tests::{Cluster, Options};
 use prost::Message;
 
-pub(crate) struct Answer {
+pub(crate) struct HttpResponse {
     pub(crate) code: u16,
     headers: Vec<(String, String)>,
     reader: BufReader<TcpStream>,
 }
 
-impl Answer {
+impl HttpResponse {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         let found = self.headers.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
         found.map(|(_, value)| value.as_str())
@@ -62,7 +62,7 @@ pub(crate) fn request(
     path: &str,
     headers: &[(&str, &str)],
     body: &[u8],
-) -> Answer {
+) -> HttpResponse {
     request_to(cluster.address(), method, path, headers, body)
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn request_to(
     path: &str,
     headers: &[(&str, &str)],
     body: &[u8],
-) -> Answer {
+) -> HttpResponse {
     let mut stream = TcpStream::connect(address).expect("connect should succeed");
     stream.set_read_timeout(Some(Duration::from_secs(60))).expect("the timeout should be set");
     let mut head = format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\n");
@@ -98,7 +98,7 @@ pub(crate) fn request_to(
         let Some((name, value)) = line.trim_end().split_once(": ") else { break };
         headers.push((name.to_owned(), value.to_owned()));
     }
-    Answer { code, headers, reader }
+    HttpResponse { code, headers, reader }
 }
 
 pub(crate) const JSON: (&str, &str) = ("Content-Type", "application/json");
@@ -109,9 +109,9 @@ pub(crate) const SCHEDULER: &str = "/api/v1/scheduler";
 fn scheduler_endpoint_validates_in_mesos_order() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let check = |method: &str, headers: &[(&str, &str)], body: &str, code: u16, part: &str| {
-        let answer = request(&cluster, method, SCHEDULER, headers, body.as_bytes());
-        assert_eq!(answer.code, code, "{method} {headers:?} {body}");
-        let text = answer.body();
+        let response = request(&cluster, method, SCHEDULER, headers, body.as_bytes());
+        assert_eq!(response.code, code, "{method} {headers:?} {body}");
+        let text = response.body();
         assert!(text.contains(part), "{text:?} lacks {part:?}");
     };
     check("GET", &[], "", 405, "POST");
@@ -182,11 +182,11 @@ fn json_subscription_streams_chunked_records_and_accepts_calls() {
         let headers = [JSON, ("Mesos-Stream-Id", id)];
         request(&cluster, "POST", SCHEDULER, &headers, call.to_string().as_bytes())
     };
-    let wrong = post("11111111-1111-1111-1111-111111111111", &call);
-    assert_eq!(wrong.code, 400);
-    let answer = post(&id, &call);
-    assert_eq!(answer.code, 202);
-    assert_eq!(answer.body(), "", "a 202 response should have no body");
+    let wrong_id_response = post("11111111-1111-1111-1111-111111111111", &call);
+    assert_eq!(wrong_id_response.code, 400);
+    let response = post(&id, &call);
+    assert_eq!(response.code, 202);
+    assert_eq!(response.body(), "", "a 202 response should have no body");
     let mut states = Vec::new();
     while states.last().map(String::as_str) != Some("TASK_FAILED") {
         let event: serde_json::Value =

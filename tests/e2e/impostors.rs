@@ -112,9 +112,9 @@ async fn tasks_cannot_bind_the_ports_of_restarting_daemons() {
     let rounds = || fs::metadata(&attempts).expect("the path should exist").len();
     let wait_for_attempts = |cluster: &mut Cluster| {
         let before = rounds();
-        let more = |_: &Cluster| (rounds() > before + 50).then_some(());
+        let has_more_rounds = |_: &Cluster| (rounds() > before + 50).then_some(());
         cluster
-            .wait("fifty rounds of bind attempts", more)
+            .wait("fifty rounds of bind attempts", has_more_rounds)
             .expect("every attempt should be refused");
     };
     wait_for_attempts(&mut cluster);
@@ -125,7 +125,7 @@ async fn tasks_cannot_bind_the_ports_of_restarting_daemons() {
     cluster.start_master().expect("the master's port should be free");
     cluster.start_agent().expect("the agent's port should be free");
     wait_for_attempts(&mut cluster);
-    assert_eq!(probe.end_of("impostor"), None);
+    assert_eq!(probe.terminal_status("impostor"), None);
 }
 
 /// Starts a master as the unprivileged user `nobody`, on a free port.
@@ -159,9 +159,9 @@ fn listen(port: &str) -> (KillOnDrop, impl Iterator<Item = String>) {
     // Use the system's Python, because the user `nobody` cannot run a Python installed in root's home directory.
     impostor.arg(port).env("PATH", "/usr/bin:/bin").stdout(Stdio::piped());
     let mut impostor = KillOnDrop(impostor.spawn().expect("the process should start"));
-    let printed =
+    let lines =
         BufReader::new(impostor.0.stdout.take().expect("the output should be piped")).lines();
-    (impostor, printed.map(|line| line.expect("the line should be readable")))
+    (impostor, lines.map(|line| line.expect("the line should be readable")))
 }
 
 /// A local impostor listens on the port of a dead master. The other masters must send it nothing, because it could use
@@ -179,9 +179,9 @@ fn masters_send_nothing_to_local_impostor_on_peer_port() {
         }
         masters.start_founders().expect("the masters should elect a leader");
         let other = (masters.leader().expect("a master should be leader") + 1) % 3;
-        masters.end(other, Signal::SIGKILL).expect("the master should exit");
-        let (_impostor, printed) = listen(port_of(masters.address(other)));
-        let bytes_received = Vec::from_iter(printed.skip(1).take(5));
+        masters.signal_and_wait(other, Signal::SIGKILL).expect("the master should exit");
+        let (_impostor, lines) = listen(port_of(masters.address(other)));
+        let bytes_received = Vec::from_iter(lines.skip(1).take(5));
         assert_eq!(bytes_received, ["0"; 5], "credentials: {has_credentials}");
     }
 }
@@ -193,8 +193,9 @@ fn agent_accepts_local_master_of_trusted_users_only() {
     cluster.set_master(&address);
     cluster.start_agent_alone().expect("the agent should start");
     let refused = |cluster: &Cluster| {
-        let refused = cluster.logged(Daemon::Agent, "runs as user nobody, not as root");
-        (refused > 0).then_some(())
+        let refusal_count =
+            cluster.count_log_lines(Daemon::Agent, "runs as user nobody, not as root");
+        (refusal_count > 0).then_some(())
     };
     cluster.wait("the agent to refuse the master", refused).expect("the wait should succeed");
     assert_eq!(
@@ -221,9 +222,9 @@ async fn clients_do_not_send_credentials_to_local_impostor() {
     let credential = directory.path().join("credential");
     fs::write(&credential, r#"{"principal":"ops","secret":"s"}"#)
         .expect("the write should succeed");
-    let (_impostor, mut printed) = listen("0");
-    let mut next = || printed.next().expect("the impostor should print a line");
-    let address = format!("127.0.0.1:{}", next());
+    let (_impostor, mut lines) = listen("0");
+    let mut next_line = || lines.next().expect("the impostor should print a line");
+    let address = format!("127.0.0.1:{}", next_line());
 
     let run_ps = |master_user: &str| {
         let mut mezzo = Command::new(binary("mezzo").expect("the binary should be built"));
@@ -232,15 +233,15 @@ async fn clients_do_not_send_credentials_to_local_impostor() {
     };
     let output = run_ps("mezzo");
     assert!(output.contains("runs as user nobody"), "{output}");
-    assert_eq!(next(), "0");
+    assert_eq!(next_line(), "0");
     let identity = Credential::read(&credential).expect("the credential should be valid");
     let refused = Master::connect_as(identity, Transport::Http, &address).await;
     assert!(matches!(refused, Err(ConnectError::Untrusted { .. })), "{refused:?}");
-    assert_eq!(next(), "0");
+    assert_eq!(next_line(), "0");
     // The fake master runs as the user `nobody`. Once the client is configured to trust that user, it sends its
     // request.
     let output = run_ps("nobody");
-    assert!(!output.contains("runs as user") && next() != "0", "{output}");
+    assert!(!output.contains("runs as user") && next_line() != "0", "{output}");
 }
 
 #[test]
@@ -299,7 +300,7 @@ async fn agent_returns_to_the_right_master_after_an_impostor() {
 
     cluster.start_master().expect("the master should start");
     let refused = |cluster: &Cluster| {
-        (cluster.logged(Daemon::Agent, "mezzo agent reset-term") > 0).then_some(())
+        (cluster.count_log_lines(Daemon::Agent, "mezzo agent reset-term") > 0).then_some(())
     };
     cluster
         .wait("the agent to log the refusal and suggest reset-term", refused)
@@ -320,7 +321,7 @@ async fn agent_returns_to_the_right_master_after_an_impostor() {
         text(&output)
     );
     cluster.start_agent().expect("the agent should register");
-    assert_eq!(probe.end_of("t"), None);
+    assert_eq!(probe.terminal_status("t"), None);
     // The agent accepts launches from the legitimate master again.
     let status = probe.run_on_new_offers("later", "true").await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
@@ -376,7 +377,7 @@ fn framework_cannot_forge_lines_in_the_log_of_an_agent() {
         .mezzo(&["run", "--uri", "/missing\nFORGED", "--", "true"])
         .expect("mezzo should run");
     assert!(!run.status.success(), "{}", text(&run));
-    let escaped = cluster.logged(Daemon::Agent, "/missing\\nFORGED");
-    assert_ne!(escaped, 0);
-    assert_eq!(cluster.logged(Daemon::Agent, "FORGED"), escaped);
+    let escaped_count = cluster.count_log_lines(Daemon::Agent, "/missing\\nFORGED");
+    assert_ne!(escaped_count, 0);
+    assert_eq!(cluster.count_log_lines(Daemon::Agent, "FORGED"), escaped_count);
 }

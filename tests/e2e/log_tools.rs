@@ -51,7 +51,7 @@ fn recovers_from_minority_and_other_masters_rejoin() {
     // recognised as a member of the group from before the recovery.
     let knows_its_group = (0..10).any(|_| {
         until_following(&mut masters, other);
-        masters.end(other, SIGKILL).expect("the master should exit");
+        masters.signal_and_wait(other, SIGKILL).expect("the master should exit");
         let (_, report) = run_tool(&masters, other, &["log", "inspect", "--output", "json"]);
         let has_group_id = report.contains("\"group_id\":\"");
         if !has_group_id {
@@ -61,7 +61,7 @@ fn recovers_from_minority_and_other_masters_rejoin() {
     });
     assert!(knows_its_group, "{}", masters.logs());
     for index in (0..3).filter(|index| *index != other) {
-        masters.end(index, SIGKILL).expect("the master should exit");
+        masters.signal_and_wait(index, SIGKILL).expect("the master should exit");
     }
 
     let (code, report) = run_tool(&masters, survivor, &["log", "inspect", "--output", "json"]);
@@ -93,12 +93,12 @@ fn recovers_from_minority_and_other_masters_rejoin() {
     // member of another cluster.
     masters.start_founder(other).expect("the master should start with its old data");
     until_logged(&mut masters, "another cluster's data");
-    masters.end(other, SIGKILL).expect("the master should exit");
+    masters.signal_and_wait(other, SIGKILL).expect("the master should exit");
     let address = masters.address(survivor).to_owned();
-    let refused = masters
+    let error = masters
         .startup_error(other, &["join", &address], &[])
         .expect("the master should refuse to start");
-    assert!(refused.contains("delete its work directory and join again"), "{refused}");
+    assert!(error.contains("delete its work directory and join again"), "{error}");
     masters.lose_disk(other).expect("the work directory should be deleted");
     masters.start_joiner(other, &address).expect("the master should join");
     until_following(&mut masters, other);
@@ -110,7 +110,7 @@ fn torn_log_is_truncated_and_corrupt_log_requires_rejoin() {
     let leader = masters.leader().expect("a master should be leader");
     let (damaged, third) = ((leader + 1) % 3, (leader + 2) % 3);
     until_following(&mut masters, damaged);
-    masters.end(damaged, SIGKILL).expect("the master should exit");
+    masters.signal_and_wait(damaged, SIGKILL).expect("the master should exit");
     damage(&masters.work_dir(damaged), |bytes| bytes.extend_from_within(..20));
     masters.start_founder(damaged).expect("the master should discard the torn record");
     until_following(&mut masters, damaged);
@@ -119,17 +119,17 @@ fn torn_log_is_truncated_and_corrupt_log_requires_rejoin() {
         set_weight(&masters, leader, f64::from(round) + 0.5);
     }
     until_following(&mut masters, damaged);
-    masters.end(damaged, SIGKILL).expect("the master should exit");
+    masters.signal_and_wait(damaged, SIGKILL).expect("the master should exit");
     damage(&masters.work_dir(damaged), |bytes| {
-        let early = bytes.len() / 4;
-        bytes[early] ^= 0x55;
+        let offset = bytes.len() / 4;
+        bytes[offset] ^= 0x55;
     });
     let cluster = masters.addresses();
-    let refused = masters
+    let error = masters
         .startup_error(damaged, &[], &["--initial-cluster", &cluster])
         .expect("the master should refuse to start");
-    assert!(refused.contains("the write-ahead log of store"), "{refused}");
-    assert!(refused.contains("`mezzo master repair`"), "{refused}");
+    assert!(error.contains("the write-ahead log of store"), "{error}");
+    assert!(error.contains("`mezzo master repair`"), "{error}");
     // `mezzo master repair` must refuse to run. A repair may lose data, and it is unnecessary because the other masters
     // have a complete copy.
     for arguments in [&["log", "verify"][..], &["master", "repair", "--yes"]] {
@@ -140,7 +140,7 @@ fn torn_log_is_truncated_and_corrupt_log_requires_rejoin() {
     let others = format!("{},{}", masters.address(leader), masters.address(third));
     masters.start_joiner(damaged, &others).expect("the master should join");
     until_following(&mut masters, damaged);
-    masters.end(leader, SIGKILL).expect("the master should exit");
+    masters.signal_and_wait(leader, SIGKILL).expect("the master should exit");
     masters.leader().expect("two of three masters should elect a leader");
     assert_eq!(weight(&masters, damaged), Some(8.5));
 }
@@ -155,36 +155,36 @@ fn rejects_duplicate_node_identity() {
     let mut masters = Masters::prepare(4).expect("the masters should be set up");
     let founders = (0..3).map(|index| masters.address(index).to_owned());
     let founders = Vec::from_iter(founders).join(",");
-    let founding = ["--initial-cluster", founders.as_str()];
-    (0..3).for_each(|index| masters.start(index, &founding).expect("the master should start"));
+    let founder_flags = ["--initial-cluster", founders.as_str()];
+    (0..3).for_each(|index| masters.start(index, &founder_flags).expect("the master should start"));
     let leader = masters.leader().expect("a master should be leader");
     let twin = (leader + 1) % 3;
     until_following(&mut masters, twin);
-    masters.end(twin, SIGKILL).expect("the master should exit");
-    let copied = Command::new("cp")
+    masters.signal_and_wait(twin, SIGKILL).expect("the master should exit");
+    let status = Command::new("cp")
         .arg("-a")
         .args([masters.work_dir(twin), masters.work_dir(3)])
         .status()
         .expect("the command should run");
-    assert!(copied.success());
-    masters.start(twin, &founding).expect("the master should restart");
+    assert!(status.success());
+    masters.start(twin, &founder_flags).expect("the master should restart");
     until_following(&mut masters, twin);
 
     let address = masters.address(leader).to_owned();
-    let refused = masters
+    let error = masters
         .startup_error(3, &["join", &address], &[])
         .expect("the master should refuse to start");
-    assert!(refused.contains("this work directory is a copy"), "{refused}");
+    assert!(error.contains("this work directory is a copy"), "{error}");
     masters.start(3, &[]).expect("the master should start");
     until_logged(&mut masters, "two processes run as node");
-    masters.end(3, SIGKILL).expect("the master should exit");
+    masters.signal_and_wait(3, SIGKILL).expect("the master should exit");
     until_following(&mut masters, twin);
 
     // A master that restarts with an empty disk but its old node id has forgotten its raft votes, so it could vote
     // twice in a term. The loss must be detected.
-    masters.end(twin, SIGKILL).expect("the master should exit");
+    masters.signal_and_wait(twin, SIGKILL).expect("the master should exit");
     masters.lose_disk(twin).expect("the work directory should be deleted");
-    masters.start(twin, &founding).expect("the master should start without data");
+    masters.start(twin, &founder_flags).expect("the master should start without data");
     until_logged(&mut masters, "has lost its log");
     set_weight(&masters, leader, 2.5);
 }

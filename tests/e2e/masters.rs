@@ -11,12 +11,12 @@ fn call(masters: &Masters, index: usize, call: &Value) -> (u16, String) {
     let body = call.to_string();
     let mut address = masters.address(index).to_owned();
     for _ in 0..3 {
-        let answer = request_to(&address, "POST", "/api/v1", &[JSON], body.as_bytes());
-        if answer.code != 307 {
-            return (answer.code, answer.body());
+        let response = request_to(&address, "POST", "/api/v1", &[JSON], body.as_bytes());
+        if response.code != 307 {
+            return (response.code, response.body());
         }
         let location =
-            answer.header("location").expect("the redirect should have a Location header");
+            response.header("location").expect("the redirect should have a Location header");
         let rest = location.strip_prefix("//").expect("the redirect should start with //");
         let (leader, path) = rest.split_once('/').expect("the redirect should have a path");
         assert_eq!(path, "api/v1");
@@ -34,8 +34,8 @@ pub(crate) fn set_weight(masters: &Masters, index: usize, weight: f64) {
 pub(crate) fn weight(masters: &Masters, index: usize) -> Option<f64> {
     let (code, body) = call(masters, index, &json!({ "type": "GET_WEIGHTS" }));
     assert_eq!(code, 200, "{body}");
-    let answer: Value = serde_json::from_str(&body).expect("the JSON should parse");
-    answer["get_weights"]["weight_infos"][0]["weight"].as_f64()
+    let response: Value = serde_json::from_str(&body).expect("the JSON should parse");
+    response["get_weights"]["weight_infos"][0]["weight"].as_f64()
 }
 
 #[test]
@@ -45,14 +45,14 @@ fn three_masters_survive_leader_loss_and_redirect_to_leader() {
         let leader = masters.leader().expect("a master should be leader");
         let other = (leader + 1) % 3;
         set_weight(&masters, other, f64::from(round) + 0.5);
-        masters.end(leader, Signal::SIGKILL).expect("the master should exit");
+        masters.signal_and_wait(leader, Signal::SIGKILL).expect("the master should exit");
         masters.leader().expect("a new leader should be elected");
         assert_eq!(weight(&masters, other), Some(f64::from(round) + 0.5));
         masters.start_founder(leader).expect("the master should restart");
     }
     // The weight also survives if the leader shuts down gracefully instead of being killed.
     let leader = masters.leader().expect("a master should be leader");
-    masters.end(leader, Signal::SIGTERM).expect("the master should exit");
+    masters.signal_and_wait(leader, Signal::SIGTERM).expect("the master should exit");
     masters.leader().expect("a new leader should be elected");
     assert_eq!(weight(&masters, (leader + 2) % 3), Some(3.5));
 }
@@ -63,7 +63,7 @@ fn five_masters_survive_two_simultaneous_failures() {
     let leader = masters.leader().expect("a master should be leader");
     // Kill a follower and the leader together, before the other masters can detect either failure.
     masters.signal((leader + 1) % 5, Signal::SIGKILL).expect("the signal should be sent");
-    masters.end(leader, Signal::SIGKILL).expect("the master should exit");
+    masters.signal_and_wait(leader, Signal::SIGKILL).expect("the master should exit");
     let next = masters.leader().expect("three of five masters should elect a leader");
     set_weight(&masters, next, 2.5);
     assert_eq!(weight(&masters, next), Some(2.5));
@@ -74,21 +74,21 @@ fn minority_rejects_calls_and_keeps_data() {
     let mut masters = Masters::bootstrap(3).expect("the masters should form a cluster");
     set_weight(&masters, 0, 2.5);
     let last = masters.address(2).to_owned();
-    let stale = |call: &str| {
+    let stale_read = |call: &str| {
         let body = json!({ "type": call }).to_string();
         request_to(&last, "POST", "/api/v1?stale", &[JSON], body.as_bytes())
     };
-    let has_weight = || stale("GET_ROLES").body().contains(r#""name":"eng","weight":2.5"#);
+    let has_weight = || stale_read("GET_ROLES").body().contains(r#""name":"eng","weight":2.5"#);
     // Wait for master 2 to apply the new weight, because a follower learns of a commit slightly later than the leader.
     masters
         .wait("the remaining master to apply the write", |_| has_weight().then_some(()))
         .expect("the wait should succeed");
-    masters.end(0, Signal::SIGKILL).expect("the master should exit");
-    masters.end(1, Signal::SIGKILL).expect("the master should exit");
+    masters.signal_and_wait(0, Signal::SIGKILL).expect("the master should exit");
+    masters.signal_and_wait(1, Signal::SIGKILL).expect("the master should exit");
     masters
         .wait("the remaining master to report that there is no leader", |masters| {
-            let answer = request_to(masters.address(2), "GET", "/redirect", &[], b"");
-            (answer.code == 503).then_some(())
+            let response = request_to(masters.address(2), "GET", "/redirect", &[], b"");
+            (response.code == 503).then_some(())
         })
         .expect("the wait should succeed");
     let (code, body) = call(&masters, 2, &json!({ "type": "GET_WEIGHTS" }));
@@ -103,9 +103,13 @@ fn minority_rejects_calls_and_keeps_data() {
     let health = request_to(masters.address(2), "GET", "/health", &[], b"");
     assert_eq!(health.code, 200);
     // Clients that accept stale data can still read.
-    assert_eq!(stale("GET_ROLES").header("mezzo-stale"), Some("true"));
+    assert_eq!(stale_read("GET_ROLES").header("mezzo-stale"), Some("true"));
     assert!(has_weight(), "{}", masters.logs());
-    assert_eq!(stale("GET_MASTER").code, 400, "GET_MASTER should not be served from stale data");
+    assert_eq!(
+        stale_read("GET_MASTER").code,
+        400,
+        "GET_MASTER should not be served from stale data"
+    );
     masters.start_founder(0).expect("the master should restart");
     masters.leader().expect("two of three masters should elect a leader");
     assert_eq!(weight(&masters, 2), Some(2.5));
@@ -129,7 +133,7 @@ fn masters_join_and_replace_lost_member() {
         masters.start_joiner(joiner, &first).expect("the master should join");
         wait_for_size(&mut masters, joiner as f64 + 1.0);
     }
-    masters.end(0, Signal::SIGKILL).expect("the master should exit");
+    masters.signal_and_wait(0, Signal::SIGKILL).expect("the master should exit");
     masters.leader().expect("a new leader should be elected");
     assert_eq!(weight(&masters, 1), Some(2.5));
     // The first master loses its disk, and a new master takes its address.
@@ -139,16 +143,16 @@ fn masters_join_and_replace_lost_member() {
     masters
         .wait("the new master to become a voter, and the lost master to be removed", |masters| {
             let leader = (0..3).find(|i| masters.metric(*i, "master/elected") == Some(1.0))?;
-            let votes = masters.metric(0, "registrar/log/recovered") == Some(1.0);
+            let is_voter = masters.metric(0, "registrar/log/recovered") == Some(1.0);
             let size = masters.metric(leader, "registrar/log/ensemble_size");
-            (votes && size == Some(3.0)).then_some(())
+            (is_voter && size == Some(3.0)).then_some(())
         })
         .expect("the wait should succeed");
     // After a restart, the new master needs no join flags, because it has the list of masters on its disk.
-    masters.end(0, Signal::SIGKILL).expect("the master should exit");
+    masters.signal_and_wait(0, Signal::SIGKILL).expect("the master should exit");
     masters.start(0, &[]).expect("the master should restart");
     let survivor = if masters.leader().expect("a master should be leader") == 1 { 2 } else { 1 };
-    masters.end(survivor, Signal::SIGKILL).expect("the master should exit");
+    masters.signal_and_wait(survivor, Signal::SIGKILL).expect("the master should exit");
     masters.leader().expect("the new master should complete the majority");
     assert_eq!(weight(&masters, 0), Some(2.5));
 }
@@ -180,8 +184,9 @@ fn leader_hands_over_and_removed_master_exits() {
             masters.logs().contains("this master was removed from the cluster").then_some(())
         })
         .expect("the wait should succeed");
-    // Wait for the removed master to exit on its own. `end` needs a signal to send, so pass the harmless SIGCONT.
-    masters.end(next, Signal::SIGCONT).expect("the master should exit");
+    // Wait for the removed master to exit on its own. `signal_and_wait` needs a signal to send, so pass the harmless
+    // SIGCONT.
+    masters.signal_and_wait(next, Signal::SIGCONT).expect("the master should exit");
     let leader = masters.leader().expect("a remaining master should be leader");
     let output = masters.mezzo(&["masters", "--output", "json"]).expect("mezzo should run");
     let rows: Vec<Value> = serde_json::from_slice(&output.stdout).expect("the JSON should parse");
@@ -207,11 +212,11 @@ fn rejects_inconsistent_cluster_flags_with_reason() {
     assert!(too_many.contains("lists 6 masters: a cluster can have at most 5"), "{too_many}");
     // `--initial-cluster` cannot grow an existing single-master cluster.
     masters.start(0, &[]).expect("the master should start alone");
-    masters.end(0, Signal::SIGTERM).expect("the master should exit");
-    let grown = masters
+    masters.signal_and_wait(0, Signal::SIGTERM).expect("the master should exit");
+    let grow_error = masters
         .startup_error(0, &[], &["--initial-cluster", &cluster])
         .expect("the master should refuse to start");
-    assert!(grown.contains("error") && grown.contains("initial members"), "{grown}");
+    assert!(grow_error.contains("error") && grow_error.contains("initial members"), "{grow_error}");
     // The error for an invalid join address shows the expected format.
     let bad_address = masters
         .startup_error(1, &["join", "http://x"], &[])

@@ -3,12 +3,12 @@
 use mezzo_tests::{Cluster, Daemon, Options};
 use serde_json::{Value, json};
 
-use crate::http::{Answer, JSON, PROTOBUF, SCHEDULER, request, request_to};
+use crate::http::{HttpResponse, JSON, PROTOBUF, SCHEDULER, request, request_to};
 
 /// A legacy framework without the MULTI_ROLE capability.
 struct OldClient<'a> {
     cluster: &'a Cluster,
-    stream: Answer,
+    stream: HttpResponse,
     stream_id: String,
     framework: Value,
 }
@@ -46,8 +46,8 @@ impl<'a> OldClient<'a> {
     fn call(&self, kind: &str, field: &str, body: &Value) {
         let call = json!({"framework_id": self.framework, "type": kind, field: body}).to_string();
         let headers = [JSON, ("Mesos-Stream-Id", self.stream_id.as_str())];
-        let answer = request(self.cluster, "POST", SCHEDULER, &headers, call.as_bytes());
-        let (code, text) = (answer.code, answer.body());
+        let response = request(self.cluster, "POST", SCHEDULER, &headers, call.as_bytes());
+        let (code, text) = (response.code, response.body());
         assert_eq!(code, 202, "{kind}: {text}");
     }
 
@@ -83,10 +83,10 @@ impl<'a> OldClient<'a> {
     }
 }
 
-fn read(address: &str, method: &str, path: &str) -> Value {
-    let answer = request_to(address, method, path, &[], b"");
-    assert_eq!(answer.code, 200, "{method} {path}");
-    serde_json::from_str(&answer.body()).expect("the JSON should parse")
+fn request_json(address: &str, method: &str, path: &str) -> Value {
+    let response = request_to(address, method, path, &[], b"");
+    assert_eq!(response.code, 200, "{method} {path}");
+    serde_json::from_str(&response.body()).expect("the JSON should parse")
 }
 
 #[test]
@@ -109,19 +109,19 @@ fn legacy_client_sees_same_responses_as_from_mesos() {
     assert!(first["container_status"]["executor_pid"].is_number(), "{first}");
     client.until("TASK_RUNNING");
     let (master, agent) = (cluster.address(), cluster.agent_address());
-    let frameworks = read(master, "GET", "/frameworks");
+    let frameworks = request_json(master, "GET", "/frameworks");
     assert_eq!(frameworks["frameworks"][0]["offer_constraints"], constraints);
     let id = offer["agent_id"]["value"].as_str().expect("the id should be a string");
-    assert_eq!(read(master, "POST", &format!("/slaves/{id}"))["slaves"][0]["id"], id);
-    assert_eq!(read(master, "POST", "/master/tasks/?task_id=t")["tasks"][0]["id"], "t");
+    assert_eq!(request_json(master, "POST", &format!("/slaves/{id}"))["slaves"][0]["id"], id);
+    assert_eq!(request_json(master, "POST", "/master/tasks/?task_id=t")["tasks"][0]["id"], "t");
     assert_eq!(request_to(master, "HEAD", "/flags", &[], b"").code, 200);
     assert_eq!(request_to(master, "DELETE", "/quota", &[], b"").code, 400);
 
-    let state = read(agent, "POST", "/slave(1)/state.json/x");
+    let state = request_json(agent, "POST", "/slave(1)/state.json/x");
     let executor = &state["frameworks"][0]["executors"][0];
     assert_eq!((&executor["role"], &executor["source"]), (&json!("web"), &json!("t")));
     assert_eq!(executor["tasks"][0]["role"], "web");
-    assert_eq!(read(agent, "GET", "/monitor/statistics")[0]["source"], "t");
+    assert_eq!(request_json(agent, "GET", "/monitor/statistics")[0]["source"], "t");
     let tasks = br#"{"type":"GET_TASKS"}"#;
     let tasks = request_to(agent, "POST", "/api/v1", &[JSON], tasks).body();
     assert!(tasks.contains(r#""queued_tasks":[]"#) && tasks.contains(r#""role":"web""#), "{tasks}");
@@ -137,12 +137,17 @@ fn legacy_client_sees_same_responses_as_from_mesos() {
     let event = client.next_of_type("OFFERS");
     client.launch(&event["offers"]["offers"][0], "huge", 1e6);
     client.until("TASK_ERROR");
-    assert!(cluster.logged(Daemon::Master, "LAUNCH task 'huge'") > 0, "{}", cluster.logs());
+    assert!(
+        cluster.count_log_lines(Daemon::Master, "LAUNCH task 'huge'") > 0,
+        "{}",
+        cluster.logs()
+    );
 
     let framework =
         client.framework["value"].as_str().expect("the id should be a string").to_owned();
     client.call("TEARDOWN", "teardown", &json!({}));
-    while read(master, "GET", "/frameworks")["completed_frameworks"][0]["id"] != framework.as_str()
+    while request_json(master, "GET", "/frameworks")["completed_frameworks"][0]["id"]
+        != framework.as_str()
     {
         std::thread::yield_now();
     }
@@ -158,22 +163,25 @@ fn legacy_client_sees_same_responses_as_from_mesos() {
 #[test]
 fn unsupported_call_returns_501_regardless_of_accept_header() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let stream = ("Accept", "application/recordio");
+    let accept_header = ("Accept", "application/recordio");
     let attach = br#"{"type":"ATTACH_CONTAINER_OUTPUT",
         "attach_container_output":{"container_id":{"value":"c"}}}"#;
     // A call of type 99, in protobuf.
-    let unknown = [0x08, 99];
-    for (address, kind, body, reason) in [
+    let unknown_call = [0x08, 99];
+    for (address, content_type, body, reason) in [
         (cluster.agent_address(), JSON, &attach[..], "ATTACH_CONTAINER_OUTPUT"),
-        (cluster.agent_address(), PROTOBUF, &unknown[..], "99"),
-        (cluster.address(), PROTOBUF, &unknown[..], "99"),
+        (cluster.agent_address(), PROTOBUF, &unknown_call[..], "99"),
+        (cluster.address(), PROTOBUF, &unknown_call[..], "99"),
     ] {
-        let answer = request_to(address, "POST", "/api/v1", &[kind, stream], body);
-        let (code, text) = (answer.code, answer.body());
+        let response = request_to(address, "POST", "/api/v1", &[content_type, accept_header], body);
+        let (code, text) = (response.code, response.body());
         assert!(code == 501 && text.contains(reason), "{code}: {text}");
     }
-    let known = br#"{"type":"GET_HEALTH"}"#;
+    let supported_call = br#"{"type":"GET_HEALTH"}"#;
     for address in [cluster.address(), cluster.agent_address()] {
-        assert_eq!(request_to(address, "POST", "/api/v1", &[JSON, stream], known).code, 406);
+        assert_eq!(
+            request_to(address, "POST", "/api/v1", &[JSON, accept_header], supported_call).code,
+            406
+        );
     }
 }

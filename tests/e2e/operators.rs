@@ -10,8 +10,8 @@ use crate::http::{JSON, request};
 
 /// Sends an operator call as JSON. Returns status and body.
 fn call(cluster: &Cluster, call: &Value) -> (u16, String) {
-    let answer = request(cluster, "POST", "/api/v1", &[JSON], call.to_string().as_bytes());
-    (answer.code, answer.body())
+    let response = request(cluster, "POST", "/api/v1", &[JSON], call.to_string().as_bytes());
+    (response.code, response.body())
 }
 
 fn call_ok(cluster: &Cluster, request: &Value) {
@@ -58,11 +58,11 @@ fn weights_and_quotas_survive_master_restart() {
         "weight_infos": [{ "role": "eng", "weight": 2.5 }, { "role": "ops", "weight": 3.0 }] } });
     call_ok(&cluster, &weights);
     mezzo(&cluster, &["weights", "set", "ops=1"]);
-    let bad = stderr_of_failure(&cluster, &["weights", "set", "eng=-1"]);
-    assert!(bad.contains("positive"), "{bad}");
+    let error = stderr_of_failure(&cluster, &["weights", "set", "eng=-1"]);
+    assert!(error.contains("positive"), "{error}");
     mezzo(&cluster, &["quota", "set", "eng", "--guarantee", "cpus:2", "--limit", "cpus:4;mem:512"]);
-    let bad = stderr_of_failure(&cluster, &["quota", "set", "ops", "--guarantee", "cpus:63"]);
-    assert!(bad.contains("add up to cpus:65"), "{bad}");
+    let error = stderr_of_failure(&cluster, &["quota", "set", "ops", "--guarantee", "cpus:63"]);
+    assert!(error.contains("add up to cpus:65"), "{error}");
     let nested = json!({ "type": "UPDATE_QUOTA", "update_quota": {
         "quota_configs": [{ "role": "eng/web" }] } });
     let (code, message) = call(&cluster, &nested);
@@ -98,8 +98,8 @@ async fn drain_continues_after_master_restart() {
     probe.until_running("stubborn").await;
     let (id, state) = agent_id_and_state(&cluster);
     assert_eq!(state, "active");
-    let unknown = stderr_of_failure(&cluster, &["drain", "nobody"]);
-    assert!(unknown.contains("knows no agent \"nobody\""), "{unknown}");
+    let error = stderr_of_failure(&cluster, &["drain", "nobody"]);
+    assert!(error.contains("knows no agent \"nobody\""), "{error}");
     mezzo(&cluster, &["drain", &id, "--max-grace", "2s"]);
     let agent_address = cluster.agent_address().to_owned();
     let body = json!({ "type": "GET_AGENT" }).to_string();
@@ -127,8 +127,8 @@ async fn drain_continues_after_master_restart() {
     mezzo(&cluster, &["drain", &id, "--mark-gone"]);
     // Keep handling events, so that the last task's terminal update is acknowledged.
     probe.until_seen("the agent to be gone", || agent_id_and_state(&cluster).1 == "gone").await;
-    let ended = cluster.agent_ended().expect("the agent should exit");
-    assert!(!ended.success());
+    let exit_status = cluster.wait_for_agent_exit().expect("the agent should exit");
+    assert!(!exit_status.success());
 }
 
 #[tokio::test]
@@ -138,8 +138,8 @@ async fn maintenance_takes_machine_down_and_up() {
     probe.launch(task("t").shell("sleep 1000"));
     probe.until_running("t").await;
     let machine = "127.0.0.1";
-    let early = stderr_of_failure(&cluster, &["maintenance", "start", machine]);
-    assert!(early.contains("not part of a maintenance schedule"), "{early}");
+    let error = stderr_of_failure(&cluster, &["maintenance", "start", machine]);
+    assert!(error.contains("not part of a maintenance schedule"), "{error}");
     mezzo(&cluster, &["maintenance", "schedule", machine, "--in", "1h", "--for", "2h"]);
     let schedule = mezzo_json(&cluster, &["maintenance", "schedule"]);
     assert_eq!(schedule[0]["machine"], machine);
@@ -149,8 +149,8 @@ async fn maintenance_takes_machine_down_and_up() {
     let status = request(&cluster, "GET", "/maintenance/status", &[], b"");
     assert!(status.body().contains("draining_machines"));
     let connected = || {
-        let all = query(&cluster, "GET_FRAMEWORKS");
-        all["get_frameworks"]["frameworks"][0]["connected"] == true
+        let response = query(&cluster, "GET_FRAMEWORKS");
+        response["get_frameworks"]["frameworks"][0]["connected"] == true
     };
     let reconnected = || agent_id_and_state(&cluster).1 == "active" && connected();
     probe.until_seen("the agent and the framework to reconnect", reconnected).await;
@@ -159,8 +159,8 @@ async fn maintenance_takes_machine_down_and_up() {
     assert_eq!((down.code, down.body()), (200, String::new()));
     let status = probe.until_state("t", TaskState::TaskLost).await;
     assert_eq!(status.reason(), Reason::AgentRemoved);
-    let ended = cluster.agent_ended().expect("the agent should exit");
-    assert!(!ended.success());
+    let exit_status = cluster.wait_for_agent_exit().expect("the agent should exit");
+    assert!(!exit_status.success());
     assert!(cluster.container_cgroups().is_empty(), "the agent's tasks should have been killed");
     assert_eq!(mezzo_json(&cluster, &["maintenance", "status"])[0]["mode"], "down");
 
@@ -198,24 +198,24 @@ fn master_reports_flags_and_raises_log_level_temporarily() {
         query(cluster, "GET_LOGGING_LEVEL")["get_logging_level"]["level"].clone()
     };
     assert_eq!(level(&cluster), 0);
-    let set = |level: u32, nanoseconds: i64| {
+    let set_level_call = |level: u32, nanoseconds: i64| {
         json!({ "type": "SET_LOGGING_LEVEL", "set_logging_level": {
             "level": level, "duration": { "nanoseconds": nanoseconds } } })
     };
-    call_ok(&cluster, &set(1, 3_600_000_000_000));
+    call_ok(&cluster, &set_level_call(1, 3_600_000_000_000));
     assert_eq!(level(&cluster), 1);
     assert!(cluster.logs().contains("changed the log verbosity"), "{}", cluster.logs());
     // Level 1 was set for an hour. This call replaces it with level 2 for 1 ms, after which the level must return to 0,
     // not to 1.
-    call_ok(&cluster, &set(2, 1_000_000));
+    call_ok(&cluster, &set_level_call(2, 1_000_000));
     let mut cluster = cluster;
     cluster
         .wait("the temporary log level to expire", |cluster| (level(cluster) == 0).then_some(()))
         .expect("the wait should succeed");
-    let (code, message) = call(&cluster, &set(1, -1));
+    let (code, message) = call(&cluster, &set_level_call(1, -1));
     assert_eq!((code, message.contains("negative")), (400, true), "{message}");
-    let answer = request(&cluster, "POST", "/teardown", &[], b"frameworkId=nobody");
-    assert_eq!((answer.code, answer.body().contains("No framework found")), (400, true));
+    let response = request(&cluster, "POST", "/teardown", &[], b"frameworkId=nobody");
+    assert_eq!((response.code, response.body().contains("No framework found")), (400, true));
 }
 
 fn post_to(address: &str, path: &str, body: &str) -> String {
@@ -227,7 +227,7 @@ fn post_to(address: &str, path: &str, body: &str) -> String {
         body.len()
     );
     stream.write_all(head.as_bytes()).expect("the bytes should be sent");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("the response should be readable");
-    answer
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("the response should be readable");
+    response
 }

@@ -40,46 +40,46 @@ fn signal_exit(file: &Path) {
 #[tokio::test]
 async fn paused_agent_becomes_unreachable_and_returns_with_tasks() {
     let mut cluster = Cluster::start(short_timeouts()).expect("the cluster should start");
-    let mut aware = Probe::connect(&cluster).await;
-    let mut plain = Probe::connect_plain(&cluster).await;
+    let mut aware_probe = Probe::connect(&cluster).await;
+    let mut plain_probe = Probe::connect_legacy(&cluster).await;
     let files = ["aware", "plain"].map(|name| cluster.directory().join(name));
-    aware.launch(task("aware").shell(waiting_script(&files[0])));
-    plain.launch(task("plain").shell(waiting_script(&files[1])));
-    until_both_run((&mut aware, "aware"), (&mut plain, "plain")).await;
+    aware_probe.launch(task("aware").shell(waiting_script(&files[0])));
+    plain_probe.launch(task("plain").shell(waiting_script(&files[1])));
+    until_both_run((&mut aware_probe, "aware"), (&mut plain_probe, "plain")).await;
     let before = files.each_ref().map(|file| pid_of(&mut cluster, file));
 
     // Pause the agent. Its connection stays open, so the master can detect the failure only by missed pings.
     cluster.signal_agent(Signal::SIGSTOP).expect("the signal should be sent");
-    let status = aware.until_state("aware", TaskState::TaskUnreachable).await;
+    let status = aware_probe.until_state("aware", TaskState::TaskUnreachable).await;
     assert_eq!(status.reason(), Reason::AgentRemoved);
     assert!(status.unreachable_time.is_some());
-    let status = plain.until_state("plain", TaskState::TaskLost).await;
+    let status = plain_probe.until_state("plain", TaskState::TaskLost).await;
     assert_eq!(status.reason(), Reason::AgentRemoved);
     assert_eq!(
         cluster.master_metric("master/slaves_unreachable").expect("the metric should exist"),
         1.0
     );
-    let listed = cluster.mezzo(&["agents"]).expect("mezzo should run");
-    let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
-    assert!(listed.contains("unreachable"), "{listed}");
+    let output = cluster.mezzo(&["agents"]).expect("mezzo should run");
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(stdout.contains("unreachable"), "{stdout}");
     let logged = |cluster: &Cluster| {
-        (cluster.logged(Daemon::Master, "marking an agent unreachable") > 0).then_some(())
+        (cluster.count_log_lines(Daemon::Master, "marking an agent unreachable") > 0).then_some(())
     };
     cluster.wait("the master to log the agent", logged).expect("the wait should succeed");
 
     cluster.signal_agent(Signal::SIGCONT).expect("the signal should be sent");
-    let status = aware.until_state("aware", TaskState::TaskRunning).await;
+    let status = aware_probe.until_state("aware", TaskState::TaskRunning).await;
     assert_eq!(status.reason(), Reason::AgentReregistered);
     assert_eq!(status.uuid, None);
-    let status = plain.until_state("plain", TaskState::TaskRunning).await;
+    let status = plain_probe.until_state("plain", TaskState::TaskRunning).await;
     assert_eq!(status.reason(), Reason::AgentReregistered);
     let after = files.each_ref().map(|file| pid_of(&mut cluster, file));
     assert_eq!(after, before, "the tasks should be the same processes");
 
     files.iter().for_each(|file| signal_exit(file));
-    let status = aware.until_state("aware", TaskState::TaskFailed).await;
+    let status = aware_probe.until_state("aware", TaskState::TaskFailed).await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
-    let status = plain.until_state("plain", TaskState::TaskFailed).await;
+    let status = plain_probe.until_state("plain", TaskState::TaskFailed).await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
 }
 
@@ -105,21 +105,21 @@ async fn crashed_agent_returns_after_being_marked_unreachable() {
 #[tokio::test]
 async fn reboot_reports_running_tasks_as_gone_or_lost() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let mut aware = Probe::connect(&cluster).await;
-    let mut plain = Probe::connect_plain(&cluster).await;
-    aware.launch(task("over").shell("exit 7"));
-    let status = aware.until_ended("over").await;
+    let mut aware_probe = Probe::connect(&cluster).await;
+    let mut plain_probe = Probe::connect_legacy(&cluster).await;
+    aware_probe.launch(task("over").shell("exit 7"));
+    let status = aware_probe.until_ended("over").await;
     assert_eq!(status.state(), TaskState::TaskFailed);
-    aware.launch(task("aware").shell("sleep 1000"));
-    plain.launch(task("plain").shell("sleep 1000"));
-    until_both_run((&mut aware, "aware"), (&mut plain, "plain")).await;
-    let agent = |cluster: &Cluster| {
-        let listed = cluster.mezzo(&["--output", "json", "agents"]).expect("mezzo should run");
-        let listed: serde_json::Value =
-            serde_json::from_slice(&listed.stdout).expect("the JSON should parse");
-        listed[0]["agent_id"].as_str().expect("the agent id should be a string").to_owned()
+    aware_probe.launch(task("aware").shell("sleep 1000"));
+    plain_probe.launch(task("plain").shell("sleep 1000"));
+    until_both_run((&mut aware_probe, "aware"), (&mut plain_probe, "plain")).await;
+    let agent_id = |cluster: &Cluster| {
+        let output = cluster.mezzo(&["--output", "json", "agents"]).expect("mezzo should run");
+        let agents: serde_json::Value =
+            serde_json::from_slice(&output.stdout).expect("the JSON should parse");
+        agents[0]["agent_id"].as_str().expect("the agent id should be a string").to_owned()
     };
-    let before = agent(&cluster);
+    let before = agent_id(&cluster);
 
     cluster.kill_host().expect("the host's processes should be killed");
     let boot_id = cluster.directory().join("boot_id");
@@ -127,19 +127,24 @@ async fn reboot_reports_running_tasks_as_gone_or_lost() {
         .expect("the write should succeed");
     cluster.options().boot_id = Some(boot_id);
     cluster.start_agent().expect("the agent should restart");
-    let status = aware.until_state("aware", TaskState::TaskGone).await;
+    let status = aware_probe.until_state("aware", TaskState::TaskGone).await;
     assert_eq!(status.reason(), Reason::AgentRestarted);
     assert_eq!(status.message(), "the agent's host was restarted");
-    let status = plain.until_state("plain", TaskState::TaskLost).await;
+    let status = plain_probe.until_state("plain", TaskState::TaskLost).await;
     assert_eq!(status.reason(), Reason::AgentRestarted);
-    assert_eq!(agent(&cluster), before, "the agent should keep its id");
+    assert_eq!(agent_id(&cluster), before, "the agent should keep its id");
     // The task that ended before the reboot must not get a different terminal state.
-    let ends = aware.updates["over"].iter().filter(|s| s.state() == TaskState::TaskFailed).count();
-    assert!(ends >= 1);
-    assert!(!aware.has("over", TaskState::TaskGone), "{:#?}", aware.updates["over"]);
+    let failed_count =
+        aware_probe.updates["over"].iter().filter(|s| s.state() == TaskState::TaskFailed).count();
+    assert!(failed_count >= 1);
+    assert!(
+        !aware_probe.has_reached("over", TaskState::TaskGone),
+        "{:#?}",
+        aware_probe.updates["over"]
+    );
     // Disconnect the other framework, so that it cannot hold the offer that the next task needs.
-    drop(plain);
-    let status = aware.run(task("next").shell("true")).await;
+    drop(plain_probe);
+    let status = aware_probe.run(task("next").shell("true")).await;
     assert_eq!(status.state(), TaskState::TaskFinished);
 }
 
@@ -152,26 +157,26 @@ async fn agent_resources_may_grow_but_not_shrink() {
     probe.until_running("waits").await;
     let resources = |cpus: u32| format!("cpus:{cpus};mem:65536;disk:65536;ports:[31000-31999]");
 
-    let refused = |cluster: &mut Cluster, cpus: u32| {
+    let restart_error = |cluster: &mut Cluster, cpus: u32| {
         cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
         cluster.options().resources = resources(cpus);
         cluster.start_agent_alone().expect_err("the agent should refuse to start").to_string()
     };
-    let message = refused(&mut cluster, 65);
+    let message = restart_error(&mut cluster, 65);
     assert!(message.contains("the agent's resources changed from"), "{message}");
     assert!(message.contains("--reconfiguration-policy=additive"), "{message}");
     cluster.options().agent_flags = vec!["--reconfiguration-policy=additive".to_owned()];
-    let message = refused(&mut cluster, 63);
-    let sentence = "the agent's resource cpus changed from 'cpus:64' to 'cpus:63' since it joined the \
+    let message = restart_error(&mut cluster, 63);
+    let expected = "the agent's resource cpus changed from 'cpus:64' to 'cpus:63' since it joined the \
                     cluster; restore the old value, or remove the work directory to join as a new agent";
-    assert!(message.contains(sentence), "{message}");
+    assert!(message.contains(expected), "{message}");
 
     cluster.options().resources = resources(65) + ";slots:2";
     cluster.options().agent_flags.extend(["--attributes".to_owned(), "rack:a1".to_owned()]);
     cluster.start_agent().expect("the agent should start with more resources");
-    let listed = cluster.mezzo(&["agents"]).expect("mezzo should run");
-    let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
-    assert!(listed.contains("0.1 of 65"), "{listed}");
+    let output = cluster.mezzo(&["agents"]).expect("mezzo should run");
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(stdout.contains("0.1 of 65"), "{stdout}");
     signal_exit(&file);
     let status = probe.until_ended("waits").await;
     assert_eq!(
@@ -187,25 +192,25 @@ async fn agent_marked_gone_shuts_down_with_reason() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("t").shell("sleep 1000"));
     probe.until_running("t").await;
-    let listed = cluster.mezzo(&["--output", "json", "agents"]).expect("mezzo should run");
-    let listed: serde_json::Value =
-        serde_json::from_slice(&listed.stdout).expect("the JSON should parse");
-    let agent = listed[0]["agent_id"].as_str().expect("the agent id should be a string").to_owned();
+    let output = cluster.mezzo(&["--output", "json", "agents"]).expect("mezzo should run");
+    let agents: serde_json::Value =
+        serde_json::from_slice(&output.stdout).expect("the JSON should parse");
+    let agent = agents[0]["agent_id"].as_str().expect("the agent id should be a string").to_owned();
     let unknown = cluster.mezzo(&["mark-agent-gone", "nobody"]).expect("mezzo should run");
     let message = String::from_utf8_lossy(&unknown.stderr).into_owned();
     assert!(message.contains("knows no agent \"nobody\""), "{message}");
 
-    let marked = cluster.mezzo(&["mark-agent-gone", &agent]).expect("mezzo should run");
-    assert!(marked.status.success(), "{marked:?}");
+    let output = cluster.mezzo(&["mark-agent-gone", &agent]).expect("mezzo should run");
+    assert!(output.status.success(), "{output:?}");
     let status = probe.until_state("t", TaskState::TaskGoneByOperator).await;
     assert_eq!(status.reason(), Reason::AgentRemovedByOperator);
-    let ended = cluster.agent_ended().expect("the agent should exit");
-    assert!(!ended.success());
+    let exit_status = cluster.wait_for_agent_exit().expect("the agent should exit");
+    assert!(!exit_status.success());
     assert!(cluster.logs().contains("was marked gone by an operator"), "{}", cluster.logs());
     assert!(cluster.container_cgroups().is_empty(), "the agent's tasks should have been killed");
-    let listed = cluster.mezzo(&["agents"]).expect("mezzo should run");
-    let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
-    assert!(listed.contains("gone"), "{listed}");
+    let output = cluster.mezzo(&["agents"]).expect("mezzo should run");
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(stdout.contains("gone"), "{stdout}");
     // The host can join again as a new agent.
     cluster.start_agent().expect("the agent should join as a new agent");
     let status = probe.run(task("next").shell("true")).await;

@@ -56,17 +56,21 @@ fn command(arguments: &[&str]) -> Command {
 fn package_unit_tests_pass() {
     let out = python(&["-W", "error", "-m", "unittest", "discover", "tests"]);
     assert!(out.contains("\nOK"), "{out}");
-    let ran = out.lines().find_map(|line| line.strip_prefix("Ran ")?.split(' ').next());
-    assert!(ran.and_then(|count| count.parse().ok()).is_some_and(|count: u32| count > 20), "{out}");
+    let test_count = out.lines().find_map(|line| line.strip_prefix("Ran ")?.split(' ').next());
+    assert!(
+        test_count.and_then(|count| count.parse().ok()).is_some_and(|count: u32| count > 20),
+        "{out}"
+    );
 }
 
 #[test]
 fn installed_package_exports_every_message() {
-    let installed = python(&["-c", "import mezzo, mezzo.v1.task_pb2 as t; print(mezzo.__file__)"]);
-    assert!(Path::new(installed.trim()).starts_with(&*ENVIRONMENT), "{installed}");
-    let listed = python(&["-c", "from mezzo import v1; print('\\n'.join(v1.__all__))"]);
+    let install_path =
+        python(&["-c", "import mezzo, mezzo.v1.task_pb2 as t; print(mezzo.__file__)"]);
+    assert!(Path::new(install_path.trim()).starts_with(&*ENVIRONMENT), "{install_path}");
+    let exported_names = python(&["-c", "from mezzo import v1; print('\\n'.join(v1.__all__))"]);
     let directory = Path::new(PACKAGE).join("../../proto/mezzo/v1");
-    let mut seen = 0;
+    let mut checked_count = 0;
     for entry in std::fs::read_dir(directory).expect("the directory should be readable") {
         let text = std::fs::read_to_string(entry.expect("the entry should be readable").path())
             .expect("the file should be readable");
@@ -75,11 +79,14 @@ fn installed_package_exports_every_message() {
         }
         let names = text.lines().filter_map(|line| line.strip_prefix("message "));
         for name in names.filter_map(|rest| rest.split([' ', '{']).next()) {
-            assert!(listed.lines().any(|line| line == name), "{name} is missing");
-            seen += 1;
+            assert!(exported_names.lines().any(|line| line == name), "{name} is missing");
+            checked_count += 1;
         }
     }
-    assert!(seen > 50, "only {seen} protobuf messages were checked; expected more than 50");
+    assert!(
+        checked_count > 50,
+        "only {checked_count} protobuf messages were checked; expected more than 50"
+    );
 }
 
 #[test]
@@ -122,10 +129,11 @@ fn framework_authenticates_with_credential() {
     let keys = Keys::new();
     let cluster = keys.cluster();
     let hello = ["examples/hello.py", cluster.address()];
-    let refused = output(&mut command(&hello)).expect("Python should run");
-    let stderr = String::from_utf8_lossy(&refused.stderr);
+    let unauthenticated = output(&mut command(&hello)).expect("Python should run");
+    let stderr = String::from_utf8_lossy(&unauthenticated.stderr);
     assert!(
-        !refused.status.success() && stderr.contains("refused the subscription with status 401"),
+        !unauthenticated.status.success()
+            && stderr.contains("refused the subscription with status 401"),
         "{stderr}"
     );
     let credential = keys.path("ops").display().to_string();
@@ -139,8 +147,10 @@ fn framework_authenticates_with_credential() {
 fn framework_uses_tls_and_rejects_impostor() {
     let _ = &*ENVIRONMENT;
     let certificates = Certificates::new();
-    let as_ops = [("MEZZO_TLS_CA", "ca"), ("MEZZO_TLS_CERT", "ops"), ("MEZZO_TLS_KEY", "ops-key")];
-    let as_ops = as_ops.map(|(name, file)| (name, certificates.path(&format!("{file}.pem"))));
+    let ops_variables =
+        [("MEZZO_TLS_CA", "ca"), ("MEZZO_TLS_CERT", "ops"), ("MEZZO_TLS_KEY", "ops-key")];
+    let ops_variables =
+        ops_variables.map(|(name, file)| (name, certificates.path(&format!("{file}.pem"))));
     let start = |principal: &str| {
         let mut masters = Masters::prepare(1).expect("the master should be set up");
         let flags = certificates.flags_for(principal);
@@ -154,13 +164,13 @@ fn framework_uses_tls_and_rejects_impostor() {
     cluster.set_master(&masters.addresses());
     cluster.set_agent_flags(&certificates.flags_for("agent").each_ref().map(String::as_str));
     cluster.start_agent_alone().expect("the agent should start");
-    let out = python_with_env(&as_ops, &["examples/hello.py", masters.address(0)]);
+    let out = python_with_env(&ops_variables, &["examples/hello.py", masters.address(0)]);
     assert!(out.contains("hello.5: TASK_FINISHED"), "{out}");
 
     let impostor = start("agent");
     let mut hello = command(&["examples/hello.py", impostor.address(0)]);
     let mut hello =
-        hello.envs(as_ops).stderr(Stdio::piped()).spawn().expect("the process should start");
+        hello.envs(ops_variables).stderr(Stdio::piped()).spawn().expect("the process should start");
     let mut first_error = String::new();
     // The framework retries forever, so read its first error and kill it.
     BufReader::new(hello.stderr.take().expect("the output should be piped"))

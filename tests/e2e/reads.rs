@@ -14,13 +14,13 @@ use prost::Message;
 use serde_json::{Value, json};
 
 /// An HTTP response whose body has not been read yet.
-struct Answer {
+struct HttpResponse {
     code: u16,
     headers: BTreeMap<String, String>,
     reader: BufReader<TcpStream>,
 }
 
-impl Answer {
+impl HttpResponse {
     fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", String::as_str)
     }
@@ -74,7 +74,7 @@ fn send_request(
     path: &str,
     headers: &[(&str, &str)],
     body: &[u8],
-) -> Answer {
+) -> HttpResponse {
     let mut stream = TcpStream::connect(address).expect("connect should succeed");
     stream.set_read_timeout(Some(Duration::from_secs(60))).expect("the timeout should be set");
     let mut head = format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\n");
@@ -100,15 +100,15 @@ fn send_request(
         let Some((name, value)) = line.trim_end().split_once(": ") else { break };
         headers.insert(name.to_ascii_lowercase(), value.to_owned());
     }
-    Answer { code, headers, reader }
+    HttpResponse { code, headers, reader }
 }
 
-fn get(address: &str, path: &str) -> Answer {
+fn get(address: &str, path: &str) -> HttpResponse {
     send_request(address, "GET", path, &[], b"")
 }
 
 /// Sends a v1 call as JSON.
-fn call(address: &str, call: Value) -> Answer {
+fn call(address: &str, call: Value) -> HttpResponse {
     let headers = [("Content-Type", "application/json"), ("Accept", "application/json")];
     send_request(address, "POST", "/api/v1", &headers, call.to_string().as_bytes())
 }
@@ -116,11 +116,11 @@ fn call(address: &str, call: Value) -> Answer {
 /// Sends a v1 call as protobuf.
 fn call_protobuf(address: &str, kind: call::Type) -> Response {
     let call = Call { r#type: Some(kind as i32), ..Call::default() };
-    let kind = "application/x-protobuf";
-    let headers = [("Content-Type", kind), ("Accept", kind)];
-    let answer = send_request(address, "POST", "/api/v1", &headers, &call.encode_to_vec());
-    assert_eq!((answer.code, answer.header("content-type")), (200, kind));
-    Response::decode(&*answer.body()).expect("the response should decode")
+    let content_type = "application/x-protobuf";
+    let headers = [("Content-Type", content_type), ("Accept", content_type)];
+    let response = send_request(address, "POST", "/api/v1", &headers, &call.encode_to_vec());
+    assert_eq!((response.code, response.header("content-type")), (200, content_type));
+    Response::decode(&*response.body()).expect("the response should decode")
 }
 
 /// Starts a cluster and runs the task `web` on it.
@@ -165,9 +165,9 @@ fn master_answers_read_calls_in_json_and_protobuf() {
         (call::Type::GetRoles, "get_roles"),
     ] {
         let name = kind.as_str_name();
-        let answer = call(address, json!({"type": name})).json();
-        assert_eq!(answer["type"], name);
-        assert!(answer[field].is_object(), "{name}: {answer}");
+        let response = call(address, json!({"type": name})).json();
+        assert_eq!(response["type"], name);
+        assert!(response[field].is_object(), "{name}: {response}");
         // Repeat the call in protobuf. Compare only the response's type, because the cluster's state may have changed
         // since the JSON call.
         let protobuf = call_protobuf(address, kind);
@@ -212,19 +212,19 @@ fn master_serves_legacy_endpoints() {
         assert_eq!(summary["frameworks"][0]["slave_ids"][0], summary["slaves"][0]["id"]);
         let slaves = get("/slaves").json();
         let id = slaves["slaves"][0]["id"].as_str().expect("the id should be a string").to_owned();
-        let full = &slaves["slaves"][0]["used_resources_full"];
-        assert_eq!(full[0]["scalar"]["value"], 0.5);
-        let one = get(&format!("/slaves?slave_id={id}")).json();
-        assert_eq!(one["slaves"].as_array().map(Vec::len), Some(1));
-        let none = get("/slaves?slave_id=nobody").json();
-        assert_eq!(none["slaves"], json!([]));
+        let used_resources = &slaves["slaves"][0]["used_resources_full"];
+        assert_eq!(used_resources[0]["scalar"]["value"], 0.5);
+        let filtered = get(&format!("/slaves?slave_id={id}")).json();
+        assert_eq!(filtered["slaves"].as_array().map(Vec::len), Some(1));
+        let unmatched = get("/slaves?slave_id=nobody").json();
+        assert_eq!(unmatched["slaves"], json!([]));
         let frameworks = get("/frameworks").json();
         let id = frameworks["frameworks"][0]["id"]
             .as_str()
             .expect("the id should be a string")
             .to_owned();
-        let one = get(&format!("/frameworks?framework_id={id}")).json();
-        assert_eq!(one["frameworks"][0]["tasks"][0]["id"], "web");
+        let filtered = get(&format!("/frameworks?framework_id={id}")).json();
+        assert_eq!(filtered["frameworks"][0]["tasks"][0]["id"], "web");
         for query in ["", "?limit=1", "?task_id=web", "?order=asc&offset=0"] {
             assert_eq!(get(&format!("/tasks{query}")).json()["tasks"][0]["id"], "web", "{query}");
         }
@@ -268,9 +268,9 @@ fn agent_answers_read_calls() {
         ("GET_AGENT", "get_agent"),
         ("GET_RESOURCE_PROVIDERS", "get_resource_providers"),
     ] {
-        let answer = call(address, json!({"type": name})).json();
-        assert_eq!(answer["type"], name);
-        assert!(answer[field].is_object(), "{name}: {answer}");
+        let response = call(address, json!({"type": name})).json();
+        assert_eq!(response["type"], name);
+        assert!(response[field].is_object(), "{name}: {response}");
     }
     for path in ["/state", "/slave(1)/state", "/state.json"] {
         let state = get(address, path).json();
@@ -325,11 +325,11 @@ impl Mirror {
 fn subscribers_receive_events_in_json_protobuf_and_grpc() {
     let mut cluster = cluster();
     let address = cluster.address().to_owned();
-    let streams = ["application/json", "application/x-protobuf"].map(|kind| {
-        let headers = [("Content-Type", "application/json"), ("Accept", kind)];
+    let streams = ["application/json", "application/x-protobuf"].map(|content_type| {
+        let headers = [("Content-Type", "application/json"), ("Accept", content_type)];
         let stream =
             send_request(&address, "POST", "/api/v1", &headers, br#"{"type":"SUBSCRIBE"}"#);
-        assert_eq!((stream.code, stream.header("content-type")), (200, kind));
+        assert_eq!((stream.code, stream.header("content-type")), (200, content_type));
         assert_eq!(stream.header("transfer-encoding"), "chunked");
         stream
     });
@@ -340,14 +340,14 @@ fn subscribers_receive_events_in_json_protobuf_and_grpc() {
     let output = cluster.mezzo(&["kill", "db"]).expect("mezzo should run");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     for mut stream in streams {
-        let json = stream.header("content-type") == "application/json";
+        let is_json = stream.header("content-type") == "application/json";
         let (mut decoder, mut mirror) = (Decoder::new(1 << 20), Mirror::default());
         while !mirror.has_state("db", TaskState::TaskKilled) {
             decoder.push(&stream.chunk());
             while let Some(record) =
                 decoder.next_record().expect("the stream should be valid RecordIO")
             {
-                mirror.apply(match json {
+                mirror.apply(match is_json {
                     true => mezzo_proto::json::from_slice(&record).expect("the JSON should parse"),
                     false => Event::decode(record).expect("the event should decode"),
                 });
@@ -391,8 +391,8 @@ fn subscribers_receive_events_in_json_protobuf_and_grpc() {
         );
         assert_eq!(mirror.kinds, [event::Type::Subscribed]);
         assert!(mirror.has_state("web", TaskState::TaskRunning));
-        let killed = cluster.mezzo(&["kill", "web"]).expect("mezzo should run");
-        assert!(killed.status.success(), "{}", String::from_utf8_lossy(&killed.stderr));
+        let output = cluster.mezzo(&["kill", "web"]).expect("mezzo should run");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         while !mirror.has_state("web", TaskState::TaskKilled) {
             mirror.apply(
                 events

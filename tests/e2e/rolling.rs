@@ -35,18 +35,18 @@ impl OlderRelease {
 fn formats(masters: &Masters) -> Option<Vec<(Value, u64, u64)>> {
     let output = masters.mezzo(&["--output", "json", "masters"]).expect("mezzo should run");
     let rows: Vec<Value> = serde_json::from_slice(&output.stdout).ok()?;
-    let row = |row: &Value| {
+    let parse_row = |row: &Value| {
         Some((row["release"].clone(), row["format"].as_u64()?, row["cluster_format"].as_u64()?))
     };
-    rows.iter().map(row).collect()
+    rows.iter().map(parse_row).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_upgrade_raises_format_and_keeps_tasks() {
     let older = OlderRelease::find();
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
-    let list = masters.addresses();
-    let common_flags = ["--initial-cluster", &list, "--root-submissions"];
+    let addresses = masters.addresses();
+    let common_flags = ["--initial-cluster", &addresses, "--root-submissions"];
     for index in 0..3 {
         masters.set_program(index, older.program.clone());
         masters
@@ -55,7 +55,7 @@ async fn rolling_upgrade_raises_format_and_keeps_tasks() {
     }
     masters.leader().expect("a master should be leader");
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
-    cluster.set_master(&list);
+    cluster.set_master(&addresses);
     cluster.start_agent_alone().expect("the agent should start");
     wait_for_agent(&mut masters);
     let mut probe = Probe::connect(&cluster).await;
@@ -72,7 +72,7 @@ async fn rolling_upgrade_raises_format_and_keeps_tasks() {
             reported.iter().all(|(_, _, format)| *format == 1),
             "the format should stay 1 with {index} upgraded masters: {reported:?}"
         );
-        masters.end(index, Signal::SIGTERM).expect("the master should exit");
+        masters.signal_and_wait(index, Signal::SIGTERM).expect("the master should exit");
         masters.set_program(index, None);
         masters.start(index, &common_flags).expect("the newer master should start");
         masters.leader().expect("a master should be leader");
@@ -82,34 +82,34 @@ async fn rolling_upgrade_raises_format_and_keeps_tasks() {
     }
     masters
         .wait("the cluster's format to be upgraded", |masters| {
-            let all = formats(masters)?;
+            let rows = formats(masters)?;
             let is_upgraded = |(release, supported, format): &(Value, u64, u64)| {
                 release.is_string() && (*supported, *format) == (2, 2)
             };
-            (all.len() == 3 && all.iter().all(is_upgraded)).then_some(())
+            (rows.len() == 3 && rows.iter().all(is_upgraded)).then_some(())
         })
         .expect("the wait should succeed");
 
     // The cluster now uses registry format 2, so a master of the older release cannot rejoin, with or without its data.
     let leader = masters.leader().expect("a master should be leader");
     let old = (leader + 1) % 3;
-    masters.end(old, Signal::SIGTERM).expect("the master should exit");
+    masters.signal_and_wait(old, Signal::SIGTERM).expect("the master should exit");
     masters.set_program(old, older.program.clone());
     let flags = [&common_flags[..], &older.flags].concat();
-    let refused =
-        masters.startup_error(old, &[], &flags).expect("the master should refuse to start");
-    assert!(refused.contains("format 2"), "{refused}");
+    let error = masters.startup_error(old, &[], &flags).expect("the master should refuse to start");
+    assert!(error.contains("format 2"), "{error}");
     masters.lose_disk(old).expect("the work directory should be deleted");
-    let others = masters.address(leader).to_owned();
-    let refused = masters
-        .startup_error(old, &["join", &others], &older.flags)
+    let leader_address = masters.address(leader).to_owned();
+    let error = masters
+        .startup_error(old, &["join", &leader_address], &older.flags)
         .expect("the master should refuse to start");
-    assert!(refused.contains("the cluster uses registry format 2"), "{refused}");
+    assert!(error.contains("the cluster uses registry format 2"), "{error}");
 
-    assert!(probe.end_of("sleeper").is_none(), "the task should still be running");
+    assert!(probe.terminal_status("sleeper").is_none(), "the task should still be running");
     std::fs::write(&go_file, "").expect("the write should succeed");
     let status = probe.until_ended("sleeper").await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
-    let ends = probe.updates["sleeper"].iter().filter(|s| mezzo_sdk::is_terminal(s.state()));
-    assert_eq!(ends.count(), 1);
+    let terminal_updates =
+        probe.updates["sleeper"].iter().filter(|s| mezzo_sdk::is_terminal(s.state()));
+    assert_eq!(terminal_updates.count(), 1);
 }

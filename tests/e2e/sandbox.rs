@@ -42,20 +42,20 @@ fn request(cluster: &Cluster, method: &str, path: &str, body: &str) -> (u16, Vec
         body.len()
     )
     .expect("the request should be sent");
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).expect("the stream should be read to its end");
-    let split = answer
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).expect("the stream should be read to its end");
+    let head_end = response
         .windows(4)
         .position(|window| window == b"\r\n\r\n")
         .expect("the response should have a header");
-    let head = String::from_utf8_lossy(&answer[..split]).into_owned();
+    let head = String::from_utf8_lossy(&response[..head_end]).into_owned();
     let code = head
         .split(' ')
         .nth(1)
         .expect("the response should have a status code")
         .parse()
         .expect("the text should be a number");
-    (code, answer[split + 4..].to_vec())
+    (code, response[head_end + 4..].to_vec())
 }
 
 fn get(cluster: &Cluster, path: &str) -> (u16, String) {
@@ -107,13 +107,13 @@ async fn rotation_does_not_lose_or_duplicate_lines() {
         .wait("the files to have every line once", complete)
         .expect("the wait should succeed");
     assert!(rotated_files >= 10, "expected at least 10 log files, found {rotated_files}");
-    let followed =
+    let follower_output =
         follower.await.expect("the log follower should not panic").expect("mezzo logs should exit");
-    let stderr = String::from_utf8_lossy(&followed.stderr).into_owned();
+    let stderr = String::from_utf8_lossy(&follower_output.stderr).into_owned();
     assert!(
-        followed.stdout == expected,
+        follower_output.stdout == expected,
         "`mezzo logs -f` printed wrong output, {} bytes: {stderr}",
-        followed.stdout.len()
+        follower_output.stdout.len()
     );
     let later = cluster.mezzo(&["logs", "writer"]).expect("mezzo should run");
     assert!(later.stdout == expected, "{}", String::from_utf8_lossy(&later.stderr));
@@ -141,8 +141,8 @@ async fn output_is_bounded_and_follower_survives_agent_restart() {
     let mut follower =
         cluster.mezzo_in_background(&["logs", "-f", "chatty"]).expect("mezzo should start");
     let mut output = follower.stdout.take().expect("the output should be piped");
-    let mut followed = vec![0; 300_000];
-    for (i, chunk) in followed.chunks_mut(60_000).enumerate() {
+    let mut received = vec![0; 300_000];
+    for (i, chunk) in received.chunks_mut(60_000).enumerate() {
         std::fs::write(format!("{}.{}", go_file.display(), i + 1), "")
             .expect("the write should succeed");
         output.read_exact(chunk).expect("the task's output should arrive");
@@ -154,12 +154,12 @@ async fn output_is_bounded_and_follower_survives_agent_restart() {
     cluster.start_agent().expect("the agent should restart");
     std::fs::write(&go_file, "").expect("the write should succeed");
     probe.until_ended("chatty").await;
-    output.read_to_end(&mut followed).expect("the stream should be read to its end");
-    let ended = output_of(follower).expect("the process should exit");
-    let stderr = String::from_utf8_lossy(&ended.stderr).into_owned();
+    output.read_to_end(&mut received).expect("the stream should be read to its end");
+    let follower_output = output_of(follower).expect("the process should exit");
+    let stderr = String::from_utf8_lossy(&follower_output.stderr).into_owned();
     let mut expected = vec![b'a'; 300_000];
     expected.extend(b"end\n");
-    assert!(followed == expected, "{} bytes: {stderr}", followed.len());
+    assert!(received == expected, "{} bytes: {stderr}", received.len());
     assert!(
         !sandbox.join("stdout.3").exists(),
         "rotation should keep only the configured number of files"
@@ -344,8 +344,8 @@ async fn files_endpoints_behave_like_mesos() {
         ),
         ("/files/nonsense?path=/".to_owned(), 404, "no endpoint"),
     ] {
-        let (got, body) = get(&cluster, &path);
-        assert!(got == code && body.contains(fragment), "{path}: {got} {body}");
+        let (actual_code, body) = get(&cluster, &path);
+        assert!(actual_code == code && body.contains(fragment), "{path}: {actual_code} {body}");
     }
     assert_eq!(
         request(&cluster, "POST", "/files/browse", "").0,
@@ -357,11 +357,11 @@ async fn files_endpoints_behave_like_mesos() {
         let (code, body) = request(&cluster, "POST", "/api/v1", &body);
         (code, serde_json::from_slice(&body).unwrap_or_default())
     };
-    let (code, listed) =
+    let (code, listing) =
         call(format!(r#"{{"type":"LIST_FILES","list_files":{{"path":"{runs}/latest/sub"}}}}"#));
     assert_eq!(code, 200);
-    let infos = &listed["list_files"]["file_infos"];
-    assert_eq!(infos[0]["path"], format!("{runs}/latest/sub/a b").as_str(), "{listed}");
+    let infos = &listing["list_files"]["file_infos"];
+    assert_eq!(infos[0]["path"], format!("{runs}/latest/sub/a b").as_str(), "{listing}");
     let (code, response) = call(format!(
         r#"{{"type":"READ_FILE","read_file":{{"path":"{stdout}","offset":2,"length":4}}}}"#
     ));

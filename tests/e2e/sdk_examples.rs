@@ -63,7 +63,7 @@ pub(crate) fn keeps_one_task_running(service: impl Fn(&str, &Path) -> Command) {
     let mut second = start();
     let (found, _output) = read_first_update(&mut second);
     assert_eq!(found, task);
-    let running = |cluster: &Cluster| {
+    let running_task_ids = |cluster: &Cluster| {
         let tasks = cluster.get(cluster.address(), "/tasks").expect("GET should succeed");
         let tasks: serde_json::Value = serde_json::from_str(&tasks).expect("the JSON should parse");
         let tasks = tasks["tasks"].as_array().expect("the JSON value should be an array").clone();
@@ -72,15 +72,17 @@ pub(crate) fn keeps_one_task_running(service: impl Fn(&str, &Path) -> Command) {
             running.map(|task| task["id"].as_str().expect("the id should be a string").to_owned()),
         )
     };
-    let runs = |cluster: &Cluster| (running(cluster) == [task.as_str()]).then_some(());
-    cluster.wait("one running task", runs).expect("the task should be launched once");
-    let killed = cluster.mezzo(&["kill", &task]).expect("mezzo should run");
-    assert!(killed.status.success(), "{killed:?}");
-    let replaced = |cluster: &Cluster| running(cluster).iter().any(|id| *id != task).then_some(());
-    let replaced = cluster.wait("a replacement task", replaced);
+    let is_only_task =
+        |cluster: &Cluster| (running_task_ids(cluster) == [task.as_str()]).then_some(());
+    cluster.wait("one running task", is_only_task).expect("the task should be launched once");
+    let output = cluster.mezzo(&["kill", &task]).expect("mezzo should run");
+    assert!(output.status.success(), "{output:?}");
+    let has_replacement =
+        |cluster: &Cluster| running_task_ids(cluster).iter().any(|id| *id != task).then_some(());
+    let wait_result = cluster.wait("a replacement task", has_replacement);
     second.kill().expect("the process should be killed");
     end_of(&mut second).expect("the process should exit");
-    replaced.expect("a replacement task should be launched");
+    wait_result.expect("a replacement task should be launched");
 }
 
 #[test]
@@ -132,7 +134,7 @@ async fn all_transports_return_same_responses() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("sleeper").shell("sleep 1000"));
     probe.until_running("sleeper").await;
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for transport in [Transport::Grpc, Transport::Http, Transport::HttpJson] {
         let master = Master::connect_over(transport, cluster.address())
             .await
@@ -143,20 +145,20 @@ async fn all_transports_return_same_responses() {
         let agent = mezzo_sdk::Agent::connect_over(transport, cluster.agent_address());
         let agent = agent.await.expect("the client should connect to the agent");
         let executors = agent.executors().await.expect("GET_EXECUTORS should succeed");
-        let refused = agent
+        let error = agent
             .list_files("/nowhere")
             .await
             .expect_err("listing a missing directory should fail");
-        assert!(refused.is_not_found(), "over {transport}: {refused}");
-        answers.push((tasks, executors, refused.to_string()));
+        assert!(error.is_not_found(), "over {transport}: {error}");
+        responses.push((tasks, executors, error.to_string()));
     }
-    assert_eq!(answers[0], answers[1]);
-    // `answers[2]` arrived as JSON, which fills in the defaults of unset fields. Convert the protobuf answer to JSON
-    // and back, so that it has those defaults too.
-    let (tasks, executors, refused) = &answers[0];
+    assert_eq!(responses[0], responses[1]);
+    // `responses[2]` arrived as JSON, which fills in the defaults of unset fields. Convert the protobuf response
+    // to JSON and back, so that it has those defaults too.
+    let (tasks, executors, error) = &responses[0];
     let tasks = json::from_slice(&json::to_vec(tasks)).expect("the JSON should round-trip");
     let executors = json::from_slice(&json::to_vec(executors)).expect("the JSON should round-trip");
-    assert_eq!((tasks, executors, refused.clone()), answers[2]);
+    assert_eq!((tasks, executors, error.clone()), responses[2]);
     probe.calls.teardown().await.expect("TEARDOWN should succeed");
 }
 

@@ -110,7 +110,7 @@ async fn secrets_are_visible_only_to_task() {
     let mut found = Vec::new();
     find_files_with_secrets(cluster.directory(), &mut found);
     assert_eq!(found, [""; 0]);
-    assert_eq!(probe.end_of("knows"), None);
+    assert_eq!(probe.terminal_status("knows"), None);
     cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
     find_files_with_secrets(cluster.directory(), &mut found);
     assert_eq!(found, [""; 0]);

@@ -7,7 +7,7 @@ use crate::http::{JSON, SCHEDULER, request};
 /// A size in bytes that exceeds the maximum size of a log entry.
 const HUGE: usize = 17_000_000;
 
-fn subscribe(name: &str, failover_timeout: u32) -> String {
+fn subscribe_body(name: &str, failover_timeout: u32) -> String {
     format!(
         r#"{{"type":"SUBSCRIBE","subscribe":{{"framework_info":{{"user":"root","name":"{name}","failover_timeout":{failover_timeout}}}}}}}"#
     )
@@ -18,9 +18,9 @@ fn oversized_request_does_not_crash_master() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let leader = cluster.master_pid();
 
-    let body = subscribe(&"n".repeat(HUGE), 0);
-    let mut answer = request(&cluster, "POST", SCHEDULER, &[JSON], body.as_bytes());
-    let event = String::from_utf8_lossy(&answer.record()).into_owned();
+    let body = subscribe_body(&"n".repeat(HUGE), 0);
+    let mut response = request(&cluster, "POST", SCHEDULER, &[JSON], body.as_bytes());
+    let event = String::from_utf8_lossy(&response.record()).into_owned();
     assert!(event.contains("framework_info has"), "{event}");
 
     let machines = (0..900_000).map(|number| format!(r#"{{"hostname":"m{number}"}}"#));
@@ -29,13 +29,13 @@ fn oversized_request_does_not_crash_master() {
         r#"{{"windows":[{{"machine_ids":[{machines}],"unavailability":{{"start":{{"nanoseconds":1}}}}}}]}}"#
     );
     let path = "/maintenance/schedule";
-    let answer = request(&cluster, "POST", path, &[JSON], schedule.as_bytes());
-    assert_eq!((answer.code, answer.body().contains("replicated log")), (413, true));
+    let response = request(&cluster, "POST", path, &[JSON], schedule.as_bytes());
+    assert_eq!((response.code, response.body().contains("replicated log")), (413, true));
 
     let weights = (0..1_200_000).map(|number| format!(r#"{{"role":"r{number}","weight":2}}"#));
     let weights = format!("[{}]", weights.collect::<Vec<_>>().join(","));
-    let answer = request(&cluster, "PUT", "/weights", &[JSON], weights.as_bytes());
-    assert_eq!((answer.code, answer.body().contains("replicated log")), (413, true));
+    let response = request(&cluster, "PUT", "/weights", &[JSON], weights.as_bytes());
+    assert_eq!((response.code, response.body().contains("replicated log")), (413, true));
 
     assert_eq!(cluster.master_pid(), leader);
     let run = cluster.mezzo(&["run", "--", "true"]).expect("mezzo should run");
@@ -48,7 +48,7 @@ fn lists_disconnected_frameworks_of_maximum_size() {
     // Use a framework name of nearly the maximum size, to make the master's list of frameworks as large as possible.
     let name = "n".repeat(65_000);
     for _ in 0..1_010 {
-        let body = subscribe(&name, 31_536_000);
+        let body = subscribe_body(&name, 31_536_000);
         request(&cluster, "POST", SCHEDULER, &[JSON], body.as_bytes()).record();
     }
     let disconnected = |cluster: &Cluster| {
@@ -58,9 +58,9 @@ fn lists_disconnected_frameworks_of_maximum_size() {
     cluster
         .wait("the number of disconnected frameworks to drop to the limit", disconnected)
         .expect("1000 frameworks should remain");
-    let listed = cluster.mezzo(&["frameworks", "--output", "json"]).expect("mezzo should run");
-    assert!(listed.status.success(), "{}", String::from_utf8_lossy(&listed.stderr));
-    let listed: serde_json::Value =
-        serde_json::from_slice(&listed.stdout).expect("the JSON should parse");
-    assert_eq!(listed.as_array().map(Vec::len), Some(1000));
+    let output = cluster.mezzo(&["frameworks", "--output", "json"]).expect("mezzo should run");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let frameworks: serde_json::Value =
+        serde_json::from_slice(&output.stdout).expect("the JSON should parse");
+    assert_eq!(frameworks.as_array().map(Vec::len), Some(1000));
 }

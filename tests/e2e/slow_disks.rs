@@ -8,14 +8,14 @@ use mezzo_tests::{Cluster, Disk, Options, Speed, Throttle};
 use crate::disks::{SMALL_DISK_MIB, assert_expected_exit, create_go_file, script_until_go_file};
 use crate::framework::{Probe, task};
 
-/// Master and agent consider each other lost after `PINGS` missed pings at this interval.
-const PING: Duration = Duration::from_secs(1);
-const PINGS: u32 = 6;
+/// Master and agent consider each other lost after `MAX_MISSED_PINGS` missed pings at this interval.
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_MISSED_PINGS: u32 = 6;
 
 fn prepare() -> Cluster {
     let master_flags = vec![
-        format!("--agent-ping-timeout={}secs", PING.as_secs()),
-        format!("--max-agent-ping-timeouts={PINGS}"),
+        format!("--agent-ping-timeout={}secs", PING_INTERVAL.as_secs()),
+        format!("--max-agent-ping-timeouts={MAX_MISSED_PINGS}"),
     ];
     Cluster::prepare(Options { master_flags, ..Options::default() })
         .expect("the cluster should be set up")
@@ -43,7 +43,7 @@ async fn check_slow_disk(mut cluster: Cluster, daemon: Daemon) {
     create_go_file(&cluster);
     probe.launch(task("waits").shell("exit 4"));
     let address = daemon.address;
-    let agent_timeout_s = (PING * (PINGS + 1)).as_secs_f64();
+    let agent_timeout_s = (PING_INTERVAL * (MAX_MISSED_PINGS + 1)).as_secs_f64();
     let poller = tokio::task::spawn_blocking(move || {
         let health = cluster.wait("the disk to be stuck for a while", |cluster| {
             let health = cluster.get(&address, "/health").ok()?;
@@ -74,8 +74,10 @@ async fn check_slow_disk(mut cluster: Cluster, daemon: Daemon) {
     let after = probe.run(task("after").shell("true")).await;
     assert_eq!(after.state(), TaskState::TaskFinished, "{after:?}");
     for (id, updates) in &probe.updates {
-        let endings = updates.iter().filter(|status| mezzo_sdk::is_terminal(status.state()));
-        let uuids: std::collections::BTreeSet<_> = endings.map(|status| &status.uuid).collect();
+        let terminal_updates =
+            updates.iter().filter(|status| mezzo_sdk::is_terminal(status.state()));
+        let uuids: std::collections::BTreeSet<_> =
+            terminal_updates.map(|status| &status.uuid).collect();
         assert_eq!(uuids.len(), 1, "task {id} should end once: {updates:?}");
         let lost = updates.iter().any(|status| status.state() == TaskState::TaskUnreachable);
         assert!(!lost, "{id}: {updates:?}");

@@ -13,18 +13,19 @@ async fn task_survives_agent_crash_with_exact_exit_code() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let [go_file, end_file] = ["go", "end"].map(|name| cluster.directory().join(name));
-    let until = |file: &Path| format!("while [ ! -e {} ]; do sleep 0.05; done", file.display());
-    probe.launch(task("waits").shell(format!("{}; exit 5", until(&go_file))));
-    probe.launch(task("ends").shell(format!("{}; exit 6", until(&end_file))));
+    let wait_script =
+        |file: &Path| format!("while [ ! -e {} ]; do sleep 0.05; done", file.display());
+    probe.launch(task("waits").shell(format!("{}; exit 5", wait_script(&go_file))));
+    probe.launch(task("ends").shell(format!("{}; exit 6", wait_script(&end_file))));
     probe.until_running("waits").await;
     probe.until_running("ends").await;
     assert_eq!(cluster.inits().len(), 2);
     cluster.kill_agent().expect("the agent should be killed");
     // Let the task named "ends" exit while the agent is down. Only its `mezzo-init` and the launcher see the exit.
     std::fs::write(&end_file, "").expect("the write should succeed");
-    let ended = cluster
+    let wait_result = cluster
         .wait("the unwatched task to end", |cluster| (cluster.inits().len() < 2).then_some(()));
-    ended.expect("the task should end while the agent is down");
+    wait_result.expect("the task should end while the agent is down");
     cluster.start_agent().expect("the agent should restart");
     let status = probe.until_ended("ends").await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(6));
@@ -80,7 +81,7 @@ async fn sigterm_leaves_tasks_running_and_sigusr1_ends_them() {
     cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
     assert!(!cluster.container_cgroups().is_empty(), "the task should still be running");
     cluster.start_agent().expect("the agent should restart");
-    assert!(probe.end_of("stays").is_none());
+    assert!(probe.terminal_status("stays").is_none());
     cluster.end_agent(Signal::SIGUSR1).expect("the agent should exit");
     let status = probe.until_ended("stays").await;
     assert_eq!(status.state(), TaskState::TaskLost);
@@ -96,8 +97,8 @@ fn agent_leaving_right_after_join_removes_cgroups() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     for _ in 0..5 {
         cluster.end_agent(nix::sys::signal::Signal::SIGUSR1).expect("the agent should exit");
-        let left = cluster.cgroups();
-        assert!(left.is_empty(), "{left:?}");
+        let leftover_cgroups = cluster.cgroups();
+        assert!(leftover_cgroups.is_empty(), "{leftover_cgroups:?}");
         cluster.start_agent().expect("the agent should join as a new agent");
     }
 }

@@ -22,7 +22,9 @@ async fn two_hundred_isolated_tasks_each_finish_once() {
         probe.launch(task(&format!("t.{n}")).shell(PRINT_ISOLATION));
     }
     probe
-        .until("200 endings", |probe| (0..200).all(|n| probe.end_of(&format!("t.{n}")).is_some()))
+        .until("200 endings", |probe| {
+            (0..200).all(|n| probe.terminal_status(&format!("t.{n}")).is_some())
+        })
         .await;
     // Run one more task as a barrier: any duplicate update of the 200 tasks would arrive before this task ends.
     probe.run(task("after").shell("true")).await;
@@ -30,9 +32,14 @@ async fn two_hundred_isolated_tasks_each_finish_once() {
     for n in 0..200 {
         let id = format!("t.{n}");
         let updates = &probe.updates[&id];
-        let endings: Vec<_> = updates.iter().filter(|s| is_terminal(s.state())).collect();
-        assert_eq!(endings.len(), 1, "task {id} should end once: {endings:?}");
-        assert_eq!(endings[0].state(), TaskState::TaskFinished, "{:?}", endings[0]);
+        let terminal_updates: Vec<_> = updates.iter().filter(|s| is_terminal(s.state())).collect();
+        assert_eq!(terminal_updates.len(), 1, "task {id} should end once: {terminal_updates:?}");
+        assert_eq!(
+            terminal_updates[0].state(),
+            TaskState::TaskFinished,
+            "{:?}",
+            terminal_updates[0]
+        );
         let states: Vec<_> = updates.iter().map(|s| s.state()).collect();
         assert!(
             states.windows(2).all(|pair| !is_terminal(pair[0])),
@@ -89,7 +96,10 @@ async fn exit_codes_and_signals_are_exact() {
     assert_eq!(status.state(), TaskState::TaskFailed);
     assert_eq!(status.reason(), Reason::ContainerLaunchFailed);
     assert!(status.message().contains("no-such-user"), "{}", status.message());
-    assert_eq!(cluster.logged(mezzo_tests::Daemon::Agent, "could not launch a container"), 2);
+    assert_eq!(
+        cluster.count_log_lines(mezzo_tests::Daemon::Agent, "could not launch a container"),
+        2
+    );
 }
 
 #[tokio::test]
@@ -98,7 +108,7 @@ async fn environment_matches_mesos_and_user_owns_sandbox() {
     let mut probe = Probe::connect(&cluster).await;
     let file = cluster.directory().join("payload");
     std::fs::write(&file, "fetched\n").expect("the write should succeed");
-    let test = "set -e; test \"$(cat payload)\" = fetched; test \"$GREETING\" = hello; \
+    let script = "set -e; test \"$(cat payload)\" = fetched; test \"$GREETING\" = hello; \
                 test \"$MESOS_TASK_ID\" = env; test -n \"$MESOS_FRAMEWORK_ID\"; \
                 test \"$MESOS_EXECUTOR_ID\" = env; test -n \"$MESOS_SLAVE_ID\"; \
                 test \"$MESOS_SANDBOX\" = \"$PWD\"; test \"$MESOS_DIRECTORY\" = \"$PWD\"; \
@@ -109,7 +119,7 @@ async fn environment_matches_mesos_and_user_owns_sandbox() {
         .env("GREETING", "hello")
         .user("nobody")
         .uri(file.display().to_string())
-        .shell(test);
+        .shell(script);
     let status = probe.run(task).await;
     let errors = cluster.mezzo(&["logs", "--stderr", "env"]).expect("mezzo should run");
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?} {errors:?}");
@@ -135,16 +145,16 @@ async fn killed_task_gets_sigterm_and_ends_promptly() {
     }
     // Wait until each shell has installed its trap.
     for id in ["handles", "ignores"] {
-        let up = || cluster.mezzo(&["logs", id]).is_ok_and(|output| output.stdout == b"up\n");
+        let has_trap = || cluster.mezzo(&["logs", id]).is_ok_and(|output| output.stdout == b"up\n");
         let deadline = Instant::now() + Duration::from_secs(30);
-        while !up() {
+        while !has_trap() {
             assert!(
                 Instant::now() < deadline,
                 "task {id} did not install its signal handler in time"
             );
         }
     }
-    let began = Instant::now();
+    let kill_time = Instant::now();
     for id in ["default", "handles", "ignores"] {
         let id = mezzo_sdk::v1::TaskId { value: id.to_owned() };
         probe.calls.kill(id, None, None).await.expect("KILL should succeed");
@@ -154,25 +164,25 @@ async fn killed_task_gets_sigterm_and_ends_promptly() {
         assert_eq!(status.state(), TaskState::TaskKilled, "{status:?}");
     }
     assert!(
-        began.elapsed() < Duration::from_secs(30),
+        kill_time.elapsed() < Duration::from_secs(30),
         "the tasks took too long to end after the kill"
     );
-    let end_of = |id: &str| {
+    let termination_of = |id: &str| {
         probe
-            .end_of(id)
+            .terminal_status(id)
             .and_then(|s| s.termination)
             .expect("the update should have termination details")
     };
-    assert_eq!(end_of("default").signal, Some(15));
-    assert_eq!(end_of("handles").exit_code, Some(7));
-    assert_eq!(end_of("ignores").signal, Some(9));
+    assert_eq!(termination_of("default").signal, Some(15));
+    assert_eq!(termination_of("handles").exit_code, Some(7));
+    assert_eq!(termination_of("ignores").signal, Some(9));
 }
 
 #[tokio::test]
 async fn time_limit_fails_task() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    probe.limit("late", Duration::from_millis(200));
+    probe.set_max_completion_time("late", Duration::from_millis(200));
     probe.launch(task("late").shell("sleep 1000"));
     let status = probe.until_ended("late").await;
     assert_eq!(status.state(), TaskState::TaskFailed, "{status:?}");

@@ -56,7 +56,7 @@ async fn tasks_survive_agent_and_master_upgrade() {
         assert_eq!(status.state(), TaskState::TaskFailed);
         assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
         let states: Vec<TaskState> = probe.updates[id].iter().map(|s| s.state()).collect();
-        let endings = states.iter().filter(|state| mezzo_sdk::is_terminal(**state)).count();
-        assert_eq!(endings, 1, "{id}: {states:?}");
+        let terminal_count = states.iter().filter(|state| mezzo_sdk::is_terminal(**state)).count();
+        assert_eq!(terminal_count, 1, "{id}: {states:?}");
     }
 }

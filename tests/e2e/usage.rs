@@ -117,8 +117,8 @@ async fn ebpf_counters_are_exact() {
     let stats_row = cluster
         .wait("the task to be refused a port", |cluster| {
             let output = cluster.mezzo(&stats).ok()?;
-            let failure = String::from_utf8_lossy(&output.stderr);
-            assert!(output.status.success(), "{failure}");
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            assert!(output.status.success(), "{stderr}");
             let stats_row = only_element(&output.stdout);
             (stats_row["port_denials"] != 0).then_some(stats_row)
         })
@@ -132,9 +132,9 @@ async fn ebpf_counters_are_exact() {
         // the headers of data packets and acknowledgements.
         assert!(tcp > Some(1 << 20) && tcp < Some(2 << 20), "{stats_row}");
     }
-    let off = stats_row["features_off"].to_string();
+    let features_off = stats_row["features_off"].to_string();
     assert!(
-        !["network", "ports", "scheduler"].iter().any(|name| off.contains(name)),
+        !["network", "ports", "scheduler"].iter().any(|name| features_off.contains(name)),
         "{stats_row}"
     );
     assert!(stats_row["run_queue_delay_p99_ns"].as_u64() >= Some(1024), "{stats_row}");

@@ -8,13 +8,13 @@ use std::path::PathBuf;
 use mezzo_tests::{Cluster, Options};
 use serde_json::{Value, json};
 
-use crate::http::{Answer, JSON, SCHEDULER, request};
+use crate::http::{HttpResponse, JSON, SCHEDULER, request};
 
 /// A subscribed framework with the role `db`.
 pub(crate) struct Client {
     framework: Option<String>,
     stream_id: String,
-    stream: Answer,
+    stream: HttpResponse,
     /// Events that arrived while the client waited for a different event.
     events: Vec<Value>,
 }
@@ -50,21 +50,21 @@ impl Client {
         let mut call = json!({"type": kind, "framework_id": {"value": self.framework}});
         call[field] = body;
         let headers = [JSON, ("Mesos-Stream-Id", self.stream_id.as_str())];
-        let answer = request(cluster, "POST", SCHEDULER, &headers, call.to_string().as_bytes());
-        let code = answer.code;
-        assert_eq!(code, 202, "{kind}: {}", answer.body());
+        let response = request(cluster, "POST", SCHEDULER, &headers, call.to_string().as_bytes());
+        let code = response.code;
+        assert_eq!(code, 202, "{kind}: {}", response.body());
     }
 
     /// Returns the next event of type `kind` that matches `wanted`. The caller must acknowledge task updates.
     fn until(&mut self, kind: &str, wanted: impl Fn(&Value) -> bool) -> Value {
-        let fits = |event: &Value| event["type"] == kind && wanted(event);
-        if let Some(index) = self.events.iter().position(fits) {
+        let is_match = |event: &Value| event["type"] == kind && wanted(event);
+        if let Some(index) = self.events.iter().position(is_match) {
             return self.events.remove(index);
         }
         loop {
             let event: Value =
                 serde_json::from_slice(&self.stream.record()).expect("the JSON should parse");
-            if fits(&event) {
+            if is_match(&event) {
                 return event;
             }
             self.events.push(event);
@@ -74,14 +74,14 @@ impl Client {
     /// Returns the next offer with a resource that matches `wanted`.
     pub(crate) fn offer(&mut self, wanted: impl Fn(&Value) -> bool) -> Value {
         let has_resource = |offer: &Value| {
-            offer["resources"].as_array().is_some_and(|all| all.iter().any(&wanted))
+            offer["resources"].as_array().is_some_and(|resources| resources.iter().any(&wanted))
         };
         let offers = |event: &Value| event["offers"]["offers"].as_array().cloned();
         let event = self.until("OFFERS", |event| {
             offers(event).is_some_and(|offers| offers.iter().any(has_resource))
         });
         offers(&event)
-            .and_then(|all| all.into_iter().find(has_resource))
+            .and_then(|offers| offers.into_iter().find(has_resource))
             .expect("a matching offer should have arrived")
     }
 
@@ -113,7 +113,7 @@ impl Client {
         }
     }
 
-    fn status_of(&mut self, operation: &str) -> Value {
+    fn operation_status(&mut self, operation: &str) -> Value {
         let event = self.until("UPDATE_OPERATION_STATUS", |event| {
             event["update_operation_status"]["status"]["operation_id"]["value"] == operation
         });
@@ -149,10 +149,10 @@ fn is_reserved(name: &'static str) -> impl Fn(&Value) -> bool {
 }
 
 fn launch(task: &str, offer: &Value, command: &str) -> Value {
-    let plain = |name: &str, amount: f64| json!({"name": name, "type": "SCALAR", "scalar": {"value": amount}});
+    let unreserved = |name: &str, amount: f64| json!({"name": name, "type": "SCALAR", "scalar": {"value": amount}});
     json!({"type": "LAUNCH", "launch": {"task_infos": [{
         "name": task, "task_id": {"value": task}, "agent_id": offer["agent_id"],
-        "resources": [plain("cpus", 0.1), plain("mem", 32.0), volume()],
+        "resources": [unreserved("cpus", 0.1), unreserved("mem", 32.0), volume()],
         "command": {"value": command},
     }]}})
 }
@@ -173,15 +173,19 @@ fn volume_survives_tasks_and_restarts_until_destroyed() {
     let offer = client.offer(|resource| resource["name"] == "disk");
     let reserve = json!({"type": "RESERVE", "reserve": {"resources": [reserved("disk", 100.0)]}});
     let create = json!({"type": "CREATE", "create": {"volumes": [volume()]}});
-    let write = launch("writer", &offer, "test -O data/. && echo precious > data/file");
-    client.accept(&cluster, &offer, json!([with_id(reserve, "r"), with_id(create, "c"), write]));
+    let launch_writer = launch("writer", &offer, "test -O data/. && echo precious > data/file");
+    client.accept(
+        &cluster,
+        &offer,
+        json!([with_id(reserve, "r"), with_id(create, "c"), launch_writer]),
+    );
     for operation in ["r", "c"] {
-        let status = client.status_of(operation);
+        let status = client.operation_status(operation);
         assert_eq!(status["state"], "OPERATION_FINISHED", "{status}");
         client.acknowledge_operation(&cluster, &status);
     }
-    let ended = client.end_of(&cluster, "writer");
-    assert_eq!(ended["state"], "TASK_FINISHED", "{ended}");
+    let status = client.end_of(&cluster, "writer");
+    assert_eq!(status["state"], "TASK_FINISHED", "{status}");
     let file = volume_dir(&cluster).join("file");
     assert_eq!(std::fs::read(&file).expect("the volume's data should exist"), b"precious\n");
 
@@ -193,16 +197,16 @@ fn volume_survives_tasks_and_restarts_until_destroyed() {
     let framework = client.framework.clone();
     let mut client = Client::subscribe(&cluster, framework.as_deref());
     let offer = client.offer(is_volume);
-    let read = launch("reader", &offer, "test \"$(cat data/file)\" = precious");
-    client.accept(&cluster, &offer, json!([read]));
-    let ended = client.end_of(&cluster, "reader");
-    assert_eq!(ended["state"], "TASK_FINISHED", "{ended}");
+    let launch_reader = launch("reader", &offer, "test \"$(cat data/file)\" = precious");
+    client.accept(&cluster, &offer, json!([launch_reader]));
+    let status = client.end_of(&cluster, "reader");
+    assert_eq!(status["state"], "TASK_FINISHED", "{status}");
 
     // Reconcile an operation that was already acknowledged.
     let reconcile =
         json!({"operations": [{"operation_id": {"value": "r"}, "agent_id": offer["agent_id"]}]});
     client.call(&cluster, "RECONCILE_OPERATIONS", "reconcile_operations", reconcile);
-    let status = client.status_of("r");
+    let status = client.operation_status("r");
     assert_eq!(
         status["state"], "OPERATION_UNKNOWN",
         "an acknowledged operation should be forgotten: {status}"
@@ -214,17 +218,17 @@ fn volume_survives_tasks_and_restarts_until_destroyed() {
     let duplicate = json!({"type": "CREATE", "create": {"volumes": [volume()]}});
     let operations = json!([with_id(duplicate, "taken"), with_id(destroy, "d")]);
     client.accept(&cluster, &offer, operations);
-    let refused = client.status_of("taken");
-    assert_eq!(refused["state"], "OPERATION_ERROR", "{refused}");
-    let status = client.status_of("d");
+    let duplicate_status = client.operation_status("taken");
+    assert_eq!(duplicate_status["state"], "OPERATION_ERROR", "{duplicate_status}");
+    let status = client.operation_status("d");
     assert_eq!(status["state"], "OPERATION_FINISHED", "{status}");
     assert!(
         !volume_dir(&cluster).exists(),
         "the data should be deleted before OPERATION_FINISHED is sent"
     );
     client.acknowledge_operation(&cluster, &status);
-    let removed = cluster.agent_work_dir().join("volumes/.removed");
-    let emptied = |_: &Cluster| (removed.read_dir().ok()?.count() == 0).then_some(());
+    let removed_dir = cluster.agent_work_dir().join("volumes/.removed");
+    let emptied = |_: &Cluster| (removed_dir.read_dir().ok()?.count() == 0).then_some(());
     cluster.wait("the data to be deleted", emptied).expect("the wait should succeed");
 }
 
@@ -257,11 +261,11 @@ fn agent_refuses_disk_with_planted_link() {
 #[test]
 fn operator_reserves_resources_and_creates_volumes() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let operator = |cluster: &Cluster, call: Value| {
-        let answer = request(cluster, "POST", "/api/v1", &[JSON], call.to_string().as_bytes());
-        (answer.code, answer.body())
+    let operator_call = |cluster: &Cluster, call: Value| {
+        let response = request(cluster, "POST", "/api/v1", &[JSON], call.to_string().as_bytes());
+        (response.code, response.body())
     };
-    let (code, agents) = operator(&cluster, json!({"type": "GET_AGENTS"}));
+    let (code, agents) = operator_call(&cluster, json!({"type": "GET_AGENTS"}));
     assert_eq!(code, 200);
     let agents: Value = serde_json::from_str(&agents).expect("the JSON should parse");
     let agent = &agents["get_agents"]["agents"][0]["agent_info"]["id"];
@@ -269,13 +273,13 @@ fn operator_reserves_resources_and_creates_volumes() {
         json!({"type": "RESERVE_RESOURCES", "reserve_resources":
             {"agent_id": agent, "resources": [reserved("disk", amount)]}})
     };
-    assert_eq!(operator(&cluster, reserve(128.0)).0, 202);
-    let (code, message) = operator(&cluster, reserve(1e9));
+    assert_eq!(operator_call(&cluster, reserve(128.0)).0, 202);
+    let (code, message) = operator_call(&cluster, reserve(1e9));
     assert_eq!(code, 409, "{message}");
     let create = json!({"type": "CREATE_VOLUMES",
                         "create_volumes": {"agent_id": agent, "volumes": [volume()]}});
-    assert_eq!(operator(&cluster, create.clone()).0, 202);
-    let (code, message) = operator(&cluster, create);
+    assert_eq!(operator_call(&cluster, create.clone()).0, 202);
+    let (code, message) = operator_call(&cluster, create);
     assert_eq!(code, 400, "{message}");
     assert!(message.contains("the persistence id 'v-1' is in use"), "{message}");
     // A framework in the role is offered both the reservation and the volume.
@@ -289,13 +293,13 @@ fn operator_reserves_resources_and_creates_volumes() {
         .expect("the wait should succeed");
     let destroy = json!({"type": "DESTROY_VOLUMES",
                          "destroy_volumes": {"agent_id": agent, "volumes": [volume()]}});
-    assert_eq!(operator(&cluster, destroy).0, 202);
+    assert_eq!(operator_call(&cluster, destroy).0, 202);
     client.until("RESCIND", |_| true);
     let unreserve = json!({"type": "UNRESERVE_RESOURCES", "unreserve_resources":
         {"agent_id": agent, "resources": [reserved("disk", 128.0)]}});
-    assert_eq!(operator(&cluster, unreserve).0, 202);
+    assert_eq!(operator_call(&cluster, unreserve).0, 202);
     client.offer(|resource| resource["name"] == "disk" && !is_reserved("disk")(resource));
-    let (code, message) = operator(&cluster, json!({"type": "UNRESERVE_RESOURCES"}));
+    let (code, message) = operator_call(&cluster, json!({"type": "UNRESERVE_RESOURCES"}));
     assert_eq!((code, message.as_str()), (400, "Expecting 'unreserve_resources' to be present"));
 }
 
@@ -306,7 +310,7 @@ fn agent_keeps_reservations_after_reconfiguration() {
     let offer = client.offer(|resource| resource["name"] == "disk");
     let reserve = json!({"type": "RESERVE", "reserve": {"resources": [reserved("disk", 60000.0)]}});
     client.accept(&cluster, &offer, json!([with_id(reserve, "r")]));
-    let status = client.status_of("r");
+    let status = client.operation_status("r");
     assert_eq!(status["state"], "OPERATION_FINISHED", "{status}");
     client.acknowledge_operation(&cluster, &status);
     cluster.kill_agent().expect("the agent should be killed");

@@ -11,7 +11,7 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 
-use crate::http::{Answer, JSON, SCHEDULER, request, request_to};
+use crate::http::{HttpResponse, JSON, SCHEDULER, request, request_to};
 
 /// The attack page. It reports the result of each attempt as JSON.
 const PAGE: &str = include_str!("web_pages.html");
@@ -70,16 +70,16 @@ fn listen(
 /// Starts the attacker's site, which serves the page and proxies all other requests to `target`. The browser sees page
 /// and daemon as one origin, as after DNS rebinding.
 fn rebinding_site(page: String, target: String) -> SocketAddr {
-    listen(move |mut received| {
-        if received.head.starts_with("GET /page ") {
-            return received.respond("text/html; charset=utf-8", &page);
+    listen(move |mut http_request| {
+        if http_request.head.starts_with("GET /page ") {
+            return http_request.respond("text/html; charset=utf-8", &page);
         }
         let mut daemon = TcpStream::connect(&target)?;
-        daemon.write_all(received.head.as_bytes())?;
-        let (mut answers, mut browser) =
-            (daemon.try_clone()?, received.reader.get_ref().try_clone()?);
-        std::thread::spawn(move || std::io::copy(&mut answers, &mut browser));
-        let copied = std::io::copy(&mut received.reader, &mut daemon);
+        daemon.write_all(http_request.head.as_bytes())?;
+        let (mut daemon_reader, mut browser) =
+            (daemon.try_clone()?, http_request.reader.get_ref().try_clone()?);
+        std::thread::spawn(move || std::io::copy(&mut daemon_reader, &mut browser));
+        let copied = std::io::copy(&mut http_request.reader, &mut daemon);
         // Shutting down both halves also ends the thread that copies the other direction.
         daemon.shutdown(Shutdown::Both)?;
         copied.map(drop)
@@ -119,12 +119,12 @@ impl Drop for Browser {
 /// Opens `http://HOST:PORT/page` and returns the browser and the page's report.
 fn visit(cluster: &Cluster, host: &str, victim: &str) -> (Browser, Value) {
     let (report_sender, reports) = mpsc::channel();
-    let report_server = listen(move |mut received| {
-        if received.head.starts_with("POST ") {
+    let report_server = listen(move |mut http_request| {
+        if http_request.head.starts_with("POST ") {
             // The receiver is gone if the test has ended.
-            let _ = report_sender.send(received.body()?);
+            let _ = report_sender.send(http_request.body()?);
         }
-        received.respond("text/plain", "readable")
+        http_request.respond("text/plain", "readable")
     });
     let settings = json!({
         "own": format!("http://{report_server}"),
@@ -145,7 +145,7 @@ fn visit(cluster: &Cluster, host: &str, victim: &str) -> (Browser, Value) {
 
 /// Subscribes the framework that the attack page tries to tear down. The framework suppresses offers. Returns its event
 /// stream and its id.
-fn victim(cluster: &Cluster) -> (Answer, String) {
+fn subscribe_victim(cluster: &Cluster) -> (HttpResponse, String) {
     let subscribe = json!({ "type": "SUBSCRIBE", "subscribe": {
         "framework_info": { "user": "root", "name": "victim", "roles": ["*"],
             "capabilities": [{ "type": "MULTI_ROLE" }] },
@@ -161,7 +161,7 @@ fn victim(cluster: &Cluster) -> (Answer, String) {
 #[test]
 fn web_pages_of_other_sites_cannot_control_a_cluster() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let (stream, victim) = victim(&cluster);
+    let (stream, victim) = subscribe_victim(&cluster);
     let get = |cluster: &Cluster, path: &str| {
         cluster.get(cluster.address(), path).expect("GET should succeed")
     };
@@ -169,13 +169,13 @@ fn web_pages_of_other_sites_cannot_control_a_cluster() {
     let before = paths.map(|path| get(&cluster, path));
 
     let (browser, report) = visit(&cluster, "evil.example", &victim);
-    let refused = |attempt: &str| {
+    let assert_refused = |attempt: &str| {
         let text = report[attempt].as_str().unwrap_or_default();
         assert!(text.starts_with("403 'evil.example'"), "{attempt}: {report}");
         assert!(text.contains("--allowed-hosts=evil.example"), "{attempt}: {report}");
     };
-    refused("launch");
-    refused("state");
+    assert_refused("launch");
+    assert_refused("state");
     assert_eq!(report["master_jsonp"], "not loaded", "{report}");
     assert_eq!(report["agent_jsonp"], "not loaded", "{report}");
     assert_eq!(report["own"], "readable", "the page should be able to read its own site: {report}");
@@ -249,9 +249,9 @@ fn daemons_reject_unknown_host_header() {
     }
     let script = cluster.get(master, "/version?jsonp=show").expect("GET should succeed");
     assert!(script.starts_with("show({"), "{script}");
-    let refused = request_to(agent, "GET", "/version?jsonp=show", &[JSON], b"");
-    assert_eq!(refused.code, 403);
-    assert!(refused.body().contains("--jsonp"));
+    let response = request_to(agent, "GET", "/version?jsonp=show", &[JSON], b"");
+    assert_eq!(response.code, 403);
+    assert!(response.body().contains("--jsonp"));
     // The CLI uses HTTP/2. An allowed host name must be accepted over that protocol too.
     let (_, port) = master.rsplit_once(':').expect("the address should have a port");
     let by_name =

@@ -36,11 +36,11 @@ fn targets_do_not_panic_or_exceed_memory_limit() {
     println!("MEZZO_FUZZ_SEED={fresh_seed}");
     // Run all targets, so that one run reports all failures.
     let failed: Vec<String> =
-        TARGETS.iter().filter_map(|target| smoke(target, fresh_seed).err()).collect();
+        TARGETS.iter().filter_map(|target| run_smoke_test(target, fresh_seed).err()).collect();
     assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 
-fn smoke(target: &Target, fresh_seed: u64) -> Result<(), String> {
+fn run_smoke_test(target: &Target, fresh_seed: u64) -> Result<(), String> {
     let seeds = (target.seeds)();
     for seed in &seeds {
         run(target, seed)?;

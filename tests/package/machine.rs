@@ -17,7 +17,7 @@ pub struct Machine {
     /// The host PID of the machine's init.
     init: i32,
     unshare: Child,
-    errors: File,
+    stderr_file: File,
     cgroup: String,
     _directory: TempDir,
 }
@@ -30,14 +30,14 @@ impl Machine {
             "this test creates namespaces and mounts: run it as root"
         );
         let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
-        let errors = tempfile::tempfile().context("cannot create a temporary file")?;
+        let stderr_file = tempfile::tempfile().context("cannot create a temporary file")?;
         let cgroup = format!("mezzo-package-{}", std::process::id());
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("package/machine.sh");
         let mut command = Command::new("sh");
         command.arg(script).arg(&cgroup).arg(directory.path());
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(errors.try_clone()?);
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr_file.try_clone()?);
         let unshare = command.spawn().context("cannot run machine.sh")?;
-        let mut machine = Self { init: 0, unshare, errors, cgroup, _directory: directory };
+        let mut machine = Self { init: 0, unshare, stderr_file, cgroup, _directory: directory };
         machine.init = machine.wait("systemd to start", Self::find_init)?;
         machine.wait("systemd to have booted", |machine| {
             let output = machine.run(&["systemctl", "is-system-running"]).ok()?;
@@ -61,18 +61,18 @@ impl Machine {
 
     /// Runs a command in the machine and waits for it to exit.
     pub fn run(&self, command: &[&str]) -> Result<Output> {
-        let mut enter = Command::new("nsenter");
-        enter.arg(format!("--target={}", self.init));
-        enter.args(["--mount", "--pid", "--cgroup", "--ipc", "--uts", "--net", "--root", "--wd"]);
-        enter.args(command).stdin(Stdio::null());
-        enter.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin").env("LC_ALL", "C.UTF-8");
-        enter.env("DEBIAN_FRONTEND", "noninteractive");
-        enter.output().with_context(|| format!("cannot run {command:?} in the machine"))
+        let mut nsenter = Command::new("nsenter");
+        nsenter.arg(format!("--target={}", self.init));
+        nsenter.args(["--mount", "--pid", "--cgroup", "--ipc", "--uts", "--net", "--root", "--wd"]);
+        nsenter.args(command).stdin(Stdio::null());
+        nsenter.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin").env("LC_ALL", "C.UTF-8");
+        nsenter.env("DEBIAN_FRONTEND", "noninteractive");
+        nsenter.output().with_context(|| format!("cannot run {command:?} in the machine"))
     }
 
     /// Runs a command that must succeed, and returns its stdout.
     #[track_caller]
-    pub fn succeed(&self, command: &[&str]) -> String {
+    pub fn run_ok(&self, command: &[&str]) -> String {
         let output = self.run(command).expect("nsenter should run");
         let (stdout, stderr) = (text(&output.stdout), text(&output.stderr));
         if !output.status.success() {
@@ -92,10 +92,10 @@ impl Machine {
             }
             if let Some(status) = self.unshare.try_wait().context("cannot wait for the machine")? {
                 let mut stderr = String::new();
-                self.errors
+                self.stderr_file
                     .rewind()
                     .context("cannot rewind the file with the test machine's stderr")?;
-                self.errors
+                self.stderr_file
                     .read_to_string(&mut stderr)
                     .context("cannot read the test machine's stderr")?;
                 bail!("the test machine exited with {status}: {stderr}");

@@ -41,7 +41,7 @@ fn with_another_launcher(package: &Path, directory: &Path) -> PathBuf {
 }
 
 fn property(machine: &Machine, unit: &str, name: &str) -> String {
-    machine.succeed(&["systemctl", "show", "--value", "--property", name, unit])
+    machine.run_ok(&["systemctl", "show", "--value", "--property", name, unit])
 }
 
 fn is_active(machine: &Machine, unit: &str) -> bool {
@@ -56,18 +56,18 @@ fn is_active(machine: &Machine, unit: &str) -> bool {
 #[derive(Debug, PartialEq, Eq)]
 struct Process {
     pid: String,
-    started: String,
+    start_time: String,
 }
 
 fn process(machine: &Machine, pid: &str) -> Option<Process> {
     let stat = text(&machine.run(&["cat", &format!("/proc/{pid}/stat")]).ok()?.stdout);
-    let started = stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.to_owned();
-    Some(Process { pid: pid.to_owned(), started })
+    let start_time = stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.to_owned();
+    Some(Process { pid: pid.to_owned(), start_time })
 }
 
 /// Returns the only process whose command line matches `pattern`.
-fn find(machine: &Machine, pattern: &str) -> Process {
-    let pids = machine.succeed(&["pgrep", "--full", "--exact", pattern]);
+fn find_process(machine: &Machine, pattern: &str) -> Process {
+    let pids = machine.run_ok(&["pgrep", "--full", "--exact", pattern]);
     let [pid] = pids.lines().collect::<Vec<_>>()[..] else { panic!("one {pattern}: {pids}") };
     process(machine, pid).expect("the process should be running")
 }
@@ -114,11 +114,11 @@ fn task_survives_package_restart_upgrade_and_removal() {
     machine.put(&second, "/root/second.deb").expect("the package should be copied");
 
     // Install the package. That must neither start nor enable the master or the agent.
-    machine.succeed(&["dpkg", "--install", "/root/first.deb"]);
-    machine.succeed(&["dpkg", "--verify", "mezzo"]);
+    machine.run_ok(&["dpkg", "--install", "/root/first.deb"]);
+    machine.run_ok(&["dpkg", "--verify", "mezzo"]);
     for unit in [AGENT, MASTER] {
         let path = format!("/usr/lib/systemd/system/{unit}");
-        assert_eq!(machine.succeed(&["systemd-analyze", "verify", &path]), "");
+        assert_eq!(machine.run_ok(&["systemd-analyze", "verify", &path]), "");
         assert!(!is_active(&machine, unit));
         assert_eq!(property(&machine, unit, "UnitFileState"), "disabled");
     }
@@ -128,27 +128,27 @@ fn task_survives_package_restart_upgrade_and_removal() {
     machine.write("/etc/default/mezzo-master", defaults).expect("the write should succeed");
     let defaults = "MEZZO_AGENT_OPTIONS=\"--resources cpus:2;mem:512;disk:512\"\n";
     machine.write("/etc/default/mezzo-agent", defaults).expect("the write should succeed");
-    machine.succeed(&["systemctl", "enable", "--now", MASTER, AGENT]);
+    machine.run_ok(&["systemctl", "enable", "--now", MASTER, AGENT]);
     assert_eq!(property(&machine, MASTER, "StatusText"), "serving at 127.0.0.1:5050");
     assert_eq!(property(&machine, AGENT, "StatusText"), "serving at 127.0.0.1:5051");
     let master = property(&machine, MASTER, "MainPID");
-    assert_eq!(machine.succeed(&["stat", "--format=%U", &format!("/proc/{master}")]), "mezzo");
+    assert_eq!(machine.run_ok(&["stat", "--format=%U", &format!("/proc/{master}")]), "mezzo");
 
     // Run tasks.
-    let hello = machine.succeed(&["mezzo", "run", "--mem", "32", "--", "echo", "hello"]);
+    let hello = machine.run_ok(&["mezzo", "run", "--mem", "32", "--", "echo", "hello"]);
     assert_eq!(hello, "hello");
     // Running a task as the user `mezzo` must fail. The agent trusts any local master that runs as that user, so such a
     // task could pose as the master.
     let run = ["mezzo", "run", "--mem", "32", "--user", "mezzo", "--", "id"];
     assert!(!machine.run(&run).expect("nsenter should run").status.success());
     let sleeper = ["mezzo", "run", "--mem", "32", "--detach", "--name", "sleeper", "--"];
-    machine.succeed(&[&sleeper[..], &["sleep", "1000001"]].concat());
+    machine.run_ok(&[&sleeper[..], &["sleep", "1000001"]].concat());
     wait_for_state(&mut machine, "sleeper", "RUNNING");
-    let task = find(&machine, "sleep 1000001");
-    let launcher = machine.succeed(&["pgrep", "--exact", "mezzo-launcher"]);
+    let task = find_process(&machine, "sleep 1000001");
+    let launcher = machine.run_ok(&["pgrep", "--exact", "mezzo-launcher"]);
     let launcher = process(&machine, &launcher).expect("the launcher should be running");
     // Read inside the machine, because the host sees different cgroup paths.
-    let read = |path: String| machine.succeed(&["cat", &path]);
+    let read = |path: String| machine.run_ok(&["cat", &path]);
     for process in [&task, &launcher] {
         let groups = read(format!("/proc/{}/cgroup", process.pid));
         let unified = groups
@@ -162,8 +162,8 @@ fn task_survives_package_restart_upgrade_and_removal() {
     }
     // The agent's `oom_score_adj` is -900 if the host allows systemd to set it. The launcher must inherit that value,
     // but the task must not.
-    let agent = read(format!("/proc/{}/oom_score_adj", property(&machine, AGENT, "MainPID")));
-    assert_eq!(read(format!("/proc/{}/oom_score_adj", launcher.pid)), agent);
+    let agent_score = read(format!("/proc/{}/oom_score_adj", property(&machine, AGENT, "MainPID")));
+    assert_eq!(read(format!("/proc/{}/oom_score_adj", launcher.pid)), agent_score);
     assert_eq!(read(format!("/proc/{}/oom_score_adj", task.pid)), "0");
     let assert_task_survived = |machine: &mut Machine, when: &str| {
         assert_eq!(
@@ -177,11 +177,11 @@ fn task_survives_package_restart_upgrade_and_removal() {
 
     // The task must survive three kinds of agent restart: by `systemctl restart`, after the agent is killed, and by
     // systemd's watchdog after the agent hangs.
-    machine.succeed(&["systemctl", "restart", AGENT, MASTER]);
+    machine.run_ok(&["systemctl", "restart", AGENT, MASTER]);
     assert_task_survived(&mut machine, "after a restart");
     let signal_and_await_restart = |machine: &mut Machine, signal: &str| {
         let before = property(machine, AGENT, "MainPID");
-        machine.succeed(&["kill", signal, &before]);
+        machine.run_ok(&["kill", signal, &before]);
         machine
             .wait("systemd to restart the agent", |machine| {
                 let is_new_pid = property(machine, AGENT, "MainPID") != before;
@@ -195,8 +195,8 @@ fn task_survives_package_restart_upgrade_and_removal() {
     machine
         .write(&format!("/run/systemd/system/{AGENT}.d/watchdog.conf"), watchdog)
         .expect("the write should succeed");
-    machine.succeed(&["systemctl", "daemon-reload"]);
-    machine.succeed(&["systemctl", "restart", AGENT]);
+    machine.run_ok(&["systemctl", "daemon-reload"]);
+    machine.run_ok(&["systemctl", "restart", AGENT]);
     let last_ping = property(&machine, AGENT, "WatchdogTimestampMonotonic");
     machine
         .wait("the agent to ping the systemd watchdog", |machine| {
@@ -206,12 +206,12 @@ fn task_survives_package_restart_upgrade_and_removal() {
     signal_and_await_restart(&mut machine, "-STOP");
     assert_eq!(property(&machine, AGENT, "NRestarts"), "1");
     assert_task_survived(&mut machine, "after a hang");
-    machine.succeed(&["rm", "-r", &format!("/run/systemd/system/{AGENT}.d")]);
-    machine.succeed(&["systemctl", "daemon-reload"]);
+    machine.run_ok(&["rm", "-r", &format!("/run/systemd/system/{AGENT}.d")]);
+    machine.run_ok(&["systemctl", "daemon-reload"]);
 
     // Upgrade the package. Master and agent must restart. The launcher must keep its PID but run the new binary.
     let before = property(&machine, AGENT, "MainPID");
-    machine.succeed(&["dpkg", "--install", "/root/second.deb"]);
+    machine.run_ok(&["dpkg", "--install", "/root/second.deb"]);
     assert_ne!(property(&machine, AGENT, "MainPID"), before);
     assert!(is_active(&machine, MASTER) && is_active(&machine, AGENT));
     let image = machine
@@ -223,31 +223,31 @@ fn task_survives_package_restart_upgrade_and_removal() {
     assert!(text(&settings).contains("cpus:2"), "the upgrade should keep the settings");
 
     // Stop the agent. The task must keep running, and the agent must recover it at the next start.
-    machine.succeed(&["systemctl", "stop", AGENT]);
+    machine.run_ok(&["systemctl", "stop", AGENT]);
     assert_eq!(property(&machine, AGENT, "ActiveState"), "inactive");
     assert_eq!(
         process(&machine, &task.pid).as_ref(),
         Some(&task),
         "the task should keep running without the agent"
     );
-    machine.succeed(&["systemctl", "start", AGENT]);
+    machine.run_ok(&["systemctl", "start", AGENT]);
     assert_task_survived(&mut machine, "after a stop");
 
     // Remove the package and install it again. The task must keep running throughout.
-    machine.succeed(&["dpkg", "--remove", "mezzo"]);
+    machine.run_ok(&["dpkg", "--remove", "mezzo"]);
     assert!(!is_active(&machine, AGENT) && !is_active(&machine, MASTER));
     assert_eq!(
         process(&machine, &task.pid).as_ref(),
         Some(&task),
         "the task should keep running after the package is removed"
     );
-    machine.succeed(&["dpkg", "--install", "/root/second.deb"]);
-    machine.succeed(&["systemctl", "start", MASTER, AGENT]);
+    machine.run_ok(&["dpkg", "--install", "/root/second.deb"]);
+    machine.run_ok(&["systemctl", "start", MASTER, AGENT]);
     assert_task_survived(&mut machine, "after a removal");
 
     // Send SIGUSR1, which tells the agent to leave the cluster. The agent must kill its tasks and exit, and systemd
     // must not restart it.
-    machine.succeed(&["systemctl", "kill", "--kill-who=main", "--signal=USR1", AGENT]);
+    machine.run_ok(&["systemctl", "kill", "--kill-who=main", "--signal=USR1", AGENT]);
     machine
         .wait("the agent to leave", |machine| {
             (property(machine, AGENT, "ActiveState") == "inactive").then_some(())
@@ -255,11 +255,11 @@ fn task_survives_package_restart_upgrade_and_removal() {
         .expect("the wait should succeed");
     assert_eq!(process(&machine, &task.pid), None, "the task should have been killed");
 
-    machine.succeed(&["dpkg", "--purge", "mezzo"]);
-    for gone in ["/etc/default/mezzo-agent", "/etc/default/mezzo-master", "/usr/bin/mezzo"] {
-        machine.succeed(&["test", "!", "-e", gone]);
+    machine.run_ok(&["dpkg", "--purge", "mezzo"]);
+    for path in ["/etc/default/mezzo-agent", "/etc/default/mezzo-master", "/usr/bin/mezzo"] {
+        machine.run_ok(&["test", "!", "-e", path]);
     }
     let wants = "/etc/systemd/system/multi-user.target.wants";
-    assert_eq!(machine.succeed(&["find", wants, "-name", "mezzo*"]), "");
-    machine.succeed(&["test", "-d", "/var/lib/mezzo/master"]);
+    assert_eq!(machine.run_ok(&["find", wants, "-name", "mezzo*"]), "");
+    machine.run_ok(&["test", "-d", "/var/lib/mezzo/master"]);
 }

@@ -67,8 +67,8 @@ pub struct Cluster {
     agent_address: String,
     program: Option<PathBuf>,
     /// Time from the most recent start of the master, and of the agent, to its `ready` line.
-    master_start: Duration,
-    agent_start: Duration,
+    master_startup_time: Duration,
+    agent_startup_time: Duration,
 }
 
 impl Cluster {
@@ -104,8 +104,8 @@ impl Cluster {
             address: "127.0.0.1:0".to_owned(),
             agent_address: "127.0.0.1:0".to_owned(),
             program: None,
-            master_start: Duration::ZERO,
-            agent_start: Duration::ZERO,
+            master_startup_time: Duration::ZERO,
+            agent_startup_time: Duration::ZERO,
         })
     }
 
@@ -135,14 +135,14 @@ impl Cluster {
     }
 
     /// Returns the time from the master's most recent start until it served as leader.
-    pub fn master_start(&self) -> Duration {
-        self.master_start
+    pub fn master_startup_time(&self) -> Duration {
+        self.master_startup_time
     }
 
     /// Returns the time from the agent's most recent start until it had recovered and served requests. Registration is
     /// not included.
-    pub fn agent_start(&self) -> Duration {
-        self.agent_start
+    pub fn agent_startup_time(&self) -> Duration {
+        self.agent_startup_time
     }
 
     /// Name of the agent's root cgroup in every hierarchy.
@@ -180,7 +180,7 @@ impl Cluster {
         let (command, log) = self.master_command()?;
         let (child, address, startup_time) = self.until_ready("master", command, log)?;
         self.master = Some(child);
-        self.master_start = startup_time;
+        self.master_startup_time = startup_time;
         self.address = address;
         Ok(())
     }
@@ -194,7 +194,7 @@ impl Cluster {
             flags.push("--root-submissions");
         }
         flags.extend(self.options.master_flags.iter().map(String::as_str));
-        self.daemon("master", &flags)
+        self.daemon_command("master", &flags)
     }
 
     /// Points the agent and CLI commands at `masters`. Use this if the cluster's own master is not started.
@@ -221,7 +221,7 @@ impl Cluster {
         let (command, log) = self.agent_command()?;
         let (child, address, startup_time) = self.until_ready("agent", command, log)?;
         self.agent = Some(child);
-        self.agent_start = startup_time;
+        self.agent_startup_time = startup_time;
         self.agent_address = address;
         Ok(())
     }
@@ -248,7 +248,7 @@ impl Cluster {
         ];
         let extra_flags = self.options.agent_flags.clone();
         flags.extend(extra_flags.iter().map(String::as_str));
-        self.daemon("agent", &flags)
+        self.daemon_command("agent", &flags)
     }
 
     /// Kills the master with SIGKILL.
@@ -268,7 +268,7 @@ impl Cluster {
     }
 
     /// Waits for the agent to exit on its own.
-    pub fn agent_ended(&mut self) -> Result<std::process::ExitStatus> {
+    pub fn wait_for_agent_exit(&mut self) -> Result<std::process::ExitStatus> {
         let mut agent = self.agent.take().context("the agent is not running")?;
         let deadline = Instant::now() + scaled_timeout(TIMEOUT_S);
         while Instant::now() < deadline {
@@ -352,11 +352,12 @@ impl Cluster {
             if let Some(value) = poll(self) {
                 return Ok(value);
             }
-            let mut ended = None;
+            let mut exit_status = None;
             for daemon in [&mut self.master, &mut self.agent].into_iter().flatten() {
-                ended = ended.or(daemon.try_wait().context("cannot wait for a daemon")?);
+                exit_status =
+                    exit_status.or(daemon.try_wait().context("cannot wait for a daemon")?);
             }
-            if let Some(status) = ended {
+            if let Some(status) = exit_status {
                 bail!("a daemon ended with {status}: {}", self.logs());
             }
             std::thread::sleep(POLL_INTERVAL);
@@ -394,7 +395,7 @@ impl Cluster {
     pub fn logs(&self) -> String {
         let mut text = String::new();
         for daemon in ["master", "agent"] {
-            let log = std::fs::read_to_string(self.log(daemon)).unwrap_or_default();
+            let log = std::fs::read_to_string(self.log_path(daemon)).unwrap_or_default();
             let lines = Vec::from_iter(log.lines());
             for line in &lines[lines.len().saturating_sub(30)..] {
                 text.push_str(&format!("\n  {daemon}: {line}"));
@@ -404,16 +405,16 @@ impl Cluster {
     }
 
     /// Counts the lines of a daemon's log that contain `text`.
-    pub fn logged(&self, daemon: Daemon, text: &str) -> usize {
+    pub fn count_log_lines(&self, daemon: Daemon, text: &str) -> usize {
         let daemon = match daemon {
             Daemon::Master => "master",
             Daemon::Agent => "agent",
         };
-        let log = std::fs::read_to_string(self.log(daemon)).unwrap_or_default();
+        let log = std::fs::read_to_string(self.log_path(daemon)).unwrap_or_default();
         log.lines().filter(|line| line.contains(text)).count()
     }
 
-    fn log(&self, daemon: &str) -> PathBuf {
+    fn log_path(&self, daemon: &str) -> PathBuf {
         self.directory.path().join(daemon).with_extension("log")
     }
 
@@ -428,12 +429,12 @@ impl Cluster {
         mut command: Command,
         log: File,
     ) -> Result<(Child, String, Duration)> {
-        let begin = Instant::now();
+        let start = Instant::now();
         let spawned = command.stderr(log).spawn();
         let mut child = spawned.with_context(|| format!("cannot start the {daemon}"))?;
         let line = first_line(&mut child).with_context(|| self.logs())?;
         match line.trim().strip_prefix("ready ") {
-            Some(address) => Ok((child, address.to_owned(), begin.elapsed())),
+            Some(address) => Ok((child, address.to_owned(), start.elapsed())),
             None => {
                 let _ = child.kill();
                 let _ = child.wait();
@@ -443,8 +444,8 @@ impl Cluster {
     }
 
     /// Returns the command that starts a daemon, and its open log file.
-    fn daemon(&self, daemon: &str, flags: &[&str]) -> Result<(Command, File)> {
-        let log = File::options().create(true).append(true).open(self.log(daemon));
+    fn daemon_command(&self, daemon: &str, flags: &[&str]) -> Result<(Command, File)> {
+        let log = File::options().create(true).append(true).open(self.log_path(daemon));
         let log = log.context("cannot open the log file")?;
         let program = match &self.program {
             Some(program) => program.clone(),

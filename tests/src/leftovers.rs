@@ -80,12 +80,12 @@ impl Leftovers {
         for root in self.roots() {
             remove_group(&root);
         }
-        remove_pins(&self.pins());
+        remove_pins(&self.pin_dir());
     }
 
     /// Returns the number of entries in the eBPF map in which the agent keeps the usage counters of containers.
     pub(crate) fn ebpf_container_count(&self) -> usize {
-        let layouts = std::fs::read_dir(self.pins()).into_iter().flatten().flatten();
+        let layouts = std::fs::read_dir(self.pin_dir()).into_iter().flatten().flatten();
         let count = |layout: std::fs::DirEntry| {
             let mut entries = 0;
             let map = BpfMap::open(&layout.path().join("COUNTERS")).ok()?;
@@ -96,22 +96,22 @@ impl Leftovers {
     }
 
     /// Returns the directory in which the agent pins its eBPF programs and maps.
-    pub(crate) fn pins(&self) -> PathBuf {
+    pub(crate) fn pin_dir(&self) -> PathBuf {
         Path::new("/sys/fs/bpf/mezzo").join(self.cgroup.replace('_', "__").replace('.', "_d"))
     }
 }
 
-/// Removes the eBPF objects that are pinned below `pins`, which detaches the programs. `pins` has one subdirectory for
-/// each format version of the eBPF maps.
-fn remove_pins(pins: &Path) {
+/// Removes the eBPF objects that are pinned below `pin_dir`, which detaches the programs. `pin_dir` has one
+/// subdirectory for each format version of the eBPF maps.
+fn remove_pins(pin_dir: &Path) {
     let list = |directory: &Path| std::fs::read_dir(directory).into_iter().flatten().flatten();
-    for layout in list(pins) {
+    for layout in list(pin_dir) {
         for pin in list(&layout.path()) {
             let _ = std::fs::remove_file(pin.path());
         }
         let _ = std::fs::remove_dir(layout.path());
     }
-    let _ = std::fs::remove_dir(pins);
+    let _ = std::fs::remove_dir(pin_dir);
 }
 
 /// Removes a cgroup tree, children first. Retries because a cgroup stays busy briefly after its last process is killed.

@@ -149,7 +149,7 @@ impl Masters {
     }
 
     /// Sends a signal to a master and waits for it to exit.
-    pub fn end(&mut self, index: usize, signal: Signal) -> Result<()> {
+    pub fn signal_and_wait(&mut self, index: usize, signal: Signal) -> Result<()> {
         self.signal(index, signal)?;
         if let Some(mut child) = self.running[index].take() {
             end_of(&mut child).with_context(|| self.logs())?;
@@ -165,8 +165,8 @@ impl Masters {
     /// Waits until exactly one master reports that it is leader, and returns its index.
     pub fn leader(&mut self) -> Result<usize> {
         self.wait("exactly one master to be leader", |masters| {
-            let leads = |index: &usize| masters.metric(*index, "master/elected") == Some(1.0);
-            let leaders = Vec::from_iter((0..masters.addresses.len()).filter(leads));
+            let is_leader = |index: &usize| masters.metric(*index, "master/elected") == Some(1.0);
+            let leaders = Vec::from_iter((0..masters.addresses.len()).filter(is_leader));
             match leaders.as_slice() {
                 [leader] => Some(*leader),
                 _ => None,
@@ -209,7 +209,7 @@ impl Masters {
     pub fn logs(&self) -> String {
         let mut text = String::new();
         for index in 0..self.addresses.len() {
-            let log = std::fs::read_to_string(self.log(index)).unwrap_or_default();
+            let log = std::fs::read_to_string(self.log_path(index)).unwrap_or_default();
             let lines = Vec::from_iter(log.lines());
             for line in &lines[lines.len().saturating_sub(30)..] {
                 text.push_str(&format!("\n  master {index}: {line}"));
@@ -218,7 +218,7 @@ impl Masters {
         text
     }
 
-    fn log(&self, index: usize) -> PathBuf {
+    fn log_path(&self, index: usize) -> PathBuf {
         self.directory.path().join(format!("master-{index}.log"))
     }
 
@@ -237,7 +237,7 @@ impl Masters {
     }
 
     fn until_ready(&mut self, index: usize, mut command: Command) -> Result<()> {
-        let log = File::options().create(true).append(true).open(self.log(index))?;
+        let log = File::options().create(true).append(true).open(self.log_path(index))?;
         let mut child = command.stderr(log).spawn().context("cannot start a master")?;
         let line = first_line(&mut child);
         self.running[index] = Some(child);

@@ -69,18 +69,19 @@ impl Network {
     pub fn cut(&self, directions: &[(usize, usize)]) -> Result<()> {
         let mut blocked = self.blocked.lock().unwrap_or_else(PoisonError::into_inner);
         for (number, host) in self.hosts.iter().enumerate() {
-            let cut =
+            let blocked_senders =
                 directions.iter().filter(|(_, to)| *to == number).map(|(from, _)| *from).collect();
-            if blocked[number] == cut {
+            if blocked[number] == blocked_senders {
                 continue;
             }
-            let from = Vec::from_iter(cut.iter().map(|from| Self::address(*from).to_string()));
+            let from =
+                Vec::from_iter(blocked_senders.iter().map(|from| Self::address(*from).to_string()));
             let mut rules = "flush chain ip cuts input\n".to_owned();
             if !from.is_empty() {
                 rules += &format!("add rule ip cuts input ip saddr {{ {} }} drop", from.join(", "));
             }
             host.run(|| nft(&rules))?;
-            blocked[number] = cut;
+            blocked[number] = blocked_senders;
         }
         Ok(())
     }

@@ -50,17 +50,17 @@ impl Cluster {
 
     /// Returns the daemon's exit status, or `None` if it is still running. Returns a successful status if the daemon
     /// was never started or its exit has already been collected.
-    pub fn ended(&mut self, daemon: Daemon) -> Result<Option<ExitStatus>> {
+    pub fn try_wait(&mut self, daemon: Daemon) -> Result<Option<ExitStatus>> {
         let child = match daemon {
             Daemon::Master => &mut self.master,
             Daemon::Agent => &mut self.agent,
         };
         let Some(running) = child else { return Ok(Some(ExitStatus::default())) };
-        let ended = running.try_wait().context("cannot wait for a daemon")?;
-        if ended.is_some() {
+        let exit_status = running.try_wait().context("cannot wait for a daemon")?;
+        if exit_status.is_some() {
             *child = None;
         }
-        Ok(ended)
+        Ok(exit_status)
     }
 
     /// Returns the executable of each running daemon.
@@ -82,9 +82,9 @@ impl Cluster {
         let groups = self.leftovers.roots().into_iter().map(|root| root.join("launcher"));
         // A newly forked container briefly has the same process name as its parent. To exclude it, skip processes in a
         // nested PID namespace and take the oldest match.
-        let matching = groups
-            .flat_map(|group| processes(&group))
-            .filter(|pid| name(*pid).as_deref() == Some(process_name) && !is_contained(*pid));
+        let matching = groups.flat_map(|group| processes(&group)).filter(|pid| {
+            name(*pid).as_deref() == Some(process_name) && !is_in_nested_pid_namespace(*pid)
+        });
         matching.min_by_key(|pid| (start_time(*pid), *pid))
     }
 
@@ -102,8 +102,8 @@ impl Cluster {
     pub fn inits(&self) -> Vec<Init> {
         let mut inits = Vec::new();
         for pid in self.leftovers.containers().iter().flat_map(|group| processes(group)) {
-            let known = inits.iter().any(|init: &Init| init.pid == pid);
-            if known || name(pid).as_deref() != Some("mezzo-init") {
+            let is_listed = inits.iter().any(|init: &Init| init.pid == pid);
+            if is_listed || name(pid).as_deref() != Some("mezzo-init") {
                 continue;
             }
             if let Some(task) = environment_variable(pid, "MESOS_TASK_ID") {
@@ -129,7 +129,7 @@ impl Cluster {
         expected_pids.extend(
             ["mezzo-launcher", "mezzo-zygote"]
                 .into_iter()
-                .filter_map(|it| self.launcher_process(it)),
+                .filter_map(|process_name| self.launcher_process(process_name)),
         );
         let processes = self.leftovers.processes().into_iter().filter(|pid| {
             // Ignore zombies: reaping them is up to the machine's PID 1.
@@ -157,17 +157,17 @@ impl Cluster {
     /// Returns the directories of all sandboxes that the agent has not yet removed.
     pub fn sandboxes(&self) -> Vec<PathBuf> {
         let mut found = Vec::new();
-        collect_runs(&self.agent_work_dir(), &mut found);
+        collect_sandboxes(&self.agent_work_dir(), &mut found);
         found
     }
 }
 
-fn collect_runs(directory: &Path, found: &mut Vec<PathBuf>) {
+fn collect_sandboxes(directory: &Path, found: &mut Vec<PathBuf>) {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     for entry in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())) {
         match directory.ends_with("runs") {
             true => found.push(entry.path()),
-            false => collect_runs(&entry.path(), found),
+            false => collect_sandboxes(&entry.path(), found),
         }
     }
 }
@@ -182,8 +182,8 @@ fn kill_process(pid: i32) -> Result<bool> {
 }
 
 fn processes(group: &Path) -> Vec<i32> {
-    let listed = std::fs::read_to_string(group.join("cgroup.procs")).unwrap_or_default();
-    listed.lines().filter_map(|line| line.parse().ok()).collect()
+    let procs = std::fs::read_to_string(group.join("cgroup.procs")).unwrap_or_default();
+    procs.lines().filter_map(|line| line.parse().ok()).collect()
 }
 
 fn name(pid: i32) -> Option<String> {
@@ -192,7 +192,7 @@ fn name(pid: i32) -> Option<String> {
 }
 
 /// Returns true if the process is in a nested PID namespace.
-fn is_contained(pid: i32) -> bool {
+fn is_in_nested_pid_namespace(pid: i32) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let pids = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
     pids.is_some_and(|pids| pids.split_whitespace().count() > 1)

@@ -72,13 +72,13 @@ impl Registry {
     /// Builds and pushes the image `name`, and returns its full name. `script` runs in the image's root directory.
     /// `config` are options of `umoci config`.
     pub fn push_busybox(&self, name: &str, script: &str, config: &[&str]) -> Result<String> {
-        run(Command::new(BUILD_SCRIPT).arg(self.local(name)).arg(script).args(config))?;
+        run(Command::new(BUILD_SCRIPT).arg(self.local_reference(name)).arg(script).args(config))?;
         self.push(name)
     }
 
     /// Returns the reference to the local copy of the image `name`, as `<OCI layout directory>:<tag>`. `umoci` accepts
     /// this form directly, and `skopeo` with the prefix `oci:`.
-    pub fn local(&self, name: &str) -> String {
+    pub fn local_reference(&self, name: &str) -> String {
         format!("{}:{name}", self.layout().display())
     }
 
@@ -98,7 +98,9 @@ impl Registry {
             "--dest-tls-verify=false",
             "--dest-creds=me:secret",
         ]);
-        run(copy.arg(format!("oci:{}", self.local(name))).arg(format!("docker://{full_name}")))?;
+        run(copy
+            .arg(format!("oci:{}", self.local_reference(name)))
+            .arg(format!("docker://{full_name}")))?;
         Ok(full_name)
     }
 

@@ -71,14 +71,14 @@ impl Throttle {
             Speed::Stuck => (None, Some(1)),
             Speed::Full => (None, None),
         };
-        let number = |limit: Option<u32>, unlimited: &str| {
+        let format_limit = |limit: Option<u32>, unlimited: &str| {
             limit.map_or_else(|| unlimited.to_owned(), |limit| limit.to_string())
         };
         if self.unified {
-            let (writes, bytes) = (number(writes, "max"), number(bytes, "max"));
+            let (writes, bytes) = (format_limit(writes, "max"), format_limit(bytes, "max"));
             return self.write("io.max", &format!("{device} wiops={writes} wbps={bytes}"));
         }
-        let (writes, bytes) = (number(writes, "0"), number(bytes, "0"));
+        let (writes, bytes) = (format_limit(writes, "0"), format_limit(bytes, "0"));
         self.write("blkio.throttle.write_iops_device", &format!("{device} {writes}"))?;
         self.write("blkio.throttle.write_bps_device", &format!("{device} {bytes}"))
     }

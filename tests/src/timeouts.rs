@@ -91,8 +91,8 @@ fn read_with_timeout<T: std::fmt::Debug + Send + 'static>(
     let (sender, receiver) = mpsc::channel();
     // The receiver is gone if the wait has timed out.
     std::thread::spawn(move || sender.send(read()).ok());
-    if let Ok(read) = receiver.recv_timeout(scaled_timeout(PROCESS_TIMEOUT_S)) {
-        return Ok(read?);
+    if let Ok(result) = receiver.recv_timeout(scaled_timeout(PROCESS_TIMEOUT_S)) {
+        return Ok(result?);
     }
     kill(pid, Signal::SIGKILL)?;
     let last_output = receiver.recv_timeout(scaled_timeout(OUTPUT_TIMEOUT_S));

@@ -18,14 +18,14 @@ pub struct Host {
 
 impl Host {
     pub(crate) fn new() -> Result<Host> {
-        let make = || -> Result<File> {
+        let create_namespace = || -> Result<File> {
             unshare(CloneFlags::CLONE_NEWNET)
                 .context("cannot create a network namespace: this test needs root")?;
             ip("link set lo up")?;
             Ok(File::open("/proc/thread-self/ns/net")?)
         };
         // Use a separate thread, so that the caller stays in its namespace.
-        let joined = std::thread::spawn(make).join();
+        let joined = std::thread::spawn(create_namespace).join();
         Ok(Host {
             namespace: joined
                 .ok()
@@ -33,12 +33,12 @@ impl Host {
         })
     }
 
-    /// Runs `act` in this namespace. Sockets and processes that it creates stay in the namespace.
-    pub fn run<T: Send>(&self, act: impl FnOnce() -> T + Send) -> T {
+    /// Runs `action` in this namespace. Sockets and processes that it creates stay in the namespace.
+    pub fn run<T: Send>(&self, action: impl FnOnce() -> T + Send) -> T {
         let enter = || {
             setns(&self.namespace, CloneFlags::CLONE_NEWNET)
                 .expect("the network namespace should exist");
-            act()
+            action()
         };
         match std::thread::scope(|scope| scope.spawn(enter).join()) {
             Ok(outcome) => outcome,

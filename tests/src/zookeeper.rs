@@ -32,7 +32,7 @@ const TICK_MS: u32 = 250;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Number of ensembles started by this process. Each gets its own IP addresses, which avoids races for free ports.
-static STARTED: AtomicU8 = AtomicU8::new(0);
+static ENSEMBLES_STARTED: AtomicU8 = AtomicU8::new(0);
 
 /// Limits the number of ZooKeeper servers that this process runs at once. Each server needs 100 MB of memory, and its
 /// start keeps two CPUs busy for a second.
@@ -45,13 +45,13 @@ struct Semaphore {
 }
 
 impl Semaphore {
-    fn take(&self, servers: usize) {
+    fn acquire(&self, servers: usize) {
         let free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
-        let waited = self.changed.wait_while(free, |free| *free < servers);
-        *waited.unwrap_or_else(PoisonError::into_inner) -= servers;
+        let guard = self.changed.wait_while(free, |free| *free < servers);
+        *guard.unwrap_or_else(PoisonError::into_inner) -= servers;
     }
 
-    fn give_back(&self, servers: usize) {
+    fn release(&self, servers: usize) {
         *self.free.lock().unwrap_or_else(PoisonError::into_inner) += servers;
         self.changed.notify_all();
     }
@@ -82,20 +82,20 @@ impl Ensemble {
             "{JAR} does not exist; run `apt-get install zookeeper`, or `cargo xtask test`, which installs it"
         );
         let directory = tempfile::Builder::new().prefix("mezzo-zookeeper-").tempdir()?;
-        let number = STARTED.fetch_add(1, Ordering::Relaxed);
+        let number = ENSEMBLES_STARTED.fetch_add(1, Ordering::Relaxed);
         let ips = Vec::from_iter((1..=servers).map(|server| address(number, server)));
-        let mut configured = Vec::new();
+        let mut configured_servers = Vec::new();
         for (server, ip) in (1u8..).zip(&ips) {
             let directory = directory.path().join(server.to_string());
             configure(&directory, server, &ips)?;
-            configured.push(Server { ip: *ip, directory, running: None });
+            configured_servers.push(Server { ip: *ip, directory, running: None });
         }
-        SERVER_SLOTS.take(configured.len());
-        let mut ensemble = Ensemble { servers: configured, _directory: directory };
+        SERVER_SLOTS.acquire(configured_servers.len());
+        let mut ensemble = Ensemble { servers: configured_servers, _directory: directory };
         for server in 0..ensemble.servers.len() {
             ensemble.launch(server)?;
         }
-        ensemble.wait_until_it_serves()?;
+        ensemble.wait_until_ready()?;
         Ok(ensemble)
     }
 
@@ -115,9 +115,10 @@ impl Ensemble {
     /// # Errors
     /// Fails unless there is exactly one leader.
     pub fn leader_first(&self) -> Result<Vec<usize>> {
-        let leads =
+        let is_leader =
             |server: &usize| matches!(self.mode(*server).as_deref(), Some("leader" | "standalone"));
-        let (mut leaders, mut others): (Vec<_>, Vec<_>) = (0..self.servers.len()).partition(leads);
+        let (mut leaders, mut others): (Vec<_>, Vec<_>) =
+            (0..self.servers.len()).partition(is_leader);
         ensure!(leaders.len() == 1, "expected one ZooKeeper leader, found {}", leaders.len());
         leaders.append(&mut others);
         Ok(leaders)
@@ -174,7 +175,7 @@ impl Ensemble {
     ///
     /// # Errors
     /// Fails if a server is not ready within a minute. The error includes the end of that server's log.
-    pub fn wait_until_it_serves(&self) -> Result<()> {
+    pub fn wait_until_ready(&self) -> Result<()> {
         let deadline = Instant::now() + scaled_timeout(60);
         for number in (0..self.servers.len()).filter(|n| self.servers[*n].running.is_some()) {
             while self.mode(number).is_none() {
@@ -183,7 +184,7 @@ impl Ensemble {
                     let log = std::fs::read_to_string(log).unwrap_or_default();
                     let start = log.len().saturating_sub(4000);
                     let start =
-                        (start..=log.len()).find(|at| log.is_char_boundary(*at)).unwrap_or(0);
+                        (start..=log.len()).find(|index| log.is_char_boundary(*index)).unwrap_or(0);
                     bail!("ZooKeeper server {number} did not become ready: …{}", &log[start..]);
                 }
                 std::thread::sleep(POLL_INTERVAL);
@@ -198,9 +199,9 @@ impl Ensemble {
         let mut stream = TcpStream::connect_timeout(&self.server(server), timeout).ok()?;
         stream.set_read_timeout(Some(timeout)).ok()?;
         stream.write_all(b"srvr").ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).ok()?;
-        answer.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
+        let mut response = String::new();
+        stream.read_to_string(&mut response).ok()?;
+        response.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
     }
 }
 
@@ -211,7 +212,7 @@ impl Drop for Ensemble {
             let _ = child.kill();
             let _ = child.wait();
         }
-        SERVER_SLOTS.give_back(self.servers.len());
+        SERVER_SLOTS.release(self.servers.len());
     }
 }
 

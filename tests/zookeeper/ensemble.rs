@@ -6,15 +6,18 @@ use mezzo_replicated_log_election::{Announcer, Detector};
 use mezzo_tests::zookeeper::Ensemble;
 use nix::sys::signal::Signal;
 
-use crate::{address, announce, leads, until, wait_for_leader};
+use crate::{address, announce, is_first_of, until, wait_for_leader};
 
-async fn announced(url: &str, session_timeout: Duration) -> (Announcer, Announcer, Detector) {
+async fn announce_two_masters(
+    url: &str,
+    session_timeout: Duration,
+) -> (Announcer, Announcer, Detector) {
     let leader = announce(url, 1, session_timeout);
     let follower = announce(url, 2, session_timeout);
     leader.lead();
-    until(leader.status(), "master 1 is listed as leader", leads(1, 1)).await;
+    until(leader.status(), "master 1 is listed as leader", is_first_of(1, 1)).await;
     follower.follow();
-    until(leader.status(), "both masters are listed", leads(1, 2)).await;
+    until(leader.status(), "both masters are listed", is_first_of(1, 2)).await;
     let detector = Detector::parse(url).expect("the URL should be valid");
     wait_for_leader(&detector, 1).await;
     (leader, follower, detector)
@@ -24,7 +27,7 @@ async fn announced(url: &str, session_timeout: Duration) -> (Announcer, Announce
 async fn announcements_survive_server_restart() {
     let mut ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
-    let (leader, follower, detector) = announced(&url, Duration::from_secs(60)).await;
+    let (leader, follower, detector) = announce_two_masters(&url, Duration::from_secs(60)).await;
     ensemble.kill(0).expect("the ZooKeeper server should be killed");
     for announcer in [&leader, &follower] {
         until(announcer.status(), "the master notices that ZooKeeper is down", |status| {
@@ -32,16 +35,16 @@ async fn announcements_survive_server_restart() {
         })
         .await;
     }
-    let known = detector.candidates().await.expect("the detector should return masters");
+    let candidates = detector.candidates().await.expect("the detector should return masters");
     assert_eq!(
-        known,
+        candidates,
         [address(1), address(2)],
         "the last known masters should be used while ZooKeeper is down"
     );
     ensemble.launch(0).expect("the ZooKeeper server should start");
-    ensemble.wait_until_it_serves().expect("ZooKeeper should become ready");
+    ensemble.wait_until_ready().expect("ZooKeeper should become ready");
     for announcer in [&leader, &follower] {
-        until(announcer.status(), "the masters are listed again", leads(1, 2)).await;
+        until(announcer.status(), "the masters are listed again", is_first_of(1, 2)).await;
     }
     wait_for_leader(&detector, 1).await;
 }
@@ -50,23 +53,23 @@ async fn announcements_survive_server_restart() {
 async fn announcements_survive_loss_of_ensemble_leader_and_quorum() {
     let mut ensemble = Ensemble::start(3).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
-    let (leader, follower, detector) = announced(&url, Duration::from_secs(20)).await;
+    let (leader, follower, detector) = announce_two_masters(&url, Duration::from_secs(20)).await;
 
     let order = ensemble.leader_first().expect("one ZooKeeper server should be leader");
     ensemble.kill(order[0]).expect("the ZooKeeper server should be killed");
-    ensemble.wait_until_it_serves().expect("ZooKeeper should become ready");
+    ensemble.wait_until_ready().expect("ZooKeeper should become ready");
     for announcer in [&leader, &follower] {
         until(
             announcer.status(),
             "the masters are listed with two of three servers up",
-            |status| status.problem.is_none() && leads(1, 2)(status),
+            |status| status.problem.is_none() && is_first_of(1, 2)(status),
         )
         .await;
     }
     // Master 2 takes over as leader while one ZooKeeper server is down.
     follower.lead();
     leader.follow();
-    until(leader.status(), "master 2 is listed first", leads(2, 2)).await;
+    until(leader.status(), "master 2 is listed first", is_first_of(2, 2)).await;
     wait_for_leader(&detector, 2).await;
 
     let remaining = ensemble.leader_first().expect("one ZooKeeper server should be leader");
@@ -76,13 +79,13 @@ async fn announcements_survive_loss_of_ensemble_leader_and_quorum() {
         .expect("a second server should be left");
     ensemble.kill(remaining).expect("the ZooKeeper server should be killed");
     for announcer in [&leader, &follower] {
-        let lost = until(
+        let status_after_loss = until(
             announcer.status(),
             "the master notices that ZooKeeper has no quorum",
             |status| status.order.is_none(),
         )
         .await;
-        assert!(lost.problem.is_some());
+        assert!(status_after_loss.problem.is_some());
     }
     assert_eq!(
         detector.candidates().await.expect("the detector should return masters")[0],
@@ -92,9 +95,9 @@ async fn announcements_survive_loss_of_ensemble_leader_and_quorum() {
     for server in [order[0], remaining] {
         ensemble.launch(server).expect("the ZooKeeper server should start");
     }
-    ensemble.wait_until_it_serves().expect("ZooKeeper should become ready");
+    ensemble.wait_until_ready().expect("ZooKeeper should become ready");
     for announcer in [&leader, &follower] {
-        until(announcer.status(), "the masters are listed again", leads(2, 2)).await;
+        until(announcer.status(), "the masters are listed again", is_first_of(2, 2)).await;
     }
     wait_for_leader(&detector, 2).await;
 }
@@ -103,7 +106,7 @@ async fn announcements_survive_loss_of_ensemble_leader_and_quorum() {
 async fn leader_is_first_again_after_all_sessions_expire() {
     let mut ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
-    let (leader, follower, detector) = announced(&url, Duration::from_secs(2)).await;
+    let (leader, follower, detector) = announce_two_masters(&url, Duration::from_secs(2)).await;
     // Pause the ZooKeeper server. Each master's ZooKeeper client gets no responses, and treats its session as expired.
     ensemble.signal(0, Signal::SIGSTOP).expect("the signal should be sent");
     for announcer in [&leader, &follower] {
@@ -120,9 +123,9 @@ async fn leader_is_first_again_after_all_sessions_expire() {
     ensemble.signal(0, Signal::SIGCONT).expect("the signal should be sent");
     ensemble.kill(0).expect("the ZooKeeper server should be killed");
     ensemble.launch(0).expect("the ZooKeeper server should start");
-    ensemble.wait_until_it_serves().expect("ZooKeeper should become ready");
+    ensemble.wait_until_ready().expect("ZooKeeper should become ready");
     for announcer in [&leader, &follower] {
-        until(announcer.status(), "the masters are announced again", leads(1, 2)).await;
+        until(announcer.status(), "the masters are announced again", is_first_of(1, 2)).await;
     }
     wait_for_leader(&detector, 1).await;
 }

@@ -7,11 +7,11 @@ use mezzo_replicated_log_election::Detector;
 use mezzo_tests::python;
 use mezzo_tests::zookeeper::Ensemble;
 
-use crate::election::{compete, wait_for_turn};
+use crate::election::{start_contender, wait_for_turn};
 use crate::kazoo::file;
 use crate::{address, announce, is_order, until};
 
-const SESSION: Duration = Duration::from_secs(30);
+const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs an action of `intruder.py`, and returns "done" or the name of ZooKeeper's error.
 pub(crate) fn intrude(ensemble: &Ensemble, action: &str) -> String {
@@ -28,7 +28,7 @@ async fn election_and_clients_ignore_persistent_nodes() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     assert_eq!(intrude(&ensemble, "plant"), "done");
-    let mut master = compete(&url, 1);
+    let mut master = start_contender(&url, 1);
     wait_for_turn(&mut master, "master 1").await;
     let detector = Detector::parse(&url).expect("the URL should be valid");
     assert_eq!(detector.candidates().await.expect("a master should be listed"), [address(1)]);
@@ -38,11 +38,11 @@ async fn election_and_clients_ignore_persistent_nodes() {
 async fn password_protects_path_that_was_open() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let servers = ensemble.servers();
-    let impostor = announce(&format!("zk://{servers}/mezzo"), 9, SESSION);
+    let impostor = announce(&format!("zk://{servers}/mezzo"), 9, SESSION_TIMEOUT);
     impostor.lead();
     until(impostor.status(), "the impostor is listed", is_order(&[9])).await;
 
-    let master = announce(&format!("zk://mezzo:pw@{servers}/mezzo"), 1, SESSION);
+    let master = announce(&format!("zk://mezzo:pw@{servers}/mezzo"), 1, SESSION_TIMEOUT);
     master.follow();
     until(master.status(), "only master 1 is listed", is_order(&[1])).await;
     assert_eq!(intrude(&ensemble, "depose"), "NoAuthError");
@@ -52,7 +52,8 @@ async fn password_protects_path_that_was_open() {
 #[tokio::test(flavor = "multi_thread")]
 async fn protected_path_cannot_be_replaced_while_no_master_runs() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
-    let master = announce(&format!("zk://mezzo:pw@{}/mezzo", ensemble.servers()), 1, SESSION);
+    let master =
+        announce(&format!("zk://mezzo:pw@{}/mezzo", ensemble.servers()), 1, SESSION_TIMEOUT);
     master.lead();
     until(master.status(), "master 1 is listed", is_order(&[1])).await;
     master.leave();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use mezzo_tests::python;
 use mezzo_tests::zookeeper::Ensemble;
 
-use crate::{announce, is_order, leads, until};
+use crate::{announce, is_first_of, is_order, until};
 
 pub(crate) fn file(name: &str) -> PathBuf {
     [env!("CARGO_MANIFEST_DIR"), "zookeeper", name].iter().collect()
@@ -33,12 +33,12 @@ async fn mesos_client_finds_current_and_next_leader() {
     let ensemble = Ensemble::start(3).expect("ZooKeeper should start");
     let servers = ensemble.servers();
     let url = format!("zk://mezzo:pw@{servers}/mesos");
-    let session = Duration::from_secs(30);
-    let (first, second) = (announce(&url, 1, session), announce(&url, 2, session));
+    let session_timeout = Duration::from_secs(30);
+    let (first, second) = (announce(&url, 1, session_timeout), announce(&url, 2, session_timeout));
     first.follow();
     until(first.status(), "master 1 is listed", is_order(&[1])).await;
     second.lead();
-    until(first.status(), "master 2 is listed first", leads(2, 2)).await;
+    until(first.status(), "master 2 is listed first", is_first_of(2, 2)).await;
     let (address, node) = leader(&servers, "/mesos");
     assert_eq!(address, "10.0.0.2:5050");
     // The znode must have all fields that a Mesos client reads, including the IP address as an integer.
@@ -47,10 +47,10 @@ async fn mesos_client_finds_current_and_next_leader() {
 
     first.lead();
     until(second.status(), "master 1 is listed first", |status| {
-        leads(1, 1)(status) || leads(1, 2)(status)
+        is_first_of(1, 1)(status) || is_first_of(1, 2)(status)
     })
     .await;
     second.follow();
-    until(second.status(), "master 1 is first of two", leads(1, 2)).await;
+    until(second.status(), "master 1 is first of two", is_first_of(1, 2)).await;
     assert_eq!(leader(&servers, "/mesos").0, "10.0.0.1:5050");
 }

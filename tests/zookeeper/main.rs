@@ -67,7 +67,7 @@ async fn until(
     predicate: impl Fn(&AnnouncerStatus) -> bool,
 ) -> AnnouncerStatus {
     let found = {
-        let matching = status.wait_for(|seen| predicate(seen));
+        let matching = status.wait_for(|current| predicate(current));
         let waited = tokio::time::timeout(scaled_timeout(30), matching).await;
         waited.ok().map(|found| found.expect("the announcer should still be running").clone())
     };
@@ -76,8 +76,8 @@ async fn until(
 
 /// Returns the masters' addresses in the order in which ZooKeeper lists them.
 fn order(status: &AnnouncerStatus) -> Option<Vec<Address>> {
-    let places = status.order.as_ref()?;
-    places.iter().map(|place| place.address.clone()).collect()
+    let entries = status.order.as_ref()?;
+    entries.iter().map(|entry| entry.address.clone()).collect()
 }
 
 fn is_order(numbers: &'static [u8]) -> impl Fn(&AnnouncerStatus) -> bool {
@@ -85,7 +85,7 @@ fn is_order(numbers: &'static [u8]) -> impl Fn(&AnnouncerStatus) -> bool {
 }
 
 /// Returns a predicate that holds if ZooKeeper lists exactly `count` masters, with master `number` first.
-fn leads(number: u8, count: usize) -> impl Fn(&AnnouncerStatus) -> bool {
+fn is_first_of(number: u8, count: usize) -> impl Fn(&AnnouncerStatus) -> bool {
     move |status| {
         order(status).is_some_and(|order| order.len() == count && order[0] == address(number))
     }

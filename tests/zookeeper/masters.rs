@@ -14,12 +14,12 @@ use nix::sys::signal::Signal;
 use crate::{announce, is_order, master, settings, until};
 
 /// Starts three masters that announce themselves at `url`.
-fn masters(url: &str, flags: &[&str]) -> Masters {
+fn start_masters(url: &str, flags: &[&str]) -> Masters {
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
     // Enable the ZooKeeper client's warnings, which report session expiry.
     masters.set_variable("RUST_LOG", "info,zookeeper_client=warn");
-    let list = masters.addresses();
-    let common = ["--initial-cluster", &list, "--zk", url, "--root-submissions"];
+    let addresses = masters.addresses();
+    let common = ["--initial-cluster", &addresses, "--zk", url, "--root-submissions"];
     let flags = [&common, flags].concat();
     for index in 0..3 {
         masters.start(index, &flags).expect("the process should start");
@@ -42,9 +42,9 @@ async fn wait_for_order(first: &str, url: &str) -> Vec<Address> {
             tokio::time::timeout_at(deadline, detector.leader_other_than(current.as_ref()));
         // Wait only briefly and then look again. The detector signals a change of the leader, but not a change of the
         // followers.
-        let waited = tokio::time::timeout(scaled_timeout(1) / 10, leader_change).await;
+        let result = tokio::time::timeout(scaled_timeout(1) / 10, leader_change).await;
         assert!(
-            !matches!(waited, Ok(Err(_))),
+            !matches!(result, Ok(Err(_))),
             "ZooKeeper does not list {first} first of three masters: {order:?}"
         );
         assert!(
@@ -62,7 +62,7 @@ fn until_all_logged(masters: &mut Masters, text: &str) {
         .expect("the wait should succeed");
 }
 
-fn conformance(name: &str) -> PathBuf {
+fn pymesos_file(name: &str) -> PathBuf {
     [env!("CARGO_MANIFEST_DIR"), "conformance", "pymesos", name].iter().collect()
 }
 
@@ -70,15 +70,15 @@ fn conformance(name: &str) -> PathBuf {
 fn pymesos_framework_follows_failover() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mesos", ensemble.servers());
-    let mut masters = masters(&url, &[]);
+    let mut masters = start_masters(&url, &[]);
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     cluster.set_master(&url);
     cluster.start_agent_alone().expect("the agent should start");
 
     let python =
-        python("pymesos-0.3.15", &conformance("install.sh")).expect("pymesos should be installed");
+        python("pymesos-0.3.15", &pymesos_file("install.sh")).expect("pymesos should be installed");
     let mut framework = Command::new(python)
-        .args([conformance("failover.py").as_os_str(), url.as_ref()])
+        .args([pymesos_file("failover.py").as_os_str(), url.as_ref()])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
@@ -88,7 +88,7 @@ fn pymesos_framework_follows_failover() {
     stdout.read_line(&mut line).expect("the output should be readable");
     if line == "its task runs\n" {
         let leader = masters.leader().expect("a master should be leader");
-        masters.end(leader, Signal::SIGKILL).expect("the master should exit");
+        masters.signal_and_wait(leader, Signal::SIGKILL).expect("the master should exit");
     }
     stdout.read_to_string(&mut line).expect("the output should be readable");
     let output = framework.wait_with_output().expect("the process should exit");
@@ -105,15 +105,15 @@ async fn zookeeper_election_picks_next_listed_master() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let flags = ["--election", "zookeeper", "--zk-session-timeout", "2secs"];
-    let mut masters = masters(&url, &flags);
+    let mut masters = start_masters(&url, &flags);
     for _ in 0..2 {
         let leader = masters.leader().expect("a master should be leader");
         let order = wait_for_order(masters.address(leader), &url).await;
-        masters.end(leader, Signal::SIGKILL).expect("the master should exit");
+        masters.signal_and_wait(leader, Signal::SIGKILL).expect("the master should exit");
         let next = masters.leader().expect("a new leader should be elected");
         assert_eq!(masters.address(next), order[1].as_str(), "{order:?}{}", masters.logs());
-        let list = masters.addresses();
-        let common = ["--initial-cluster", &list, "--zk", &url, "--root-submissions"];
+        let addresses = masters.addresses();
+        let common = ["--initial-cluster", &addresses, "--zk", &url, "--root-submissions"];
         masters.start(leader, &[&common[..], &flags].concat()).expect("the master should restart");
     }
 }
@@ -147,7 +147,7 @@ async fn agent_ignores_false_leader_in_zookeeper() {
         Announcer::start(zookeeper_url, &false_leader, settings(Duration::from_secs(30)));
     impostor.lead();
     let noticed = |cluster: &Cluster| {
-        (cluster.logged(Daemon::Agent, "does not respond as the leader") > 0).then_some(())
+        (cluster.count_log_lines(Daemon::Agent, "does not respond as the leader") > 0).then_some(())
     };
     cluster
         .wait("the agent to log the false announcement", noticed)
@@ -164,8 +164,8 @@ async fn masters_warn_about_open_path_and_blocked_election() {
     impostor.follow();
     until(impostor.status(), "the impostor is listed", is_order(&[9])).await;
     let mut masters = Masters::prepare(3).expect("the masters should be set up");
-    let list = masters.addresses();
-    let common = ["--initial-cluster", &list, "--zk", &url];
+    let addresses = masters.addresses();
+    let common = ["--initial-cluster", &addresses, "--zk", &url];
     let flags = [common, ["--election", "zookeeper", "--zk-session-timeout", "2secs"]].concat();
     for index in 0..3 {
         masters.start(index, &flags).expect("the process should start");
@@ -179,7 +179,7 @@ async fn masters_warn_about_open_path_and_blocked_election() {
 async fn check_leader_outlives_zookeeper(flags: &[&str]) {
     let mut ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
-    let mut masters = masters(&url, &[&["--zk-session-timeout", "2secs"], flags].concat());
+    let mut masters = start_masters(&url, &[&["--zk-session-timeout", "2secs"], flags].concat());
     let leader_and_term = |masters: &mut Masters| {
         let leader = masters.leader().expect("a master should be leader");
         (
@@ -195,12 +195,17 @@ async fn check_leader_outlives_zookeeper(flags: &[&str]) {
     // Wait until all masters have lost their ZooKeeper sessions. The ZooKeeper client logs this text only when it gives
     // up a session.
     until_all_logged(&mut masters, "fail to connect to cluster");
-    let set = masters.mezzo(&["weights", "set", "eng=2.5"]).expect("mezzo should run");
-    assert!(set.status.success(), "{}{}", String::from_utf8_lossy(&set.stderr), masters.logs());
+    let output = masters.mezzo(&["weights", "set", "eng=2.5"]).expect("mezzo should run");
+    assert!(
+        output.status.success(),
+        "{}{}",
+        String::from_utf8_lossy(&output.stderr),
+        masters.logs()
+    );
     assert_eq!(leader_and_term(&mut masters), before, "{}", masters.logs());
 
     ensemble.launch(0).expect("the ZooKeeper server should start");
-    ensemble.wait_until_it_serves().expect("ZooKeeper should become ready");
+    ensemble.wait_until_ready().expect("ZooKeeper should become ready");
     // Wait for the masters' log messages before checking ZooKeeper. The znodes of the expired sessions remain for a
     // while, and could be mistaken for new znodes.
     until_all_logged(&mut masters, "the master is announced again");

@@ -60,8 +60,8 @@ pub fn run(options: &Options) -> Result<()> {
         None => benches.args(quick.then_some("--quick")).args(names),
     };
     benches.stdout(Stdio::piped());
-    let shown = program.display();
-    let mut child = benches.spawn().with_context(|| format!("cannot start {shown}"))?;
+    let program_path = program.display();
+    let mut child = benches.spawn().with_context(|| format!("cannot start {program_path}"))?;
     let output = child.stdout.take().context("the stdout of the benchmarks is not piped")?;
     let mut lines = Vec::new();
     for line in BufReader::new(output).lines() {
@@ -99,8 +99,8 @@ fn store_results(lines: &[String]) -> Result<()> {
             .with_context(|| format!("{RESULTS_FILE} contains invalid JSON: {line}"))?;
         results.insert(text(&result["name"]), result);
     }
-    let all = results.values().map(|result| format!("{result}\n")).collect::<String>();
-    write(&file, &all)?;
+    let content = results.values().map(|result| format!("{result}\n")).collect::<String>();
+    write(&file, &content)?;
     write(&cargo::root().join(PAGE), &page(results.values()))
 }
 

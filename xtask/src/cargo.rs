@@ -51,7 +51,7 @@ fn is_crate_variable(name: &str) -> bool {
 /// # Errors
 /// When the command cannot be started or does not succeed; the message names it.
 pub fn run(mut command: Command) -> Result<()> {
-    let command_line = show(&command);
+    let command_line = format_command(&command);
     println!("$ {command_line}");
     let status = command.status().with_context(|| format!("cannot start `{command_line}`"))?;
     if !status.success() {
@@ -65,7 +65,7 @@ pub fn run(mut command: Command) -> Result<()> {
 /// # Errors
 /// When the command cannot be started, exits with an error, or prints invalid UTF-8.
 pub fn read(mut command: Command) -> Result<String> {
-    let command_line = show(&command);
+    let command_line = format_command(&command);
     let output = command.output().with_context(|| format!("cannot start `{command_line}`"))?;
     if !output.status.success() {
         let stderr = String::from_utf8_lossy(&output.stderr);
@@ -100,12 +100,15 @@ pub fn release_binaries() -> Result<PathBuf> {
 /// # Errors
 /// As [`binaries`].
 pub fn target() -> Result<PathBuf> {
-    let built = binaries()?;
-    Ok(built.parent().context("this executable is not in a cargo target directory")?.to_owned())
+    let binaries_dir = binaries()?;
+    Ok(binaries_dir
+        .parent()
+        .context("this executable is not in a cargo target directory")?
+        .to_owned())
 }
 
 /// Formats a command line for messages.
-pub fn show(command: &Command) -> String {
+pub fn format_command(command: &Command) -> String {
     let program = Path::new(command.get_program()).file_name().unwrap_or(command.get_program());
     let mut command_line = program.to_string_lossy().into_owned();
     for argument in command.get_args() {

@@ -43,8 +43,8 @@ pub fn run() -> Result<()> {
         cluster.print_logs();
     }
     println!("cleaning up");
-    let cleaned = cluster.clean_up();
-    outcome.and(cleaned)
+    let cleanup_result = cluster.clean_up();
+    outcome.and(cleanup_result)
 }
 
 fn run_scenarios(cluster: &mut Cluster) -> Result<()> {
@@ -64,12 +64,12 @@ fn run_scenarios(cluster: &mut Cluster) -> Result<()> {
     let mut results = Vec::new();
     for (title, scenario) in all_scenarios {
         println!("… {title}");
-        let begin = Instant::now();
+        let start = Instant::now();
         let outcome = scenario(cluster);
-        let seconds = begin.elapsed().as_secs_f64();
+        let seconds = start.elapsed().as_secs_f64();
         results.push(ScenarioResult { title, outcome, seconds });
         // After Ctrl-C, return before the table is printed, so that the interrupted scenario is not shown as failed.
-        cluster.interrupted()?;
+        cluster.check_interrupted()?;
     }
     print_table(&results);
     let failed = results.iter().filter(|result| result.outcome.is_err()).count();

@@ -131,8 +131,11 @@ pub fn run() -> Result<()> {
             violations.join("\n  ")
         );
     }
-    let pure = workspace.transitive.len();
-    println!("the dependency law holds: {} crates, {pure} of them pure", workspace.members.len());
+    let pure_count = workspace.transitive.len();
+    println!(
+        "the dependency law holds: {} crates, {pure_count} of them pure",
+        workspace.members.len()
+    );
     Ok(())
 }
 
@@ -183,9 +186,9 @@ impl Workspace {
             // so list dependencies that this crate does not have by itself.
             let arguments = ["tree", "--package", name, "--edges", "normal", "--prefix", "none"];
             let tree = cargo::read(cargo::command(arguments))?;
-            let all = tree.lines().filter_map(|line| line.split_whitespace().next());
+            let crate_names = tree.lines().filter_map(|line| line.split_whitespace().next());
             let transitive =
-                all.filter(|crate_name| crate_name != name).map(str::to_owned).collect();
+                crate_names.filter(|crate_name| crate_name != name).map(str::to_owned).collect();
             workspace.transitive.insert(name.to_string(), transitive);
         }
         Ok(workspace)
@@ -243,8 +246,8 @@ impl Workspace {
 /// Returns `"master"` or `"agent"` if the crate `name` is part of that daemon, and `None` for all other crates.
 fn side(name: &str) -> Option<&'static str> {
     ["master", "agent"].into_iter().find(|side| {
-        let of_side = name.strip_prefix("mezzo-").and_then(|rest| rest.strip_prefix(side));
-        of_side.is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
+        let suffix = name.strip_prefix("mezzo-").and_then(|rest| rest.strip_prefix(side));
+        suffix.is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
     })
 }
 

@@ -123,13 +123,13 @@ fn package(project: &Project, revision: u32, output: &Path) -> Result<PathBuf> {
 
     let mut binaries = Vec::new();
     for name in ["mezzo", "mezzo-launcher"] {
-        let built = project.binaries.join(name);
+        let built_binary = project.binaries.join(name);
         let mut strip = Command::new("strip");
         let installed = tree.write_file(&format!("usr/bin/{name}"), true, b"")?;
         strip
             .args(["--strip-unneeded", "--remove-section=.comment", "-o"])
             .arg(&installed)
-            .arg(&built);
+            .arg(&built_binary);
         cargo::run(strip)?;
         binaries.push(installed);
     }

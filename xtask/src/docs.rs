@@ -142,7 +142,7 @@ fn check_listed(directory: &Path, pages: &[&Path]) -> Result<()> {
         let path = directory.join(entry.file_name());
         if entry.file_type()?.is_dir() {
             check_listed(&path, pages)?;
-        } else if path.extension().is_some_and(|it| it == "md") {
+        } else if path.extension().is_some_and(|extension| extension == "md") {
             ensure!(pages.contains(&path.as_path()), "{path:?} is not listed; add it to {SUMMARY}");
         }
     }

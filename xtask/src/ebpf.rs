@@ -107,8 +107,8 @@ fn sources_digest() -> Result<String> {
     for name in ["Cargo.toml", "Cargo.lock", "common/Cargo.toml"] {
         files.push(root.join(name));
     }
-    list(&root.join("src"), &mut files)?;
-    list(&root.join("common/src"), &mut files)?;
+    collect_files(&root.join("src"), &mut files)?;
+    collect_files(&root.join("common/src"), &mut files)?;
     files.sort();
     let mut listing = Vec::new();
     for path in &files {
@@ -120,13 +120,13 @@ fn sources_digest() -> Result<String> {
     Ok(digest(&listing))
 }
 
-fn list(directory: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
+fn collect_files(directory: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
     let entries =
         std::fs::read_dir(directory).with_context(|| format!("cannot list {directory:?}"))?;
     for entry in entries {
         let path = entry.with_context(|| format!("cannot list {directory:?}"))?.path();
         if path.is_dir() {
-            list(&path, files)?;
+            collect_files(&path, files)?;
         } else {
             files.push(path);
         }
@@ -165,7 +165,7 @@ fn compile(toolchain: &Toolchain) -> Result<Vec<u8>> {
 
     let built = target.join(TARGET).join("release/mezzo-agent-ebpf");
     let stripped = cargo::target()?.join("ebpf/stripped.o");
-    let mut strip = Command::new(toolchain.strip());
+    let mut strip = Command::new(toolchain.strip_program());
     strip.arg("-g").arg("-o").arg(&stripped).arg(&built);
     cargo::run(strip)?;
     std::fs::read(&stripped).with_context(|| format!("cannot read {stripped:?}"))
@@ -182,8 +182,8 @@ fn flags(toolchain: &Toolchain) -> Result<OsString> {
         flags.push(flag);
     };
     remap(&toolchain.library, "/rust");
-    if let Ok(real) = toolchain.library.canonicalize() {
-        remap(&real, "/rust");
+    if let Ok(canonical_path) = toolchain.library.canonicalize() {
+        remap(&canonical_path, "/rust");
     }
     for registry in registries()? {
         remap(&registry, "/registry");
@@ -206,7 +206,7 @@ fn registries() -> Result<Vec<PathBuf>> {
     let sources = home.join("registry/src");
     let entries =
         std::fs::read_dir(&sources).with_context(|| format!("cannot list {sources:?}"))?;
-    let mut found = Vec::from_iter(entries.flatten().map(|entry| entry.path()));
-    found.sort();
-    Ok(found)
+    let mut directories = Vec::from_iter(entries.flatten().map(|entry| entry.path()));
+    directories.sort();
+    Ok(directories)
 }

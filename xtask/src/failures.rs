@@ -28,17 +28,18 @@ impl Failures {
     /// Reads one line of output.
     pub fn parse_line(&mut self, line: &str) {
         let line = line.trim_end();
-        if let Some(test) = line.strip_prefix("test ").and_then(|it| it.strip_suffix(" ... FAILED"))
+        if let Some(test) =
+            line.strip_prefix("test ").and_then(|rest| rest.strip_suffix(" ... FAILED"))
         {
             self.tests.entry(test.to_owned()).or_default();
         } else if let Some(test) =
-            line.strip_prefix("---- ").and_then(|it| it.strip_suffix(" stdout ----"))
+            line.strip_prefix("---- ").and_then(|rest| rest.strip_suffix(" stdout ----"))
         {
             self.current = Some(test.to_owned());
             self.tests.entry(test.to_owned()).or_default();
         } else if line == "failures:" {
             self.current = None;
-        } else if let Some(test) = self.current.as_ref().and_then(|it| self.tests.get_mut(it)) {
+        } else if let Some(test) = self.current.as_ref().and_then(|name| self.tests.get_mut(name)) {
             if let Some((_, location)) = line.split_once("panicked at ") {
                 test.push(location.to_owned());
                 self.at_message = true;

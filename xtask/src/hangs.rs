@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::cargo::show;
+use crate::cargo::format_command;
 use crate::failures::Failures;
 
 /// Time without output that counts as a hang. The slowest test, which covers the Debian package, needs a third of this
@@ -31,11 +31,11 @@ pub fn run_tests(command: Command) -> Result<()> {
 enum Event {
     Line(String),
     ErrorLine(String),
-    End(std::io::Result<ExitStatus>),
+    Exited(std::io::Result<ExitStatus>),
 }
 
 fn run(mut command: Command, hang_timeout: Duration) -> Result<()> {
-    let command_line = show(&command);
+    let command_line = format_command(&command);
     println!("$ {command_line}");
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut cargo = command.spawn().with_context(|| format!("cannot start `{command_line}`"))?;
@@ -43,13 +43,13 @@ fn run(mut command: Command, hang_timeout: Duration) -> Result<()> {
     let stdout = cargo.stdout.take().context("cargo's output is not piped")?;
     let stderr = cargo.stderr.take().context("cargo's errors are not piped")?;
     let (sender, events) = mpsc::channel();
-    let (sender_errors, sender_end) = (sender.clone(), sender.clone());
+    let (stderr_sender, exit_sender) = (sender.clone(), sender.clone());
     std::thread::spawn(move || forward(stdout, std::io::stdout(), &sender, Event::Line));
     std::thread::spawn(move || {
-        forward(stderr, std::io::stderr(), &sender_errors, Event::ErrorLine)
+        forward(stderr, std::io::stderr(), &stderr_sender, Event::ErrorLine)
     });
     // Ignore a send error: it means that this function has already returned and no longer needs the exit status.
-    std::thread::spawn(move || sender_end.send(Event::End(cargo.wait())).ok());
+    std::thread::spawn(move || exit_sender.send(Event::Exited(cargo.wait())).ok());
     let (mut slow, mut hung) = (SlowTests::default(), Vec::new());
     let mut failures = Failures::default();
     let mut deadline = Instant::now() + hang_timeout;
@@ -62,7 +62,7 @@ fn run(mut command: Command, hang_timeout: Duration) -> Result<()> {
             }
             // Output on stderr shows no progress, because the daemons of a hanging test may keep logging.
             Ok(Event::ErrorLine(line)) => failures.parse_error_line(&line),
-            Ok(Event::End(status)) => break status?,
+            Ok(Event::Exited(status)) => break status?,
             Err(_) => {
                 deadline = Instant::now() + hang_timeout;
                 hung.extend(std::mem::take(&mut slow.tests));
@@ -80,7 +80,7 @@ fn run(mut command: Command, hang_timeout: Duration) -> Result<()> {
         match event {
             Event::Line(line) => failures.parse_line(&line),
             Event::ErrorLine(line) => failures.parse_error_line(&line),
-            Event::End(_) => {}
+            Event::Exited(_) => {}
         }
     }
     if !hung.is_empty() {
@@ -171,10 +171,10 @@ mod tests {
 
     #[test]
     fn kills_and_names_hanging_test() {
-        let hangs =
+        let hanging_script =
             script("echo 'test a::b has been running for over 60 seconds'; sleep 1000; true");
-        let error =
-            run(hangs, Duration::from_millis(300)).expect_err("the hang should be reported");
+        let error = run(hanging_script, Duration::from_millis(300))
+            .expect_err("the hang should be reported");
         assert!(error.to_string().ends_with("hung: a::b"), "{error}");
     }
 

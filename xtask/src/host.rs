@@ -12,52 +12,56 @@ use crate::{environment, vm};
 struct Package {
     package: &'static str,
     reason: &'static str,
-    present: fn() -> bool,
+    is_present: fn() -> bool,
 }
 
 const TO_BUILD: &[Package] = &[
-    Package { package: "g++", reason: "provides the C++ library", present: || on_path("c++") },
-    Package { package: "clang", reason: "compiles RocksDB", present: || on_path("clang++") },
+    Package { package: "g++", reason: "provides the C++ library", is_present: || on_path("c++") },
+    Package { package: "clang", reason: "compiles RocksDB", is_present: || on_path("clang++") },
     Package {
         package: "ccache",
         reason: "keeps RocksDB's objects, so that it is compiled once per machine",
-        present: || on_path("ccache"),
+        is_present: || on_path("ccache"),
     },
     Package {
         package: "libclang-dev",
         reason: "reads RocksDB's C header for its Rust bindings",
-        present: has_libclang,
+        is_present: has_libclang,
     },
-    Package { package: "make", reason: "compiles libbpf for tests", present: || on_path("make") },
+    Package {
+        package: "make",
+        reason: "compiles libbpf for tests",
+        is_present: || on_path("make"),
+    },
     Package {
         package: "libjemalloc-dev",
         reason: "provides a prebuilt memory allocator",
-        present: || jemalloc().exists(),
+        is_present: || jemalloc().exists(),
     },
     Package {
         package: "pkg-config",
         reason: "finds libbpf's dependencies",
-        present: || on_path("pkg-config"),
+        is_present: || on_path("pkg-config"),
     },
     Package {
         package: "libelf-dev",
         reason: "lets libbpf read objects",
-        present: || Path::new("/usr/include/libelf.h").exists(),
+        is_present: || Path::new("/usr/include/libelf.h").exists(),
     },
     Package {
         package: "zlib1g-dev",
         reason: "lets libbpf read compressed objects",
-        present: || Path::new("/usr/include/zlib.h").exists(),
+        is_present: || Path::new("/usr/include/zlib.h").exists(),
     },
     Package {
         package: "libseccomp-dev",
         reason: "compiles seccomp filters",
-        present: || Path::new("/usr/include/seccomp.h").exists(),
+        is_present: || Path::new("/usr/include/seccomp.h").exists(),
     },
     Package {
         package: "protobuf-compiler",
         reason: "compiles the raft crate's messages",
-        present: || on_path("protoc"),
+        is_present: || on_path("protoc"),
     },
 ];
 
@@ -65,83 +69,83 @@ const TO_TEST: &[Package] = &[
     Package {
         package: "python3-venv",
         reason: "runs pymesos, an independent Mesos client",
-        present: || succeeds("python3", &["-c", "import venv, ensurepip"]),
+        is_present: || succeeds("python3", &["-c", "import venv, ensurepip"]),
     },
     Package {
         package: "systemd",
         reason: "starts the packaged daemons, in a container of its own",
-        present: || Path::new("/lib/systemd/systemd").exists() && on_path("systemd-analyze"),
+        is_present: || Path::new("/lib/systemd/systemd").exists() && on_path("systemd-analyze"),
     },
-    Package { package: "curl", reason: "calls the HTTP API", present: || on_path("curl") },
+    Package { package: "curl", reason: "calls the HTTP API", is_present: || on_path("curl") },
     Package {
         package: "chromium",
         reason: "tests cross-site requests",
-        present: || on_path("chromium"),
+        is_present: || on_path("chromium"),
     },
     Package {
         package: "openssl",
         reason: "inspects TLS connections",
-        present: || on_path("openssl"),
+        is_present: || on_path("openssl"),
     },
     Package {
         package: "iproute2",
         reason: "sets up network namespaces",
-        present: || on_path("ip"),
+        is_present: || on_path("ip"),
     },
     Package {
         package: "nftables",
         reason: "simulates one-way network partitions",
-        present: || on_path("nft"),
+        is_present: || on_path("nft"),
     },
     Package {
         package: "e2fsprogs",
         reason: "makes the small disks that tests fill and break",
-        present: || on_path("mkfs.ext4"),
+        is_present: || on_path("mkfs.ext4"),
     },
     Package {
         package: "util-linux-extra",
         reason: "shows which files are in the page cache",
-        present: || on_path("fincore"),
+        is_present: || on_path("fincore"),
     },
     Package {
         package: "btrfs-progs",
         reason: "makes the disk whose quota a test uses up",
-        present: || on_path("mkfs.btrfs"),
+        is_present: || on_path("mkfs.btrfs"),
     },
     Package {
         package: "docker-registry",
         reason: "serves the images that tests pull",
-        present: || on_path("docker-registry"),
+        is_present: || on_path("docker-registry"),
     },
     Package {
         package: "apache2-utils",
         reason: "writes the password file of the registry",
-        present: || on_path("htpasswd"),
+        is_present: || on_path("htpasswd"),
     },
     Package {
         package: "zookeeper",
         reason: "tests master discovery",
-        present: || Path::new("/usr/share/java/zookeeper.jar").exists() && on_path("java"),
+        is_present: || Path::new("/usr/share/java/zookeeper.jar").exists() && on_path("java"),
     },
     Package {
         package: "python3-dev",
         reason: "compiles a dependency of pymesos",
-        present: || succeeds("python3", &["-c", PYTHON_HEADER]),
+        is_present: || succeeds("python3", &["-c", PYTHON_HEADER]),
     },
 ];
 
 const TUTORIAL: &[Package] = &[
-    Package { package: "curl", reason: "calls the sample server", present: || on_path("curl") },
-    Package { package: "jq", reason: "reads JSON in the samples", present: || on_path("jq") },
+    Package { package: "curl", reason: "calls the sample server", is_present: || on_path("curl") },
+    Package { package: "jq", reason: "reads JSON in the samples", is_present: || on_path("jq") },
     Package {
         package: "python3",
         reason: "runs the sample server",
-        present: || on_path("python3"),
+        is_present: || on_path("python3"),
     },
     Package {
         package: "iproute2",
         reason: "sets up network namespaces",
-        present: || on_path("ip"),
+        is_present: || on_path("ip"),
     },
 ];
 
@@ -149,52 +153,52 @@ const TO_PACKAGE: &[Package] = &[
     Package {
         package: "dpkg-dev",
         reason: "computes the package's dependencies",
-        present: || on_path("dpkg-shlibdeps"),
+        is_present: || on_path("dpkg-shlibdeps"),
     },
-    Package { package: "binutils", reason: "strips the binaries", present: || on_path("strip") },
+    Package { package: "binutils", reason: "strips the binaries", is_present: || on_path("strip") },
 ];
 
 const TO_BUILD_IMAGES: &[Package] = &[
     Package {
         package: "busybox-static",
         reason: "is the content of sample and test images",
-        present: || succeeds("dpkg-query", &["--listfiles", "busybox-static"]),
+        is_present: || succeeds("dpkg-query", &["--listfiles", "busybox-static"]),
     },
-    Package { package: "umoci", reason: "builds images", present: || on_path("umoci") },
-    Package { package: "skopeo", reason: "copies images", present: || on_path("skopeo") },
+    Package { package: "umoci", reason: "builds images", is_present: || on_path("umoci") },
+    Package { package: "skopeo", reason: "copies images", is_present: || on_path("skopeo") },
 ];
 
 const TO_BENCH: &[Package] = &[
     Package {
         package: "docker-registry",
         reason: "serves images",
-        present: || on_path("docker-registry"),
+        is_present: || on_path("docker-registry"),
     },
     Package {
         package: "podman",
         reason: "is the baseline of the image benchmarks",
-        present: || on_path("podman"),
+        is_present: || on_path("podman"),
     },
-    Package { package: "runc", reason: "runs Podman's containers", present: || on_path("runc") },
+    Package { package: "runc", reason: "runs Podman's containers", is_present: || on_path("runc") },
     Package {
         package: "crun",
         reason: "is the baseline of the launch benchmarks",
-        present: || on_path("crun"),
+        is_present: || on_path("crun"),
     },
     Package {
         package: "iproute2",
         reason: "sets up the network namespace of the rivals benchmark",
-        present: || on_path("ip"),
+        is_present: || on_path("ip"),
     },
     Package {
         package: "libsvn1",
         reason: "provides libraries that Mesos links to",
-        present: || library("libsvn_delta-1.so.1").exists(),
+        is_present: || library("libsvn_delta-1.so.1").exists(),
     },
     Package {
         package: "libsasl2-modules",
         reason: "provides the authentication mechanism that Mesos loads",
-        present: || library("sasl2/libcrammd5.so").exists(),
+        is_present: || library("sasl2/libcrammd5.so").exists(),
     },
 ];
 
@@ -203,32 +207,32 @@ const MACHINE: &[Package] = &[
     Package {
         package: "qemu-system-x86",
         reason: "runs the virtual machine",
-        present: || on_path("qemu-system-x86_64"),
+        is_present: || on_path("qemu-system-x86_64"),
     },
     Package {
         package: "qemu-system-common",
         reason: "shares the host's files with the virtual machine",
-        present: || vm::file_server().is_some(),
+        is_present: || vm::file_server().is_some(),
     },
     Package {
         package: "seabios",
         reason: "boots the virtual machine",
-        present: || Path::new("/usr/share/seabios/bios-256k.bin").exists(),
+        is_present: || Path::new("/usr/share/seabios/bios-256k.bin").exists(),
     },
     Package {
         package: "busybox-static",
         reason: "runs the virtual machine's init script",
-        present: || Path::new("/bin/busybox").exists(),
+        is_present: || Path::new("/bin/busybox").exists(),
     },
     Package {
         package: "kmod",
         reason: "resolves kernel module dependencies",
-        present: || Path::new("/sbin/modprobe").exists(),
+        is_present: || Path::new("/sbin/modprobe").exists(),
     },
     Package {
         package: "e2fsprogs",
         reason: "formats the virtual machine's disk",
-        present: || Path::new("/sbin/mkfs.ext4").exists(),
+        is_present: || Path::new("/sbin/mkfs.ext4").exists(),
     },
 ];
 
@@ -237,19 +241,19 @@ const RUSTC_WITH_SOURCES: &[Package] = &[
     Package {
         package: "rustc-web",
         reason: "compiles eBPF programs",
-        present: || Path::new("/usr/bin/rustc").exists(),
+        is_present: || Path::new("/usr/bin/rustc").exists(),
     },
     Package {
         package: "rust-web-src",
         reason: "is the library that eBPF programs are compiled with",
-        present: || Path::new("/usr/lib/rustlib/src/rust/library/Cargo.lock").exists(),
+        is_present: || Path::new("/usr/lib/rustlib/src/rust/library/Cargo.lock").exists(),
     },
 ];
 
 const LLVM: &[Package] = &[Package {
     package: "llvm-22-dev",
     reason: "is needed to build the eBPF linker",
-    present: || Path::new("/usr/lib/llvm-22/bin/llvm-config").exists(),
+    is_present: || Path::new("/usr/lib/llvm-22/bin/llvm-config").exists(),
 }];
 
 /// Python code that fails if Python's C header is not installed.
@@ -352,14 +356,14 @@ fn library(name: &str) -> PathBuf {
 }
 
 fn prepare(required: &[Package]) -> Result<()> {
-    let missing = Vec::from_iter(required.iter().filter(|need| !(need.present)()));
+    let missing = Vec::from_iter(required.iter().filter(|package| !(package.is_present)()));
     if missing.is_empty() {
         return Ok(());
     }
-    for need in &missing {
-        println!("missing: {} ({})", need.package, need.reason);
+    for package in &missing {
+        println!("missing: {} ({})", package.package, package.reason);
     }
-    let packages = Vec::from_iter(missing.iter().map(|need| need.package));
+    let packages = Vec::from_iter(missing.iter().map(|package| package.package));
     let manual_command = format!("apt-get install {}", packages.join(" "));
     if !on_path("apt-get") {
         bail!("apt-get not found; run your system's equivalent of `{manual_command}`");
@@ -373,7 +377,7 @@ fn prepare(required: &[Package]) -> Result<()> {
     apt(&install).with_context(|| {
         format!("cannot install the missing packages; try `{manual_command}` as root")
     })?;
-    if let Some(still_missing) = missing.iter().find(|need| !(need.present)()) {
+    if let Some(still_missing) = missing.iter().find(|package| !(package.is_present)()) {
         bail!("installed {}, but its files are still missing", still_missing.package);
     }
     Ok(())

@@ -60,7 +60,9 @@ pub fn mdbook() -> Result<PathBuf> {
         let staged = staging.path().join("installed");
         let installed = manager()
             .context("none of micromamba, mamba and conda is on the PATH")
-            .and_then(|manager| create(manager, &staged, &[&format!("mdbook={MDBOOK_VERSION}")]));
+            .and_then(|manager| {
+                create_environment(manager, &staged, &[&format!("mdbook={MDBOOK_VERSION}")])
+            });
         if let Err(error) = installed {
             eprintln!("warning: compiling mdBook, because it cannot be installed: {error:#}");
             let mut install = cargo::command(["install", "mdbook", "--locked", "--debug"]);
@@ -79,7 +81,7 @@ fn manager() -> Option<&'static str> {
 }
 
 /// Installs packages from conda-forge into the new directory `prefix`.
-fn create(manager: &str, prefix: &Path, packages: &[&str]) -> Result<()> {
+fn create_environment(manager: &str, prefix: &Path, packages: &[&str]) -> Result<()> {
     let mut create = Command::new(manager);
     create.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge"]);
     create.arg("--prefix").arg(prefix).args(packages);
@@ -92,7 +94,7 @@ fn install_rocksdb(manager: &str, version: &str, directory: &Path) -> Result<()>
     std::fs::create_dir_all(&target)?;
     let staging = tempfile::Builder::new().prefix("rocksdb-").tempdir_in(target)?;
     let staged = staging.path().join("installed");
-    create(manager, &staged, &[&format!("rocksdb={version}"), "patchelf"])?;
+    create_environment(manager, &staged, &[&format!("rocksdb={version}"), "patchelf"])?;
 
     // Set the library's soname to its absolute path, so that programs find it without `LD_LIBRARY_PATH`. The linker
     // copies the soname into programs, and the loader treats a name that contains a slash as a path.

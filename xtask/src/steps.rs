@@ -7,20 +7,20 @@ use anyhow::{Result, bail};
 /// Runs steps in order and records their results.
 #[derive(Default)]
 pub struct Steps {
-    done: Vec<(&'static str, Duration, Result<()>)>,
+    results: Vec<(&'static str, Duration, Result<()>)>,
 }
 
 impl Steps {
     /// Runs a step, even if earlier steps failed, and returns whether it succeeded.
     pub fn run(&mut self, name: &'static str, step: impl FnOnce() -> Result<()>) -> bool {
         println!("\n== {name}");
-        let begin = Instant::now();
+        let start = Instant::now();
         let outcome = step();
         if let Err(error) = &outcome {
             eprintln!("error: {error:#}");
         }
         let succeeded = outcome.is_ok();
-        self.done.push((name, begin.elapsed(), outcome));
+        self.results.push((name, start.elapsed(), outcome));
         succeeded
     }
 
@@ -31,12 +31,12 @@ impl Steps {
     /// log.
     pub fn finish(self) -> Result<()> {
         println!("\n== summary");
-        for (name, duration, outcome) in &self.done {
+        for (name, duration, outcome) in &self.results {
             let seconds = duration.as_secs_f64();
             let mark = if outcome.is_ok() { "ok    " } else { "FAILED" };
             println!("{mark}  {seconds:>8.1} s  {name}");
         }
-        let failed = self.done.iter().filter_map(|(name, _, outcome)| {
+        let failed = self.results.iter().filter_map(|(name, _, outcome)| {
             let error = outcome.as_ref().err()?;
             Some(format!("{name}: {error:#}"))
         });

@@ -7,7 +7,7 @@ use crate::{cargo, chaos, docs, ebpf, hangs, host, kills, outages, verify, vm};
 
 /// Number of outages for `--full`: ten times the default of 44. In total, the test kills the leader 200 times, pauses a
 /// master 100 times, and injects every other kind of outage ten times.
-const ALL_OUTAGES: u32 = 440;
+const FULL_OUTAGE_COUNT: u32 = 440;
 
 /// Runs all steps. `full` adds the virtual machine suite and runs ten rounds of outages.
 ///
@@ -18,7 +18,7 @@ pub fn run(full: bool) -> Result<()> {
     if !steps.run("host", host::prepare_to_test) {
         return steps.finish();
     }
-    verify::all(&mut steps);
+    verify::run_all(&mut steps);
     // Build all binaries first: the end-to-end tests start `mezzo` and `mezzo-launcher` as processes.
     let built = steps.run("build", || {
         cargo::run(cargo::command(["build", "--workspace", "--all-targets", "--locked"]))
@@ -39,7 +39,7 @@ pub fn run(full: bool) -> Result<()> {
             kills::run(&kills::Options { kills: 40, ..kills::Options::default() })
         });
         steps.run("outages", || {
-            let count = full.then_some(ALL_OUTAGES);
+            let count = full.then_some(FULL_OUTAGE_COUNT);
             outages::run(&outages::Options { count, ..outages::Options::default() })
         });
         // The feature `deliberate-bugs` compiles in known bugs that the simulation must find. Build that test

@@ -12,12 +12,12 @@ use crate::{cargo, dependency_rules, ebpf, host};
 pub fn run() -> Result<()> {
     host::prepare_to_build()?;
     let mut steps = Steps::default();
-    all(&mut steps);
+    run_all(&mut steps);
     steps.finish()
 }
 
 /// Runs all static checks, the fastest first.
-pub fn all(steps: &mut Steps) {
+pub fn run_all(steps: &mut Steps) {
     steps.run("format", || {
         cargo::run(cargo::command(["fmt", "--all", "--check"]))?;
         let ebpf = ["fmt", "--manifest-path", "agent-ebpf/Cargo.toml", "--check"];

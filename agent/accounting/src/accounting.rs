@@ -344,7 +344,7 @@ impl Accounting {
     ///
     /// # Errors
     /// Fails if the map cannot be read.
-    pub fn lost(&self) -> Result<LostEvents, ReadError> {
+    pub fn lost_events(&self) -> Result<LostEvents, ReadError> {
         let map = &self.maps.lost;
         let read = |index: u32| {
             let values = map.map.get(index.as_bytes()).map_err(|source| map.read_error(source))?;

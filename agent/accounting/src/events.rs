@@ -85,9 +85,9 @@ pub struct Events {
 impl Events {
     pub(crate) fn open(pins: &Pins) -> Result<Self, OpenError> {
         let open = |name: &'static str| {
-            let failed = |error: aya::maps::MapError| OpenError::Object(error.into());
-            let data = MapData::from_pin(pins.map(name)).map_err(failed)?;
-            RingBuf::try_from(Map::RingBuf(data)).map_err(failed)
+            let open_error = |error: aya::maps::MapError| OpenError::Object(error.into());
+            let data = MapData::from_pin(pins.map(name)).map_err(open_error)?;
+            RingBuf::try_from(Map::RingBuf(data)).map_err(open_error)
         };
         Ok(Events { endings: open("ENDINGS")?, denials: open("DENIALS")? })
     }
@@ -119,9 +119,9 @@ impl Events {
     /// # Errors
     /// Fails if `poll` fails.
     pub fn wait(&self, timeout: Duration) -> Result<bool, ReadError> {
-        let mut polled = self.descriptors().map(|fd| PollFd::new(fd, PollFlags::POLLIN));
+        let mut poll_fds = self.descriptors().map(|fd| PollFd::new(fd, PollFlags::POLLIN));
         let timeout = PollTimeout::try_from(timeout).unwrap_or(PollTimeout::MAX);
-        match poll(&mut polled, timeout) {
+        match poll(&mut poll_fds, timeout) {
             Ok(ready) => Ok(ready > 0),
             // Interrupted by a signal; the caller will retry.
             Err(Errno::EINTR) => Ok(false),

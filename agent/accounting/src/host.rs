@@ -40,18 +40,18 @@ impl Root {
     /// # Errors
     /// Fails if the path is not below the root of a v2 tree, or its depth cannot be determined.
     pub fn open(path: &Path) -> Result<Self, OpenError> {
-        let failed = |source| OpenError::Root { path: path.to_owned(), source };
-        let path = path.canonicalize().map_err(failed)?;
-        let directory = File::open(&path).map_err(failed)?;
-        let filesystem = fstatfs(directory.as_fd()).map_err(|errno| failed(errno.into()))?;
+        let root_error = |source| OpenError::Root { path: path.to_owned(), source };
+        let path = path.canonicalize().map_err(root_error)?;
+        let directory = File::open(&path).map_err(root_error)?;
+        let filesystem = fstatfs(directory.as_fd()).map_err(|errno| root_error(errno.into()))?;
         if filesystem.filesystem_type() != CGROUP2_SUPER_MAGIC {
             return Err(OpenError::NotUnified { path });
         }
-        let metadata = directory.metadata().map_err(failed)?;
+        let metadata = directory.metadata().map_err(root_error)?;
         let mut level = 1;
         let mut top = path.as_path();
         while let Some(parent) = top.parent()
-            && fs::metadata(parent).map_err(failed)?.dev() == metadata.dev()
+            && fs::metadata(parent).map_err(root_error)?.dev() == metadata.dev()
         {
             top = parent;
             level += 1;

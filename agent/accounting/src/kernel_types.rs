@@ -91,9 +91,9 @@ impl KernelTypes {
         let (mut type_id, fields) = self.split_path(path)?;
         let mut offset = 0;
         for field in fields.split('.') {
-            let (inner, next) = self.field(type_id, field, 0)?;
-            offset += inner;
-            type_id = next;
+            let (field_offset, field_type) = self.field(type_id, field, 0)?;
+            offset += field_offset;
+            type_id = field_type;
         }
         Some(offset)
     }
@@ -157,8 +157,10 @@ impl KernelTypes {
             match self.name(member_offset)? {
                 found if found == name => return (bits % 8 == 0).then_some((bits / 8, field_type)),
                 "" => {
-                    if let Some((inner, inner_type)) = self.field(field_type, name, depth + 1) {
-                        return Some((bits / 8 + inner, inner_type));
+                    if let Some((inner_offset, inner_type)) =
+                        self.field(field_type, name, depth + 1)
+                    {
+                        return Some((bits / 8 + inner_offset, inner_type));
                     }
                 }
                 _ => {}
@@ -182,7 +184,7 @@ impl KernelTypes {
     }
 
     fn get(&self, type_id: u32) -> Option<Type> {
-        let offset = *self.types.get(type_id as usize).filter(|at| **at != 0)?;
+        let offset = *self.types.get(type_id as usize).filter(|offset| **offset != 0)?;
         let info = read_u32(&self.data, offset + 4)?;
         Some(Type {
             offset,

@@ -92,7 +92,7 @@ impl LoadedObject {
             });
         }
         let fd = self.load_program(program)?;
-        let failed = |error: std::io::Error| {
+        let attach_error = |error: std::io::Error| {
             format!("program '{}' cannot be attached: {error}", program.name)
         };
         let link = match program.attach_point {
@@ -100,7 +100,7 @@ impl LoadedObject {
                 if let Some((link, info)) = pins.link(program.name)
                     && (info.cgroup, info.attach_type) == (root.id, attach_type)
                 {
-                    return bpf_link_update(link.as_fd(), fd).map_err(failed);
+                    return bpf_link_update(link.as_fd(), fd).map_err(attach_error);
                 }
                 bpf_link_cgroup(fd, root.directory.as_fd(), attach_type)
             }
@@ -108,9 +108,9 @@ impl LoadedObject {
                 // A tracepoint link cannot be switched to a new program, so it must be replaced. Remove the old link
                 // first, although a few events are then missed: with both links attached, every event would be counted
                 // twice.
-                pins.unpin_link(program.name).map_err(failed)?;
+                pins.unpin_link(program.name).map_err(attach_error)?;
                 if program.name == "sched_switch" {
-                    maps::forget_running(pins).map_err(failed)?;
+                    maps::clear_running_map(pins).map_err(attach_error)?;
                 }
                 match program.attach_point {
                     AttachPoint::Raw(name, _) => bpf_link_tracepoint(fd, Some(name)),
@@ -118,27 +118,27 @@ impl LoadedObject {
                 }
             }
         };
-        let link = link.map_err(failed)?;
-        pins.pin_link(program.name, &link).map_err(failed)
+        let link = link.map_err(attach_error)?;
+        pins.pin_link(program.name, &link).map_err(attach_error)
     }
 
     /// Loads a program, which runs the kernel's verifier.
     fn load_program(&mut self, program: &Program) -> Result<BorrowedFd<'_>, String> {
         use aya::programs::Program as Kind;
         let missing = || format!("the eBPF object has no program '{}'", program.name);
-        let kind = self.ebpf.program_mut(program.name).ok_or_else(missing)?;
-        let loaded = match (&mut *kind, program.attach_point, &self.btf) {
-            (Kind::CgroupSkb(kind), ..) => kind.load(),
-            (Kind::CgroupSock(kind), ..) => kind.load(),
-            (Kind::CgroupSockAddr(kind), ..) => kind.load(),
-            (Kind::CgroupDevice(kind), ..) => kind.load(),
-            (Kind::RawTracePoint(kind), ..) => kind.load(),
-            (Kind::BtfTracePoint(kind), AttachPoint::Typed(name), Some(btf)) => {
-                kind.load(name, btf)
+        let aya_program = self.ebpf.program_mut(program.name).ok_or_else(missing)?;
+        let loaded = match (&mut *aya_program, program.attach_point, &self.btf) {
+            (Kind::CgroupSkb(aya_program), ..) => aya_program.load(),
+            (Kind::CgroupSock(aya_program), ..) => aya_program.load(),
+            (Kind::CgroupSockAddr(aya_program), ..) => aya_program.load(),
+            (Kind::CgroupDevice(aya_program), ..) => aya_program.load(),
+            (Kind::RawTracePoint(aya_program), ..) => aya_program.load(),
+            (Kind::BtfTracePoint(aya_program), AttachPoint::Typed(name), Some(btf)) => {
+                aya_program.load(name, btf)
             }
             _ => return Err(missing()),
         };
-        let fd = loaded.and_then(|()| kind.fd());
+        let fd = loaded.and_then(|()| aya_program.fd());
         fd.map(|fd| fd.as_fd()).map_err(|error| summarize_load_error(program.name, &error))
     }
 }
@@ -151,7 +151,7 @@ fn summarize_load_error(program: &str, error: &ProgramError) -> String {
             let is_reason = |line: &&str| {
                 let stats_prefixes = ["processed ", "stack depth ", "verification time "];
                 !line.trim().is_empty()
-                    && !stats_prefixes.iter().any(|start| line.starts_with(start))
+                    && !stats_prefixes.iter().any(|prefix| line.starts_with(prefix))
             };
             let last = log.lines().rev().find(is_reason).unwrap_or("no reason given");
             format!("the kernel rejected program '{program}': {io_error} ({})", last.trim())

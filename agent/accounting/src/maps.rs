@@ -121,7 +121,7 @@ impl Maps {
 
 /// Clears the map `RUNNING`, which tracks the task that runs on each CPU. The `sched_switch` program maintains this
 /// map, so the entries are stale after that program was detached.
-pub(crate) fn forget_running(pins: &Pins) -> std::io::Result<()> {
+pub(crate) fn clear_running_map(pins: &Pins) -> std::io::Result<()> {
     let map = BpfMap::open(&pins.map("RUNNING"))?;
     map.set(0u32.as_bytes(), &vec![0; map.value_length() * map.copies()])
 }

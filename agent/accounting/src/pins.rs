@@ -35,7 +35,7 @@ impl Pins {
             return Err(OpenError::NoBpffs { path: parent.to_owned() });
         }
         let pins = Pins::at(parent);
-        pins.make()?;
+        pins.create_directory()?;
         Ok(pins)
     }
 
@@ -73,11 +73,11 @@ impl Pins {
     /// its program.
     pub fn clear(&self) -> Result<(), OpenError> {
         remove_directory(&self.directory)?;
-        self.make()
+        self.create_directory()
     }
 
     /// Creates the directory, accessible only to its owner.
-    fn make(&self) -> Result<(), OpenError> {
+    fn create_directory(&self) -> Result<(), OpenError> {
         let result = DirBuilder::new().recursive(true).mode(0o700).create(&self.directory);
         result.map_err(pin_error("make", &self.directory))
     }
@@ -85,14 +85,14 @@ impl Pins {
     /// Removes the pins left by agents that used another layout (format version of the maps). Returns whether there
     /// were any such pins.
     pub fn clear_other_layouts(&self) -> Result<bool, OpenError> {
-        let mut any = false;
+        let mut removed_any = false;
         for path in list(&self.parent)? {
             if path != self.directory && path.is_dir() {
                 remove_directory(&path)?;
-                any = true;
+                removed_any = true;
             }
         }
-        Ok(any)
+        Ok(removed_any)
     }
 
     /// Removes all pins of this agent.
@@ -106,9 +106,9 @@ impl Pins {
     /// that agent has no pinned cgroup links under this release's layout (format version of the maps).
     pub fn remove_orphan(parent: &Path) -> Result<(), OpenError> {
         let pins = Pins::at(parent);
-        let in_cgroups =
+        let cgroup_programs =
             PROGRAMS.iter().filter(|p| matches!(p.attach_point, AttachPoint::Cgroup(_)));
-        let mut links = in_cgroups.filter_map(|program| pins.link(program.name)).peekable();
+        let mut links = cgroup_programs.filter_map(|program| pins.link(program.name)).peekable();
         if links.peek().is_some() && links.all(|(_, info)| info.cgroup == 0) {
             pins.remove()
         } else {

@@ -21,11 +21,11 @@ impl Usage {
         if total == 0 {
             return None;
         }
-        let wanted = (total as f64 * quantile).ceil().max(1.0) as u64;
+        let rank = (total as f64 * quantile).ceil().max(1.0) as u64;
         let mut seen = 0;
         let reached = |count: &u64| {
             seen += count;
-            seen >= wanted
+            seen >= rank
         };
         let bucket = self.delays.buckets.iter().position(reached).unwrap_or(DELAY_BUCKETS - 1);
         Some(delay_bound_ns(bucket))
@@ -56,11 +56,11 @@ impl AddAssign<&Usage> for Usage {
 
 /// Combines two records of 64-bit counters, field by field.
 fn merge<T: FromBytes + IntoBytes + Immutable>(
-    to: &mut T,
+    target: &mut T,
     other: &T,
     combine: fn(u64, u64) -> u64,
 ) {
-    let words = <[u64]>::mut_from_bytes(to.as_mut_bytes());
+    let words = <[u64]>::mut_from_bytes(target.as_mut_bytes());
     if let (Ok(words), Ok(other)) = (words, <[u64]>::ref_from_bytes(other.as_bytes())) {
         for (word, other) in words.iter_mut().zip(other) {
             *word = combine(*word, *other);

@@ -80,7 +80,7 @@ impl CheckOutcome {
 impl Probe {
     /// Returns the probe that a health check defines, or `None` if the definition is invalid. Masters of this release
     /// reject tasks with such a definition.
-    pub fn of_health(check: &v1::HealthCheck) -> Option<Probe> {
+    pub fn from_health_check(check: &v1::HealthCheck) -> Option<Probe> {
         use v1::health_check::Type;
         match check.r#type() {
             Type::Command => Some(Probe::Command(check.command.clone()?)),
@@ -101,8 +101,8 @@ impl Probe {
         }
     }
 
-    /// Like [`of_health`](Self::of_health), for a general check (`TaskInfo.check`).
-    pub fn of_check(check: &v1::CheckInfo) -> Option<Probe> {
+    /// Like [`from_health_check`](Self::from_health_check), for a general check (`TaskInfo.check`).
+    pub fn from_check(check: &v1::CheckInfo) -> Option<Probe> {
         use v1::check_info::Type;
         match check.r#type() {
             Type::Command => Some(Probe::Command(check.command.as_ref()?.command.clone())),

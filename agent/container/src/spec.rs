@@ -97,8 +97,8 @@ impl ContainerSpec {
     /// Returns whether the task's health check or general check runs a command in the container.
     pub fn has_command_check(&self) -> bool {
         let Some(task) = self.task() else { return false };
-        let health = task.health_check.as_ref().and_then(Probe::of_health);
-        let general = task.check.as_ref().and_then(Probe::of_check);
+        let health = task.health_check.as_ref().and_then(Probe::from_health_check);
+        let general = task.check.as_ref().and_then(Probe::from_check);
         [health, general].iter().any(|probe| matches!(probe, Some(Probe::Command(_))))
     }
 

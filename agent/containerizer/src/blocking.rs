@@ -64,11 +64,11 @@ pub(crate) async fn run_delayable(work: impl FnOnce() + Clone + Send + 'static) 
         let _ = ended.await;
         return;
     }
-    let in_pool = task::spawn_blocking(move || {
+    let pool_task = task::spawn_blocking(move || {
         let _permit = permit;
         work();
     });
-    let _ = in_pool.await;
+    let _ = pool_task.await;
 }
 
 /// Starts `work` on a new thread. The returned channel closes when `work` has ended or panicked.

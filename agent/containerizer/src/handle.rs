@@ -111,9 +111,9 @@ impl Containerizer {
     ) -> Result<BTreeMap<ContainerId, ObservedState>, StartError> {
         let recorded: BTreeSet<ContainerId> =
             records.iter().map(|record| record.container_id.as_str().into()).collect();
-        let found = blocking::run(recover(Arc::clone(&self.shared), records)).await;
-        let found = found.unwrap_or(Err(StartError::Stopping))?;
-        let observed = found.into_iter().map(|found| self.resume(found)).collect();
+        let recovered = blocking::run(recover(Arc::clone(&self.shared), records)).await;
+        let recovered = recovered.unwrap_or(Err(StartError::Stopping))?;
+        let observed = recovered.into_iter().map(|container| self.resume(container)).collect();
         self.shared.mailboxes.end_recovery();
         // Look for the sandboxes of earlier containers, so that they can be garbage-collected. Do that in the
         // background, because there may be many.
@@ -126,16 +126,16 @@ impl Containerizer {
         Ok(observed)
     }
 
-    fn resume(&self, found: RecoveredContainer) -> (ContainerId, ObservedState) {
+    fn resume(&self, recovered: RecoveredContainer) -> (ContainerId, ObservedState) {
         if let Some(task) =
-            ContainerTask::new(&self.shared, found.id.clone(), found.sandbox.clone())
+            ContainerTask::new(&self.shared, recovered.id.clone(), recovered.sandbox.clone())
         {
-            if !found.has_launcher && matches!(found.state(), State::Running(_)) {
-                self.shared.mailboxes.send(found.id.as_str(), Message::LauncherLost);
+            if !recovered.has_launcher && matches!(recovered.state(), State::Running(_)) {
+                self.shared.mailboxes.send(recovered.id.as_str(), Message::LauncherLost);
             }
-            self.spawn(task.resume(found.state(), found.has_limitation()));
+            self.spawn(task.resume(recovered.state(), recovered.has_limitation()));
         }
-        (found.id, found.observed)
+        (recovered.id, recovered.observed)
     }
 
     /// Starts a container. Success and failure are both reported as a [`ContainerEvent`].
@@ -233,7 +233,7 @@ impl Containerizer {
                 }
             }
             mezzo_fault_points::hit!("agent.forget.launcher");
-            if let Some(client) = shared.link.existing()
+            if let Some(client) = shared.link.existing_client()
                 && let Err(e) = client.forget(id.as_str())
             {
                 // This error is expected if the launcher was restarted after the container's launch, because the new
@@ -255,7 +255,7 @@ impl Containerizer {
     /// Returns whether a launcher is believed to be connected.
     #[cfg(test)]
     pub(crate) fn has_launcher(&self) -> bool {
-        self.shared.link.existing().is_some()
+        self.shared.link.existing_client().is_some()
     }
 
     /// Starts eBPF accounting and enforcement with this agent's settings. Call it after [`recover`](Self::recover) once
@@ -263,7 +263,7 @@ impl Containerizer {
     pub fn start_accounting(&self) {
         let mut recovered =
             self.shared.recovered_accounts.lock().unwrap_or_else(PoisonError::into_inner);
-        self.shared.accounts.begin(std::mem::take(&mut recovered));
+        self.shared.accounts.start_init(std::mem::take(&mut recovered));
         // Find out now whether eBPF or cgroup v1 restricts device access. Any warning then appears at startup instead
         // of at the first launch.
         self.find_device_guard();
@@ -366,8 +366,8 @@ impl Containerizer {
             supervisors.shutdown().await;
         }
         let shared = Arc::clone(&self.shared);
-        let closed = task::spawn_blocking(move || shared.link.close());
-        let _ = closed.await;
+        let close_task = task::spawn_blocking(move || shared.link.close());
+        let _ = close_task.await;
     }
 
     /// Stops supervision, shuts down the launcher and removes the agent's empty cgroups. If containers are still

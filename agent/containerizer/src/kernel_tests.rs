@@ -52,18 +52,18 @@ fn launcher() -> PathBuf {
                         build.env_remove(name);
                     }
                 }
-                let built = build.status().expect("cargo runs");
-                assert!(built.success(), "mezzo-launcher could not be built");
+                let status = build.status().expect("cargo runs");
+                assert!(status.success(), "mezzo-launcher could not be built");
             }
             let test_binary = std::env::current_exe().expect("own path");
-            let found = std::env::var_os("MEZZO_LAUNCHER").map(PathBuf::from).or_else(|| {
+            let path = std::env::var_os("MEZZO_LAUNCHER").map(PathBuf::from).or_else(|| {
                 test_binary
                     .ancestors()
                     .skip(1)
                     .map(|dir| dir.join("mezzo-launcher"))
                     .find(|p| p.is_file())
             });
-            found.expect("mezzo-launcher is built beside the tests")
+            path.expect("mezzo-launcher is built beside the tests")
         })
         .clone()
 }
@@ -71,7 +71,7 @@ fn launcher() -> PathBuf {
 /// A containerizer with temporary directories and a cgroup root that only this test uses.
 struct Fixture {
     root: Root,
-    home: tempfile::TempDir,
+    temp_dir: tempfile::TempDir,
     containers: Containerizer,
     events: mpsc::Receiver<ContainerEvent>,
     /// Additional isolators of the test, which are kept across simulated restarts.
@@ -127,21 +127,23 @@ impl Fixture {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let root = format!("mezzo-test-{}-containers-{number}/root", std::process::id());
-        let home = tempfile::tempdir().expect("tempdir");
+        let temp_dir = tempfile::tempdir().expect("tempdir");
         let additional = options.additional.clone();
-        let (containers, events) = Self::start_with(home.path(), &root, launcher(), options).await;
+        let (containers, events) =
+            Self::start_with(temp_dir.path(), &root, launcher(), options).await;
         let observed = containers.recover(Vec::new()).await.expect("recover");
         assert_eq!(observed, BTreeMap::new());
-        Fixture { home, root: Root(root), containers, events, additional }
+        Fixture { temp_dir, root: Root(root), containers, events, additional }
     }
 
     async fn start_with(
-        home: &Path,
+        temp_dir: &Path,
         root: &str,
         launcher: PathBuf,
         options: IsolationOptions,
     ) -> (Containerizer, mpsc::Receiver<ContainerEvent>) {
-        let mut config = ContainerizerConfig::new(home.join("work"), home.join("run"), launcher);
+        let mut config =
+            ContainerizerConfig::new(temp_dir.join("work"), temp_dir.join("run"), launcher);
         config.cgroups_root = root.to_owned();
         config.isolation.push_str(",gpus");
         config.isolation_options = options;
@@ -173,35 +175,35 @@ impl Fixture {
         let options =
             IsolationOptions { additional: self.additional.clone(), ..Default::default() };
         let (containers, events) =
-            Self::start_with(self.home.path(), &self.root, launcher, options).await;
+            Self::start_with(self.temp_dir.path(), &self.root, launcher, options).await;
         let observed = containers.recover(records).await.expect("recover");
         self = Fixture { containers, events, ..self };
         (self, observed)
     }
 
-    async fn event(&mut self) -> ContainerEvent {
+    async fn next_event(&mut self) -> ContainerEvent {
         tokio::time::timeout(WAIT_TIMEOUT, self.events.recv())
             .await
             .expect("an event in time")
             .expect("the containerizer should be running")
     }
 
-    async fn started(&mut self) -> (i32, u64) {
-        match self.event().await {
+    async fn expect_started(&mut self) -> (i32, u64) {
+        match self.next_event().await {
             ContainerEvent::Started { pid, start_time_ticks, .. } => (pid, start_time_ticks),
             other => panic!("expected a start: {other:?}"),
         }
     }
 
-    async fn exited(&mut self) -> CommandExit {
-        match self.event().await {
+    async fn expect_exited(&mut self) -> CommandExit {
+        match self.next_event().await {
             ContainerEvent::Exited { exit, .. } => exit,
             other => panic!("expected an exit: {other:?}"),
         }
     }
 
-    async fn destroyed(&mut self, id: &str) {
-        assert_eq!(self.event().await, ContainerEvent::Destroyed { container: id.into() });
+    async fn expect_destroyed(&mut self, id: &str) {
+        assert_eq!(self.next_event().await, ContainerEvent::Destroyed { container: id.into() });
         self.containers.forget(&id.into());
     }
 
@@ -275,7 +277,7 @@ fn scalar(name: &str, value: f64) -> v1::Resource {
     }
 }
 
-fn spec(id: &str, line: &str) -> ContainerSpec {
+fn spec(id: &str, shell_command: &str) -> ContainerSpec {
     ContainerSpec {
         container_id: id.into(),
         agent_id: "a".into(),
@@ -285,7 +287,10 @@ fn spec(id: &str, line: &str) -> ContainerSpec {
         workload: Workload::Task(Arc::new(v1::TaskInfo {
             name: id.to_owned(),
             task_id: v1::TaskId { value: id.to_owned() },
-            command: Some(v1::CommandInfo { value: Some(line.to_owned()), ..Default::default() }),
+            command: Some(v1::CommandInfo {
+                value: Some(shell_command.to_owned()),
+                ..Default::default()
+            }),
             ..Default::default()
         })),
         user: "root".to_owned(),

@@ -58,8 +58,8 @@ impl LauncherLink {
         }
         *current = None;
         let mut connection = self.connect()?;
-        if let Some(connected) = self.upgrade(&connection.client) {
-            connection = connected?;
+        if let Some(reconnected) = self.upgrade(&connection.client) {
+            connection = reconnected?;
         }
         let client = Arc::clone(&connection.client);
         if let Some(socket) = &self.port_reservation
@@ -85,7 +85,7 @@ impl LauncherLink {
                 Err(e) => {
                     tracing::warn!(error = chain(&e), "could not reach the launcher; retrying")
                 }
-                connected => return connected,
+                result => return result,
             }
             std::thread::sleep(pause);
             pause *= 2;
@@ -136,7 +136,7 @@ impl LauncherLink {
     }
 
     /// Returns the current client without connecting.
-    pub(crate) fn existing(&self) -> Option<Arc<LauncherClient>> {
+    pub(crate) fn existing_client(&self) -> Option<Arc<LauncherClient>> {
         let current = lock(&self.current);
         let connection = current.as_ref()?;
         connection.alive.load(Ordering::Acquire).then(|| Arc::clone(&connection.client))

@@ -63,7 +63,7 @@ pub(crate) struct ContainerTask {
     /// Resolves when the running command breaches a limit.
     breach: BoxFuture<'static, Limitation>,
     /// Detects the exit of the container's process if its launcher has died and cannot report it.
-    exit: ExitWatch,
+    exit_watch: ExitWatch,
     /// True once a breached limit was reported. At most one breach is reported per container.
     limitation_reported: bool,
     /// The command's output pipes and log files. They are held open while the container is killed, so that the output
@@ -93,7 +93,7 @@ impl ContainerTask {
             state: State::NotStarted,
             launcher: Weak::new(),
             breach: Box::pin(future::pending()),
-            exit: ExitWatch::none(),
+            exit_watch: ExitWatch::none(),
             limitation_reported: false,
             last_output: None,
             checks: JoinSet::new(),
@@ -122,7 +122,7 @@ impl ContainerTask {
                     Some(message) => self.handle(message).await,
                 },
                 limitation = &mut self.breach => self.report_limitation(limitation).await,
-                () = self.exit.ended() => self.exited(self.recorded_exit()).await,
+                () = self.exit_watch.wait_for_exit() => self.handle_exit(self.recorded_exit()).await,
             }
         }
         self.destroy().await;
@@ -144,18 +144,19 @@ impl ContainerTask {
                 self.defer_update(*update)
             }
             (Message::Update(update), Requested | Running(_)) => self.update(*update).await,
-            (Message::Started(process), Requested) => self.started(process).await,
+            (Message::Started(process), Requested) => self.handle_start(process).await,
             (Message::Failed(failure), Requested) => {
                 let message = failure.to_string();
-                self.failed(LaunchError { stage: LaunchStage::Launch, message }).await;
+                self.handle_launch_failure(LaunchError { stage: LaunchStage::Launch, message })
+                    .await;
             }
             (Message::RequestFailed(error), Requested) if !error.is_uncertain() => {
-                self.failed(LaunchError::at_stage(LaunchStage::Launch)(error)).await;
+                self.handle_launch_failure(LaunchError::at_stage(LaunchStage::Launch)(error)).await;
             }
             (Message::RequestFailed(_) | Message::LauncherLost, Requested) => {
                 self.find_launch_outcome().await
             }
-            (Message::Exited(exit), Running(_)) => self.exited(exit).await,
+            (Message::Exited(exit), Running(_)) => self.handle_exit(exit).await,
             (Message::LauncherLost, Running(process)) => self.watch_exit(process).await,
             // Ignore a message that is outdated or a duplicate.
             _ => {}
@@ -257,20 +258,20 @@ impl ContainerTask {
         let applying = blocking::run_limited(apply, permits);
         // The container's own processes may hold the lock that the update waits for. The kill must therefore not wait
         // for the update.
-        let (requested, id, shared) = (&self.destroy_requested, &self.id, &self.shared);
+        let (destroy_requested, id, shared) = (&self.destroy_requested, &self.id, &self.shared);
         let kill_on_request = async {
-            requested.cancelled().await;
+            destroy_requested.cancelled().await;
             tokio::time::sleep(UPDATE_GRACE_PERIOD).await;
             // Ignore an error: the destroy request kills the container again, and logs failures.
             let _ = shared.containers.get(id).map(|container| container.cgroup.kill());
             future::pending().await
         };
-        let applied = tokio::select! {
-            applied = applying => applied,
+        let outcome = tokio::select! {
+            outcome = applying => outcome,
             never = kill_on_request => never,
         };
         let result =
-            applied.unwrap_or_else(|panic| Err(panic.into())).map_err(|error| chain(&*error));
+            outcome.unwrap_or_else(|panic| Err(panic.into())).map_err(|error| chain(&*error));
         if let Err(error) = &result {
             tracing::warn!(container = %self.id, error, "could not update the resources of a container");
         }

@@ -106,7 +106,7 @@ impl ExitWatch {
     }
 
     /// Waits until the process has ended. Cancel-safe.
-    pub(crate) async fn ended(&mut self) {
+    pub(crate) async fn wait_for_exit(&mut self) {
         match &self.0 {
             // A pidfd becomes readable when the process ends, and stays readable. An error from tokio is ignored and
             // also ends the wait.

@@ -156,7 +156,7 @@ impl Provisioner {
     }
 
     /// Returns whether the container may have images or a directory that [`release`](Self::release) must clean up.
-    pub(crate) fn knows(&self, id: &ContainerId) -> bool {
+    pub(crate) fn needs_release(&self, id: &ContainerId) -> bool {
         self.containers().contains(id)
     }
 

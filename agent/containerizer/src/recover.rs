@@ -64,27 +64,28 @@ pub(crate) async fn recover(
     // Containers of another boot have ended, and their pids may have been reused.
     records.retain(|record| record.boot_id == shared.boot_id);
     let mut recovered = find_all(&shared, &records)?;
-    let containers =
-        Vec::from_iter(recovered.iter().filter_map(|found| shared.containers.get(&found.id)));
+    let containers = Vec::from_iter(
+        recovered.iter().filter_map(|container| shared.containers.get(&container.id)),
+    );
     shared.isolators.recover(&containers).await.map_err(StartError::Recover)?;
 
-    let live = BTreeSet::from_iter(recovered.iter().map(|found| found.id.to_string()));
+    let live = BTreeSet::from_iter(recovered.iter().map(|container| container.id.to_string()));
     shared.provisioner.recover(&live).into_iter().for_each(|id| shared.release_images(id));
 
     let accounts = Vec::from_iter(records.iter().filter_map(|record| account(&shared, record)));
     // eBPF accounting normally starts after recovery. Start it now if a container has ended with an unknown exit
     // status, because the eBPF program may have recorded that status.
-    if recovered.iter().any(|found| {
-        matches!(found.observed, ObservedState::Ended { exit: CommandExit::Unknown, .. })
+    if recovered.iter().any(|container| {
+        matches!(container.observed, ObservedState::Ended { exit: CommandExit::Unknown, .. })
     }) {
-        shared.accounts.begin(accounts.clone());
+        shared.accounts.start_init(accounts.clone());
     }
     *shared.recovered_accounts.lock().unwrap_or_else(PoisonError::into_inner) = accounts;
-    for found in &mut recovered {
-        add_kernel_evidence(&shared, found);
+    for entry in &mut recovered {
+        add_missed_events(&shared, entry);
         let principal =
-            shared.containers.get(&found.id).map(|container| container.principal.clone());
-        shared.sandboxes.adopt(&found.id, principal.unwrap_or_default(), &found.sandbox);
+            shared.containers.get(&entry.id).map(|container| container.principal.clone());
+        shared.sandboxes.adopt(&entry.id, principal.unwrap_or_default(), &entry.sandbox);
     }
     Ok(recovered)
 }
@@ -95,7 +96,7 @@ fn find_all(
     shared: &Shared,
     records: &[ContainerRecord],
 ) -> Result<Vec<RecoveredContainer>, StartError> {
-    let listed = list_launcher(shared)?;
+    let listed = list_launcher_containers(shared)?;
     let listed = BTreeMap::from_iter(listed.iter().map(|entry| (entry.id.as_str(), entry)));
     let records =
         BTreeMap::from_iter(records.iter().map(|record| (record.container_id.as_str(), record)));
@@ -106,25 +107,25 @@ fn find_all(
         .copied()
         .chain(cgroups.iter().map(String::as_str))
         .collect();
-    let found = ids.iter().map(|&id| {
+    let recovered = ids.iter().map(|&id| {
         find(shared, id.into(), records.get(id).copied(), listed.get(id).copied())
             .map_err(|source| StartError::Inspect { container: id.to_owned(), source })
     });
-    let found = found.collect::<Result<_, _>>()?;
+    let recovered = recovered.collect::<Result<_, _>>()?;
     for dir in [shared.exit_dir(), shared.context_dir(), shared.old_context_dir()] {
         remove_stale_files(&dir, &ids);
     }
-    Ok(found)
+    Ok(recovered)
 }
 
-fn list_launcher(shared: &Shared) -> Result<Vec<launcher::Container>, StartError> {
+fn list_launcher_containers(shared: &Shared) -> Result<Vec<launcher::Container>, StartError> {
     let mut retries = 0;
     loop {
         match shared.link.client().map_err(StartError::Launcher)?.list() {
             // The launcher died during the call, so retry with a new launcher. The new launcher lists no containers,
             // which is correct because it has no children.
             Err(ClientError::Disconnected) if retries < LIST_RETRIES_MAX => retries += 1,
-            listed => return listed.map_err(StartError::List),
+            result => return result.map_err(StartError::List),
         }
     }
 }
@@ -241,14 +242,14 @@ fn account(
 
 /// Completes a recovered container's state with events that happened while the agent was down. Takes a missing exit
 /// status from eBPF accounting, and asks the isolators whether the container has exceeded a limit.
-fn add_kernel_evidence(
+fn add_missed_events(
     shared: &Shared,
     RecoveredContainer { id, observed, .. }: &mut RecoveredContainer,
 ) {
-    if let ObservedState::Ended { exit: ending @ CommandExit::Unknown, .. } = observed
+    if let ObservedState::Ended { exit: unknown_exit @ CommandExit::Unknown, .. } = observed
         && let Some(status) = shared.accounts.exit_status(id)
     {
-        *ending = CommandExit::from_wait_status(status, false);
+        *unknown_exit = CommandExit::from_wait_status(status, false);
     }
     if let ObservedState::Running { limitation, .. } | ObservedState::Ended { limitation, .. } =
         observed

@@ -187,7 +187,7 @@ impl Sandbox {
         set_owner(&directory, &path, owner)?;
         let stdout = create_output_file(&directory, &path, "stdout", owner)?;
         let stderr = create_output_file(&directory, &path, "stderr", owner)?;
-        point_latest(runs, ids.container.as_str())?;
+        update_latest_link(runs, ids.container.as_str())?;
         Ok(Sandbox { path, directory, stdout, stderr })
     }
 
@@ -233,12 +233,12 @@ fn set_owner(file: impl AsFd, path: &Path, owner: Option<FileOwner>) -> Result<(
 }
 
 /// Points `runs/latest` to the newest run atomically, so that the link is never missing.
-fn point_latest(runs: &Path, container: &str) -> Result<(), SandboxError> {
+fn update_latest_link(runs: &Path, container: &str) -> Result<(), SandboxError> {
     let path = runs.join("latest");
     let temporary = runs.join(format!(".latest.{container}"));
-    let failed = |source| SandboxError::Link { path: path.clone(), source };
-    symlink(container, &temporary).map_err(failed)?;
-    fs::rename(&temporary, &path).map_err(failed)
+    let link_error = |source| SandboxError::Link { path: path.clone(), source };
+    symlink(container, &temporary).map_err(link_error)?;
+    fs::rename(&temporary, &path).map_err(link_error)
 }
 
 #[cfg(test)]

@@ -130,7 +130,7 @@ impl Secrets {
             Some(key) => format!("{}/{key}", reference.name),
             None => reference.name.clone(),
         };
-        let found = match self {
+        let value = match self {
             Secrets::Disabled => return Err(SecretError::NoStore { name }),
             Secrets::Directory(directory) => read(directory, &name, role).map_err(|source| {
                 SecretError::Read { name: name.clone(), role: role.to_owned(), source }
@@ -143,9 +143,9 @@ impl Secrets {
                 .ok_or(SecretError::Cancelled)?
                 .map_err(|source| SecretError::Resolver { name: name.clone(), source }),
         }?;
-        match found.len() as u64 > MAX_BYTES {
+        match value.len() as u64 > MAX_BYTES {
             true => Err(SecretError::Large { name }),
-            false => Ok(found),
+            false => Ok(value),
         }
     }
 }
@@ -156,7 +156,7 @@ fn read(directory: &Path, name: &str, role: &str) -> io::Result<Vec<u8>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             read_beneath(&directory.join(SHARED_DIR), Path::new(name))
         }
-        found => found,
+        result => result,
     }
 }
 

@@ -123,14 +123,16 @@ impl Removals {
         let parent = location.path.parent().map(Path::to_path_buf);
         match move_to_removed(&location, &mut self.names) {
             Ok(false) => {}
-            Ok(true) => self.to_sync.extend(parent.into_iter().chain([location.removed.clone()])),
+            Ok(true) => {
+                self.to_sync.extend(parent.into_iter().chain([location.removed_dir.clone()]))
+            }
             Err(error) => {
                 tracing::warn!(path = %location.path.display(), %error, "could not move a destroyed volume; deleting it in place");
                 delete_in_place(&location.path)?;
                 self.to_sync.extend(parent);
             }
         }
-        self.to_empty.insert(location.removed);
+        self.to_empty.insert(location.removed_dir);
         Ok(())
     }
 }
@@ -140,7 +142,7 @@ impl Removals {
 pub(crate) struct VolumeLocation {
     pub(crate) path: PathBuf,
     /// The directory for destroyed volumes on the same disk.
-    removed: PathBuf,
+    removed_dir: PathBuf,
 }
 
 impl Volumes {
@@ -151,12 +153,12 @@ impl Volumes {
         let mut roots = disks::additional_roots(work_dir, total);
         roots.insert(work_dir.to_owned());
         for root in roots {
-            let removed = root.join("volumes").join(REMOVED);
+            let removed_dir = root.join("volumes").join(REMOVED);
             // A full disk must not stop the agent, which has to run to destroy the volumes that fill the disk.
-            if let Err(error) = fs::create_dir_all(&removed) {
-                tracing::warn!(path = %removed.display(), %error, "could not create the directory for destroyed volumes");
+            if let Err(error) = fs::create_dir_all(&removed_dir) {
+                tracing::warn!(path = %removed_dir.display(), %error, "could not create the directory for destroyed volumes");
             }
-            remover.remove(removed);
+            remover.remove(removed_dir);
         }
         Volumes { work_dir: work_dir.to_owned(), remover, removals: Mutex::default() }
     }
@@ -165,11 +167,11 @@ impl Volumes {
     ///
     /// # Errors
     /// Fails if a volume cannot be created. Directories created before the failure remain, empty.
-    pub fn make(&self, volumes: &Resources) -> Result<(), VolumeError> {
+    pub fn create(&self, volumes: &Resources) -> Result<(), VolumeError> {
         let mut changed = BTreeSet::<PathBuf>::new();
         for volume in volumes.iter() {
             let location = locate(&self.work_dir, volume)?;
-            make(&location)?;
+            create_volume_directory(&location)?;
             // Sync the volume's directory and its three nearest ancestors, which may be new too, so that the volume
             // survives a power loss.
             changed.extend(location.path.ancestors().take(4).map(Path::to_path_buf));
@@ -186,11 +188,11 @@ impl Volumes {
     /// [`Self::finish_removals`] after a series of calls. A task can make this call block for hours.
     pub fn remove(&self, volumes: &Resources) {
         for volume in volumes.iter() {
-            let removed =
+            let result =
                 locate(&self.work_dir, volume).and_then(|location| self.removals().add(location));
             // The volume still counts as destroyed. A new volume with the same id cannot be created until an operator
             // removes the data.
-            if let Err(error) = removed {
+            if let Err(error) = result {
                 tracing::error!(%volume, %error, "could not remove the data of a destroyed volume");
             }
         }
@@ -205,8 +207,8 @@ impl Volumes {
                 tracing::error!(path = %path.display(), %error, "could not sync the removal of destroyed volumes");
             }
         }
-        for removed in to_empty {
-            self.remover.remove(removed);
+        for removed_dir in to_empty {
+            self.remover.remove(removed_dir);
         }
     }
 
@@ -233,7 +235,7 @@ pub(crate) fn locate(work_dir: &Path, volume: &Resource) -> Result<VolumeLocatio
     let volumes = root.join("volumes");
     Ok(VolumeLocation {
         path: volumes.join("roles").join(role).join(id),
-        removed: volumes.join(REMOVED),
+        removed_dir: volumes.join(REMOVED),
     })
 }
 
@@ -258,23 +260,23 @@ fn disk_root(
     Ok(Some((work_dir.join(root), source.kind)))
 }
 
-fn make(location: &VolumeLocation) -> Result<(), VolumeError> {
+fn create_volume_directory(location: &VolumeLocation) -> Result<(), VolumeError> {
     let path = &location.path;
-    let failed = |source| VolumeError::Create { path: path.clone(), source };
+    let create_error = |source| VolumeError::Create { path: path.clone(), source };
     // Create this directory before a task can use up the disk's inodes or blocks.
-    fs::create_dir_all(&location.removed).map_err(failed)?;
+    fs::create_dir_all(&location.removed_dir).map_err(create_error)?;
     if let Some(parent) = path.parent() {
-        fs::create_dir_all(parent).map_err(failed)?;
+        fs::create_dir_all(parent).map_err(create_error)?;
     }
     // As with a sandbox, only the owner may access the volume.
     match DirBuilder::new().mode(0o700).create(path) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-            return Err(failed(error));
+            return Err(create_error(error));
         }
         _ => {}
     }
     // An empty directory is fine: the agent may have stopped while creating this volume.
-    if !is_empty(path).map_err(failed)? {
+    if !is_empty(path).map_err(create_error)? {
         return Err(VolumeError::Occupied { path: path.clone() });
     }
     Ok(())
@@ -295,8 +297,8 @@ fn move_to_removed(location: &VolumeLocation, names: &mut RangeFrom<u64>) -> io:
         Err(error) => return Err(error),
         Ok(_) => {}
     }
-    fs::create_dir_all(&location.removed)?;
-    rename_into(&location.path, &location.removed, names)?;
+    fs::create_dir_all(&location.removed_dir)?;
+    rename_into(&location.path, &location.removed_dir, names)?;
     Ok(true)
 }
 
@@ -305,20 +307,20 @@ fn move_to_removed(location: &VolumeLocation, names: &mut RangeFrom<u64>) -> io:
 /// The deletion cannot run in the background, because nothing on the disk marks the volume as destroyed. Blocking keeps
 /// the agent from reusing the path, and from forgetting the DESTROY operation, which recovery repeats after a crash.
 fn delete_in_place(path: &Path) -> Result<(), VolumeError> {
-    let failed = |source| VolumeError::Delete { path: path.to_owned(), source };
+    let delete_error = |source| VolumeError::Delete { path: path.to_owned(), source };
     let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
-        return Err(failed(Errno::EINVAL.into()));
+        return Err(delete_error(Errno::EINVAL.into()));
     };
     remove_tree(parent, &name.to_string_lossy(), &AtomicBool::new(false))
-        .map_err(|error| failed(io::Error::other(chain(&error))))
+        .map_err(|error| delete_error(io::Error::other(chain(&error))))
 }
 
 /// Atomically moves `path` into `directory`, which must be on the same file system. The new name is the next unused
 /// number from `names`.
 fn rename_into(path: &Path, directory: &Path, names: &mut RangeFrom<u64>) -> io::Result<()> {
     for number in names {
-        let to = directory.join(number.to_string());
-        match renameat2(AT_FDCWD, path, AT_FDCWD, &to, RenameFlags::RENAME_NOREPLACE) {
+        let target = directory.join(number.to_string());
+        match renameat2(AT_FDCWD, path, AT_FDCWD, &target, RenameFlags::RENAME_NOREPLACE) {
             // Another directory that awaits deletion has this name, so try the next number. The loop ends, because the
             // number of such directories is finite.
             Err(Errno::EEXIST) => {}
@@ -367,12 +369,12 @@ mod tests {
         let work = tempfile::tempdir().unwrap();
         let volumes = Volumes::start(work.path(), &Resources::new());
         let resources = Resources::from(volume("eng/web", "v-1", ""));
-        volumes.make(&resources).unwrap();
+        volumes.create(&resources).unwrap();
         let path = work.path().join("volumes/roles/eng web/v-1");
         assert!(path.is_dir());
-        volumes.make(&resources).unwrap();
+        volumes.create(&resources).unwrap();
         fs::write(path.join("data"), "mine").unwrap();
-        let error = volumes.make(&resources).unwrap_err().to_string();
+        let error = volumes.create(&resources).unwrap_err().to_string();
         assert!(error.contains("holds files that belong to no volume"), "{error}");
         assert_eq!(
             fs::read(path.join("data")).unwrap(),
@@ -381,7 +383,7 @@ mod tests {
         );
         volumes.remove(&resources);
         assert!(!path.exists());
-        volumes.make(&resources).unwrap();
+        volumes.create(&resources).unwrap();
         assert_eq!(path.read_dir().unwrap().count(), 0);
         volumes.finish_removals();
         wait_until_empty(&work.path().join("volumes/.removed"));
@@ -397,7 +399,7 @@ mod tests {
         let mut both = Resources::from(volume("web", "a", ""));
         both.insert(volume("web", "b", ""));
         let role = work.path().join("volumes/roles/web");
-        volumes.make(&both).unwrap();
+        volumes.create(&both).unwrap();
         assert_eq!(role.read_dir().unwrap().count(), 2);
         volumes.remove(&both);
         assert_eq!(role.read_dir().unwrap().count(), 0);
@@ -413,7 +415,7 @@ mod tests {
         let removed = work.path().join("volumes/.removed");
         for id in ["a", "b", "c"] {
             let resources = Resources::from(volume("web", id, ""));
-            volumes.make(&resources).unwrap();
+            volumes.create(&resources).unwrap();
             volumes.remove(&resources);
             assert!(!role.join(id).exists());
         }
@@ -439,13 +441,16 @@ mod tests {
         let root = disk.path().display();
         let volumes = Volumes::start(work.path(), &Resources::new());
         let source = format!(r#""source": {{"type": "PATH", "path": {{"root": "{root}"}}}},"#);
-        let path = Resources::from(volume("web", "v", &source));
-        volumes.make(&path).unwrap();
+        let path_volume = Resources::from(volume("web", "v", &source));
+        volumes.create(&path_volume).unwrap();
         assert!(disk.path().join("volumes/roles/web/v").is_dir());
-        volumes.remove(&path);
+        volumes.remove(&path_volume);
         assert!(!disk.path().join("volumes/roles/web/v").exists());
-        let none = r#""source": {"type": "PATH"},"#;
-        let error = volumes.make(&volume("web", "v", none).into()).unwrap_err().to_string();
+        let source_without_root = r#""source": {"type": "PATH"},"#;
+        let error = volumes
+            .create(&volume("web", "v", source_without_root).into())
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("has no 'root'"), "{error}");
     }
 
@@ -462,17 +467,17 @@ mod tests {
             disk.path().display()
         );
         let resource = volume("web", "v", &source);
-        let (path, mount) =
+        let (path, mount_volume) =
             (locate(work.path(), &resource).unwrap().path, Resources::from(resource));
-        volumes.make(&mount).unwrap();
+        volumes.create(&mount_volume).unwrap();
         let old_directory = File::open(&path).unwrap();
         std::os::unix::fs::symlink(victim.path(), path.join(REMOVED)).unwrap();
 
-        volumes.remove(&mount);
+        volumes.remove(&mount_volume);
         volumes.finish_removals();
         wait_until_empty(&disk.path().join("volumes/.removed"));
         assert!(victim.path().join("precious").exists());
-        volumes.make(&mount).unwrap();
+        volumes.create(&mount_volume).unwrap();
         fs::write(path.join("secret"), "x").unwrap();
         nix::fcntl::openat(
             &old_directory,
@@ -526,13 +531,13 @@ mod tests {
     fn frees_disk_without_free_inodes_for_the_next_role() {
         let (work, disk) = (tempfile::tempdir().unwrap(), SmallDisk::new());
         let volumes = Volumes::start(work.path(), &Resources::new());
-        volumes.make(&disk.volume("a")).unwrap();
+        volumes.create(&disk.volume("a")).unwrap();
         disk.use_up_inodes("roles/a/v");
         volumes.remove(&disk.volume("a"));
         assert!(disk.path(".removed/0").exists(), "the volume is moved, not deleted in place");
         volumes.finish_removals();
         wait_until_empty(&disk.path(REMOVED));
-        volumes.make(&disk.volume("b")).unwrap();
+        volumes.create(&disk.volume("b")).unwrap();
     }
 
     /// The agent restarts on a full disk that lacks `volumes/.removed`, and recovery repeats a DESTROY.
@@ -545,7 +550,7 @@ mod tests {
         volumes.remove(&disk.volume("a"));
         assert!(!disk.path("roles/a/v").exists());
         assert_eq!(volumes.removals().to_sync, BTreeSet::from([disk.path("roles/a")]));
-        volumes.make(&disk.volume("a")).unwrap();
+        volumes.create(&disk.volume("a")).unwrap();
         assert_eq!(disk.path("roles/a/v").read_dir().unwrap().count(), 0);
     }
 
@@ -559,7 +564,7 @@ mod tests {
         fs::create_dir_all(&roles).unwrap();
         std::os::unix::fs::symlink(elsewhere.path(), roles.join("v")).unwrap();
         let resources = Resources::from(volume("web", "v", ""));
-        assert!(volumes.make(&resources).is_err());
+        assert!(volumes.create(&resources).is_err());
         volumes.remove(&resources);
         volumes.finish_removals();
         wait_until_empty(&work.path().join("volumes/.removed"));

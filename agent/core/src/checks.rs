@@ -72,25 +72,26 @@ impl Checks {
         latest: Option<&v1::TaskStatus>,
         failures: u32,
     ) -> Option<Checks> {
-        let started = CommandStart { now, elapsed };
+        let command_start = CommandStart { now, elapsed };
         let healthy = latest.and_then(|latest| latest.healthy);
         let check_status = latest
             .and_then(|latest| latest.check_status)
             .or_else(|| info.check.as_ref().and_then(empty_status));
-        let health = info.health_check.as_ref().filter(|check| Probe::of_health(check).is_some());
+        let health =
+            info.health_check.as_ref().filter(|check| Probe::from_health_check(check).is_some());
         let health = health.map(|check| {
             let schedule = Schedule::new(
-                started,
+                command_start,
                 check.delay_seconds(),
                 check.interval_seconds(),
                 check.timeout_seconds(),
             );
-            (schedule, Health::new(started, check, healthy, failures))
+            (schedule, Health::new(command_start, check, healthy, failures))
         });
-        let check = info.check.as_ref().filter(|check| Probe::of_check(check).is_some());
+        let check = info.check.as_ref().filter(|check| Probe::from_check(check).is_some());
         let check = check.map(|check| {
             Schedule::new(
-                started,
+                command_start,
                 check.delay_seconds(),
                 check.interval_seconds(),
                 check.timeout_seconds(),
@@ -135,8 +136,8 @@ impl Checks {
         kind: CheckKind,
     ) -> Option<Check> {
         let probe = match kind {
-            CheckKind::Health => Probe::of_health(info.health_check.as_ref()?)?,
-            CheckKind::Check => Probe::of_check(info.check.as_ref()?)?,
+            CheckKind::Health => Probe::from_health_check(info.health_check.as_ref()?)?,
+            CheckKind::Check => Probe::from_check(info.check.as_ref()?)?,
         };
         let timeout = self.schedule_mut(kind)?.begin()?;
         Some(Check { framework: framework.clone(), kind, probe, timeout })
@@ -161,8 +162,8 @@ impl Checks {
         let (Some(result), Some((_, health))) = (outcome.verdict(), &mut self.health) else {
             return CheckAction::Unchanged;
         };
-        let verdict = health.evaluate(now, result.is_ok());
-        if verdict == HealthAction::Nothing {
+        let action = health.evaluate(now, result.is_ok());
+        if action == HealthAction::Nothing {
             return CheckAction::Unchanged;
         }
         self.healthy = Some(result.is_ok());
@@ -170,7 +171,7 @@ impl Checks {
             1 => format!("The health check failed: {cause}"),
             failures => format!("The health check failed {failures} times in a row: {cause}"),
         });
-        CheckAction::Report { message, kill: verdict == HealthAction::Kill }
+        CheckAction::Report { message, kill: action == HealthAction::Kill }
     }
 
     fn evaluate_check(&mut self, info: &v1::TaskInfo, outcome: &CheckOutcome) -> CheckAction {

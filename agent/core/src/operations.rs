@@ -42,24 +42,24 @@ impl Core {
             return self.output.persist(vec![self.identity.last_launch_record()]);
         }
         let request = Request { uuid, framework_id: apply.framework_id, info };
-        let plan = match self.plan_operation(&request.info) {
-            Ok(plan) => plan,
+        let validated = match self.validate_operation(&request.info) {
+            Ok(validated) => validated,
             Err(failure) => return self.complete_operation(now, request, Err(failure)),
         };
-        if let ResourceOperation::Create { volumes } = &plan.operation {
+        if let ResourceOperation::Create { volumes } = &validated.operation {
             let volumes = volumes.clone();
             self.output.when_durable(|after| Effect::MakeVolumes {
                 operation: uuid,
                 volumes,
                 after,
             });
-            self.operations.begin_creating(request, plan);
+            self.operations.begin_creating(request, validated);
         } else {
-            self.complete_operation(now, request, Ok(plan));
+            self.complete_operation(now, request, Ok(validated));
         }
     }
 
-    fn plan_operation(
+    fn validate_operation(
         &self,
         info: &v1::offer::Operation,
     ) -> Result<ValidatedOperation, OperationFailure> {
@@ -116,9 +116,9 @@ impl Core {
     }
 
     pub(crate) fn volumes_made(&mut self, now: Now, uuid: Uuid16, outcome: Result<(), String>) {
-        let Some((request, plan)) = self.operations.finish_creating(uuid) else { return };
+        let Some((request, validated)) = self.operations.finish_creating(uuid) else { return };
         let outcome = outcome.map_err(|message| (OperationState::OperationFailed, message));
-        self.complete_operation(now, request, outcome.map(|()| plan));
+        self.complete_operation(now, request, outcome.map(|()| validated));
         self.register_if_ready();
         self.dispatch_deferred(now);
     }
@@ -129,8 +129,8 @@ impl Core {
         request: Request,
         outcome: Result<ValidatedOperation, OperationFailure>,
     ) {
-        let (state, message, plan) = match outcome {
-            Ok(plan) => (OperationState::OperationFinished, None, Some(plan)),
+        let (state, message, validated) = match outcome {
+            Ok(validated) => (OperationState::OperationFinished, None, Some(validated)),
             Err((state, message)) => (state, Some(message), None),
         };
         *self.statistics.operations_ended.entry(state).or_default() += 1;
@@ -142,7 +142,7 @@ impl Core {
             agent_id: self.identity.id().cloned(),
             ..v1::OperationStatus::default()
         };
-        self.operations.complete(now, request, status, plan, &self.identity, &mut self.output);
+        self.operations.complete(now, request, status, validated, &self.identity, &mut self.output);
     }
 
     pub(crate) fn acknowledge_operation(&mut self, now: Now, message: &AcknowledgeOperation) {

@@ -92,8 +92,8 @@ impl Output {
 
     /// Checks that no effect waits for a checkpoint write that comes later in the queue.
     pub(crate) fn check_invariants(&self) -> Result<(), Violation> {
-        let persists = |effect: &&Effect| matches!(effect, Effect::Persist(_));
-        let queued_writes = self.effects.iter().filter(persists).count() as u64;
+        let is_persist = |effect: &&Effect| matches!(effect, Effect::Persist(_));
+        let queued_writes = self.effects.iter().filter(is_persist).count() as u64;
         let mut position = Position(self.position.0 - queued_writes);
         for effect in &self.effects {
             if matches!(effect, Effect::Persist(_)) {

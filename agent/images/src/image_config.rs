@@ -59,11 +59,12 @@ struct RootFs {
 }
 
 impl ImageConfig {
-    /// Parses the configuration of an image whose manifest lists `layers` layers. Returns the bottom layer first.
+    /// Parses the configuration of an image whose manifest lists `layer_count` layers. Returns the bottom layer
+    /// first.
     pub(crate) fn parse(
         bytes: &[u8],
         platform: &Platform,
-        layers: usize,
+        layer_count: usize,
     ) -> Result<(ImageConfig, Vec<LayerIds>), ManifestError> {
         let document: Document = parse_json("configuration", bytes)?;
         let or_default = |field: Option<String>, default: &String| {
@@ -78,11 +79,11 @@ impl ImageConfig {
                 ..Platform::default()
             }]));
         }
-        if layers > LAYERS_MAX {
-            return Err(ManifestError::TooManyLayers(layers));
+        if layer_count > LAYERS_MAX {
+            return Err(ManifestError::TooManyLayers(layer_count));
         }
         let diff_ids = document.rootfs.diff_ids.unwrap_or_default();
-        if diff_ids.len() != layers {
+        if diff_ids.len() != layer_count {
             let reason = "its manifest and its configuration list different numbers of layers";
             return Err(ManifestError::Invalid(reason));
         }
@@ -95,7 +96,7 @@ impl ImageConfig {
             working_dir: defaults.working_dir.unwrap_or_default(),
         };
         config.check()?;
-        Ok((config, chain(diff_ids)))
+        Ok((config, compute_chain_ids(diff_ids)))
     }
 
     fn strings(&self) -> impl Iterator<Item = &String> {
@@ -126,7 +127,7 @@ impl ImageConfig {
 /// is its diff ID, and each higher ChainID is the hash of the string `LOWER_CHAIN_ID DIFF_ID`. An attacker could
 /// publish a bottom layer that contains exactly that string. It would get the ChainID of another tenant's layers, and
 /// so give access to them. To prevent this, Mezzo hashes the bottom diff ID once more.
-fn chain(diff_ids: Vec<Digest>) -> Vec<LayerIds> {
+fn compute_chain_ids(diff_ids: Vec<Digest>) -> Vec<LayerIds> {
     let mut chain_id = Digest::MIN;
     let link = |diff_id| {
         chain_id = Digest::of(format!("{chain_id} {diff_id}"));

@@ -100,7 +100,7 @@ struct Selector<'a> {
 }
 
 impl Selector<'_> {
-    fn missing(self, files: &LocalFiles, available: String) -> LocalError {
+    fn no_such_image_error(self, files: &LocalFiles, available: String) -> LocalError {
         let wanted = self.digest.map(String::from).or(self.tag.map(str::to_owned));
         let wanted = wanted.unwrap_or_else(|| DEFAULT_TAG.to_owned());
         LocalError::NoSuchImage { path: files.path().to_owned(), wanted, available }
@@ -123,7 +123,7 @@ fn read_oci(
     };
     let selected = Vec::from_iter(entries.iter().filter(is_selected).cloned());
     if selected.is_empty() {
-        return Err(selector.missing(&files, quote(entries.iter().filter_map(tag))));
+        return Err(selector.no_such_image_error(&files, quote(entries.iter().filter_map(tag))));
     }
     let platform = Platform::linux(&config.architecture);
     let mut descriptor = platform.select(selected)?;
@@ -157,7 +157,8 @@ fn read_docker(files: LocalFiles, selector: Selector<'_>) -> Result<LocalImage, 
         Selector { tag: None, .. } => images.len() == 1,
         _ => wanted.is_some() && image.tags().any(|tag| canonical_name(tag) == wanted),
     };
-    let missing = || selector.missing(&files, quote(images.iter().flat_map(SavedImage::tags)));
+    let missing =
+        || selector.no_such_image_error(&files, quote(images.iter().flat_map(SavedImage::tags)));
     let image = images.iter().find(is_selected).ok_or_else(missing)?;
     let config = read(&files, &image.config)?;
     let digest = Digest::of(&config);

@@ -73,7 +73,7 @@ impl Pull {
                 tracing::info!(image = %self.reference, digest = %key.digest, "pulled an image");
             }
             // Build the error only now, so that it reports the free space after this pull's data was removed.
-            Err(error) if error.is_disk_full() => result = self.disk_full(&plan),
+            Err(error) if error.is_disk_full() => result = self.disk_full_error(&plan),
             Err(_) => {}
         }
         result
@@ -88,7 +88,7 @@ impl Pull {
         reporter: &Reporter,
     ) -> Result<Image, PullError> {
         if plan.missing_bytes(&self.store) >= self.store.space()?.total {
-            return self.disk_full(plan);
+            return self.disk_full_error(plan);
         }
         let stored_layers = || plan.chain_ids().into_iter().filter_map(|id| self.store.layer(id));
         // Hold references to the stored layers that this pull needs, so that garbage collection cannot remove those
@@ -119,7 +119,7 @@ impl Pull {
         self.commit(Arc::new(content)).await
     }
 
-    fn disk_full<T>(&self, plan: &PullPlan) -> Result<T, PullError> {
+    fn disk_full_error<T>(&self, plan: &PullPlan) -> Result<T, PullError> {
         Err(PullError::DiskFull {
             directory: self.config.directory.clone(),
             download_bytes: plan.missing_bytes(&self.store),

@@ -87,7 +87,7 @@ impl Repository {
             let endpoint = attempts.next().await?;
             match endpoint.request(Method::HEAD, &blob_path(blob), HeaderMap::new()).await {
                 Ok(_) => return Ok(()),
-                Err(fault) => attempts.failed(endpoint, fault),
+                Err(fault) => attempts.record_failure(endpoint, fault),
             }
         }
     }
@@ -111,10 +111,9 @@ impl Repository {
             };
             match body {
                 Ok(bytes) if is_valid(&bytes) => return Ok(bytes),
-                Ok(_) => {
-                    attempts.failed(endpoint, RegistryFault::WrongContent { path: path.clone() })
-                }
-                Err(fault) => attempts.failed(endpoint, fault),
+                Ok(_) => attempts
+                    .record_failure(endpoint, RegistryFault::WrongContent { path: path.clone() }),
+                Err(fault) => attempts.record_failure(endpoint, fault),
             }
         }
     }

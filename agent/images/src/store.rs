@@ -79,7 +79,7 @@ impl Counter {
         self.highest.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    fn skip(&self, used: u64) {
+    fn advance_past(&self, used: u64) {
         self.highest.fetch_max(used, Ordering::Relaxed);
     }
 }

@@ -66,9 +66,9 @@ pub fn send_message(
         return send_packet(socket, &inline_packet(message), descriptors, true);
     }
     let memfd = sealed_memfd(c"mezzo-launcher-message", &message.encode_to_vec())?;
-    let mut all = vec![memfd.as_fd()];
-    all.extend_from_slice(descriptors);
-    send_packet(socket, &[IN_MEMFD], &all, true)
+    let mut all_descriptors = vec![memfd.as_fd()];
+    all_descriptors.extend_from_slice(descriptors);
+    send_packet(socket, &[IN_MEMFD], &all_descriptors, true)
 }
 
 /// Encodes a small message as an inline packet.
@@ -90,12 +90,12 @@ pub fn receive_message<M: Message + Default>(
     buffer: &mut [u8],
     wait: bool,
 ) -> Result<ReceivedMessage<M>, ReceiveError> {
-    let (packet, descriptors) = receive_whole(socket, buffer, wait)?;
+    let (packet, descriptors) = receive_raw_packet(socket, buffer, wait)?;
     parse_packet(packet, descriptors)
 }
 
 /// Receives one raw packet. The packet is empty if the peer closed the connection.
-pub fn receive_whole<'a>(
+pub fn receive_raw_packet<'a>(
     socket: BorrowedFd<'_>,
     buffer: &'a mut [u8],
     wait: bool,
@@ -164,15 +164,15 @@ mod tests {
     fn small_and_large_messages_arrive_with_their_descriptors() {
         let (left, right) = pair();
         for size in [0, 100, MAX_INLINE, 600_000] {
-            let call = ProcessSpec { arguments: vec![vec![b'x'; size]], ..ProcessSpec::default() };
-            let request = Request { sequence: 4, call: Some(Call::Launch(call)) };
+            let spec = ProcessSpec { arguments: vec![vec![b'x'; size]], ..ProcessSpec::default() };
+            let request = Request { sequence: 4, call: Some(Call::Launch(spec)) };
             send_message(left.as_fd(), &request, &[left.as_fd(), right.as_fd()]).expect("send");
             let (received, descriptors) = receive(&right).expect("receive").expect("a message");
             assert_eq!(received, request);
             assert_eq!(descriptors.len(), 2);
         }
-        let call = ProcessSpec { program: vec![0; MAX_MESSAGE], ..ProcessSpec::default() };
-        let request = Request { sequence: 4, call: Some(Call::Launch(call)) };
+        let spec = ProcessSpec { program: vec![0; MAX_MESSAGE], ..ProcessSpec::default() };
+        let request = Request { sequence: 4, call: Some(Call::Launch(spec)) };
         let error = send_message(left.as_fd(), &request, &[]).expect_err("too large");
         assert_eq!(error.kind(), io::ErrorKind::InvalidInput);
     }

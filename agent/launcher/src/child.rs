@@ -204,17 +204,17 @@ pub(crate) fn errno_of(error: &io::Error) -> Errno {
 /// joins the container's cgroups and namespaces and forks the command's process there. Returns the exit code of the
 /// temporary child. Reports failures on the socket `plan.report`.
 pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
-    let failed = |error: io::Error| Failure::new(Step::Enter, errno_of(&error));
+    let enter_failure = |error: io::Error| Failure::new(Step::Enter, errno_of(&error));
     let try_enter = || -> Result<i32, Failure> {
-        kill_unless_exec_within(ENTER_TIMEOUT_SECONDS).map_err(failed)?;
+        kill_unless_exec_within(ENTER_TIMEOUT_SECONDS).map_err(enter_failure)?;
         join_cgroups(&plan.cgroup_procs)?;
         // The container's process could exit, and its pid be reused, while its `/proc` directory is read below. That is
         // harmless: `fork_into_namespaces` uses the pidfd and would then fail, so data of the wrong process is never
         // used for a command.
-        let process = proc_directory(plan.pidfd.as_fd()).map_err(failed)?;
+        let proc_dir = proc_directory(plan.pidfd.as_fd()).map_err(enter_failure)?;
         // Use the container's OOM score. Otherwise a task could allocate its memory in a health check to evade the OOM
         // killer.
-        set_oom_score(child_context, oom_score_of(&process).map_err(failed)?)?;
+        set_oom_score(child_context, oom_score_of(&proc_dir).map_err(enter_failure)?)?;
         // Merge the environment variables here, where the task's cgroup limits apply. A task can have more than 100,000
         // variables, and the launcher's only thread must not spend its time on them for each check.
         let inherited;
@@ -222,7 +222,7 @@ pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
             BaseEnvironment::Empty => &[],
             BaseEnvironment::Stored(variables) => variables,
             BaseEnvironment::Inherited => {
-                inherited = std::fs::read(process.join("environ")).map_err(failed)?;
+                inherited = std::fs::read(proc_dir.join("environ")).map_err(enter_failure)?;
                 &inherited
             }
         };
@@ -230,7 +230,7 @@ pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
         fork_into_namespaces(plan.pidfd.as_fd(), || {
             run_in_namespaces(plan, &environment, child_context)
         })
-        .map_err(failed)
+        .map_err(enter_failure)
     };
     match try_enter() {
         Ok(_) => 0,
@@ -250,8 +250,8 @@ fn proc_directory(pidfd: BorrowedFd<'_>) -> io::Result<PathBuf> {
 }
 
 /// Returns the OOM score adjustment of the process with this directory in `/proc`, or 0 if it is negative.
-fn oom_score_of(process: &Path) -> io::Result<u32> {
-    Ok(std::fs::read_to_string(process.join("oom_score_adj"))?.trim().parse().unwrap_or(0))
+fn oom_score_of(proc_dir: &Path) -> io::Result<u32> {
+    Ok(std::fs::read_to_string(proc_dir.join("oom_score_adj"))?.trim().parse().unwrap_or(0))
 }
 
 /// Sets up and executes an additional command, such as a health check. Runs in a process that has already joined the

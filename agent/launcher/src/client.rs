@@ -84,7 +84,7 @@ type Calls = Arc<Mutex<Option<HashMap<u64, PendingCall>>>>;
 pub struct LauncherClient {
     socket: Arc<OwnedFd>,
     /// Serialises sends from different threads.
-    sending: Mutex<()>,
+    send_lock: Mutex<()>,
     calls: Calls,
     sequence: AtomicU64,
     reader: Option<JoinHandle<()>>,
@@ -116,7 +116,7 @@ impl LauncherClient {
         };
         Ok(LauncherClient {
             socket,
-            sending: Mutex::new(()),
+            send_lock: Mutex::new(()),
             calls,
             sequence: AtomicU64::new(1),
             reader: Some(reader),
@@ -224,7 +224,7 @@ impl LauncherClient {
         }
         let request = Request { sequence, call: Some(call) };
         let sent = {
-            let _send_lock = lock(&self.sending);
+            let _send_lock = lock(&self.send_lock);
             send_message(self.socket.as_fd(), &request, descriptors)
         };
         if let Err(error) = sent {

@@ -28,8 +28,8 @@ const HOST_WIDE_PROC_PATHS: &[&CStr] = &[
 ];
 
 /// An empty directory that is mounted over hidden directories.
-const EMPTY: &[u8] = b"/.empty";
-const READABLE: Mode = Mode::from_bits_truncate(0o755);
+const EMPTY_DIR: &[u8] = b"/.empty";
+const DIRECTORY_MODE: Mode = Mode::from_bits_truncate(0o755);
 const NONE: Option<&CStr> = None;
 
 /// The validated paths of a [`Confinement`], as C strings.
@@ -89,16 +89,16 @@ impl ConfinementPlan {
     /// path again. The other directories to hide are covered with bind mounts from the same ramfs, which is cheaper
     /// than creating more file systems.
     fn hide_directories(&self) -> io::Result<()> {
-        let own_sandbox = copy_directory(c".")?;
-        let volumes = self.volumes.iter().map(|path| copy_directory(path));
+        let own_sandbox = copy_directory_mount(c".")?;
+        let volumes = self.volumes.iter().map(|path| copy_directory_mount(path));
         let volumes = volumes.collect::<io::Result<Vec<_>>>()?;
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
         // ramfs is created twice as fast as tmpfs, and nothing written here needs a size limit.
         mount(Some(c"mezzo"), self.sandboxes.as_c_str(), Some(c"ramfs"), flags, NONE)?;
         let sandboxes = self.sandboxes.as_bytes();
         create_dirs(sandboxes, path_below(sandboxes, self.sandbox.as_bytes()).unwrap_or_default())?;
-        let empty = [sandboxes, EMPTY].concat();
-        mkdir(empty.as_slice(), READABLE)?;
+        let empty = [sandboxes, EMPTY_DIR].concat();
+        mkdir(empty.as_slice(), DIRECTORY_MODE)?;
         let covers = (0..).zip(&self.hidden).map(|(number, path)| self.make_cover(number, path));
         let covers = covers.collect::<io::Result<Vec<_>>>()?;
         forbid(&self.sandboxes, MountRestriction::Writing)?;
@@ -136,9 +136,9 @@ impl ConfinementPlan {
         if suffixes.peek().is_none() {
             return Ok(None);
         }
-        let cover = format!("{}-{number}", String::from_utf8_lossy(EMPTY));
+        let cover = format!("{}-{number}", String::from_utf8_lossy(EMPTY_DIR));
         let cover = [self.sandboxes.as_bytes(), cover.as_bytes()].concat();
-        mkdir(cover.as_slice(), READABLE)?;
+        mkdir(cover.as_slice(), DIRECTORY_MODE)?;
         suffixes.try_for_each(|suffix| create_dirs(&cover, suffix))?;
         Ok(Some(cover))
     }
@@ -161,7 +161,7 @@ fn create_dirs(top: &[u8], suffix: &[u8]) -> io::Result<()> {
     let path = [top, suffix].concat();
     let ends = (top.len() + 1..path.len()).filter(|&end| path[end] == b'/');
     for end in ends.chain([path.len()]) {
-        match mkdir(&path[..end], READABLE) {
+        match mkdir(&path[..end], DIRECTORY_MODE) {
             // Volumes may share parent directories.
             Err(Errno::EEXIST) => {}
             result => result?,
@@ -170,7 +170,7 @@ fn create_dirs(top: &[u8], suffix: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-fn copy_directory(path: &CStr) -> io::Result<OwnedFd> {
+fn copy_directory_mount(path: &CStr) -> io::Result<OwnedFd> {
     let flags = OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     copy_mount(open(path, flags, Mode::empty())?.as_fd())
 }

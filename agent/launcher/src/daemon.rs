@@ -89,12 +89,12 @@ pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
     }
     let log = open_log(&config)?;
     let init = init_memfd()?;
-    let listen = |source| ServeError::Listen { path: config.socket.clone(), source };
+    let listen_error = |source| ServeError::Listen { path: config.socket.clone(), source };
     match std::fs::remove_file(&config.socket) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(listen(error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(listen_error(error)),
         _ => {}
     }
-    let listener = listen_at(&config.socket).map_err(listen)?;
+    let listener = listen_at(&config.socket).map_err(listen_error)?;
 
     let foreground = config.foreground;
     let run = move || -> Result<(), ServeError> {

@@ -43,8 +43,8 @@ impl Devices {
     /// Returns a detached mount for the container's `/dev`, if it needs one.
     pub fn take(&mut self, spec: &ProcessSpec) -> io::Result<Option<OwnedFd>> {
         let mount = || match spec.user_namespace {
-            true => self.spare.take().map_or_else(|| create(HOST_ID_OF_ROOT), Ok),
-            false => create(0),
+            true => self.spare.take().map_or_else(|| create_dev_mount(HOST_ID_OF_ROOT), Ok),
+            false => create_dev_mount(0),
         };
         needs_devices(spec).then(mount).transpose()
     }
@@ -52,13 +52,13 @@ impl Devices {
     /// Creates the `/dev` mount for the next container in advance. Ignores a failure, because [`take`](Self::take) then
     /// tries again and reports the error.
     pub fn refill(&mut self) {
-        self.spare = create(HOST_ID_OF_ROOT).ok();
+        self.spare = create_dev_mount(HOST_ID_OF_ROOT).ok();
     }
 }
 
-/// Creates a tmpfs with the standard devices. `root` is the host id of root in the container.
-fn create(root: u32) -> io::Result<OwnedFd> {
-    let root = CString::new(root.to_string())?;
+/// Creates a tmpfs with the standard devices. `root_id` is the host id of root in the container.
+fn create_dev_mount(root_id: u32) -> io::Result<OwnedFd> {
+    let root = CString::new(root_id.to_string())?;
     let mount = create_tmpfs(&[
         (c"source", c"tmpfs"),
         (c"mode", c"755"),
@@ -67,12 +67,12 @@ fn create(root: u32) -> io::Result<OwnedFd> {
         (c"gid", &root),
     ])?;
     let previous_mask = umask(Mode::empty());
-    let filled = fill(&mount);
+    let filled = populate_dev(&mount);
     umask(previous_mask);
     filled.map(|()| mount)
 }
 
-fn fill(mount: &OwnedFd) -> io::Result<()> {
+fn populate_dev(mount: &OwnedFd) -> io::Result<()> {
     for (name, major, minor) in DEVICES {
         mknodat(
             mount,

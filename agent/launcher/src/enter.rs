@@ -259,11 +259,11 @@ pub(crate) fn merge_environments(inherited: &[u8], overrides: &[CString]) -> Vec
     let inherited = inherited.split(|&byte| byte == 0).filter(|entry| !entry.is_empty());
     let all =
         inherited.chain(overrides.iter().map(CString::as_bytes)).map(<[u8]>::to_vec).collect();
-    last_of_each_name(all).into_iter().filter_map(|entry| CString::new(entry).ok()).collect()
+    deduplicate_variables(all).into_iter().filter_map(|entry| CString::new(entry).ok()).collect()
 }
 
 /// Keeps the last variable of each name, because programs disagree on which duplicate applies.
-fn last_of_each_name(environment: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
+fn deduplicate_variables(environment: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     let name = |entry: &[u8]| entry.split(|&byte| byte == b'=').next().map(<[u8]>::to_vec);
     let by_name: BTreeMap<_, _> =
         environment.into_iter().map(|entry| (name(&entry), entry)).collect();
@@ -316,7 +316,7 @@ mod tests {
     fn later_variables_replace_earlier_ones() {
         let environment = ["A=1", "B=x=y", "C=3", "A=2", "C="].map(|text| text.as_bytes().to_vec());
         let expected = ["A=2", "B=x=y", "C="].map(|text| text.as_bytes().to_vec());
-        assert_eq!(last_of_each_name(environment.into()), expected);
+        assert_eq!(deduplicate_variables(environment.into()), expected);
     }
 
     #[test]

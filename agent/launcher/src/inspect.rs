@@ -16,7 +16,7 @@ pub fn inspect_packet(packet: &[u8], descriptors: Vec<OwnedFd>) -> Result<Option
     let received = parse_packet::<Request>(packet, descriptors);
     match received.map_err(|error| error.to_string())? {
         None => Ok(None),
-        Some((Request { call, .. }, descriptors)) => match call.map(Call::current) {
+        Some((Request { call, .. }, descriptors)) => match call.map(Call::into_current) {
             Some(Call::Launch(call)) => ExecPlan::new(call, descriptors).map(|_| Some(())),
             Some(Call::Enter(call)) => EnterPlan::new(call, descriptors).map(|_| Some(())),
             _ => Ok(Some(())),

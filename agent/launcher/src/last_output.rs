@@ -30,13 +30,13 @@ impl LastOutput {
             let flags = OFlag::O_NONBLOCK | OFlag::O_NOCTTY;
             options.custom_flags(flags.bits()).open(format!("/proc/{pid}/fd/{fd}")).ok()
         };
-        let pair = |(pipe, log)| {
+        let open_pair = |(pipe, log)| {
             let pipe = open(pipe, OpenOptions::new().read(true))?;
             let is_pipe = pipe.metadata().is_ok_and(|status| status.file_type().is_fifo());
             is_pipe.then_some(())?;
             Some((pipe, open(log, OpenOptions::new().append(true))?))
         };
-        LastOutput(DESCRIPTORS.into_iter().filter_map(pair).collect())
+        LastOutput(DESCRIPTORS.into_iter().filter_map(open_pair).collect())
     }
 
     /// Appends the output that is left in the pipes to the log files. Call it after all processes of the container have

@@ -43,7 +43,7 @@ impl ExecPlan {
     /// Validates a request. The error is a message for the client.
     pub fn new(mut spec: ProcessSpec, descriptors: Vec<OwnedFd>) -> Result<ExecPlan, String> {
         check_spec(&spec)?;
-        let files = LaunchFiles::received(&spec, descriptors)?;
+        let files = LaunchFiles::from_descriptors(&spec, descriptors)?;
         check_exit_file(&files.exit_file)?;
         let init_name = if spec.terminal { TERMINAL_NAME } else { INIT_NAME };
         let mut arguments =
@@ -114,7 +114,7 @@ fn check_spec(spec: &ProcessSpec) -> Result<(), String> {
     if spec.rootfs.as_ref().is_some_and(|rootfs| !rootfs.working_directory.starts_with(b"/")) {
         return Err("the working directory in an image must be absolute".to_owned());
     }
-    mounts::check(&spec.mounts, spec.rootfs.is_some())?;
+    mounts::check_mounts(&spec.mounts, spec.rootfs.is_some())?;
     check_environment(&spec.environment)
 }
 
@@ -176,7 +176,7 @@ mod tests {
 
     use super::*;
 
-    fn call() -> ProcessSpec {
+    fn valid_spec() -> ProcessSpec {
         ProcessSpec {
             container: "c1".into(),
             program: b"sh".to_vec(),
@@ -199,9 +199,9 @@ mod tests {
 
     #[track_caller]
     fn check(change: impl FnOnce(&mut ProcessSpec), fragment: &str) {
-        let mut call = call();
-        change(&mut call);
-        let error = ExecPlan::new(call, descriptors(5)).expect_err("must be refused");
+        let mut spec = valid_spec();
+        change(&mut spec);
+        let error = ExecPlan::new(spec, descriptors(5)).expect_err("must be refused");
         assert!(error.contains(fragment), "{error}");
     }
 
@@ -223,24 +223,24 @@ mod tests {
 
     #[test]
     fn descriptors_are_counted_and_the_exit_file_must_be_readable() {
-        ExecPlan::new(call(), descriptors(21)).expect("21 descriptors should be accepted");
+        ExecPlan::new(valid_spec(), descriptors(21)).expect("21 descriptors should be accepted");
         for count in [0, 4, 22] {
-            let error = ExecPlan::new(call(), descriptors(count)).expect_err("wrong count");
+            let error = ExecPlan::new(valid_spec(), descriptors(count)).expect_err("wrong count");
             assert!(error.contains("descriptors"), "{error}");
         }
         let mut wrong = descriptors(4);
         let null = File::options().write(true).open("/dev/null").expect("/dev/null");
         wrong.push(null.into());
-        let error = ExecPlan::new(call(), wrong).expect_err("write only");
+        let error = ExecPlan::new(valid_spec(), wrong).expect_err("write only");
         assert!(error.contains("reading and writing"), "{error}");
         let mut wrong = descriptors(4);
         let null = File::options().read(true).write(true).open("/dev/null").expect("/dev/null");
         wrong.push(null.into());
-        let error = ExecPlan::new(call(), wrong).expect_err("a device");
+        let error = ExecPlan::new(valid_spec(), wrong).expect_err("a device");
         assert!(error.contains("regular file"), "{error}");
         let mut wrong = descriptors(4);
         wrong.push(tempfile::tempfile().expect("file").into());
-        let error = ExecPlan::new(call(), wrong).expect_err("an empty file");
+        let error = ExecPlan::new(valid_spec(), wrong).expect_err("an empty file");
         assert!(error.contains("8 bytes or more"), "{error}");
     }
 }

@@ -8,7 +8,7 @@ use crate::wire::MAX_CGROUPS;
 
 /// Number of descriptors that every launch request carries: the working directory, the three standard streams and the
 /// exit file.
-const REQUIRED: usize = 5;
+const REQUIRED_DESCRIPTORS: usize = 5;
 
 /// Open files of a launch, in the order in which they are sent. The agent lends them (`F` is `BorrowedFd`), and the launcher
 /// owns its copies (`OwnedFd`).
@@ -44,7 +44,7 @@ impl<F: AsFd> LaunchFiles<F> {
 
 impl LaunchFiles<OwnedFd> {
     /// Assigns the descriptors that came with `spec` to their fields. The error is a message for the client.
-    pub(crate) fn received(
+    pub(crate) fn from_descriptors(
         spec: &ProcessSpec,
         mut descriptors: Vec<OwnedFd>,
     ) -> Result<Self, String> {
@@ -52,8 +52,8 @@ impl LaunchFiles<OwnedFd> {
         let pause = descriptors.pop_if(|_| spec.pause);
         let late_limit = descriptors.pop_if(|_| !spec.late_limit.is_empty());
         let count = descriptors.len();
-        let cgroup_procs = descriptors.split_off(REQUIRED.min(count));
-        match <[OwnedFd; REQUIRED]>::try_from(descriptors) {
+        let cgroup_procs = descriptors.split_off(REQUIRED_DESCRIPTORS.min(count));
+        match <[OwnedFd; REQUIRED_DESCRIPTORS]>::try_from(descriptors) {
             Ok([directory, stdio @ .., exit_file]) if cgroup_procs.len() <= MAX_CGROUPS => {
                 Ok(LaunchFiles {
                     directory,
@@ -66,8 +66,8 @@ impl LaunchFiles<OwnedFd> {
                 })
             }
             _ => Err(format!(
-                "the launch request has {count} file descriptors, but {REQUIRED} to {} are needed",
-                REQUIRED + MAX_CGROUPS
+                "the launch request has {count} file descriptors, but {REQUIRED_DESCRIPTORS} to {} are needed",
+                REQUIRED_DESCRIPTORS + MAX_CGROUPS
             )),
         }
     }

@@ -35,7 +35,7 @@ pub(crate) struct Owners {
 }
 
 /// Validates the mounts of a request. The error is a message for the client.
-pub(crate) fn check(mounts: &[Mount], has_rootfs: bool) -> Result<(), String> {
+pub(crate) fn check_mounts(mounts: &[Mount], has_rootfs: bool) -> Result<(), String> {
     if mounts.len() > MOUNTS_MAX {
         return Err(format!(
             "the container has {} mounts, but the limit is {MOUNTS_MAX}",

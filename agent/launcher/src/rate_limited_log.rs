@@ -10,7 +10,7 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// Time of the last line, and the number of lines suppressed since then.
 #[derive(Debug, Default)]
 pub(crate) struct RateLimitedLog {
-    last: Option<Instant>,
+    last_logged_at: Option<Instant>,
     suppressed: u64,
 }
 
@@ -29,11 +29,11 @@ impl RateLimitedLog {
     /// Returns `None` if a line must be suppressed at `now`. Otherwise returns the number of lines suppressed since the
     /// last written line.
     fn admit(&mut self, now: Instant) -> Option<u64> {
-        if self.last.is_some_and(|last| now.saturating_duration_since(last) < INTERVAL) {
+        if self.last_logged_at.is_some_and(|last| now.saturating_duration_since(last) < INTERVAL) {
             self.suppressed += 1;
             return None;
         }
-        self.last = Some(now);
+        self.last_logged_at = Some(now);
         Some(std::mem::take(&mut self.suppressed))
     }
 }

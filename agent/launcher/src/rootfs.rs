@@ -20,7 +20,7 @@ use crate::mounts::{Owners, copy_mounts_at, open_or_create, path};
 use crate::overlay::Overlays;
 use crate::terminals::mount_terminals;
 
-const NO_PROGRAMS: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NOEXEC);
+const NOSUID_NOEXEC: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NOEXEC);
 const NONE: Option<&str> = None;
 
 /// The future root file system of a container. Holds the mounted image, and detached copies of the host's mounts that
@@ -77,7 +77,7 @@ impl<'a> NewRoot<'a> {
         if let Some(shared_memory) = &self.host_shared_memory {
             attach_mount(shared_memory.as_fd(), c"/dev/shm")?;
         }
-        let mut flags = NO_PROGRAMS | MsFlags::MS_NODEV;
+        let mut flags = NOSUID_NOEXEC | MsFlags::MS_NODEV;
         flags.set(MsFlags::MS_RDONLY, !self.spec.privileged);
         mount(Some("sysfs"), "/sys", Some("sysfs"), flags, NONE)?;
         attach_mount(self.cgroups.as_fd(), c"/sys/fs/cgroup")?;

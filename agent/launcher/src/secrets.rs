@@ -21,7 +21,7 @@ pub(crate) fn mount_secrets(secrets: &[Vec<u8>], uid: u32, gid: u32) -> io::Resu
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     // Name the mount point by its descriptor instead of its path, because the task's user could replace the path with a
     // symbolic link.
-    let mount_point = directory()?;
+    let mount_point = open_secrets_dir()?;
     mount(
         Some("secrets"),
         descriptor_path(&mount_point).as_str(),
@@ -29,7 +29,7 @@ pub(crate) fn mount_secrets(secrets: &[Vec<u8>], uid: u32, gid: u32) -> io::Resu
         flags,
         Some("mode=0500"),
     )?;
-    let ramfs_root = directory()?;
+    let ramfs_root = open_secrets_dir()?;
     let ramfs_path = PathBuf::from(descriptor_path(&ramfs_root));
     for (number, secret) in secrets.iter().enumerate() {
         let file = OpenOptions::new()
@@ -46,7 +46,7 @@ pub(crate) fn mount_secrets(secrets: &[Vec<u8>], uid: u32, gid: u32) -> io::Resu
     Ok(mount(None::<&str>, &ramfs_path, None::<&str>, flags, None::<&str>)?)
 }
 
-fn directory() -> io::Result<OwnedFd> {
+fn open_secrets_dir() -> io::Result<OwnedFd> {
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     Ok(open(SECRETS, flags, Mode::empty())?)
 }

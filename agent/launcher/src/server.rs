@@ -23,7 +23,7 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd::{Pid, pipe2, read};
 
 use crate::channel::{
-    PACKET_BUFFER, ReceiveError, inline_packet, is_inline, parse_packet, receive_whole,
+    PACKET_BUFFER, ReceiveError, inline_packet, is_inline, parse_packet, receive_raw_packet,
 };
 use crate::child::{self, ChildContext, errno_of};
 use crate::connection::{Connection, ConnectionLost};
@@ -68,9 +68,9 @@ const RESERVED_FILES: u64 = 96;
 /// Maximum number of events per `epoll_wait` call.
 const EVENTS_PER_TURN: usize = 64;
 
-const LISTENER: u64 = 0;
-const SIGNALS: u64 = 1;
-const FIRST_SOURCE: u64 = 2;
+const LISTENER_TOKEN: u64 = 0;
+const SIGNALS_TOKEN: u64 = 1;
+const FIRST_SOURCE_TOKEN: u64 = 2;
 
 /// The event source behind an epoll token.
 enum Source {
@@ -107,7 +107,7 @@ pub(crate) struct Endpoint {
 
 pub(crate) struct Server {
     endpoint: Endpoint,
-    watch: Watch,
+    poller: Poller,
     child_context: ChildContext,
     /// The process that forks containers with default restrictions. It is started by the first launch that can use it.
     zygote: Option<Zygote>,
@@ -118,7 +118,7 @@ pub(crate) struct Server {
     launching: BTreeMap<String, u64>,
     next_source: u64,
     /// Socket that the launcher keeps open, so that the agent's API port stays reserved while the agent is down.
-    port: Option<OwnedFd>,
+    held_port: Option<OwnedFd>,
     table: Table,
     buffer: Vec<u8>,
     /// Length of the current request, which is at the start of `buffer`.
@@ -130,13 +130,13 @@ pub(crate) struct Server {
 }
 
 /// The epoll instance and the signalfd.
-struct Watch {
+struct Poller {
     epoll: Epoll,
     signals: SignalFd,
 }
 
-impl Watch {
-    fn new(listener: BorrowedFd<'_>) -> io::Result<Watch> {
+impl Poller {
+    fn new(listener: BorrowedFd<'_>) -> io::Result<Poller> {
         let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?;
         let mut wanted = SigSet::empty();
         for signal in [Signal::SIGCHLD, Signal::SIGTERM, Signal::SIGINT] {
@@ -144,25 +144,25 @@ impl Watch {
         }
         let flags = SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK;
         let signals = SignalFd::with_flags(&wanted, flags)?;
-        epoll.add(listener, EpollEvent::new(EpollFlags::EPOLLIN, LISTENER))?;
-        epoll.add(&signals, EpollEvent::new(EpollFlags::EPOLLIN, SIGNALS))?;
-        Ok(Watch { epoll, signals })
+        epoll.add(listener, EpollEvent::new(EpollFlags::EPOLLIN, LISTENER_TOKEN))?;
+        epoll.add(&signals, EpollEvent::new(EpollFlags::EPOLLIN, SIGNALS_TOKEN))?;
+        Ok(Poller { epoll, signals })
     }
 }
 
 impl Server {
     pub fn new(endpoint: Endpoint, child_context: ChildContext) -> io::Result<Server> {
-        let watch = Watch::new(endpoint.listener.as_fd())?;
+        let poller = Poller::new(endpoint.listener.as_fd())?;
         Ok(Server {
             endpoint,
-            watch,
+            poller,
             child_context,
             zygote: None,
             devices: Devices::default(),
             sources: BTreeMap::new(),
             launching: BTreeMap::new(),
-            next_source: FIRST_SOURCE,
-            port: None,
+            next_source: FIRST_SOURCE_TOKEN,
+            held_port: None,
             table: Table::default(),
             buffer: vec![0; PACKET_BUFFER],
             request_length: 0,
@@ -193,7 +193,7 @@ impl Server {
     fn event_loop(&mut self) -> io::Result<()> {
         let mut events = [EpollEvent::empty(); EVENTS_PER_TURN];
         while !self.shutting_down {
-            let count = match self.watch.epoll.wait(&mut events, self.accepting_timeout()) {
+            let count = match self.poller.epoll.wait(&mut events, self.accepting_timeout()) {
                 Ok(count) => count,
                 Err(Errno::EINTR) => continue,
                 Err(errno) => return Err(errno.into()),
@@ -201,8 +201,8 @@ impl Server {
             self.resume_accepting();
             for event in events.iter().take(count) {
                 match event.data() {
-                    LISTENER => self.accept(),
-                    SIGNALS => self.handle_signals()?,
+                    LISTENER_TOKEN => self.accept(),
+                    SIGNALS_TOKEN => self.handle_signals()?,
                     // An earlier event of this batch may have closed the token's descriptor. `handle_ready` then
                     // ignores the token, which cannot refer to another descriptor because tokens are never reused.
                     token => self.handle_ready(token, event.events())?,
@@ -224,7 +224,7 @@ impl Server {
     }
 
     fn handle_signals(&mut self) -> io::Result<()> {
-        while let Some(info) = self.watch.signals.read_signal()? {
+        while let Some(info) = self.poller.signals.read_signal()? {
             let signal = i32::try_from(info.ssi_signo).map(Signal::try_from);
             if matches!(signal, Ok(Ok(Signal::SIGTERM | Signal::SIGINT))) {
                 if self.table.live_count() == 0 {
@@ -307,7 +307,7 @@ impl Server {
     fn read_requests(&mut self, token: u64, max_requests: usize) {
         for _ in 0..max_requests {
             let Some(Source::Connection(connection)) = self.sources.get(&token) else { return };
-            let received = receive_whole(connection.as_fd(), &mut self.buffer, false);
+            let received = receive_raw_packet(connection.as_fd(), &mut self.buffer, false);
             let parsed = received.and_then(|(packet, descriptors)| {
                 self.request_length = packet.len();
                 parse_packet::<Request>(packet, descriptors)
@@ -329,14 +329,14 @@ impl Server {
             }
             mezzo_fault_points::hit!("launcher.request.received");
             let sequence = request.sequence;
-            let answer = self.handle(token, request, descriptors);
-            self.reply(token, sequence, answer);
+            let reply = self.handle(token, request, descriptors);
+            self.reply(token, sequence, reply);
         }
     }
 
     fn handle(&mut self, requester: u64, request: Request, descriptors: Vec<OwnedFd>) -> CallReply {
         let done = CallReply::Done { pid: 0 };
-        let call = request.call.map(Call::current);
+        let call = request.call.map(Call::into_current);
         let unsupported = call.as_ref().map(Call::unsupported).unwrap_or_default();
         if !unsupported.is_empty() {
             return CallReply::Unsupported(unsupported);
@@ -348,7 +348,7 @@ impl Server {
             Some(Call::Hello(_)) => CallReply::Hello,
             Some(Call::Upgrade(_)) => self.upgrade(requester, request.sequence, descriptors),
             Some(Call::HoldPort(_)) => {
-                self.port = descriptors.into_iter().next();
+                self.held_port = descriptors.into_iter().next();
                 done
             }
             Some(Call::Forget(call)) => {
@@ -376,7 +376,7 @@ impl Server {
                 }
             },
             // The request is empty, or has a type that only a newer agent knows. Request types of older agents never
-            // get here, because `Call::current` has translated them.
+            // get here, because `Call::into_current` has translated them.
             _ => CallReply::from((RefusalCode::Invalid, UNKNOWN_REQUEST.to_owned())),
         }
     }
@@ -385,7 +385,9 @@ impl Server {
         // An unreaped child keeps its pid, so the signal cannot reach another process.
         match self.table.live_pid(container).map(|pid| kill(Pid::from_raw(pid), signal)) {
             Ok(Ok(())) => CallReply::Done { pid: 0 },
-            Ok(Err(errno)) => failed(errno, format!("send {signal} to container {container:?}")),
+            Ok(Err(errno)) => {
+                syscall_refusal(errno, format!("send {signal} to container {container:?}"))
+            }
             Err(refusal) => refusal.into(),
         }
     }
@@ -415,14 +417,14 @@ impl Server {
             Ok(pid) => CallReply::Done { pid },
             Err(error) => {
                 let action = "create a process that enters the container".to_owned();
-                failed(errno_of(&error), action)
+                syscall_refusal(errno_of(&error), action)
             }
         }
     }
 
-    fn launch(&mut self, call: ProcessSpec, descriptors: Vec<OwnedFd>) -> CallReply {
-        let confinement = ZygoteConfinement::of(&call);
-        let mut plan = match ExecPlan::new(call, descriptors) {
+    fn launch(&mut self, spec: ProcessSpec, descriptors: Vec<OwnedFd>) -> CallReply {
+        let confinement = ZygoteConfinement::of(&spec);
+        let mut plan = match ExecPlan::new(spec, descriptors) {
             Ok(plan) => plan,
             Err(message) => return CallReply::from((RefusalCode::Invalid, message)),
         };
@@ -431,12 +433,12 @@ impl Server {
         }
         // Check the limit of open files. The launcher holds each container's exit file open, and also its status pipe
         // until the command has started.
-        let (_, files) = self.child_context.open_files;
-        let held = self.table.live_count() + self.launching.len();
-        if held as u64 + RESERVED_FILES >= files {
+        let (_, max_files) = self.child_context.open_files;
+        let open_files = self.table.live_count() + self.launching.len();
+        if open_files as u64 + RESERVED_FILES >= max_files {
             let live = self.table.live_count();
             let message = format!(
-                "the launcher has reached its limit of {files} open files with {live} running \
+                "the launcher has reached its limit of {max_files} open files with {live} running \
                  containers; raise the limit of open files (LimitNOFILE) and restart the launcher"
             );
             return CallReply::from((RefusalCode::Full, message));
@@ -444,19 +446,21 @@ impl Server {
         plan.devices = match self.devices.take(&plan.spec) {
             Ok(devices) => devices,
             Err(error) => {
-                return failed(errno_of(&error), "create the container's /dev".to_owned());
+                return syscall_refusal(errno_of(&error), "create the container's /dev".to_owned());
             }
         };
         let (reader, writer) = match pipe2(OFlag::O_CLOEXEC | OFlag::O_NONBLOCK) {
             Ok(ends) => ends,
-            Err(errno) => return failed(errno, "create the container's status pipe".to_owned()),
+            Err(errno) => {
+                return syscall_refusal(errno, "create the container's status pipe".to_owned());
+            }
         };
         let token = self.next_token();
         // Register the pipe with epoll before the fork, so that nothing can fail once the process exists.
         if let Err(errno) =
-            self.watch.epoll.add(&reader, EpollEvent::new(EpollFlags::EPOLLIN, token))
+            self.poller.epoll.add(&reader, EpollEvent::new(EpollFlags::EPOLLIN, token))
         {
-            return failed(errno, "add the container's status pipe to epoll".to_owned());
+            return syscall_refusal(errno, "add the container's status pipe to epoll".to_owned());
         }
         mezzo_fault_points::hit!("launcher.launch.forking");
         let pid = match self.start(&plan, confinement, writer.as_fd()) {
@@ -496,7 +500,8 @@ impl Server {
         confinement: Option<ZygoteConfinement>,
         status: BorrowedFd<'_>,
     ) -> Result<i32, CallReply> {
-        let fork_failed = |errno| failed(errno, "create the process and its namespaces".to_owned());
+        let fork_failed =
+            |errno| syscall_refusal(errno, "create the process and its namespaces".to_owned());
         let request = self.buffer.get(..self.request_length).unwrap_or_default();
         if let Some(confinement) = confinement.filter(|_| is_inline(request)) {
             if !self.zygote.as_ref().is_some_and(|zygote| zygote.has_confinement(&confinement)) {
@@ -522,8 +527,8 @@ impl Server {
             .map_err(|error| fork_failed(errno_of(&error)))
     }
 
-    fn reply(&mut self, token: u64, sequence: u64, answer: CallReply) {
-        match answer {
+    fn reply(&mut self, token: u64, sequence: u64, reply: CallReply) {
+        match reply {
             CallReply::Done { pid } => self.send(token, Body::Done(Done { sequence, pid })),
             CallReply::Refused { code, errno, message } => {
                 let code = code.into();
@@ -598,7 +603,7 @@ impl Server {
             EpollFlags::empty()
         };
         let mut interest = EpollEvent::new(EpollFlags::EPOLLIN | writable, token);
-        if let Err(errno) = self.watch.epoll.modify(connection, &mut interest) {
+        if let Err(errno) = self.poller.epoll.modify(connection, &mut interest) {
             log_line(format_args!("closed a connection: epoll_ctl failed: {errno}"));
             self.close(token);
         }
@@ -615,7 +620,7 @@ impl Server {
     /// Removes a descriptor from epoll. Closing is not enough: epoll tracks the open file, and a newly forked child may
     /// hold a copy.
     fn unwatch(&self, fd: BorrowedFd<'_>) {
-        if let Err(errno) = self.watch.epoll.delete(fd) {
+        if let Err(errno) = self.poller.epoll.delete(fd) {
             log_line(format_args!("cannot remove a file descriptor from epoll: {errno}"));
         }
     }
@@ -631,7 +636,7 @@ fn shortened(mut message: String) -> String {
     message
 }
 
-fn failed(errno: Errno, action: String) -> CallReply {
+fn syscall_refusal(errno: Errno, action: String) -> CallReply {
     let message = format!("cannot {action}: {}", errno.desc());
     CallReply::Refused { code: RefusalCode::Failed, errno: errno as i32, message }
 }

@@ -50,7 +50,7 @@ impl Launcher {
         &self,
         on_event: impl FnMut(Event) + Send + 'static,
     ) -> Result<(LauncherClient, bool), SpawnError> {
-        let connect = |source| {
+        let connect_error = |source| {
             SpawnError::Connect(ClientError::Connect { path: self.socket.clone(), source })
         };
         let mut attempts = 1..=SPAWN_ATTEMPTS;
@@ -59,12 +59,12 @@ impl Launcher {
                 break (socket, false);
             }
             match self.spawn() {
-                Ok(()) => break (connect_to(&self.socket).map_err(connect)?, true),
+                Ok(()) => break (connect_to(&self.socket).map_err(connect_error)?, true),
                 Err(error) if attempts.next() == Some(SPAWN_ATTEMPTS) => return Err(error),
                 Err(_) => {}
             }
         };
-        let client = LauncherClient::from_socket(socket, on_event).map_err(connect)?;
+        let client = LauncherClient::from_socket(socket, on_event).map_err(connect_error)?;
         Ok((client, spawned))
     }
 

@@ -192,7 +192,7 @@ impl Table {
 
     /// Drops an ended container.
     pub fn forget(&mut self, id: &str) -> Result<(), (RefusalCode, String)> {
-        let entry = self.entries.get(id).ok_or_else(|| unknown(id))?;
+        let entry = self.entries.get(id).ok_or_else(|| unknown_container(id))?;
         if entry.live.is_some() {
             let message = format!("container {id:?} has not ended; kill it first");
             return Err((RefusalCode::Running, message));
@@ -205,7 +205,7 @@ impl Table {
     /// Returns the pid of a live container's first process. The pid is safe to signal, because the kernel does not
     /// reuse it before the launcher has reaped the process.
     pub fn live_pid(&self, id: &str) -> Result<i32, (RefusalCode, String)> {
-        let entry = self.entries.get(id).ok_or_else(|| unknown(id))?;
+        let entry = self.entries.get(id).ok_or_else(|| unknown_container(id))?;
         if entry.live.is_none() {
             return Err((RefusalCode::Ended, format!("container {id:?} has ended already")));
         }
@@ -247,7 +247,7 @@ impl Table {
     }
 }
 
-fn unknown(id: &str) -> (RefusalCode, String) {
+fn unknown_container(id: &str) -> (RefusalCode, String) {
     (RefusalCode::Unknown, format!("unknown container {id:?}"))
 }
 

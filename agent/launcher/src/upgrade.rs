@@ -52,12 +52,13 @@ impl Launcher {
     /// Blocks for milliseconds.
     pub fn upgrade(&self, client: &LauncherClient) -> Result<Upgrade, UpgradeError> {
         let path = || self.program.clone();
-        let compare = |source| UpgradeError::Compare { path: path(), source };
+        let compare_error = |source| UpgradeError::Compare { path: path(), source };
         let running = client.hello().map_err(UpgradeError::Query)?;
-        let program = File::open(&self.program).map_err(compare)?;
+        let program = File::open(&self.program).map_err(compare_error)?;
         // This opens the running binary even if it was replaced or removed on disk.
-        let image = File::open(format!("/proc/{}/exe", running.pid)).map_err(compare)?;
-        if has_same_content(&program, &image).map_err(compare)? {
+        let running_program =
+            File::open(format!("/proc/{}/exe", running.pid)).map_err(compare_error)?;
+        if has_same_content(&program, &running_program).map_err(compare_error)? {
             return Ok(Upgrade::Current);
         }
         // Ask the new binary which state formats it can read. This also proves that the binary can run on this machine.
@@ -67,8 +68,8 @@ impl Launcher {
             command.output().map_err(|source| UpgradeError::Run { path: path(), source })?;
         let line = String::from_utf8_lossy(&output.stdout);
         let Some(formats) = parse_formats(&line).filter(|_| output.status.success()) else {
-            let errors = String::from_utf8_lossy(&output.stderr);
-            let message = errors.lines().next().map_or(output.status.to_string(), str::to_owned);
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            let message = stderr.lines().next().map_or(output.status.to_string(), str::to_owned);
             return Err(UpgradeError::NoFormats { path: path(), message });
         };
         if !formats.contains(&running.format) {

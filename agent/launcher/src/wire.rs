@@ -28,8 +28,8 @@ pub struct Request {
 
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Call {
-    /// A launch request from an older agent that does not send [`Features`]. The other `Old…` variants come from such
-    /// agents too. [`Call::current`] translates them to the current variants.
+    /// A launch request from an older agent that does not send [`Features`]. The other `Old…` variants come from
+    /// such agents too. [`Call::into_current`] translates them to the current variants.
     #[prost(message, tag = "2")]
     OldLaunch(ProcessSpec),
     #[prost(message, tag = "3")]
@@ -71,7 +71,7 @@ pub enum Call {
 
 impl Call {
     /// Translates the request of an older agent to its current equivalent, which differs only in its protobuf tag.
-    pub fn current(self) -> Call {
+    pub fn into_current(self) -> Call {
         match self {
             Call::OldLaunch(call)
             | Call::OldLaunchConfined(call)
@@ -307,7 +307,7 @@ mod tests {
         for (sent, expected) in old {
             let bytes = Request { sequence: 1, call: Some(sent) }.encode_to_vec();
             let request = Request::decode(bytes.as_slice()).expect("decode");
-            let call = request.call.expect("a call").current();
+            let call = request.call.expect("a call").into_current();
             assert!(call.unsupported().is_empty());
             assert_eq!(call, expected);
         }

@@ -21,7 +21,7 @@ use nix::sys::signal::Signal;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, setsockopt, socketpair, sockopt};
 use nix::sys::time::TimeVal;
 
-use crate::channel::{PACKET_BUFFER, parse_packet, receive_whole};
+use crate::channel::{PACKET_BUFFER, parse_packet, receive_raw_packet};
 use crate::child::{self, ChildContext, errno_of};
 use crate::devices::needs_devices;
 use crate::launch::ExecPlan;
@@ -43,11 +43,11 @@ pub(crate) struct ZygoteConfinement {
 impl ZygoteConfinement {
     /// Returns the capabilities and the seccomp filter that the container would inherit from a zygote. Returns `None`
     /// if the container cannot be forked from a zygote.
-    pub fn of(call: &ProcessSpec) -> Option<ZygoteConfinement> {
-        let is_eligible = call.use_zygote && call.namespaces() == Namespaces::ALL;
-        (is_eligible && !call.system_calls.is_empty()).then(|| ZygoteConfinement {
-            capabilities: call.capabilities(),
-            system_calls: call.system_calls.clone(),
+    pub fn of(spec: &ProcessSpec) -> Option<ZygoteConfinement> {
+        let is_eligible = spec.use_zygote && spec.namespaces() == Namespaces::ALL;
+        (is_eligible && !spec.system_calls.is_empty()).then(|| ZygoteConfinement {
+            capabilities: spec.capabilities(),
+            system_calls: spec.system_calls.clone(),
         })
     }
 
@@ -89,12 +89,12 @@ impl Zygote {
             socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
         setsockopt(&socket, sockopt::ReceiveTimeout, &REPLY_TIMEOUT)?;
         let keep = KeptFds::only(&[child_socket.as_fd(), child_context.init.as_fd()]);
-        let event_loop =
+        let zygote_main =
             || match confinement.apply().and_then(|()| event_loop(&child_socket, child_context)) {
                 Ok(()) => 0,
                 Err(_) => 1,
             };
-        let process = PidFd::open(fork(Parent::Caller, CloneFlags::empty(), keep, event_loop)?)?;
+        let process = PidFd::open(fork(Parent::Caller, CloneFlags::empty(), keep, zygote_main)?)?;
         drop(child_socket);
         let zygote = Zygote { confinement, process, socket };
         match zygote.receive_reply() {
@@ -127,9 +127,9 @@ impl Zygote {
     }
 
     fn receive_reply(&self) -> Option<i32> {
-        let mut number = [0; size_of::<i32>()];
-        let packet = receive_packet(self.socket.as_fd(), &mut number, true).ok()?;
-        (packet.length == number.len()).then(|| i32::from_ne_bytes(number))
+        let mut bytes = [0; size_of::<i32>()];
+        let packet = receive_packet(self.socket.as_fd(), &mut bytes, true).ok()?;
+        (packet.length == bytes.len()).then(|| i32::from_ne_bytes(bytes))
     }
 }
 
@@ -148,7 +148,7 @@ fn event_loop(socket: &OwnedFd, child_context: &ChildContext) -> io::Result<()> 
     reply(0)?;
     let mut buffer = vec![0; PACKET_BUFFER];
     loop {
-        let received = receive_whole(socket.as_fd(), &mut buffer, true);
+        let received = receive_raw_packet(socket.as_fd(), &mut buffer, true);
         let (request, descriptors) = received.map_err(io::Error::other)?;
         if request.is_empty() {
             return Ok(());
@@ -168,15 +168,15 @@ fn event_loop(socket: &OwnedFd, child_context: &ChildContext) -> io::Result<()> 
 fn run(request: &[u8], descriptors: Vec<OwnedFd>, child_context: &ChildContext) -> Option<i32> {
     let (request, mut descriptors) = parse_packet::<Request>(request, descriptors).ok()??;
     let status = descriptors.pop()?;
-    let Call::Launch(mut call) = request.call?.current() else { return None };
+    let Call::Launch(mut spec) = request.call?.into_current() else { return None };
     // Do not apply the seccomp filter and the capability bounding set again: this process has inherited both from the
     // zygote. The exception is a container with a user namespace, because entering the namespace resets the bounding
     // set.
-    call.system_calls.clear();
-    if let Some(confinement) = call.confinement.as_mut().filter(|_| !call.user_namespace) {
+    spec.system_calls.clear();
+    if let Some(confinement) = spec.confinement.as_mut().filter(|_| !spec.user_namespace) {
         confinement.capabilities = ALL_CAPABILITIES;
     }
-    let devices = descriptors.pop_if(|_| needs_devices(&call));
-    let plan = ExecPlan { devices, ..ExecPlan::new(call, descriptors).ok()? };
+    let devices = descriptors.pop_if(|_| needs_devices(&spec));
+    let plan = ExecPlan { devices, ..ExecPlan::new(spec, descriptors).ok()? };
     Some(child::run(&plan, child_context, status.as_fd()))
 }

@@ -50,9 +50,12 @@ impl CommandBehaviour {
     fn step(&mut self, program: &str, argument: Option<&str>) -> bool {
         match (program, argument) {
             ("sleep", Some(seconds)) => {
-                let slept = seconds.parse().ok().and_then(|s| Duration::try_from_secs_f64(s).ok());
-                self.run_time =
-                    self.run_time.zip(slept).and_then(|(total, slept)| total.checked_add(slept));
+                let duration =
+                    seconds.parse().ok().and_then(|s| Duration::try_from_secs_f64(s).ok());
+                self.run_time = self
+                    .run_time
+                    .zip(duration)
+                    .and_then(|(total, duration)| total.checked_add(duration));
                 self.run_time.is_some()
             }
             ("true" | ":", _) => {

@@ -70,7 +70,7 @@ enum Alarm {
     Core,
     Dial,
     /// A command's planned run time is over.
-    End(ContainerId),
+    EndCommand(ContainerId),
 }
 
 type Dial = Pin<Box<dyn Future<Output = DialOutcome> + Send>>;
@@ -81,7 +81,7 @@ struct DialOutcome {
     generation: u64,
     link: LinkId,
     sender: Sender,
-    ended: CloseSignal,
+    close_signal: CloseSignal,
     stream: Result<Streaming<MasterToAgent>, tonic::Status>,
 }
 
@@ -89,7 +89,7 @@ struct DialOutcome {
 struct IncomingStream {
     agent: Index,
     link: LinkId,
-    ended: CloseSignal,
+    close_signal: CloseSignal,
     /// `None` once the stream has ended.
     stream: Option<Streaming<MasterToAgent>>,
 }
@@ -107,7 +107,7 @@ impl Stream for IncomingStream {
                 None
             }
             Poll::Ready(None) => None,
-            Poll::Pending if self.ended.poll(context).is_ready() => None,
+            Poll::Pending if self.close_signal.poll(context).is_ready() => None,
             Poll::Pending => return Poll::Pending,
         };
         if message.is_none() {
@@ -173,7 +173,7 @@ impl ConnectionDriver {
                 }
                 () = self.route.wait_for_connection() => {}
                 Some(outcome) = self.dialling.next(), if !self.dialling.is_empty() => {
-                    self.outcome(outcome);
+                    self.on_dial_outcome(outcome);
                 }
                 () = sleep.as_mut(), if due.is_some() => {
                     armed_deadline = None;
@@ -198,28 +198,33 @@ impl ConnectionDriver {
             let Some(state) = state else { continue };
             state.last_link_id += 1;
             let link = LinkId(state.last_link_id);
-            let (sender, messages, ended) = outgoing();
+            let (sender, messages, close_signal) = outgoing();
             let mut client = client.clone();
             self.dialling.push(Box::pin(async move {
                 let stream = client.connect(messages).await.map(tonic::Response::into_inner);
-                DialOutcome { agent, generation, link, sender, ended, stream }
+                DialOutcome { agent, generation, link, sender, close_signal, stream }
             }));
         }
     }
 
-    fn outcome(&mut self, dialled: DialOutcome) {
-        let DialOutcome { agent, generation, link, sender, ended, stream } = dialled;
+    fn on_dial_outcome(&mut self, outcome: DialOutcome) {
+        let DialOutcome { agent, generation, link, sender, close_signal, stream } = outcome;
         let now = self.clock.now();
         match stream {
             Ok(stream) => {
-                self.route.opened(generation);
-                self.incoming.push(IncomingStream { agent, link, ended, stream: Some(stream) });
+                self.route.on_stream_opened(generation);
+                self.incoming.push(IncomingStream {
+                    agent,
+                    link,
+                    close_signal,
+                    stream: Some(stream),
+                });
                 let Some(state) = self.agents.get_mut(agent as usize) else { return };
                 state.link = Some((link, sender));
                 state.machine.link_up(now, link, &mut self.requests);
-                self.carry_out(now, agent);
+                self.apply_requests(now, agent);
             }
-            Err(status) => match self.route.failed(generation, &status) {
+            Err(status) => match self.route.on_stream_failed(generation, &status) {
                 true => self.to_dial.push_back(agent),
                 false => self.dial_later(now, agent),
             },
@@ -233,9 +238,9 @@ impl ConnectionDriver {
         }
         // Randomize half of the delay, so that the agents do not all reconnect at once.
         let half = u64::try_from(state.backoff.as_nanos() / 2).unwrap_or(u64::MAX).max(1);
-        let pause = Duration::from_nanos(half + self.jitter.next_u64() % half);
+        let delay = Duration::from_nanos(half + self.jitter.next_u64() % half);
         state.backoff = (state.backoff * 2).min(RETRY_LONGEST);
-        self.timers.insert((now.plus(pause), agent, Alarm::Dial));
+        self.timers.insert((now.plus(delay), agent, Alarm::Dial));
     }
 
     fn receive(&mut self, agent: Index, link: LinkId, message: Option<MasterToAgent>) {
@@ -258,7 +263,7 @@ impl ConnectionDriver {
                 }
             }
         }
-        self.carry_out(now, agent);
+        self.apply_requests(now, agent);
     }
 
     /// Fires all timers that are due.
@@ -271,7 +276,7 @@ impl ConnectionDriver {
             let Some(state) = self.agents.get_mut(agent as usize) else { continue };
             match alarm {
                 Alarm::Dial => self.to_dial.push_back(agent),
-                Alarm::End(container) => {
+                Alarm::EndCommand(container) => {
                     state.machine.end_command(now, &container, &mut self.requests);
                 }
                 Alarm::Core => {
@@ -281,11 +286,11 @@ impl ConnectionDriver {
                     }
                 }
             }
-            self.carry_out(now, agent);
+            self.apply_requests(now, agent);
         }
     }
 
-    fn carry_out(&mut self, now: Now, agent: Index) {
+    fn apply_requests(&mut self, now: Now, agent: Index) {
         let Some(state) = self.agents.get_mut(agent as usize) else { return };
         for request in self.requests.drain(..) {
             match request {
@@ -305,7 +310,7 @@ impl ConnectionDriver {
                     drop(state.link.take_if(|(current, _)| *current == link))
                 }
                 DriverRequest::EndAt(due, container) => {
-                    self.timers.insert((due, agent, Alarm::End(container)));
+                    self.timers.insert((due, agent, Alarm::EndCommand(container)));
                 }
                 DriverRequest::Registered(registered) => {
                     if registered {
@@ -313,13 +318,13 @@ impl ConnectionDriver {
                     }
                     if registered != state.registered_at.is_some() {
                         state.registered_at = registered.then_some(now.mono_ns);
-                        self.counters.registered(registered);
+                        self.counters.record_registration(registered);
                     }
                 }
                 DriverRequest::Left(reason) => {
                     state.left = true;
                     state.link = None;
-                    self.counters.left(reason.as_deref());
+                    self.counters.record_left(reason.as_deref());
                 }
             }
         }

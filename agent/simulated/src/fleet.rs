@@ -52,21 +52,21 @@ pub(crate) struct FleetCounters {
 }
 
 impl FleetCounters {
-    pub(crate) fn registered(&self, registered: bool) {
-        self.registered.send_modify(|count| match registered {
+    pub(crate) fn record_registration(&self, is_registered: bool) {
+        self.registered.send_modify(|count| match is_registered {
             true => *count += 1,
             false => *count -= 1,
         });
         self.failure_logged.store(false, Ordering::Relaxed);
     }
 
-    pub(crate) fn left(&self, reason: Option<&str>) {
+    pub(crate) fn record_left(&self, reason: Option<&str>) {
         let left = self.left.fetch_add(1, Ordering::Relaxed) + 1;
         tracing::warn!(left, reason, "a simulated agent left the cluster");
     }
 
     /// Logs a failure to reach the master. Further failures are not logged until an agent registers or unregisters.
-    pub(crate) fn unreachable(&self, reason: &str) {
+    pub(crate) fn log_unreachable(&self, reason: &str) {
         if !self.failure_logged.swap(true, Ordering::Relaxed) {
             tracing::warn!(reason, "could not find the leading master yet; retrying");
         }
@@ -103,14 +103,14 @@ impl Fleet {
             left: AtomicU32::new(0),
             failure_logged: AtomicBool::new(false),
         });
-        let (stop, stopped) = watch::channel(false);
-        let mut seeds = IdSource::new([random(), random()]);
+        let (stop, stop_receiver) = watch::channel(false);
+        let mut seeds = IdSource::new([random_seed(), random_seed()]);
         let mut drivers = JoinSet::new();
         let mut first = 0;
         while first < flags.agents {
-            let last = flags.agents.min(first.saturating_add(flags.agents_per_connection));
+            let end = flags.agents.min(first.saturating_add(flags.agents_per_connection));
             let mut machines = Vec::new();
-            for number in first..last {
+            for number in first..end {
                 let info = v1::AgentInfo {
                     hostname: format!("{}{number}", flags.hostname),
                     port: Some(PORT),
@@ -126,8 +126,8 @@ impl Fleet {
             let jitter = IdSource::new([seeds.next_u64(), seeds.next_u64()]);
             let driver =
                 ConnectionDriver::new(clock, Arc::clone(&counters), route, machines, jitter);
-            drivers.spawn(driver.run(stopped.clone()));
-            first = last;
+            drivers.spawn(driver.run(stop_receiver.clone()));
+            first = end;
         }
         Ok(Fleet { registered: registered_receiver, agents: flags.agents, _stop: stop, drivers })
     }
@@ -147,12 +147,12 @@ impl Fleet {
     }
 
     /// Stops all simulated agents and closes their connections. The master sees the agents as disconnected.
-    pub async fn end(mut self) {
+    pub async fn shutdown(mut self) {
         self.drivers.shutdown().await;
     }
 }
 
 /// Returns a random seed that differs from run to run. The standard library draws new keys for each `RandomState`.
-fn random() -> u64 {
+fn random_seed() -> u64 {
     RandomState::new().build_hasher().finish()
 }

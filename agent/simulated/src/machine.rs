@@ -14,7 +14,7 @@ use mezzo_types::{ContainerId, Now};
 use crate::behaviour::CommandBehaviour;
 
 /// Wait status of a process killed by SIGKILL.
-const KILLED: i32 = 9;
+const SIGKILL_STATUS: i32 = 9;
 
 /// One simulated agent.
 #[derive(Debug)]
@@ -46,11 +46,11 @@ impl Machine {
     }
 
     pub(crate) fn link_up(&mut self, now: Now, link: LinkId, requests: &mut Vec<DriverRequest>) {
-        self.input(now, Input::LinkUp { link }, requests);
+        self.handle_input(now, Input::LinkUp { link }, requests);
     }
 
     pub(crate) fn link_down(&mut self, now: Now, link: LinkId, requests: &mut Vec<DriverRequest>) {
-        self.input(now, Input::LinkDown { link }, requests);
+        self.handle_input(now, Input::LinkDown { link }, requests);
     }
 
     pub(crate) fn on_message(
@@ -60,7 +60,7 @@ impl Machine {
         message: MasterToAgent,
         requests: &mut Vec<DriverRequest>,
     ) {
-        self.input(now, Input::Master { link, message: Box::new(message) }, requests);
+        self.handle_input(now, Input::Master { link, message: Box::new(message) }, requests);
     }
 
     /// Ends a command whose planned run time is over.
@@ -72,7 +72,7 @@ impl Machine {
     ) {
         // The command may have been killed before its planned end.
         let Some(behaviour) = self.running.get(container) else { return };
-        self.end(now, container, behaviour.wait_status());
+        self.exit_container(now, container, behaviour.wait_status());
         self.drain_effects(now, requests);
     }
 
@@ -86,7 +86,7 @@ impl Machine {
         self.drain_effects(now, requests);
     }
 
-    fn input(&mut self, now: Now, input: Input, requests: &mut Vec<DriverRequest>) {
+    fn handle_input(&mut self, now: Now, input: Input, requests: &mut Vec<DriverRequest>) {
         self.core.handle(now, input);
         self.drain_effects(now, requests);
     }
@@ -105,9 +105,11 @@ impl Machine {
                     requests.push(DriverRequest::Close(link));
                 }
                 Effect::Launch { spec, .. } => self.launch(now, &spec, requests),
-                Effect::Signal { container, signal, .. } => self.end(now, &container, signal),
+                Effect::Signal { container, signal, .. } => {
+                    self.exit_container(now, &container, signal)
+                }
                 Effect::Destroy { container, .. } => {
-                    self.end(now, &container, KILLED);
+                    self.exit_container(now, &container, SIGKILL_STATUS);
                     self.core
                         .handle(now, Input::Container(ContainerEvent::Destroyed { container }));
                 }
@@ -178,7 +180,7 @@ impl Machine {
     }
 
     /// Ends the container's command, if it runs.
-    fn end(&mut self, now: Now, container: &ContainerId, status: i32) {
+    fn exit_container(&mut self, now: Now, container: &ContainerId, status: i32) {
         if self.running.remove(container).is_some() {
             let exit = CommandExit::Status(status);
             self.core.handle(
@@ -265,7 +267,7 @@ mod tests {
 
         /// Acknowledges the update in `requests` and returns the resulting requests.
         fn acknowledge(&mut self, requests: &[DriverRequest]) -> Vec<DriverRequest> {
-            let (status, _) = update(requests).expect("an update");
+            let (status, _) = find_update(requests).expect("an update");
             self.on_message(master_to_agent::Message::Acknowledge(Acknowledge {
                 framework_id: "f".into(),
                 task_id: status.task_id.value,
@@ -274,7 +276,7 @@ mod tests {
         }
     }
 
-    fn update(requests: &[DriverRequest]) -> Option<(v1::TaskStatus, TaskState)> {
+    fn find_update(requests: &[DriverRequest]) -> Option<(v1::TaskStatus, TaskState)> {
         requests.iter().find_map(|request| match request {
             DriverRequest::Send(_, message) => match message.message.clone()? {
                 agent_to_master::Message::StatusUpdate(update) => {
@@ -287,7 +289,7 @@ mod tests {
         })
     }
 
-    fn end_at(requests: &[DriverRequest]) -> Option<(u64, ContainerId)> {
+    fn find_end_at(requests: &[DriverRequest]) -> Option<(u64, ContainerId)> {
         requests.iter().find_map(|request| match request {
             DriverRequest::EndAt(due, container) => Some((*due, container.clone())),
             _ => None,
@@ -298,18 +300,18 @@ mod tests {
     fn a_command_runs_for_its_time_and_is_reported_in_order() {
         let mut world = World::new();
         let requests = world.run("sleep 2; exit 3");
-        let (due, container) = end_at(&requests).expect("an end");
+        let (due, container) = find_end_at(&requests).expect("an end");
         assert_eq!(due, world.now.mono_ns + 2_000_000_000);
-        let (starting, latest) = update(&requests).expect("an update");
+        let (starting, latest) = find_update(&requests).expect("an update");
         // The agent generates TASK_STARTING and TASK_RUNNING at the same time. So the TASK_STARTING update already has
         // TASK_RUNNING as the task's latest state.
         assert_eq!((starting.state(), latest), (TaskState::TaskStarting, TaskState::TaskRunning));
         let running = world.acknowledge(&requests);
-        assert_eq!(update(&running).expect("an update").0.state(), TaskState::TaskRunning);
+        assert_eq!(find_update(&running).expect("an update").0.state(), TaskState::TaskRunning);
         world.acknowledge(&running);
         let mut requests = Vec::new();
         world.machine.end_command(world.now, &container, &mut requests);
-        let (failed, _) = update(&requests).expect("an update");
+        let (failed, _) = find_update(&requests).expect("an update");
         assert_eq!(failed.state(), TaskState::TaskFailed);
         assert!(failed.message().contains('3'), "{failed:?}");
         world.acknowledge(&requests);
@@ -323,13 +325,13 @@ mod tests {
     fn a_kill_ends_a_command_at_once() {
         let mut world = World::new();
         let mut requests = world.run("cat");
-        assert!(end_at(&requests).is_none(), "the command must have no planned end");
+        assert!(find_end_at(&requests).is_none(), "the command must have no planned end");
         for _ in 0..2 {
             requests = world.acknowledge(&requests);
         }
         let kill = KillTask { framework_id: "f".into(), task_id: "t1".into(), kill_policy: None };
         let mut requests = world.on_message(master_to_agent::Message::KillTask(kill));
-        while let Some((status, _)) = update(&requests) {
+        while let Some((status, _)) = find_update(&requests) {
             if status.state() == TaskState::TaskKilled {
                 return;
             }

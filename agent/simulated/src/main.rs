@@ -61,7 +61,7 @@ fn run(arguments: &Arguments) -> Result<(), Box<dyn std::error::Error>> {
                 }
             }
         }
-        fleet.end().await;
+        fleet.shutdown().await;
         Ok(())
     })
 }

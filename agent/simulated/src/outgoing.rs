@@ -34,7 +34,7 @@ pub(crate) struct CloseSignal {
 #[derive(Debug, Default)]
 struct Shared {
     waiting: VecDeque<AgentToMaster>,
-    ended: bool,
+    closed: bool,
     message_waker: Option<Waker>,
     close_waker: Option<Waker>,
 }
@@ -66,7 +66,7 @@ impl Sender {
 impl Drop for Sender {
     fn drop(&mut self) {
         let mut shared = lock(&self.shared);
-        shared.ended = true;
+        shared.closed = true;
         let wakers = [shared.message_waker.take(), shared.close_waker.take()];
         drop(shared);
         wakers.into_iter().flatten().for_each(Waker::wake);
@@ -85,7 +85,7 @@ impl Stream for Messages {
                 }
                 Poll::Ready(Some(message))
             }
-            None if shared.ended => Poll::Ready(None),
+            None if shared.closed => Poll::Ready(None),
             None => {
                 register_waker(&mut shared.message_waker, context);
                 Poll::Pending
@@ -97,7 +97,7 @@ impl Stream for Messages {
 impl CloseSignal {
     pub(crate) fn poll(&self, context: &Context<'_>) -> Poll<()> {
         let mut shared = lock(&self.shared);
-        if shared.ended {
+        if shared.closed {
             return Poll::Ready(());
         }
         register_waker(&mut shared.close_waker, context);
@@ -130,9 +130,9 @@ mod tests {
 
     #[tokio::test]
     async fn delivers_messages_in_order_then_ends() {
-        let (sender, messages, ended) = outgoing();
+        let (sender, messages, close_signal) = outgoing();
         let reading = tokio::spawn(messages.collect::<Vec<_>>());
-        let waiting = tokio::spawn(std::future::poll_fn(move |context| ended.poll(context)));
+        let waiting = tokio::spawn(std::future::poll_fn(move |context| close_signal.poll(context)));
         sender.send(message(Message::Pong(Pong {}))).unwrap();
         tokio::task::yield_now().await;
         sender.send(message(Message::Unregister(Unregister {}))).unwrap();
@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn rejects_messages_when_full() {
-        let (sender, _messages, _ended) = outgoing();
+        let (sender, _messages, _close_signal) = outgoing();
         for _ in 0..WAITING_MAX {
             sender.send(AgentToMaster::default()).unwrap();
         }

@@ -52,7 +52,8 @@ impl Route {
         counters: Arc<FleetCounters>,
     ) -> Route {
         let identity = identity.clone();
-        let finding = find(masters.leader_search(PAUSES), identity.clone(), Arc::clone(&counters));
+        let finding =
+            find_leader(masters.leader_search(PAUSES), identity.clone(), Arc::clone(&counters));
         Route { identity, counters, generation: 0, state: State::Finding(finding) }
     }
 
@@ -74,7 +75,7 @@ impl Route {
 
     /// Records that the master accepted an agent's stream, which shows that this master is the leader. Does
     /// nothing if `generation` belongs to an earlier connection.
-    pub(crate) fn opened(&mut self, generation: u64) {
+    pub(crate) fn on_stream_opened(&mut self, generation: u64) {
         if generation == self.generation
             && let State::Found { leader_search, leader_since, .. } = &mut self.state
             && leader_since.is_none()
@@ -87,8 +88,8 @@ impl Route {
     /// Records that opening an agent's stream failed on the connection `generation`. If the master was
     /// unavailable, starts searching for the leader again. Returns true in that case, and also if the
     /// connection has already been replaced. The agent may then retry on the new connection without backoff.
-    pub(crate) fn failed(&mut self, generation: u64, status: &Status) -> bool {
-        self.counters.unreachable(status.message());
+    pub(crate) fn on_stream_failed(&mut self, generation: u64, status: &Status) -> bool {
+        self.counters.log_unreachable(status.message());
         if generation != self.generation {
             return true;
         }
@@ -102,7 +103,7 @@ impl Route {
                 }
                 let leader = status.metadata().get(LEADER_METADATA);
                 leader_search.refused(leader.and_then(|leader| leader.to_str().ok()));
-                self.state = State::Finding(find(
+                self.state = State::Finding(find_leader(
                     leader_search,
                     self.identity.clone(),
                     Arc::clone(&self.counters),
@@ -114,7 +115,7 @@ impl Route {
     }
 }
 
-fn find(
+fn find_leader(
     mut leader_search: LeaderSearch,
     identity: Identity,
     counters: Arc<FleetCounters>,
@@ -128,7 +129,7 @@ fn find(
                 },
                 Err(error) => mezzo_telemetry::chain(&error).to_string(),
             };
-            counters.unreachable(&failure);
+            counters.log_unreachable(&failure);
         }
     })
 }

@@ -51,12 +51,12 @@ impl From<SandboxPathError> for HttpError {
 
 impl Files {
     /// Lists a directory sorted by name, with `path` as the prefix of each entry. The listing runs on a blocking
-    /// thread, which also calls `write` to turn the entries into the response.
+    /// thread, which also calls `render` to turn the entries into the response.
     pub(super) async fn list<T: Send + 'static>(
         &self,
         caller: &Caller,
         path: &str,
-        write: impl FnOnce(Vec<FileInfo>) -> T + Send + 'static,
+        render: impl FnOnce(Vec<FileInfo>) -> T + Send + 'static,
     ) -> Result<T, HttpError> {
         if path.len() > LISTED_PATH_BYTES_MAX {
             return Err(HttpError::bad_request(format!(
@@ -66,9 +66,9 @@ impl Files {
         }
         let (files, caller, path) = (self.clone(), caller.clone(), path.to_owned());
         let list = move || -> Result<T, HttpError> {
-            let place =
+            let sandbox_path =
                 files.resolve_authorized(&caller, &path)?.ok_or(SandboxPathError::Missing)?;
-            let entries = list_beneath(open_run(&place.sandbox)?, &place.path)?;
+            let entries = list_beneath(open_run(&sandbox_path.sandbox)?, &sandbox_path.path)?;
             if entries.len() * path.len() > REPEATED_PATH_BYTES_MAX {
                 return Err(HttpError::bad_request(format!(
                     "The directory has {} entries, too many to list for a path of {} bytes: use a \
@@ -79,7 +79,7 @@ impl Files {
             }
             let (mut users, mut groups) = (BTreeMap::new(), BTreeMap::new());
             let info = |entry| file_info(&path, entry, &mut users, &mut groups);
-            Ok(write(entries.into_iter().map(info).collect()))
+            Ok(render(entries.into_iter().map(info).collect()))
         };
         flatten_join_result(LISTS.run(list).await)
     }
@@ -93,8 +93,8 @@ impl Files {
         length: Option<u64>,
     ) -> Result<(u64, Bytes), HttpError> {
         let max = length.unwrap_or(u64::MAX).min(READ_BYTES_MAX);
-        self.with_sandbox_path(caller, path, move |place, files| {
-            let source = files.open(&place)?;
+        self.with_sandbox_path(caller, path, move |sandbox_path, files| {
+            let source = files.open(&sandbox_path)?;
             let span = source.span()?;
             let size = span.end - span.unrotated;
             let max = usize::try_from(max.min(size.saturating_sub(offset))).unwrap_or(0);
@@ -107,8 +107,8 @@ impl Files {
         .await
     }
 
-    fn open(&self, place: &SandboxPath) -> Result<Source, SandboxPathError> {
-        Source::open(open_run(&place.sandbox)?, &place.path, self.locks.clone())
+    fn open(&self, sandbox_path: &SandboxPath) -> Result<Source, SandboxPathError> {
+        Source::open(open_run(&sandbox_path.sandbox)?, &sandbox_path.path, self.locks.clone())
     }
 
     async fn with_sandbox_path<T: Send + 'static>(
@@ -120,15 +120,15 @@ impl Files {
         let threads = self.threads.of(caller);
         let (files, caller, path) = (self.clone(), caller.clone(), path.to_owned());
         let task = threads.run(move || -> Result<T, HttpError> {
-            let place =
+            let sandbox_path =
                 files.resolve_authorized(&caller, &path)?.ok_or(SandboxPathError::Missing)?;
-            Ok(work(place, files)?)
+            Ok(work(sandbox_path, files)?)
         });
         flatten_join_result(task.await)
     }
 }
 
-/// Unwraps the result of a blocking task, and converts a panic to an HTTP refusal.
+/// Unwraps the result of a blocking task, and converts a panic to an HTTP error.
 fn flatten_join_result<T>(result: Result<Result<T, HttpError>, JoinError>) -> Result<T, HttpError> {
     result.map_err(|error| SandboxPathError::from(io::Error::other(error)))?
 }
@@ -176,9 +176,9 @@ async fn browse(
             "uid": info.uid,
         })
     };
-    let write =
+    let render =
         move |infos: Vec<FileInfo>| Value::from_iter(infos.into_iter().map(entry)).to_string();
-    json_text_response(query, files.list(caller, &path_parameter(query)?, write).await?)
+    json_text_response(query, files.list(caller, &path_parameter(query)?, render).await?)
 }
 
 async fn read(files: &Files, caller: &Caller, query: Option<&str>) -> Result<Response, HttpError> {
@@ -221,8 +221,8 @@ async fn download(
         code: StatusCode::TOO_MANY_REQUESTS,
         message: format!("{error}\n"),
     })?;
-    let opened = files.with_sandbox_path(caller, &path, |place, files| {
-        let source = files.open(&place)?;
+    let opened = files.with_sandbox_path(caller, &path, |sandbox_path, files| {
+        let source = files.open(&sandbox_path)?;
         let span = source.span()?;
         Ok((source, span))
     });
@@ -233,8 +233,8 @@ async fn download(
         futures::stream::try_unfold((span.unrotated, permit), move |(position, permit)| {
             let (source, threads) = (Arc::clone(&source), threads.clone());
             let read = move || {
-                let left = usize::try_from(span.end - position).unwrap_or(usize::MAX);
-                let (data_position, data) = source.read(position, left.min(CHUNK_BYTES))?;
+                let remaining = usize::try_from(span.end - position).unwrap_or(usize::MAX);
+                let (data_position, data) = source.read(position, remaining.min(CHUNK_BYTES))?;
                 // The file has lost data, so the body would be shorter than the Content-Length. Abort the connection so
                 // that the caller notices.
                 if data_position != position || data.is_empty() {
@@ -271,8 +271,8 @@ async fn debug(files: &Files, caller: &Caller, query: Option<&str>) -> Result<Re
     let (files, caller) = (files.clone(), caller.clone());
     let paths = run_blocking(move || {
         let path = |virtual_path: String| {
-            let real = files.resolve(&virtual_path)?.sandbox;
-            Some((virtual_path, Value::String(real.display().to_string())))
+            let sandbox_dir = files.resolve(&virtual_path)?.sandbox;
+            Some((virtual_path, Value::String(sandbox_dir.display().to_string())))
         };
         files.virtual_paths(&caller).into_iter().filter_map(path).collect::<serde_json::Map<_, _>>()
     });
@@ -444,7 +444,7 @@ mod tests {
             let path =
                 format!("{}/slaves/{}/{RUN}", work.path().display(), "x".repeat(agent_bytes));
             let listed = files.list(&caller, &path, |infos| infos).await;
-            assert_eq!(listed.err().map(|refusal| refusal.code), code);
+            assert_eq!(listed.err().map(|error| error.code), code);
         }
     }
 
@@ -460,7 +460,7 @@ mod tests {
             let path =
                 format!("{}/slaves/{}/{RUN}", work.path().display(), "x".repeat(agent_bytes));
             let listed = files.list(&caller, &path, |infos| infos).await;
-            assert_eq!(listed.err().map(|refusal| refusal.code), code);
+            assert_eq!(listed.err().map(|error| error.code), code);
         }
     }
 
@@ -525,10 +525,10 @@ mod tests {
         }
         tokio::task::yield_now().await;
         assert_eq!(get("/files/read", "large").await.status(), StatusCode::OK);
-        let listed = std::iter::from_fn(|| lists.try_join_next()).count();
+        let finished_listings = std::iter::from_fn(|| lists.try_join_next()).count();
         assert!(
-            listed < 100,
-            "{listed} directory listings finished before the request was answered"
+            finished_listings < 100,
+            "{finished_listings} directory listings finished before the request was answered"
         );
     }
 

@@ -57,10 +57,9 @@ impl Encoding {
         limit: usize,
     ) -> Result<(C, Arc<Charge>), HttpError> {
         let read = read_body(headers, body, limit, &context.limits, &context.budget);
-        let received = read.await.map_err(|refusal| HttpError {
-            code: refusal.status(),
-            message: refusal.to_string(),
-        })?;
+        let received = read
+            .await
+            .map_err(|error| HttpError { code: error.status(), message: error.to_string() })?;
         let decode = move |body: Bytes| match self {
             Encoding::Json => json::from_slice(&body).map_err(|error| error.to_string()),
             Encoding::Protobuf => {
@@ -122,15 +121,15 @@ impl From<AccessDenied> for HttpError {
 }
 
 impl From<BudgetExhausted> for HttpError {
-    fn from(busy: BudgetExhausted) -> Self {
-        HttpError { code: StatusCode::SERVICE_UNAVAILABLE, message: busy.to_string() }
+    fn from(error: BudgetExhausted) -> Self {
+        HttpError { code: StatusCode::SERVICE_UNAVAILABLE, message: error.to_string() }
     }
 }
 
 impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
-        let text = [(header::CONTENT_TYPE, "text/plain; charset=utf-8")];
-        let mut response = (self.code, text, self.message).into_response();
+        let content_type = [(header::CONTENT_TYPE, "text/plain; charset=utf-8")];
+        let mut response = (self.code, content_type, self.message).into_response();
         if self.code == StatusCode::UNAUTHORIZED {
             let challenge = HeaderValue::from_static("Bearer realm=\"mesos-agent-executor\"");
             response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);

@@ -44,7 +44,7 @@ pub(super) fn authenticate(
 
 /// Checks that `claims`, the result of [`authenticate`], belong to the executor named in the call. Returns the token's
 /// container, or `None` if executor authentication is off.
-pub(super) fn admit(
+pub(super) fn check_claims(
     claims: Option<&ExecutorClaims>,
     call: &Call,
 ) -> Result<Option<ContainerId>, HttpError> {
@@ -172,15 +172,15 @@ mod tests {
             executor_id: v1::ExecutorId { value: executor.to_owned() },
             ..Call::default()
         };
-        let code = |authorization: Option<&HeaderValue>, call: &Call| {
+        let error_code = |authorization: Option<&HeaderValue>, call: &Call| {
             let admitted = authenticate(&context, authorization)
-                .and_then(|claims| admit(claims.as_ref(), call));
-            admitted.err().map(|refusal| refusal.code.as_u16())
+                .and_then(|claims| check_claims(claims.as_ref(), call));
+            admitted.err().map(|error| error.code.as_u16())
         };
-        assert_eq!(code(Some(&authorization), &call("f", "e")), None);
-        assert_eq!(code(Some(&authorization), &call("f", "other")), Some(403));
-        assert_eq!(code(Some(&authorization), &call("other", "e")), Some(403));
-        assert_eq!(code(None, &call("f", "e")), Some(401));
+        assert_eq!(error_code(Some(&authorization), &call("f", "e")), None);
+        assert_eq!(error_code(Some(&authorization), &call("f", "other")), Some(403));
+        assert_eq!(error_code(Some(&authorization), &call("other", "e")), Some(403));
+        assert_eq!(error_code(None, &call("f", "e")), Some(401));
     }
 
     #[test]

@@ -53,10 +53,10 @@ impl Api {
         request: Request<Streaming<ConnectRequest>>,
     ) -> Result<Response<Responses>, Status> {
         let (metadata, extensions, _) = request.into_parts();
-        let mut calls = Messages::of(&extensions, MAX_EXECUTOR_BYTES)?;
+        let mut calls = Messages::from_extensions(&extensions, MAX_EXECUTOR_BYTES)?;
         let authorization = metadata.into_headers().remove(AUTHORIZATION);
         let claims = executor::authenticate(&self.context, authorization.as_ref())
-            .map_err(|refusal| Status::unauthenticated(refusal.message))?;
+            .map_err(|error| Status::unauthenticated(error.message))?;
         let Some(first) = calls.message().await? else {
             return Err(Status::invalid_argument("the stream ended before SUBSCRIBE"));
         };
@@ -68,8 +68,8 @@ impl Api {
         validate_call(&call).map_err(|error| {
             Status::invalid_argument(format!("Failed to validate Executor::Call: {error}"))
         })?;
-        let admitted = executor::admit(claims.as_ref(), &call);
-        let container = admitted.map_err(|refusal| Status::permission_denied(refusal.message))?;
+        let admitted = executor::check_claims(claims.as_ref(), &call);
+        let container = admitted.map_err(|error| Status::permission_denied(error.message))?;
         ConnectionPrincipal::record(&extensions, &call.framework_id.value);
         let subscribed = self.context.executors.subscribe(call, container).await;
         let subscription = subscribed
@@ -87,7 +87,7 @@ impl Api {
         // The event stream owns `close_guard`. When the stream ends or is dropped, `closed` resolves and
         // `read_calls` stops.
         let (close_guard, closed) = oneshot::channel::<()>();
-        let errors = QueuedErrors::of(&extensions);
+        let errors = QueuedErrors::from_extensions(&extensions);
         tokio::spawn(read_calls(calls, self.clone(), claims, closed, results, errors));
         let events = executor::events(subscription).map(|event| RawResponse {
             event: Some(executor::encode(&event, Encoding::Protobuf)),
@@ -100,16 +100,16 @@ impl Api {
         Ok(send_messages(futures::stream::select(events, results).map(Ok)))
     }
 
-    async fn carry_out(&self, claims: Option<&ExecutorClaims>, call: Call) -> (u32, String) {
+    async fn handle_call(&self, claims: Option<&ExecutorClaims>, call: Call) -> (u32, String) {
         if call.r#type == Some(call::Type::Subscribe as i32) {
             return (400, "SUBSCRIBE is only valid as the first call of a stream".to_owned());
         }
         if let Err(error) = validate_call(&call) {
             return (400, format!("Failed to validate Executor::Call: {error}"));
         }
-        let container = match executor::admit(claims, &call) {
+        let container = match executor::check_claims(claims, &call) {
             Ok(container) => container,
-            Err(refusal) => return (u32::from(refusal.code.as_u16()), refusal.message),
+            Err(error) => return (u32::from(error.code.as_u16()), error.message),
         };
         match self.context.executors.call(call, container).await {
             Ok(Ok(ExecutorAnswer::Accepted | ExecutorAnswer::Subscribed)) => (202, String::new()),
@@ -151,7 +151,7 @@ async fn read_calls(
         };
         let Ok(Some(bytes)) = request else { return };
         let Ok(ConnectRequest { seq, call }) = parse(bytes).await else { return };
-        let (code, mut message) = api.carry_out(claims.as_ref(), call.unwrap_or_default()).await;
+        let (code, mut message) = api.handle_call(claims.as_ref(), call.unwrap_or_default()).await;
         message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
         message.shrink_to_fit();
         // Release the memory reserved for this call before sending its result, because `send` waits indefinitely if the
@@ -180,7 +180,7 @@ mod tests {
 
     /// Opens a stream that sends SUBSCRIBE and then `calls`. Returns the event loop's executor state, the stream's id
     /// and the response body.
-    async fn subscribed(calls: Vec<Call>) -> (Executors, ExecutorStreamId, BodyDataStream) {
+    async fn open_stream(calls: Vec<Call>) -> (Executors, ExecutorStreamId, BodyDataStream) {
         let (handle, mut messages) = ExecutorHandle::new();
         let context = Context { executors: handle, ..Context::idle(View::default()) };
         let subscribe = Call {
@@ -211,7 +211,7 @@ mod tests {
     /// memory if each gRPC stream kept a buffer of that size.
     #[tokio::test]
     async fn stream_keeps_no_memory_of_sent_event() {
-        let (mut executors, stream, mut body) = subscribed(Vec::new()).await;
+        let (mut executors, stream, mut body) = open_stream(Vec::new()).await;
         let accepted = body.next().await.unwrap().unwrap();
         let accepted = ConnectResponse::decode(&accepted[5..]).unwrap().message;
         let result = CallResult { seq: 1, code: 200, message: String::new() };
@@ -239,7 +239,7 @@ mod tests {
             update: Some(call::Update { status }),
             ..Call::default()
         };
-        let (mut executors, stream, body) = subscribed(vec![update]).await;
+        let (mut executors, stream, body) = open_stream(vec![update]).await;
         executors.close(stream);
         let chunks: Vec<_> = body.collect().await;
         let bytes: usize = chunks.into_iter().map(|chunk| chunk.unwrap().len()).sum();
@@ -255,11 +255,11 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build();
         runtime.unwrap().block_on(async {
             let (release, released) = std::sync::mpsc::channel::<()>();
-            let occupied = tokio::task::spawn_blocking(move || released.recv().ok());
+            let blocking_task = tokio::task::spawn_blocking(move || released.recv().ok());
             let mut parsed = std::pin::pin!(parse(request.encode_to_vec().into()));
             assert!(futures::poll!(parsed.as_mut()).is_pending());
             drop(release);
-            occupied.await.unwrap();
+            blocking_task.await.unwrap();
             assert_eq!(parsed.await.unwrap().seq, 7);
         });
     }

@@ -28,9 +28,9 @@ async fn answer(context: Context, request: Request) -> Result<Response, HttpErro
     let authorization = parts.headers.get(header::AUTHORIZATION);
     let claims = match executor::authenticate(&context, authorization) {
         Ok(claims) => claims,
-        Err(refusal) => {
+        Err(error) => {
             discard(body).await;
-            return Err(refusal);
+            return Err(error);
         }
     };
     let encoding = Encoding::of_body(&parts.headers)?;
@@ -39,16 +39,19 @@ async fn answer(context: Context, request: Request) -> Result<Response, HttpErro
     validate_call(&call).map_err(|error| {
         HttpError::bad_request(format!("Failed to validate Executor::Call: {error}"))
     })?;
-    let container = executor::admit(claims.as_ref(), &call)?;
+    let container = executor::check_claims(claims.as_ref(), &call)?;
     ConnectionPrincipal::record(&parts.extensions, &call.framework_id.value);
     if call.r#type == Some(call::Type::Subscribe as i32) {
         let response_encoding = Encoding::accepted(&parts.headers)?;
         let subscription =
             context.executors.subscribe(call, container).await.map_err(unavailable)?;
-        return Ok(stream(subscription.map_err(refused)?, response_encoding));
+        return Ok(event_stream_response(
+            subscription.map_err(refusal_to_http_error)?,
+            response_encoding,
+        ));
     }
     let outcome = context.executors.call(call, container).await.map_err(unavailable)?;
-    outcome.map_err(refused)?;
+    outcome.map_err(refusal_to_http_error)?;
     Ok(StatusCode::ACCEPTED.into_response())
 }
 
@@ -56,14 +59,14 @@ fn unavailable(error: DispatchError) -> HttpError {
     HttpError { code: StatusCode::SERVICE_UNAVAILABLE, message: error.to_string() }
 }
 
-fn refused(refusal: ExecutorRefusal) -> HttpError {
+fn refusal_to_http_error(refusal: ExecutorRefusal) -> HttpError {
     let code = StatusCode::from_u16(refusal.http_code()).unwrap_or(StatusCode::BAD_REQUEST);
     HttpError { code, message: refusal.to_string() }
 }
 
 /// Builds the streaming response to SUBSCRIBE. The body contains the events in RecordIO framing, one record per HTTP
 /// chunk. The body ends when the agent or the executor closes the subscription.
-fn stream(subscription: Subscription, encoding: Encoding) -> Response {
+fn event_stream_response(subscription: Subscription, encoding: Encoding) -> Response {
     let records = executor::events(subscription).map(move |event| {
         Ok::<Bytes, std::convert::Infallible>(recordio::encode(&executor::encode(&event, encoding)))
     });

@@ -107,12 +107,12 @@ impl Files {
         if !is_beneath(&request.path) {
             return Err(FileError::Path { path: request.path });
         }
-        let located = self.view.locate(caller, framework.as_ref(), &task);
-        let located = located.map_err(|_| FileError::Ambiguous { task: task.clone() })?;
+        let location = self.view.locate(caller, framework.as_ref(), &task);
+        let location = location.map_err(|_| FileError::Ambiguous { task: task.clone() })?;
         let read_error = |source| FileError::Read { path: request.path.clone(), source };
         let thread_error = |error: JoinError| read_error(io::Error::other(error));
         let (files, threads) = (self.clone(), self.threads.of(caller));
-        let (directory, stage) = match located {
+        let (directory, stage) = match location {
             Some(mut location) => {
                 let container = location.container.as_ref();
                 self.view.check_sandbox(
@@ -150,7 +150,7 @@ impl Files {
             SandboxPathError::Failed(source) => read_error(source),
             reason => FileError::Refused { path: request.path.clone(), task, reason },
         })?;
-        let begin = if absolute_offsets { span.oldest } else { span.unrotated };
+        let min_position = if absolute_offsets { span.oldest } else { span.unrotated };
         let base = if absolute_offsets { 0 } else { span.unrotated };
         let start = match u64::try_from(request.offset) {
             Ok(offset) => base.saturating_add(offset),
@@ -168,7 +168,7 @@ impl Files {
         Ok(Reader {
             path: request.path,
             source,
-            position: start.clamp(begin, span.end.max(begin)),
+            position: start.clamp(min_position, span.end.max(min_position)),
             base,
             skips_holes: absolute_offsets,
             // Without `follow`, stop at the file's current end, even if the task appends more during the read.
@@ -316,12 +316,12 @@ impl Reader {
             let Some(FollowState { writes, stage }) = &mut self.follow_state else {
                 return Ok(None);
             };
-            let is_forgotten = tokio::select! {
+            let is_task_dropped = tokio::select! {
                 // Both are cancel-safe.
                 () = writes.changed() => false,
                 changed = stage.changed() => changed.is_err(),
             };
-            if is_forgotten {
+            if is_task_dropped {
                 // The agent has dropped the task from its state, which happens only after the task has ended. No more
                 // data will be appended, so stop following the file.
                 self.follow_state = None;
@@ -340,8 +340,9 @@ impl Reader {
             let data_start = if skips_holes { source.next_written(position)? } else { position };
             let is_hole = data_start.saturating_sub(position) >= HOLE_BYTES_MIN;
             let position = if is_hole { data_start } else { position };
-            let left = usize::try_from(end_position.saturating_sub(position)).unwrap_or(usize::MAX);
-            source.read(position, left.min(CHUNK_BYTES))
+            let remaining =
+                usize::try_from(end_position.saturating_sub(position)).unwrap_or(usize::MAX);
+            source.read(position, remaining.min(CHUNK_BYTES))
         };
         let (position, data) = self.threads.run(read).await.map_err(io::Error::other)??;
         self.position = position + data.len() as u64;
@@ -395,7 +396,7 @@ mod tests {
             self.work.path().join("slaves/S0/frameworks/f/executors/t/runs/c")
         }
 
-        fn put(&self, stage: TaskStage) {
+        fn put_task(&self, stage: TaskStage) {
             self.put_for_framework("f", stage);
         }
 
@@ -414,14 +415,14 @@ mod tests {
         }
 
         async fn read(&self, request: ReadFileRequest) -> Result<Vec<u8>, FileError> {
-            let mut chunks = self.files.read(&anonymous(), request).await?;
-            let mut all = Vec::new();
-            while let Some(chunk) = chunks.next().await {
+            let mut reader = self.files.read(&anonymous(), request).await?;
+            let mut contents = Vec::new();
+            while let Some(chunk) = reader.next().await {
                 let chunk = chunk?;
                 assert!(!chunk.data.is_empty());
-                all.extend_from_slice(&chunk.data);
+                contents.extend_from_slice(&chunk.data);
             }
-            Ok(all)
+            Ok(contents)
         }
     }
 
@@ -439,21 +440,21 @@ mod tests {
     #[tokio::test]
     async fn files_are_read_from_any_offset() {
         let fixture = Fixture::new();
-        fixture.put(TaskStage::Running);
+        fixture.put_task(TaskStage::Running);
         let long = vec![b'x'; CHUNK_BYTES * 2 + 5];
         std::fs::write(fixture.sandbox().join("stdout"), &long).unwrap();
         assert_eq!(fixture.read(request("stdout")).await.unwrap(), long);
-        let from = |offset| ReadFileRequest { offset, ..request("stdout") };
-        assert_eq!(fixture.read(from(CHUNK_BYTES as i64 * 2)).await.unwrap(), b"xxxxx");
-        assert_eq!(fixture.read(from(-3)).await.unwrap(), b"xxx");
-        assert_eq!(fixture.read(from(i64::MIN)).await.unwrap().len(), long.len());
-        assert_eq!(fixture.read(from(i64::MAX)).await.unwrap(), b"");
+        let from_offset = |offset| ReadFileRequest { offset, ..request("stdout") };
+        assert_eq!(fixture.read(from_offset(CHUNK_BYTES as i64 * 2)).await.unwrap(), b"xxxxx");
+        assert_eq!(fixture.read(from_offset(-3)).await.unwrap(), b"xxx");
+        assert_eq!(fixture.read(from_offset(i64::MIN)).await.unwrap().len(), long.len());
+        assert_eq!(fixture.read(from_offset(i64::MAX)).await.unwrap(), b"");
     }
 
     #[tokio::test]
     async fn skips_holes_in_sparse_files() {
         let fixture = Fixture::new();
-        fixture.put(TaskStage::Ended);
+        fixture.put_task(TaskStage::Ended);
         for name in ["stdout", "other"] {
             let mut file = File::create(fixture.sandbox().join(name)).unwrap();
             file.write_all(b"a").unwrap();
@@ -472,30 +473,31 @@ mod tests {
     #[tokio::test]
     async fn a_follower_gets_everything_until_the_task_ends() {
         let fixture = Fixture::new();
-        fixture.put(TaskStage::Launching);
+        fixture.put_task(TaskStage::Launching);
         let follow = ReadFileRequest { follow: true, ..request("stdout") };
         let files = fixture.files.clone();
         let (length_sender, mut lengths) = mpsc::channel(16);
         let reading = tokio::spawn(async move {
-            let mut chunks = files.read(&anonymous(), follow).await.unwrap();
-            let mut all = Vec::new();
-            while let Some(chunk) = chunks.next().await {
-                all.extend_from_slice(&chunk.unwrap().data);
-                let _ = length_sender.send(all.len()).await;
+            let mut reader = files.read(&anonymous(), follow).await.unwrap();
+            let mut contents = Vec::new();
+            while let Some(chunk) = reader.next().await {
+                contents.extend_from_slice(&chunk.unwrap().data);
+                let _ = length_sender.send(contents.len()).await;
             }
-            all
+            contents
         });
         let mut file = File::create(fixture.sandbox().join("stdout")).unwrap();
         file.write_all(b"one").unwrap();
-        fixture.put(TaskStage::Running);
+        fixture.put_task(TaskStage::Running);
         assert_eq!(lengths.recv().await, Some(3));
         // The task's stage does not change here, so only inotify can wake the reader that follows the file.
         file.write_all(b"two").unwrap();
         assert_eq!(lengths.recv().await, Some(6));
         file.write_all(b"three").unwrap();
-        fixture.put(TaskStage::Ended);
-        let all = tokio::time::timeout(Duration::from_secs(30), reading).await.unwrap().unwrap();
-        assert_eq!(all, b"onetwothree");
+        fixture.put_task(TaskStage::Ended);
+        let contents =
+            tokio::time::timeout(Duration::from_secs(30), reading).await.unwrap().unwrap();
+        assert_eq!(contents, b"onetwothree");
     }
 
     #[tokio::test]
@@ -519,7 +521,7 @@ mod tests {
             let (_unblock, unblocked) = std::sync::mpsc::channel::<()>();
             let _blocker = spawn_blocking(move || unblocked.recv().is_ok());
             assert!(fixture.read(request("stdout")).now_or_never().is_none());
-            fixture.put(TaskStage::Launching);
+            fixture.put_task(TaskStage::Launching);
             assert!(fixture.read(request("stdout")).now_or_never().is_none());
         });
     }
@@ -527,7 +529,7 @@ mod tests {
     #[tokio::test]
     async fn nothing_outside_the_sandbox_is_read() {
         let fixture = Fixture::new();
-        fixture.put(TaskStage::Running);
+        fixture.put_task(TaskStage::Running);
         let sandbox = fixture.sandbox();
         std::fs::write(sandbox.with_file_name("secret"), b"secret").unwrap();
         symlink("/etc/passwd", sandbox.join("absolute")).unwrap();
@@ -630,7 +632,7 @@ mod tests {
         for (run, code) in [("c", Some(403)), ("latest", Some(403)), ("d", None)] {
             let path = format!("/frameworks/f/executors/t/runs/{run}");
             let listed = fixture.files.list(&ann, &path, |infos| infos).await;
-            assert_eq!(listed.err().map(|refusal| refusal.code.as_u16()), code, "{run}");
+            assert_eq!(listed.err().map(|error| error.code.as_u16()), code, "{run}");
         }
     }
 }

@@ -26,11 +26,11 @@ pub(super) async fn list(
     caller: &Caller,
 ) -> Result<ListImagesResponse, HttpError> {
     caller.check(Action::PruneImages, None)?;
-    let summaries = blocking(images, |images| images.list().map_err(internal)).await?;
-    let stored = |ImageSummary { name, digest, size_bytes, last_used_unix_secs, in_use }| {
+    let summaries = run_blocking(images, |images| images.list().map_err(internal_error)).await?;
+    let to_proto = |ImageSummary { name, digest, size_bytes, last_used_unix_secs, in_use }| {
         StoredImage { name, digest, size_bytes, last_used_unix_secs, in_use }
     };
-    Ok(ListImagesResponse { images: summaries.into_iter().map(stored).collect() })
+    Ok(ListImagesResponse { images: summaries.into_iter().map(to_proto).collect() })
 }
 
 /// Starts pulling an image, and returns a receiver of progress reports. The registry is contacted even if the image is
@@ -43,7 +43,7 @@ pub(super) fn pull(
     let audit_guard = AuditGuard::new(caller, format!("PULL_IMAGE {name}"));
     let reference = match authorize_and_parse(caller, name) {
         Ok(reference) => reference,
-        Err(refusal) => return audit(audit_guard, Err(refusal)),
+        Err(error) => return audit(audit_guard, Err(error)),
     };
     let (progress, mut updates) = watch::channel(Progress::default());
     let request = PullRequest {
@@ -69,12 +69,13 @@ pub(super) fn pull(
             () = reports.closed() => return,
             () = report => return,
         };
-        let last = pulled.map_err(|error| refusal(StatusCode::CONFLICT, &error)).map(|image| {
-            let message = format!("Pulled image {}", image.reference());
-            PullImageProgress { message, digest: image.digest().to_owned() }
-        });
+        let final_report =
+            pulled.map_err(|error| http_error(StatusCode::CONFLICT, &error)).map(|image| {
+                let message = format!("Pulled image {}", image.reference());
+                PullImageProgress { message, digest: image.digest().to_owned() }
+            });
         // Ignore a failed send: the caller may have disconnected.
-        let _ = reports.send(audit(audit_guard, last)).await;
+        let _ = reports.send(audit(audit_guard, final_report)).await;
     });
     Ok(receiver)
 }
@@ -83,16 +84,16 @@ pub(super) async fn remove(images: &Images, caller: &Caller, name: &str) -> Resu
     let audit_guard = AuditGuard::new(caller, format!("REMOVE_IMAGE {name}"));
     let reference = match authorize_and_parse(caller, name) {
         Ok(reference) => reference,
-        Err(refusal) => return audit(audit_guard, Err(refusal)),
+        Err(error) => return audit(audit_guard, Err(error)),
     };
     let remove = move |images: &Images| {
         images.remove(&reference).map_err(|error| match error {
-            RemoveError::NotFound { .. } => refusal(StatusCode::NOT_FOUND, &error),
-            RemoveError::InUse { .. } => refusal(StatusCode::CONFLICT, &error),
-            _ => internal(error),
+            RemoveError::NotFound { .. } => http_error(StatusCode::NOT_FOUND, &error),
+            RemoveError::InUse { .. } => http_error(StatusCode::CONFLICT, &error),
+            _ => internal_error(error),
         })
     };
-    audit(audit_guard, blocking(images, remove).await)
+    audit(audit_guard, run_blocking(images, remove).await)
 }
 
 /// Removes all unused images except those named in `excluded`.
@@ -107,10 +108,10 @@ pub(super) async fn prune(
     }
     let prune = move |images: &Images| {
         let excluded = excluded.iter().map(|name| parse(name)).collect::<Result<Vec<_>, _>>()?;
-        let pruned = images.prune(&excluded).map_err(internal)?;
+        let pruned = images.prune(&excluded).map_err(internal_error)?;
         Ok(PruneImagesResponse { images: pruned.images as u64, bytes: pruned.bytes })
     };
-    audit(audit_guard, blocking(images, prune).await)
+    audit(audit_guard, run_blocking(images, prune).await)
 }
 
 /// Returns the names in the `excluded_images` of PRUNE_IMAGES.
@@ -124,27 +125,27 @@ fn authorize_and_parse(caller: &Caller, name: &str) -> Result<Reference, HttpErr
 }
 
 fn parse(name: &str) -> Result<Reference, HttpError> {
-    name.parse().map_err(|error| refusal(StatusCode::BAD_REQUEST, &error))
+    name.parse().map_err(|error| http_error(StatusCode::BAD_REQUEST, &error))
 }
 
-async fn blocking<T: Send + 'static>(
+async fn run_blocking<T: Send + 'static>(
     images: &Images,
     work: impl FnOnce(&Images) -> Result<T, HttpError> + Send + 'static,
 ) -> Result<T, HttpError> {
     let images = images.clone();
-    task::spawn_blocking(move || work(&images)).await.map_err(internal)?
+    task::spawn_blocking(move || work(&images)).await.map_err(internal_error)?
 }
 
 fn audit<T>(audit_guard: AuditGuard, outcome: Result<T, HttpError>) -> Result<T, HttpError> {
-    audit_guard.log_outcome(&outcome.as_ref().map_err(|refusal| refusal.message.trim_end()));
+    audit_guard.log_outcome(&outcome.as_ref().map_err(|error| error.message.trim_end()));
     outcome
 }
 
-fn internal(error: impl Error) -> HttpError {
-    refusal(StatusCode::INTERNAL_SERVER_ERROR, &error)
+fn internal_error(error: impl Error) -> HttpError {
+    http_error(StatusCode::INTERNAL_SERVER_ERROR, &error)
 }
 
-fn refusal(code: StatusCode, error: &impl Error) -> HttpError {
+fn http_error(code: StatusCode, error: &impl Error) -> HttpError {
     HttpError { code, message: chain(error) }
 }
 
@@ -164,8 +165,8 @@ mod tests {
         let caller = Caller::new(None, Acls::closed().into());
         let removed = remove(&images, &caller, "app").now_or_never().expect("does not wait");
         let pruned = prune(&images, &caller, Vec::new()).now_or_never().expect("does not wait");
-        for refusal in [removed.err(), pruned.err()] {
-            assert_eq!(refusal.map(|refusal| refusal.code), Some(StatusCode::FORBIDDEN));
+        for error in [removed.err(), pruned.err()] {
+            assert_eq!(error.map(|error| error.code), Some(StatusCode::FORBIDDEN));
         }
     }
 }

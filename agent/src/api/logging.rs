@@ -15,7 +15,7 @@ pub(super) fn toggle(caller: &Caller, query: Option<&str>) -> Response {
     let result = match parse_query(query) {
         Ok(None) => return format!("{}\n", logging_level()).into_response(),
         Ok(Some(change)) => set_logging_level(caller, &change),
-        Err(refusal) => Err(refusal),
+        Err(error) => Err(error),
     };
     result.map_or_else(IntoResponse::into_response, |()| StatusCode::OK.into_response())
 }

@@ -32,7 +32,7 @@ mod tests {
     #[tokio::test]
     async fn reads_metrics_on_a_blocking_thread() {
         let context = Context::idle(View::default());
-        let renderer = scrape(&context, |_| thread::current().id()).await.unwrap();
-        assert_ne!(renderer, thread::current().id());
+        let render_thread = scrape(&context, |_| thread::current().id()).await.unwrap();
+        assert_ne!(render_thread, thread::current().id());
     }
 }

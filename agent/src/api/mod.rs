@@ -34,7 +34,7 @@ pub use browse::mode_text;
 pub(crate) use files::Files;
 pub(crate) use open_files::OpenFiles;
 pub use routes::RoutesError;
-pub(crate) use routes::{GUARDED, endpoint, is_under, router};
+pub(crate) use routes::{GUARDED_ENDPOINTS, endpoint, is_under, router};
 
 use self::encoding::HttpError;
 use crate::event_loop::executors::ExecutorHandle;
@@ -87,9 +87,9 @@ impl Context {
 impl Context {
     /// Creates the context of an agent with `view` and no containers. Must be called within a runtime.
     fn idle(view: View) -> Self {
-        let nowhere = std::path::Path::new("/nonexistent");
-        let files =
-            Files::new(view.clone(), nowhere, Default::default(), OpenFiles::new(1024)).unwrap();
+        let missing_dir = std::path::Path::new("/nonexistent");
+        let files = Files::new(view.clone(), missing_dir, Default::default(), OpenFiles::new(1024))
+            .unwrap();
         let dir = tempfile::tempdir().unwrap();
         let layout = mezzo_store::Layout::new("agent", 1, []);
         Context {
@@ -99,7 +99,7 @@ impl Context {
             limits: Limits::new(8),
             budget: Budget::new(1 << 20),
             files,
-            images: Images::new(mezzo_agent_images::ImagesConfig::new(nowhere.to_owned())),
+            images: Images::new(mezzo_agent_images::ImagesConfig::new(missing_dir.to_owned())),
             executors: ExecutorHandle::new().0,
             tokens: None,
             store: Store::open(dir.path(), &layout).unwrap(),

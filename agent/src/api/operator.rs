@@ -41,8 +41,8 @@ async fn answer(context: Context, request: Request) -> Result<Response, HttpErro
         encoding.read_call(&context, &parts.headers, body, MAX_MESSAGE_BYTES).await?;
     // Reject unimplemented calls before checking the `Accept` header, as Mesos does. The caller of an unimplemented
     // streaming call accepts only a stream, and would otherwise get a misleading error about the encoding.
-    if let Some(refusal) = not_implemented(&call) {
-        return Err(refusal);
+    if let Some(error) = not_implemented(&call) {
+        return Err(error);
     }
     let response_encoding = Encoding::accepted(&parts.headers)?;
     let caller = Caller::of(&parts.extensions);
@@ -58,13 +58,13 @@ async fn answer(context: Context, request: Request) -> Result<Response, HttpErro
     Ok(([(header::CONTENT_TYPE, response_encoding.mime())], body).into_response())
 }
 
-/// Carries out a call, and passes the response to `write`. If the response grows with the number of tasks or
-/// operations, the call and `write` run on a blocking thread, with limited concurrency.
+/// Carries out a call, and passes the response to `render`. If the response grows with the number of tasks
+/// or operations, the call and `render` run on a blocking thread, with limited concurrency.
 pub(super) async fn invoke<T: Send + 'static>(
     context: &Context,
     caller: &Caller,
     call: Call,
-    write: impl FnOnce(OperatorResponse) -> T + Send + 'static,
+    render: impl FnOnce(OperatorResponse) -> T + Send + 'static,
 ) -> Result<T, HttpError> {
     let kind = call.r#type();
     let fill: fn(&Viewer<'_>, &mut OperatorResponse) = match kind {
@@ -84,7 +84,7 @@ pub(super) async fn invoke<T: Send + 'static>(
         Type::GetContainers => {
             let _charge = context.charge(&call)?;
             let respond = move |containers| {
-                write(OperatorResponse {
+                render(OperatorResponse {
                     r#type: response_type(kind),
                     get_containers: Some(containers),
                     ..Default::default()
@@ -94,7 +94,7 @@ pub(super) async fn invoke<T: Send + 'static>(
         }
         _ => {
             let _charge = context.charge(&call)?;
-            return invoke_other(context, caller, &call).await.map(write);
+            return invoke_other(context, caller, &call).await.map(render);
         }
     };
     // For the calls that list state, only the call's type (`kind`) matters. Drop the rest, because it could hold much
@@ -104,7 +104,7 @@ pub(super) async fn invoke<T: Send + 'static>(
     let list = move || {
         let mut response = OperatorResponse { r#type: response_type(kind), ..Default::default() };
         fill(&view.seen_by(&caller), &mut response);
-        write(response)
+        render(response)
     };
     statistics::run_blocking(list).await
 }
@@ -183,8 +183,8 @@ async fn invoke_other(
             response.get_resource_providers = Some(GetResourceProviders::default());
         }
         _ => {
-            let refusal = not_implemented(call);
-            return Err(refusal.unwrap_or_else(|| missing_field("type")));
+            let error = not_implemented(call);
+            return Err(error.unwrap_or_else(|| missing_field("type")));
         }
     }
     response.r#type = response_type(kind);
@@ -231,12 +231,13 @@ pub(super) fn set_logging_level(
     caller: &Caller,
     change: &SetLoggingLevel,
 ) -> Result<(), HttpError> {
-    let audited = AuditGuard::new(caller, format!("SET_LOGGING_LEVEL {}", json::to_string(change)));
+    let audit_guard =
+        AuditGuard::new(caller, format!("SET_LOGGING_LEVEL {}", json::to_string(change)));
     let outcome = match caller.check(Action::SetLogLevel, None) {
         Ok(()) => set_level(change),
         Err(denied) => Err(denied.into()),
     };
-    audited.log_outcome(&outcome.as_ref().map_err(|refusal| refusal.message.trim_end()));
+    audit_guard.log_outcome(&outcome.as_ref().map_err(|error| error.message.trim_end()));
     outcome
 }
 
@@ -290,8 +291,8 @@ mod tests {
             Type::GetContainers,
         ] {
             let call = Call { r#type: Some(kind as i32), ..Call::default() };
-            let write = |response: OperatorResponse| (response.r#type(), thread::current().id());
-            let (response_kind, thread) = invoke(&context, &caller, call, write).await.unwrap();
+            let render = |response: OperatorResponse| (response.r#type(), thread::current().id());
+            let (response_kind, thread) = invoke(&context, &caller, call, render).await.unwrap();
             assert_eq!(response_kind.as_str_name(), kind.as_str_name());
             assert_ne!(thread, thread::current().id(), "{kind:?}");
         }
@@ -326,7 +327,7 @@ mod tests {
             prune_images: Some(v1::agent::call::PruneImages { excluded_images }),
             ..Call::default()
         };
-        let refusal = invoke(&context, &caller, call, drop).await.unwrap_err();
-        assert_eq!(refusal.code, StatusCode::SERVICE_UNAVAILABLE);
+        let error = invoke(&context, &caller, call, drop).await.unwrap_err();
+        assert_eq!(error.code, StatusCode::SERVICE_UNAVAILABLE);
     }
 }

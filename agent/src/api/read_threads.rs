@@ -28,7 +28,7 @@ impl ReadThreads {
     }
 
     pub(super) fn of(&self, caller: &Caller) -> PrincipalThreads {
-        PrincipalThreads(self.0.of(caller.principal()))
+        PrincipalThreads(self.0.for_client(caller.principal()))
     }
 }
 

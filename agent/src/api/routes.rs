@@ -22,7 +22,7 @@ use super::{
 };
 
 /// Endpoints that need the `get_endpoints` permission: the same as in Mesos, plus the Prometheus metrics.
-pub(crate) const GUARDED: &[&str] = &[
+pub(crate) const GUARDED_ENDPOINTS: &[&str] = &[
     "/containers",
     "/files/debug",
     "/logging/toggle",
@@ -32,7 +32,7 @@ pub(crate) const GUARDED: &[&str] = &[
 ];
 
 /// Read-only endpoints. They accept any HTTP method.
-const READ_ONLY: [&str; 11] = [
+const READ_ONLY_ENDPOINTS: [&str; 11] = [
     "/health",
     "/version",
     "/metrics/snapshot",
@@ -80,8 +80,8 @@ pub(crate) async fn router(context: Context) -> Result<axum::Router, RoutesError
 }
 
 async fn dispatch(State(context): State<Context>, request: Request) -> Response {
-    let full = request.uri().path().trim_end_matches('/').to_owned();
-    let path = endpoint(&full);
+    let full_path = request.uri().path().trim_end_matches('/').to_owned();
+    let path = endpoint(&full_path);
     let query = request.uri().query().map(str::to_owned);
     let caller = Caller::of(request.extensions());
     let json = |text: String| {
@@ -96,7 +96,7 @@ async fn dispatch(State(context): State<Context>, request: Request) -> Response 
             // Rendering the metrics reads the cgroup files of all tasks, so run it on a blocking thread.
             match run_blocking(move || metrics.render_prometheus()).await {
                 Ok(text) => ([(header::CONTENT_TYPE, content_type)], text).into_response(),
-                Err(refusal) => refusal.into_response(),
+                Err(error) => error.into_response(),
             }
         }
         "/state" => state::answer(&context, caller, query).await,
@@ -111,14 +111,14 @@ async fn dispatch(State(context): State<Context>, request: Request) -> Response 
         },
         "/metrics/snapshot" => match scrape(&context, Metrics::render_snapshot).await {
             Ok(text) => json(text),
-            Err(refusal) => refusal.into_response(),
+            Err(error) => error.into_response(),
         },
         _ if is_under(path, "/api/v1/executor") => match request.method() {
             &Method::POST => executor_http::handle(context, request).await,
             other => not_allowed(other),
         },
         _ if is_under(path, "/api/v1/resource_provider") => {
-            let message = format!("'{full}' is not served by this version of Mezzo\n");
+            let message = format!("'{full_path}' is not served by this version of Mezzo\n");
             (StatusCode::NOT_IMPLEMENTED, message).into_response()
         }
         _ if is_under(path, "/api/v1") => match request.method() {
@@ -161,7 +161,7 @@ pub(crate) fn endpoint(path: &str) -> &str {
         Some(rest) if rest.is_empty() || rest.starts_with('/') => rest,
         _ => path,
     };
-    known_endpoint(&READ_ONLY, path).unwrap_or(path)
+    known_endpoint(&READ_ONLY_ENDPOINTS, path).unwrap_or(path)
 }
 
 pub(crate) fn is_under(path: &str, prefix: &str) -> bool {
@@ -185,7 +185,7 @@ mod tests {
         let context = Context::idle(View::default());
         context.metrics.counter("slave/tasks_finished").inc();
         let router = super::router(context).await.unwrap();
-        Caller::add_middleware(router, Default::default(), endpoint, GUARDED)
+        Caller::add_middleware(router, Default::default(), endpoint, GUARDED_ENDPOINTS)
     }
 
     async fn send_request(

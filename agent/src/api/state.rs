@@ -94,8 +94,10 @@ fn state(context: &Context, caller: &Caller) -> Vec<u8> {
     let mut runs = HashMap::new();
     for KnownContainer { framework, executor, container, .. } in view.known_containers() {
         let path = format!("/frameworks/{framework}/executors/{executor}/runs/{container}");
-        let directory =
-            context.files.resolve(&path).map(|place| place.sandbox.display().to_string());
+        let directory = context
+            .files
+            .resolve(&path)
+            .map(|sandbox_path| sandbox_path.sandbox.display().to_string());
         let key = (framework.to_string(), executor.to_string());
         runs.insert(key, (container.to_string(), directory.unwrap_or_default()));
     }
@@ -105,11 +107,11 @@ fn state(context: &Context, caller: &Caller) -> Vec<u8> {
     };
     let snapshot = StateSnapshot { overview: view.seen_by(caller).overview(), runs, flags };
     let mut out = Vec::new();
-    write(&mut out, context, &snapshot);
+    write_state(&mut out, context, &snapshot);
     out
 }
 
-fn write(out: &mut Vec<u8>, context: &Context, snapshot: &StateSnapshot<'_>) {
+fn write_state(out: &mut Vec<u8>, context: &Context, snapshot: &StateSnapshot<'_>) {
     let Overview { agent: info, total, used: allocated, .. } = &snapshot.overview;
     let mut object = Object::begin(out);
     object.text("version", MESOS_VERSION);
@@ -133,8 +135,9 @@ fn write(out: &mut Vec<u8>, context: &Context, snapshot: &StateSnapshot<'_>) {
     object.field("resources", |out| legacy::resources(out, total));
     legacy::by_role(&mut object, "reserved_resources", total, legacy::resources);
     object.field("unreserved_resources", |out| legacy::resources(out, &total.unreserved()));
-    legacy::by_role(&mut object, "reserved_resources_full", total, legacy::full);
-    object.field("unreserved_resources_full", |out| legacy::full(out, &total.unreserved()));
+    legacy::by_role(&mut object, "reserved_resources_full", total, legacy::full_resources);
+    object
+        .field("unreserved_resources_full", |out| legacy::full_resources(out, &total.unreserved()));
     legacy::by_role(&mut object, "reserved_resources_allocated", allocated, legacy::resources);
     object.field("unreserved_resources_allocated", |out| {
         legacy::resources(out, &allocated.unreserved());
@@ -184,8 +187,8 @@ impl StateSnapshot<'_> {
             #[expect(deprecated, reason = "Mesos clients without MULTI_ROLE use the old field")]
             object.text("role", info.role.as_deref().unwrap_or("*"));
         }
-        let none = Executors::default();
-        let Executors { running, completed } = executors.get(id).unwrap_or(&none);
+        let no_executors = Executors::default();
+        let Executors { running, completed } = executors.get(id).unwrap_or(&no_executors);
         for (name, list) in [("executors", running), ("completed_executors", completed)] {
             object.list(name, list, |out, (executor, tasks)| {
                 self.write_executor(out, id, executor, tasks)
@@ -270,12 +273,12 @@ mod tests {
     }
 
     /// Adds a task to the view; without `executor` it is a command task.
-    fn put_task(view: &View, id: &str, executor: Option<&str>, value: f64, waiting: bool) {
+    fn put_task(view: &View, id: &str, executor: Option<&str>, cpu_count: f64, waiting: bool) {
         let info = v1::TaskInfo {
             name: id.into(),
             task_id: v1::TaskId { value: id.into() },
             command: Some(v1::CommandInfo { value: Some("run".into()), ..Default::default() }),
-            resources: cpus(value),
+            resources: cpus(cpu_count),
             ..v1::TaskInfo::default()
         };
         view.apply(ViewChange::Task(Box::new(TaskView {
@@ -292,11 +295,11 @@ mod tests {
     }
 
     /// Adds an executor without a `type` to the view.
-    fn put_executor(view: &View, id: &str, value: f64) {
+    fn put_executor(view: &View, id: &str, cpu_count: f64) {
         let info = v1::ExecutorInfo {
             executor_id: v1::ExecutorId { value: id.into() },
             framework_id: Some(v1::FrameworkId { value: "f".into() }),
-            resources: cpus(value),
+            resources: cpus(cpu_count),
             ..v1::ExecutorInfo::default()
         };
         view.apply(ViewChange::Executor(Box::new(ExecutorView {

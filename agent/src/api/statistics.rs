@@ -31,15 +31,15 @@ pub(super) async fn run_blocking<T: Send + 'static>(
     })
 }
 
-/// Measures all containers that the caller may view, and passes the readings to `write`. Both steps run on a blocking
-/// thread, because the task names can add up to hundreds of megabytes of JSON.
-async fn read<T: Send + 'static>(
+/// Measures all containers that the caller may view, and passes the readings to `render`. Both steps run on
+/// a blocking thread, because the task names can add up to hundreds of megabytes of JSON.
+async fn measure_visible<T: Send + 'static>(
     context: &Context,
     caller: &Caller,
-    write: impl FnOnce(Readings) -> T + Send + 'static,
+    render: impl FnOnce(Readings) -> T + Send + 'static,
 ) -> Result<T, HttpError> {
     let (meter, view, caller) = (context.meter.clone(), context.view.clone(), caller.clone());
-    run_blocking(move || write(retain_visible(&view, &caller, meter.measure_all().0))).await
+    run_blocking(move || render(retain_visible(&view, &caller, meter.measure_all().0))).await
 }
 
 fn retain_visible(view: &View, caller: &Caller, mut readings: Readings) -> Readings {
@@ -49,28 +49,28 @@ fn retain_visible(view: &View, caller: &Caller, mut readings: Readings) -> Readi
 }
 
 /// Returns the executor id of a reading. For a command task, this is the task id.
-fn executor(reading: &Reading) -> v1::ExecutorId {
+fn executor_id(reading: &Reading) -> v1::ExecutorId {
     v1::ExecutorId { value: reading.target.task.to_string() }
 }
 
-/// Answers the operator call GET_CONTAINERS. Passes the response to `write` on a blocking thread.
+/// Answers the operator call GET_CONTAINERS. Passes the response to `render` on a blocking thread.
 pub(super) async fn containers<T: Send + 'static>(
     context: &Context,
     caller: &Caller,
-    write: impl FnOnce(GetContainers) -> T + Send + 'static,
+    render: impl FnOnce(GetContainers) -> T + Send + 'static,
 ) -> Result<T, HttpError> {
     let container = |reading: Reading| get_containers::Container {
         framework_id: Some((&reading.target.framework).into()),
-        executor_id: Some(executor(&reading)),
+        executor_id: Some(executor_id(&reading)),
         executor_name: Some(reading.target.name),
         container_id: reading.target.container.to_proto(),
         container_status: reading.target.status,
         resource_statistics: Some(reading.statistics),
     };
     let respond = move |readings: Readings| {
-        write(GetContainers { containers: readings.tasks.into_iter().map(container).collect() })
+        render(GetContainers { containers: readings.tasks.into_iter().map(container).collect() })
     };
-    read(context, caller, respond).await
+    measure_visible(context, caller, respond).await
 }
 
 /// Handles the gRPC call `Statistics`.
@@ -93,7 +93,7 @@ pub(super) async fn task_statistics(
             let (readings, denials) = run_blocking(move || meter.measure_task(&key)).await?;
             (retain_visible(&context.view, caller, readings), denials)
         }
-        None => (read(context, caller, |readings| readings).await?, Vec::new()),
+        None => (measure_visible(context, caller, |readings| readings).await?, Vec::new()),
     };
     if let (Some((framework, task)), []) = (selected_task, readings.tasks.as_slice()) {
         return Err(HttpError {
@@ -105,7 +105,7 @@ pub(super) async fn task_statistics(
     let statistics = |reading: Reading| TaskStatistics {
         framework_id: Some((&reading.target.framework).into()),
         task_id: Some((&reading.target.task).into()),
-        executor_id: Some(executor(&reading)),
+        executor_id: Some(executor_id(&reading)),
         container_id: Some(reading.target.container.to_proto()),
         kernel: reading.kernel(&features),
         name: reading.target.name,
@@ -146,7 +146,7 @@ impl Filter {
 
     fn accepts(&self, target: &MeterTarget) -> bool {
         let id_matches =
-            |wanted: &Option<String>, id: &str| wanted.as_ref().is_none_or(|want| want == id);
+            |wanted: &Option<String>, id: &str| wanted.as_ref().is_none_or(|wanted| wanted == id);
         id_matches(&self.container, target.container.as_str())
             && id_matches(&self.framework, target.framework.as_str())
             // For the container of an executor, the field `task` holds the executor id.
@@ -162,24 +162,24 @@ pub(super) async fn containers_json(
 ) -> Response {
     let filter = match Filter::of(query) {
         Ok(filter) => filter,
-        Err(refusal) => return refusal.into_response(),
+        Err(error) => return error.into_response(),
     };
     let meter = context.meter.clone();
-    let write = |readings: Readings| list(&readings, entry_with_status);
+    let render = |readings: Readings| readings_to_json(&readings, entry_with_status);
     let text = match filter == Filter::default() {
-        true => read(context, caller, write).await,
+        true => measure_visible(context, caller, render).await,
         false => {
             let (view, caller) = (context.view.clone(), caller.clone());
             let measure = move || {
                 let viewer = view.seen_by(&caller);
-                write(meter.measure_matching(|target| {
+                render(meter.measure_matching(|target| {
                     filter.accepts(target) && viewer.sees_container(target)
                 }))
             };
             run_blocking(measure).await
         }
     };
-    answer(query, text)
+    json_or_error(query, text)
 }
 
 /// Answers `/monitor/statistics`.
@@ -188,15 +188,18 @@ pub(super) async fn statistics_json(
     caller: &Caller,
     query: Option<&str>,
 ) -> Response {
-    answer(query, read(context, caller, |readings| list(&readings, entry)).await)
+    json_or_error(
+        query,
+        measure_visible(context, caller, |readings| readings_to_json(&readings, entry)).await,
+    )
 }
 
-fn answer(query: Option<&str>, text: Result<String, HttpError>) -> Response {
+fn json_or_error(query: Option<&str>, text: Result<String, HttpError>) -> Response {
     text.and_then(|text| json_text_response(query, text))
         .unwrap_or_else(IntoResponse::into_response)
 }
 
-fn list(readings: &Readings, entry: fn(&Reading) -> Value) -> String {
+fn readings_to_json(readings: &Readings, entry: fn(&Reading) -> Value) -> String {
     Value::from_iter(readings.tasks.iter().map(entry)).to_string()
 }
 

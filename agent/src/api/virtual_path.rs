@@ -78,13 +78,13 @@ impl Files {
             None => path.strip_prefix('/').unwrap_or(path),
         };
         let mut parts = relative.splitn(7, '/');
-        let mut expect = |group: &str| {
-            let is_match = parts.next()? == group;
+        let mut id_after = |segment: &str| {
+            let is_match = parts.next()? == segment;
             is_match.then(|| parts.next()).flatten().filter(|id| !id.is_empty())
         };
-        let framework = FrameworkId::from(expect("frameworks")?);
-        let executor = ExecutorId::from(expect("executors")?);
-        let container = match expect("runs")? {
+        let framework = FrameworkId::from(id_after("frameworks")?);
+        let executor = ExecutorId::from(id_after("executors")?);
+        let container = match id_after("runs")? {
             "latest" => None,
             id => Some(ContainerId::from(id)),
         };

@@ -31,7 +31,7 @@ impl EventLoop {
             Action::Effect(effect) => *effect,
         };
         match effect {
-            // `settle_once` writes the records itself, so there is nothing to do here.
+            // `process_effects_once` writes the records itself, so there is nothing to do here.
             Effect::Persist(_) => {}
             Effect::Send { link, message, .. } => {
                 let Some((_, handle)) = self.link.as_ref().filter(|(id, _)| *id == link) else {
@@ -58,7 +58,7 @@ impl EventLoop {
                     custom_executor = matches!(spec.workload, Workload::Executor(_)),
                     "launching a container"
                 );
-                if self.full_disk.launched(&spec.container_id) {
+                if self.full_disk.mark_launched(&spec.container_id) {
                     self.outbox.reset_review();
                 }
                 self.agent.containers.launch(*spec);
@@ -100,7 +100,7 @@ impl EventLoop {
                 if !self.agent.containers.check(&container, *check) {
                     let outcome =
                         CheckOutcome::Unavailable("the container does not exist".to_owned());
-                    self.input(Input::Container(ContainerEvent::Checked {
+                    self.handle_input(Input::Container(ContainerEvent::Checked {
                         container,
                         kind,
                         outcome,
@@ -111,11 +111,11 @@ impl EventLoop {
             Effect::MakeVolumes { operation, volumes, .. } => {
                 tracing::info!(%operation, %volumes, "creating persistent volumes");
                 let started = self.agent.volumes.allow_creation(&volumes).and_then(|disks| {
-                    let make = move || disks.make(&volumes).map_err(|error| error.to_string());
+                    let make = move || disks.create(&volumes).map_err(|error| error.to_string());
                     self.volume_creator.start(operation, CREATION_TIMEOUT, make)
                 });
                 if let Err(error) = started {
-                    self.volumes_made(operation, Err(error));
+                    self.handle_volumes_made(operation, Err(error));
                     self.needs_poll = true;
                 }
             }

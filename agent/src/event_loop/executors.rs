@@ -140,7 +140,7 @@ impl ExecutorHandle {
         let call = self.memory.hold(&framework, None, call_bytes, Box::new(call));
         let call = call.ok_or(DispatchError::Busy)?;
         let count = (1 + updates).min(FRAMEWORK_SLOTS) as u32;
-        let slots = self.slots.of(framework).acquire_many_owned(count).await;
+        let slots = self.slots.for_client(framework).acquire_many_owned(count).await;
         let slots = slots.map_err(|_| DispatchError::ShuttingDown)?;
         let (answer, receiver) = oneshot::channel();
         let message =
@@ -278,7 +278,7 @@ mod tests {
         ExecutorEvent::Other(Event::default())
     }
 
-    async fn subscribed()
+    async fn open_stream()
     -> (Executors, Subscription, ExecutorStreamId, mpsc::Receiver<ExecutorMessage>) {
         let (handle, mut messages) = ExecutorHandle::new();
         let call = Call { r#type: Some(call::Type::Subscribe as i32), ..Call::default() };
@@ -297,7 +297,7 @@ mod tests {
     /// them.
     #[tokio::test]
     async fn bounds_memory_of_unread_events() {
-        let (mut executors, mut subscription, stream, _messages) = subscribed().await;
+        let (mut executors, mut subscription, stream, _messages) = open_stream().await;
         let message = event::Message { data: vec![7; 4 << 20].into() };
         let event =
             || ExecutorEvent::Other(Event { message: Some(message.clone()), ..Event::default() });
@@ -362,7 +362,7 @@ mod tests {
 
     #[tokio::test]
     async fn disconnects_executor_that_does_not_read() {
-        let (mut executors, mut subscription, stream, mut messages) = subscribed().await;
+        let (mut executors, mut subscription, stream, mut messages) = open_stream().await;
         for _ in 0..STREAM_EVENTS_MAX {
             assert!(executors.send(stream, event(), |_| None));
         }

@@ -36,7 +36,7 @@ pub(super) enum Verdict {
 #[derive(Debug, Default)]
 pub(super) struct FullDisk {
     /// Containers whose launch waits. A kill must not overtake the launch.
-    not_launched: BTreeSet<ContainerId>,
+    pending_launches: BTreeSet<ContainerId>,
     /// The executor's stream and the task id of each waiting KILL event.
     kills: BTreeSet<(ExecutorStreamId, String)>,
     message_bytes: usize,
@@ -52,13 +52,13 @@ impl FullDisk {
         match &**effect {
             Effect::View(_) | Effect::CloseLink { .. } => Verdict::Now(action),
             Effect::Signal { container, .. } | Effect::Destroy { container, .. }
-                if !self.not_launched.contains(container) =>
+                if !self.pending_launches.contains(container) =>
             {
                 Verdict::Now(action)
             }
             Effect::MakeVolumes { operation, .. } => Verdict::FailCreation(*operation),
             Effect::Launch { spec, .. } => {
-                self.not_launched.insert(spec.container_id.clone());
+                self.pending_launches.insert(spec.container_id.clone());
                 Verdict::Wait(action)
             }
             Effect::Send { message, .. } if is_reregistration(message) => Verdict::Now(action),
@@ -80,8 +80,8 @@ impl FullDisk {
     }
 
     /// Notes that a container is being launched. Returns whether that launch had waited, and may have held up a kill.
-    pub(super) fn launched(&mut self, container: &ContainerId) -> bool {
-        self.not_launched.remove(container)
+    pub(super) fn mark_launched(&mut self, container: &ContainerId) -> bool {
+        self.pending_launches.remove(container)
     }
 
     /// Returns whether an event for an executor may wait. Mesos does not guarantee the delivery of a MESSAGE, and a
@@ -132,16 +132,16 @@ mod tests {
 
     /// The attack: a framework sends messages to its executor without end. Returns the state at the memory limit.
     fn flooded() -> FullDisk {
-        let mut full = FullDisk::default();
+        let mut full_disk = FullDisk::default();
         let message = || Event { message: Some(event::Message::default()), ..Event::default() };
-        let verdicts = std::iter::repeat_with(|| full.decide(to_executor(message())));
+        let verdicts = std::iter::repeat_with(|| full_disk.decide(to_executor(message())));
         let limit = MESSAGE_BYTES_MAX / OVERHEAD_BYTES;
         let kept =
             verdicts.take(limit + 1).filter(|verdict| matches!(verdict, Verdict::Wait(_))).count();
         assert!((1..limit).contains(&kept), "{kept} messages wait");
         // Use up the rest of the limit, into which a smaller message could fit.
-        full.message_bytes = MESSAGE_BYTES_MAX;
-        full
+        full_disk.message_bytes = MESSAGE_BYTES_MAX;
+        full_disk
     }
 
     /// The attack: a framework starts a CREATE just before its task fills the disk, so that its kills are deferred.
@@ -167,34 +167,34 @@ mod tests {
             user: "nobody".to_owned(),
             resources: Resources::default(),
         });
-        let (mut full, after) = (FullDisk::default(), Position(1));
+        let (mut full_disk, after) = (FullDisk::default(), Position(1));
         let launch = Action::Effect(Box::new(Effect::Launch { spec, after }));
         let kill =
             |id: &str| Action::Effect(Box::new(Effect::Destroy { container: id.into(), after }));
-        assert!(matches!(full.decide(launch), Verdict::Wait(_)));
-        assert!(matches!(full.decide(kill("new")), Verdict::Wait(_)));
-        assert!(matches!(full.decide(kill("running")), Verdict::Now(_)));
-        assert!(full.launched(&"new".into()));
-        assert!(matches!(full.decide(kill("new")), Verdict::Now(_)));
+        assert!(matches!(full_disk.decide(launch), Verdict::Wait(_)));
+        assert!(matches!(full_disk.decide(kill("new")), Verdict::Wait(_)));
+        assert!(matches!(full_disk.decide(kill("running")), Verdict::Now(_)));
+        assert!(full_disk.mark_launched(&"new".into()));
+        assert!(matches!(full_disk.decide(kill("new")), Verdict::Now(_)));
     }
 
     #[test]
     fn keeps_only_the_first_kill_of_a_task_beyond_the_limit() {
-        let mut full = flooded();
+        let mut full_disk = flooded();
         let kill = || to_executor(Event { kill: Some(event::Kill::default()), ..Event::default() });
-        assert!(matches!(full.decide(kill()), Verdict::Wait(_)));
-        assert!(matches!(full.decide(kill()), Verdict::Discard));
+        assert!(matches!(full_disk.decide(kill()), Verdict::Wait(_)));
+        assert!(matches!(full_disk.decide(kill()), Verdict::Discard));
     }
 
     #[test]
     fn replaces_discarded_messages_to_the_master_with_one_reconnection() {
-        let mut full = flooded();
+        let mut full_disk = flooded();
         for link in [1, 2] {
-            let Verdict::Wait(Action::Effect(effect)) = full.decide(to_master(link)) else {
+            let Verdict::Wait(Action::Effect(effect)) = full_disk.decide(to_master(link)) else {
                 panic!("the link should stay open while the disk is full");
             };
             assert!(matches!(*effect, Effect::CloseLink { link: closed, .. } if closed.0 == link));
-            assert!(matches!(full.decide(to_master(link)), Verdict::Discard));
+            assert!(matches!(full_disk.decide(to_master(link)), Verdict::Discard));
         }
     }
 }

@@ -33,9 +33,10 @@ impl<E> Outbox<E> {
         self.waiting.push_back((after, effect));
     }
 
-    /// Notes that the store has received a batch of checkpoints, which ends at `position`. If `is_pending` is true, the
-    /// batch counts as durable only after [`Self::synced`]. Until then, a further batch must be pending too.
-    pub(crate) fn written(&mut self, position: Position, is_pending: bool) {
+    /// Notes that the store has received a batch of checkpoints, which ends at `position`. If `is_pending` is
+    /// true, the batch counts as durable only after [`Self::mark_synced`]. Until then, a further batch must be
+    /// pending too.
+    pub(crate) fn mark_written(&mut self, position: Position, is_pending: bool) {
         self.written = position;
         if !is_pending {
             self.durable = position;
@@ -43,7 +44,7 @@ impl<E> Outbox<E> {
     }
 
     /// Records that all batches up to `position` are durable.
-    pub(crate) fn synced(&mut self, position: Position) {
+    pub(crate) fn mark_synced(&mut self, position: Position) {
         self.durable = self.durable.max(position);
     }
 
@@ -53,7 +54,7 @@ impl<E> Outbox<E> {
     }
 
     /// Removes and returns the next effect if the write that it depends on is durable.
-    pub(crate) fn release(&mut self) -> Option<E> {
+    pub(crate) fn pop_ready(&mut self) -> Option<E> {
         let (after, _) = self.waiting.front()?;
         if *after > self.durable {
             return None;
@@ -92,8 +93,8 @@ impl<E> Outbox<E> {
 mod tests {
     use super::*;
 
-    fn released(outbox: &mut Outbox<&'static str>) -> Vec<&'static str> {
-        std::iter::from_fn(|| outbox.release()).collect()
+    fn drain_ready(outbox: &mut Outbox<&'static str>) -> Vec<&'static str> {
+        std::iter::from_fn(|| outbox.pop_ready()).collect()
     }
 
     #[test]
@@ -102,24 +103,24 @@ mod tests {
         outbox.push(Position(0), "free");
         outbox.push(Position(2), "second");
         outbox.push(Position(1), "behind");
-        assert_eq!(released(&mut outbox), ["free"]);
-        outbox.written(Position(1), false);
-        assert_eq!(released(&mut outbox), [] as [&str; 0]);
-        outbox.written(Position(2), false);
-        assert_eq!(released(&mut outbox), ["second", "behind"]);
+        assert_eq!(drain_ready(&mut outbox), ["free"]);
+        outbox.mark_written(Position(1), false);
+        assert_eq!(drain_ready(&mut outbox), [] as [&str; 0]);
+        outbox.mark_written(Position(2), false);
+        assert_eq!(drain_ready(&mut outbox), ["second", "behind"]);
     }
 
     #[test]
     fn pending_batch_holds_back_its_effects() {
         let mut outbox = Outbox::default();
-        outbox.written(Position(1), false);
-        outbox.written(Position(3), true);
+        outbox.mark_written(Position(1), false);
+        outbox.mark_written(Position(3), true);
         for (after, name) in [(1, "one"), (2, "two"), (4, "four")] {
             outbox.push(Position(after), name);
         }
-        assert_eq!((released(&mut outbox), outbox.is_writing()), (vec!["one"], true));
-        outbox.synced(Position(3));
-        assert_eq!((released(&mut outbox), outbox.is_writing()), (vec!["two"], false));
+        assert_eq!((drain_ready(&mut outbox), outbox.is_writing()), (vec!["one"], true));
+        outbox.mark_synced(Position(3));
+        assert_eq!((drain_ready(&mut outbox), outbox.is_writing()), (vec!["two"], false));
     }
 
     #[test]
@@ -133,13 +134,13 @@ mod tests {
                 (name != "urgent").then_some(name)
             });
             if name == "second" {
-                outbox.synced(Position(1));
-                assert_eq!(released(&mut outbox), ["first"]);
+                outbox.mark_synced(Position(1));
+                assert_eq!(drain_ready(&mut outbox), ["first"]);
             }
         }
         assert_eq!(seen, ["first", "urgent", "second", "third"]);
-        outbox.synced(Position(3));
-        assert_eq!(released(&mut outbox), ["second", "third"]);
+        outbox.mark_synced(Position(3));
+        assert_eq!(drain_ready(&mut outbox), ["second", "third"]);
         assert!(!outbox.has_reviewed());
     }
 }

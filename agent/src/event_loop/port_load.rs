@@ -38,7 +38,7 @@ impl PortLoad {
     pub(super) fn check_overload(&mut self) -> bool {
         // `listen_queue` fails only for a descriptor that is not a TCP socket.
         let queue = listen_queue(self.listener.as_fd()).unwrap_or_default();
-        let losses = u64::from(queue.dropped) + self.limiter.refused() + self.limiter.displaced();
+        let losses = u64::from(queue.dropped) + self.limiter.refused() + self.limiter.evicted();
         std::mem::replace(&mut self.losses, losses) != losses || queue.waiting >= LONG_QUEUE
     }
 
@@ -101,12 +101,12 @@ mod tests {
             let listener = runtime.block_on(TcpListener::bind("0.0.0.0:5051")).unwrap();
             let ports = offered_ports::ephemeral().unwrap();
             let load = PortLoad::new(&listener, ConnectionLimiter::new(1, false), ports).unwrap();
-            let take = |port: u16| std::net::TcpListener::bind(("0.0.0.0", port)).unwrap();
+            let bind = |port: u16| std::net::TcpListener::bind(("0.0.0.0", port)).unwrap();
 
-            let _first_half = Vec::from_iter((40000..40032).map(take));
+            let _first_half = Vec::from_iter((40000..40032).map(bind));
             assert!(!load.lacks_ephemeral_ports());
             // Port 40063 stays free for the agent's probe.
-            let _rest = Vec::from_iter((40032..40063).map(take));
+            let _rest = Vec::from_iter((40032..40063).map(bind));
             assert!(load.lacks_ephemeral_ports());
         };
         thread::spawn(attack).join().unwrap();

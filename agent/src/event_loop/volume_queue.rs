@@ -125,7 +125,7 @@ impl VolumeQueue {
     }
 
     /// Waits until the running batch finishes or times out, and returns the actions that no longer wait. Cancel-safe.
-    pub(super) async fn released(&mut self) -> Vec<Action> {
+    pub(super) async fn wait_for_released_actions(&mut self) -> Vec<Action> {
         let Some(job) = &mut self.running else { return pending().await };
         let finished = match job.deadline {
             Some(deadline) => timeout_at(deadline, &mut job.task).await,
@@ -173,17 +173,17 @@ mod tests {
         Resources::parse(&json, "*").unwrap()
     }
 
-    fn make(queue: &VolumeQueue, role: &str) -> Result<(), String> {
+    fn make_volume(queue: &VolumeQueue, role: &str) -> Result<(), String> {
         let volume = volume(role);
-        queue.allow_creation(&volume)?.make(&volume).map_err(|error| error.to_string())
+        queue.allow_creation(&volume)?.create(&volume).map_err(|error| error.to_string())
     }
 
-    fn create(role: &str) -> Action {
+    fn create_action(role: &str) -> Action {
         let (operation, volumes) = (Uuid16::default(), volume(role));
         Action::Effect(Box::new(Effect::MakeVolumes { operation, volumes, after: Position::NONE }))
     }
 
-    fn update() -> Action {
+    fn operation_update() -> Action {
         let message = Box::new(AgentToMaster { message: Some(OperationUpdate(Box::default())) });
         Action::Effect(Box::new(Effect::Send { link: LinkId(1), message, after: Position::NONE }))
     }
@@ -192,17 +192,17 @@ mod tests {
     async fn update_and_creation_wait_for_the_removal() {
         let work = tempfile::tempdir().unwrap();
         let mut queue = VolumeQueue::new(Volumes::start(work.path(), &Resources::new()));
-        make(&queue, "web").unwrap();
+        make_volume(&queue, "web").unwrap();
         queue.remove(volume("web"));
-        assert!(queue.postpone(update()).is_none());
+        assert!(queue.postpone(operation_update()).is_none());
         queue.start_removals();
-        assert!(queue.postpone(create("web")).is_none());
-        assert!(queue.postpone(create("db")).is_some());
+        assert!(queue.postpone(create_action("web")).is_none());
+        assert!(queue.postpone(create_action("db")).is_some());
 
-        assert_eq!(queue.released().await.len(), 2);
+        assert_eq!(queue.wait_for_released_actions().await.len(), 2);
         assert!(!work.path().join("volumes/roles/web/v").exists());
-        assert!(queue.postpone(update()).is_some());
-        make(&queue, "web").unwrap();
+        assert!(queue.postpone(operation_update()).is_some());
+        make_volume(&queue, "web").unwrap();
     }
 
     #[test]
@@ -213,24 +213,24 @@ mod tests {
             let path = work.path().join("volumes/roles/web/v");
             let mut queue = VolumeQueue::new(Volumes::start(work.path(), &Resources::new()));
             queue.timeout = Duration::ZERO;
-            make(&queue, "web").unwrap();
+            make_volume(&queue, "web").unwrap();
             // Block the removal by occupying the only thread.
             let (unblock, unblocked) = mpsc::channel::<()>();
             let _blocker = spawn_blocking(move || unblocked.recv().is_ok());
             queue.remove(volume("web"));
             queue.start_removals();
-            assert!(queue.postpone(create("web")).is_none());
+            assert!(queue.postpone(create_action("web")).is_none());
 
-            assert_eq!(queue.released().await.len(), 1);
+            assert_eq!(queue.wait_for_released_actions().await.len(), 1);
             assert!(path.exists());
-            assert!(queue.postpone(update()).is_some());
-            assert!(make(&queue, "web").unwrap_err().contains("still removing"));
-            make(&queue, "db").unwrap();
+            assert!(queue.postpone(operation_update()).is_some());
+            assert!(make_volume(&queue, "web").unwrap_err().contains("still removing"));
+            make_volume(&queue, "db").unwrap();
 
             drop(unblock);
-            assert!(queue.released().await.is_empty());
+            assert!(queue.wait_for_released_actions().await.is_empty());
             assert!(!path.exists());
-            make(&queue, "web").unwrap();
+            make_volume(&queue, "web").unwrap();
         });
     }
 }

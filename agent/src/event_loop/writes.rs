@@ -52,7 +52,7 @@ impl EventLoop {
             }
             _ => {}
         }
-        checkpoint::add(batch, change);
+        checkpoint::add_change(batch, change);
     }
 
     /// Hands the unwritten changes to the store, if there are any.
@@ -62,44 +62,44 @@ impl EventLoop {
         let (batch, position) = (changes.into_batch(), self.position);
         self.bytes_since_write = 0;
         let done = self.write_callback(position);
-        let records = &self.agent.records;
+        let store = &self.agent.records;
         let is_pending = if sync {
-            records.write_synced(batch, done).map_err(LoopError::Write)?;
+            store.write_synced(batch, done).map_err(LoopError::Write)?;
             true
         } else {
-            records.write(batch, done).map_err(LoopError::Write)? == Progress::Held
+            store.write(batch, done).map_err(LoopError::Write)? == Progress::Held
         };
         mezzo_fault_points::hit!("agent.records.written");
-        self.outbox.written(position, is_pending);
+        self.outbox.mark_written(position, is_pending);
         Ok(())
     }
 
     /// Returns the callback with which the store reports the write of the batch that ends at `position`.
     fn write_callback(&self, position: Position) -> impl FnOnce(Result<(), WriteError>) + use<> {
-        let synced = self.synced.clone();
+        let sync_progress = self.sync_progress.clone();
         move |outcome| {
-            synced.send_modify(|synced| match outcome {
-                Ok(()) => synced.position = synced.position.max(position),
-                Err(error) => synced.failed = Some(error),
+            sync_progress.send_modify(|progress| match outcome {
+                Ok(()) => progress.position = progress.position.max(position),
+                Err(error) => progress.failed = Some(error),
             });
         }
     }
 
     pub(super) fn handle_sync_progress(
         &mut self,
-        syncs: &mut watch::Receiver<SyncProgress>,
+        sync_receiver: &mut watch::Receiver<SyncProgress>,
     ) -> Result<(), LoopError> {
-        let mut failed = None;
-        let position = syncs.borrow_and_update().position;
-        self.synced.send_if_modified(|synced| {
-            failed = synced.failed.take();
+        let mut write_error = None;
+        let position = sync_receiver.borrow_and_update().position;
+        self.sync_progress.send_if_modified(|progress| {
+            write_error = progress.failed.take();
             false
         });
-        if let Some(error) = failed {
+        if let Some(error) = write_error {
             return Err(LoopError::Sync(error));
         }
         mezzo_fault_points::hit!("agent.records.synced");
-        self.outbox.synced(position);
+        self.outbox.mark_synced(position);
         Ok(())
     }
 
@@ -118,7 +118,7 @@ impl EventLoop {
         if !self.outbox.has_reviewed() {
             self.full_disk = FullDisk::default();
         }
-        let (mut urgent, mut creations) = (Vec::new(), Vec::new());
+        let (mut urgent, mut failed_creations) = (Vec::new(), Vec::new());
         self.outbox.review(|action| match self.full_disk.decide(action) {
             Verdict::Wait(action) => Some(action),
             Verdict::Now(action) => {
@@ -126,15 +126,15 @@ impl EventLoop {
                 None
             }
             Verdict::FailCreation(operation) => {
-                creations.push(operation);
+                failed_creations.push(operation);
                 None
             }
             Verdict::Discard => None,
         });
         urgent.into_iter().for_each(|action| self.carry_out(action));
-        for operation in creations {
+        for operation in failed_creations {
             let message = "could not create the volume: the agent's disk is full or too slow; try again later";
-            self.volumes_made(operation, Err(message.to_owned()));
+            self.handle_volumes_made(operation, Err(message.to_owned()));
             self.needs_poll = true;
         }
     }
@@ -149,7 +149,7 @@ impl EventLoop {
         let shortage = self.agent.records.shortage();
         if shortage.is_some() || self.is_disk_short {
             self.is_disk_short = shortage.is_some();
-            self.input(Input::DiskSpace {
+            self.handle_input(Input::DiskSpace {
                 shortage: shortage.map(|shortage| shortage.to_string()),
             });
         }

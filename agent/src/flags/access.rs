@@ -136,16 +136,16 @@ impl AccessFlags {
             return Err(AccessError::PlaintextWithoutTls);
         }
         let can_identify = self.has_credential_source() || acceptor.is_some();
-        let default = self.requires_authentication(can_identify);
-        let tokens = match self.authenticate_http_executors.unwrap_or(default) {
+        let required_by_default = self.requires_authentication(can_identify);
+        let tokens = match self.authenticate_http_executors.unwrap_or(required_by_default) {
             true => Some(ExecutorTokens::new(&self.executor_key(work_dir)?)),
             false => None,
         };
         let verifiers =
             Verifiers::read(self.http_credentials.as_deref(), self.jwt_keys.as_deref())?;
         let agent_key = verifiers.agent_key.clone();
-        let readonly = self.authenticate_http_readonly.unwrap_or(default);
-        let readwrite = self.authenticate_http_readwrite.unwrap_or(default);
+        let readonly = self.authenticate_http_readonly.unwrap_or(required_by_default);
+        let readwrite = self.authenticate_http_readwrite.unwrap_or(required_by_default);
         let realm_of = move |path: &str| realm(path, readonly, readwrite);
         let authenticator = can_identify.then(|| Authenticator::new(verifiers, None, realm_of));
         let plaintext = match self.allow_plaintext {
@@ -165,7 +165,7 @@ impl AccessFlags {
             Err(error)
                 if error.kind() == io::ErrorKind::NotFound && self.jwt_secret_key.is_none() =>
             {
-                make_key(&path)
+                generate_key(&path)
             }
             Err(error) => Err(error),
         };
@@ -175,15 +175,15 @@ impl AccessFlags {
     /// Returns the name and value of each flag; the value is `None` if the flag is unset.
     pub(crate) fn flag_values(&self) -> impl Iterator<Item = (&'static str, Option<String>)> {
         let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
-        let is_on = |flag: Option<bool>| flag.map(|is_on| is_on.to_string());
+        let bool_text = |flag: Option<bool>| flag.map(|is_on| is_on.to_string());
         [
             ("http_credentials", path(&self.http_credentials)),
             ("jwt_keys", path(&self.jwt_keys)),
             ("acls", self.acls.as_ref().map(|acls| acls.to_string())),
             ("allow_plaintext", self.allow_plaintext.then(|| "true".to_owned())),
-            ("authenticate_http_readonly", is_on(self.authenticate_http_readonly)),
-            ("authenticate_http_readwrite", is_on(self.authenticate_http_readwrite)),
-            ("authenticate_http_executors", is_on(self.authenticate_http_executors)),
+            ("authenticate_http_readonly", bool_text(self.authenticate_http_readonly)),
+            ("authenticate_http_readwrite", bool_text(self.authenticate_http_readwrite)),
+            ("authenticate_http_executors", bool_text(self.authenticate_http_executors)),
             ("jwt_secret_key", path(&self.jwt_secret_key)),
         ]
         .into_iter()
@@ -191,7 +191,7 @@ impl AccessFlags {
 }
 
 /// Generates a key and stores it atomically and durably, before any executor gets a token signed with it.
-fn make_key(path: &Path) -> io::Result<Vec<u8>> {
+fn generate_key(path: &Path) -> io::Result<Vec<u8>> {
     let mut key = vec![0; KEY_BYTES];
     File::open("/dev/urandom")?.read_exact(&mut key)?;
     let temporary = path.with_extension("new");

@@ -21,13 +21,13 @@ pub(crate) async fn dial(master: Uri, timeout: Duration) -> io::Result<TcpStream
 
 /// Connects to `address`, which has the form `HOST:PORT`.
 pub(crate) async fn dial_address(address: &str, timeout: Duration) -> io::Result<TcpStream> {
-    let dialed = tokio::time::timeout(timeout, mezzo_access::dial(address)).await;
-    match dialed.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+    let result = tokio::time::timeout(timeout, mezzo_access::dial(address)).await;
+    match result.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {
-            let dialed = tokio::time::timeout(timeout, dial_from_reserved_port(address)).await;
-            dialed.unwrap_or_else(|elapsed| Err(elapsed.into()))
+            let result = tokio::time::timeout(timeout, dial_from_reserved_port(address)).await;
+            result.unwrap_or_else(|elapsed| Err(elapsed.into()))
         }
-        dialed => dialed,
+        result => result,
     }
 }
 
@@ -102,8 +102,8 @@ pub(crate) mod tests {
     fn reaches_the_master_when_a_task_has_taken_all_ports() {
         without_ephemeral_ports(async {
             let _master = TcpListener::bind("127.0.0.1:5050").unwrap();
-            let refused = TcpStream::connect("127.0.0.1:5050").await.expect_err("no port is left");
-            assert_eq!(refused.kind(), io::ErrorKind::AddrNotAvailable);
+            let error = TcpStream::connect("127.0.0.1:5050").await.expect_err("no port is left");
+            assert_eq!(error.kind(), io::ErrorKind::AddrNotAvailable);
             let uri = Uri::from_static("http://127.0.0.1:5050");
             let stream = dial(uri, Duration::from_secs(5)).await.expect("connects");
             assert!(RESERVED_PORTS.contains(&stream.local_addr().unwrap().port()));

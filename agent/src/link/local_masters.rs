@@ -109,7 +109,7 @@ impl LocalMasters {
         let stream = dial(endpoint.uri().clone(), timeout)
             .await
             .map_err(|error| DialError::Connect(error.into()))?;
-        self.check(&stream).await?;
+        self.check_owner(&stream).await?;
         let mut stream = Some(TokioIo::new(stream));
         // Give tonic a connector that returns the checked connection once and fails afterwards. Otherwise the tonic
         // channel would reconnect by itself, without checking the owner of the new socket.
@@ -121,7 +121,7 @@ impl LocalMasters {
         channel.map_err(DialError::from_error)
     }
 
-    async fn check(&self, stream: &TcpStream) -> Result<(), DialError> {
+    async fn check_owner(&self, stream: &TcpStream) -> Result<(), DialError> {
         let peer = stream.peer_addr().map_err(DialError::from_error)?;
         match SocketAddresses::server_owner(stream, ACCEPT_TIMEOUT)
             .await
@@ -130,7 +130,7 @@ impl LocalMasters {
             SocketOwner::Remote => Ok(()),
             SocketOwner::User(user) if self.trusted.contains(user) => Ok(()),
             SocketOwner::User(user) => Err(DialError::Untrusted { peer, user: user_name(user) }),
-            SocketOwner::Nobody => Err(DialError::NoOwner { peer }),
+            SocketOwner::Unowned => Err(DialError::NoOwner { peer }),
         }
     }
 

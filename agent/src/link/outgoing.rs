@@ -65,7 +65,7 @@ impl LinkHandle {
                 let principal = principal_of(&framework);
                 let bytes = executor_message.data.len() + MESSAGE_OVERHEAD_BYTES;
                 // Executor messages must not make the agent stop reading from the master, which affects all frameworks.
-                let has_capacity = queued(&self.outgoing) < OUTGOING_PAUSE / 2;
+                let has_capacity = queue_length(&self.outgoing) < OUTGOING_PAUSE / 2;
                 let held = self.memory.hold(&framework, principal, bytes, message);
                 let Some(message) = held.filter(|_| has_capacity) else {
                     tracing::debug!(framework_id = %framework, "dropping an executor's message to its framework: too much data is \
@@ -85,7 +85,7 @@ impl LinkHandle {
     }
 }
 
-fn queued<M>(outgoing: &mpsc::Sender<M>) -> usize {
+fn queue_length<M>(outgoing: &mpsc::Sender<M>) -> usize {
     outgoing.max_capacity() - outgoing.capacity()
 }
 
@@ -126,7 +126,7 @@ impl BackPressure {
     /// Waits until fewer than [`OUTGOING_PAUSE`] messages are queued, or until the queue is closed. Cancel-safe.
     pub(super) async fn wait_for_capacity(&self) {
         let is_busy =
-            |queue: mpsc::Sender<_>| !queue.is_closed() && queued(&queue) >= OUTGOING_PAUSE;
+            |queue: mpsc::Sender<_>| !queue.is_closed() && queue_length(&queue) >= OUTGOING_PAUSE;
         while self.outgoing.upgrade().is_some_and(is_busy) {
             self.taken.notified().await;
         }
@@ -154,7 +154,7 @@ mod tests {
             let message = Some(agent_to_master::Message::ExecutorMessage(message));
             handle.send(AgentToMaster { message }, |_| None).unwrap();
         }
-        assert!(queued(&handle.outgoing) <= OUTGOING_PAUSE / 2);
+        assert!(queue_length(&handle.outgoing) <= OUTGOING_PAUSE / 2);
     }
 
     /// Simulates an attack: a framework causes status updates faster than the master reads them.

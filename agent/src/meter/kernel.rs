@@ -20,11 +20,11 @@ const UDP: u32 = 17;
 pub(super) fn statistics(usage: &Usage, enabled: &BTreeSet<Feature>) -> proto::KernelStatistics {
     let counters = &usage.counters;
     let is_on = |feature| enabled.contains(&feature);
-    let guarded = is_on(Feature::Ports) || is_on(Feature::Devices);
+    let has_access_control = is_on(Feature::Ports) || is_on(Feature::Devices);
     proto::KernelStatistics {
         network: is_on(Feature::Network).then(|| proto::NetworkStatistics {
-            ipv4: Some(family(&counters.ipv4)),
-            ipv6: Some(family(&counters.ipv6)),
+            ipv4: Some(family_traffic(&counters.ipv4)),
+            ipv6: Some(family_traffic(&counters.ipv6)),
             tcp_rtt_samples: counters.tcp_rtt_samples,
             tcp_rtt_sum_us: counters.tcp_rtt_sum_us,
             tcp_rtt_mean_us: usage.tcp_rtt_us(),
@@ -57,17 +57,17 @@ pub(super) fn statistics(usage: &Usage, enabled: &BTreeSet<Feature>) -> proto::K
             udp_unassigned: counters.udp_unassigned,
         }),
         device_denials: is_on(Feature::Devices).then_some(counters.device_denials),
-        unreported_denials: guarded.then_some(counters.unreported_denials),
+        unreported_denials: has_access_control.then_some(counters.unreported_denials),
     }
 }
 
-fn family(flows: &Flows) -> proto::FamilyTraffic {
-    let traffic = |inwards: &Flow, outwards: &Flow| {
+fn family_traffic(flows: &Flows) -> proto::FamilyTraffic {
+    let traffic = |incoming: &Flow, outgoing: &Flow| {
         Some(proto::Traffic {
-            bytes_in: inwards.bytes,
-            packets_in: inwards.packets,
-            bytes_out: outwards.bytes,
-            packets_out: outwards.packets,
+            bytes_in: incoming.bytes,
+            packets_in: incoming.packets,
+            bytes_out: outgoing.bytes,
+            packets_out: outgoing.packets,
         })
     };
     proto::FamilyTraffic {
@@ -93,7 +93,7 @@ fn delays(usage: &Usage) -> Vec<proto::DelayBucket> {
 
 /// Copies the eBPF counters into the matching fields of Mesos' `ResourceStatistics`. The `rx` fields count traffic into
 /// the container. The percentiles of the TCP round-trip time stay unset, because only the mean is known.
-pub(super) fn fill(
+pub(super) fn fill_mesos_statistics(
     statistics: &mut v1::ResourceStatistics,
     counters: &Counters,
     enabled: &BTreeSet<Feature>,
@@ -113,13 +113,13 @@ pub(super) fn fill(
             sum(|flows| [&flows.tcp_out, &flows.udp_out, &flows.other_out]);
     }
     if enabled.contains(&Feature::Block) {
-        statistics.blkio_statistics = Some(block(counters));
+        statistics.blkio_statistics = Some(blkio_statistics(counters));
     }
 }
 
 /// Converts the eBPF block I/O counters to Mesos' blkio throttling statistics, because both count operations as they
 /// enter the block layer. The result has one entry, which names no device and is the sum over all devices.
-fn block(counters: &Counters) -> blkio::Statistics {
+fn blkio_statistics(counters: &Counters) -> blkio::Statistics {
     let values = |read: u64, written: u64| {
         let value = |op: blkio::Operation, value: u64| blkio::Value {
             op: Some(op.into()),
@@ -140,8 +140,8 @@ fn block(counters: &Counters) -> blkio::Statistics {
 }
 
 /// Converts a denied port or device access to its API message. Returns `None` for other events.
-pub(super) fn denial(refusal: &DeniedAccess) -> Option<proto::Denial> {
-    let (enforced, detail) = match refusal.kind {
+pub(super) fn denial(access: &DeniedAccess) -> Option<proto::Denial> {
+    let (enforced, detail) = match access.kind {
         EventKind::PortDenied { denial, transport, ipv6, port, enforced } => {
             let way = match denial {
                 Denial::Bind => proto::port_denial::Way::Bind,
@@ -171,9 +171,9 @@ pub(super) fn denial(refusal: &DeniedAccess) -> Option<proto::Denial> {
         EventKind::OomKill { .. } | EventKind::FirstExit { .. } => return None,
     };
     Some(proto::Denial {
-        timestamp: refusal.time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64(),
-        process: refusal.process,
-        command: refusal.command.clone(),
+        timestamp: access.time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64(),
+        process: access.process,
+        command: access.command.clone(),
         enforced,
         what: Some(detail),
     })
@@ -208,7 +208,7 @@ mod tests {
     fn mesos_fields_have_mesos_units_and_directions() {
         let all = BTreeSet::from(Feature::ALL);
         let mut statistics = v1::ResourceStatistics::default();
-        fill(&mut statistics, &sample_usage().counters, &all);
+        fill_mesos_statistics(&mut statistics, &sample_usage().counters, &all);
         assert_eq!((statistics.net_rx_bytes, statistics.net_rx_packets), (Some(1100), Some(11)));
         assert_eq!((statistics.net_tx_bytes, statistics.net_tx_packets), (Some(116), Some(3)));
         assert_eq!(statistics.net_tcp_rtt_microsecs_p50, None);
@@ -226,7 +226,7 @@ mod tests {
     #[test]
     fn omits_disabled_features() {
         let mut statistics_off = v1::ResourceStatistics::default();
-        fill(&mut statistics_off, &sample_usage().counters, &BTreeSet::new());
+        fill_mesos_statistics(&mut statistics_off, &sample_usage().counters, &BTreeSet::new());
         assert_eq!(statistics_off, v1::ResourceStatistics::default());
         assert_eq!(
             statistics(&sample_usage(), &BTreeSet::new()),
@@ -262,7 +262,7 @@ mod tests {
 
     #[test]
     fn denials_say_what_was_refused() {
-        let refusal = |kind| DeniedAccess {
+        let denied_access = |kind| DeniedAccess {
             time: UNIX_EPOCH + Duration::from_millis(1500),
             process: 12,
             command: "nginx".to_owned(),
@@ -275,7 +275,7 @@ mod tests {
             port: 40000,
             enforced: false,
         };
-        let reported = denial(&refusal(port)).expect("a denial");
+        let reported = denial(&denied_access(port)).expect("a denial");
         assert_eq!(
             (reported.timestamp, reported.process, reported.command.as_str()),
             (1.5, 12, "nginx")
@@ -289,7 +289,7 @@ mod tests {
         };
         assert_eq!(reported.what, Some(proto::denial::What::Port(expected)));
         let device = EventKind::DeviceDenied(Device::character(10, 200, Access::READ_WRITE));
-        let reported = denial(&refusal(device)).expect("a denial");
+        let reported = denial(&denied_access(device)).expect("a denial");
         assert!(reported.enforced);
         let expected = proto::DeviceDenial {
             major: 10,
@@ -299,6 +299,6 @@ mod tests {
             ..proto::DeviceDenial::default()
         };
         assert_eq!(reported.what, Some(proto::denial::What::Device(expected)));
-        assert_eq!(denial(&refusal(EventKind::FirstExit { status: 0 })), None);
+        assert_eq!(denial(&denied_access(EventKind::FirstExit { status: 0 })), None);
     }
 }

@@ -60,7 +60,7 @@ const NETWORK_PACKETS: Name = name!("network_packets");
 /// Unit of a raw counter: a plain number, nanoseconds or microseconds.
 #[derive(Clone, Copy, Debug)]
 enum Unit {
-    One,
+    Count,
     Ns,
     Us,
 }
@@ -81,25 +81,25 @@ const SWITCHES: Name = name!("context_switches");
 const DENIALS: Name = name!("denials");
 
 const COUNTERS: [Counter; 19] = [
-    (Feature::Network, name!("tcp_rtt_samples"), None, Unit::One, |c| c.tcp_rtt_samples),
+    (Feature::Network, name!("tcp_rtt_samples"), None, Unit::Count, |c| c.tcp_rtt_samples),
     (Feature::Network, name!("tcp_rtt_sum_seconds"), None, Unit::Us, |c| c.tcp_rtt_sum_us),
-    (Feature::Retransmits, name!("tcp_retransmits"), None, Unit::One, |c| c.tcp_retransmits),
+    (Feature::Retransmits, name!("tcp_retransmits"), None, Unit::Count, |c| c.tcp_retransmits),
     (Feature::Scheduler, name!("cpu_witness_seconds"), None, Unit::Ns, |c| c.on_cpu_ns),
     (Feature::Scheduler, name!("cpu_wait_seconds"), None, Unit::Ns, |c| c.run_delay_ns),
-    (Feature::Scheduler, SWITCHES, VOLUNTARY, Unit::One, |c| c.voluntary_switches),
-    (Feature::Scheduler, SWITCHES, INVOLUNTARY, Unit::One, |c| c.involuntary_switches),
-    (Feature::Block, BLOCK_BYTES, READ, Unit::One, |c| c.read_bytes),
-    (Feature::Block, BLOCK_BYTES, WRITE, Unit::One, |c| c.written_bytes),
-    (Feature::Block, BLOCK_OPERATIONS, READ, Unit::One, |c| c.read_operations),
-    (Feature::Block, BLOCK_OPERATIONS, WRITE, Unit::One, |c| c.write_operations),
-    (Feature::Processes, name!("forks"), None, Unit::One, |c| c.forks),
-    (Feature::Processes, name!("execs"), None, Unit::One, |c| c.execs),
-    (Feature::Processes, name!("exits"), None, Unit::One, |c| c.exits),
-    (Feature::OomKills, name!("oom_kills"), None, Unit::One, |c| c.oom_kills),
-    (Feature::Ports, DENIALS, PORT, Unit::One, |c| c.port_denials),
-    (Feature::Devices, DENIALS, DEVICE, Unit::One, |c| c.device_denials),
-    (Feature::Ports, name!("listen_drops"), None, Unit::One, |c| c.listen_drops),
-    (Feature::Ports, name!("udp_unassigned"), None, Unit::One, |c| c.udp_unassigned),
+    (Feature::Scheduler, SWITCHES, VOLUNTARY, Unit::Count, |c| c.voluntary_switches),
+    (Feature::Scheduler, SWITCHES, INVOLUNTARY, Unit::Count, |c| c.involuntary_switches),
+    (Feature::Block, BLOCK_BYTES, READ, Unit::Count, |c| c.read_bytes),
+    (Feature::Block, BLOCK_BYTES, WRITE, Unit::Count, |c| c.written_bytes),
+    (Feature::Block, BLOCK_OPERATIONS, READ, Unit::Count, |c| c.read_operations),
+    (Feature::Block, BLOCK_OPERATIONS, WRITE, Unit::Count, |c| c.write_operations),
+    (Feature::Processes, name!("forks"), None, Unit::Count, |c| c.forks),
+    (Feature::Processes, name!("execs"), None, Unit::Count, |c| c.execs),
+    (Feature::Processes, name!("exits"), None, Unit::Count, |c| c.exits),
+    (Feature::OomKills, name!("oom_kills"), None, Unit::Count, |c| c.oom_kills),
+    (Feature::Ports, DENIALS, PORT, Unit::Count, |c| c.port_denials),
+    (Feature::Devices, DENIALS, DEVICE, Unit::Count, |c| c.device_denials),
+    (Feature::Ports, name!("listen_drops"), None, Unit::Count, |c| c.listen_drops),
+    (Feature::Ports, name!("udp_unassigned"), None, Unit::Count, |c| c.udp_unassigned),
 ];
 
 /// Metric for the port and device denials that were only counted, because they exceeded the rate limit for reports.
@@ -134,7 +134,7 @@ pub(super) fn add(
         if enabled.contains(&feature) {
             let value = read_value(counters) as f64;
             let value = match unit {
-                Unit::One => value,
+                Unit::Count => value,
                 Unit::Ns => value / 1e9,
                 Unit::Us => value / 1e6,
             };
@@ -146,8 +146,8 @@ pub(super) fn add(
         families.counter(UNREPORTED.for_scope(scope), labels, unreported);
     }
     // All buckets are empty if the histogram is disabled.
-    let observed = usage.delays.buckets.iter().any(|count| *count > 0);
-    if enabled.contains(&Feature::Scheduler) && observed {
+    let has_samples = usage.delays.buckets.iter().any(|count| *count > 0);
+    if enabled.contains(&Feature::Scheduler) && has_samples {
         let sum = counters.run_delay_ns as f64 / 1e9;
         families.histogram(RUN_QUEUE_DELAY.for_scope(scope), labels, sum, delays(usage));
     }
@@ -173,7 +173,7 @@ mod tests {
 
     use super::*;
 
-    fn text(
+    fn render(
         scope: MetricScope,
         labels: Labels,
         usage: Usage,
@@ -197,7 +197,7 @@ mod tests {
         usage.delays.buckets[DELAY_BUCKETS - 1] = 4;
         let labels = Labels::new([("task", "web")]);
         let all = BTreeSet::from(Feature::ALL);
-        let rendered = text(MetricScope::Task, labels, usage, all.clone());
+        let rendered = render(MetricScope::Task, labels, usage, all.clone());
         for line in [
             r#"mezzo_task_network_bytes_total{task="web",family="ipv6",protocol="udp",direction="out"} 76.0"#,
             r#"mezzo_task_network_packets_total{task="web",family="ipv4",protocol="tcp",direction="in"} 0.0"#,
@@ -212,17 +212,21 @@ mod tests {
             assert!(rendered.lines().any(|actual| actual == line), "{line} is not in:\n{rendered}");
         }
         assert_eq!(rendered.matches("run_queue_delay_seconds_bucket").count(), DELAY_BUCKETS / 2);
-        let rendered = text(MetricScope::AllTasks, Labels::default(), usage, all);
+        let rendered = render(MetricScope::AllTasks, Labels::default(), usage, all);
         assert!(rendered.contains("\nmezzo_tasks_cpu_wait_seconds_total 2.0\n"), "{rendered}");
     }
 
     #[test]
     fn omits_disabled_features_and_empty_histograms() {
         let usage = Usage::default();
-        let nothing = text(MetricScope::Task, Labels::default(), usage, BTreeSet::new());
-        assert_eq!(nothing.lines().count(), 1, "{nothing}");
-        let scheduler =
-            text(MetricScope::Task, Labels::default(), usage, BTreeSet::from([Feature::Scheduler]));
+        let without_features = render(MetricScope::Task, Labels::default(), usage, BTreeSet::new());
+        assert_eq!(without_features.lines().count(), 1, "{without_features}");
+        let scheduler = render(
+            MetricScope::Task,
+            Labels::default(),
+            usage,
+            BTreeSet::from([Feature::Scheduler]),
+        );
         assert!(scheduler.contains("context_switches") && !scheduler.contains("bucket"));
         assert!(!scheduler.contains("network"), "{scheduler}");
     }

@@ -6,34 +6,34 @@ use std::time::Instant;
 use mezzo_telemetry::Timer;
 use mezzo_types::ContainerId;
 
-/// Measures how long container launches take. `begun` has one entry per launch in progress, so it cannot grow beyond
-/// the number of tasks.
+/// Measures how long container launches take. `start_times` has one entry per launch in progress, so it
+/// cannot grow beyond the number of tasks.
 #[derive(Debug)]
 pub(crate) struct LaunchTimes {
     timer: Timer,
-    begun: HashMap<ContainerId, Instant>,
+    start_times: HashMap<ContainerId, Instant>,
 }
 
 impl LaunchTimes {
     pub(crate) fn new(timer: Timer) -> Self {
-        LaunchTimes { timer, begun: HashMap::new() }
+        LaunchTimes { timer, start_times: HashMap::new() }
     }
 
-    /// Starts timing a launch whose request arrived at `begin`.
-    pub(crate) fn begin(&mut self, container: ContainerId, begin: Instant) {
-        self.begun.insert(container, begin);
+    /// Starts timing a launch whose request arrived at `received_at`.
+    pub(crate) fn received_at(&mut self, container: ContainerId, begin: Instant) {
+        self.start_times.insert(container, begin);
     }
 
     /// Records the launch time, now that the container's command runs.
     pub(crate) fn executed(&mut self, container: &ContainerId) {
-        if let Some(begin) = self.begun.remove(container) {
-            self.timer.observe(begin.elapsed());
+        if let Some(received_at) = self.start_times.remove(container) {
+            self.timer.observe(received_at.elapsed());
         }
     }
 
     /// Discards the timing of a launch that failed or was cancelled.
     pub(crate) fn forget(&mut self, container: &ContainerId) {
-        self.begun.remove(container);
+        self.start_times.remove(container);
     }
 }
 
@@ -48,13 +48,13 @@ mod tests {
         let metrics = Metrics::new();
         let mut times = LaunchTimes::new(metrics.timer("launch_ms"));
         let [one, two] = ["one", "two"].map(ContainerId::from);
-        times.begin(one.clone(), Instant::now());
-        times.begin(two.clone(), Instant::now());
+        times.received_at(one.clone(), Instant::now());
+        times.received_at(two.clone(), Instant::now());
         times.forget(&two);
         for container in [&one, &one, &two] {
             times.executed(container);
         }
         assert_eq!(metrics.snapshot()["launch_ms/count"], 1.0);
-        assert!(times.begun.is_empty());
+        assert!(times.start_times.is_empty());
     }
 }

@@ -37,10 +37,10 @@ pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, SalvageErr
         dir: dir.clone(),
         ..RepairReport::default()
     };
-    let mut saved =
+    let mut salvaged =
         FAMILIES.map(|family| salvage.family(family).map(std::mem::take).unwrap_or_default());
-    repair_records(&mut saved, &mut report);
-    for (family, records) in FAMILIES.into_iter().zip(saved) {
+    repair_records(&mut salvaged, &mut report);
+    for (family, records) in FAMILIES.into_iter().zip(salvaged) {
         if let Some(slot) = salvage.family(family) {
             *slot = records;
         }
@@ -68,31 +68,31 @@ fn repair_records(
                 .to_owned(),
         );
     }
-    retain(operations, OPERATIONS, report, |key, value| {
+    retain_valid(operations, OPERATIONS, report, |key, value| {
         let record = OperationRecord::decode(value).ok()?;
         (*record.operation_uuid == *key).then_some(())
     });
-    retain(tasks, TASKS, report, |key, value| {
+    retain_valid(tasks, TASKS, report, |key, value| {
         let record = TaskRecord::decode(value).ok()?;
         let framework = record.framework_info.as_ref()?.id.as_ref()?;
         let task = v1::TaskInfo::decode(record.task_info.as_ref()).ok()?.task_id;
         (task_key(&framework.into(), &(&task).into()) == key).then_some(())
     });
-    retain(containers, CONTAINERS, report, |key, value| {
+    retain_valid(containers, CONTAINERS, report, |key, value| {
         let record = ContainerRecord::decode(value).ok()?;
         (record.container_id.as_bytes() == key).then_some(())
     });
-    retain(executors, EXECUTORS, report, |key, value| {
+    retain_valid(executors, EXECUTORS, report, |key, value| {
         let record = ExecutorRecord::decode(value).ok()?;
         let framework = record.framework_info.as_ref()?.id.as_ref()?;
         let executor = record.executor_info.as_ref()?.executor_id.clone();
         (executor_key(&framework.into(), &executor.into()) == key).then_some(())
     });
-    retain(updates, UPDATES, report, |key, value| {
+    retain_valid(updates, UPDATES, report, |key, value| {
         let record = UpdateRecord::decode(value).ok()?;
         (key_of_update(&record) == key).then_some(())
     });
-    retain(descriptions, DESCRIPTIONS, report, |key, value| {
+    retain_valid(descriptions, DESCRIPTIONS, report, |key, value| {
         let record = DescriptionRecord::decode(value).ok()?;
         (description_key(&DescriptionKey::of(&record)) == key).then_some(())
     });
@@ -158,7 +158,7 @@ fn repair_records(
 }
 
 /// Removes the records for which `check` returns `None`, and lists them as lost in `report`.
-fn retain(
+fn retain_valid(
     records: &mut FamilyContents,
     family: &str,
     report: &mut RepairReport,
@@ -222,7 +222,7 @@ mod tests {
         }
     }
 
-    fn fill(work_dir: &Path, batch: Batch) {
+    fn write_to_store(work_dir: &Path, batch: Batch) {
         let store = Store::open(store_path(work_dir), &layout()).expect("opens");
         store.write_and_sync(batch).expect("writes");
     }
@@ -231,7 +231,10 @@ mod tests {
     fn does_not_change_undamaged_store() {
         let work = tempfile::tempdir().expect("a directory");
         assert!(matches!(repair(work.path(), true), Err(SalvageError::NoStore { .. })));
-        fill(work.path(), Batch::new().put(TASKS, &b"f\0t"[..], task("t", "1").encode_to_vec()));
+        write_to_store(
+            work.path(),
+            Batch::new().put(TASKS, &b"f\0t"[..], task("t", "1").encode_to_vec()),
+        );
         // The store has a task record, but lacks the records of the agent's identity and of its last launch. An intact
         // store with tasks always has those two records, so the repair reports both as lost.
         let first = repair(work.path(), true).expect("repairs");
@@ -257,7 +260,7 @@ mod tests {
             .put(TASKS, &b"f\0bad"[..], &b"\xff\xff"[..])
             .put(TASKS, &b"f\0other"[..], task("stranger", "2").encode_to_vec())
             .put(CONTAINERS, &b"1"[..], container.encode_to_vec());
-        fill(work.path(), batch);
+        write_to_store(work.path(), batch);
         let dry_run = repair(work.path(), false).expect("the repair should succeed");
         assert!(dry_run.replaced.is_none());
         let report = repair(work.path(), true).expect("repairs");

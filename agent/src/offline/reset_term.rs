@@ -9,7 +9,7 @@ use mezzo_agent_core::Change;
 use mezzo_proto::internal::v1::LaunchPosition;
 use mezzo_store::{Batch, WriteError};
 
-use crate::checkpoint::{CheckpointError, CheckpointStore, add, store_path};
+use crate::checkpoint::{CheckpointError, CheckpointStore, add_change, store_path};
 
 /// Failure to reset the highest master election term that the agent has seen. The agent's records are unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -34,15 +34,15 @@ pub fn reset_term(work_dir: &Path) -> Result<u64, ResetTermError> {
     if !store_path(work_dir).exists() {
         return Err(ResetTermError::NoRecords(work_dir.to_owned()));
     }
-    let records = CheckpointStore::open(work_dir)?;
-    let Some(mut identity) = records.load()?.identity else { return Ok(0) };
+    let store = CheckpointStore::open(work_dir)?;
+    let Some(mut identity) = store.load()?.identity else { return Ok(0) };
     let previous_term = std::mem::take(&mut identity.highest_term);
     let mut batch = Batch::new();
-    add(&mut batch, Change::PutIdentity(Box::new(identity)));
+    add_change(&mut batch, Change::PutIdentity(Box::new(identity)));
     // Also reset the position (master term and sequence number) of the last task launch. The agent ignores launches
     // with a lower position, so the high term of an impostor master would block all launches from the real master.
-    add(&mut batch, Change::PutLastLaunch(LaunchPosition::default()));
-    records.store().write_and_sync(batch)?;
+    add_change(&mut batch, Change::PutLastLaunch(LaunchPosition::default()));
+    store.store().write_and_sync(batch)?;
     Ok(previous_term)
 }
 
@@ -61,14 +61,14 @@ mod tests {
         let identity =
             AgentIdentity { info: Some(info), boot_id: "boot".to_owned(), highest_term: u64::MAX };
         let mut batch = Batch::new();
-        add(&mut batch, Change::PutIdentity(Box::new(identity.clone())));
+        add_change(&mut batch, Change::PutIdentity(Box::new(identity.clone())));
         let position = LaunchPosition { term: u64::MAX, sequence: 3 };
-        add(&mut batch, Change::PutLastLaunch(position));
-        let records = CheckpointStore::open(work.path()).expect("opens");
-        records.store().write_and_sync(batch).expect("writes");
+        add_change(&mut batch, Change::PutLastLaunch(position));
+        let store = CheckpointStore::open(work.path()).expect("opens");
+        store.store().write_and_sync(batch).expect("writes");
         // The store is locked, as it is while the agent runs.
         assert!(matches!(reset_term(work.path()), Err(ResetTermError::Records(_))));
-        drop(records);
+        drop(store);
 
         assert_eq!(reset_term(work.path()).expect("resets"), u64::MAX);
         let found = CheckpointStore::open(work.path()).expect("opens").load().expect("reads");

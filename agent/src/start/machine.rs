@@ -40,23 +40,23 @@ pub enum ResourcesError {
     },
 }
 
-/// Parses `given` and adds detected values for the resources that it omits. `gpus` is the number of discovered GPUs, or
-/// `None` if the `gpus` isolator is off.
+/// Parses `configured` and adds detected values for the resources that it omits. `gpus` is the number of
+/// discovered GPUs, or `None` if the `gpus` isolator is off.
 pub(crate) fn resources(
-    given: Option<&str>,
+    configured: Option<&str>,
     default_role: &str,
     work_dir: &Path,
     gpus: Option<usize>,
 ) -> Result<Resources, ResourcesError> {
-    let mut resources = match given.map(str::trim).filter(|text| !text.is_empty()) {
+    let mut resources = match configured.map(str::trim).filter(|text| !text.is_empty()) {
         None => Resources::default(),
         Some(text) => {
             Resources::parse(text, default_role).map_err(ResourcesError::Flag)?.map(without_port_0)
         }
     };
-    let given_names: Vec<String> =
+    let configured_names: Vec<String> =
         resources.names().iter().map(|name| name.as_str().to_owned()).collect();
-    let missing = |name: &str| !given_names.iter().any(|given_name| given_name == name);
+    let missing = |name: &str| !configured_names.iter().any(|given_name| given_name == name);
     let wanted = usize::try_from(resources.gpus().thousandths() / 1000).unwrap_or(usize::MAX);
     match gpus {
         Some(found) if wanted > found => return Err(ResourcesError::TooManyGpus { wanted, found }),
@@ -131,9 +131,10 @@ mod tests {
 
     #[test]
     fn configured_resources_override_detection() {
-        let all = resources(Some("cpus:0.5;mem:64;disk:10;ports:[1-2]"), "*", Path::new("/"), None);
+        let configured =
+            resources(Some("cpus:0.5;mem:64;disk:10;ports:[1-2]"), "*", Path::new("/"), None);
         assert_eq!(
-            all.unwrap().to_string(),
+            configured.unwrap().to_string(),
             Resources::parse("cpus:0.5;mem:64;disk:10;ports:[1-2]", "*").unwrap().to_string()
         );
         let partial = resources(Some("mem:64"), "*", Path::new("/"), None).unwrap();
@@ -147,16 +148,16 @@ mod tests {
 
     #[test]
     fn never_offers_port_0() {
-        let all = resources(Some("ports:[0-10]"), "*", Path::new("/"), None).unwrap();
-        assert_eq!(all.ports().to_string(), "[1-10]");
+        let configured = resources(Some("ports:[0-10]"), "*", Path::new("/"), None).unwrap();
+        assert_eq!(configured.ports().to_string(), "[1-10]");
     }
 
     #[test]
     fn detects_gpus_only_with_gpu_isolator() {
         let offered_gpus = |given: &str, gpus| {
             let given = format!("cpus:1;mem:64;disk:10;ports:[1-2]{given}");
-            let all = resources(Some(&given), "*", Path::new("/"), gpus);
-            all.map(|all| all.gpus().to_string()).map_err(|error| error.to_string())
+            let result = resources(Some(&given), "*", Path::new("/"), gpus);
+            result.map(|total| total.gpus().to_string()).map_err(|error| error.to_string())
         };
         assert_eq!(offered_gpus("", Some(2)), Ok("2".to_owned()));
         assert_eq!(offered_gpus(";gpus:1", Some(2)), Ok("1".to_owned()));

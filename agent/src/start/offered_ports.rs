@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn refuses_offered_ports_that_the_kernel_can_choose() {
-        let refused = |offered: &str, reserved: &str| {
+        let rejected_ports = |offered: &str, reserved: &str| {
             let [offered, local_range, reserved] =
                 [offered, "32768\t60999\n", reserved].map(|text| parse(text).unwrap());
             match refuse_ephemeral(&offered, &local_range, &reserved) {
@@ -89,10 +89,10 @@ mod tests {
                 _ => None,
             }
         };
-        assert_eq!(refused("31000-32000", "\n"), None);
-        assert_eq!(refused("31000-33000", "\n").unwrap(), "[32768-33000]");
-        assert_eq!(refused("31000-33000", "80,32768-32999\n").unwrap(), "[33000-33000]");
-        assert_eq!(refused("31000-33000", "32000-34000\n"), None);
+        assert_eq!(rejected_ports("31000-32000", "\n"), None);
+        assert_eq!(rejected_ports("31000-33000", "\n").unwrap(), "[32768-33000]");
+        assert_eq!(rejected_ports("31000-33000", "80,32768-32999\n").unwrap(), "[33000-33000]");
+        assert_eq!(rejected_ports("31000-33000", "32000-34000\n"), None);
     }
 
     #[test]

@@ -25,14 +25,14 @@ pub(crate) struct Viewer<'a> {
 
 impl View {
     pub(crate) fn seen_by<'a>(&'a self, caller: &'a Caller) -> Viewer<'a> {
-        let views = [
+        let view_actions = [
             Action::ViewFrameworks,
             Action::ViewTasks,
             Action::ViewExecutors,
             Action::ViewRoles,
             Action::ViewContainers,
         ];
-        let sees_all = views.into_iter().all(|action| caller.may_all(action));
+        let sees_all = view_actions.into_iter().all(|action| caller.may_all(action));
         let users = (!sees_all).then(|| {
             let state = self.read();
             let infos = state.frameworks.values().chain(&state.completed_frameworks);
@@ -53,13 +53,13 @@ impl View {
         container: Option<&ContainerId>,
     ) -> Result<(), AccessDenied> {
         let user = self.read().user_of(framework, executor, container);
-        let checked = match &user {
+        let result = match &user {
             Some(user) => caller.check(Action::AccessSandboxes, Some(user)),
             // The executor's user is unknown, so require access to the sandboxes of all users. The agent remembers only
             // recent executors, so any framework can cause this case by starting many executors.
             None => caller.check_all(Action::AccessSandboxes),
         };
-        checked.inspect_err(|denied| {
+        result.inspect_err(|denied| {
             let description = format!("READ sandbox of '{executor}' of framework {framework}");
             AuditGuard::new(caller, description).log_outcome(&Err::<(), _>(denied));
         })
@@ -111,8 +111,8 @@ impl State {
         container: Option<&ContainerId>,
     ) -> Option<&ExecutorView> {
         let running = self.executors.get(&(framework.clone(), executor.clone()));
-        let all = running.into_iter().chain(self.completed_executors.iter().rev());
-        all.map(|candidate| &**candidate).find(|candidate| {
+        let candidates = running.into_iter().chain(self.completed_executors.iter().rev());
+        candidates.map(|candidate| &**candidate).find(|candidate| {
             candidate.framework_id == *framework
                 && candidate.executor_id == *executor
                 && container.is_none_or(|wanted| candidate.container == *wanted)
@@ -138,7 +138,7 @@ impl State {
 
 impl Viewer<'_> {
     /// Returns whether the caller may perform `action` for `user`, or for all users if the user is unknown.
-    fn may(&self, action: Action, user: Option<&str>) -> bool {
+    fn is_allowed(&self, action: Action, user: Option<&str>) -> bool {
         match user {
             Some(_) => self.caller.may(action, user),
             None => self.caller.may_all(action),
@@ -147,7 +147,7 @@ impl Viewer<'_> {
 
     fn sees_framework(&self, id: &str) -> bool {
         let Some(users) = &self.users else { return true };
-        self.may(Action::ViewFrameworks, users.get(id).map(String::as_str))
+        self.is_allowed(Action::ViewFrameworks, users.get(id).map(String::as_str))
     }
 
     /// Returns whether the caller may view a task, executor or container, and its framework. The ACLs are checked
@@ -155,7 +155,7 @@ impl Viewer<'_> {
     fn sees(&self, action: Action, framework: &str, workload_user: Option<&str>) -> bool {
         let Some(users) = &self.users else { return true };
         let user = workload_user.or_else(|| users.get(framework).map(String::as_str));
-        self.sees_framework(framework) && self.may(action, user)
+        self.sees_framework(framework) && self.is_allowed(action, user)
     }
 
     fn sees_task(&self, task: &v1::Task) -> bool {
@@ -172,7 +172,7 @@ impl Viewer<'_> {
         let framework = &entry.task.framework_id;
         let user = state.sandbox_user(entry);
         self.sees_tasks_of(framework, user.as_deref())
-            || self.may(Action::AccessSandboxes, user.as_deref())
+            || self.is_allowed(Action::AccessSandboxes, user.as_deref())
     }
 
     fn sees_executor(&self, info: &v1::ExecutorInfo) -> bool {
@@ -210,22 +210,27 @@ impl Viewer<'_> {
     }
 
     pub(crate) fn executors(&self) -> GetExecutors {
-        let mut all = self.view.executors();
-        all.executors.retain(|executor| self.sees_executor(&executor.executor_info));
-        all.completed_executors.retain(|executor| self.sees_executor(&executor.executor_info));
-        all
+        let mut executors = self.view.executors();
+        executors.executors.retain(|executor| self.sees_executor(&executor.executor_info));
+        executors
+            .completed_executors
+            .retain(|executor| self.sees_executor(&executor.executor_info));
+        executors
     }
 
     pub(crate) fn frameworks(&self) -> GetFrameworks {
         self.visible_frameworks(self.view.frameworks())
     }
 
-    fn visible_frameworks(&self, mut all: GetFrameworks) -> GetFrameworks {
+    fn visible_frameworks(&self, mut frameworks: GetFrameworks) -> GetFrameworks {
         let id = |info: &v1::FrameworkInfo| info.id.clone().unwrap_or_default().value;
-        all.frameworks.retain(|framework| self.sees_framework(&id(&framework.framework_info)));
-        all.completed_frameworks
+        frameworks
+            .frameworks
             .retain(|framework| self.sees_framework(&id(&framework.framework_info)));
-        all
+        frameworks
+            .completed_frameworks
+            .retain(|framework| self.sees_framework(&id(&framework.framework_info)));
+        frameworks
     }
 
     pub(crate) fn agent(&self) -> Option<v1::AgentInfo> {
@@ -240,14 +245,14 @@ impl Viewer<'_> {
     }
 
     pub(crate) fn operations(&self) -> Vec<v1::Operation> {
-        let mut all = self.view.operations();
-        all.retain(|operation| {
+        let mut operations = self.view.operations();
+        operations.retain(|operation| {
             let parsed = ResourceOperation::from_proto(&operation.info);
             parsed.is_ok_and(|parsed_operation| {
                 parsed_operation.consumed().iter().all(|resource| self.sees_resource(resource))
             })
         });
-        all
+        operations
     }
 
     /// Returns the filtered snapshot for `/state`.
@@ -337,7 +342,7 @@ mod tests {
         view
     }
 
-    fn answers(view: &View, principal: &str) -> [String; 4] {
+    fn responses(view: &View, principal: &str) -> [String; 4] {
         let caller = caller(principal);
         let viewer = view.seen_by(&caller);
         [
@@ -352,17 +357,19 @@ mod tests {
     fn hides_workloads_that_caller_may_not_view() {
         let view = view();
         let check = || {
-            for (seen, all) in answers(&view, "ann").into_iter().zip(answers(&view, "ops")) {
-                assert!(seen.contains("ann"), "{seen}");
-                assert!(!seen.contains("bob") && !seen.contains("task-root"), "{seen}");
-                assert!(all.contains("bob"), "{all}");
+            for (filtered, unfiltered) in
+                responses(&view, "ann").into_iter().zip(responses(&view, "ops"))
+            {
+                assert!(filtered.contains("ann"), "{filtered}");
+                assert!(!filtered.contains("bob") && !filtered.contains("task-root"), "{filtered}");
+                assert!(unfiltered.contains("bob"), "{unfiltered}");
             }
         };
         check();
         let ann = caller("ann");
-        let (metered, viewer) = (view.metered(None), view.seen_by(&ann));
-        let seen = metered.iter().filter(|target| viewer.sees_container(target));
-        assert_eq!(Vec::from_iter(seen.map(|target| target.task.as_str())), ["task-ann"]);
+        let (metered, viewer) = (view.meter_targets(None), view.seen_by(&ann));
+        let visible = metered.iter().filter(|target| viewer.sees_container(target));
+        assert_eq!(Vec::from_iter(visible.map(|target| target.task.as_str())), ["task-ann"]);
         // Completed tasks and frameworks are hidden too.
         for (framework, id, _) in TASKS {
             view.apply(ViewChange::TaskGone(framework.into(), id.into()));
@@ -434,7 +441,7 @@ mod tests {
                     .is_ok()
             };
             assert!(!may_read("ann") && may_read("ops"), "{id}");
-            assert!(answers(&view, "ann").iter().all(|seen| !seen.contains(id)), "{id}");
+            assert!(responses(&view, "ann").iter().all(|response| !response.contains(id)), "{id}");
         }
         assert!(view.frameworks().completed_frameworks.is_empty());
     }

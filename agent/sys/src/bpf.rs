@@ -135,7 +135,7 @@ pub struct BpfLink {
 impl BpfMap {
     /// Wraps the descriptor of a map.
     pub fn new(fd: OwnedFd) -> io::Result<Self> {
-        let info: MapInfo = info(fd.as_fd())?;
+        let info: MapInfo = object_info(fd.as_fd())?;
         let per_cpu = PER_CPU.contains(&info.kind);
         let value_size = info.value_size as usize;
         Ok(BpfMap {
@@ -175,7 +175,7 @@ impl BpfMap {
     /// Returns the value of `key`, or `None` if the key does not exist. For a per-CPU map, returns the values of all
     /// CPUs, concatenated.
     pub fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        self.check(key, None)?;
+        self.check_lengths(key, None)?;
         let mut value = vec![0u8; self.value_length * self.copies];
         let mut attributes = self.element(key, value.as_mut_ptr() as u64);
         // SAFETY: the kernel reads the key and writes the values; both buffers have the sizes that the map requires.
@@ -189,7 +189,7 @@ impl BpfMap {
     /// Inserts or replaces an entry. For a per-CPU map, `values` holds the values of all CPUs, concatenated, as in
     /// [`get`](Self::get). Fails with E2BIG when the map is full.
     pub fn set(&self, key: &[u8], values: &[u8]) -> io::Result<()> {
-        self.check(key, Some(values))?;
+        self.check_lengths(key, Some(values))?;
         let mut attributes = self.element(key, values.as_ptr() as u64);
         // SAFETY: the kernel only reads; both buffers have the sizes that the map requires.
         unsafe { bpf(MAP_UPDATE, &mut attributes) }.map(drop)
@@ -197,7 +197,7 @@ impl BpfMap {
 
     /// Removes an entry and returns whether it existed.
     pub fn remove(&self, key: &[u8]) -> io::Result<bool> {
-        self.check(key, None)?;
+        self.check_lengths(key, None)?;
         let mut attributes = self.element(key, 0);
         // SAFETY: the kernel reads the key, which has the size that the map requires.
         match unsafe { bpf(MAP_DELETE, &mut attributes) } {
@@ -207,10 +207,10 @@ impl BpfMap {
         }
     }
 
-    /// Calls `each` with the key and values (as from [`get`](Self::get)) of every entry of a hash map. Takes one system
-    /// call per few hundred entries. Entries added or removed meanwhile may be missed; every other entry is visited
-    /// exactly once.
-    pub fn for_each(&self, mut each: impl FnMut(&[u8], &[u8])) -> io::Result<()> {
+    /// Calls `visit` with the key and values (as from [`get`](Self::get)) of every entry of a hash map. Takes one
+    /// system call per few hundred entries. Entries added or removed meanwhile may be missed; every other entry
+    /// is visited exactly once.
+    pub fn for_each(&self, mut visit: impl FnMut(&[u8], &[u8])) -> io::Result<()> {
         let stride = self.value_length * self.copies;
         let mut capacity = BATCH;
         let mut keys = vec![0u8; capacity * self.key_length];
@@ -234,7 +234,7 @@ impl BpfMap {
             // SAFETY: the kernel writes at most `count` keys and values, which fit into `keys` and `values`. It also
             // writes a cursor of at most 64 bytes, which fits into `next`.
             let outcome = unsafe { bpf(MAP_LOOKUP_BATCH, &mut attributes) };
-            let ended = match outcome {
+            let is_last_batch = match outcome {
                 Ok(_) => false,
                 Err(error) if error.raw_os_error() == Some(libc::ENOENT) => true,
                 Err(error) if error.raw_os_error() == Some(libc::ENOSPC) => {
@@ -249,9 +249,9 @@ impl BpfMap {
             let count = attributes.count as usize;
             let keys = keys.chunks_exact(self.key_length).take(count);
             for (key, value) in keys.zip(values.chunks_exact(stride)) {
-                each(key, value);
+                visit(key, value);
             }
-            if ended {
+            if is_last_batch {
                 return Ok(());
             }
             cursor = next;
@@ -264,7 +264,7 @@ impl BpfMap {
         Element { map, key: key.as_ptr() as u64, value, ..Element::default() }
     }
 
-    fn check(&self, key: &[u8], values: Option<&[u8]>) -> io::Result<()> {
+    fn check_lengths(&self, key: &[u8], values: Option<&[u8]>) -> io::Result<()> {
         let fits = key.len() == self.key_length
             && values.is_none_or(|values| values.len() == self.value_length * self.copies);
         if fits { Ok(()) } else { Err(io::Error::from_raw_os_error(libc::EINVAL)) }
@@ -352,10 +352,10 @@ pub fn bpf_run_time_statistics() -> io::Result<OwnedFd> {
 
 /// Returns the kernel's information about a link.
 pub fn bpf_link_info(link: BorrowedFd<'_>) -> io::Result<BpfLink> {
-    info(link)
+    object_info(link)
 }
 
-fn info<T: Default>(fd: BorrowedFd<'_>) -> io::Result<T> {
+fn object_info<T: Default>(fd: BorrowedFd<'_>) -> io::Result<T> {
     let mut info = T::default();
     let mut attributes = Info {
         fd: fd.as_raw_fd() as u32,

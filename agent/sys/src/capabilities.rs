@@ -28,9 +28,9 @@ struct CapUserData {
 pub fn bound_capabilities(kept: u64) -> io::Result<()> {
     for number in (0..CAPABILITY_LIMIT).filter(|number| kept >> number & 1 == 0) {
         // SAFETY: takes no pointers.
-        let dropped =
+        let result =
             unsafe { libc::prctl(libc::PR_CAPBSET_DROP, libc::c_ulong::from(number), 0, 0, 0) };
-        if dropped == -1 {
+        if result == -1 {
             return match io::Error::last_os_error() {
                 // The number is past this kernel's last capability.
                 error if error.raw_os_error() == Some(libc::EINVAL) => Ok(()),

@@ -7,7 +7,7 @@ use std::os::fd::{FromRawFd, OwnedFd};
 ///
 /// # Safety
 /// `result` must be negative, or a new descriptor without another owner.
-pub(crate) unsafe fn owned(result: libc::c_long) -> io::Result<OwnedFd> {
+pub(crate) unsafe fn owned_fd(result: libc::c_long) -> io::Result<OwnedFd> {
     match libc::c_int::try_from(result) {
         // SAFETY: guaranteed by the caller.
         Ok(descriptor) if descriptor >= 0 => Ok(unsafe { OwnedFd::from_raw_fd(descriptor) }),

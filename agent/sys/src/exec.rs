@@ -9,17 +9,17 @@ use nix::unistd::execveat;
 
 /// Replaces this process with the executable that the descriptor `program` refers to.
 ///
-/// Descriptor `n` of the new program is `descriptors[n]`; all other descriptors are closed. `report` is a descriptor
-/// for reporting a failure. If a step fails, this function calls `failed` with the error and with `report` or a
-/// duplicate of it, then exits with code 255. Call it only in a forked child, because it overwrites this process's
-/// descriptors.
+/// Descriptor `n` of the new program is `descriptors[n]`; all other descriptors are closed. `report` is a
+/// descriptor for reporting a failure. If a step fails, this function calls `on_failure` with the error and
+/// with `report` or a duplicate of it, then exits with code 255. Call it only in a forked child, because it
+/// overwrites this process's descriptors.
 pub fn execute(
     program: BorrowedFd<'_>,
     arguments: &[CString],
     environment: &[CString],
     descriptors: &[BorrowedFd<'_>],
     report: BorrowedFd<'_>,
-    failed: impl FnOnce(BorrowedFd<'_>, io::Error),
+    on_failure: impl FnOnce(BorrowedFd<'_>, io::Error),
 ) -> ! {
     let first_free = RawFd::try_from(descriptors.len()).unwrap_or(RawFd::MAX);
     let mut report_copy = None;
@@ -44,7 +44,7 @@ pub fn execute(
         }
     })();
     let Err(error) = error;
-    failed(report_copy.as_ref().map_or(report, |copy| copy.as_fd()), error);
+    on_failure(report_copy.as_ref().map_or(report, |copy| copy.as_fd()), error);
     // SAFETY: ends this forked child; its parent does the cleanup.
     unsafe { libc::_exit(255) }
 }

@@ -76,7 +76,7 @@ mod tests {
     fn opens_files_with_the_permissions_of_the_user_only() {
         let path = std::env::temp_dir().join(format!("mezzo-file-access-{}", std::process::id()));
         fs::write(&path, "x").expect("writes");
-        let opens = |mode, owner, group, user| {
+        let can_open = |mode, owner, group, user| {
             chown(&path, Some(owner), Some(group)).expect("root");
             fs::set_permissions(&path, fs::Permissions::from_mode(mode)).expect("root");
             with_file_access(user, || File::open(&path).is_ok()).expect("root")
@@ -91,9 +91,9 @@ mod tests {
             (0o040, 4001, 4002, false),
         ];
         for (mode, owner, group, expected) in cases {
-            assert_eq!(opens(mode, owner, group, user), expected, "{mode:o} {owner} {group}");
+            assert_eq!(can_open(mode, owner, group, user), expected, "{mode:o} {owner} {group}");
         }
-        assert!(opens(0, 4001, 4002, FileAccess { uid: 0, gid: 0, groups: &[] }));
+        assert!(can_open(0, 4001, 4002, FileAccess { uid: 0, gid: 0, groups: &[] }));
         File::open(&path).expect("the thread should be root again");
         fs::remove_file(path).expect("removes");
     }

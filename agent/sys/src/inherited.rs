@@ -7,7 +7,7 @@ use std::os::fd::{FromRawFd, OwnedFd, RawFd};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The first number that is not a standard stream.
-const FIRST: RawFd = 3;
+const FIRST_NON_STDIO_FD: RawFd = 3;
 
 static TAKEN: AtomicBool = AtomicBool::new(false);
 
@@ -30,7 +30,7 @@ pub fn inherited_descriptors() -> io::Result<BTreeMap<RawFd, OwnedFd>> {
         };
         // SAFETY: only reads a descriptor's flags.
         let flags = unsafe { libc::fcntl(number, libc::F_GETFD) };
-        if number < FIRST || flags == -1 || flags & libc::FD_CLOEXEC != 0 {
+        if number < FIRST_NON_STDIO_FD || flags == -1 || flags & libc::FD_CLOEXEC != 0 {
             continue;
         }
         // SAFETY: the descriptor predates this program, so it has no owner; `TAKEN` ensures that it is taken only once.
@@ -57,7 +57,7 @@ mod tests {
         // Simulate a descriptor inherited across exec: no Rust value owns it, and it is not close-on-exec.
         // SAFETY: makes a new descriptor.
         let inherited = unsafe { libc::dup(owned_file.as_raw_fd()) };
-        assert!(inherited >= FIRST);
+        assert!(inherited >= FIRST_NON_STDIO_FD);
         let taken = inherited_descriptors().expect("take");
         assert!(taken.contains_key(&inherited));
         assert!(

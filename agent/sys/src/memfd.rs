@@ -25,17 +25,17 @@ pub fn executable_memfd(name: &CStr, program: &[u8]) -> io::Result<OwnedFd> {
         other => other?,
     };
     fchmod(&memfd, Mode::from_bits_truncate(0o711))?;
-    fill(memfd, program)
+    write_and_seal(memfd, program)
 }
 
 /// Creates a sealed memfd that contains `bytes`. A process that receives the descriptor can rely on the size and
 /// content never changing.
 pub fn sealed_memfd(name: &CStr, bytes: &[u8]) -> io::Result<OwnedFd> {
     let flags = MFdFlags::MFD_CLOEXEC | MFdFlags::MFD_ALLOW_SEALING;
-    fill(memfd_create(name, flags)?, bytes)
+    write_and_seal(memfd_create(name, flags)?, bytes)
 }
 
-fn fill(memfd: OwnedFd, bytes: &[u8]) -> io::Result<OwnedFd> {
+fn write_and_seal(memfd: OwnedFd, bytes: &[u8]) -> io::Result<OwnedFd> {
     let mut file = File::from(memfd);
     file.write_all(bytes)?;
     let seals = SealFlag::F_SEAL_SHRINK

@@ -22,7 +22,7 @@ pub fn free_memory_last() -> io::Result<()> {
     }
     // The `mezzo-memory` child blocks reading this pipe, to which nothing is ever written. The write end closes when
     // this process exits, and the child then reads end of file.
-    let [read, _write] = ends;
+    let [read_fd, _write] = ends;
     // Leak the child's stack, because the child uses it as long as the address space exists.
     let stack = Box::leak(vec![0_u128; STACK_UNITS].into_boxed_slice());
     let top = stack.as_mut_ptr_range().end.cast();
@@ -41,24 +41,24 @@ pub fn free_memory_last() -> io::Result<()> {
             run_keeper,
             top,
             libc::CLONE_VM,
-            ptr::without_provenance_mut(read as usize),
+            ptr::without_provenance_mut(read_fd as usize),
         );
         let error = io::Error::last_os_error();
         libc::pthread_sigmask(libc::SIG_SETMASK, old_mask.as_ptr(), ptr::null_mut());
-        libc::close(read);
+        libc::close(read_fd);
         if keeper == -1 { Err(error) } else { Ok(()) }
     }
 }
 
 /// Runs in the `mezzo-memory` child: closes all descriptors except the pipe, and waits for end of file.
-extern "C" fn run_keeper(read: *mut libc::c_void) -> libc::c_int {
+extern "C" fn run_keeper(read_fd: *mut libc::c_void) -> libc::c_int {
     let mut byte = 0_u8;
     // SAFETY: the system calls get only integers, a static C string, and a byte on this stack. Closing descriptors here
     // does not affect the Rust values that own them, because those belong to the parent, which has its own descriptor
     // table.
     unsafe {
         libc::syscall(libc::SYS_prctl, libc::PR_SET_NAME, c"mezzo-memory".as_ptr());
-        if libc::syscall(libc::SYS_dup3, read.addr(), 0, 0) != 0
+        if libc::syscall(libc::SYS_dup3, read_fd.addr(), 0, 0) != 0
             || libc::syscall(libc::SYS_close_range, 1, libc::c_uint::MAX, 0) != 0
         {
             return 1;

@@ -5,7 +5,7 @@ use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 use std::ptr::null;
 
-use crate::descriptor::owned;
+use crate::descriptor::owned_fd;
 
 const AT_RECURSIVE: libc::c_int = 0x8000;
 const MOVE_MOUNT_F_EMPTY_PATH: libc::c_uint = 0x4;
@@ -32,14 +32,14 @@ pub fn copy_mount(directory: BorrowedFd<'_>) -> io::Result<OwnedFd> {
     let mount =
         unsafe { libc::syscall(libc::SYS_open_tree, directory.as_raw_fd(), c"".as_ptr(), flags) };
     // SAFETY: open_tree returns a new descriptor.
-    unsafe { owned(mount) }
+    unsafe { owned_fd(mount) }
 }
 
 /// Creates a detached tmpfs on which setuid programs gain no privileges. `options` are pairs of name and value; see tmpfs(5).
 pub fn create_tmpfs(options: &[(&CStr, &CStr)]) -> io::Result<OwnedFd> {
     // SAFETY: passes a C string and flags, and gets a new descriptor.
     let context =
-        unsafe { owned(libc::syscall(libc::SYS_fsopen, c"tmpfs".as_ptr(), FSOPEN_CLOEXEC)) }?;
+        unsafe { owned_fd(libc::syscall(libc::SYS_fsopen, c"tmpfs".as_ptr(), FSOPEN_CLOEXEC)) }?;
     let settings =
         options.iter().map(|(name, value)| (FSCONFIG_SET_STRING, name.as_ptr(), value.as_ptr()));
     for (command, name, value) in settings.chain([(FSCONFIG_CMD_CREATE, null(), null())]) {
@@ -53,7 +53,7 @@ pub fn create_tmpfs(options: &[(&CStr, &CStr)]) -> io::Result<OwnedFd> {
     }
     // SAFETY: passes an open descriptor and flags, and gets a new descriptor.
     unsafe {
-        owned(libc::syscall(
+        owned_fd(libc::syscall(
             libc::SYS_fsmount,
             context.as_raw_fd(),
             FSMOUNT_CLOEXEC,
@@ -85,7 +85,7 @@ fn move_mount(
     flags: libc::c_uint,
 ) -> io::Result<()> {
     // SAFETY: passes an open descriptor, two C strings and integers.
-    let moved = unsafe {
+    let result = unsafe {
         libc::syscall(
             libc::SYS_move_mount,
             mount.as_raw_fd(),
@@ -95,7 +95,7 @@ fn move_mount(
             MOVE_MOUNT_F_EMPTY_PATH | flags,
         )
     };
-    if moved == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 const UNCHANGED: libc::mount_attr =
@@ -158,7 +158,7 @@ fn change_attributes(
     attributes: libc::mount_attr,
 ) -> io::Result<()> {
     // SAFETY: passes integers, a C string, and a struct with its size, which the kernel only reads.
-    let changed = unsafe {
+    let result = unsafe {
         libc::syscall(
             libc::SYS_mount_setattr,
             directory,
@@ -168,7 +168,7 @@ fn change_attributes(
             size_of::<libc::mount_attr>(),
         )
     };
-    if changed == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 /// Runs `work` in the mount namespace of the process `pidfd`.

@@ -3,7 +3,7 @@
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 
-use crate::descriptor::owned;
+use crate::descriptor::owned_fd;
 
 /// Creates a TCP socket in the network namespace of the process `pidfd`. The socket stays in that namespace when used
 /// from any thread.
@@ -12,7 +12,7 @@ use crate::descriptor::owned;
 pub fn tcp_socket_in_namespace(pidfd: BorrowedFd<'_>, ipv6: bool) -> io::Result<OwnedFd> {
     std::thread::scope(|scope| {
         let builder = std::thread::Builder::new().name("enters-netns".to_owned());
-        let socket = builder.spawn_scoped(scope, || {
+        let thread = builder.spawn_scoped(scope, || {
             // SAFETY: takes no pointers; changes this thread only.
             if unsafe { libc::setns(pidfd.as_raw_fd(), libc::CLONE_NEWNET) } != 0 {
                 return Err(io::Error::last_os_error());
@@ -22,9 +22,9 @@ pub fn tcp_socket_in_namespace(pidfd: BorrowedFd<'_>, ipv6: bool) -> io::Result<
             // SAFETY: takes no pointers.
             let number = unsafe { libc::socket(family, kind, 0) };
             // SAFETY: `socket` has just created this descriptor, so it has no other owner.
-            unsafe { owned(number.into()) }
+            unsafe { owned_fd(number.into()) }
         })?;
-        socket.join().unwrap_or_else(|_| {
+        thread.join().unwrap_or_else(|_| {
             Err(io::Error::other(
                 "the thread that entered the container's network namespace panicked",
             ))

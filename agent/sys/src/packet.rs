@@ -50,17 +50,17 @@ pub fn send_packet(
     let mut header: libc::msghdr = unsafe { std::mem::zeroed() };
     header.msg_iov = &raw mut part;
     header.msg_iovlen = 1;
-    let payload = size_of_val(descriptors);
-    if payload > 0 {
+    let payload_len = size_of_val(descriptors);
+    if payload_len > 0 {
         header.msg_control = control.as_mut_ptr().cast();
         // SAFETY: the control buffer is aligned, zeroed, and large enough by the assertion above. So the first header
         // lies within the buffer, with room for the descriptor numbers.
         unsafe {
-            header.msg_controllen = libc::CMSG_SPACE(payload as u32) as _;
+            header.msg_controllen = libc::CMSG_SPACE(payload_len as u32) as _;
             let message = libc::CMSG_FIRSTHDR(&raw const header);
             (*message).cmsg_level = libc::SOL_SOCKET;
             (*message).cmsg_type = libc::SCM_RIGHTS;
-            (*message).cmsg_len = libc::CMSG_LEN(payload as u32) as _;
+            (*message).cmsg_len = libc::CMSG_LEN(payload_len as u32) as _;
             let numbers = libc::CMSG_DATA(message).cast::<RawFd>();
             for (index, descriptor) in descriptors.iter().enumerate() {
                 numbers.add(index).write_unaligned(descriptor.as_raw_fd());

@@ -5,7 +5,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
-use crate::descriptor::owned;
+use crate::descriptor::owned_fd;
 use crate::process::start_time;
 
 /// A descriptor of a process, child or not. It becomes readable (poll, epoll) when the process ends.
@@ -18,7 +18,7 @@ impl PidFd {
         // SAFETY: takes no pointers.
         let number = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) };
         // SAFETY: pidfd_open has just created this descriptor (close-on-exec), so it has no other owner.
-        unsafe { owned(number) }.map(PidFd)
+        unsafe { owned_fd(number) }.map(PidFd)
     }
 
     /// Opens the process with this pid and start time. Returns `None` if there is no such process. A process that has
@@ -59,8 +59,8 @@ impl PidFd {
             let remaining = match deadline {
                 None => PollTimeout::NONE,
                 Some(deadline) => {
-                    let left = deadline.saturating_duration_since(std::time::Instant::now());
-                    PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX)
+                    let time_left = deadline.saturating_duration_since(std::time::Instant::now());
+                    PollTimeout::try_from(time_left).unwrap_or(PollTimeout::MAX)
                 }
             };
             match poll(&mut [PollFd::new(self.as_fd(), PollFlags::POLLIN)], remaining) {

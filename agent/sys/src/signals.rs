@@ -35,6 +35,6 @@ pub fn default_signals() {
 /// Ignores a signal. Programs that this process executes inherit the setting.
 pub fn ignore_signal(signal: i32) -> io::Result<()> {
     // SAFETY: SIG_IGN runs no code of ours.
-    let before = unsafe { libc::signal(signal, libc::SIG_IGN) };
-    if before == libc::SIG_ERR { Err(io::Error::last_os_error()) } else { Ok(()) }
+    let previous_handler = unsafe { libc::signal(signal, libc::SIG_IGN) };
+    if previous_handler == libc::SIG_ERR { Err(io::Error::last_os_error()) } else { Ok(()) }
 }

@@ -24,15 +24,15 @@ struct Stack([u8; 16 << 10]);
 /// at once; its namespace can be configured and opened until the child is reaped. The child shares the caller's memory,
 /// so the cost does not depend on how much memory the caller uses.
 pub fn create_user_namespace(owner: u32, first_id: u32, count: u32) -> io::Result<OwnedFd> {
-    let child = exited_child(owner)?;
-    let opened = configure(child, &format!("0 {first_id} {count}"));
+    let child = create_namespace_in_child(owner)?;
+    let namespace = configure(child, &format!("0 {first_id} {count}"));
     loop {
         match waitpid(child, Some(WaitPidFlag::__WCLONE)) {
             Err(Errno::EINTR) => {}
             Ok(WaitStatus::Exited(_, errno @ 1..)) => {
                 return Err(io::Error::from_raw_os_error(errno));
             }
-            _ => return opened,
+            _ => return namespace,
         }
     }
 }
@@ -45,17 +45,17 @@ fn configure(child: Pid, map: &str) -> io::Result<OwnedFd> {
 
 /// Starts a child that creates a user namespace of the user `owner`, and returns its pid after it has exited. The
 /// caller must reap it. The child sends no SIGCHLD, so other code that waits for children neither notices nor reaps it.
-fn exited_child(owner: u32) -> io::Result<Pid> {
+fn create_namespace_in_child(owner: u32) -> io::Result<Pid> {
     let flags = libc::CLONE_VM | libc::CLONE_VFORK | libc::CLONE_FILES;
     let argument = std::ptr::without_provenance_mut(owner as usize);
     let mut stack = Stack([0; _]);
     let top = stack.0.as_mut_ptr_range().end;
-    let signals = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
+    let old_mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
     // SAFETY: the child runs only `enter_new_namespace`, on its own aligned stack. It runs no signal handler, because
     // all signals are blocked. This thread sleeps until the child has exited, so the stack outlives the child.
     let pid =
         Errno::result(unsafe { libc::clone(enter_new_namespace, top.cast(), flags, argument) });
-    signals.thread_set_mask()?;
+    old_mask.thread_set_mask()?;
     Ok(Pid::from_raw(pid?))
 }
 

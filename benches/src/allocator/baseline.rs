@@ -42,11 +42,11 @@ impl BaselineAllocator {
         let mut shares: BinaryHeap<_> =
             (0..self.allocated.len() as u32).map(|framework| Reverse((0, framework))).collect();
         for (agent, amounts) in self.agents.iter().enumerate() {
-            let Some(mut first) = shares.peek_mut() else { break };
-            let framework = first.0.1;
+            let Some(mut smallest_share) = shares.peek_mut() else { break };
+            let framework = smallest_share.0.1;
             let allocated = &mut self.allocated[framework as usize];
             allocated.iter_mut().zip(amounts).for_each(|(sum, amount)| *sum += amount);
-            first.0.0 = share(allocated, &self.total);
+            smallest_share.0.0 = share(allocated, &self.total);
             self.offers.push(Offer { agent: agent as u32, framework, amounts: *amounts });
         }
         let time = begin.elapsed();

@@ -86,11 +86,11 @@ fn simulate_sharing(lines: &mut [Line]) -> Result<Outcome> {
     fixture.add_agents(MACHINES, |_| machine.clone());
     let core = Resources::parse("cpus:1;mem:1024", "*")?;
     let mut queues: [Queue; 4] = Default::default();
-    let mut ends = BTreeMap::<u64, Vec<(usize, Allocation)>>::new();
+    let mut tasks_by_end_time = BTreeMap::<u64, Vec<(usize, Allocation)>>::new();
     let (mut running, mut used, mut waited, mut started) = ([0usize; 4], 0u64, 0u64, 0u64);
     for second in 0..SECONDS {
         fixture.advance(Duration::from_secs(1));
-        for (framework, task) in ends.remove(&second).unwrap_or_default() {
+        for (framework, task) in tasks_by_end_time.remove(&second).unwrap_or_default() {
             running[framework] -= 1;
             fixture.decline(&[task], None);
         }
@@ -120,7 +120,10 @@ fn simulate_sharing(lines: &mut [Line]) -> Result<Outcome> {
                     running[framework] += 1;
                     (waited, started) = (waited + second - arrival, started + 1);
                     let task = Allocation { resources: task_resources.clone(), ..offer.clone() };
-                    ends.entry(second + workload.length).or_default().push((framework, task));
+                    tasks_by_end_time
+                        .entry(second + workload.length)
+                        .or_default()
+                        .push((framework, task));
                 }
                 if !rest.is_empty() {
                     let rest = Allocation { resources: rest, ..offer };
@@ -141,16 +144,16 @@ fn simulate_partitioning() -> Outcome {
     let (mut used, mut waited, mut started) = (0, 0, 0);
     for workload in &WORKLOADS {
         let (mut queue, mut running) = (Queue::default(), 0);
-        let mut ends = BTreeMap::<u64, usize>::new();
+        let mut tasks_by_end_time = BTreeMap::<u64, usize>::new();
         for second in 0..SECONDS {
-            running -= ends.remove(&second).unwrap_or_default();
+            running -= tasks_by_end_time.remove(&second).unwrap_or_default();
             queue.arrive(workload, second);
             while running < MACHINES * CORES / WORKLOADS.len()
                 && let Some(arrival) = queue.waiting.pop_front()
             {
                 running += 1;
                 (waited, started) = (waited + second - arrival, started + 1);
-                *ends.entry(second + workload.length).or_default() += 1;
+                *tasks_by_end_time.entry(second + workload.length).or_default() += 1;
             }
             used += running as u64;
         }

@@ -54,12 +54,12 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     }
     unique_resources(sizes, report)?;
     quotas(sizes, report)?;
-    mixture(report)?;
+    workload_mix(report)?;
     if sizes.quick { Ok(()) } else { growth::draw() }
 }
 
 /// Compares the utilisation of dynamic sharing and static partitioning.
-fn mixture(report: &mut dyn FnMut(Measurement)) -> Result<()> {
+fn workload_mix(report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let conditions = Conditions::now()?;
     let (shared, partitioned) = mix::draw()?;
     report(Measurement {

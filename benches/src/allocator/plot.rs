@@ -23,7 +23,7 @@ const COLORS: [RGBColor; 6] = [
 ];
 
 /// Returns the path of `docs/NAME`, independent of the working directory.
-pub fn in_docs(name: &str) -> PathBuf {
+pub fn docs_path(name: &str) -> PathBuf {
     PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs")).join(name)
 }
 
@@ -59,7 +59,7 @@ fn draw<X, Y>(
     lines: &[Line],
     x: X,
     y: Y,
-    marks: bool,
+    has_markers: bool,
 ) -> Result<()>
 where
     X: AsRangedCoord<Value = f64>,
@@ -67,32 +67,32 @@ where
     X::CoordDescType: ValueFormatter<f64>,
     Y::CoordDescType: ValueFormatter<f64>,
 {
-    let path = in_docs(file);
-    let failed = |error: &dyn std::fmt::Display| anyhow!("cannot draw {file}: {error}");
+    let path = docs_path(file);
+    let draw_error = |error: &dyn std::fmt::Display| anyhow!("cannot draw {file}: {error}");
     let area = SVGBackend::new(&path, SIZE).into_drawing_area();
-    area.fill(&WHITE).map_err(|error| failed(&error))?;
+    area.fill(&WHITE).map_err(|error| draw_error(&error))?;
     let mut chart = ChartBuilder::on(&area)
         .caption(title, ("sans-serif", 18))
         .margin(12)
         .x_label_area_size(40)
         .y_label_area_size(64)
         .build_cartesian_2d(x, y)
-        .map_err(|error| failed(&error))?;
+        .map_err(|error| draw_error(&error))?;
     let mut mesh = chart.configure_mesh();
     mesh.x_desc(x_label).y_desc(y_label).light_line_style(TRANSPARENT);
-    mesh.draw().map_err(|error| failed(&error))?;
+    mesh.draw().map_err(|error| draw_error(&error))?;
     for (line, color) in lines.iter().zip(COLORS.iter().cycle()) {
         let series = LineSeries::new(line.points.iter().copied(), color.stroke_width(2));
-        let series = if marks { series.point_size(3) } else { series };
-        let drawn = chart.draw_series(series).map_err(|error| failed(&error))?;
+        let series = if has_markers { series.point_size(3) } else { series };
+        let annotation = chart.draw_series(series).map_err(|error| draw_error(&error))?;
         let key = move |(x, y)| PathElement::new(vec![(x, y), (x + 18, y)], color.stroke_width(3));
-        drawn.label(&line.name).legend(key);
+        annotation.label(&line.name).legend(key);
     }
     let mut legend = chart.configure_series_labels();
     legend
         .background_style(WHITE.mix(0.8))
         .border_style(BLACK.mix(0.3))
         .label_font(("sans-serif", 13));
-    legend.position(SeriesLabelPosition::UpperLeft).draw().map_err(|error| failed(&error))?;
+    legend.position(SeriesLabelPosition::UpperLeft).draw().map_err(|error| draw_error(&error))?;
     area.present().with_context(|| format!("cannot write {}", path.display()))
 }

@@ -37,8 +37,8 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
         ..Options::default()
     };
     let (unsecured, secured) = (start(unsecured)?, start(secured)?);
-    let measured = compare(&unsecured, &secured, keys.identity()?, size).await;
-    measured.with_context(|| format!("logs: {}{}", unsecured.logs(), secured.logs()))
+    let result = compare(&unsecured, &secured, keys.identity()?, size).await;
+    result.with_context(|| format!("logs: {}{}", unsecured.logs(), secured.logs()))
 }
 
 /// Starts a cluster without waiting for the agent to register. The first offer signals that.
@@ -70,8 +70,8 @@ async fn compare(
         }
     }
     let [secured_times, unsecured_times] = durations.map(|times| times[1..].to_vec());
-    unsecured.end().await?;
-    secured.end().await?;
+    unsecured.shutdown().await?;
+    secured.shutdown().await?;
     Ok(vec![Measurement {
         name: "api/guarded-launches",
         value: Baseline::paired(&secured_times, &unsecured_times).ratio,

@@ -69,19 +69,19 @@ fn exchange(address: &str, request: &str, mut on_body: impl FnMut(&[u8])) -> Res
     let (mut head, mut first_byte) = (Vec::new(), Duration::ZERO);
     let mut bytes = 0;
     loop {
-        let read = stream.read(&mut buffer).context("cannot read the response")?;
-        if read == 0 {
+        let length = stream.read(&mut buffer).context("cannot read the response")?;
+        if length == 0 {
             break;
         }
         if first_byte.is_zero() {
             first_byte = begin.elapsed();
         }
         if bytes > 0 || head.ends_with(b"\r\n\r\n") {
-            bytes += read;
-            on_body(&buffer[..read]);
+            bytes += length;
+            on_body(&buffer[..length]);
             continue;
         }
-        head.extend_from_slice(&buffer[..read]);
+        head.extend_from_slice(&buffer[..length]);
         let Some(end) = head.windows(4).position(|window| window == b"\r\n\r\n") else { continue };
         let body = head.split_off(end + 4);
         ensure!(head.starts_with(b"HTTP/1.1 200"), "refused: {}", String::from_utf8_lossy(&head));
@@ -97,35 +97,35 @@ pub fn loopback_baseline(bytes: usize) -> Result<Duration> {
     let listener = TcpListener::bind("127.0.0.1:0").context("cannot listen on a loopback port")?;
     let address =
         listener.local_addr().context("cannot get the address of the loopback listener")?;
-    let sent = vec![7u8; bytes];
+    let payload = vec![7u8; bytes];
     let sender = std::thread::spawn(move || -> std::io::Result<()> {
         let (mut stream, _) = listener.accept()?;
         stream.read_exact(&mut [0])?;
-        stream.write_all(&sent)
+        stream.write_all(&payload)
     });
     let begin = Instant::now();
     let mut stream = TcpStream::connect(address).context("cannot connect to the baseline")?;
     stream.write_all(&[1]).context("cannot send the request to the baseline")?;
     let mut buffer = vec![0; BUFFER_BYTES];
-    let mut left = bytes;
-    while left > 0 {
-        let read = stream.read(&mut buffer).context("cannot read from the baseline")?;
-        ensure!(read > 0, "the baseline ended early");
-        left = left.saturating_sub(read);
+    let mut remaining = bytes;
+    while remaining > 0 {
+        let length = stream.read(&mut buffer).context("cannot read from the baseline")?;
+        ensure!(length > 0, "the baseline ended early");
+        remaining = remaining.saturating_sub(length);
     }
-    let took = begin.elapsed();
+    let elapsed = begin.elapsed();
     sender
         .join()
         .map_err(|_| anyhow::anyhow!("the baseline's sender thread panicked"))?
         .context("the baseline cannot send its response")?;
-    Ok(took)
+    Ok(elapsed)
 }
 
 /// An incremental decoder for `Transfer-Encoding: chunked`.
 #[derive(Debug, Default)]
 pub struct Chunks {
     /// Bytes remaining in the current chunk.
-    left: usize,
+    remaining: usize,
     /// Bytes received so far of the line that states the next chunk's size.
     line: Vec<u8>,
 }
@@ -134,10 +134,10 @@ impl Chunks {
     /// Decodes the received bytes in `piece` and appends the chunk data to `content`.
     pub fn decode(&mut self, mut piece: &[u8], content: &mut Vec<u8>) -> Result<()> {
         while !piece.is_empty() {
-            if self.left > 0 {
-                let (data, rest) = piece.split_at(self.left.min(piece.len()));
+            if self.remaining > 0 {
+                let (data, rest) = piece.split_at(self.remaining.min(piece.len()));
                 content.extend_from_slice(data);
-                self.left -= data.len();
+                self.remaining -= data.len();
                 piece = rest;
                 continue;
             }
@@ -151,7 +151,7 @@ impl Chunks {
             let text = std::str::from_utf8(&line).context("the chunk size is not UTF-8")?.trim();
             // The CRLF after a chunk appears as an empty line.
             if !text.is_empty() {
-                self.left = usize::from_str_radix(text, 16)
+                self.remaining = usize::from_str_radix(text, 16)
                     .with_context(|| format!("invalid chunk size `{text}`"))?;
             }
         }

@@ -61,7 +61,7 @@ pub struct Load {
     counts: watch::Receiver<Counts>,
     /// Holds one permit for each task that is still to be launched. A framework that has an offer takes a permit for
     /// each task that it launches.
-    due: Arc<Semaphore>,
+    pending_launches: Arc<Semaphore>,
     stop: watch::Sender<bool>,
     workers: JoinSet<Result<()>>,
 }
@@ -80,8 +80,8 @@ struct Worker {
     calls: Calls,
     events: Events,
     shared: Arc<Shared>,
-    due: Arc<Semaphore>,
-    stopped: watch::Receiver<bool>,
+    pending_launches: Arc<Semaphore>,
+    stop_receiver: watch::Receiver<bool>,
     launched: u64,
     offers: VecDeque<Offer>,
     tasks: HashMap<String, LaunchedTask>,
@@ -109,8 +109,8 @@ impl Load {
     ) -> Result<Load> {
         let (counts, counts_receiver) = watch::channel(Counts::default());
         let shared = Arc::new(Shared { counts, recorded: Mutex::new(None) });
-        let due = Arc::new(Semaphore::new(0));
-        let (stop, stopped) = watch::channel(false);
+        let pending_launches = Arc::new(Semaphore::new(0));
+        let (stop, stop_receiver) = watch::channel(false);
         let mut workers = JoinSet::new();
         for number in 0..frameworks {
             let framework = Framework::new(format!("load-{number}"), "nobody");
@@ -123,22 +123,22 @@ impl Load {
                 calls,
                 events,
                 shared: Arc::clone(&shared),
-                due: Arc::clone(&due),
-                stopped: stopped.clone(),
+                pending_launches: Arc::clone(&pending_launches),
+                stop_receiver: stop_receiver.clone(),
                 launched: 0,
                 offers: VecDeque::new(),
                 tasks: HashMap::new(),
                 launch_calls: FuturesUnordered::new(),
                 random: IdSource::new([number as u64, 1]),
             };
-            workers.spawn(worker.work());
+            workers.spawn(worker.run());
         }
-        Ok(Load { shared, counts: counts_receiver, due, stop, workers })
+        Ok(Load { shared, counts: counts_receiver, pending_launches, stop, workers })
     }
 
     /// Requests `tasks` more tasks, to be launched as soon as offers allow.
     pub fn request_tasks(&self, tasks: usize) {
-        self.due.add_permits(tasks);
+        self.pending_launches.add_permits(tasks);
     }
 
     /// Requests tasks at a fixed rate for `time`, without waiting for them (open loop).
@@ -148,10 +148,10 @@ impl Load {
         let mut ticks = tokio::time::interval(REQUEST_INTERVAL);
         while begin.elapsed() < time {
             ticks.tick().await;
-            let due = (begin.elapsed().as_secs_f64() * f64::from(per_second)) as usize;
-            self.request_tasks(due - requested);
-            requested = due;
-            self.check()?;
+            let target = (begin.elapsed().as_secs_f64() * f64::from(per_second)) as usize;
+            self.request_tasks(target - requested);
+            requested = target;
+            self.check_workers()?;
         }
         Ok(())
     }
@@ -170,15 +170,15 @@ impl Load {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             // Check for failed workers every second.
-            let waited = tokio::time::timeout(
+            let wait = tokio::time::timeout(
                 Duration::from_secs(1),
                 counts.wait_for(|counts| predicate(counts)),
             );
-            if let Ok(result) = waited.await {
+            if let Ok(result) = wait.await {
                 result.context("all frameworks have ended")?;
                 return Ok(());
             }
-            self.check()?;
+            self.check_workers()?;
             if Instant::now() > deadline {
                 bail!("waited {} s for {description}: {:?}", TIMEOUT.as_secs(), self.counts());
             }
@@ -186,7 +186,7 @@ impl Load {
     }
 
     /// Fails if a framework has stopped.
-    fn check(&mut self) -> Result<()> {
+    fn check_workers(&mut self) -> Result<()> {
         match self.workers.try_join_next() {
             None => Ok(()),
             Some(Ok(Ok(()))) => bail!("a framework ended early"),
@@ -206,18 +206,18 @@ impl Load {
     }
 
     /// Tears the frameworks down.
-    pub async fn end(mut self) -> Result<()> {
+    pub async fn shutdown(mut self) -> Result<()> {
         self.stop.send_replace(true);
-        while let Some(ended) = self.workers.join_next().await {
-            ended.context("a framework ended early")??;
+        while let Some(joined) = self.workers.join_next().await {
+            joined.context("a framework ended early")??;
         }
         Ok(())
     }
 }
 
 impl Worker {
-    async fn work(mut self) -> Result<()> {
-        let due = Arc::clone(&self.due);
+    async fn run(mut self) -> Result<()> {
+        let pending_launches = Arc::clone(&self.pending_launches);
         loop {
             // All arms are cancel-safe.
             tokio::select! {
@@ -225,11 +225,11 @@ impl Worker {
                     let event = event.context("the subscription ended")?;
                     self.handle(event)?;
                 }
-                permit = due.acquire(), if !self.offers.is_empty() => {
+                permit = pending_launches.acquire(), if !self.offers.is_empty() => {
                     permit.context("the semaphore of due tasks was closed")?.forget();
                     self.launch_on_next_offer();
                 }
-                _ = self.stopped.changed() => break,
+                _ = self.stop_receiver.changed() => break,
                 Some(result) = self.launch_calls.next(), if !self.launch_calls.is_empty() => {
                     result.context("a launch was refused")?;
                 }
@@ -247,8 +247,8 @@ impl Worker {
                 let Some(task) = self.tasks.get_mut(&status.task_id.value) else { return Ok(()) };
                 if state == TaskState::TaskRunning && !task.running {
                     task.running = true;
-                    let waited = micros(task.accepted.elapsed());
-                    self.shared.note(|recorded| recorded.to_running.push(waited));
+                    let latency = micros(task.accepted.elapsed());
+                    self.shared.note(|recorded| recorded.to_running.push(latency));
                     self.shared.counts.send_modify(|counts| counts.started += 1);
                 }
                 if is_terminal(state) {
@@ -268,44 +268,47 @@ impl Worker {
         Ok(())
     }
 
-    /// Launches one task on the oldest offer, together with any other requested tasks that fit. The semaphore `due`
-    /// has one permit for each requested task. The caller has already taken the first task's permit.
+    /// Launches one task on the oldest offer, together with any other requested tasks that fit. The semaphore
+    /// `pending_launches` has one permit for each requested task. The caller has already taken the first task's
+    /// permit.
     fn launch_on_next_offer(&mut self) {
-        let Some(offer) = self.offers.pop_front() else { return self.due.add_permits(1) };
+        let Some(offer) = self.offers.pop_front() else {
+            return self.pending_launches.add_permits(1);
+        };
         let mut capacity = OfferCapacity::of(&offer);
         let (mut task_infos, mut ids) = (Vec::new(), Vec::new());
         let mut permits = 1;
         while permits > 0 {
-            let (task, run_time) = self.task(task_infos.len());
+            let (task, run_time) = self.next_task(task_infos.len());
             let Some(info) = capacity.fit(&task) else { break };
             ids.push((task.id().to_owned(), run_time));
             task_infos.push(info);
             permits -= 1;
-            if let Ok(permit) = self.due.try_acquire() {
+            if let Ok(permit) = self.pending_launches.try_acquire() {
                 permit.forget();
                 permits += 1;
             }
         }
-        self.due.add_permits(permits);
+        self.pending_launches.add_permits(permits);
         let accepted = Instant::now();
         self.launched += task_infos.len() as u64;
         self.shared.counts.send_modify(|counts| counts.launched += task_infos.len() as u64);
-        let scheduled = |run_time| LaunchedTask { accepted, run_time, running: false };
-        self.tasks.extend(ids.into_iter().map(|(id, run_time)| (id, scheduled(run_time))));
+        let launched_task = |run_time| LaunchedTask { accepted, run_time, running: false };
+        self.tasks.extend(ids.into_iter().map(|(id, run_time)| (id, launched_task(run_time))));
         let calls = self.calls.clone();
         // If `task_infos` is empty, this call declines the offer. The master offers the agent's resources again
         // when more of them are free.
         self.launch_calls.push(Box::pin(async move { calls.launch(&offer, task_infos).await }));
     }
 
-    fn task(&mut self, offset: usize) -> (Task, Option<Duration>) {
+    fn next_task(&mut self, offset: usize) -> (Task, Option<Duration>) {
         let number = self.launched + offset as u64;
         let task = Task::command(format!("{}.{number}", self.number), "load").cpus(1.0).mem(1024.0);
         match self.task_duration {
             TaskDuration::Forever => (task.shell("sleep infinity"), None),
             TaskDuration::Zero => (task.shell("true"), Some(Duration::ZERO)),
             TaskDuration::Normal(mean) => {
-                let seconds = (mean + mean / 3.0 * self.normal()).max(mean / 30.0);
+                let seconds = (mean + mean / 3.0 * self.standard_normal()).max(mean / 30.0);
                 let run_time = Duration::from_millis((seconds * 1e3) as u64);
                 (task.shell(format!("sleep {}", run_time.as_secs_f64())), Some(run_time))
             }
@@ -313,7 +316,7 @@ impl Worker {
     }
 
     /// Approximates a standard normal variable by summing twelve uniform variables.
-    fn normal(&mut self) -> f64 {
+    fn standard_normal(&mut self) -> f64 {
         let uniform = |bits: u64| (bits >> 11) as f64 / (1u64 << 53) as f64;
         (0..12).map(|_| uniform(self.random.next_u64())).sum::<f64>() - 6.0
     }

@@ -52,7 +52,7 @@ static FULL: Sizes = Sizes {
         agents: 50_000,
         frameworks: 200,
         launches_per_second: 3333,
-        calm_per_second: 1000,
+        light_load_per_second: 1000,
         mean_s: 30.0,
         warm_up_s: 45,
         seconds: 60,
@@ -69,7 +69,7 @@ static QUICK: Sizes = Sizes {
         agents: 2000,
         frameworks: 20,
         launches_per_second: 400,
-        calm_per_second: 200,
+        light_load_per_second: 200,
         mean_s: 10.0,
         warm_up_s: 15,
         seconds: 10,
@@ -121,8 +121,9 @@ fn run(
 ) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.context("cannot start the async runtime")?;
-    let measured = runtime.block_on(work).with_context(|| format!("bench `api/{name}` failed"))?;
-    measured.into_iter().for_each(report);
+    let measurements =
+        runtime.block_on(work).with_context(|| format!("bench `api/{name}` failed"))?;
+    measurements.into_iter().for_each(report);
     Ok(())
 }
 
@@ -171,7 +172,7 @@ mod tests {
             agents: 20,
             frameworks: 3,
             launches_per_second: 50,
-            calm_per_second: 20,
+            light_load_per_second: 20,
             mean_s: 0.2,
             warm_up_s: 1,
             seconds: 2,

@@ -27,8 +27,8 @@ const FRAMEWORKS: usize = 10;
 
 pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
     let mut fixture = Fixture::start()?;
-    let measured = measure_on(&mut fixture, size).await;
-    measured.with_context(|| format!("logs: {}", fixture.logs()))
+    let result = measure_on(&mut fixture, size).await;
+    result.with_context(|| format!("logs: {}", fixture.logs()))
 }
 
 async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
@@ -51,9 +51,9 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
         for _ in 0..size.rounds {
             without_pollers.push(run_batch(&mut load, size.tasks).await?.as_secs_f64());
             let pollers = Pollers::start(fixture.address(), size.pollers, pause);
-            let took = run_batch(&mut load, size.tasks).await;
-            polls += pollers.end()?;
-            with_pollers.push(took?.as_secs_f64());
+            let elapsed = run_batch(&mut load, size.tasks).await;
+            polls += pollers.stop()?;
+            with_pollers.push(elapsed?.as_secs_f64());
         }
         let paired = Baseline::paired(&with_pollers, &without_pollers);
         rows.push(Measurement {
@@ -78,7 +78,7 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
             ),
         });
     }
-    load.end().await?;
+    load.shutdown().await?;
     Ok(rows)
 }
 
@@ -120,7 +120,7 @@ impl Pollers {
     }
 
     /// Stops the pollers and returns the number of responses.
-    fn end(self) -> Result<u64> {
+    fn stop(self) -> Result<u64> {
         self.stop.store(true, Ordering::Relaxed);
         for thread in self.threads {
             thread.thread().unpark();

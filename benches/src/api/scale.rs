@@ -19,7 +19,7 @@ pub struct Size {
     pub frameworks: usize,
     pub launches_per_second: u32,
     /// A lower launch rate that does not saturate the machine. The benchmark measures this rate first.
-    pub calm_per_second: u32,
+    pub light_load_per_second: u32,
     /// Mean run time of a task. The standard deviation is a third of the mean.
     pub mean_s: f64,
     pub warm_up_s: u32,
@@ -27,17 +27,17 @@ pub struct Size {
 }
 
 /// Number of frameworks that subscribe under load and run one task each.
-const NEWCOMERS: u32 = 5;
-/// Run time of the one task that each of the `NEWCOMERS` frameworks launches. The value is from the Mesos paper. The
-/// benchmark caps it at a quarter of the measurement's duration.
-const NEWCOMER_RUN_TIME: Duration = Duration::from_secs(10);
+const NEW_FRAMEWORKS: u32 = 5;
+/// Run time of the one task that each of the `NEW_FRAMEWORKS` frameworks launches. The value is from the
+/// Mesos paper. The benchmark caps it at a quarter of the measurement's duration.
+const NEW_FRAMEWORK_RUN_TIME: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(120);
 const MIB: f64 = 1024.0;
 
 pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
     let mut fixture = Fixture::start()?;
-    let measured = measure_on(&mut fixture, size).await;
-    measured.with_context(|| format!("logs: {}", fixture.logs()))
+    let result = measure_on(&mut fixture, size).await;
+    result.with_context(|| format!("logs: {}", fixture.logs()))
 }
 
 async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
@@ -47,8 +47,8 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
     eprintln!("  {} agents", size.agents);
     fixture.start_agents(size.agents, "cpus:2;mem:2048")?;
     let (master, simulators) = (fixture.master_pid()?, fixture.simulators_pid()?);
-    let idle = [counters::resident_kib(master)?, counters::resident_kib(simulators)?];
-    let (calm_rate, calm) = measure_calm_rate(&mut load, size).await?;
+    let idle_memory = [counters::resident_kib(master)?, counters::resident_kib(simulators)?];
+    let (light_load_rate, light_load_latencies) = measure_light_load(&mut load, size).await?;
     eprintln!("  {} launches/s", size.launches_per_second);
     load.request_at_rate(size.launches_per_second, Duration::from_secs(size.warm_up_s.into()))
         .await?;
@@ -57,15 +57,19 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
     let cpu_before =
         [counters::cpu_seconds(master, false)?, counters::cpu_seconds(simulators, false)?];
     load.start_recording();
-    let mut newcomers = JoinSet::new();
+    let mut new_frameworks = JoinSet::new();
     let time = Duration::from_secs(size.seconds.into());
-    for number in 0..NEWCOMERS {
-        let (address, wait) = (fixture.address().to_owned(), time / NEWCOMERS / 2 * number);
-        newcomers.spawn(newcomer(address, wait, NEWCOMER_RUN_TIME.min(time / 4)));
+    for number in 0..NEW_FRAMEWORKS {
+        let (address, wait) = (fixture.address().to_owned(), time / NEW_FRAMEWORKS / 2 * number);
+        new_frameworks.spawn(run_new_framework(
+            address,
+            wait,
+            NEW_FRAMEWORK_RUN_TIME.min(time / 4),
+        ));
     }
     let begin = Instant::now();
     load.request_at_rate(size.launches_per_second, time).await?;
-    let took = begin.elapsed().as_secs_f64();
+    let elapsed = begin.elapsed().as_secs_f64();
     let after = load.counts();
     let recorded = load.take_latencies();
     let cpu_used = [
@@ -74,9 +78,9 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
     ];
     let memory = [counters::resident_kib(master)?, counters::resident_kib(simulators)?];
     let bench_memory = counters::resident_kib(i32::try_from(std::process::id())?)?;
-    let mut waits = Vec::new();
-    while let Some(newcomer) = newcomers.join_next().await {
-        waits.push(newcomer.context("a new framework ended early")??);
+    let mut new_framework_times = Vec::new();
+    while let Some(joined) = new_frameworks.join_next().await {
+        new_framework_times.push(joined.context("a new framework ended early")??);
     }
     let (running, overhead) = (times(recorded.to_running), times(recorded.overhead));
     if running.len() == 0 || overhead.len() == 0 {
@@ -85,8 +89,8 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
              after: {after:?}"
         );
     }
-    let waits = Times::from_iter(waits);
-    let rate = (after.started - before.started) as f64 / took;
+    let new_framework_times = Times::from_iter(new_framework_times);
+    let rate = (after.started - before.started) as f64 / elapsed;
     let row = |name, value, unit, goal, note: String| Measurement {
         name,
         value,
@@ -105,14 +109,14 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
             "tasks/s",
             Some(Goal::AtLeast(0.98 * f64::from(size.launches_per_second))),
             format!(
-                "tasks started per second over {took:.0} s: {agents} simulated agents with at most two tasks \
+                "tasks started per second over {elapsed:.0} s: {agents} simulated agents with at most two tasks \
                  each, {} frameworks, mean task duration {:.0} s, {} launches/s requested; CPU use in cores: \
                  master {:.2}, simulated agents {:.2}",
                 size.frameworks,
                 size.mean_s,
                 size.launches_per_second,
-                cpu_used[0] / took,
-                cpu_used[1] / took,
+                cpu_used[0] / elapsed,
+                cpu_used[1] / elapsed,
             ),
         ),
         row(
@@ -130,15 +134,15 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
         ),
         row(
             "api/scale-delay-calm",
-            calm.quantile_ms(0.99),
+            light_load_latencies.quantile_ms(0.99),
             "ms",
             Some(Goal::AtMost(50.0)),
             format!(
-                "as api/scale-delay, with {} launches/s requested and {calm_rate:.0} achieved; median {:.3} ms, \
+                "as api/scale-delay, with {} launches/s requested and {light_load_rate:.0} achieved; median {:.3} ms, \
                  longest {:.3} ms",
-                size.calm_per_second,
-                calm.quantile_ms(0.5),
-                calm.quantile_ms(1.0),
+                size.light_load_per_second,
+                light_load_latencies.quantile_ms(0.5),
+                light_load_latencies.quantile_ms(1.0),
             ),
         ),
         row(
@@ -155,15 +159,15 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
         ),
         row(
             "api/scale-newcomer",
-            waits.quantile_ms(0.5),
+            new_framework_times.quantile_ms(0.5),
             "ms",
             None,
             format!(
                 "time that a new framework needs to subscribe and run one task, minus the task's run time of {} s; \
-                 median of {NEWCOMERS} frameworks; longest {:.1} ms; the Mesos paper reports less than 1 s, with its \
+                 median of {NEW_FRAMEWORKS} frameworks; longest {:.1} ms; the Mesos paper reports less than 1 s, with its \
                  simulated agents spread over 99 machines",
-                NEWCOMER_RUN_TIME.min(time / 4).as_secs_f64(),
-                waits.quantile_ms(1.0),
+                NEW_FRAMEWORK_RUN_TIME.min(time / 4).as_secs_f64(),
+                new_framework_times.quantile_ms(1.0),
             ),
         ),
         row(
@@ -181,14 +185,14 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
         ),
         row(
             "api/scale-memory-agent",
-            (idle[0] - fixture.empty_kib) / f64::from(agents),
+            (idle_memory[0] - fixture.empty_kib) / f64::from(agents),
             "KiB/agent",
             Some(Goal::AtMost(20.0)),
             format!(
                 "resident memory of the master with {agents} idle agents, all offered to {} frameworks, minus that \
                  of an empty master; the simulator uses another {:.1} KiB per agent",
                 size.frameworks,
-                idle[1] / f64::from(agents),
+                idle_memory[1] / f64::from(agents),
             ),
         ),
         row(
@@ -205,21 +209,22 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
     ])
 }
 
-/// Launches tasks at `size.calm_per_second`, a rate that does not saturate the machine. Returns the tasks started per
-/// second and the times from ACCEPT to TASK_RUNNING.
-async fn measure_calm_rate(load: &mut Load, size: &Size) -> Result<(f64, Times)> {
-    let rate = size.calm_per_second;
+/// Launches tasks at `size.light_load_per_second`, a rate that does not saturate the machine. Returns the
+/// tasks started per second and the times from ACCEPT to TASK_RUNNING.
+async fn measure_light_load(load: &mut Load, size: &Size) -> Result<(f64, Times)> {
+    let rate = size.light_load_per_second;
     eprintln!("  {rate} launches/s");
     load.request_at_rate(rate, Duration::from_secs(size.warm_up_s.into())).await?;
     load.start_recording();
     let (begin, before) = (Instant::now(), load.counts().started);
     load.request_at_rate(rate, Duration::from_secs(size.seconds.into()) / 2).await?;
-    let started = (load.counts().started - before) as f64 / begin.elapsed().as_secs_f64();
+    let started_per_second =
+        (load.counts().started - before) as f64 / begin.elapsed().as_secs_f64();
     let running = times(load.take_latencies().to_running);
     if running.len() == 0 {
         bail!("no task started at {rate} launches/s: {:?}", load.counts());
     }
-    Ok((started, running))
+    Ok((started_per_second, running))
 }
 
 fn times(micros: Vec<u64>) -> Times {
@@ -227,7 +232,7 @@ fn times(micros: Vec<u64>) -> Times {
 }
 
 /// Runs a new framework with one task. Returns the total time minus the task's run time.
-async fn newcomer(master: String, wait: Duration, run_time: Duration) -> Result<Duration> {
+async fn run_new_framework(master: String, wait: Duration, run_time: Duration) -> Result<Duration> {
     tokio::time::sleep(wait).await;
     let begin = Instant::now();
     let connected = Scheduler::connect(&master, Framework::new("newcomer", "nobody")).await;
@@ -257,7 +262,7 @@ async fn newcomer(master: String, wait: Duration, run_time: Duration) -> Result<
             _ => {}
         }
     }
-    let took = begin.elapsed().saturating_sub(run_time);
+    let overhead = begin.elapsed().saturating_sub(run_time);
     calls.teardown().await.context("cannot tear down a new framework")?;
-    Ok(took)
+    Ok(overhead)
 }

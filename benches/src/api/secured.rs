@@ -67,13 +67,13 @@ impl Side {
         for _ in 0..calls {
             self.connect().await?.weights().await?;
         }
-        let connecting = begin.elapsed().as_secs_f64();
+        let per_connection_seconds = begin.elapsed().as_secs_f64();
         let master = self.connect().await?;
         let begin = Instant::now();
         for _ in 0..calls {
             master.weights().await?;
         }
-        Ok([connecting, begin.elapsed().as_secs_f64()])
+        Ok([per_connection_seconds, begin.elapsed().as_secs_f64()])
     }
 }
 
@@ -96,8 +96,8 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
             rounds[2][index].push(calls);
         }
     }
-    unsecured.load.end().await?;
-    secured.load.end().await?;
+    unsecured.load.shutdown().await?;
+    secured.load.shutdown().await?;
     let Size { agents, rounds: count, tasks, calls } = size;
     let rows = [
         (

@@ -33,8 +33,8 @@ const CALL: &str = r#"{"type":"GET_STATE"}"#;
 
 pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
     let mut fixture = Fixture::start()?;
-    let measured = measure_on(&mut fixture, size).await;
-    measured.with_context(|| format!("logs: {}", fixture.logs()))
+    let result = measure_on(&mut fixture, size).await;
+    result.with_context(|| format!("logs: {}", fixture.logs()))
 }
 
 async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
@@ -54,7 +54,7 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
     let address = fixture.address().to_owned();
     let (agents, reads) = (size.agents as usize, size.reads);
     let read = move || -> Result<Vec<Measurement>> {
-        check(&address, agents, usize::try_from(tasks)?)?;
+        check_state(&address, agents, usize::try_from(tasks)?)?;
         let conditions = Conditions::now()?;
         let mut rows = Vec::new();
         for (encoding, names) in [
@@ -110,7 +110,7 @@ fn path_row(
     reads: usize,
     conditions: &Conditions,
 ) -> Result<Measurement> {
-    let warm = http::get(address, path)?;
+    let warm_up = http::get(address, path)?;
     let mut times = Vec::new();
     for _ in 0..reads {
         times.push(http::get(address, path)?.total.as_secs_f64() * 1e3);
@@ -125,14 +125,14 @@ fn path_row(
         note: format!(
             "time to read {path} ({} bytes) from the same cluster as in api/state, median of {reads} reads; the first \
              read takes {:.1} ms, because the master has not cached the encoded data yet",
-            warm.bytes,
-            warm.total.as_secs_f64() * 1e3,
+            warm_up.bytes,
+            warm_up.total.as_secs_f64() * 1e3,
         ),
     })
 }
 
 /// Verifies that the response contains all agents and tasks.
-fn check(address: &str, agents: usize, tasks: usize) -> Result<()> {
+fn check_state(address: &str, agents: usize, tasks: usize) -> Result<()> {
     let (mut chunks, mut body) = (http::Chunks::default(), Vec::new());
     let mut framed = Vec::new();
     http::read(address, CALL, Encoding::Protobuf, |piece| framed.extend_from_slice(piece))?;
@@ -168,8 +168,8 @@ impl StateReads<'_> {
     fn measure(&self, conditions: &Conditions) -> Result<Vec<Measurement>> {
         let StateReads { address, encoding, reads, tasks, names, master } = *self;
         // Warm up the master's caches and the CPU caches.
-        let warm = http::read(address, CALL, encoding, |_| {})?;
-        http::loopback_baseline(warm.bytes)?;
+        let warm_up = http::read(address, CALL, encoding, |_| {})?;
+        http::loopback_baseline(warm_up.bytes)?;
         let (mut total_times, mut first_byte_times) = (Vec::new(), Vec::new());
         let mut baseline_ms = Vec::new();
         let before = counters::cpu_nanoseconds(master)?;
@@ -177,9 +177,10 @@ impl StateReads<'_> {
             let timings = http::read(address, CALL, encoding, |_| {})?;
             total_times.push(timings.total);
             first_byte_times.push(timings.first_byte);
-            baseline_ms.push(http::loopback_baseline(warm.bytes)?.as_secs_f64() * 1e3);
+            baseline_ms.push(http::loopback_baseline(warm_up.bytes)?.as_secs_f64() * 1e3);
         }
-        let spent_ms = (counters::cpu_nanoseconds(master)? - before) as f64 / 1e6 / reads as f64;
+        let cpu_ms_per_read =
+            (counters::cpu_nanoseconds(master)? - before) as f64 / 1e6 / reads as f64;
         let ms =
             |times: &[Duration]| Vec::from_iter(times.iter().map(|time| time.as_secs_f64() * 1e3));
         let baseline = || Some(Baseline::paired(&ms(&total_times), &baseline_ms));
@@ -207,7 +208,7 @@ impl StateReads<'_> {
                 baseline(),
                 format!(
                     "median of {reads} reads of GET_STATE as {content_type} with {tasks} tasks; each read uses loopback and \
-                     is timed from connecting to the last byte; {spent_ms:.1} ms of master CPU time per read; \
+                     is timed from connecting to the last byte; {cpu_ms_per_read:.1} ms of master CPU time per read; \
                      baseline: sending the same number of bytes between two threads over loopback"
                 ),
             ),
@@ -229,14 +230,14 @@ impl StateReads<'_> {
             ),
             row(
                 names[3],
-                warm.bytes as f64 / tasks as f64,
+                warm_up.bytes as f64 / tasks as f64,
                 "bytes/task",
                 None,
                 None,
                 format!(
                     "size of the GET_STATE response per task; {} bytes in total, including agents and all other \
                      state",
-                    warm.bytes
+                    warm_up.bytes
                 ),
             ),
         ])

@@ -51,8 +51,8 @@ struct WatcherStatistics {
 
 pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
     let mut fixture = Fixture::start()?;
-    let measured = measure_on(&mut fixture, size).await;
-    measured.with_context(|| format!("logs: {}", fixture.logs()))
+    let result = measure_on(&mut fixture, size).await;
+    result.with_context(|| format!("logs: {}", fixture.logs()))
 }
 
 async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
@@ -77,29 +77,30 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
     drop(subscribed);
     tokio::select! {
         // Both arms are cancel-safe.
-        all = ready.wait_for(|count| *count == size.watchers) => {
-            all.context("the event subscribers ended early")?;
+        result = ready.wait_for(|count| *count == size.watchers) => {
+            result.context("the event subscribers ended early")?;
         }
-        Some(ended) = watcher_tasks.join_next() => ended.context("an event subscriber ended early")??,
+        Some(joined) = watcher_tasks.join_next() => joined.context("an event subscriber ended early")??,
     }
     let per_second = size.updates_per_second / UPDATES_PER_TASK;
     eprintln!("  {} updates/s", per_second * UPDATES_PER_TASK);
     load.request_at_rate(per_second, WARM_UP).await?;
     let conditions = Conditions::now()?;
-    let (before, spent) = (load.counts(), counters::cpu_seconds(fixture.master_pid()?, false)?);
+    let (before, cpu_before) =
+        (load.counts(), counters::cpu_seconds(fixture.master_pid()?, false)?);
     statistics.recording.store(true, Ordering::Relaxed);
     load.request_at_rate(per_second, Duration::from_secs(size.seconds.into())).await?;
     statistics.recording.store(false, Ordering::Relaxed);
-    let spent = counters::cpu_seconds(fixture.master_pid()?, false)? - spent;
+    let cpu_seconds = counters::cpu_seconds(fixture.master_pid()?, false)? - cpu_before;
     let (after, seconds) = (load.counts(), f64::from(size.seconds));
-    if let Some(ended) = watcher_tasks.try_join_next() {
-        ended.context("an event subscriber ended early")??;
+    if let Some(joined) = watcher_tasks.try_join_next() {
+        joined.context("an event subscriber ended early")??;
         bail!("the stream of an event subscriber ended early");
     }
     let lags = std::mem::take(&mut *lock(&statistics.lags));
     ensure!(!lags.is_empty(), "no event subscriber received a task update");
     let lags = Times::from_iter(lags.into_iter().map(Duration::from_micros));
-    let decoding = size.watchers.div_ceil(DECODER_RATIO);
+    let decoder_count = size.watchers.div_ceil(DECODER_RATIO);
     let bytes = statistics.bytes.load(Ordering::Relaxed) as f64;
     let rows = vec![Measurement {
         name: "api/watchers",
@@ -111,20 +112,20 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
         note: format!(
             "time from the creation of an update on an agent until an event subscriber reads it, 99th percentile of {} \
              samples; median {:.3} ms, longest {:.3} ms. Workload: {:.0} tasks/s produce {:.0} events/s, which go \
-             to each of {} subscribers ({:.1} MiB/s in total). Only {decoding} of the subscribers time the \
+             to each of {} subscribers ({:.1} MiB/s in total). Only {decoder_count} of the subscribers time the \
              events, and TASK_RUNNING is not timed. The master uses {:.2} cores",
             lags.len(),
             lags.quantile_ms(0.5),
             lags.quantile_ms(1.0),
             (after.ended - before.ended) as f64 / seconds,
-            statistics.updates.load(Ordering::Relaxed) as f64 / decoding as f64 / seconds,
+            statistics.updates.load(Ordering::Relaxed) as f64 / decoder_count as f64 / seconds,
             size.watchers,
             bytes / seconds / 1024.0 / 1024.0,
-            spent / seconds,
+            cpu_seconds / seconds,
         ),
     }];
     watcher_tasks.shutdown().await;
-    load.end().await?;
+    load.shutdown().await?;
     Ok(rows)
 }
 
@@ -143,9 +144,9 @@ async fn watch_events(
     let mut records = Records::default();
     let mut subscribed = Some(subscribed);
     loop {
-        let read = stream.read(&mut buffer).await.context("cannot read from the event stream")?;
-        ensure!(read > 0, "the master closed the event stream");
-        let mut body = buffer.get(..read).unwrap_or_default().to_vec();
+        let length = stream.read(&mut buffer).await.context("cannot read from the event stream")?;
+        ensure!(length > 0, "the master closed the event stream");
+        let mut body = buffer.get(..length).unwrap_or_default().to_vec();
         if !in_body {
             head.extend_from_slice(&body);
             let Some(end) = head.windows(4).position(|window| window == b"\r\n\r\n") else {

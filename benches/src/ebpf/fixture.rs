@@ -47,7 +47,7 @@ impl Fixture {
         Ok(entries.next().context("no eBPF objects are pinned")??.path())
     }
 
-    pub fn id(&self) -> Result<TaskId> {
+    pub fn task_id(&self) -> Result<TaskId> {
         TaskId::of(&self.task).context("cannot identify the task's cgroup")
     }
 

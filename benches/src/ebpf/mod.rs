@@ -43,19 +43,20 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
 fn packets(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let conditions = Conditions::now()?;
     let mut work = WorkloadProcess::start("datagrams", &fixture.task)?;
-    let (mut without, mut with) = (Vec::new(), Vec::new());
+    let (mut without_ebpf, mut with_ebpf) = (Vec::new(), Vec::new());
     for _ in 0..sizes.batches {
-        without.push(work.cpu_ns_per_event(EVENTS)?);
+        without_ebpf.push(work.cpu_ns_per_event(EVENTS)?);
         let accounting = open(fixture, false)?;
-        with.push(work.cpu_ns_per_event(EVENTS)?);
+        with_ebpf.push(work.cpu_ns_per_event(EVENTS)?);
         accounting.discard()?;
     }
     // Divide by two to get the cost per packet: the eBPF programs see each datagram when it is sent and again when it
     // is received.
-    let costs =
-        Vec::from_iter(with.iter().zip(&without).map(|(with, without)| (with - without) / 2.0));
+    let costs = Vec::from_iter(
+        with_ebpf.iter().zip(&without_ebpf).map(|(with, without)| (with - without) / 2.0),
+    );
     let kernel_times = kernel_run_times(fixture, &mut work, false, &["egress", "ingress"])?;
-    let spread = spread(&costs);
+    let spread = format_range(&costs);
     report(Measurement {
         name: "ebpf/packet",
         value: median(&costs),
@@ -78,18 +79,19 @@ fn switches(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
     {
         let conditions = Conditions::now()?;
         let mut work = WorkloadProcess::start("switches", &fixture.task)?;
-        let (mut without, mut with) = (Vec::new(), Vec::new());
+        let (mut without_ebpf, mut with_ebpf) = (Vec::new(), Vec::new());
         for _ in 0..sizes.batches {
-            without.push(work.cpu_ns_per_event(EVENTS)?);
+            without_ebpf.push(work.cpu_ns_per_event(EVENTS)?);
             let accounting = open(fixture, delays)?;
-            with.push(work.cpu_ns_per_event(EVENTS)?);
+            with_ebpf.push(work.cpu_ns_per_event(EVENTS)?);
             accounting.discard()?;
         }
         // A round trip is two context switches.
-        let costs =
-            Vec::from_iter(with.iter().zip(&without).map(|(with, without)| (with - without) / 2.0));
+        let costs = Vec::from_iter(
+            with_ebpf.iter().zip(&without_ebpf).map(|(with, without)| (with - without) / 2.0),
+        );
         let kernel_times = kernel_run_times(fixture, &mut work, delays, &["sched_switch"])?;
-        let spread = spread(&costs);
+        let spread = format_range(&costs);
         report(Measurement {
             name,
             value: median(&costs),
@@ -102,8 +104,8 @@ fn switches(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
                  round trip between two threads (two switches) takes {:.0} ns without accounting and {:.0} ns with \
                  it; {kernel_times}",
                 costs.len(),
-                median(&without),
-                median(&with)
+                median(&without_ebpf),
+                median(&with_ebpf)
             ),
         });
     }
@@ -117,30 +119,30 @@ fn requests(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
     let mut work = WorkloadProcess::start("requests", &fixture.task)?;
     // Warm up the caches.
     work.cpu_ns_per_event(REQUESTS)?;
-    let (mut without, mut with) = (Vec::new(), Vec::new());
+    let (mut without_ebpf, mut with_ebpf) = (Vec::new(), Vec::new());
     for round in 0..sizes.batches * 2 {
         // Alternate which run goes first, with or without eBPF, so that changing machine load affects both alike.
-        let measure = |work: &mut WorkloadProcess, with: &mut Vec<f64>| -> Result<()> {
+        let measure = |work: &mut WorkloadProcess, with_ebpf: &mut Vec<f64>| -> Result<()> {
             let accounting = open(fixture, true)?;
-            with.push(work.cpu_ns_per_event(REQUESTS)?);
+            with_ebpf.push(work.cpu_ns_per_event(REQUESTS)?);
             accounting.discard()?;
             Ok(())
         };
         if round % 2 == 0 {
-            without.push(work.cpu_ns_per_event(REQUESTS)?);
-            measure(&mut work, &mut with)?;
+            without_ebpf.push(work.cpu_ns_per_event(REQUESTS)?);
+            measure(&mut work, &mut with_ebpf)?;
         } else {
-            measure(&mut work, &mut with)?;
-            without.push(work.cpu_ns_per_event(REQUESTS)?);
+            measure(&mut work, &mut with_ebpf)?;
+            without_ebpf.push(work.cpu_ns_per_event(REQUESTS)?);
         }
     }
-    let shares = Vec::from_iter(
-        with.iter().zip(&without).map(|(with, without)| (with / without - 1.0) * 100.0),
+    let overheads = Vec::from_iter(
+        with_ebpf.iter().zip(&without_ebpf).map(|(with, without)| (with / without - 1.0) * 100.0),
     );
-    let spread = spread(&shares);
+    let spread = format_range(&overheads);
     report(Measurement {
         name: "ebpf/mixed",
-        value: median(&shares),
+        value: median(&overheads),
         unit: "%",
         goal: Some(Goal::AtMost(1.0)),
         baseline: None,
@@ -149,10 +151,10 @@ fn requests(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
             "CPU time that eBPF accounting adds to a server's request, median of {} rounds, range {spread} %; the \
              server sorts {} numbers per TCP request, writes to a file every 8 requests, and starts a process every \
              64; a request takes {:.1} us without accounting and {:.1} us with it",
-            shares.len(),
+            overheads.len(),
             4096,
-            median(&without) / 1e3,
-            median(&with) / 1e3
+            median(&without_ebpf) / 1e3,
+            median(&with_ebpf) / 1e3
         ),
     });
     Ok(())
@@ -162,7 +164,7 @@ fn requests(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
 /// comparable data. The reported value is elapsed time, but the comparison with the baseline uses CPU time.
 fn snapshot(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let conditions = Conditions::now()?;
-    let groups = fixture.create_cgroups(sizes.crowd)?;
+    let groups = fixture.create_cgroups(sizes.concurrent_tasks)?;
     let accounting = open(fixture, false)?;
     for group in &groups {
         accounting.admit(TaskId::of(group)?, &Grant::default())?;
@@ -173,9 +175,9 @@ fn snapshot(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
         let (begin, before) = (Instant::now(), process_cpu_ns()?);
         // Repeat the snapshot and take the average, because one snapshot is too short for the CPU clock's resolution.
         for _ in 0..REPEATS {
-            let all = accounting.snapshot()?;
+            let snapshot = accounting.snapshot()?;
             anyhow::ensure!(
-                all.len() > sizes.crowd,
+                snapshot.len() > sizes.concurrent_tasks,
                 "the eBPF counter snapshot has fewer tasks than were registered"
             );
         }
@@ -221,7 +223,7 @@ fn read_files(group: &Path) -> Result<()> {
 
 fn open(fixture: &Fixture, delays: bool) -> Result<Accounting> {
     let options = Options { delays, ..Options::new(&fixture.root, fixture.pins()) };
-    let accounting = Accounting::open(&options, &[(fixture.id()?, Grant::default())])?;
+    let accounting = Accounting::open(&options, &[(fixture.task_id()?, Grant::default())])?;
     let warnings = accounting.state().warnings();
     anyhow::ensure!(warnings.is_empty(), "{}", warnings.join("; "));
     Ok(accounting)
@@ -266,7 +268,7 @@ fn process_cpu_ns() -> Result<f64> {
     Ok((microseconds(usage.user_time()) + microseconds(usage.system_time())) * 1e3)
 }
 
-fn spread(values: &[f64]) -> String {
+fn format_range(values: &[f64]) -> String {
     let (low, high) = values
         .iter()
         .fold((f64::MAX, f64::MIN), |(low, high), value| (low.min(*value), high.max(*value)));

@@ -46,15 +46,15 @@ const CALL_TIMEOUT: Duration = Duration::from_millis(300);
 pub fn run(sizes: &launch::Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let size = if sizes.quick { &QUICK } else { &FULL };
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let measured = runtime.context("cannot start the async runtime")?.block_on(measure(size));
-    measured.context("bench `failover` failed")?.into_iter().for_each(report);
+    let result = runtime.context("cannot start the async runtime")?.block_on(measure(size));
+    result.context("bench `failover` failed")?.into_iter().for_each(report);
     Ok(())
 }
 
 async fn measure(size: &Size) -> Result<Vec<Measurement>> {
     let mut fixture = Fixture::start(size).await?;
-    let measured = fixture.measure(size).await;
-    measured.with_context(|| format!("logs: {}{}", fixture.masters.logs(), fixture.simulated_log()))
+    let result = fixture.measure(size).await;
+    result.with_context(|| format!("logs: {}{}", fixture.masters.logs(), fixture.simulated_log()))
 }
 
 struct Fixture {
@@ -84,9 +84,9 @@ impl Fixture {
         let (name, value) = simulators::LARGE_PAGES;
         masters.set_variable(name, value);
         masters.start_founders()?;
-        let list = masters.addresses();
+        let addresses = masters.addresses();
         let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
-        let mut tenants = Tenants::subscribe(&list, size.frameworks).await?;
+        let mut tenants = Tenants::subscribe(&addresses, size.frameworks).await?;
         let (agents, tasks) = (size.agents, size.tasks_per_agent);
         eprintln!("  {agents} agents with {tasks} tasks each");
         // Reserve resources on each agent for the probe, the framework that times its first offer after a failover. The
@@ -98,9 +98,9 @@ impl Fixture {
             niceness: 19,
             ..SimulatorOptions::default()
         };
-        let simulators = Simulators::start(&list, &options, directory.path())?;
+        let simulators = Simulators::start(&addresses, &options, directory.path())?;
         tenants.fill(agents as usize, tasks as usize).await?;
-        let probe = Probe::subscribe(&list).await?;
+        let probe = Probe::subscribe(&addresses).await?;
         let (_simulators, _tenants) = (simulators, tenants);
         let tasks = agents * tasks;
         Ok(Fixture { masters, agents, tasks, _simulators, _tenants, probe, directory, writes: 0 })
@@ -111,23 +111,26 @@ impl Fixture {
     }
 
     async fn measure(&mut self, size: &Size) -> Result<Vec<Measurement>> {
-        self.probe.offered_since(Instant::now() - TIMEOUT).await?;
+        self.probe.wait_for_offer_after(Instant::now() - TIMEOUT).await?;
         self.wait_until_settled()?;
         let conditions = Conditions::now()?;
         eprintln!("  {} leaders killed", size.kills);
         let mut killed = Vec::new();
         for _ in 0..size.kills {
-            killed.push(self.kill().await?);
+            killed.push(self.kill_leader().await?);
         }
         eprintln!("  {} leaders stopped", size.stops);
         let mut stopped = Vec::new();
         for _ in 0..size.stops {
-            stopped.push(self.stop().await?);
+            stopped.push(self.stop_leader().await?);
         }
-        let times =
+        let select_times =
             |select: fn(&RecoveryTimes) -> Duration| Times::from_iter(killed.iter().map(select));
-        let (commit, offer, reregistration) =
-            (times(|gap| gap.commit), times(|gap| gap.offer), times(|gap| gap.reregistration));
+        let (commit, offer, reregistration) = (
+            select_times(|gap| gap.commit),
+            select_times(|gap| gap.offer),
+            select_times(|gap| gap.reregistration),
+        );
         let state =
             format!("{} agents and {} tasks", size.agents, size.agents * size.tasks_per_agent);
         let row = |name, value, unit, goal, note: String| Measurement {
@@ -154,17 +157,29 @@ impl Fixture {
                 "a previously connected framework receives an offer",
             ),
         ];
-        for (median, tail, times, event) in pairs {
+        for (median_name, p99_name, times, event) in pairs {
             let count = times.len();
             let note = format!(
                 "median of {count} failovers: time from kill -9 of the leader until {event}; {state}"
             );
-            rows.push(row(median, times.quantile_ms(0.5), "ms", Some(Goal::AtMost(50.0)), note));
+            rows.push(row(
+                median_name,
+                times.quantile_ms(0.5),
+                "ms",
+                Some(Goal::AtMost(50.0)),
+                note,
+            ));
             let note = format!(
                 "99th percentile of the same failovers as the previous row; longest {:.1} ms",
                 times.quantile_ms(1.0)
             );
-            rows.push(row(tail, times.quantile_ms(0.99), "ms", Some(Goal::AtMost(250.0)), note));
+            rows.push(row(
+                p99_name,
+                times.quantile_ms(0.99),
+                "ms",
+                Some(Goal::AtMost(250.0)),
+                note,
+            ));
         }
         let seconds = reregistration.quantile_ms(0.5) / 1e3;
         rows.push(row(
@@ -191,16 +206,16 @@ impl Fixture {
         Ok(rows)
     }
 
-    async fn kill(&mut self) -> Result<RecoveryTimes> {
+    async fn kill_leader(&mut self) -> Result<RecoveryTimes> {
         let leader = self.masters.leader()?;
         let failed_at = Instant::now();
         let writing = self.write(leader);
-        self.masters.end(leader, Signal::SIGKILL)?;
+        self.masters.signal_and_wait(leader, Signal::SIGKILL)?;
         let commit = writing
             .await
             .context("the task that writes to the masters panicked or was cancelled")??
             .duration_since(failed_at);
-        let offer = self.probe.offered_since(failed_at).await?.duration_since(failed_at);
+        let offer = self.probe.wait_for_offer_after(failed_at).await?.duration_since(failed_at);
         self.wait_for_all_agents()?;
         let reregistration = failed_at.elapsed();
         self.masters.start_founder(leader)?;
@@ -208,7 +223,7 @@ impl Fixture {
         Ok(RecoveryTimes { commit, offer, reregistration })
     }
 
-    async fn stop(&mut self) -> Result<Duration> {
+    async fn stop_leader(&mut self) -> Result<Duration> {
         let leader = self.masters.leader()?;
         let failed_at = Instant::now();
         self.masters.signal(leader, Signal::SIGSTOP)?;
@@ -218,19 +233,19 @@ impl Fixture {
             .context("the task that writes to the masters panicked or was cancelled")?;
         // Kill the old leader, which is still frozen by SIGSTOP, and start it again. This benchmark does not measure
         // what happens when a frozen leader resumes.
-        self.masters.end(leader, Signal::SIGKILL)?;
+        self.masters.signal_and_wait(leader, Signal::SIGKILL)?;
         self.masters.start_founder(leader)?;
         self.wait_for_all_agents()?;
         self.wait_until_settled()?;
         Ok(written?.duration_since(failed_at))
     }
 
-    /// Spawns a Tokio task that tries to set a role weight at each master other than `dead`, until a write succeeds.
-    /// The Tokio task returns the time of that success.
-    fn write(&mut self, dead: usize) -> tokio::task::JoinHandle<Result<Instant>> {
+    /// Spawns a Tokio task that tries to set a role weight at each master other than `failed_leader`, until a
+    /// write succeeds. The Tokio task returns the time of that success.
+    fn write(&mut self, failed_leader: usize) -> tokio::task::JoinHandle<Result<Instant>> {
         self.writes += 1;
         let weight = f64::from(self.writes) + 0.5;
-        let others = [1, 2].map(|next| self.masters.address((dead + next) % 3).to_owned());
+        let others = [1, 2].map(|next| self.masters.address((failed_leader + next) % 3).to_owned());
         tokio::spawn(async move {
             let deadline = Instant::now() + TIMEOUT;
             for address in others.iter().cycle() {

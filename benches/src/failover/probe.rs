@@ -14,7 +14,7 @@ pub const ROLE: &str = "probe";
 
 pub struct Probe {
     /// Time of the first offer on the current connection.
-    offered: watch::Receiver<Option<Instant>>,
+    first_offer: watch::Receiver<Option<Instant>>,
 }
 
 impl Probe {
@@ -23,30 +23,30 @@ impl Probe {
         let framework = Framework::new("probe", "nobody").roles([ROLE]).failover_timeout(TIMEOUT);
         let connected = Scheduler::connect(masters, framework).await;
         let (calls, mut events) = connected.context("cannot subscribe the probe framework")?;
-        let (report, offered) = watch::channel(None);
+        let (first_offer_sender, first_offer) = watch::channel(None);
         tokio::spawn(async move {
             // Keep `calls` alive: the subscription ends when either `calls` or `events` is dropped.
             let _calls = calls;
             while let Ok(event) = events.next().await {
                 match event {
                     Event::Offers(_) => {
-                        report.send_if_modified(|first| {
+                        first_offer_sender.send_if_modified(|first| {
                             first.is_none() && first.replace(Instant::now()).is_none()
                         });
                     }
-                    Event::Disconnected { .. } => drop(report.send_replace(None)),
+                    Event::Disconnected { .. } => drop(first_offer_sender.send_replace(None)),
                     _ => {}
                 }
             }
         });
-        Ok(Probe { offered })
+        Ok(Probe { first_offer })
     }
 
     /// Waits for a connection whose first offer arrives after `moment`, and returns the time of
     /// that offer.
-    pub async fn offered_since(&mut self, moment: Instant) -> Result<Instant> {
-        let since = |offered: &Option<Instant>| offered.is_some_and(|offered| offered > moment);
-        let waiting = tokio::time::timeout(TIMEOUT, self.offered.wait_for(since));
+    pub async fn wait_for_offer_after(&mut self, moment: Instant) -> Result<Instant> {
+        let is_after = |offered: &Option<Instant>| offered.is_some_and(|offered| offered > moment);
+        let waiting = tokio::time::timeout(TIMEOUT, self.first_offer.wait_for(is_after));
         let offered = waiting
             .await
             .context("timed out waiting for an offer")?

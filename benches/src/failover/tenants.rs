@@ -35,7 +35,7 @@ impl Tenants {
 
     /// Launches `tasks` tasks on each of `agents` agents, and waits until all are running.
     pub async fn fill(&mut self, agents: usize, tasks: usize) -> Result<()> {
-        let (count, mut running) = watch::channel(0);
+        let (running_sender, mut running) = watch::channel(0);
         let wanted = agents * tasks;
         for (number, (calls, events)) in self.subscribed.drain(..).enumerate() {
             self.running_frameworks.spawn(run_framework(
@@ -43,7 +43,7 @@ impl Tenants {
                 calls,
                 events,
                 tasks,
-                count.clone(),
+                running_sender.clone(),
             ));
         }
         let all_running =
@@ -73,7 +73,7 @@ async fn run_framework(
     let mut launched = 0;
     loop {
         match events.next().await? {
-            Event::Offers(more) => offers.extend(more),
+            Event::Offers(new_offers) => offers.extend(new_offers),
             // Count a task only if it is still in `starting`, because its TASK_RUNNING may be delivered twice.
             Event::Update(status)
                 if status.state() == TaskState::TaskRunning

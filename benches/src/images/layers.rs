@@ -13,12 +13,12 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// Pushes an image with `megabytes` of files in `layers` layers, and returns its full name.
 pub(super) fn push(registry: &Registry, megabytes: u64, layers: u64) -> Result<String> {
-    let (image, work) = (registry.local("large"), tempfile::tempdir()?);
+    let (image, work) = (registry.local_reference("large"), tempfile::tempdir()?);
     let (list, archive) = (work.path().join("list"), work.path().join("layer.tar"));
     run(Command::new("umoci").args(["new", "--image", &image]))?;
     let mut files = Vec::new();
     for directory in ["/usr/bin", "/usr/include", "/usr/lib", "/usr/share"] {
-        collect(Path::new(directory), &mut files);
+        collect_files(Path::new(directory), &mut files);
     }
     let mut files = files.into_iter();
     for _ in 0..layers {
@@ -41,12 +41,12 @@ pub(super) fn push(registry: &Registry, megabytes: u64, layers: u64) -> Result<S
     registry.push("large")
 }
 
-fn collect(directory: &Path, files: &mut Vec<(PathBuf, u64)>) {
+fn collect_files(directory: &Path, files: &mut Vec<(PathBuf, u64)>) {
     let mut entries = Vec::from_iter(fs::read_dir(directory).into_iter().flatten().flatten());
     entries.sort_by_key(fs::DirEntry::file_name);
     for entry in entries {
         match entry.metadata() {
-            Ok(metadata) if metadata.is_dir() => collect(&entry.path(), files),
+            Ok(metadata) if metadata.is_dir() => collect_files(&entry.path(), files),
             Ok(metadata) if metadata.is_file() && metadata.len() <= FILE_BYTES_MAX => {
                 files.push((entry.path(), metadata.len()))
             }

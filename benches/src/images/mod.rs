@@ -26,7 +26,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let cluster = Cluster::start(Options { resources, ..Options::default() })?;
     let (registry, podman) = (Registry::start()?, Podman::new()?);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let measured = runtime.context("cannot start the async runtime")?.block_on(async {
+    let result = runtime.context("cannot start the async runtime")?.block_on(async {
         let image = registry.push_busybox("busybox", "", &[])?;
         let mut driver = Driver::connect(cluster.address()).await?;
         report(concurrent_pulls(&mut driver, &registry, &image, sizes).await?);
@@ -38,7 +38,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
         );
         anyhow::Ok(())
     });
-    measured.with_context(|| format!("logs: {}\nbench `images` failed", cluster.logs()))
+    result.with_context(|| format!("logs: {}\nbench `images` failed", cluster.logs()))
 }
 
 /// Launches many tasks at once, all with the same image that the agent has not cached, and counts the pulls.
@@ -49,8 +49,9 @@ async fn concurrent_pulls(
     sizes: &Sizes,
 ) -> Result<Measurement> {
     let (conditions, (manifests, blobs)) = (Conditions::now()?, registry.downloads());
-    let tasks =
-        Vec::from_iter((0..sizes.crowd).map(|_| driver.task(&["true"]).image(Image::named(image))));
+    let tasks = Vec::from_iter(
+        (0..sizes.concurrent_tasks).map(|_| driver.task(&["true"]).image(Image::named(image))),
+    );
     let seconds = driver.run_tasks(tasks.into()).await?.as_secs_f64();
     let (manifests, blobs) = (registry.downloads().0 - manifests, registry.downloads().1 - blobs);
     Ok(Measurement {
@@ -63,7 +64,7 @@ async fn concurrent_pulls(
         note: format!(
             "manifest downloads when {} tasks need the same uncached image; {blobs} blobs (layers and image \
              configuration) were downloaded in total; all tasks finished after {seconds:.1} s",
-            sizes.crowd
+            sizes.concurrent_tasks
         ),
     })
 }
@@ -89,9 +90,9 @@ async fn starts(
         tokio::time::sleep(CLEANUP_PAUSE).await;
         anyhow::Ok([started, ended].map(|time| time.as_secs_f64() * 1e3))
     };
-    let (mut plain, mut in_image) = (Vec::new(), Vec::new());
+    let (mut without_image, mut in_image) = (Vec::new(), Vec::new());
     for _ in 0..sizes.rounds {
-        plain.push(run(None).await?[0]);
+        without_image.push(run(None).await?[0]);
         in_image.push(run(Some(image)).await?[0]);
     }
     podman.pull(image)?;
@@ -100,18 +101,18 @@ async fn starts(
         mezzo_ms.push(run(Some(image)).await?[1]);
         podman_ms.push(podman.run(image)?.as_secs_f64() * 1e3);
     }
-    let (plain, in_image) = (median(&plain), median(&in_image));
+    let (without_image, in_image) = (median(&without_image), median(&in_image));
     Ok([
         Measurement {
             name: "images/start-overhead",
-            value: in_image - plain,
+            value: in_image - without_image,
             unit: "ms",
             goal: Some(Goal::AtMost(1.0)),
             baseline: None,
             conditions: conditions.clone(),
             note: format!(
                 "time that a cached image adds between ACCEPT and TASK_RUNNING; medians of {} tasks of each kind, \
-                 run alternately: {in_image:.2} ms with the image, {plain:.2} ms without",
+                 run alternately: {in_image:.2} ms with the image, {without_image:.2} ms without",
                 sizes.rounds
             ),
         },

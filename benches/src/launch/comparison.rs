@@ -21,15 +21,16 @@ const TASKS_PER_TURN: usize = 500;
 /// A cluster cannot be started, or a task does not run as expected.
 pub fn run(other: &Path, sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let clusters = [start(&binary("mezzo")?)?, start(other)?];
-    let [ours, theirs] = super::runtime()?.block_on(take_turns(&clusters, sizes))?;
-    for (ours, theirs) in ours.into_iter().zip(theirs) {
+    let [this_build, other_build] =
+        super::runtime()?.block_on(measure_alternately(&clusters, sizes))?;
+    for (this_rounds, other_rounds) in this_build.into_iter().zip(other_build) {
         let values = |rounds: &[Measurement]| Vec::from_iter(rounds.iter().map(|row| row.value));
-        let (our_values, their_values) = (values(&ours), values(&theirs));
-        let first = ours.into_iter().next().context("no round was measured")?;
+        let (this_values, other_values) = (values(&this_rounds), values(&other_rounds));
+        let first = this_rounds.into_iter().next().context("no round was measured")?;
         report(Measurement {
-            value: median(&our_values),
-            baseline: Some(Baseline::paired(&our_values, &their_values)),
-            note: format!("median of {} rounds; baseline: {}", our_values.len(), other.display()),
+            value: median(&this_values),
+            baseline: Some(Baseline::paired(&this_values, &other_values)),
+            note: format!("median of {} rounds; baseline: {}", this_values.len(), other.display()),
             ..first
         });
     }
@@ -45,7 +46,10 @@ fn start(program: &Path) -> Result<Cluster> {
 }
 
 /// Returns the measurements as `result[cluster][metric][round]`.
-async fn take_turns(clusters: &[Cluster; 2], sizes: &Sizes) -> Result<[Vec<Vec<Measurement>>; 2]> {
+async fn measure_alternately(
+    clusters: &[Cluster; 2],
+    sizes: &Sizes,
+) -> Result<[Vec<Vec<Measurement>>; 2]> {
     let mut drivers = [
         Driver::connect(clusters[0].address()).await?,
         Driver::connect(clusters[1].address()).await?,

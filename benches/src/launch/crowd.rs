@@ -40,13 +40,13 @@ pub(super) async fn measure(
 ) -> Result<Vec<Measurement>> {
     let [_, _, launcher] = daemons(cluster)?;
     let launcher_before = counters::memory_kib(launcher)?;
-    let running_tasks = driver.start_many(&FOREVER, sizes.crowd).await?;
-    let mut measured = vec![memory(&running_tasks, launcher, launcher_before)?];
-    measured.extend(exit_latency(driver, cluster, sizes).await?);
+    let running_tasks = driver.start_many(&FOREVER, sizes.concurrent_tasks).await?;
+    let mut measurements = vec![memory(&running_tasks, launcher, launcher_before)?];
+    measurements.extend(exit_latency(driver, cluster, sizes).await?);
     driver.settle().await?;
-    measured.push(idle(cluster, sizes).await?);
-    measured.push(recovery(cluster, sizes)?);
-    Ok(measured)
+    measurements.push(idle(cluster, sizes).await?);
+    measurements.push(recovery(cluster, sizes)?);
+    Ok(measurements)
 }
 
 /// Measures the user-space memory overhead per running task.
@@ -58,21 +58,21 @@ fn memory(
     let conditions = Conditions::now()?;
     let launcher_growth =
         (counters::memory_kib(launcher)? - launcher_before) / running_tasks.len() as f64;
-    let mut inits = 0.0;
+    let mut total_init_kib = 0.0;
     for status in running_tasks {
-        inits += counters::memory_kib(init_pid(status)?)?;
+        total_init_kib += counters::memory_kib(init_pid(status)?)?;
     }
-    let init = inits / running_tasks.len() as f64;
+    let mean_init_kib = total_init_kib / running_tasks.len() as f64;
     Ok(Measurement {
         name: "launch/memory-per-task",
-        value: launcher_growth + init,
+        value: launcher_growth + mean_init_kib,
         unit: "KiB",
         goal: Some(Goal::AtMost(64.0)),
         baseline: None,
         conditions,
         note: format!(
             "memory (PSS) per task, mean of {} idle tasks: the launcher grows by {launcher_growth:.2} KiB, and the container's \
-             init process uses {init:.2} KiB",
+             init process uses {mean_init_kib:.2} KiB",
             running_tasks.len()
         ),
     })
@@ -108,7 +108,7 @@ async fn exit_latency(
         conditions: conditions.clone(),
         note,
     };
-    let task_count = sizes.crowd;
+    let task_count = sizes.concurrent_tasks;
     Ok(vec![
         row(
             "launch/exit-to-update",
@@ -156,9 +156,9 @@ async fn idle(cluster: &Cluster, sizes: &Sizes) -> Result<Measurement> {
     tokio::time::sleep(Duration::from_secs(2)).await;
     let (begin, before) = (Instant::now(), cpu_times()?);
     tokio::time::sleep(Duration::from_secs(sizes.seconds.into())).await;
-    let (after, took) = (cpu_times()?, begin.elapsed().as_nanos() as f64);
-    let percent =
-        [0, 1, 2].map(|index| after[index].saturating_sub(before[index]) as f64 / took * 100.0);
+    let (after, elapsed_ns) = (cpu_times()?, begin.elapsed().as_nanos() as f64);
+    let percent = [0, 1, 2]
+        .map(|index| after[index].saturating_sub(before[index]) as f64 / elapsed_ns * 100.0);
     Ok(Measurement {
         name: "launch/idle-agent",
         value: percent[1],
@@ -168,7 +168,7 @@ async fn idle(cluster: &Cluster, sizes: &Sizes) -> Result<Measurement> {
         conditions,
         note: format!(
             "CPU use of an agent with {} idle tasks over {} s; master {:.3} %, launcher {:.3} %",
-            sizes.crowd, sizes.seconds, percent[0], percent[2]
+            sizes.concurrent_tasks, sizes.seconds, percent[0], percent[2]
         ),
     })
 }
@@ -180,15 +180,15 @@ fn recovery(cluster: &mut Cluster, sizes: &Sizes) -> Result<Measurement> {
     for _ in 0..sizes.recoveries {
         cluster.kill_agent()?;
         cluster.start_agent()?;
-        total_ms.push(cluster.agent_start().as_secs_f64() * 1e3);
+        total_ms.push(cluster.agent_startup_time().as_secs_f64() * 1e3);
         let text = http_get(cluster.agent_address(), "/metrics/snapshot")?;
         let snapshot: serde_json::Value =
             serde_json::from_str(&text).context("the agent's metrics are not valid JSON")?;
         let running = snapshot["slave/tasks_running"].as_f64();
         ensure!(
-            running == Some(sizes.crowd as f64),
+            running == Some(sizes.concurrent_tasks as f64),
             "{running:?} of {} tasks are running",
-            sizes.crowd
+            sizes.concurrent_tasks
         );
         let seconds = snapshot["slave/recovery_time_secs"]
             .as_f64()
@@ -205,7 +205,7 @@ fn recovery(cluster: &mut Cluster, sizes: &Sizes) -> Result<Measurement> {
         note: format!(
             "time that a restarted agent needs to recover {} running tasks and serve requests, median of {} restarts \
              after `kill -9`; {:.1} ms according to the agent's own metric",
-            sizes.crowd,
+            sizes.concurrent_tasks,
             sizes.recoveries,
             median(&reported_ms)
         ),

@@ -86,7 +86,7 @@ impl Driver {
         while unfinished > 0 {
             self.launch_waiting(&mut waiting)?;
             let Some(status) = self.next().await? else { continue };
-            unfinished -= usize::from(finished(&status)?);
+            unfinished -= usize::from(is_finished(&status)?);
         }
         Ok(begin.elapsed())
     }
@@ -125,8 +125,8 @@ impl Driver {
             if let Some(offer) = self.offers.pop_front() {
                 return Ok(offer);
             }
-            let other = self.next().await?;
-            ensure!(other.is_none(), "unexpected status update: {other:?}");
+            let status = self.next().await?;
+            ensure!(status.is_none(), "unexpected status update: {status:?}");
         }
     }
 
@@ -170,7 +170,7 @@ impl Driver {
 }
 
 /// Returns whether the task has ended. Fails on any terminal state other than TASK_FINISHED.
-pub fn finished(status: &TaskStatus) -> Result<bool> {
+pub fn is_finished(status: &TaskStatus) -> Result<bool> {
     let state = status.state();
     ensure!(
         !is_terminal(state) || state == TaskState::TaskFinished,

@@ -43,8 +43,8 @@ pub struct Sizes {
     pub starts: usize,
     /// Number of tasks that run at the same time while exit latency, memory per task, idle CPU and agent recovery are
     /// measured (module `crowd`).
-    pub crowd: usize,
-    /// Number of agent restarts while the `crowd` tasks are running.
+    pub concurrent_tasks: usize,
+    /// Number of agent restarts while `concurrent_tasks` tasks are running.
     pub recoveries: usize,
     /// Duration of the fixed-rate measurements and of the idle agent's measurement, in seconds.
     pub seconds: u32,
@@ -59,7 +59,7 @@ impl Sizes {
         batch: 200,
         crun: 20,
         starts: 9,
-        crowd: 1000,
+        concurrent_tasks: 1000,
         recoveries: 5,
         seconds: 20,
     };
@@ -72,7 +72,7 @@ impl Sizes {
         batch: 100,
         crun: 5,
         starts: 3,
-        crowd: 100,
+        concurrent_tasks: 100,
         recoveries: 2,
         seconds: 3,
     };
@@ -84,8 +84,8 @@ impl Sizes {
 /// The cluster cannot be started, or a task does not run as expected.
 pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let mut cluster = Cluster::start(options())?;
-    let measured = runtime()?.block_on(run_all(&mut cluster, sizes, report));
-    measured.with_context(|| format!("logs: {}\nbench `launch` failed", cluster.logs()))
+    let result = runtime()?.block_on(run_all(&mut cluster, sizes, report));
+    result.with_context(|| format!("logs: {}\nbench `launch` failed", cluster.logs()))
 }
 
 fn options() -> Options {
@@ -104,7 +104,8 @@ async fn run_all(
     sizes: &Sizes,
     report: &mut dyn FnMut(Measurement),
 ) -> Result<()> {
-    let mut report = |measured: Vec<Measurement>| measured.into_iter().for_each(&mut *report);
+    let mut report =
+        |measurements: Vec<Measurement>| measurements.into_iter().for_each(&mut *report);
     report(step("start to serving", async { start::measure(sizes) }).await?);
     let mut driver = Driver::connect(cluster.address()).await?;
     report(step("open loop", open_loop::latency(&mut driver, sizes)).await?);

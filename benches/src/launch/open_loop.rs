@@ -8,7 +8,7 @@ use mezzo_sdk::v1::TaskState;
 use mezzo_tests::Cluster;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::driver::finished;
+use super::driver::is_finished;
 use super::{Driver, Sizes};
 use crate::conditions::Conditions;
 use crate::result::{Goal, Measurement, Times};
@@ -50,12 +50,14 @@ pub(super) async fn syncs(
     let [master, agent, launcher] = super::crowd::daemons(cluster)?;
     let tracefs = Tracefs::mount()?;
     let count = (SYNCED_STARTS_PER_SECOND * sizes.seconds) as usize;
-    let mut counted = Vec::new();
+    let mut syncs_per_task = Vec::new();
     for tasks_per_tick in [1, TASKS_PER_ACCEPT] {
-        let on_agent = tracefs.count(SYNCS, &[agent, launcher], true)?;
-        let on_master = tracefs.count(SYNCS, &[master], true)?;
+        let agent_counter = tracefs.count(SYNCS, &[agent, launcher], true)?;
+        let master_counter = tracefs.count(SYNCS, &[master], true)?;
         driver.open_loop(SYNCED_STARTS_PER_SECOND, tasks_per_tick, count).await?;
-        counted.push([on_agent.events()?, on_master.events()?].map(|n| n as f64 / count as f64));
+        syncs_per_task.push(
+            [agent_counter.events()?, master_counter.events()?].map(|n| n as f64 / count as f64),
+        );
     }
     let row = |name, value, goal, note: String| Measurement {
         name,
@@ -71,7 +73,7 @@ pub(super) async fn syncs(
     Ok(vec![
         row(
             "launch/syncs-agent",
-            counted[0][0],
+            syncs_per_task[0][0],
             goal,
             format!(
                 "fsync, fdatasync and similar calls of the agent and the launcher, for {count} `true` tasks started \
@@ -80,7 +82,7 @@ pub(super) async fn syncs(
         ),
         row(
             "launch/syncs-master",
-            counted[0][1],
+            syncs_per_task[0][1],
             goal,
             "sync calls of the master with one task per ACCEPT; the master syncs each task's record before it sends \
              the launch to the agent"
@@ -88,7 +90,7 @@ pub(super) async fn syncs(
         ),
         row(
             "launch/syncs-master-batched",
-            counted[1][1],
+            syncs_per_task[1][1],
             goal,
             format!("sync calls of the master with {TASKS_PER_ACCEPT} tasks per ACCEPT"),
         ),
@@ -108,7 +110,7 @@ impl Driver {
         let mut ticks =
             interval(Duration::from_secs(1) * u32::try_from(tasks_per_tick)? / per_second);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
-        let (mut due, mut created_at) = (VecDeque::new(), HashMap::new());
+        let (mut waiting, mut created_at) = (VecDeque::new(), HashMap::new());
         let mut running = Times::default();
         let (mut started, mut ended) = (0, 0);
         while ended < count {
@@ -118,7 +120,7 @@ impl Driver {
                     for _ in 0..tasks_per_tick.min(count - started) {
                         let task = self.task(&["true"]);
                         created_at.insert(task.id().to_owned(), Instant::now());
-                        due.push_back(task);
+                        waiting.push_back(task);
                         started += 1;
                     }
                 }
@@ -129,10 +131,10 @@ impl Driver {
                     {
                         running.add(begin.elapsed());
                     }
-                    ended += usize::from(finished(&status)?);
+                    ended += usize::from(is_finished(&status)?);
                 },
             }
-            self.launch_waiting(&mut due)?;
+            self.launch_waiting(&mut waiting)?;
         }
         Ok(running)
     }

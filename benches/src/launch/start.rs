@@ -15,21 +15,21 @@ pub(super) fn measure(sizes: &Sizes) -> Result<Vec<Measurement>> {
     let mut restart = [Times::default(), Times::default()];
     for _ in 0..sizes.starts {
         let mut cluster = Cluster::start(Options::default())?;
-        first[0].add(cluster.master_start());
-        first[1].add(cluster.agent_start());
+        first[0].add(cluster.master_startup_time());
+        first[1].add(cluster.agent_startup_time());
         cluster.end_agent(Signal::SIGTERM)?;
         cluster.kill_master()?;
         cluster.start_master()?;
         cluster.start_agent()?;
-        restart[0].add(cluster.master_start());
-        restart[1].add(cluster.agent_start());
+        restart[0].add(cluster.master_startup_time());
+        restart[1].add(cluster.agent_startup_time());
     }
     let names = [
         ("launch/start-master", "is leader and serves requests"),
         ("launch/start-agent", "has a launcher and serves requests"),
     ];
-    let measured = names.into_iter().zip(first.iter().zip(&restart));
-    Ok(measured
+    let cases = names.into_iter().zip(first.iter().zip(&restart));
+    Ok(cases
         .map(|((name, condition), (first, restart))| {
             let slower = first.quantile_ms(0.5).max(restart.quantile_ms(0.5));
             Measurement {

@@ -60,8 +60,8 @@ impl BaselineLog {
         let mut read_latency = || {
             line.clear();
             self.replies.read_line(&mut line).context("cannot read from the baseline")?;
-            let took = line.trim().parse().context("the baseline failed")?;
-            Ok(Duration::from_nanos(took))
+            let latency_ns = line.trim().parse().context("the baseline failed")?;
+            Ok(Duration::from_nanos(latency_ns))
         };
         (0..count).map(|_| read_latency()).collect()
     }

@@ -73,9 +73,9 @@ impl Group {
     /// # Errors
     /// The leader fails or changes.
     pub fn commit_latencies(&mut self, count: usize, bytes: usize) -> Result<Vec<Duration>> {
-        let reply = self.order(&format!("one {count} {bytes}"), Duration::ZERO)?;
-        let took = reply.split(' ').map(|took| Ok(Duration::from_nanos(took.parse()?)));
-        took.collect()
+        let reply = self.send_command(&format!("one {count} {bytes}"), Duration::ZERO)?;
+        let latencies = reply.split(' ').map(|took| Ok(Duration::from_nanos(took.parse()?)));
+        latencies.collect()
     }
 
     /// Keeps `window` entries in flight for `time`, and returns the commits per second.
@@ -95,15 +95,15 @@ impl Group {
     }
 
     fn rate(&mut self, command: &str, time: Duration) -> Result<f64> {
-        let answer = self.order(command, time)?;
+        let answer = self.send_command(command, time)?;
         let (entries, ns) = answer.split_once(' ').context("cannot parse the leader's result")?;
         Ok(entries.parse::<f64>()? / (ns.parse::<f64>()? / 1e9))
     }
 
-    fn order(&mut self, order: &str, time: Duration) -> Result<String> {
+    fn send_command(&mut self, command: &str, time: Duration) -> Result<String> {
         let (_, commands) = &mut self.nodes[self.leader];
         let commands = commands.as_mut().context("the leader has ended")?;
-        writeln!(commands, "{order}").context("cannot write to the leader")?;
+        writeln!(commands, "{command}").context("cannot write to the leader")?;
         let answer = self.output_lines.recv_timeout(TIMEOUT + time);
         match answer.context("the leader does not answer")? {
             (index, line) if index == self.leader && line != "leads" => Ok(line),

@@ -94,7 +94,7 @@ struct Latencies {
 
 impl Latencies {
     fn add(&mut self, round: Vec<Duration>) {
-        let us: Vec<f64> = round.iter().map(|took| took.as_secs_f64() * 1e6).collect();
+        let us: Vec<f64> = round.iter().map(|latency| latency.as_secs_f64() * 1e6).collect();
         self.medians_us.push(median(&us));
         self.all.extend(round);
     }
@@ -118,7 +118,7 @@ fn measure_latency(
         [(); 4].map(|()| Latencies::default());
     // Round 0 is a warm-up.
     for round in 0..=size.rounds {
-        let took = [
+        let round_latencies = [
             baseline.append_single(count)?,
             one_node.commit_latencies(count, ENTRY_BYTES)?,
             baseline.append_replicated(count)?,
@@ -131,13 +131,16 @@ fn measure_latency(
                 &mut baseline_replicated,
                 &mut mezzo_replicated,
             ];
-            series.into_iter().zip(took).for_each(|(latencies, took)| latencies.add(took));
+            series
+                .into_iter()
+                .zip(round_latencies)
+                .for_each(|(latencies, took)| latencies.add(took));
         }
     }
     let rounds = size.rounds;
-    let mut add_measurement = |name, goal, ours: &Latencies, baseline: &Latencies, note: &str| {
-        let ratio = Baseline::paired(&ours.medians_us, &baseline.medians_us).ratio;
-        let (ours, baseline) = (ours.text(), baseline.text());
+    let mut add_measurement = |name, goal, mezzo: &Latencies, baseline: &Latencies, note: &str| {
+        let ratio = Baseline::paired(&mezzo.medians_us, &baseline.medians_us).ratio;
+        let (mezzo, baseline) = (mezzo.text(), baseline.text());
         report(Measurement {
             name,
             value: ratio,
@@ -147,7 +150,7 @@ fn measure_latency(
             conditions: conditions.clone(),
             note: format!(
                 "{note}; median of {rounds} rounds, each of {count} sequential commits of {ENTRY_BYTES} bytes; Mezzo takes \
-                 {ours}, the floor {baseline}"
+                 {mezzo}, the floor {baseline}"
             ),
         });
     };
@@ -182,9 +185,9 @@ fn measure_throughput(
     for burst in 0..=size.bursts {
         // Let the previous round's disk writes finish, so that they do not slow down the baseline measurement.
         std::thread::sleep(BURST_PAUSE);
-        let took: Duration = baseline.append_single(200)?.into_iter().sum();
+        let elapsed: Duration = baseline.append_single(200)?.into_iter().sum();
         let rates = [
-            200.0 / took.as_secs_f64(),
+            200.0 / elapsed.as_secs_f64(),
             one_node.commit_rate(2, COMMANDS_PER_ENTRY * ENTRY_BYTES, size.burst)?
                 * COMMANDS_PER_ENTRY as f64,
             one_node.commit_rate(WINDOW, ENTRY_BYTES, size.burst)?,

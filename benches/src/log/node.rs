@@ -29,8 +29,19 @@ const APPLY_BATCH_MAX: usize = 1024;
 
 /// The measurement in progress.
 enum Run {
-    Sequential { left: usize, payload: Vec<u8>, begun: Instant, took: Vec<Duration> },
-    Windowed { entries: Entries, begun: Instant, time: Duration, in_flight: u64, committed: u64 },
+    Sequential {
+        remaining: usize,
+        payload: Vec<u8>,
+        started_at: Instant,
+        latencies: Vec<Duration>,
+    },
+    Windowed {
+        entries: Entries,
+        started_at: Instant,
+        time: Duration,
+        in_flight: u64,
+        committed: u64,
+    },
 }
 
 /// A function that generates the next log entry.
@@ -53,8 +64,8 @@ pub fn serve(arguments: &[String]) -> Result<()> {
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(2).enable_all().build();
     let runtime = runtime.context("cannot start the async runtime")?;
-    let store = Layout::new("bench", 1, FAMILIES.into_iter().chain([STATE]));
-    let store = Store::open(Path::new(dir), &store)?;
+    let layout = Layout::new("bench", 1, FAMILIES.into_iter().chain([STATE]));
+    let store = Store::open(Path::new(dir), &layout)?;
     let state = StateFamilies { families: vec![STATE], applied: (STATE, b"applied") };
     let founders = (1..=addresses.len() as u64).collect();
     // Use a long election timeout, so that a disk stall does not change the leader.
@@ -76,18 +87,18 @@ pub fn serve(arguments: &[String]) -> Result<()> {
         .context("cannot listen on this node's address")?;
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     runtime.spawn(server.serve_with_incoming(incoming));
-    let running = CurrentRun::default();
-    let commands = (log.clone(), Arc::clone(&running));
+    let current_run = CurrentRun::default();
+    let commands = (log.clone(), Arc::clone(&current_run));
     // This thread runs until the process exits.
     std::thread::spawn(move || read_commands(&commands.0, &commands.1));
     let consumer_runtime = tokio::runtime::Builder::new_current_thread().build()?;
-    consumer_runtime.block_on(consume(&store, &log, events, &running))
+    consumer_runtime.block_on(consume(&store, &log, events, &current_run))
 }
 
 /// Executes commands from stdin, and exits the process at end of input.
-fn read_commands(log: &Log, running: &CurrentRun) {
+fn read_commands(log: &Log, current_run: &CurrentRun) {
     for line in std::io::stdin().lock().lines().map_while(Result::ok) {
-        let result = start_run(&line, log, running);
+        let result = start_run(&line, log, current_run);
         if let Err(error) = result {
             eprintln!("{line}: {error:#}");
             std::process::exit(1);
@@ -96,15 +107,20 @@ fn read_commands(log: &Log, running: &CurrentRun) {
     std::process::exit(0);
 }
 
-fn start_run(line: &str, log: &Log, running: &CurrentRun) -> Result<()> {
+fn start_run(line: &str, log: &Log, current_run: &CurrentRun) -> Result<()> {
     let mut words = line.split(' ');
     let kind = words.next().context("the benchmark node read an empty command from stdin")?;
     let numbers: Vec<usize> = words.map(str::parse).collect::<Result<_, _>>()?;
     let (mut entries, window, ms): (Entries, _, _) = match (kind, numbers.as_slice()) {
-        ("one", &[left, bytes]) => {
-            let (payload, begun) = (vec![7; bytes], Instant::now());
-            let run = Run::Sequential { left, payload: payload.clone(), begun, took: Vec::new() };
-            *running.lock().unwrap_or_else(PoisonError::into_inner) = Some(run);
+        ("one", &[remaining, bytes]) => {
+            let (payload, started_at) = (vec![7; bytes], Instant::now());
+            let run = Run::Sequential {
+                remaining,
+                payload: payload.clone(),
+                started_at,
+                latencies: Vec::new(),
+            };
+            *current_run.lock().unwrap_or_else(PoisonError::into_inner) = Some(run);
             propose(log, payload);
             return Ok(());
         }
@@ -116,13 +132,13 @@ fn start_run(line: &str, log: &Log, running: &CurrentRun) -> Result<()> {
         _ => bail!("unknown command; expected `one`, `many` or `place`, followed by numbers"),
     };
     // Hold the lock while proposing, so that no commit is handled until all `window` entries have been proposed.
-    let mut running = running.lock().unwrap_or_else(PoisonError::into_inner);
-    let begun = Instant::now();
+    let mut current_run = current_run.lock().unwrap_or_else(PoisonError::into_inner);
+    let started_at = Instant::now();
     for _ in 0..window {
         propose(log, entries()?);
     }
     let (time, in_flight) = (Duration::from_millis(ms as u64), window as u64);
-    *running = Some(Run::Windowed { entries, begun, time, in_flight, committed: 0 });
+    *current_run = Some(Run::Windowed { entries, started_at, time, in_flight, committed: 0 });
     Ok(())
 }
 
@@ -131,7 +147,12 @@ fn propose(log: &Log, payload: Vec<u8>) {
     let _ = log.propose(1, payload);
 }
 
-async fn consume(store: &Store, log: &Log, mut events: Events, running: &CurrentRun) -> Result<()> {
+async fn consume(
+    store: &Store,
+    log: &Log,
+    mut events: Events,
+    current_run: &CurrentRun,
+) -> Result<()> {
     let mut batch = Vec::new();
     while events.recv_many(&mut batch, APPLY_BATCH_MAX).await > 0 {
         let mut applied = None;
@@ -140,7 +161,7 @@ async fn consume(store: &Store, log: &Log, mut events: Events, running: &Current
                 LogEvent::Committed { index, token, .. } => {
                     applied = Some(index);
                     if token.is_some() {
-                        on_commit(log, running)?;
+                        on_commit(log, current_run)?;
                     }
                 }
                 LogEvent::Leader { .. } => print_line("leads"),
@@ -160,23 +181,24 @@ async fn consume(store: &Store, log: &Log, mut events: Events, running: &Current
 
 /// Handles the commit of one log entry. Proposes the next entry while the measurement lasts, and prints the result
 /// after the last commit.
-fn on_commit(log: &Log, running: &CurrentRun) -> Result<()> {
-    let mut running = running.lock().unwrap_or_else(PoisonError::into_inner);
-    match &mut *running {
-        Some(Run::Sequential { left, payload, begun, took }) => {
-            took.push(begun.elapsed());
-            *left -= 1;
-            if *left > 0 {
-                *begun = Instant::now();
+fn on_commit(log: &Log, current_run: &CurrentRun) -> Result<()> {
+    let mut current_run = current_run.lock().unwrap_or_else(PoisonError::into_inner);
+    match &mut *current_run {
+        Some(Run::Sequential { remaining, payload, started_at, latencies }) => {
+            latencies.push(started_at.elapsed());
+            *remaining -= 1;
+            if *remaining > 0 {
+                *started_at = Instant::now();
                 propose(log, payload.clone());
                 return Ok(());
             }
-            let took: Vec<String> = took.iter().map(|took| took.as_nanos().to_string()).collect();
-            print_line(&took.join(" "));
+            let latencies: Vec<String> =
+                latencies.iter().map(|took| took.as_nanos().to_string()).collect();
+            print_line(&latencies.join(" "));
         }
-        Some(Run::Windowed { entries, begun, time, in_flight, committed }) => {
+        Some(Run::Windowed { entries, started_at, time, in_flight, committed }) => {
             *committed += 1;
-            if begun.elapsed() < *time {
+            if started_at.elapsed() < *time {
                 propose(log, entries()?);
                 return Ok(());
             }
@@ -184,11 +206,11 @@ fn on_commit(log: &Log, running: &CurrentRun) -> Result<()> {
             if *in_flight > 0 {
                 return Ok(());
             }
-            print_line(&format!("{committed} {}", begun.elapsed().as_nanos()));
+            print_line(&format!("{committed} {}", started_at.elapsed().as_nanos()));
         }
         None => return Ok(()),
     }
-    *running = None;
+    *current_run = None;
     Ok(())
 }
 

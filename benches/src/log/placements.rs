@@ -31,7 +31,7 @@ const STREAM: StreamId = StreamId(1);
 /// A generator of log entries that hold task placements: the master's records of launched tasks and their agents.
 pub struct Placements {
     core: Master,
-    begun: Instant,
+    started_at: Instant,
     framework: v1::FrameworkId,
     offers: VecDeque<v1::Offer>,
     task_resources: Vec<v1::Resource>,
@@ -49,10 +49,10 @@ impl Placements {
         let counters = Counters { cluster_id: "c".to_owned(), ..Counters::default() };
         let registry = Registry { counters, ..Registry::default() };
         let allocator = Box::new(HierarchicalAllocator::new(AllocatorConfig::default()));
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let mut placements = Self {
-            core: Master::recover(Config::new(info), 1, &registry, allocator, now(begun)),
-            begun,
+            core: Master::recover(Config::new(info), 1, &registry, allocator, now(started_at)),
+            started_at,
             framework: v1::FrameworkId::default(),
             offers: VecDeque::new(),
             task_resources: resources(TASK_RESOURCES)?,
@@ -69,7 +69,7 @@ impl Placements {
             subscribe: Some(Box::new(call::Subscribe { framework_info, ..Default::default() })),
             ..Call::default()
         };
-        placements.input(Input::Subscribe {
+        placements.handle_input(Input::Subscribe {
             stream: STREAM,
             call: Box::new(call),
             principal: None,
@@ -87,7 +87,7 @@ impl Placements {
             };
             let message = Some(ToMaster::Register(Box::new(register)));
             let message = Box::new(AgentToMaster { message });
-            placements.input(Input::AgentMessage {
+            placements.handle_input(Input::AgentMessage {
                 link: LinkId(number + 1),
                 principal: None,
                 message,
@@ -101,7 +101,7 @@ impl Placements {
     /// # Errors
     /// The core refuses the call, or makes no more offers.
     pub fn accept(&mut self) -> Result<Vec<u8>> {
-        let offer = self.offer()?;
+        let offer = self.next_offer()?;
         let tasks = (0..TASKS as u64).map(|task| self.task(task, &offer.agent_id)).collect();
         let launch = v1::offer::Operation {
             r#type: Some(v1::offer::operation::Type::Launch as i32),
@@ -120,7 +120,7 @@ impl Placements {
             ..Call::default()
         };
         self.accepted += 1;
-        self.input(Input::Call {
+        self.handle_input(Input::Call {
             request: RequestId(self.accepted),
             stream: Some(STREAM),
             call: Box::new(call),
@@ -144,9 +144,9 @@ impl Placements {
         }
     }
 
-    fn offer(&mut self) -> Result<v1::Offer> {
+    fn next_offer(&mut self) -> Result<v1::Offer> {
         loop {
-            let now = now(self.begun);
+            let now = now(self.started_at);
             let due = self.core.poll_timeout();
             if due.is_some_and(|due| due <= now.mono_ns) {
                 self.core.handle_timeout(now);
@@ -160,8 +160,8 @@ impl Placements {
         }
     }
 
-    fn input(&mut self, input: Input) -> Result<()> {
-        self.core.handle(now(self.begun), input);
+    fn handle_input(&mut self, input: Input) -> Result<()> {
+        self.core.handle(now(self.started_at), input);
         self.drain_effects()
     }
 
@@ -187,7 +187,7 @@ impl Placements {
     }
 }
 
-fn now(begun: Instant) -> Now {
+fn now(started_at: Instant) -> Now {
     let unix = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Now { mono_ns: begun.elapsed().as_nanos() as u64 + 1, unix_ns: unix.as_nanos() as i64 }
+    Now { mono_ns: started_at.elapsed().as_nanos() as u64 + 1, unix_ns: unix.as_nanos() as i64 }
 }

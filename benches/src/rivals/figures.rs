@@ -73,19 +73,19 @@ pub fn compare(
     let rivals = [(&samples.mesos, mesos::SETUP), (&samples.nomad, nomad::SETUP)];
     let mut rows = Vec::new();
     for Figure { names, unit, value, description } in figures(workload) {
-        let ours = Vec::from_iter(samples.mezzo.iter().map(value));
+        let mezzo_values = Vec::from_iter(samples.mezzo.iter().map(value));
         for (name, (rival, setup)) in names.into_iter().zip(rivals) {
-            let theirs = Vec::from_iter(rival.iter().map(value));
+            let rival_values = Vec::from_iter(rival.iter().map(value));
             rows.push(Measurement {
                 name,
-                value: median(&ours),
+                value: median(&mezzo_values),
                 unit,
                 goal: None,
-                baseline: Some(Baseline::paired(&ours, &theirs)),
+                baseline: Some(Baseline::paired(&mezzo_values, &rival_values)),
                 conditions: conditions.clone(),
                 note: format!(
                     "{description}; median of {} rounds; {}; {setup}",
-                    ours.len(),
+                    mezzo_values.len(),
                     mezzo::SETUP
                 ),
             });

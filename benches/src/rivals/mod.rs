@@ -44,9 +44,9 @@ const INSTALL_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/rivals/in
 /// A system cannot be installed or started, or a task does not run.
 pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let workload = if sizes.quick { Workload::QUICK } else { Workload::FULL };
-    let installed = install()?;
+    let install_dir = install()?;
     let conditions = Conditions::now()?;
-    let samples = network::isolated(|| measure(&installed, &workload))?;
+    let samples = network::isolated(|| measure(&install_dir, &workload))?;
     figures::compare(&samples, &workload, &conditions).into_iter().for_each(report);
     Ok(())
 }
@@ -68,21 +68,21 @@ fn install() -> Result<PathBuf> {
 }
 
 /// Runs one system at a time. The order rotates from round to round.
-fn measure(installed: &Path, workload: &Workload) -> Result<Samples> {
+fn measure(install_dir: &Path, workload: &Workload) -> Result<Samples> {
     let mut samples = Samples::default();
-    let mut turns: [(&str, round::Start, _); 3] = [
+    let mut systems: [(&str, round::Start, _); 3] = [
         ("Mezzo", &|| Ok(Box::new(Mezzo::start()?)), &mut samples.mezzo),
-        ("Mesos", &|| Ok(Box::new(Mesos::start(&installed.join("mesos"))?)), &mut samples.mesos),
-        ("Nomad", &|| Ok(Box::new(Nomad::start(&installed.join("nomad"))?)), &mut samples.nomad),
+        ("Mesos", &|| Ok(Box::new(Mesos::start(&install_dir.join("mesos"))?)), &mut samples.mesos),
+        ("Nomad", &|| Ok(Box::new(Nomad::start(&install_dir.join("nomad"))?)), &mut samples.nomad),
     ];
     for number in 1..=workload.rounds {
-        for (name, start, samples) in &mut turns {
+        for (name, start, samples) in &mut systems {
             let sample = round::measure(start, workload);
             let sample = sample.with_context(|| format!("cannot measure {name}"))?;
             eprintln!("  round {number}, {name}: {sample:.1?}");
             samples.push(sample);
         }
-        turns.rotate_left(1);
+        systems.rotate_left(1);
     }
     Ok(samples)
 }

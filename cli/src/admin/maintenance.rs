@@ -82,7 +82,7 @@ async fn schedule(global: &Global, arguments: ScheduleArguments) -> Result<(), F
     let current = response.get_maintenance_schedule.unwrap_or_default().schedule;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     if arguments.machines.is_empty() {
-        return output::print(global.output, &plan_rows(&current, now.as_secs_f64()));
+        return output::print(global.output, &schedule_rows(&current, now.as_secs_f64()));
     }
     let window = (!arguments.remove).then(|| v1::Unavailability {
         start: v1::TimeInfo {
@@ -106,9 +106,9 @@ fn reschedule(
     window: Option<v1::Unavailability>,
 ) -> Schedule {
     for window in &mut schedule.windows {
-        window
-            .machine_ids
-            .retain(|scheduled| !machines.iter().any(|machine| name(machine) == name(scheduled)));
+        window.machine_ids.retain(|scheduled| {
+            !machines.iter().any(|machine| machine_name(machine) == machine_name(scheduled))
+        });
     }
     schedule.windows.retain(|window| !window.machine_ids.is_empty());
     schedule
@@ -126,14 +126,14 @@ async fn status(global: &Global) -> Result<(), Failure> {
             matching.map(|s| s.framework_id.value.clone()).collect()
         };
         StatusRow {
-            machine: name(&machine.id),
+            machine: machine_name(&machine.id),
             mode: "draining",
             accepted: frameworks_with_status(Status::Accept),
             declined: frameworks_with_status(Status::Decline),
         }
     });
     let down = status.down_machines.iter().map(|id| StatusRow {
-        machine: name(id),
+        machine: machine_name(id),
         mode: "down",
         accepted: Vec::new(),
         declined: Vec::new(),
@@ -141,14 +141,15 @@ async fn status(global: &Global) -> Result<(), Failure> {
     output::print(global.output, &draining.chain(down).collect::<Vec<_>>())
 }
 
-fn plan_rows(schedule: &Schedule, now: f64) -> Vec<PlanRow> {
+fn schedule_rows(schedule: &Schedule, now: f64) -> Vec<ScheduleRow> {
     let mut rows = BTreeMap::new();
     for window in &schedule.windows {
         for id in &window.machine_ids {
             let start = window.unavailability.start.nanoseconds as f64 / 1e9;
             let duration = window.unavailability.duration.map(|d| d.nanoseconds as f64 / 1e9);
-            let row = PlanRow { machine: name(id), start, duration_seconds: duration, now };
-            rows.insert(name(id), row);
+            let row =
+                ScheduleRow { machine: machine_name(id), start, duration_seconds: duration, now };
+            rows.insert(machine_name(id), row);
         }
     }
     rows.into_values().collect()
@@ -156,7 +157,7 @@ fn plan_rows(schedule: &Schedule, now: f64) -> Vec<PlanRow> {
 
 /// The JSON form of a machine in the maintenance schedule. Times are seconds since 1970.
 #[derive(Debug, Serialize)]
-struct PlanRow {
+struct ScheduleRow {
     machine: String,
     start: f64,
     /// Length of the window; null means unlimited.
@@ -166,7 +167,7 @@ struct PlanRow {
     now: f64,
 }
 
-impl Row for PlanRow {
+impl Row for ScheduleRow {
     const HEADINGS: &'static [&'static str] = &["MACHINE", "UNAVAILABLE", "FOR"];
 
     fn cells(&self) -> Vec<String> {
@@ -204,7 +205,7 @@ impl Row for StatusRow {
 }
 
 /// Formats a machine as `HOST`, `IP` or `HOST/IP`.
-fn name(id: &v1::MachineId) -> String {
+fn machine_name(id: &v1::MachineId) -> String {
     let parts = [id.hostname.as_deref().map(str::to_lowercase), id.ip.clone()];
     let parts = parts.into_iter().flatten().filter(|part| !part.is_empty());
     parts.collect::<Vec<_>>().join("/")
@@ -240,7 +241,7 @@ mod tests {
     #[test]
     fn machine_names_round_trip() {
         for text in ["node7", "node7/10.0.0.7", "10.0.0.7"] {
-            assert_eq!(name(&parse_machine(text).expect(text)), text);
+            assert_eq!(machine_name(&parse_machine(text).expect(text)), text);
         }
         assert_eq!(parse_machine("10.0.0.7").expect("valid").hostname, None);
         for bad in ["", "/10.0.0.7", "node7/", "node7/x"] {
@@ -260,7 +261,7 @@ mod tests {
             windows: vec![Window { machine_ids: both, unavailability: window_at(1_000_000_000) }],
         };
         let moved = reschedule(schedule, vec![id("A")], Some(window_at(5_000_000_000)));
-        let rows = plan_rows(&moved, 3.0);
+        let rows = schedule_rows(&moved, 3.0);
         let cells: Vec<_> = rows.iter().map(|row| row.cells().join(" ")).collect();
         assert_eq!(cells, ["a in 2s ever", "b since 2s ever"]);
         let removed = reschedule(moved, vec![id("a"), id("b")], None);

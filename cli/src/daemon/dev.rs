@@ -60,12 +60,12 @@ struct Identities {
 }
 
 impl Identities {
-    fn make(directory: &Path) -> Result<Self, Failure> {
+    fn create(directory: &Path) -> Result<Self, Failure> {
         let hint = |failure: Failure| failure.hint("choose another directory with --data-dir DIR");
         // Unlike `mezzo certs`, also reject the directory if it or a parent is group-writable or belongs to another
         // non-root user, as a home directory does.
-        if let Some(shared) = certs::check_directory(directory).map_err(hint)? {
-            return Err(hint(Failure::new(certs::replaceable_message(&shared))));
+        if let Some(insecure_dir) = certs::check_directory(directory).map_err(hint)? {
+            return Err(hint(Failure::new(certs::replaceable_message(&insecure_dir))));
         }
         let directory = directory.join("certs");
         let local_hosts = ["localhost".to_owned(), "127.0.0.1".to_owned()];
@@ -111,7 +111,8 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
     let mut interrupts = Interrupts::listen()?;
     let directory = data_directory(&flags.data_dir)?;
 
-    let identities = if flags.tls { Identities::make(&directory)? } else { Identities::default() };
+    let identities =
+        if flags.tls { Identities::create(&directory)? } else { Identities::default() };
 
     let master_flags =
         mezzo_master::Flags { identity: identities.master, ..master_flags(&flags, &directory)? };
@@ -154,16 +155,16 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
     }
     if let Ok(Some(_)) = started {
         tokio::select! {
-            // All arms are cancel-safe: if `end()` is cancelled here, a later call still returns the daemon's exit
-            // result.
+            // All arms are cancel-safe: if `wait()` is cancelled here, a later call still returns the daemon's
+            // exit result.
             _ = interrupts.next() => {}
-            ended = master.end() => {
+            result = master.wait() => {
                 agent.stop(Shutdown::Stop).await?;
-                return ended;
+                return result;
             }
-            ended = agent.end() => {
+            result = agent.wait() => {
                 master.stop(()).await?;
-                return ended;
+                return result;
             }
         }
     }
@@ -212,14 +213,14 @@ impl<S> Daemon<S> {
         match (&mut self.address).await {
             Ok(address) => Ok(address),
             Err(_) => {
-                self.end().await?;
+                self.wait().await?;
                 Err(Failure::new("the master or agent of `mezzo dev` exited before it was ready"))
             }
         }
     }
 
     /// Waits for the daemon to exit.
-    async fn end(&mut self) -> Result<(), Failure> {
+    async fn wait(&mut self) -> Result<(), Failure> {
         match (&mut self.task).await {
             Ok(outcome) => outcome,
             Err(error) => Err(Failure::from_error("a daemon crashed", &error)),
@@ -229,11 +230,11 @@ impl<S> Daemon<S> {
     /// Stops the daemon and waits for it to exit.
     async fn stop(&mut self, message: S) -> Result<(), Failure> {
         if let Some(stop) = self.stop.take() {
-            // Ignore the error: sending fails only if the daemon has already exited, and `end` below returns its exit
-            // result.
+            // Ignore the error: sending fails only if the daemon has already exited, and `wait` below returns
+            // its exit result.
             let _ = stop.send(message);
         }
-        self.end().await
+        self.wait().await
     }
 }
 
@@ -250,7 +251,7 @@ fn master_flags(flags: &DevFlags, directory: &Path) -> Result<mezzo_master::Flag
         "master".into(),
         "--ip=127.0.0.1".into(),
         format!("--port={}", flags.port).into(),
-        option("--work-dir=", &directory.join("master")),
+        path_flag("--work-dir=", &directory.join("master")),
         "--cluster=dev".into(),
         "--root-submissions".into(),
     ];
@@ -270,8 +271,8 @@ fn agent_flags(
         format!("--master={master}").into(),
         "--ip=127.0.0.1".into(),
         format!("--port={}", flags.agent_port).into(),
-        option("--work-dir=", &directory.join("agent")),
-        option("--runtime-dir=", &directory.join("run")),
+        path_flag("--work-dir=", &directory.join("agent")),
+        path_flag("--runtime-dir=", &directory.join("run")),
         format!("--cgroups-root={}", cgroups_root(directory)).into(),
         // Let tasks use any host path. A restriction would protect nothing, because a `mezzo dev` cluster lets tasks
         // run as root.
@@ -288,7 +289,7 @@ fn agent_flags(
     }
 }
 
-fn option(name: &str, path: &Path) -> OsString {
+fn path_flag(name: &str, path: &Path) -> OsString {
     let mut option = OsString::from(name);
     option.push(path);
     option
@@ -375,7 +376,7 @@ mod tests {
         let is_accepted = |parent_mode: u32, mode: u32| {
             fs::set_permissions(&parent, Permissions::from_mode(parent_mode)).expect("chmod");
             fs::set_permissions(&directory, Permissions::from_mode(mode)).expect("chmod");
-            Identities::make(&directory).is_ok()
+            Identities::create(&directory).is_ok()
         };
         assert!(!is_accepted(0o755, 0o1777));
         assert!(!is_accepted(0o755, 0o1775));

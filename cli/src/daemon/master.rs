@@ -146,8 +146,8 @@ pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
         Some(MasterCommand::Repair { work_dir, yes }) => {
             let report =
                 mezzo_master::repair(&work_dir, yes).map_err(|error| Failure::of(&error))?;
-            let instead = report.alternative.as_deref();
-            repair::print(&report, report.is_intact(), report.replaced.is_some(), instead)
+            let other_hint = report.alternative.as_deref();
+            repair::print(&report, report.is_intact(), report.replaced.is_some(), other_hint)
         }
         Some(MasterCommand::RecoverFromMinority { work_dir, yes_lose_what_the_others_had }) => {
             recover(&work_dir, yes_lose_what_the_others_had)

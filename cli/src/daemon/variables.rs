@@ -25,7 +25,7 @@ mod tests {
     use crate::arguments::Arguments;
 
     /// Variable names that no master flag may get, because the agent or the master's systemd unit already uses them.
-    const TAKEN: [&str; 2] = ["MEZZO_MASTER_USER", "MEZZO_MASTER_OPTIONS"];
+    const RESERVED_VARIABLES: [&str; 2] = ["MEZZO_MASTER_USER", "MEZZO_MASTER_OPTIONS"];
 
     fn variables(command: &Command) -> BTreeSet<String> {
         let variables = command.get_arguments().filter_map(clap::Arg::get_env);
@@ -61,7 +61,7 @@ mod tests {
         let master_variables = variables(arguments.find_subcommand("master").expect("a command"));
         let others = arguments.get_subcommands().filter(|command| command.get_name() != "master");
         let others = others.chain([&arguments]).flat_map(variables);
-        let others = BTreeSet::from_iter(others.chain(TAKEN.map(str::to_owned)));
+        let others = BTreeSet::from_iter(others.chain(RESERVED_VARIABLES.map(str::to_owned)));
         assert!(others.contains("MEZZO_MASTER") && others.contains("MEZZO_WORK_DIR"));
         assert!(master_variables.is_disjoint(&others), "{master_variables:?} and {others:?}");
     }

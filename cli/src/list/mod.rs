@@ -78,7 +78,7 @@ pub(crate) async fn tasks(global: &Global, arguments: &PsArguments) -> Result<()
             .is_none_or(|id| info.id.as_ref().is_some_and(|info_id| info_id.value == *id))
     });
     rows.extend(infos.filter_map(|info| {
-        let waiting = WaitingTasks::of(info)?;
+        let waiting = WaitingTasks::from_labels(info)?;
         Some(TaskRow::waiting(
             info,
             &waiting,

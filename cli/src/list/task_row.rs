@@ -61,7 +61,7 @@ impl TaskRow {
         let newest = task.statuses.last();
         let since = Some(last_status_time(task)).filter(|time| *time > 0.0);
         let running = newest.filter(|status| status.state() == TaskState::TaskRunning);
-        let unknown_health = running.is_some() && task.health_check.is_some();
+        let expects_health = running.is_some() && task.health_check.is_some();
         let exit = newest.and_then(ProcessExit::of);
         let role = task
             .resources
@@ -110,7 +110,7 @@ impl TaskRow {
                 .map(|status| status.reason().as_str_name()),
             message: newest.and_then(|status| status.message.clone()),
             age_seconds: since.map(|since| now - since),
-            unknown_health,
+            unknown_health: expects_health,
         }
     }
 

@@ -150,14 +150,17 @@ impl RunArguments {
     /// random suffix to distinguish it from other runs.
     pub(crate) fn tasks(&self) -> Vec<Task> {
         let name = self.name();
-        let stem = match &self.name {
+        let id_prefix = match &self.name {
             Some(name) => name.clone(),
             None => format!("{name}-{}", random_suffix()),
         };
         (0..self.instances)
             .map(|number| {
-                let id =
-                    if self.instances == 1 { stem.clone() } else { format!("{stem}.{number}") };
+                let id = if self.instances == 1 {
+                    id_prefix.clone()
+                } else {
+                    format!("{id_prefix}.{number}")
+                };
                 self.task(id, &name)
             })
             .collect()

@@ -30,7 +30,7 @@ struct Entry {
     phase: Phase,
     agent_id: Option<v1::AgentId>,
     /// True once an agent has reported on the task, which means that a sandbox exists.
-    on_agent: bool,
+    has_sandbox: bool,
     last_status: Option<TaskStatus>,
 }
 
@@ -69,7 +69,7 @@ impl Batch {
                 task,
                 phase: Phase::Waiting,
                 agent_id: None,
-                on_agent: false,
+                has_sandbox: false,
                 last_status: None,
             })
             .collect();
@@ -99,9 +99,9 @@ impl Batch {
     }
 
     /// Returns the agent that has the task's sandbox, once that agent has reported on the task.
-    pub(crate) fn sandbox(&self, index: usize) -> Option<&v1::AgentId> {
+    pub(crate) fn sandbox_agent(&self, index: usize) -> Option<&v1::AgentId> {
         let entry = &self.entries[index];
-        entry.agent_id.as_ref().filter(|_| entry.on_agent)
+        entry.agent_id.as_ref().filter(|_| entry.has_sandbox)
     }
 
     /// Returns the ended tasks that have a status, each with its last status.
@@ -117,7 +117,7 @@ impl Batch {
     }
 
     /// Returns the number of tasks that wait for an offer.
-    pub(crate) fn waiting(&self) -> usize {
+    pub(crate) fn waiting_count(&self) -> usize {
         self.waiting.len()
     }
 
@@ -149,7 +149,7 @@ impl Batch {
     }
 
     /// Records that the connection broke before the master answered the launch of these tasks.
-    pub(crate) fn launch_unanswered<'i>(&mut self, ids: impl IntoIterator<Item = &'i str>) {
+    pub(crate) fn mark_launch_unanswered<'i>(&mut self, ids: impl IntoIterator<Item = &'i str>) {
         for id in ids {
             let Some(index) = self.by_id.get(id) else { continue };
             if let Phase::Launched { answered } = &mut self.entries[*index].phase {
@@ -172,7 +172,7 @@ impl Batch {
             self.waiting.push_back(index);
             return Transition::Waiting;
         }
-        entry.on_agent |= status.source.is_some_and(|source| source != Source::Master as i32);
+        entry.has_sandbox |= status.source.is_some_and(|source| source != Source::Master as i32);
         entry.last_status = Some(super::ending::with_program_name(&entry.task, status));
         // Treat TASK_UNKNOWN as terminal: the master no longer knows the task's agent, so no further updates are
         // expected.
@@ -290,13 +290,13 @@ mod tests {
         batch.place(&offer(1.0));
         assert_eq!(batch.update(&status("t.0", TaskState::TaskStarting)), Transition::None);
         assert!(!batch.has_started());
-        assert_eq!(batch.sandbox(0), None);
+        assert_eq!(batch.sandbox_agent(0), None);
         let running = TaskStatus {
             source: Some(Source::Executor as i32),
             ..status("t.0", TaskState::TaskRunning)
         };
         assert_eq!(batch.update(&running), Transition::Running(0));
-        assert_eq!(batch.sandbox(0).map(|agent| agent.value.as_str()), Some("a"));
+        assert_eq!(batch.sandbox_agent(0).map(|agent| agent.value.as_str()), Some("a"));
         assert_eq!(batch.update(&running), Transition::None);
         assert!(batch.has_started() && !batch.is_finished());
         assert_eq!(batch.update(&status("t.0", TaskState::TaskFinished)), Transition::Ended(0));
@@ -323,11 +323,11 @@ mod tests {
         let unknown = with_reason(Reason::Reconciliation, status("t.0", TaskState::TaskGone));
         let mut batch = batch(1);
         batch.place(&offer(1.0));
-        batch.launch_unanswered(["t.0", "stranger"]);
+        batch.mark_launch_unanswered(["t.0", "stranger"]);
         assert_eq!(batch.update(&unknown), Transition::Waiting);
 
         batch.place(&offer(1.0));
-        batch.launch_unanswered(["t.0"]);
+        batch.mark_launch_unanswered(["t.0"]);
         assert_eq!(batch.update(&status("t.0", TaskState::TaskStaging)), Transition::None);
         assert_eq!(
             batch.update(&unknown),

@@ -77,11 +77,11 @@ pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, 
 async fn check_names(global: &Global, batch: &Batch) -> Result<(), Failure> {
     // Skip the check if listing fails: the user may be allowed to launch tasks but not to list them.
     let Ok(tasks) = global.connect().await?.tasks().await else { return Ok(()) };
-    let taken = tasks
+    let conflicting_task = tasks
         .tasks
         .iter()
         .find(|task| !is_terminal(task.state()) && batch.contains(&task.task_id.value));
-    match taken.map(|task| &task.task_id.value) {
+    match conflicting_task.map(|task| &task.task_id.value) {
         None => Ok(()),
         Some(id) => Err(Failure::new(format!("a task with the id {id:?} is already running"))
             .hint(format!("choose another --name, or stop that task with `mezzo kill {id}`"))),

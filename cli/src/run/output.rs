@@ -79,8 +79,8 @@ impl Output {
         self.ended_sender.send_replace(true);
         let mut is_complete = true;
         let drained = timeout(DRAIN_TIMEOUT, async {
-            while let Some(copy) = self.copies.join_next().await {
-                is_complete &= copy.unwrap_or(false);
+            while let Some(joined) = self.copies.join_next().await {
+                is_complete &= joined.unwrap_or(false);
             }
         });
         if drained.await.is_err() {

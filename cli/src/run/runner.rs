@@ -22,7 +22,7 @@ use crate::waiting::{WaitingTasks, unschedulable_reason};
 const KILL_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Interval at which the warning about tasks that fit no offer is repeated.
-const EXPLAIN_INTERVAL: Duration = Duration::from_secs(30);
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Time to wait for the master to answer the teardown.
 const TEARDOWN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -54,8 +54,8 @@ pub(crate) struct Runner<'r> {
     /// Exit code to return; set once the run starts to kill its tasks.
     stop_code: Option<u8>,
     first_launch: Option<Instant>,
-    explain_at: Instant,
-    kill_at: Option<Instant>,
+    next_warning_at: Instant,
+    kill_retry_at: Option<Instant>,
     timeout_at: Option<Instant>,
 }
 
@@ -83,8 +83,8 @@ impl<'r> Runner<'r> {
             output: None,
             stop_code: None,
             first_launch: None,
-            explain_at: now + arguments.patience,
-            kill_at: None,
+            next_warning_at: now + arguments.patience,
+            kill_retry_at: None,
             timeout_at: arguments.timeout.map(|timeout| now + timeout),
         }
     }
@@ -98,7 +98,7 @@ impl<'r> Runner<'r> {
                 Ok(code)
             }
             Ok(RunOutcome::Detached) => self.detach().await,
-            Ok(RunOutcome::GivenUp(code)) => {
+            Ok(RunOutcome::Aborted(code)) => {
                 warn(
                     "exiting without waiting; the master will kill any tasks that are still running",
                 );
@@ -121,31 +121,31 @@ impl<'r> Runner<'r> {
             if self.batch.is_finished() {
                 return Ok(RunOutcome::Finished);
             }
-            let fallback_deadline = Instant::now() + EXPLAIN_INTERVAL;
+            let fallback_deadline = Instant::now() + WARNING_INTERVAL;
             // All arms are cancel-safe: no event or signal is lost when another arm completes first.
             tokio::select! {
                 event = self.events.next() => self.handle(event).await?,
                 signal = self.interrupts.next() => {
                     if self.stop_code.is_some() {
-                        return Ok(RunOutcome::GivenUp(128 + signal));
+                        return Ok(RunOutcome::Aborted(128 + signal));
                     }
                     note("stopping the task; press Ctrl-C again to exit without waiting");
-                    self.end_tasks(128 + signal).await;
+                    self.stop_tasks(128 + signal).await;
                 }
                 () = reader_gone(&mut self.output), if self.stop_code.is_none() => {
-                    self.end_tasks(BROKEN_PIPE).await;
+                    self.stop_tasks(BROKEN_PIPE).await;
                 }
                 () = sleep_until(self.timeout_at.unwrap_or(fallback_deadline)),
                     if self.timeout_at.is_some() && self.stop_code.is_none() =>
                 {
                     note("--timeout has expired; stopping the task");
-                    self.end_tasks(TIMED_OUT).await;
+                    self.stop_tasks(TIMED_OUT).await;
                 }
-                () = sleep_until(self.explain_at), if self.batch.is_waiting() => {
-                    self.explain().await;
-                    self.explain_at = Instant::now() + EXPLAIN_INTERVAL;
+                () = sleep_until(self.next_warning_at), if self.batch.is_waiting() => {
+                    self.warn_about_waiting_tasks().await;
+                    self.next_warning_at = Instant::now() + WARNING_INTERVAL;
                 }
-                () = sleep_until(self.kill_at.unwrap_or(fallback_deadline)), if self.kill_at.is_some() => {
+                () = sleep_until(self.kill_retry_at.unwrap_or(fallback_deadline)), if self.kill_retry_at.is_some() => {
                     self.kill_all().await;
                 }
             }
@@ -154,8 +154,8 @@ impl<'r> Runner<'r> {
 
     /// Prints why tasks are still waiting for an offer. Publishes their number and resources in the framework's labels,
     /// so that `mezzo ps` can show them.
-    async fn explain(&mut self) {
-        let (count, demand) = (self.batch.waiting(), self.demand());
+    async fn warn_about_waiting_tasks(&mut self) {
+        let (count, demand) = (self.batch.waiting_count(), self.demand());
         let mut text = self.shortage.explain(count, demand);
         // Ignore the error: the user may be allowed to launch tasks but not to list agents.
         if let Ok(master) = self.global.connect().await
@@ -195,7 +195,7 @@ impl<'r> Runner<'r> {
                 Ok(())
             }
             Ok(_) => Ok(()),
-            Err(ended) => Err(Failure::new(ended.to_string())),
+            Err(subscription_end) => Err(Failure::new(subscription_end.to_string())),
         }
     }
 
@@ -208,7 +208,7 @@ impl<'r> Runner<'r> {
             // An error means that the connection broke; the next subscription retries.
             let _ = self.calls.reconcile(launched).await;
         }
-        if self.kill_at.is_some() {
+        if self.kill_retry_at.is_some() {
             self.kill_all().await;
         }
     }
@@ -217,14 +217,14 @@ impl<'r> Runner<'r> {
         for offer in offers {
             let launches = self.batch.place(offer);
             if launches.is_empty() {
-                let refuse = if self.batch.is_waiting() {
+                let refuse_duration = if self.batch.is_waiting() {
                     self.shortage.record(offer);
                     None
                 } else {
                     Some(REFUSE_DURATION)
                 };
                 // Ignore the error: if the connection is lost, the master rescinds the offer anyway.
-                let _ = self.calls.decline(vec![offer.id.clone()], refuse).await;
+                let _ = self.calls.decline(vec![offer.id.clone()], refuse_duration).await;
                 continue;
             }
             self.first_launch.get_or_insert_with(Instant::now);
@@ -232,7 +232,7 @@ impl<'r> Runner<'r> {
             match self.calls.launch(offer, launches).await {
                 Ok(()) => {}
                 Err(CallError::Disconnected { .. }) => {
-                    self.batch.launch_unanswered(ids.iter().map(String::as_str));
+                    self.batch.mark_launch_unanswered(ids.iter().map(String::as_str));
                 }
                 Err(error) => return Err(Failure::new(error.to_string())),
             }
@@ -259,7 +259,7 @@ impl<'r> Runner<'r> {
             Transition::Running(index) => self.show_output(index),
             Transition::Waiting if self.stop_code.is_some() => self.batch.abandon_waiting(),
             Transition::Waiting => {
-                self.explain_at = Instant::now() + self.arguments.patience;
+                self.next_warning_at = Instant::now() + self.arguments.patience;
                 let _ = self.calls.revive(Vec::new()).await;
             }
             Transition::Unreachable(index) => warn(&format!(
@@ -279,7 +279,7 @@ impl<'r> Runner<'r> {
         if self.batch.len() > 1 || self.arguments.detach || self.output.is_some() {
             return;
         }
-        if let Some(agent_id) = self.batch.sandbox(index).cloned() {
+        if let Some(agent_id) = self.batch.sandbox_agent(index).cloned() {
             let task_id = self.batch.task_id(index);
             let framework_id = self.calls.framework_id().clone();
             let global = self.global.clone();
@@ -287,7 +287,7 @@ impl<'r> Runner<'r> {
         }
     }
 
-    async fn end_tasks(&mut self, code: u8) {
+    async fn stop_tasks(&mut self, code: u8) {
         self.stop_code = Some(code);
         self.batch.abandon_waiting();
         self.kill_all().await;
@@ -298,7 +298,7 @@ impl<'r> Runner<'r> {
             // The kill is repeated until the task ends, so errors can be ignored.
             let _ = self.calls.kill(task_id, agent_id, None).await;
         }
-        self.kill_at = Some(Instant::now() + KILL_RETRY_INTERVAL);
+        self.kill_retry_at = Some(Instant::now() + KILL_RETRY_INTERVAL);
     }
 
     /// Reports the results of the ended tasks and returns the exit code.
@@ -318,9 +318,9 @@ impl<'r> Runner<'r> {
             for message in failures.by_ref().take(FAILURES_SHOWN) {
                 note(&message);
             }
-            let more = failures.count();
-            if more > 0 {
-                note(&format!("and {more} more"));
+            let omitted = failures.count();
+            if omitted > 0 {
+                note(&format!("and {omitted} more"));
             }
         }
         if self.batch.len() > 1 {
@@ -397,7 +397,7 @@ enum RunOutcome {
     Finished,
     Detached,
     /// A second interrupt ended the run before its tasks had ended.
-    GivenUp(u8),
+    Aborted(u8),
 }
 
 async fn reader_gone(output: &mut Option<Output>) {

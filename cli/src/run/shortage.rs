@@ -18,7 +18,7 @@ impl Shortage {
     /// Records a declined offer.
     pub(crate) fn record(&mut self, offer: &Offer) {
         let capacity = OfferCapacity::of(offer);
-        let mut text = amounts(
+        let mut text = format_amounts(
             capacity.scalar("cpus"),
             capacity.scalar("mem"),
             capacity.scalar("disk"),
@@ -36,10 +36,10 @@ impl Shortage {
     }
 
     /// Returns the warning text.
-    pub(crate) fn explain(&self, waiting: usize, demand: Demand) -> String {
+    pub(crate) fn explain(&self, waiting_count: usize, demand: Demand) -> String {
         let Demand { cpus, mem_mb, disk_mb, ports, gpus } = demand;
-        let requested = amounts(cpus, mem_mb, disk_mb, ports, f64::from(gpus));
-        let tasks = match waiting {
+        let requested = format_amounts(cpus, mem_mb, disk_mb, ports, f64::from(gpus));
+        let tasks = match waiting_count {
             1 => "a task waits".to_owned(),
             count => format!("{count} tasks wait"),
         };
@@ -63,7 +63,7 @@ impl Shortage {
 }
 
 /// Formats the non-zero amounts: `cpus:0.5; mem:64; ports:2`.
-fn amounts(cpus: f64, mem_mb: f64, disk_mb: f64, ports: usize, gpus: f64) -> String {
+fn format_amounts(cpus: f64, mem_mb: f64, disk_mb: f64, ports: usize, gpus: f64) -> String {
     let mut parts = Vec::new();
     for (name, amount) in [("cpus", cpus), ("mem", mem_mb), ("disk", disk_mb), ("gpus", gpus)] {
         if amount > 0.0 {

@@ -77,11 +77,16 @@ impl DenialJson {
 
     fn with_device(self, denial: &DeviceDenial) -> Self {
         let kind = if denial.block { 'b' } else { 'c' };
-        let asked = [(denial.read, 'r'), (denial.write, 'w'), (denial.mknod, 'm')];
+        let access_flags = [(denial.read, 'r'), (denial.write, 'w'), (denial.mknod, 'm')];
         DenialJson {
             call: if denial.mknod { "mknod" } else { "open" },
             device: Some(format!("{kind} {}:{}", denial.major, denial.minor)),
-            access: Some(asked.into_iter().filter_map(|(asked, c)| asked.then_some(c)).collect()),
+            access: Some(
+                access_flags
+                    .into_iter()
+                    .filter_map(|(is_requested, c)| is_requested.then_some(c))
+                    .collect(),
+            ),
             ..self
         }
     }
@@ -125,13 +130,13 @@ mod tests {
     use super::*;
     use crate::output::Row;
 
-    fn line(enforced: bool, what: What) -> String {
+    fn line(enforced: bool, target: What) -> String {
         let denial = Denial {
             timestamp: 100.0,
             process: 12,
             command: "nginx".to_owned(),
             enforced,
-            what: Some(what),
+            what: Some(target),
         };
         DenialJson::new(&denial).expect("a refusal").line(107.5).cells().remove(1)
     }

@@ -53,14 +53,14 @@ pub(crate) struct AgentRef {
 
 impl Figures {
     pub(crate) fn new(
-        now: &TaskStatistics,
+        current: &TaskStatistics,
         before: Option<&TaskStatistics>,
         agent: &AgentRef,
     ) -> Self {
-        let statistics = now.statistics.clone().unwrap_or_default();
+        let statistics = current.statistics.clone().unwrap_or_default();
         // Rates are computed from two measurements of the same container. Ignore `before` if it is from an earlier
         // container with the same task id, because the new container's counters started again at zero.
-        let earlier = before.filter(|before| before.container_id == now.container_id);
+        let earlier = before.filter(|before| before.container_id == current.container_id);
         let before = earlier.and_then(|before| before.statistics.as_ref());
         let elapsed = before.map(|before| statistics.timestamp - before.timestamp);
         let elapsed = elapsed.filter(|seconds| *seconds > 0.0);
@@ -68,26 +68,26 @@ impl Figures {
             Some(((cpu_seconds(&statistics)? - cpu_seconds(before)?) / elapsed).max(0.0))
         });
         let throttled = before.and_then(|before| {
-            let delta = |now: Option<u32>, before: Option<u32>| {
-                now.unwrap_or_default().saturating_sub(before.unwrap_or_default())
+            let delta = |current: Option<u32>, before: Option<u32>| {
+                current.unwrap_or_default().saturating_sub(before.unwrap_or_default())
             };
             let periods = delta(statistics.cpus_nr_periods, before.cpus_nr_periods);
             let throttled = delta(statistics.cpus_nr_throttled, before.cpus_nr_throttled);
             (periods > 0).then(|| f64::from(throttled) / f64::from(periods))
         });
-        let kernel = now.kernel.as_ref().map_or_else(Kernel::default, |kernel| {
+        let kernel = current.kernel.as_ref().map_or_else(Kernel::default, |kernel| {
             let before = earlier.and_then(|before| before.kernel.as_ref());
             Kernel::new(kernel, before.zip(elapsed))
         });
         let id = |id: Option<&str>| id.unwrap_or_default().to_owned();
         Figures {
-            task_id: id(now.task_id.as_ref().map(|id| id.value.as_str())),
-            name: now.name.clone(),
-            framework_id: id(now.framework_id.as_ref().map(|id| id.value.as_str())),
-            role: now.role.clone(),
+            task_id: id(current.task_id.as_ref().map(|id| id.value.as_str())),
+            name: current.name.clone(),
+            framework_id: id(current.framework_id.as_ref().map(|id| id.value.as_str())),
+            role: current.role.clone(),
             agent_id: agent.agent_id.clone(),
             agent: agent.hostname.clone(),
-            container_id: id(now.container_id.as_ref().map(|id| id.value.as_str())),
+            container_id: id(current.container_id.as_ref().map(|id| id.value.as_str())),
             cpus,
             cpus_requested: statistics.cpus_soft_limit,
             cpus_limit: statistics.cpus_limit,
@@ -216,9 +216,9 @@ fn shortened(id: &str) -> String {
         return id.to_owned();
     }
     let kept = ID_WIDTH - 1;
-    let (begin, end) = (kept / 2, characters.len() - (kept - kept / 2));
+    let (head_end, tail_start) = (kept / 2, characters.len() - (kept - kept / 2));
     let text = |part: &[char]| String::from_iter(part);
-    format!("{}…{}", text(&characters[..begin]), text(&characters[end..]))
+    format!("{}…{}", text(&characters[..head_end]), text(&characters[tail_start..]))
 }
 
 /// One line of `mezzo stats`.
@@ -295,12 +295,12 @@ mod tests {
         let before = measurement("c1", 10.0, 1.0, 100, 10);
         let now = measurement("c1", 12.0, 2.0, 120, 15);
         let memory = "12.0M/32.0M";
-        let first = |cells: Vec<String>| Vec::from_iter(cells.into_iter().take(7));
+        let first_cells = |cells: Vec<String>| Vec::from_iter(cells.into_iter().take(7));
         assert_eq!(
-            first(cells(&now, Some(&before))),
+            first_cells(cells(&now, Some(&before))),
             ["web.1", "0.50", "0.50", "25%", "-", memory, "3"]
         );
-        assert_eq!(first(cells(&now, None)), ["web.1", "-", "0.50", "-", "-", memory, "3"]);
+        assert_eq!(first_cells(cells(&now, None)), ["web.1", "-", "0.50", "-", "-", memory, "3"]);
         let restarted = measurement("c2", 12.0, 0.1, 1, 0);
         assert_eq!(cells(&restarted, Some(&before))[1], "-");
     }

@@ -56,35 +56,38 @@ pub(crate) struct Kernel {
 
 impl Kernel {
     /// Computes totals and rates. `before` is the earlier measurement and its age in seconds.
-    pub(crate) fn new(now: &KernelStatistics, before: Option<(&KernelStatistics, f64)>) -> Self {
+    pub(crate) fn new(
+        current: &KernelStatistics,
+        before: Option<(&KernelStatistics, f64)>,
+    ) -> Self {
         let rate = |counter: fn(&KernelStatistics) -> Option<u64>| {
             let (before, seconds) = before?;
-            Some(counter(now)?.saturating_sub(counter(before)?) as f64 / seconds)
+            Some(counter(current)?.saturating_sub(counter(before)?) as f64 / seconds)
         };
-        let network = now.network.as_ref();
-        let scheduler = now.scheduler.as_ref();
+        let network = current.network.as_ref();
+        let scheduler = current.scheduler.as_ref();
         let (block, processes, ports) =
-            (now.block.as_ref(), now.processes.as_ref(), now.ports.as_ref());
+            (current.block.as_ref(), current.processes.as_ref(), current.ports.as_ref());
         let delays = scheduler.map_or_else(Vec::new, |scheduler| scheduler.run_delays.clone());
-        let latest = before
+        let latest_p99_ns = before
             .and_then(|(before, _)| before.scheduler.as_ref())
             .and_then(|before| histogram_delta(&delays, &before.run_delays))
             .and_then(|delays| quantile_ns(&delays, 0.99));
         Kernel {
-            net_in_bytes: received(now),
+            net_in_bytes: received(current),
             net_in_packets: network.map(|network| sum(network, |traffic| traffic.packets_in)),
-            net_out_bytes: sent(now),
+            net_out_bytes: sent(current),
             net_out_packets: network.map(|network| sum(network, |traffic| traffic.packets_out)),
             net_in_bytes_per_second: rate(received),
             net_out_bytes_per_second: rate(sent),
             flows: flows(network),
-            tcp_retransmits: now.tcp_retransmits,
+            tcp_retransmits: current.tcp_retransmits,
             tcp_rtt_mean_us: network.and_then(|network| network.tcp_rtt_mean_us),
             on_cpu_seconds: scheduler.map(|scheduler| scheduler.on_cpu_ns as f64 / 1e9),
             run_queue_delay_seconds: scheduler.map(|scheduler| scheduler.run_delay_ns as f64 / 1e9),
             run_queue_delay_p50_ns: scheduler.and_then(|scheduler| scheduler.run_delay_p50_ns),
             run_queue_delay_p99_ns: scheduler.and_then(|scheduler| scheduler.run_delay_p99_ns),
-            latest_run_queue_delay_p99_ns: latest,
+            latest_run_queue_delay_p99_ns: latest_p99_ns,
             voluntary_switches: scheduler.map(|scheduler| scheduler.voluntary_switches),
             involuntary_switches: scheduler.map(|scheduler| scheduler.involuntary_switches),
             block_read_bytes: block.map(|block| block.read_bytes),
@@ -100,12 +103,12 @@ impl Kernel {
             forks: processes.map(|processes| processes.forks),
             execs: processes.map(|processes| processes.execs),
             exits: processes.map(|processes| processes.exits),
-            oom_kills: now.oom_kills,
+            oom_kills: current.oom_kills,
             port_denials: ports.map(|ports| ports.denials),
             listen_drops: ports.map(|ports| ports.listen_drops),
             udp_unassigned: ports.map(|ports| ports.udp_unassigned),
-            device_denials: now.device_denials,
-            unreported_denials: now.unreported_denials,
+            device_denials: current.device_denials,
+            unreported_denials: current.unreported_denials,
             delays,
         }
     }
@@ -213,11 +216,14 @@ impl Kernel {
             }),
         );
         for (index, bucket) in self.delays.iter().enumerate() {
-            let before = index.checked_sub(1).and_then(|index| self.delays[index].below_ns);
+            let lower_bound = index.checked_sub(1).and_then(|index| self.delays[index].below_ns);
             let name = match bucket.below_ns {
                 Some(bound) => format!("run-queue delays below {}", short_duration(bound)),
                 None => {
-                    format!("run-queue delays above {}", short_duration(before.unwrap_or_default()))
+                    format!(
+                        "run-queue delays above {}",
+                        short_duration(lower_bound.unwrap_or_default())
+                    )
                 }
             };
             add(&name, (bucket.count > 0).then(|| bucket.count.to_string()));
@@ -291,14 +297,14 @@ fn flows(network: Option<&NetworkStatistics>) -> BTreeMap<String, Option<u64>> {
 }
 
 /// Subtracts `before` from a histogram. Returns `None` if their buckets differ.
-fn histogram_delta(now: &[DelayBucket], before: &[DelayBucket]) -> Option<Vec<DelayBucket>> {
-    let same = now.len() == before.len()
-        && now.iter().zip(before).all(|(now, before)| now.below_ns == before.below_ns);
+fn histogram_delta(current: &[DelayBucket], before: &[DelayBucket]) -> Option<Vec<DelayBucket>> {
+    let has_same_buckets = current.len() == before.len()
+        && current.iter().zip(before).all(|(now, before)| now.below_ns == before.below_ns);
     let bucket = |(now, before): (&DelayBucket, &DelayBucket)| DelayBucket {
         below_ns: now.below_ns,
         count: now.count.saturating_sub(before.count),
     };
-    same.then(|| now.iter().zip(before).map(bucket).collect())
+    has_same_buckets.then(|| current.iter().zip(before).map(bucket).collect())
 }
 
 /// Returns the upper bound of the bucket that contains the quantile, or `None` for an empty histogram.

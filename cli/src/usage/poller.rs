@@ -40,17 +40,17 @@ pub(crate) struct Sample {
     /// First error that an agent returned, if any.
     first_error: Option<String>,
     /// Number of agents whose statistics are incomplete, because at least one of their eBPF features is off.
-    pub(crate) partial: usize,
+    pub(crate) incomplete_agents: usize,
     /// True from the second poll on, when rates are known.
     pub(crate) has_rates: bool,
 }
 
 impl Poller {
-    /// Polls all registered agents, or only the agent with the id or host name `only`.
+    /// Polls all registered agents, or only the agent whose id or host name is `agent_filter`.
     pub(crate) async fn poll(
         &mut self,
         master: &Master,
-        only: Option<&str>,
+        agent_filter: Option<&str>,
     ) -> Result<Sample, Failure> {
         let agents = master.agents().await?.agents;
         let mut sample = Sample { has_rates: self.has_polled, ..Sample::default() };
@@ -61,40 +61,40 @@ impl Poller {
             let hostname = agent.agent_info.hostname.clone();
             let agent_id =
                 agent.agent_info.id.as_ref().map(|id| id.value.clone()).unwrap_or_default();
-            if only.is_some_and(|only| only != agent_id && only != hostname) {
+            if agent_filter.is_some_and(|wanted| wanted != agent_id && wanted != hostname) {
                 continue;
             }
             sample.agents += 1;
             let agent_ref = AgentRef { agent_id, hostname };
             let connection = connections.remove(&agent_ref.agent_id);
             if requests.len() >= CONCURRENCY
-                && let Some(Ok(answer)) = requests.join_next().await
+                && let Some(Ok(result)) = requests.join_next().await
             {
-                self.record_response(answer, &mut before, &mut sample);
+                self.record_response(result, &mut before, &mut sample);
             }
             let master = master.clone();
             requests.spawn(async move {
-                let answer =
+                let result =
                     tokio::time::timeout(TIMEOUT, fetch_statistics(connection, &master, &agent))
                         .await;
-                (agent_ref, answer.ok())
+                (agent_ref, result.ok())
             });
         }
-        while let Some(answer) = requests.join_next().await {
-            if let Ok(answer) = answer {
-                self.record_response(answer, &mut before, &mut sample);
+        while let Some(joined) = requests.join_next().await {
+            if let Ok(result) = joined {
+                self.record_response(result, &mut before, &mut sample);
             }
         }
-        if let (Some(agent), 0) = (only, sample.agents) {
+        if let (Some(agent), 0) = (agent_filter, sample.agents) {
             return Err(Failure::new(format!("no agent {agent:?} is connected to the master"))
                 .hint("`mezzo agents` lists the agents and their states"));
         }
         // Fail only if no agent answers the very first poll. Errors in later polls may be temporary: a restarted agent
         // rejects all callers until it has registered.
-        if let (false, Some(refusal)) = (self.has_polled, &sample.first_error)
+        if let (false, Some(error)) = (self.has_polled, &sample.first_error)
             && sample.unresponsive.len() == sample.agents
         {
-            return Err(Failure::new(refusal));
+            return Err(Failure::new(error));
         }
         self.has_polled = true;
         Ok(sample)
@@ -102,19 +102,19 @@ impl Poller {
 
     fn record_response(
         &mut self,
-        (agent_ref, answer): (AgentRef, Option<PollResult>),
+        (agent_ref, result): (AgentRef, Option<PollResult>),
         before: &mut HashMap<Key, TaskStatistics>,
         sample: &mut Sample,
     ) {
-        let (agent, response) = match answer {
-            Some(Ok(answer)) => answer,
+        let (agent, response) = match result {
+            Some(Ok(response)) => response,
             Some(Err(error)) if !error.is_lost() => {
                 sample.first_error.get_or_insert(error.to_string());
                 return sample.unresponsive.push(agent_ref.hostname);
             }
             _ => return sample.unresponsive.push(agent_ref.hostname),
         };
-        sample.partial += usize::from(!response.features_off.is_empty());
+        sample.incomplete_agents += usize::from(!response.features_off.is_empty());
         for task in response.tasks {
             let id = |id: Option<&String>| id.cloned().unwrap_or_default();
             let key = (

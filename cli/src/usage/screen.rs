@@ -15,23 +15,23 @@ const CLEAR_REST: &str = "\x1b[J";
 
 #[derive(Debug)]
 pub(crate) struct Screen {
-    terminal: bool,
+    is_terminal: bool,
 }
 
 impl Screen {
     pub(crate) fn open() -> Self {
-        Screen { terminal: std::io::stdout().is_terminal() }
+        Screen { is_terminal: std::io::stdout().is_terminal() }
     }
 
     /// Shows the heading and as many rows as fit.
     pub(crate) fn show<R: Row>(&mut self, heading: &str, rows: &[R]) -> Result<(), Failure> {
         let table = output::table(rows);
-        if !self.terminal {
+        if !self.is_terminal {
             return output::print_text(&format!("{heading}\n{table}\n"));
         }
         let (width, height) = terminal_size()
             .map_or((80, 24), |(Width(width), Height(height))| (width.into(), height.into()));
-        output::print_raw(&frame(&terminal::name(heading), &table, width, height))
+        output::print_raw(&frame(&terminal::escape_name(heading), &table, width, height))
     }
 }
 
@@ -40,15 +40,15 @@ fn frame(heading: &str, table: &str, width: usize, height: usize) -> String {
     let lines = Vec::from_iter(std::iter::once(heading).chain([""]).chain(table.lines()));
     let lines_max = height.saturating_sub(1).max(4);
     let mut text = HOME.to_owned();
-    let shown = if lines.len() > lines_max { lines_max - 1 } else { lines.len() };
-    for line in &lines[..shown] {
+    let shown_count = if lines.len() > lines_max { lines_max - 1 } else { lines.len() };
+    for line in &lines[..shown_count] {
         // Truncate, because a wrapped line would shift the lines below.
         text.extend(line.chars().take(width));
         text.push_str(CLEAR_LINE);
         text.push('\n');
     }
-    if shown < lines.len() {
-        text.push_str(&format!("… and {} more{CLEAR_LINE}\n", lines.len() - shown));
+    if shown_count < lines.len() {
+        text.push_str(&format!("… and {} more{CLEAR_LINE}\n", lines.len() - shown_count));
     }
     text + CLEAR_REST
 }
@@ -62,9 +62,12 @@ mod tests {
         let table = "TASK\na\nb\nc\n";
         let all = frame("heading", table, 80, 24);
         assert!(all.contains("c\x1b[K\n") && !all.contains("more"), "{all:?}");
-        let some = frame("heading", table, 80, 6);
-        assert_eq!(some.matches('\n').count(), 5);
-        assert!(some.contains("a\x1b[K") && some.contains("… and 2 more"), "{some:?}");
+        let truncated = frame("heading", table, 80, 6);
+        assert_eq!(truncated.matches('\n').count(), 5);
+        assert!(
+            truncated.contains("a\x1b[K") && truncated.contains("… and 2 more"),
+            "{truncated:?}"
+        );
         assert!(frame("heading", table, 4, 24).contains("head\x1b[K\n"));
     }
 }

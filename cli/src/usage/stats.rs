@@ -40,15 +40,17 @@ pub(crate) async fn stats(global: &Global, arguments: &StatsArguments) -> Result
         ))
         .hint("`mezzo ps --all` shows how it ended"));
     }
-    let found = find::agent(&master, &task.agent_id).await?;
-    let agent = master.agent(&found).await?;
+    let agent_entry = find::agent(&master, &task.agent_id).await?;
+    let agent = master.agent(&agent_entry).await?;
     let task_filter = || Some((task.framework_id.clone(), task.task_id.clone()));
     let before = agent.statistics(task_filter()).await?;
     tokio::time::sleep(arguments.interval).await;
-    let now = agent.statistics(task_filter()).await?;
-    let agent_ref =
-        AgentRef { agent_id: task.agent_id.value.clone(), hostname: found.agent_info.hostname };
-    let report = Report::new(&now, before.tasks.first(), &agent_ref);
+    let current = agent.statistics(task_filter()).await?;
+    let agent_ref = AgentRef {
+        agent_id: task.agent_id.value.clone(),
+        hostname: agent_entry.agent_info.hostname,
+    };
+    let report = Report::new(&current, before.tasks.first(), &agent_ref);
     let Some(report) = report else {
         return Err(Failure::new(format!("task {} ended during the measurement", arguments.task)));
     };
@@ -79,11 +81,11 @@ struct DisabledFeature {
 
 impl Report {
     fn new(
-        now: &StatisticsResponse,
+        current: &StatisticsResponse,
         before: Option<&TaskStatistics>,
         agent: &AgentRef,
     ) -> Option<Self> {
-        let task = now.tasks.first()?;
+        let task = current.tasks.first()?;
         let off = |off: &FeatureOff| DisabledFeature {
             name: off.name.clone(),
             reason: off.reason.clone(),
@@ -92,7 +94,7 @@ impl Report {
         Some(Report {
             figures: Figures::new(task, before, agent),
             recent_denials: task.denials.iter().filter_map(DenialJson::new).collect(),
-            features_off: now.features_off.iter().map(off).collect(),
+            features_off: current.features_off.iter().map(off).collect(),
         })
     }
 

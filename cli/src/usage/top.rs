@@ -106,8 +106,8 @@ fn heading(sample: &Sample) -> String {
     if !sample.unresponsive.is_empty() {
         text.push_str(&format!("; no answer from {}", sample.unresponsive.join(", ")));
     }
-    if sample.partial > 0 {
-        let agents = sample.partial;
+    if sample.incomplete_agents > 0 {
+        let agents = sample.incomplete_agents;
         text.push_str(&format!("; {agents} agent{} cannot measure all values", plural(agents)));
     }
     text

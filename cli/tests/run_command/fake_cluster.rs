@@ -28,7 +28,7 @@ pub enum MasterObservation {
     Killed(String),
     TornDown,
     /// The framework's stream ended.
-    Left,
+    Disconnected,
 }
 
 pub struct FakeCluster {
@@ -114,7 +114,7 @@ impl Scheduler for FakeScheduler {
                     .await;
                 subscription.handle(call).await;
             }
-            subscription.record(MasterObservation::Left);
+            subscription.record(MasterObservation::Disconnected);
         });
         Ok(Response::new(ReceiverStream::new(stream)))
     }
@@ -138,7 +138,7 @@ impl Subscription {
         let _ = self.responses.send(Ok(ConnectResponse { message: Some(message) })).await;
     }
 
-    async fn event(&self, kind: event::Type, event: Event) {
+    async fn send_event(&self, kind: event::Type, event: Event) {
         self.send(Message::Event(Box::new(Event { r#type: Some(kind as i32), ..event }))).await;
     }
 
@@ -152,8 +152,8 @@ impl Subscription {
                     ..Default::default()
                 };
                 let event = Event { subscribed: Some(Box::new(subscribed)), ..Default::default() };
-                self.event(event::Type::Subscribed, event).await;
-                self.offer().await;
+                self.send_event(event::Type::Subscribed, event).await;
+                self.send_offer().await;
             }
             call::Type::Accept => {
                 for operation in call.accept.expect("body").operations {
@@ -161,7 +161,7 @@ impl Subscription {
                         self.launch(task).await;
                     }
                 }
-                self.offer().await;
+                self.send_offer().await;
             }
             call::Type::Decline => self.record(MasterObservation::Declined),
             call::Type::Kill => {
@@ -169,7 +169,7 @@ impl Subscription {
                 self.record(MasterObservation::Killed(id.clone()));
                 if let Some(task) = self.tasks.remove(&id) {
                     let termination = Termination { signal: Some(15), ..Default::default() };
-                    self.update(&task, TaskState::TaskKilled, Some(termination), None).await;
+                    self.send_update(&task, TaskState::TaskKilled, Some(termination), None).await;
                 }
             }
             call::Type::Teardown => self.record(MasterObservation::TornDown),
@@ -177,7 +177,7 @@ impl Subscription {
         }
     }
 
-    async fn offer(&self) {
+    async fn send_offer(&self) {
         let scalar = |name: &str, value: f64| v1::Resource {
             name: name.to_owned(),
             r#type: v1::value::Type::Scalar as i32,
@@ -192,14 +192,14 @@ impl Subscription {
             ..Default::default()
         };
         let offers = Some(event::Offers { offers: vec![offer] });
-        self.event(event::Type::Offers, Event { offers, ..Default::default() }).await;
+        self.send_event(event::Type::Offers, Event { offers, ..Default::default() }).await;
     }
 
     async fn launch(&mut self, task: TaskInfo) {
         self.record(MasterObservation::Launched(Box::new(task.clone())));
         let arguments = task.command.clone().expect("command").arguments;
         let number = arguments.get(1).map(|number| number.parse().expect("a number"));
-        self.update(&task, TaskState::TaskRunning, None, None).await;
+        self.send_update(&task, TaskState::TaskRunning, None, None).await;
         match arguments[0].as_str() {
             "exit" => {
                 let termination = Termination { exit_code: number, ..Default::default() };
@@ -208,11 +208,11 @@ impl Subscription {
                     _ => TaskState::TaskFailed,
                 };
                 let message = format!("Command exited with status {}", number.unwrap_or(0));
-                self.update(&task, state, Some(termination), Some(message)).await;
+                self.send_update(&task, state, Some(termination), Some(message)).await;
             }
             "signal" => {
                 let termination = Termination { signal: number, ..Default::default() };
-                self.update(&task, TaskState::TaskFailed, Some(termination), None).await;
+                self.send_update(&task, TaskState::TaskFailed, Some(termination), None).await;
             }
             _ => {
                 self.tasks.insert(task.task_id.value.clone(), task);
@@ -220,7 +220,7 @@ impl Subscription {
         }
     }
 
-    async fn update(
+    async fn send_update(
         &self,
         task: &TaskInfo,
         state: TaskState,
@@ -239,7 +239,7 @@ impl Subscription {
             ..Default::default()
         };
         let update = Some(event::Update { status });
-        self.event(event::Type::Update, Event { update, ..Default::default() }).await;
+        self.send_event(event::Type::Update, Event { update, ..Default::default() }).await;
     }
 }
 

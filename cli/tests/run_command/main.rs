@@ -163,7 +163,7 @@ async fn a_detached_run_prints_the_id_and_leaves_the_framework_in_place() {
     cluster
         .wait_for(|observation| {
             assert_ne!(*observation, MasterObservation::TornDown);
-            (*observation == MasterObservation::Left).then_some(())
+            (*observation == MasterObservation::Disconnected).then_some(())
         })
         .await;
 }

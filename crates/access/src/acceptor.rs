@@ -81,8 +81,8 @@ impl Acceptor {
         stream: TcpStream,
         wrap: impl FnOnce(TcpStream) -> S,
     ) -> io::Result<(AcceptedStream<S>, CertificateIdentity)> {
-        let mut first = [HANDSHAKE];
-        if stream.peek(&mut first).await? == 1 && first != [HANDSHAKE] {
+        let mut first_byte = [HANDSHAKE];
+        if stream.peek(&mut first_byte).await? == 1 && first_byte != [HANDSHAKE] {
             let is_allowed = match self.plaintext {
                 Plaintext::Nobody => false,
                 Plaintext::Local => stream.peer_addr()?.ip() == stream.local_addr()?.ip(),
@@ -109,12 +109,12 @@ impl Acceptor {
 }
 
 impl Identity {
-    /// Returns the principal as which a server will authenticate this process. That is the principal of this process's
-    /// credential, if it has one and the server checks credentials (`knows_credentials`). Otherwise it is the common
-    /// name of this process's certificate.
-    pub fn principal(&self, knows_credentials: bool) -> Option<Principal> {
+    /// Returns the principal as which a server will authenticate this process. That is the principal of this
+    /// process's credential, if it has one and the server checks credentials (`checks_credentials`). Otherwise it
+    /// is the common name of this process's certificate.
+    pub fn principal(&self, checks_credentials: bool) -> Option<Principal> {
         let credential = self.auth_header().header().as_ref().and_then(Credential::from_header);
-        if let Some(credential) = credential.filter(|_| knows_credentials) {
+        if let Some(credential) = credential.filter(|_| checks_credentials) {
             return Some(Principal(credential.principal.into()));
         }
         let material = self.tls()?.current();

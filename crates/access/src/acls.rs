@@ -30,7 +30,7 @@ impl From<watch::Receiver<Arc<Acls>>> for CurrentAcls {
 }
 
 impl CurrentAcls {
-    pub fn now(&self) -> Arc<Acls> {
+    pub fn snapshot(&self) -> Arc<Acls> {
         Arc::clone(&self.0.borrow())
     }
 

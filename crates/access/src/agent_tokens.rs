@@ -16,7 +16,7 @@ use crate::authenticator::Principal;
 use crate::token_keys::TOKEN_BYTES_MAX;
 
 /// Token lifetime. Callers use a token immediately, so the lifetime is this long only to allow for clock skew.
-const LIFETIME_S: u64 = 300;
+const LIFETIME_SECS: u64 = 300;
 
 /// Required key length, equal to the HMAC digest length. The length is enforced because older masters send an empty
 /// key, with which anyone could sign valid tokens.
@@ -53,7 +53,7 @@ impl AgentKey {
         let claims = Claims {
             sub: principal.to_owned(),
             aud: self.agent_id.clone(),
-            exp: get_current_timestamp() + LIFETIME_S,
+            exp: get_current_timestamp() + LIFETIME_SECS,
         };
         let encoding_key = EncodingKey::from_secret(&self.secret);
         // Encoding cannot fail: these claims always serialize to JSON, and HMAC accepts a key of any length.
@@ -62,7 +62,8 @@ impl AgentKey {
 
     fn principal(&self, authorization: &HeaderValue) -> Option<Principal> {
         let token = authorization.to_str().ok()?.strip_prefix("Bearer ")?;
-        // The token may name the principal of an issuer's largest token, and has a few claims of its own.
+        // Allow twice the limit for external tokens. The principal may come from an external token of the
+        // maximum size, and this token adds a few claims.
         if token.len() > 2 * TOKEN_BYTES_MAX {
             return None;
         }
@@ -126,7 +127,7 @@ mod tests {
             )
         };
         assert!(key.principal(&sign(get_current_timestamp() + 60)).is_some());
-        assert_eq!(key.principal(&sign(get_current_timestamp() - LIFETIME_S)), None);
+        assert_eq!(key.principal(&sign(get_current_timestamp() - LIFETIME_SECS)), None);
     }
 
     /// The attack: anonymous callers make the agent hash very large tokens. The test signs its tokens correctly,

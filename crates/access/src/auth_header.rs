@@ -20,13 +20,13 @@ pub type AuthChannel = InterceptedService<Channel, AuthHeader>;
 #[derive(Debug, Clone, Default)]
 pub struct AuthHeader {
     fixed: Option<HeaderValue>,
-    token: Option<Arc<Token>>,
+    token: Option<Arc<TokenFile>>,
 }
 
 /// A token file. Tokens expire, so the issuer replaces the file from time to time.
 #[derive(Debug)]
-struct Token {
-    file: PathBuf,
+struct TokenFile {
+    path: PathBuf,
     /// The last token read; used while the file is missing or empty.
     latest: Mutex<HeaderValue>,
 }
@@ -44,9 +44,9 @@ impl AuthHeader {
     }
 
     /// Uses the token in this file, which is read again for each call.
-    pub(crate) fn token(path: &Path) -> Result<Self, SecretFileError> {
+    pub(crate) fn from_token_file(path: &Path) -> Result<Self, SecretFileError> {
         let latest = Mutex::new(secret_file::read_token(path)?);
-        Ok(Self { fixed: None, token: Some(Arc::new(Token { file: path.to_owned(), latest })) })
+        Ok(Self { fixed: None, token: Some(Arc::new(TokenFile { path: path.to_owned(), latest })) })
     }
 
     /// Returns whether the caller is anonymous.
@@ -57,10 +57,10 @@ impl AuthHeader {
     /// Returns the current value of the `Authorization` header.
     pub fn header(&self) -> Option<HeaderValue> {
         let Some(token) = &self.token else { return self.fixed.clone() };
-        let newer = secret_file::newer_token(&token.file);
+        let reread = secret_file::reread_token(&token.path);
         let mut latest = token.latest.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(newer) = newer {
-            *latest = newer;
+        if let Some(header) = reread {
+            *latest = header;
         }
         Some(latest.clone())
     }
@@ -89,7 +89,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let file = directory.path().join("token");
         std::fs::write(&file, "first\n").expect("written");
-        let auth_header = AuthHeader::token(&file).expect("a token");
+        let auth_header = AuthHeader::from_token_file(&file).expect("a token");
         let header = || auth_header.header().expect("a token");
         assert_eq!(header(), "Bearer first");
         std::fs::write(&file, "second\n").expect("written");

@@ -98,7 +98,7 @@ impl Verifiers {
     /// issuer (`keys` is `None`), it accepts only the principals in that file. Otherwise it accepts all principals.
     fn accepts(&self, principal: &Principal) -> bool {
         match (&self.credentials, &self.keys) {
-            (Some(credentials), None) => credentials.has(principal),
+            (Some(credentials), None) => credentials.contains(principal),
             _ => true,
         }
     }
@@ -209,15 +209,15 @@ async fn verify_basic_auth(
     address: Option<IpAddr>,
 ) -> Result<Principal, AuthFailure> {
     let credential = Credential::from_header(header).ok_or(AuthFailure::Wrong)?;
-    let confirmed = credentials.verify(&credential, address).await;
-    if confirmed == Err(AuthFailure::Wrong) {
+    let result = credentials.verify(&credential, address).await;
+    if result == Err(AuthFailure::Wrong) {
         // Truncate both values: unauthenticated callers choose them, and must not be able to fill the disk with logs.
         let (principal, path) = (truncated(&credential.principal), truncated(path));
         if crate::may_log_refusal(None, principal.len() + path.len()) {
             tracing::warn!(principal, path, "authentication of a request failed");
         }
     }
-    confirmed.map(|()| Principal(credential.principal.into()))
+    result.map(|()| Principal(credential.principal.into()))
 }
 
 async fn middleware(
@@ -353,9 +353,9 @@ mod tests {
     }
 
     fn authenticator() -> Authenticator {
-        let own = Principal("m".into());
+        let own_principal = Principal("m".into());
         let verifiers = Verifiers { credentials: Some(credentials()), ..Verifiers::default() };
-        Authenticator::new(verifiers, Some(own), |path| match path {
+        Authenticator::new(verifiers, Some(own_principal), |path| match path {
             "/open" => Realm::Open,
             "/elsewhere" => Realm::CheckedByHandler,
             "/peers" => Realm::Peers,
@@ -437,23 +437,23 @@ mod tests {
         assert!(wrong_secret.contains("the principal or secret is wrong"), "{wrong_secret}");
         assert_eq!(message(Some(("unknown", "y"))).await, wrong_secret);
 
-        let mut token = HeaderMap::new();
-        token.insert(AUTHORIZATION, HeaderValue::from_static("Bearer x.y.z"));
-        assert!(failure_message(&token).contains("the token is invalid"));
+        let mut token_headers = HeaderMap::new();
+        token_headers.insert(AUTHORIZATION, HeaderValue::from_static("Bearer x.y.z"));
+        assert!(failure_message(&token_headers).contains("the token is invalid"));
     }
 
     #[tokio::test]
     async fn peer_needs_master_certificate_if_required() {
         let authenticator = authenticator().requiring_master_certificate(true);
-        let none = HeaderMap::new();
-        let mut password = HeaderMap::new();
-        password.insert(AUTHORIZATION, Credential::new("m", "y").authorization());
+        let no_headers = HeaderMap::new();
+        let mut password_headers = HeaderMap::new();
+        password_headers.insert(AUTHORIZATION, Credential::new("m", "y").authorization());
         for (headers, common_name, master, is_admitted) in [
-            (&none, Some("m"), Some(MasterCertificate), true),
-            (&password, Some("a"), Some(MasterCertificate), true),
-            (&none, Some("a"), Some(MasterCertificate), false),
-            (&none, Some("m"), None, false),
-            (&password, None, None, false),
+            (&no_headers, Some("m"), Some(MasterCertificate), true),
+            (&password_headers, Some("a"), Some(MasterCertificate), true),
+            (&no_headers, Some("a"), Some(MasterCertificate), false),
+            (&no_headers, Some("m"), None, false),
+            (&password_headers, None, None, false),
         ] {
             let principal = common_name.map(|name| Principal(name.into()));
             let identity = CertificateIdentity { principal, master };
@@ -476,10 +476,10 @@ mod tests {
     async fn drains_only_short_bodies_of_rejected_requests() {
         for (length, expected) in [(10, true), (DISCARD_BYTES_MAX + 1, false)] {
             let is_read = Arc::new(AtomicBool::new(false));
-            let reader = Arc::clone(&is_read);
+            let read_flag = Arc::clone(&is_read);
             let body = Full::new(Bytes::from(vec![7; length as usize])).with_trailers(async move {
                 // Trailers are polled after the last chunk, so this runs only if the whole body was read.
-                reader.store(true, Ordering::Relaxed);
+                read_flag.store(true, Ordering::Relaxed);
                 None
             });
             let request = Request::builder().uri("/closed").body(Body::new(body));

@@ -28,7 +28,7 @@ impl Caller {
 
     /// Creates a caller that is authorized against the ACLs that are in `current_acls` now.
     pub fn with_current(principal: Option<Principal>, current_acls: CurrentAcls) -> Caller {
-        Caller { principal, acls: current_acls.now(), current_acls: Some(current_acls) }
+        Caller { principal, acls: current_acls.snapshot(), current_acls: Some(current_acls) }
     }
 
     /// Returns this caller with the ACLs that are in effect now. Call this after waiting for the client, for example
@@ -131,11 +131,11 @@ mod tests {
     /// The attack: a client sends the headers of a request, and the body only after it has lost its permissions.
     #[test]
     fn slow_request_does_not_keep_revoked_permissions() {
-        let (acls, receiver) = watch::channel(Arc::<Acls>::default());
+        let (acls_sender, receiver) = watch::channel(Arc::<Acls>::default());
         let mut extensions = http::Extensions::new();
         extensions.insert(Caller::with_current(None, receiver.into()));
         assert!(Caller::of(&extensions).may(Action::ViewFlags, None));
-        acls.send_replace(Arc::new(Acls::closed()));
+        acls_sender.send_replace(Arc::new(Acls::closed()));
         assert!(!Caller::of(&extensions).may(Action::ViewFlags, None));
     }
 }

@@ -82,7 +82,7 @@ impl Credentials {
     /// The file cannot be read or parsed, or contains a duplicate or invalid entry.
     pub fn read(path: &Path) -> Result<Self, SecretFileError> {
         let File { credentials } = secret_file::read(path, EXAMPLE)?;
-        let entry = |principal, problem| SecretFileError::Entry {
+        let entry_error = |principal, problem| SecretFileError::Entry {
             path: path.to_owned(),
             principal,
             problem,
@@ -92,23 +92,23 @@ impl Credentials {
             let problem = credential.problem();
             let Credential { principal, secret } = credential;
             let secret = match problem {
-                Some(problem) => return Err(entry(principal, problem)),
-                None => StoredSecret::of(secret),
+                Some(problem) => return Err(entry_error(principal, problem)),
+                None => StoredSecret::parse(secret),
             };
             let Some(secret) = secret else {
-                return Err(entry(
+                return Err(entry_error(
                     principal,
                     "the secret begins with $argon2 but is not a valid hash",
                 ));
             };
             if secrets.insert(principal.clone(), secret).is_some() {
-                return Err(entry(principal, "the principal is listed twice"));
+                return Err(entry_error(principal, "the principal is listed twice"));
             }
         }
         Ok(Self { shared: Arc::new(Shared { secrets, pool: Mutex::default() }) })
     }
 
-    pub(crate) fn has(&self, principal: &Principal) -> bool {
+    pub(crate) fn contains(&self, principal: &Principal) -> bool {
         self.shared.secrets.contains_key(&*principal.0)
     }
 
@@ -124,10 +124,10 @@ impl Credentials {
     ) -> Result<(), AuthFailure> {
         let Credential { principal, secret } = credential;
         let stored = self.shared.secrets.get(principal);
-        if stored.is_some_and(|stored| stored.was_confirmed(secret)) {
+        if stored.is_some_and(|stored| stored.matches_digest(secret)) {
             return Ok(());
         }
-        let (reply, checked) = oneshot::channel();
+        let (reply, verdict) = oneshot::channel();
         {
             let mut pool = self.shared.lock_pool();
             // If the queue overflows, `push` evicts a secret and returns it. Dropping the evicted secret closes the
@@ -140,7 +140,7 @@ impl Credentials {
                 tokio::task::spawn_blocking(move || shared.check_all());
             }
         }
-        match checked.await {
+        match verdict.await {
             Ok(true) => Ok(()),
             Ok(false) => Err(AuthFailure::Wrong),
             Err(_) => Err(AuthFailure::QueueFull),
@@ -165,13 +165,13 @@ impl Shared {
                 continue;
             }
             let stored = principal.and_then(|principal| self.secrets.get(&principal));
-            let is_right = match stored {
+            let is_correct = match stored {
                 Some(stored) => stored.check(&guess.secret),
                 None => dummy_hash(&guess.secret),
             };
             for caller in guess.callers {
                 // Ignore a send error: the caller may have disconnected.
-                let _ = caller.send(is_right);
+                let _ = caller.send(is_correct);
             }
         }
     }
@@ -184,7 +184,7 @@ impl Shared {
 
 impl StoredSecret {
     /// Returns `None` if the secret is a malformed Argon2 hash.
-    fn of(secret: String) -> Option<Self> {
+    fn parse(secret: String) -> Option<Self> {
         if !secret.starts_with("$argon2") {
             return Some(Self { hash: None, digest: OnceLock::from(digest(&secret)) });
         }
@@ -192,21 +192,21 @@ impl StoredSecret {
         Some(Self { hash: Some(secret), digest: OnceLock::new() })
     }
 
-    fn was_confirmed(&self, secret: &str) -> bool {
+    fn matches_digest(&self, secret: &str) -> bool {
         self.digest.get().is_some_and(|expected| expected.ct_eq(&digest(secret)).into())
     }
 
     fn check(&self, secret: &str) -> bool {
         // Skip the slow hash if another caller's check has verified the same secret while this one was queued.
-        if self.was_confirmed(secret) {
+        if self.matches_digest(secret) {
             return true;
         }
         let Some(hash) = &self.hash else { return dummy_hash(secret) };
-        let is_right = is_hash_of(hash, secret);
-        if is_right {
+        let is_correct = is_hash_of(hash, secret);
+        if is_correct {
             self.digest.get_or_init(|| digest(secret));
         }
-        is_right
+        is_correct
     }
 }
 
@@ -254,7 +254,7 @@ mod tests {
         let credentials = read(&text).expect("valid");
         // Run the checks twice: the second pass uses the fast digest that the first successful login stored.
         for _ in 0..2 {
-            for (principal, secret, is_right) in [
+            for (principal, secret, is_correct) in [
                 ("a", "plain", true),
                 ("a", "s3cret", false),
                 ("b", "s3cret", true),
@@ -263,8 +263,8 @@ mod tests {
                 ("c", "plain", false),
             ] {
                 let credential = Credential::new(principal, secret);
-                let confirmed = credentials.verify(&credential, None).await;
-                assert_eq!(confirmed.is_ok(), is_right, "{principal} {secret}");
+                let result = credentials.verify(&credential, None).await;
+                assert_eq!(result.is_ok(), is_correct, "{principal} {secret}");
             }
         }
         assert!(credentials.shared.secrets["b"].digest.get().is_some());
@@ -278,24 +278,24 @@ mod tests {
         let entry = |principal| format!(r#"{{"principal":"{principal}","secret":"{hash}"}}"#);
         let text = format!(r#"{{"credentials":[{},{}]}}"#, entry("a"), entry("b"));
         let credentials = read(&text).expect("valid");
-        let [begun, checked] = [(); 2].map(|()| Arc::new(AtomicUsize::new(0)));
+        let [started, checked] = [(); 2].map(|()| Arc::new(AtomicUsize::new(0)));
         let mut guesses = tokio::task::JoinSet::new();
         for number in 0..300 {
-            let (begun, checked) = (Arc::clone(&begun), Arc::clone(&checked));
+            let (started, checked) = (Arc::clone(&started), Arc::clone(&checked));
             let credentials = credentials.clone();
             guesses.spawn(async move {
-                begun.fetch_add(1, Ordering::Relaxed);
+                started.fetch_add(1, Ordering::Relaxed);
                 let credential = Credential::new("a", number.to_string());
-                let refused = credentials
+                let failure = credentials
                     .verify(&credential, None)
                     .await
                     .expect_err("a wrong secret should be refused");
-                checked.fetch_add(usize::from(refused == AuthFailure::Wrong), Ordering::Relaxed);
+                checked.fetch_add(usize::from(failure == AuthFailure::Wrong), Ordering::Relaxed);
             });
         }
         // Wait until all 300 wrong secrets for principal `a` are submitted, so that the login of principal `b` comes
         // after them.
-        while begun.load(Ordering::Relaxed) < 300 {
+        while started.load(Ordering::Relaxed) < 300 {
             tokio::task::yield_now().await;
         }
         let credential = Credential::new("b", "right");

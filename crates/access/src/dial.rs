@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
-use crate::identity::EncryptionPolicy;
+use crate::identity::PlaintextPolicy;
 use crate::local_server;
 
 /// Time to wait for a connection to one of a host's addresses before trying the next address. The last address has no
@@ -24,12 +24,15 @@ const ADDRESS_TIMEOUT: Duration = Duration::from_millis(300);
 /// # Errors
 /// The host has no address, or all addresses failed. The error is from the last address.
 pub async fn dial(server: &str) -> io::Result<TcpStream> {
-    dial_for(server, EncryptionPolicy::Needless).await
+    dial_with_policy(server, PlaintextPolicy::AnyServer).await
 }
 
 /// Like [`dial`], but skips an address if the server there is not trusted to receive the client's
-/// credentials unencrypted. `policy` says which servers are refused; see [`EncryptionPolicy`].
-pub(crate) async fn dial_for(server: &str, policy: EncryptionPolicy) -> io::Result<TcpStream> {
+/// credentials unencrypted. `policy` says which servers are refused; see [`PlaintextPolicy`].
+pub(crate) async fn dial_with_policy(
+    server: &str,
+    policy: PlaintextPolicy,
+) -> io::Result<TcpStream> {
     let mut addresses: Vec<SocketAddr> = lookup_host(server).await?.collect();
     if addresses.len() > 1 {
         // Choose a random first address. Each `RandomState` has a different seed, so its hash serves as a random
@@ -38,7 +41,7 @@ pub(crate) async fn dial_for(server: &str, policy: EncryptionPolicy) -> io::Resu
         addresses.rotate_left(first);
     }
     let last = addresses.last().copied();
-    let mut problem =
+    let mut last_error =
         io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve to any IP address");
     for address in addresses {
         let connecting = async {
@@ -52,23 +55,23 @@ pub(crate) async fn dial_for(server: &str, policy: EncryptionPolicy) -> io::Resu
             false => timeout(ADDRESS_TIMEOUT, connecting).await.unwrap_or_else(|e| Err(e.into())),
         };
         let checked = match connected {
-            Ok(stream) => check(&stream, policy).await.map(|()| stream),
+            Ok(stream) => check_server(&stream, policy).await.map(|()| stream),
             Err(error) => Err(error),
         };
         match checked {
             Ok(stream) => return Ok(stream),
-            Err(error) => problem = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(problem)
+    Err(last_error)
 }
 
-async fn check(stream: &TcpStream, policy: EncryptionPolicy) -> io::Result<()> {
-    if policy == EncryptionPolicy::Needless {
+async fn check_server(stream: &TcpStream, policy: PlaintextPolicy) -> io::Result<()> {
+    if policy == PlaintextPolicy::AnyServer {
         return Ok(());
     }
     let (local, peer) = (stream.local_addr()?.ip(), stream.peer_addr()?.ip());
-    if policy == EncryptionPolicy::Everywhere && local != peer {
+    if policy == PlaintextPolicy::TrustedLocalOnly && local != peer {
         return Err(io::Error::new(
             io::ErrorKind::PermissionDenied,
             "refusing an unencrypted connection to a master on another machine; give the masters \
@@ -96,13 +99,16 @@ mod tests {
             return;
         }
         let silent = TcpListener::bind(("::1", port)).await.expect("the other address is free");
-        let mut found = 0;
+        let mut server_hits = 0;
         for _ in 0..64 {
-            found += usize::from(
+            server_hits += usize::from(
                 dial(&name).await.expect("connects").peer_addr().is_ok_and(|peer| peer.is_ipv4()),
             );
         }
-        assert!((1..64).contains(&found), "{found} of 64 attempts began with the server");
+        assert!(
+            (1..64).contains(&server_hits),
+            "{server_hits} of 64 attempts began with the server"
+        );
         drop(silent);
     }
 }

@@ -73,12 +73,15 @@ mod tests {
         };
         assert_eq!(verify(&tokens, &format!("Bearer {token}")), Some(claims));
         assert_eq!(verify(&ExecutorTokens::new(b"other"), &format!("Bearer {token}")), None);
-        let (signed, _) = token.rsplit_once('.').expect("three parts");
+        let (signing_input, _) = token.rsplit_once('.').expect("three parts");
         // An unsigned token (`{"alg":"none"}`) with forged claims.
         let unsigned = "eyJhbGciOiJub25lIn0.eyJmaWQiOiJmIiwiZWlkIjoiZSIsImNpZCI6ImMifQ.";
-        for bad in
-            [token.as_str(), &format!("Bearer {signed}."), &format!("Bearer {unsigned}"), "Bearer "]
-        {
+        for bad in [
+            token.as_str(),
+            &format!("Bearer {signing_input}."),
+            &format!("Bearer {unsigned}"),
+            "Bearer ",
+        ] {
             assert_eq!(verify(&tokens, bad), None, "{bad}");
         }
     }

@@ -26,7 +26,7 @@ pub fn json_or_file<T>(
 /// The value of `--acls`: the ACLs themselves, or a plugin that provides them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AclsFlag {
-    Given(Arc<Acls>),
+    Fixed(Arc<Acls>),
     /// The socket of an authorizer plugin.
     Authorizer(PathBuf),
 }
@@ -34,7 +34,7 @@ pub enum AclsFlag {
 impl fmt::Display for AclsFlag {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Given(acls) => acls.fmt(f),
+            Self::Fixed(acls) => acls.fmt(f),
             Self::Authorizer(socket) => write!(f, "{SOCKET_SCHEME}{}", socket.display()),
         }
     }
@@ -75,7 +75,7 @@ pub fn acls_flag(text: &str) -> Result<AclsFlag, String> {
     }
     json_or_file(text, |text| {
         let acls = text.parse().map_err(|error: AclsError| error.to_string())?;
-        Ok(AclsFlag::Given(Arc::new(acls)))
+        Ok(AclsFlag::Fixed(Arc::new(acls)))
     })
 }
 

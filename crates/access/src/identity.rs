@@ -13,7 +13,7 @@ use tokio_util::either::Either;
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
-use crate::dial::dial_for;
+use crate::dial::dial_with_policy;
 use crate::local_server;
 use crate::secret_file::SecretFileError;
 use crate::tls::{Tls, TlsError};
@@ -145,7 +145,7 @@ impl Identity {
             flags.tls_master_name.as_deref().unwrap_or(MASTER_NAME),
         )?;
         let auth_header = match &flags.token {
-            Some(path) => AuthHeader::token(path)?,
+            Some(path) => AuthHeader::from_token_file(path)?,
             None => AuthHeader::new(credential.as_ref()),
         };
         Ok(Self { auth_header, tls, allows_plaintext: false })
@@ -161,7 +161,7 @@ impl Identity {
     }
 
     /// Returns an identity that also connects to masters that do not use TLS yet; see
-    /// [`endpoint_at`](Self::endpoint_at).
+    /// [`endpoint_for_attempt`](Self::endpoint_for_attempt).
     pub fn allowing_plaintext(self) -> Self {
         Self { allows_plaintext: true, ..self }
     }
@@ -196,7 +196,7 @@ impl Identity {
     ///
     /// # Errors
     /// See [`endpoint`](Self::endpoint).
-    pub fn endpoint_at(
+    pub fn endpoint_for_attempt(
         &self,
         attempt: usize,
         server: ServerKind,
@@ -218,7 +218,7 @@ impl Identity {
         let is_anonymous = self.auth_header.is_empty();
         connect(
             endpoint,
-            if is_anonymous { EncryptionPolicy::Needless } else { EncryptionPolicy::Local },
+            if is_anonymous { PlaintextPolicy::AnyServer } else { PlaintextPolicy::TrustedIfLocal },
         )
         .await
     }
@@ -259,32 +259,35 @@ pub async fn connect_to_peer(
     endpoint: Endpoint,
     trusts_network: bool,
 ) -> Result<Channel, tonic::transport::Error> {
-    let policy =
-        if trusts_network { EncryptionPolicy::Local } else { EncryptionPolicy::Everywhere };
+    let policy = if trusts_network {
+        PlaintextPolicy::TrustedIfLocal
+    } else {
+        PlaintextPolicy::TrustedLocalOnly
+    };
     connect(endpoint, policy).await
 }
 
 /// Decides which servers a client refuses on an unencrypted connection, so that they do not receive its secrets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum EncryptionPolicy {
+pub(crate) enum PlaintextPolicy {
     /// Connect to any server. No check is needed, because the client sends no secrets or the connection is encrypted.
-    Needless,
+    AnyServer,
     /// Refuse servers on this machine that an untrusted user runs.
-    Local,
+    TrustedIfLocal,
     /// Refuse servers on this machine that an untrusted user runs, and all servers on other machines.
-    Everywhere,
+    TrustedLocalOnly,
 }
 
 async fn connect(
     endpoint: Endpoint,
-    policy: EncryptionPolicy,
+    policy: PlaintextPolicy,
 ) -> Result<Channel, tonic::transport::Error> {
     let is_encrypted = endpoint.uri().scheme() == Some(&Scheme::HTTPS);
     let dial = move |server: Uri| async move {
         let port = server.port_u16().unwrap_or(if is_encrypted { 443 } else { 80 });
         let host = server.host().unwrap_or_default();
-        let policy = if is_encrypted { EncryptionPolicy::Needless } else { policy };
-        dial_for(&format!("{host}:{port}"), policy).await.map(TokioIo::new)
+        let policy = if is_encrypted { PlaintextPolicy::AnyServer } else { policy };
+        dial_with_policy(&format!("{host}:{port}"), policy).await.map(TokioIo::new)
     };
     endpoint.connect_with_connector(service_fn(dial)).await
 }

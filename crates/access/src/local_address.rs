@@ -91,10 +91,10 @@ pub(crate) mod tests {
             fs::write("/proc/sys/net/ipv4/ip_local_port_range", "40000 40000").unwrap();
             let _last_port = UdpSocket::bind("[::]:40000").unwrap();
             fs::write("/proc/sys/net/ipv6/conf/all/forwarding", "1").unwrap();
-            let more = "ip address add 2001:db8:1::1/64 dev lo
+            let extra_setup = "ip address add 2001:db8:1::1/64 dev lo
                 ip route add local 2001:db8:2::/64 dev lo
                 ip -6 route add local default dev lo table 100";
-            assert!(Command::new("sh").args(["-ec", more]).status().unwrap().success());
+            assert!(Command::new("sh").args(["-ec", extra_setup]).status().unwrap().success());
             let is_local = |ip: &str| is_local_address(ip.parse().unwrap()).unwrap();
             // Every address of a subnet on the loopback interface is local.
             for ip in

@@ -59,10 +59,10 @@ pub(crate) async fn check(stream: &TcpStream) -> io::Result<()> {
             let untrusted = UntrustedServer { peer, user: name_of(user) };
             Err(io::Error::new(io::ErrorKind::PermissionDenied, untrusted))
         }
-        SocketOwner::Nobody => {
-            let waited = ACCEPT_TIMEOUT.as_secs();
+        SocketOwner::Unowned => {
+            let timeout_secs = ACCEPT_TIMEOUT.as_secs();
             let problem = format!(
-                "the process that listens at {peer} did not accept the connection within {waited} s"
+                "the process that listens at {peer} did not accept the connection within {timeout_secs} s"
             );
             Err(io::Error::new(io::ErrorKind::TimedOut, problem))
         }
@@ -71,8 +71,8 @@ pub(crate) async fn check(stream: &TcpStream) -> io::Result<()> {
 
 fn master_user() -> Option<u32> {
     let name = std::env::var(MASTER_USER).unwrap_or_else(|_| PACKAGED_USER.to_owned());
-    let found = || Some(User::from_name(&name).ok()??.uid.as_raw());
-    name.parse().ok().or_else(found)
+    let look_up_uid = || Some(User::from_name(&name).ok()??.uid.as_raw());
+    name.parse().ok().or_else(look_up_uid)
 }
 
 fn name_of(user: u32) -> String {

@@ -42,10 +42,10 @@ pub fn protected_directory(
     path: &Path,
     create: impl FnOnce(&Path) -> io::Result<()>,
 ) -> Result<PathBuf, DirectoryError> {
-    if let Some(shared) = create_and_check(path, create)? {
+    if let Some(shared_path) = create_and_check(path, create)? {
         tracing::warn!(
             directory = %path.display(),
-            shared = %shared.display(),
+            shared = %shared_path.display(),
             "another user or a group may write to this directory or a parent, and could change \
              the daemon's state; in production, use a directory below /var/lib"
         );
@@ -84,12 +84,12 @@ pub fn create_owner_writable(path: &Path) -> io::Result<()> {
 /// directory that deserves a warning: it is group-writable, or belongs to neither root nor `user`.
 fn check(path: &Path, user: u32) -> Result<Option<PathBuf>, DirectoryError> {
     let is_foreign = |metadata: &Metadata| ![0, user].contains(&metadata.uid());
-    let foreign = |path: &Path, metadata: &Metadata| DirectoryError::Owner {
+    let owner_error = |path: &Path, metadata: &Metadata| DirectoryError::Owner {
         path: path.to_owned(),
         owner: metadata.uid(),
         user,
     };
-    let mut shared = None;
+    let mut shared_path = None;
     let mut paths = vec![std::path::absolute(path)?];
     let mut links = 0;
     while let Some(next) = paths.pop() {
@@ -103,7 +103,7 @@ fn check(path: &Path, user: u32) -> Result<Option<PathBuf>, DirectoryError> {
             // Reject another user's entry in a world-writable directory such as `/tmp`, where any user can claim a
             // name. Elsewhere, as in `/home`, root assigns the names, so such an entry only causes a warning.
             if is_foreign(&metadata) && is_world_writable(&parent) {
-                return Err(foreign(&entry, &metadata));
+                return Err(owner_error(&entry, &metadata));
             }
             if metadata.is_symlink() {
                 links += 1;
@@ -119,7 +119,7 @@ fn check(path: &Path, user: u32) -> Result<Option<PathBuf>, DirectoryError> {
                 return Err(DirectoryError::WorldWritable(entry));
             }
             if is_foreign(&metadata) || mode & GROUP_WRITABLE != 0 {
-                shared.get_or_insert_with(|| entry.clone());
+                shared_path.get_or_insert_with(|| entry.clone());
             }
         }
     }
@@ -128,13 +128,13 @@ fn check(path: &Path, user: u32) -> Result<Option<PathBuf>, DirectoryError> {
         return Err(io::Error::from(Errno::ENOTDIR).into());
     }
     if is_foreign(&metadata) {
-        return Err(foreign(path, &metadata));
+        return Err(owner_error(path, &metadata));
     }
     // Reject a world-writable `path` even if it is sticky, because users could add files that the daemon reads.
     if is_world_writable(path) {
         return Err(DirectoryError::WorldWritable(path.to_owned()));
     }
-    Ok(shared.or_else(|| (metadata.mode() & GROUP_WRITABLE != 0).then(|| path.to_owned())))
+    Ok(shared_path.or_else(|| (metadata.mode() & GROUP_WRITABLE != 0).then(|| path.to_owned())))
 }
 
 fn is_world_writable(path: &Path) -> bool {

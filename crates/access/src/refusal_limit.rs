@@ -25,10 +25,10 @@ static LIMIT: Mutex<RefusalLimit> = Mutex::new(RefusalLimit::new());
 /// lines were suppressed.
 pub fn may_log_refusal(principal: Option<&str>, bytes: usize) -> bool {
     let mut limit = LIMIT.lock().unwrap_or_else(PoisonError::into_inner);
-    let ended = limit.advance(Instant::now());
+    let previous_usage = limit.advance(Instant::now());
     let suppressed = limit.charge(principal.unwrap_or(SHARED), bytes);
     drop(limit);
-    for (principal, Usage { suppressed, .. }) in ended {
+    for (principal, Usage { suppressed, .. }) in previous_usage {
         if suppressed > 0 {
             tracing::warn!(
                 target: "mezzo::audit", principal, suppressed,

@@ -33,7 +33,7 @@ pub(crate) fn read_token(path: &Path) -> Result<HeaderValue, SecretFileError> {
 }
 
 /// Reads a token again. Returns `None` if the file is missing or invalid.
-pub(crate) fn newer_token(path: &Path) -> Option<HeaderValue> {
+pub(crate) fn reread_token(path: &Path) -> Option<HeaderValue> {
     bearer(&std::fs::read(without_scheme(path)).ok()?)
 }
 
@@ -49,8 +49,8 @@ fn without_scheme(path: &Path) -> &Path {
 /// Returns the path without `file://`, and the file's content.
 fn open(path: &Path) -> Result<(&Path, Vec<u8>), SecretFileError> {
     let path = without_scheme(path);
-    let failed = |source| SecretFileError::Read { path: path.to_owned(), source };
-    let text = read_secret(path).map_err(failed)?;
+    let read_error = |source| SecretFileError::Read { path: path.to_owned(), source };
+    let text = read_secret(path).map_err(read_error)?;
     Ok((path, text))
 }
 

@@ -40,7 +40,7 @@ pub enum SocketOwner {
     Remote,
     /// The other end is on this machine, but no process owns the socket: the connection was never accepted, or is
     /// closed.
-    Nobody,
+    Unowned,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,7 +76,7 @@ impl SocketAddresses {
         loop {
             let lookup = tokio::task::spawn_blocking(move || self.find_owner(kind));
             match lookup.await.map_err(io::Error::other)?? {
-                SocketOwner::Nobody if Instant::now() + pause < deadline => sleep(pause).await,
+                SocketOwner::Unowned if Instant::now() + pause < deadline => sleep(pause).await,
                 owner => return Ok(owner),
             }
             pause *= 2;
@@ -109,10 +109,10 @@ impl SocketAddresses {
         let Some(socket) = socket_table::find(self.peer, self.local)? else {
             let is_local =
                 self.local.ip().to_canonical().is_loopback() || is_local_address(self.peer.ip())?;
-            return Ok(if is_local { SocketOwner::Nobody } else { SocketOwner::Remote });
+            return Ok(if is_local { SocketOwner::Unowned } else { SocketOwner::Remote });
         };
         if socket.inode == 0 || socket.is_connecting {
-            return Ok(SocketOwner::Nobody);
+            return Ok(SocketOwner::Unowned);
         }
         match kind {
             // The kernel itself accepts the connections of some protocols, such as SMC, so that they seem to belong to
@@ -126,8 +126,10 @@ impl SocketAddresses {
             // A client can reset its connection and then make a trusted program connect from the same port. Check
             // afterwards that the socket that was found still belongs to this connection.
             Peer::Client => Ok(match socket_table::find(self.local, self.peer)? {
-                Some(own) if own.inode == self.inode => SocketOwner::User(socket.user),
-                _ => SocketOwner::Nobody,
+                Some(local_socket) if local_socket.inode == self.inode => {
+                    SocketOwner::User(socket.user)
+                }
+                _ => SocketOwner::Unowned,
             }),
         }
     }
@@ -137,17 +139,17 @@ impl SocketAddresses {
 /// optionally a user named by the operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TrustedUsers {
-    own: u32,
+    own_uid: u32,
     configured: Option<u32>,
 }
 
 impl TrustedUsers {
     pub fn new(configured: Option<u32>) -> Self {
-        Self { own: geteuid().as_raw(), configured }
+        Self { own_uid: geteuid().as_raw(), configured }
     }
 
     pub fn contains(self, user: u32) -> bool {
-        user == 0 || user == self.own || Some(user) == self.configured
+        user == 0 || user == self.own_uid || Some(user) == self.configured
     }
 }
 
@@ -177,12 +179,12 @@ mod tests {
 
     #[tokio::test]
     async fn finds_the_user_of_an_accepted_connection() {
-        let own = SocketOwner::User(geteuid().as_raw());
+        let current_user = SocketOwner::User(geteuid().as_raw());
         for (listen, dial) in [("127.0.0.1", "127.0.0.1"), ("::1", "::1"), ("::", "127.0.0.1")] {
             // Until the server accepts the connection, the kernel lists the server's socket with user 0 and no inode.
             assert_eq!(
                 owners_around_accept(listen, dial).await,
-                (SocketOwner::Nobody, own),
+                (SocketOwner::Unowned, current_user),
                 "{listen} {dial}"
             );
         }
@@ -233,7 +235,7 @@ mod tests {
         let addresses = SocketAddresses::of(&server).unwrap();
         drop(attacker);
         let _trusted = connect(addresses.peer).await;
-        assert_eq!(addresses.client_owner().await.unwrap(), SocketOwner::Nobody);
+        assert_eq!(addresses.client_owner().await.unwrap(), SocketOwner::Unowned);
     }
 
     #[tokio::test]
@@ -244,7 +246,7 @@ mod tests {
         let (server, _) = listener.accept().await.expect("accepts");
         let addresses = SocketAddresses::of(&server).expect("connected");
         drop(client);
-        assert_eq!(addresses.find_owner(Peer::Client).expect("reads"), SocketOwner::Nobody);
+        assert_eq!(addresses.find_owner(Peer::Client).expect("reads"), SocketOwner::Unowned);
     }
 
     /// The attack: a local program uses a secondary address, and keeps its socket out of the kernel's table while it is
@@ -252,24 +254,22 @@ mod tests {
     #[test]
     fn hidden_socket_on_a_secondary_address_is_not_remote() {
         with_secondary_addresses(|| {
-            for (own, peer) in
+            for (local, peer) in
                 [("192.0.2.1:0", "192.0.2.2:0"), ("[2001:db8::1]:0", "[2001:db8::2]:0")]
             {
-                let listener = std::net::TcpListener::bind(own).unwrap();
-                let (own, peer) = (listener.local_addr().unwrap(), peer.parse().unwrap());
+                let listener = std::net::TcpListener::bind(local).unwrap();
+                let (local, peer) = (listener.local_addr().unwrap(), peer.parse().unwrap());
                 let attacker =
                     socket2::Socket::new(Domain::for_address(peer), Type::STREAM, None).unwrap();
                 attacker.bind(&peer.into()).unwrap();
-                attacker.connect(&own.into()).unwrap();
+                attacker.connect(&local.into()).unwrap();
                 let (_accepted, peer) = listener.accept().unwrap();
                 // A reset removes the attacker's socket from the table at once.
                 attacker.set_linger(Some(Duration::ZERO)).unwrap();
                 drop(attacker);
                 assert_eq!(
-                    SocketAddresses { local: own, peer, inode: 0 }
-                        .find_owner(Peer::Client)
-                        .unwrap(),
-                    SocketOwner::Nobody
+                    SocketAddresses { local, peer, inode: 0 }.find_owner(Peer::Client).unwrap(),
+                    SocketOwner::Unowned
                 );
             }
         });
@@ -305,9 +305,9 @@ mod tests {
 
     #[test]
     fn trusts_root_itself_and_the_named_user() {
-        let trusted = TrustedUsers { own: 1000, configured: Some(990) };
+        let trusted = TrustedUsers { own_uid: 1000, configured: Some(990) };
         assert!([0, 1000, 990].into_iter().all(|user| trusted.contains(user)));
         assert!(!trusted.contains(65534));
-        assert!(!TrustedUsers { own: 0, configured: None }.contains(990));
+        assert!(!TrustedUsers { own_uid: 0, configured: None }.contains(990));
     }
 }

@@ -46,22 +46,23 @@ fn find_in(path: &str, local: SocketAddr, remote: SocketAddr) -> io::Result<Opti
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
     };
-    let any =
+    let unspecified_ip =
         if local.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let listening_at = |address| {
+    let listener_pattern = |address| {
         format!(
             " {} {} {LISTEN} ",
             format_address(address),
-            format_address(SocketAddr::new(any, 0))
+            format_address(SocketAddr::new(unspecified_ip, 0))
         )
     };
-    let (exact, wildcard) = (listening_at(local), listening_at(SocketAddr::new(any, local.port())));
-    let wanted = format!(" {} {} ", format_address(local), format_address(remote));
+    let (exact, wildcard) =
+        (listener_pattern(local), listener_pattern(SocketAddr::new(unspecified_ip, local.port())));
+    let connection_pattern = format!(" {} {} ", format_address(local), format_address(remote));
     let (mut exact_listener, mut wildcard_listener) = (None, None);
     // The table lists the listening sockets first.
     for line in table.lines() {
         let line = line?;
-        if line.contains(&wanted) {
+        if line.contains(&connection_pattern) {
             // Like the kernel, prefer a listener with the exact address.
             return Ok(Some(Socket {
                 listener: exact_listener.or(wildcard_listener),

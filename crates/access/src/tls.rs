@@ -139,7 +139,7 @@ impl Tls {
     }
 
     /// Returns the name that the server's certificate must contain.
-    fn name<'a>(&'a self, server: ServerKind, address: &'a str) -> &'a str {
+    fn expected_name<'a>(&'a self, server: ServerKind, address: &'a str) -> &'a str {
         match server {
             ServerKind::Master => &self.files.master_name,
             ServerKind::Agent => host(address),
@@ -152,7 +152,7 @@ impl Tls {
         address: &str,
     ) -> Result<Endpoint, tonic::transport::Error> {
         let material = self.current();
-        let mut config = ClientTlsConfig::new().domain_name(self.name(server, address));
+        let mut config = ClientTlsConfig::new().domain_name(self.expected_name(server, address));
         if let Some((cert, key)) = &material.own_pem {
             config = config.identity(tonic::transport::Identity::from_pem(cert, key));
         }
@@ -167,7 +167,7 @@ impl Tls {
         address: &str,
         stream: TcpStream,
     ) -> io::Result<TlsStream<TcpStream>> {
-        let name = self.name(server, address).to_owned();
+        let name = self.expected_name(server, address).to_owned();
         let name = ServerName::try_from(name).map_err(io::Error::other)?;
         TlsConnector::from(Arc::clone(&self.current().client)).connect(name, stream).await
     }
@@ -191,16 +191,16 @@ impl Files {
         let ca_pem = read(&self.ca)?;
         let mut authorities = RootCertStore::empty();
         for authority in certificates(&ca_pem, &self.ca)? {
-            let unusable = |source| TlsError::Unusable { path: self.ca.clone(), source };
-            authorities.add(authority).map_err(unusable)?;
+            let unusable_error = |source| TlsError::Unusable { path: self.ca.clone(), source };
+            authorities.add(authority).map_err(unusable_error)?;
         }
         let (authorities, provider) = (Arc::new(authorities), Arc::new(ring::default_provider()));
-        let unusable = |source| TlsError::Unusable { path: self.ca.clone(), source };
+        let unusable_error = |source| TlsError::Unusable { path: self.ca.clone(), source };
         let server_verifier =
             Arc::new(BoundedServerVerifier::new(Arc::clone(&authorities), &provider));
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
-            .map_err(unusable)?
+            .map_err(unusable_error)?
             .dangerous()
             .with_custom_certificate_verifier(server_verifier.clone());
         let Some((cert, key)) = &self.cert_and_key else {
@@ -213,19 +213,19 @@ impl Files {
         let chain = certificates(&cert_pem, cert)?;
         let private_key = PrivateKeyDer::from_pem_slice(&key_pem)
             .map_err(|_| TlsError::Empty { pem_item: "private key", path: key.clone() })?;
-        let unusable = |source| TlsError::Unusable { path: cert.clone(), source };
+        let unusable_error = |source| TlsError::Unusable { path: cert.clone(), source };
         let client = client
             .with_client_auth_cert(chain.clone(), private_key.clone_key())
-            .map_err(unusable)?;
+            .map_err(unusable_error)?;
         // Make client certificates optional, because a client can also authenticate with a credential or a token.
         let verifier = BoundedClientVerifier::optional(authorities, Arc::clone(&provider))
-            .map_err(|error| unusable(rustls::Error::General(error.to_string())))?;
+            .map_err(|error| unusable_error(rustls::Error::General(error.to_string())))?;
         let mut server = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .map_err(unusable)?
+            .map_err(unusable_error)?
             .with_client_cert_verifier(Arc::new(verifier))
             .with_single_cert(chain, private_key)
-            .map_err(unusable)?;
+            .map_err(unusable_error)?;
         server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         // Do not resume sessions. A resumed session skips the check of the client's certificate, which may have expired.
         server.session_storage = Arc::new(NoServerSessionStorage {});

@@ -67,13 +67,13 @@ impl TokenKeys {
         let sub = claims.get("sub")?.as_str().filter(|sub| !sub.is_empty())?;
         let now = (get_current_timestamp() + validation.leeway) as f64;
         // Check `nbf` and `aud` here, because the JWT library ignores them if they have the wrong JSON type.
-        let has_begun = |nbf: &Value| nbf.as_f64().is_some_and(|nbf| nbf <= now);
-        let is_audience = |aud: &Value| match aud {
+        let is_past_nbf = |nbf: &Value| nbf.as_f64().is_some_and(|nbf| nbf <= now);
+        let is_valid_aud = |aud: &Value| match aud {
             Value::Array(audiences) => audiences.iter().all(Value::is_string),
             single => single.is_string(),
         };
         let is_valid =
-            claims.get("nbf").is_none_or(has_begun) && claims.get("aud").is_none_or(is_audience);
+            claims.get("nbf").is_none_or(is_past_nbf) && claims.get("aud").is_none_or(is_valid_aud);
         is_valid.then(|| Principal(sub.into()))
     }
 }
@@ -82,7 +82,7 @@ impl TokenKeys {
 fn may_verify(key: &Jwk) -> bool {
     let (key_use, operations) = (&key.common.public_key_use, &key.common.key_operations);
     matches!(key_use, None | Some(PublicKeyUse::Signature))
-        && operations.as_ref().is_none_or(|all| all.contains(&KeyOperations::Verify))
+        && operations.as_ref().is_none_or(|operations| operations.contains(&KeyOperations::Verify))
 }
 
 /// Returns whether the token's header has a `crit` field, or `None` if the header cannot be decoded.

@@ -19,7 +19,7 @@ pub(crate) const WAITING_MAX: usize = 16;
 #[derive(Debug)]
 pub(crate) struct VerificationQueue<C> {
     /// The principals that have queued secrets, in the order in which they will be served.
-    turns: VecDeque<PrincipalQueue<C>>,
+    rotation: VecDeque<PrincipalQueue<C>>,
 }
 
 #[derive(Debug)]
@@ -44,7 +44,7 @@ pub(crate) struct UnverifiedSecret<C> {
 
 impl<C> Default for VerificationQueue<C> {
     fn default() -> Self {
-        Self { turns: VecDeque::new() }
+        Self { rotation: VecDeque::new() }
     }
 }
 
@@ -67,14 +67,15 @@ impl<C> VerificationQueue<C> {
             network,
             rank: 0,
         };
-        let turn = self.turns.iter_mut().find(|turn| turn.principal.as_deref() == principal);
-        let Some(PrincipalQueue { waiting, .. }) = turn else {
+        let queue = self.rotation.iter_mut().find(|queue| queue.principal.as_deref() == principal);
+        let Some(PrincipalQueue { waiting, .. }) = queue else {
             let principal = principal.map(str::to_owned);
-            self.turns.push_back(PrincipalQueue { principal, waiting: vec![guess] });
+            self.rotation.push_back(PrincipalQueue { principal, waiting: vec![guess] });
             return None;
         };
-        if let Some(same) = waiting.iter_mut().find(|other| other.digest.ct_eq(&digest).into()) {
-            same.callers.append(&mut guess.callers);
+        if let Some(duplicate) = waiting.iter_mut().find(|other| other.digest.ct_eq(&digest).into())
+        {
+            duplicate.callers.append(&mut guess.callers);
             return None;
         }
         guess.rank = waiting.iter().filter(|other| other.network == network).count();
@@ -86,11 +87,11 @@ impl<C> VerificationQueue<C> {
     /// Removes and returns the next secret to verify, with the principal that it was sent for. Principals take turns
     /// (round-robin).
     pub(crate) fn pop(&mut self) -> Option<(Option<String>, UnverifiedSecret<C>)> {
-        let mut turn = self.turns.pop_front()?;
-        let guess = turn.waiting.remove(0);
-        let principal = turn.principal.clone();
-        if !turn.waiting.is_empty() {
-            self.turns.push_back(turn);
+        let mut queue = self.rotation.pop_front()?;
+        let guess = queue.waiting.remove(0);
+        let principal = queue.principal.clone();
+        if !queue.waiting.is_empty() {
+            self.rotation.push_back(queue);
         }
         Some((principal, guess))
     }
@@ -120,22 +121,22 @@ mod tests {
     const REMOTE: Option<IpAddr> = Some(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)));
 
     /// Pops up to `count` secrets.
-    fn pop_secrets(guesses: &mut VerificationQueue<()>, count: usize) -> Vec<String> {
-        let mut next = || guesses.pop().map(|(_, guess)| guess.secret);
+    fn pop_secrets(queue: &mut VerificationQueue<()>, count: usize) -> Vec<String> {
+        let mut next = || queue.pop().map(|(_, guess)| guess.secret);
         (0..count).filter_map(|_| next()).collect()
     }
 
     #[test]
     fn wrong_secrets_delay_other_principals_by_one_check() {
-        let mut guesses = VerificationQueue::default();
+        let mut queue = VerificationQueue::default();
         for number in 0..300 {
-            guesses.push(Some("a"), &number.to_string(), LOCAL, ());
+            queue.push(Some("a"), &number.to_string(), LOCAL, ());
         }
-        guesses.push(Some("b"), "of b", LOCAL, ());
-        guesses.push(Some("c"), "of c", LOCAL, ());
-        assert_eq!(pop_secrets(&mut guesses, 4), ["0", "of b", "of c", "1"]);
+        queue.push(Some("b"), "of b", LOCAL, ());
+        queue.push(Some("c"), "of c", LOCAL, ());
+        assert_eq!(pop_secrets(&mut queue, 4), ["0", "of b", "of c", "1"]);
         assert_eq!(
-            pop_secrets(&mut guesses, 300).len(),
+            pop_secrets(&mut queue, 300).len(),
             WAITING_MAX - 2,
             "the other secrets were evicted"
         );
@@ -143,27 +144,27 @@ mod tests {
 
     #[test]
     fn wrong_secrets_do_not_lock_out_other_networks() {
-        let mut guesses = VerificationQueue::default();
+        let mut queue = VerificationQueue::default();
         for number in 0..300 {
             // Send each guess from a different loopback address, as a local attacker could. These addresses must all
             // count as one network.
             let address = Ipv4Addr::from_bits(Ipv4Addr::LOCALHOST.to_bits() + number);
-            guesses.push(Some("a"), &number.to_string(), Some(address.into()), ());
+            queue.push(Some("a"), &number.to_string(), Some(address.into()), ());
         }
-        let refused = guesses.push(Some("a"), "right", REMOTE, ()).expect("the queue overflows");
-        assert_eq!(refused.secret, (WAITING_MAX - 1).to_string());
-        assert_eq!(pop_secrets(&mut guesses, 3), ["0", "right", "1"]);
+        let evicted = queue.push(Some("a"), "right", REMOTE, ()).expect("the queue overflows");
+        assert_eq!(evicted.secret, (WAITING_MAX - 1).to_string());
+        assert_eq!(pop_secrets(&mut queue, 3), ["0", "right", "1"]);
     }
 
     #[test]
     fn callers_with_the_same_secret_share_its_check() {
-        let mut guesses = VerificationQueue::default();
+        let mut queue = VerificationQueue::default();
         for caller in 0..1000 {
-            assert!(guesses.push(Some("agent"), "right", REMOTE, caller).is_none());
+            assert!(queue.push(Some("agent"), "right", REMOTE, caller).is_none());
         }
-        let (principal, guess) = guesses.pop().expect("a secret is queued");
+        let (principal, guess) = queue.pop().expect("a secret is queued");
         assert_eq!((principal.as_deref(), guess.callers.len()), (Some("agent"), 1000));
-        assert!(guesses.pop().is_none());
+        assert!(queue.pop().is_none());
     }
 
     #[test]

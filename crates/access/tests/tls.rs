@@ -45,13 +45,13 @@ impl Authority {
         params.distinguished_name.push(DnType::CommonName, principal);
         params.not_after = rcgen::date_time_ymd(expiry_year, 1, 1);
         let certificate = params.signed_by(&key, &self.issuer).expect("signs");
-        let (cert, own_key) = (self.path(principal), self.path(&format!("{principal}-key")));
-        std::fs::write(&own_key, key.serialize_pem()).expect("written");
+        let (cert, key_path) = (self.path(principal), self.path(&format!("{principal}-key")));
+        std::fs::write(&key_path, key.serialize_pem()).expect("written");
         std::fs::write(&cert, certificate.pem()).expect("written");
         IdentityFlags {
             tls_ca: Some(self.path("ca.pem")),
             tls_cert: Some(cert),
-            tls_key: Some(own_key),
+            tls_key: Some(key_path),
             ..IdentityFlags::default()
         }
     }
@@ -68,7 +68,9 @@ fn identity(flags: &IdentityFlags) -> Identity {
 
 /// Connects the client to the server. Returns the principal that the server sees, or the error.
 async fn handshake(server: &Acceptor, client: &Identity) -> Result<Option<Principal>, String> {
-    handshake_as(ServerKind::Agent, server, client).await.map(|certified| certified.principal)
+    handshake_as(ServerKind::Agent, server, client)
+        .await
+        .map(|client_identity| client_identity.principal)
 }
 
 /// Like `handshake`, with a client that expects a server of this kind. Returns the client's whole identity.
@@ -81,14 +83,14 @@ async fn handshake_as(
     let address = listener.local_addr().expect("known").to_string();
     let serving = async {
         let (stream, _) = listener.accept().await.expect("a client");
-        let (mut stream, certified) =
+        let (mut stream, client_identity) =
             server.accept(stream, |socket| socket).await.map_err(|error| error.to_string())?;
         if let Either::Right(encrypted) = &stream {
             assert_ne!(encrypted.get_ref().1.handshake_kind(), Some(HandshakeKind::Resumed));
         }
         stream.write_all(b"hello").await.map_err(|error| error.to_string())?;
         stream.shutdown().await.map_err(|error| error.to_string())?;
-        Ok::<_, String>(certified)
+        Ok::<_, String>(client_identity)
     };
     let calling = async {
         let stream = TcpStream::connect(&address).await.expect("connects");
@@ -150,8 +152,9 @@ async fn server_recognizes_master_by_dns_name_only() {
     let server = Acceptor::new(&server).expect("the identity should have a certificate");
     for (principal, host, is_master) in [("m", MASTER_NAME, true), ("master", "m1.test", false)] {
         let client = identity(&ca.certify(principal, host, 4000));
-        let certified = handshake_as(ServerKind::Master, &server, &client).await.expect("connects");
-        assert_eq!(certified.master.is_some(), is_master, "{principal}");
+        let client_identity =
+            handshake_as(ServerKind::Master, &server, &client).await.expect("connects");
+        assert_eq!(client_identity.master.is_some(), is_master, "{principal}");
     }
 }
 
@@ -172,8 +175,9 @@ async fn mutual_authentication_succeeds_or_reports_reason() {
         Acceptor::new(&identity(&ca.certify("far", "m9.test", 4000))).expect("a server");
     let error = handshake(&wrong_name, &agent).await.expect_err("another name");
     assert!(error.contains("not valid for name") && error.contains("m9.test"), "{error}");
-    let old = Acceptor::new(&identity(&ca.certify("old", "127.0.0.1", 2001))).expect("a server");
-    let error = handshake(&old, &agent).await.expect_err("too old");
+    let expired =
+        Acceptor::new(&identity(&ca.certify("old", "127.0.0.1", 2001))).expect("a server");
+    let error = handshake(&expired, &agent).await.expect_err("too old");
     assert!(error.contains("expired"), "{error}");
     // The server rejects the client certificate. In TLS 1.3 the client learns this after the handshake.
     let mut forged = other_ca.certify("agent", "127.0.0.1", 4000);
@@ -218,8 +222,8 @@ async fn reloads_valid_certificates_and_ignores_invalid_ones() {
     let authority = Authority::new("ours");
     let server = Acceptor::new(&identity(&authority.certify("master", "old.test", 4000)));
     let (server, client) = (server.expect("a server"), identity(&authority.anonymous()));
-    let refused = |result: Result<_, String>| result.expect_err("another name");
-    assert!(refused(handshake(&server, &client).await).contains("old.test"));
+    let expect_error = |result: Result<_, String>| result.expect_err("another name");
+    assert!(expect_error(handshake(&server, &client).await).contains("old.test"));
     authority.certify("master", "127.0.0.1", 4000);
     assert_eq!(handshake(&server, &client).await, Ok(None));
     std::fs::write(authority.path("master"), "no certificate").expect("written");

@@ -95,8 +95,8 @@ fn accepts_only_valid_tokens_signed_by_known_key() {
     assert_eq!(verify(&format!("{text}.{}", BASE64.encode(signature))), ops);
     assert_eq!(verify(&encode(&Header::new(Algorithm::ES256), &claims, &ec).expect("signed")), ops);
 
-    let for_us = json!({ "sub": "ops", "exp": in_an_hour(), "aud": "mezzo" });
-    assert_eq!(verify(&hs256(&for_us)), ops);
+    let claims_with_audience = json!({ "sub": "ops", "exp": in_an_hour(), "aud": "mezzo" });
+    assert_eq!(verify(&hs256(&claims_with_audience)), ops);
     for (case, claims) in [
         ("an expired token", json!({ "sub": "ops", "exp": 1_000_000_000 })),
         ("a token without expiry", json!({ "sub": "ops" })),
@@ -113,13 +113,13 @@ fn accepts_only_valid_tokens_signed_by_known_key() {
         "a token with an unknown critical extension should be rejected"
     );
     let good = hs256(&claims);
-    let (signed, _) = good.rsplit_once('.').expect("three parts");
-    assert_eq!(verify(signed), None);
-    assert_eq!(verify(&format!("{signed}.{}", BASE64.encode([0; 32]))), None);
+    let (signing_input, _) = good.rsplit_once('.').expect("three parts");
+    assert_eq!(verify(signing_input), None);
+    assert_eq!(verify(&format!("{signing_input}.{}", BASE64.encode([0; 32]))), None);
     assert_eq!(verify(&format!("{}.", unsigned("none", &claims))), None);
     // Algorithm confusion: the public RSA key is used as an HMAC secret.
-    let public = openssl(&["rsa", "-in", &rsa.display().to_string(), "-pubout"], b"");
+    let public_key = openssl(&["rsa", "-in", &rsa.display().to_string(), "-pubout"], b"");
     let forged =
-        encode(&Header::new(Algorithm::HS256), &claims, &EncodingKey::from_secret(&public));
+        encode(&Header::new(Algorithm::HS256), &claims, &EncodingKey::from_secret(&public_key));
     assert_eq!(verify(&forged.expect("signed")), None);
 }

@@ -31,7 +31,7 @@ struct Rule {
 impl Rule {
     /// Returns whether this rule allows the requests that it matches.
     fn allows(&self) -> bool {
-        self.principals.allow() && self.objects.allow()
+        self.principals.allows() && self.objects.allows()
     }
 }
 
@@ -84,7 +84,7 @@ impl FromStr for Acls {
                 continue;
             }
             let action = name.parse()?;
-            acls.lists.insert(action, rules(action, value)?);
+            acls.lists.insert(action, parse_rules(action, value)?);
         }
         Ok(acls)
     }
@@ -96,10 +96,10 @@ impl fmt::Display for Acls {
     }
 }
 
-fn rules(action: Action, list: Value) -> Result<Vec<Rule>, AclsError> {
+fn parse_rules(action: Action, list: Value) -> Result<Vec<Rule>, AclsError> {
     let rules = Vec::<BTreeMap<String, Names>>::deserialize(list);
     let rules = rules.map_err(|reason| AclsError::Rules { action, reason })?;
-    let rule = |(index, mut fields): (usize, BTreeMap<String, Names>)| {
+    let to_rule = |(index, mut fields): (usize, BTreeMap<String, Names>)| {
         let (principals, objects) = (fields.remove("principals"), fields.remove(action.objects()));
         match (principals, objects) {
             (Some(principals), Some(objects)) if fields.is_empty() => {
@@ -108,7 +108,7 @@ fn rules(action: Action, list: Value) -> Result<Vec<Rule>, AclsError> {
             _ => Err(AclsError::Fields { action, number: index + 1 }),
         }
     };
-    rules.into_iter().enumerate().map(rule).collect()
+    rules.into_iter().enumerate().map(to_rule).collect()
 }
 
 /// The result of an authorization check.
@@ -149,14 +149,14 @@ impl fmt::Display for AclDecision {
 pub struct AccessDenied {
     pub principal: Option<String>,
     pub object: Option<String>,
-    pub verdict: AclDecision,
+    pub decision: AclDecision,
 }
 
 impl std::error::Error for AccessDenied {}
 
 impl fmt::Display for AccessDenied {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let AccessDenied { principal, object, verdict: AclDecision { action, reason, .. } } = self;
+        let AccessDenied { principal, object, decision: AclDecision { action, reason, .. } } = self;
         f.write_str("Not authorized: ")?;
         match principal {
             Some(principal) => write!(f, "'{principal}'")?,
@@ -195,13 +195,13 @@ impl Acls {
         action: Action,
         object: Option<&str>,
     ) -> Result<(), AccessDenied> {
-        let verdict = self.authorize(principal, action, object);
-        match verdict.is_allowed {
+        let decision = self.authorize(principal, action, object);
+        match decision.is_allowed {
             true => Ok(()),
             false => Err(AccessDenied {
                 principal: principal.map(str::to_owned),
                 object: object.map(str::to_owned),
-                verdict,
+                decision,
             }),
         }
     }
@@ -253,7 +253,11 @@ impl Acls {
             Some((index, _)) if !self.is_administrator(principal) => Err(AccessDenied {
                 principal: principal.map(str::to_owned),
                 object: None,
-                verdict: AclDecision { is_allowed: false, action, reason: Reason::Rule(index + 1) },
+                decision: AclDecision {
+                    is_allowed: false,
+                    action,
+                    reason: Reason::Rule(index + 1),
+                },
             }),
             _ => self.check(principal, action, None),
         }
@@ -289,7 +293,7 @@ impl Acls {
     }
 
     fn is_administrator(&self, principal: Option<&str>) -> bool {
-        self.administrators.matches(principal) && self.administrators.allow()
+        self.administrators.matches(principal) && self.administrators.allows()
     }
 
     fn rules(&self, action: Action) -> &[Rule] {
@@ -343,8 +347,8 @@ mod tests {
                 "run_tasks": [{"principals": {"type": "ANY"}, "users": {"type": "NONE"}}]}"#,
         );
         for action in Action::ALL {
-            let verdict = acls.authorize(Some("ops"), *action, None);
-            assert!(verdict.is_allowed && acls.allow_all(Some("ops"), *action), "{action}");
+            let decision = acls.authorize(Some("ops"), *action, None);
+            assert!(decision.is_allowed && acls.allow_all(Some("ops"), *action), "{action}");
             for other in [Some("bob"), None] {
                 assert!(!acls.allow(other, *action, None), "{action}");
                 assert!(!acls.allow_all(other, *action), "{action}");
@@ -360,10 +364,13 @@ mod tests {
                 "update_quotas": [{"principals": {"values": ["a"]}, "roles": {"values": ["eng", "eng/%"]}},
                                   {"principals": {"values": ["b"]}, "roles": {"values": ["eng/%"]}}]}"#,
         );
-        let may = |principal, role| acls.allow(Some(principal), Action::UpdateQuotas, Some(role));
-        assert!(may("a", "eng") && may("a", "eng/web") && may("a", "eng/web/x"));
-        assert!(!may("a", "engine") && !may("a", "ops"));
-        assert!(may("b", "eng/web") && !may("b", "eng"));
+        let is_allowed =
+            |principal, role| acls.allow(Some(principal), Action::UpdateQuotas, Some(role));
+        assert!(
+            is_allowed("a", "eng") && is_allowed("a", "eng/web") && is_allowed("a", "eng/web/x")
+        );
+        assert!(!is_allowed("a", "engine") && !is_allowed("a", "ops"));
+        assert!(is_allowed("b", "eng/web") && !is_allowed("b", "eng"));
         assert!(!acls.allow(Some("a"), Action::UpdateQuotas, None));
     }
 
@@ -391,7 +398,7 @@ mod tests {
         );
         assert!(acls.allow_all(Some("ops"), Action::ViewTasks));
         let denied = acls.check_all(Some("dev"), Action::ViewTasks).expect_err("denied");
-        assert_eq!(denied.verdict.reason, Reason::Rule(2));
+        assert_eq!(denied.decision.reason, Reason::Rule(2));
     }
 
     #[test]

@@ -47,7 +47,7 @@ impl Names {
         match self {
             Names::Any | Names::None => true,
             Names::Some(names) => {
-                name.is_some_and(|name| names.iter().any(|pattern| is_covered(pattern, name)))
+                name.is_some_and(|name| names.iter().any(|pattern| matches_pattern(pattern, name)))
             }
         }
     }
@@ -61,13 +61,13 @@ impl Names {
     }
 
     /// Returns whether a rule that matches these names allows the action. Only `NONE` denies.
-    pub(crate) fn allow(&self) -> bool {
+    pub(crate) fn allows(&self) -> bool {
         *self != Names::None
     }
 }
 
 /// Matches a name against a pattern. `a/%` matches every role below `a`, but not `a`. Only roles use this suffix.
-fn is_covered(pattern: &str, name: &str) -> bool {
+fn matches_pattern(pattern: &str, name: &str) -> bool {
     match pattern.strip_suffix('%') {
         Some(prefix) if prefix.ends_with('/') => name.starts_with(prefix),
         _ => pattern == name,

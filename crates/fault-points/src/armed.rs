@@ -104,8 +104,10 @@ fn run_triggers(point: usize) {
         match trigger.action {
             Action::Sleep(duration) => std::thread::sleep(duration),
             Action::Kill => {
-                let should_kill =
-                    config.once_file.as_ref().is_none_or(|once| std::fs::remove_file(once).is_ok());
+                let should_kill = config
+                    .once_file
+                    .as_ref()
+                    .is_none_or(|once_file| std::fs::remove_file(once_file).is_ok());
                 if should_kill {
                     // SIGKILL cannot be blocked and ends the whole process.
                     let _ = raise(Signal::SIGKILL);
@@ -131,7 +133,7 @@ fn parse(text: &str) -> Result<Vec<Vec<Trigger>>, String> {
         let triggers = found.ok_or_else(|| format!("unknown fault point '{name}'"))?;
         let (action, nth_hit) = match trigger.split_once('@') {
             Some((action, count)) => {
-                let count = count.parse().ok().filter(|at| *at > 0);
+                let count = count.parse().ok().filter(|count| *count > 0);
                 (
                     action,
                     Some(count.ok_or_else(|| format!("'{part}': the count must be at least 1"))?),

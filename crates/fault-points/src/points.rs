@@ -170,8 +170,11 @@ mod tests {
         assert_eq!(names.len(), POINTS.len());
         for (position, point) in POINTS.iter().enumerate() {
             assert_eq!(index(point.name), position);
-            let part = point.name.split('.').next().unwrap();
-            assert!(["master", "agent", "launcher", "raft", "store"].contains(&part), "{part}");
+            let process = point.name.split('.').next().unwrap();
+            assert!(
+                ["master", "agent", "launcher", "raft", "store"].contains(&process),
+                "{process}"
+            );
             assert!(!point.when.is_empty());
         }
     }

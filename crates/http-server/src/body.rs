@@ -48,7 +48,7 @@ pub enum BodyError {
         "the request body stalled after {received} bytes and was dropped to free memory for other \
          requests; send the request again"
     )]
-    Displaced { received: usize },
+    Evicted { received: usize },
     #[error(transparent)]
     Busy(#[from] BudgetExhausted),
     #[error("the request body could not be read: {0}")]
@@ -60,7 +60,7 @@ impl BodyError {
     pub fn status(&self) -> StatusCode {
         match self {
             BodyError::TooLong { .. } => StatusCode::PAYLOAD_TOO_LARGE,
-            BodyError::TooSlow { .. } | BodyError::Displaced { .. } => StatusCode::REQUEST_TIMEOUT,
+            BodyError::TooSlow { .. } | BodyError::Evicted { .. } => StatusCode::REQUEST_TIMEOUT,
             BodyError::Busy(_) => StatusCode::SERVICE_UNAVAILABLE,
             BodyError::Broken(_) => StatusCode::BAD_REQUEST,
         }
@@ -79,21 +79,21 @@ pub async fn read_body(
     limits: &Limits,
     budget: &Budget,
 ) -> Result<BufferedBody, BodyError> {
-    let announced = headers
+    let content_length = headers
         .get(header::CONTENT_LENGTH)
         .and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
-    if announced.is_some_and(|length| length > limit as u64) {
+    if content_length.is_some_and(|length| length > limit as u64) {
         return Err(BodyError::TooLong { limit });
     }
     let mut partial = PartialBody::new(limits.body, budget.clone());
     let abort_error = |reason, received| match reason {
         AbortReason::Slow => BodyError::TooSlow { received, time: limits.body },
-        AbortReason::Displaced => BodyError::Displaced { received },
+        AbortReason::Evicted => BodyError::Evicted { received },
     };
-    let mut first: Option<Bytes> = None;
+    let mut only_chunk: Option<Bytes> = None;
     let mut buffer = BytesMut::new();
     loop {
-        let received = first.as_ref().map_or(buffer.len(), Bytes::len);
+        let received = only_chunk.as_ref().map_or(buffer.len(), Bytes::len);
         let frame = match body.is_end_stream() {
             // The whole body has arrived, so apply no timeout. This read may still wait, because the connection limits
             // how many responses are prepared at once; see `response_slots`.
@@ -123,15 +123,15 @@ pub async fn read_body(
         }
         partial.grow(length).await?;
         // Most bodies arrive as a single chunk, which need not be copied.
-        match first.take() {
-            None if buffer.is_empty() => first = Some(data),
-            before => {
-                buffer.extend_from_slice(&before.unwrap_or_default());
+        match only_chunk.take() {
+            None if buffer.is_empty() => only_chunk = Some(data),
+            previous_chunk => {
+                buffer.extend_from_slice(&previous_chunk.unwrap_or_default());
                 buffer.extend_from_slice(&data);
             }
         }
     }
-    let bytes = first.unwrap_or_else(|| buffer.freeze());
+    let bytes = only_chunk.unwrap_or_else(|| buffer.freeze());
     Ok(BufferedBody { bytes, charge: Arc::new(partial.into_charge()) })
 }
 
@@ -153,10 +153,10 @@ mod tests {
     fn chunked_body(count: usize) -> Body {
         let chunk = || Ok::<_, std::io::Error>(Frame::data(Bytes::from(vec![b'x'; 1000])));
         let frames = (0..count).map(move |_| chunk());
-        Body::new(http_body_util::StreamBody::new(tokio_stream_of(frames)))
+        Body::new(http_body_util::StreamBody::new(to_stream(frames)))
     }
 
-    fn tokio_stream_of<T>(
+    fn to_stream<T>(
         items: impl Iterator<Item = T> + Unpin,
     ) -> impl futures::Stream<Item = T> + Unpin {
         futures::stream::iter(items)
@@ -196,9 +196,10 @@ mod tests {
         let (headers, limits) = (HeaderMap::new(), Limits::new(8));
         let read = |body| Box::pin(read_body(&headers, body, 1 << 20, &limits, &budget));
         let stalled = || {
-            let begun = Ok::<_, std::io::Error>(Frame::data(Bytes::from(vec![b'x'; 200_000])));
-            let begun = futures::stream::iter([begun]).chain(futures::stream::pending());
-            read(Body::new(http_body_util::StreamBody::new(begun)))
+            let first_frame =
+                Ok::<_, std::io::Error>(Frame::data(Bytes::from(vec![b'x'; 200_000])));
+            let frames = futures::stream::iter([first_frame]).chain(futures::stream::pending());
+            read(Body::new(http_body_util::StreamBody::new(frames)))
         };
         let (mut first, mut second) = (stalled(), stalled());
         assert!(

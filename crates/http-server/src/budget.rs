@@ -50,8 +50,8 @@ pub struct BudgetExhausted {
 }
 
 impl From<BudgetExhausted> for Status {
-    fn from(busy: BudgetExhausted) -> Self {
-        Status::resource_exhausted(busy.to_string())
+    fn from(error: BudgetExhausted) -> Self {
+        Status::resource_exhausted(error.to_string())
     }
 }
 
@@ -72,9 +72,9 @@ impl Budget {
         let pages = u32::try_from(bytes.div_ceil(PAGE)).map_err(|_| exhausted)?;
         let take = || Arc::clone(&self.pages).try_acquire_many_owned(pages);
         let missing = || (pages as usize).saturating_sub(self.pages.available_permits()) * PAGE;
-        let taken =
-            take().or_else(|full| if self.loans.reclaim(missing()) { take() } else { Err(full) });
-        Ok(Charge { bytes, pages: Some(taken.map_err(|_| exhausted)?) })
+        let permit =
+            take().or_else(|error| if self.loans.reclaim(missing()) { take() } else { Err(error) });
+        Ok(Charge { bytes, pages: Some(permit.map_err(|_| exhausted)?) })
     }
 
     /// Lets other requests reclaim the memory of a body that has been waiting for data since `since`. Wakes
@@ -91,7 +91,7 @@ impl Charge {
     }
 
     /// Returns the number of bytes that this charge reserves.
-    pub(crate) fn held(&self) -> usize {
+    pub(crate) fn reserved_bytes(&self) -> usize {
         self.pages.as_ref().map_or(0, |pages| pages.num_permits() * PAGE)
     }
 
@@ -106,11 +106,11 @@ impl Charge {
     ) -> Result<(), BudgetExhausted> {
         if bytes > self.bytes {
             // Double the charge, so that a body with many small chunks is charged only a few times.
-            let larger = bytes.max(2 * self.bytes);
+            let new_bytes = bytes.max(2 * self.bytes);
             let deadline = Instant::now() + MAX_WAIT;
             *self = loop {
-                let may_wait = larger <= budget.bytes && Instant::now() < deadline;
-                match budget.charge(larger) {
+                let may_wait = new_bytes <= budget.bytes && Instant::now() < deadline;
+                match budget.charge(new_bytes) {
                     Err(_) if may_wait => sleep(RETRY_INTERVAL).await,
                     charge => break charge?,
                 }
@@ -130,12 +130,12 @@ mod tests {
         let first = budget.charge(700_000).expect("room");
         let error = budget.charge(700_000).expect_err("the charge should exceed the budget");
         assert!(error.to_string().contains("1048576 bytes"), "{error}");
-        let mut free = budget.charge(FREE_BYTES).expect("free");
-        free.grow(&budget, FREE_BYTES + 1).await.expect("a small charge fits");
-        free.grow(&budget, 1_000_000).await.expect_err("a large charge should not fit");
+        let mut small_charge = budget.charge(FREE_BYTES).expect("free");
+        small_charge.grow(&budget, FREE_BYTES + 1).await.expect("a small charge fits");
+        small_charge.grow(&budget, 1_000_000).await.expect_err("a large charge should not fit");
         drop(first);
-        free.grow(&budget, 500_000).await.expect("room");
-        drop(free);
+        small_charge.grow(&budget, 500_000).await.expect("room");
+        drop(small_charge);
         budget.charge(1024 * 1024).expect("the whole budget is free");
         budget.charge(usize::MAX).expect_err("the charge should exceed the whole budget");
     }

@@ -23,9 +23,9 @@ use tokio_util::sync::PollSemaphore;
 /// A connection counts as busy if its last poll took at least this long. A single typical request takes less.
 ///
 /// Connections between masters never count as busy.
-const LONG_TURN: Duration = Duration::from_micros(200);
+const LONG_POLL: Duration = Duration::from_micros(200);
 
-/// Total duration of long polls (see `LONG_TURN`) that may run back to back before every poll needs a permit.
+/// Total duration of long polls (see `LONG_POLL`) that may run back to back before every poll needs a permit.
 const BURST: Duration = Duration::from_millis(25);
 
 static BURSTS: LazyLock<Bursts> = LazyLock::new(Bursts::new);
@@ -48,9 +48,9 @@ impl Bursts {
         Bursts { start: Instant::now(), empty_at_ns: AtomicU64::new(0) }
     }
 
-    fn record(&self, now: Instant, poll: Duration) {
+    fn record(&self, now: Instant, poll_duration: Duration) {
         self.empty_at_ns.fetch_max(nanoseconds(now - self.start), Ordering::Relaxed);
-        self.empty_at_ns.fetch_add(nanoseconds(2 * poll.min(BURST)), Ordering::Relaxed);
+        self.empty_at_ns.fetch_add(nanoseconds(2 * poll_duration.min(BURST)), Ordering::Relaxed);
     }
 
     fn is_full(&self, now: Instant) -> bool {
@@ -81,9 +81,9 @@ impl Priority {
     }
 }
 
-/// Polls `serving`, the future of a connection, so that busy connections cannot occupy all runtime threads. After a
-/// poll of at least [`LONG_TURN`], the next poll needs a permit from a semaphore that all connections share. During a
-/// burst of long polls, every poll needs a permit.
+/// Polls `serving`, the future of a connection, so that busy connections cannot occupy all runtime threads.
+/// After a poll of at least [`LONG_POLL`], the next poll needs a permit from a semaphore that all connections
+/// share. During a burst of long polls, every poll needs a permit.
 pub(crate) async fn share_threads<F: Future + Unpin>(
     mut serving: F,
     priority: Priority,
@@ -100,7 +100,7 @@ pub(crate) async fn share_threads<F: Future + Unpin>(
         let began = Instant::now();
         let polled = Pin::new(&mut serving).poll(context);
         let ended = Instant::now();
-        let was_long = ended - began >= LONG_TURN;
+        let was_long = ended - began >= LONG_POLL;
         needs_permit = was_long && !priority.is_raised();
         if needs_permit && permit.is_none() {
             BURSTS.record(ended, ended - began);
@@ -130,15 +130,15 @@ mod tests {
 
     #[test]
     fn busy_connections_delay_other_tasks_by_few_polls() {
-        const TURNS: usize = 20;
-        static BUSY_TURNS: AtomicUsize = AtomicUsize::new(0);
+        const POLLS: usize = 20;
+        static BUSY_POLLS: AtomicUsize = AtomicUsize::new(0);
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-        let turns = runtime.block_on(async {
+        let polls = runtime.block_on(async {
             for _ in 0..100 {
                 let busy = poll_fn(|context| {
                     let began = Instant::now();
-                    while began.elapsed() < 2 * LONG_TURN {}
-                    BUSY_TURNS.fetch_add(1, Ordering::Relaxed);
+                    while began.elapsed() < 2 * LONG_POLL {}
+                    BUSY_POLLS.fetch_add(1, Ordering::Relaxed);
                     context.waker().wake_by_ref();
                     Poll::<()>::Pending
                 });
@@ -147,43 +147,43 @@ mod tests {
             // This task starts only after every connection was polled once. Those first polls may not be throttled, so
             // they must not be counted.
             let other = tokio::spawn(async {
-                let before = BUSY_TURNS.load(Ordering::Relaxed);
-                let mut turns = 0;
+                let before = BUSY_POLLS.load(Ordering::Relaxed);
+                let mut polls = 0;
                 poll_fn(|context| {
-                    turns += 1;
+                    polls += 1;
                     context.waker().wake_by_ref();
-                    if turns > TURNS { Poll::Ready(()) } else { Poll::Pending }
+                    if polls > POLLS { Poll::Ready(()) } else { Poll::Pending }
                 })
                 .await;
-                BUSY_TURNS.load(Ordering::Relaxed) - before
+                BUSY_POLLS.load(Ordering::Relaxed) - before
             });
             other.await.expect("ends")
         });
         let threads = available_parallelism().map_or(1, usize::from);
-        assert!(turns <= TURNS * (threads + 1), "{turns} turns of busy connections");
+        assert!(polls <= POLLS * (threads + 1), "{polls} turns of busy connections");
     }
 
     /// Regression test: 1500 simultaneous TLS handshakes kept a leader from its heartbeats until it was deposed.
     #[test]
     fn connections_that_become_busy_together_delay_other_tasks_by_few_polls() {
         const CONNECTIONS: usize = 1000;
-        static BUSY_TURNS: AtomicUsize = AtomicUsize::new(0);
+        static BUSY_POLLS: AtomicUsize = AtomicUsize::new(0);
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-        let turns = runtime.block_on(async {
+        let polls = runtime.block_on(async {
             let handshake = |_: &mut std::task::Context<'_>| {
                 let began = Instant::now();
-                while began.elapsed() < 5 * LONG_TURN {}
-                BUSY_TURNS.fetch_add(1, Ordering::Relaxed);
+                while began.elapsed() < 5 * LONG_POLL {}
+                BUSY_POLLS.fetch_add(1, Ordering::Relaxed);
                 Poll::Ready(())
             };
             let spawn = |_| tokio::spawn(share_threads(poll_fn(handshake), Priority::default()));
             let connections = Vec::from_iter((0..CONNECTIONS).map(spawn));
-            let turns = tokio::spawn(async { BUSY_TURNS.load(Ordering::Relaxed) }).await;
+            let polls = tokio::spawn(async { BUSY_POLLS.load(Ordering::Relaxed) }).await;
             for connection in connections {
                 connection.await.expect("every connection should get its turn");
             }
-            turns.expect("ends")
+            polls.expect("ends")
         });
-        assert!(turns < CONNECTIONS / 2, "{turns} turns of busy connections");
+        assert!(polls < CONNECTIONS / 2, "{polls} turns of busy connections");
     }
 }

@@ -21,7 +21,7 @@ impl<K: Ord> ClientSemaphores<K> {
     }
 
     /// Returns the client's semaphore, which is created on first use.
-    pub fn of(&self, client: K) -> Arc<Semaphore> {
+    pub fn for_client(&self, client: K) -> Arc<Semaphore> {
         let mut by_client = lock(&self.by_client);
         if !by_client.contains_key(&client) {
             // Limit the table's size: drop the semaphores that are neither held nor awaited.

@@ -23,7 +23,7 @@ use crate::unread_data::UnreadData;
 use crate::unread_responses::{ConnectionMemory, MemoryGauge};
 
 /// Start of the HTTP/2 preface; long enough to detect the protocol.
-const HTTP2: &[u8] = b"PRI * H";
+const HTTP2_PREFIX: &[u8] = b"PRI * H";
 
 /// An incomplete request of up to this many bytes does not count against the memory limit. hyper's buffer has this size
 /// even for a typical request.
@@ -34,7 +34,7 @@ const FREE_HEAD_BYTES: usize = 16 * 1024;
 const HPACK_BYTES_MAX: usize = 4 << 20;
 
 /// Response to an HTTP/1.1 request that times out.
-const TIMEOUT: &[u8] = b"HTTP/1.1 408 Request Timeout\r\nConnection: close\r\n\
+const TIMEOUT_RESPONSE: &[u8] = b"HTTP/1.1 408 Request Timeout\r\nConnection: close\r\n\
     Content-Type: text/plain; charset=utf-8\r\nContent-Length: 36\r\n\r\n\
     the request took too long to arrive\n";
 
@@ -46,17 +46,17 @@ pub(crate) struct Connection {
     stream: ClientStream,
     limits: Limits,
     permit: Arc<ConnectionPermit>,
-    reading: ReadState,
+    read_state: ReadState,
     control_frames: ControlFrames,
     request_frames: RequestFrames,
     pacer: StreamPacer,
     read_deadline: Deadline,
     write_deadline: Deadline,
     /// Memory held by an incomplete request.
-    incomplete: MemoryGauge,
+    incomplete_gauge: MemoryGauge,
     /// Received bytes that the HPACK table may keep in memory, and the gauge that counts them.
     hpack_bytes: usize,
-    hpack: MemoryGauge,
+    hpack_gauge: MemoryGauge,
 }
 
 #[derive(Debug)]
@@ -65,7 +65,7 @@ struct ReadState {
     /// request's headers.
     head_bytes: usize,
     /// The first bytes of the connection, used to detect the protocol.
-    prefix: [u8; HTTP2.len()],
+    prefix: [u8; HTTP2_PREFIX.len()],
     prefix_length: usize,
     /// The connection's request count when the idle timeout was last started. If the count has grown and no request is
     /// in progress, the connection has become idle again, and the idle timeout restarts.
@@ -108,8 +108,12 @@ impl Connection {
         memory: Arc<ConnectionMemory>,
         unread_data: Arc<UnreadData>,
     ) -> Connection {
-        let reading =
-            ReadState { head_bytes: 0, prefix: [0; HTTP2.len()], prefix_length: 0, requests: 0 };
+        let read_state = ReadState {
+            head_bytes: 0,
+            prefix: [0; HTTP2_PREFIX.len()],
+            prefix_length: 0,
+            requests: 0,
+        };
         let mut read_deadline = Deadline::default();
         let now = Instant::now();
         read_deadline.start(now + limits.head);
@@ -117,15 +121,15 @@ impl Connection {
             stream,
             limits,
             permit,
-            reading,
+            read_state,
             control_frames: ControlFrames::new(now),
             request_frames: RequestFrames::new(unread_data),
             pacer: StreamPacer::default(),
             read_deadline,
             write_deadline: Deadline::default(),
-            incomplete: MemoryGauge::new(Arc::clone(&memory), FREE_HEAD_BYTES),
+            incomplete_gauge: MemoryGauge::new(Arc::clone(&memory), FREE_HEAD_BYTES),
             hpack_bytes: 0,
-            hpack: MemoryGauge::new(memory, FREE_HEAD_BYTES),
+            hpack_gauge: MemoryGauge::new(memory, FREE_HEAD_BYTES),
         }
     }
 
@@ -134,22 +138,23 @@ impl Connection {
     /// large requests that they never finish.
     fn count_incomplete(&self, spare_bytes: usize) {
         let is_head = !self.permit.is_busy() && !self.is_http2();
-        self.incomplete.set(spare_bytes + if is_head { self.reading.head_bytes } else { 0 });
+        self.incomplete_gauge
+            .set(spare_bytes + if is_head { self.read_state.head_bytes } else { 0 });
     }
 
     /// Counts what the HPACK table of an unauthenticated peer may keep in memory. The estimate is far too high for
     /// ordinary clients, so authenticated peers are exempt.
     fn count_hpack(&mut self, received: usize) {
         self.hpack_bytes = (self.hpack_bytes + received).min(HPACK_BYTES_MAX);
-        self.hpack.set(if self.permit.is_unauthenticated() { self.hpack_bytes } else { 0 });
+        self.hpack_gauge.set(if self.permit.is_unauthenticated() { self.hpack_bytes } else { 0 });
     }
 
     fn is_http2(&self) -> bool {
-        self.reading.prefix_length == HTTP2.len() && self.may_be_http2()
+        self.read_state.prefix_length == HTTP2_PREFIX.len() && self.may_be_http2()
     }
 
     fn may_be_http2(&self) -> bool {
-        HTTP2.starts_with(&self.reading.prefix[..self.reading.prefix_length])
+        HTTP2_PREFIX.starts_with(&self.read_state.prefix[..self.read_state.prefix_length])
     }
 
     /// Updates the read timeout: stops it while a request is in progress, and starts the idle timeout once all requests
@@ -158,18 +163,18 @@ impl Connection {
         let requests = self.permit.requests();
         if self.permit.is_busy() {
             self.read_deadline.stop();
-        } else if self.reading.requests != requests {
-            self.reading.requests = requests;
-            self.reading.head_bytes = 0;
+        } else if self.read_state.requests != requests {
+            self.read_state.requests = requests;
+            self.read_state.head_bytes = 0;
             self.read_deadline.start(Instant::now() + self.limits.idle);
         }
     }
 
     fn time_out(&mut self, context: &mut Context<'_>, message: &'static str) -> io::Error {
-        self.permit.limiter().count_overdue();
-        if self.reading.head_bytes > 0 && !self.is_http2() && !self.permit.is_busy() {
+        self.permit.limiter().count_timed_out();
+        if self.read_state.head_bytes > 0 && !self.is_http2() && !self.permit.is_busy() {
             // Best effort. No response is in progress, so this write cannot corrupt a response.
-            let _ = Pin::new(&mut self.stream).poll_write(context, TIMEOUT);
+            let _ = Pin::new(&mut self.stream).poll_write(context, TIMEOUT_RESPONSE);
         }
         io::Error::new(io::ErrorKind::TimedOut, message)
     }
@@ -190,38 +195,38 @@ impl AsyncRead for Connection {
         }
         ready!(this.permit.poll_may_read(context));
         let before = buffer.filled().len();
-        let read = match ready!(this.pacer.poll_held(context, buffer)) {
+        let result = match ready!(this.pacer.poll_held(context, buffer)) {
             true => Poll::Ready(Ok(())),
             false => Pin::new(&mut this.stream).poll_read(context, buffer),
         };
-        let new = buffer.filled().get(before..).unwrap_or_default();
-        if new.is_empty() {
-            if read.is_pending() {
+        let received = buffer.filled().get(before..).unwrap_or_default();
+        if received.is_empty() {
+            if result.is_pending() {
                 this.pacer.pause();
                 this.count_incomplete(buffer.remaining());
             }
-            return read;
+            return result;
         }
-        let reading = &mut this.reading;
-        let prefix_bytes = new.len().min(HTTP2.len() - reading.prefix_length);
-        reading.prefix[reading.prefix_length..][..prefix_bytes]
-            .copy_from_slice(&new[..prefix_bytes]);
-        reading.prefix_length += prefix_bytes;
+        let read_state = &mut this.read_state;
+        let prefix_bytes = received.len().min(HTTP2_PREFIX.len() - read_state.prefix_length);
+        read_state.prefix[read_state.prefix_length..][..prefix_bytes]
+            .copy_from_slice(&received[..prefix_bytes]);
+        read_state.prefix_length += prefix_bytes;
         if this.may_be_http2() {
             this.pacer.limit(buffer, before);
         }
-        let (new, reading) = (&buffer.filled()[before..], &mut this.reading);
-        let is_first_read = reading.head_bytes == 0;
-        reading.head_bytes = reading.head_bytes.saturating_add(new.len());
-        if this.may_be_http2() && this.control_frames.received(Instant::now(), new) {
-            this.permit.limiter().count_overdue();
+        let (received, read_state) = (&buffer.filled()[before..], &mut this.read_state);
+        let is_first_read = read_state.head_bytes == 0;
+        read_state.head_bytes = read_state.head_bytes.saturating_add(received.len());
+        if this.may_be_http2() && this.control_frames.received(Instant::now(), received) {
+            this.permit.limiter().count_timed_out();
             return Poll::Ready(Err(io::Error::other(
                 "the peer sent too many HTTP/2 control frames, such as pings",
             )));
         }
         if this.may_be_http2() {
-            this.request_frames.received(new)?;
-            this.count_hpack(new.len());
+            this.request_frames.received(received)?;
+            this.count_hpack(received.len());
         }
         // Start the header timeout when the next HTTP/1.1 request begins to arrive. On HTTP/2, new bytes need not
         // belong to a request: they may acknowledge a ping, for example.
@@ -229,14 +234,14 @@ impl AsyncRead for Connection {
         if starts_request && !this.permit.is_busy() {
             this.read_deadline.start(Instant::now() + this.limits.head);
         }
-        read
+        result
     }
 }
 
 impl Connection {
     fn count_sent(&mut self, result: &Poll<io::Result<usize>>) {
         if let Poll::Ready(Ok(bytes)) = result {
-            self.control_frames.sent(*bytes);
+            self.control_frames.record_sent(*bytes);
         }
     }
 
@@ -254,7 +259,7 @@ impl Connection {
             self.write_deadline.start(Instant::now() + self.limits.peer);
         }
         if self.write_deadline.poll(context).is_ready() {
-            self.permit.limiter().count_overdue();
+            self.permit.limiter().count_timed_out();
             let error = io::Error::new(
                 io::ErrorKind::TimedOut,
                 "write timed out: the peer stopped reading from the connection",
@@ -320,8 +325,9 @@ mod tests {
         let (memory, permit) =
             (UnreadResponses::new(limits.unread).connection(), limiter.admit().unwrap());
         let stream = MeteredSocket::new(stream, Arc::clone(&permit), Arc::clone(&memory));
-        let data = UnreadData::new(Arc::clone(&memory));
-        let mut connection = Connection::new(Either::Left(stream), limits, permit, memory, data);
+        let unread_data = UnreadData::new(Arc::clone(&memory));
+        let mut connection =
+            Connection::new(Either::Left(stream), limits, permit, memory, unread_data);
         // This test does not set `TCP_USER_TIMEOUT`, so the error must come from the write timeout of `Connection` and
         // not from the kernel.
         let error = loop {
@@ -335,7 +341,7 @@ mod tests {
             error.to_string(),
             "write timed out: the peer stopped reading from the connection"
         );
-        assert_eq!(limiter.overdue(), 1);
+        assert_eq!(limiter.timed_out(), 1);
         drop(peer);
     }
 }

@@ -40,9 +40,9 @@ struct Shared {
 struct Table {
     eviction_queue: EvictionQueue,
     shares: Shares,
-    reported_limit: Option<Instant>,
-    reported_failure: Option<Instant>,
-    reported_refusal: Option<Instant>,
+    limit_logged_at: Option<Instant>,
+    failure_logged_at: Option<Instant>,
+    refusal_logged_at: Option<Instant>,
 }
 
 impl ConnectionLimiter {
@@ -75,12 +75,12 @@ impl ConnectionLimiter {
     }
 
     /// Returns the number of evicted connections.
-    pub fn displaced(&self) -> u64 {
+    pub fn evicted(&self) -> u64 {
         self.shared.evicted.load(Ordering::Relaxed)
     }
 
     /// Returns the number of connections closed for a timeout or a flood of control frames.
-    pub fn overdue(&self) -> u64 {
+    pub fn timed_out(&self) -> u64 {
         self.shared.timed_out.load(Ordering::Relaxed)
     }
 
@@ -115,20 +115,21 @@ impl ConnectionLimiter {
     /// would evict the previous new connection in the middle of its TLS handshake.
     fn choose_victim(&self) -> Option<Arc<Notify>> {
         let limit = self.shared.limit;
-        if self.eviction_queue(|queue| queue.has_unauthenticated(limit / PROTECTED_SHARE)) {
+        if self.with_eviction_queue(|queue| queue.has_unauthenticated(limit / PROTECTED_SHARE)) {
             return None;
         }
-        let idle = self.eviction_queue(EvictionQueue::take_idle);
-        idle.or_else(|| self.shares(|shares| shares.take_from_largest(limit / 2)))
+        let idle = self.with_eviction_queue(EvictionQueue::take_idle);
+        idle.or_else(|| self.with_shares(|shares| shares.take_from_largest(limit / 2)))
     }
 
     /// Tells one connection to close, to make room for a new connection. Returns `false` if no connection may be
     /// closed.
     pub(crate) fn evict(&self) -> bool {
         let victim = self.choose_victim();
-        let victim = victim.or_else(|| self.eviction_queue(EvictionQueue::take_first));
+        let victim = victim.or_else(|| self.with_eviction_queue(EvictionQueue::take_first));
         let protected = (self.shared.limit / PROTECTED_SHARE).max(1);
-        let victim = victim.or_else(|| self.shares(|shares| shares.take_from_largest(protected)));
+        let victim =
+            victim.or_else(|| self.with_shares(|shares| shares.take_from_largest(protected)));
         let Some(eviction) = victim else { return false };
         eviction.notify_one();
         self.shared.evicted.fetch_add(1, Ordering::Relaxed);
@@ -136,7 +137,7 @@ impl ConnectionLimiter {
         true
     }
 
-    pub(crate) fn count_overdue(&self) {
+    pub(crate) fn count_timed_out(&self) {
         self.shared.timed_out.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -144,12 +145,12 @@ impl ConnectionLimiter {
     pub(crate) fn report_failure(&self, error: &io::Error) {
         let now = Instant::now();
         let mut table = self.table();
-        if is_due(table.reported_failure, now) {
-            table.reported_failure = Some(now);
+        if is_due(table.failure_logged_at, now) {
+            table.failure_logged_at = Some(now);
             tracing::warn!(
                 %error,
                 open = self.open(),
-                evicted_connections = self.displaced(),
+                evicted_connections = self.evicted(),
                 "cannot accept connections for lack of file descriptors or memory; closing idle \
                  connections while new connections wait; raise the limit of open files (ulimit \
                  -n) to allow more connections"
@@ -161,8 +162,8 @@ impl ConnectionLimiter {
     pub(crate) fn report_refusal(&self, refusal: &PageError) {
         let now = Instant::now();
         let mut table = self.table();
-        if is_due(table.reported_refusal, now) {
-            table.reported_refusal = Some(now);
+        if is_due(table.refusal_logged_at, now) {
+            table.refusal_logged_at = Some(now);
             tracing::warn!(
                 %refusal,
                 "refused a request that a web page of another site may have sent"
@@ -174,12 +175,12 @@ impl ConnectionLimiter {
     fn report_limit(&self) {
         let now = Instant::now();
         let mut table = self.table();
-        if is_due(table.reported_limit, now) {
-            table.reported_limit = Some(now);
+        if is_due(table.limit_logged_at, now) {
+            table.limit_logged_at = Some(now);
             tracing::warn!(
                 limit = self.shared.limit,
                 refused = self.refused(),
-                evicted_connections = self.displaced(),
+                evicted_connections = self.evicted(),
                 "too many connections: closing idle connections, and unauthenticated connections \
                  if authentication is required; new connections are refused if none can be closed; \
                  raise the limit of open files (ulimit -n)"
@@ -191,14 +192,14 @@ impl ConnectionLimiter {
         self.shared.needs_authentication
     }
 
-    /// Runs `act` with the eviction queue locked.
-    pub(crate) fn eviction_queue<T>(&self, act: impl FnOnce(&mut EvictionQueue) -> T) -> T {
-        act(&mut self.table().eviction_queue)
+    /// Runs `action` with the eviction queue locked.
+    pub(crate) fn with_eviction_queue<T>(&self, action: impl FnOnce(&mut EvictionQueue) -> T) -> T {
+        action(&mut self.table().eviction_queue)
     }
 
-    /// Locks the table of connections per principal, and runs `act` on it.
-    pub(crate) fn shares<T>(&self, act: impl FnOnce(&mut Shares) -> T) -> T {
-        act(&mut self.table().shares)
+    /// Locks the table of connections per principal, and runs `action` on it.
+    pub(crate) fn with_shares<T>(&self, action: impl FnOnce(&mut Shares) -> T) -> T {
+        action(&mut self.table().shares)
     }
 
     /// Counts a connection as closed.
@@ -238,21 +239,21 @@ mod tests {
         let limiter = ConnectionLimiter::new(3, false);
         let [a, b, c] = [(); 3].map(|()| limiter.admit().expect("room"));
         // `a` is busy, and `b` became idle after `c`.
-        let busy = a.request();
-        drop(b.request());
+        let busy = a.begin_request();
+        drop(b.begin_request());
         let d = limiter.admit().expect("admitted by evicting c");
         assert_eq!([&a, &b, &c].map(|permit| is_evicted(permit)), [false, false, true]);
         drop(c);
-        assert_eq!((limiter.open(), limiter.displaced(), limiter.refused()), (3, 1, 0));
-        let others = [b.request(), d.request()];
+        assert_eq!((limiter.open(), limiter.evicted(), limiter.refused()), (3, 1, 0));
+        let others = [b.begin_request(), d.begin_request()];
         assert!(limiter.admit().is_none(), "no connection is idle, so none can be evicted");
-        assert_eq!((limiter.open(), limiter.displaced(), limiter.refused()), (3, 1, 1));
+        assert_eq!((limiter.open(), limiter.evicted(), limiter.refused()), (3, 1, 1));
         drop(busy);
         let e = limiter.admit().expect("admitted by evicting a");
         assert!(is_evicted(&a));
         drop((others, a, b, d, e));
         assert_eq!(limiter.open(), 0);
-        assert!(limiter.eviction_queue(|eviction_queue| eviction_queue.is_empty()));
+        assert!(limiter.with_eviction_queue(|eviction_queue| eviction_queue.is_empty()));
     }
 
     #[test]
@@ -260,7 +261,7 @@ mod tests {
         let limiter = ConnectionLimiter::new(1, false);
         let permit = limiter.admit().expect("room");
         assert_eq!(permit.requests(), 0);
-        let (first, second) = (permit.request(), permit.request());
+        let (first, second) = (permit.begin_request(), permit.begin_request());
         drop(first);
         assert!(permit.is_busy());
         assert!(limiter.admit().is_none());
@@ -276,9 +277,9 @@ mod tests {
         let greedy = [(); 64].map(|()| limiter.admit().expect("room"));
         let _requests = greedy.each_ref().map(|permit| {
             let mut extensions = http::Extensions::new();
-            extensions.insert(permit.authenticated());
+            extensions.insert(permit.principal());
             ConnectionPrincipal::record(&extensions, "guest");
-            permit.request()
+            permit.begin_request()
         });
         let newcomers = [(); 4].map(|()| limiter.admit().expect("admitted by eviction"));
         assert!(!newcomers.iter().any(|newcomer| is_evicted(newcomer)));
@@ -292,26 +293,26 @@ mod tests {
         let [idle, anonymous, streaming] = [(); 3].map(|()| limiter.admit().expect("room"));
         let authenticate = |permit: &ConnectionPermit| {
             let mut extensions = http::Extensions::new();
-            extensions.insert(permit.authenticated());
+            extensions.insert(permit.principal());
             ConnectionPrincipal::record(&extensions, "ann");
         };
-        let requests = [&idle, &anonymous, &streaming].map(ConnectionPermit::request);
+        let requests = [&idle, &anonymous, &streaming].map(ConnectionPermit::begin_request);
         authenticate(&idle);
         authenticate(&streaming);
-        let [request, endless, stream] = requests;
+        let [request, anonymous_request, stream] = requests;
         drop(request);
         let newcomer =
             limiter.admit().expect("admitted by evicting the unauthenticated connection");
         let all = [&idle, &anonymous, &streaming, &newcomer];
         assert_eq!(all.map(|permit| is_evicted(permit)), [false, true, false, false]);
         assert!(anonymous.is_evictable() && !streaming.is_evictable());
-        drop((endless, anonymous));
+        drop((anonymous_request, anonymous));
         authenticate(&newcomer);
-        let busy = newcomer.request();
+        let busy = newcomer.begin_request();
         let last = limiter.admit().expect("admitted by evicting the idle connection");
         assert!(is_evicted(&idle) && idle.is_evictable());
         drop((stream, busy, idle, streaming, newcomer, last));
         assert_eq!(limiter.open(), 0);
-        assert!(limiter.eviction_queue(|eviction_queue| eviction_queue.is_empty()));
+        assert!(limiter.with_eviction_queue(|eviction_queue| eviction_queue.is_empty()));
     }
 }

@@ -22,14 +22,14 @@ pub(crate) struct ConnectionPermit {
     /// This connection's key in [`Shares`](crate::shares::Shares), the table of connections by principal. `None` if
     /// authentication is not required.
     share_key: Option<u64>,
-    authenticated: ConnectionPrincipal,
+    principal: ConnectionPrincipal,
     activity: Mutex<Activity>,
 }
 
 #[derive(Debug)]
 struct Activity {
     /// Number of requests whose response has not been sent in full.
-    busy: usize,
+    open_requests: usize,
     /// This connection's key in the queue of connections that may be closed at the connection limit (the eviction
     /// queue). `None` while this connection is not in that queue.
     eviction_key: Option<u64>,
@@ -42,14 +42,14 @@ struct Activity {
 
 impl ConnectionPermit {
     pub(crate) fn new(limiter: ConnectionLimiter) -> Arc<ConnectionPermit> {
-        let (eviction, authenticated) = (Arc::new(Notify::new()), ConnectionPrincipal::default());
+        let (eviction, principal) = (Arc::new(Notify::new()), ConnectionPrincipal::default());
         let eviction_key =
-            limiter.eviction_queue(|eviction_queue| match limiter.needs_authentication() {
-                true => eviction_queue.add_unauthenticated(&authenticated, &eviction),
+            limiter.with_eviction_queue(|eviction_queue| match limiter.needs_authentication() {
+                true => eviction_queue.add_unauthenticated(&principal, &eviction),
                 false => eviction_queue.add_idle(&eviction),
             });
         let activity = Mutex::new(Activity {
-            busy: 0,
+            open_requests: 0,
             eviction_key: Some(eviction_key),
             requests: 0,
             reader: None,
@@ -57,8 +57,8 @@ impl ConnectionPermit {
         let close = Arc::new(Notify::new());
         let share_key = limiter
             .needs_authentication()
-            .then(|| limiter.shares(|shares| shares.add(&authenticated, &close)));
-        Arc::new(ConnectionPermit { limiter, eviction, close, share_key, authenticated, activity })
+            .then(|| limiter.with_shares(|shares| shares.add(&principal, &close)));
+        Arc::new(ConnectionPermit { limiter, eviction, close, share_key, principal, activity })
     }
 
     /// Resolves when this connection is evicted.
@@ -72,9 +72,9 @@ impl ConnectionPermit {
     }
 
     /// Registers a request, which is active until the guard is dropped.
-    pub(crate) fn request(self: &Arc<Self>) -> BusyGuard {
+    pub(crate) fn begin_request(self: &Arc<Self>) -> BusyGuard {
         let mut activity = self.activity();
-        activity.busy += 1;
+        activity.open_requests += 1;
         activity.requests += 1;
         if !self.is_unauthenticated() {
             self.leave_eviction_queue(&mut activity);
@@ -88,7 +88,7 @@ impl ConnectionPermit {
     pub(crate) fn poll_may_read(&self, context: &mut Context<'_>) -> Poll<()> {
         if self.is_unauthenticated() {
             let mut activity = self.activity();
-            if activity.busy >= UNAUTHENTICATED_OPEN_MAX {
+            if activity.open_requests >= UNAUTHENTICATED_OPEN_MAX {
                 activity.reader = Some(context.waker().clone());
                 return Poll::Pending;
             }
@@ -97,7 +97,7 @@ impl ConnectionPermit {
     }
 
     pub(crate) fn is_busy(&self) -> bool {
-        self.activity().busy > 0
+        self.activity().open_requests > 0
     }
 
     /// Returns whether this connection may be closed to make room for a new connection: it is idle or unauthenticated.
@@ -107,12 +107,12 @@ impl ConnectionPermit {
 
     /// Returns whether authentication is required and no caller has authenticated on this connection.
     pub(crate) fn is_unauthenticated(&self) -> bool {
-        self.limiter.needs_authentication() && !self.authenticated.is_recorded()
+        self.limiter.needs_authentication() && !self.principal.is_recorded()
     }
 
     /// Returns the request extension in which successful authentication is recorded.
-    pub(crate) fn authenticated(&self) -> ConnectionPrincipal {
-        self.authenticated.clone()
+    pub(crate) fn principal(&self) -> ConnectionPrincipal {
+        self.principal.clone()
     }
 
     /// Returns the number of requests received so far.
@@ -127,7 +127,7 @@ impl ConnectionPermit {
     /// Removes this connection from the eviction queue.
     fn leave_eviction_queue(&self, activity: &mut Activity) {
         if let Some(key) = activity.eviction_key.take() {
-            self.limiter.eviction_queue(|eviction_queue| eviction_queue.remove(key));
+            self.limiter.with_eviction_queue(|eviction_queue| eviction_queue.remove(key));
         }
     }
 
@@ -135,8 +135,9 @@ impl ConnectionPermit {
     /// closes idle connections when it reaches its connection limit.
     fn mark_idle(&self, activity: &mut Activity) {
         self.leave_eviction_queue(activity);
-        let eviction_key =
-            self.limiter.eviction_queue(|eviction_queue| eviction_queue.add_idle(&self.eviction));
+        let eviction_key = self
+            .limiter
+            .with_eviction_queue(|eviction_queue| eviction_queue.add_idle(&self.eviction));
         activity.eviction_key = Some(eviction_key);
     }
 
@@ -149,7 +150,7 @@ impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.leave_eviction_queue(&mut self.activity());
         if let Some(key) = self.share_key {
-            self.limiter.shares(|shares| shares.remove(key, &self.authenticated));
+            self.limiter.with_shares(|shares| shares.remove(key, &self.principal));
         }
         self.limiter.count_closed();
     }
@@ -164,11 +165,11 @@ pub(crate) struct BusyGuard {
 impl Drop for BusyGuard {
     fn drop(&mut self) {
         let mut activity = self.permit.activity();
-        activity.busy -= 1;
+        activity.open_requests -= 1;
         if let Some(reader) = activity.reader.take() {
             reader.wake();
         }
-        if activity.busy == 0 && !self.permit.is_unauthenticated() {
+        if activity.open_requests == 0 && !self.permit.is_unauthenticated() {
             self.permit.mark_idle(&mut activity);
         }
     }

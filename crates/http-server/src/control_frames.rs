@@ -29,7 +29,7 @@ const BYTES_PER_FRAME: u64 = 64;
 const BYTES_PER_UPDATE: u64 = 8;
 
 /// Maximum allowance, in control frames, that a peer can accumulate and then spend in one burst.
-const SAVED_MAX: u64 = 10_000;
+const ALLOWANCE_MAX: u64 = 10_000;
 
 /// Number of WINDOW_UPDATE frames per request that do not count against the peer's rate limit for control frames.
 const UPDATES_PER_REQUEST: u64 = 2;
@@ -38,14 +38,14 @@ const UPDATES_PER_REQUEST: u64 = 2;
 #[derive(Debug)]
 pub(crate) struct ControlFrames {
     scanner: FrameScanner,
-    allowed: u64,
-    /// Number of WINDOW_UPDATE frames that the peer may still send for free. Further updates count against `allowed`,
-    /// like other control frames.
-    allowed_updates: u64,
-    /// Bytes sent to the peer that have not raised `allowed` yet. The peer earns one more control frame for every
-    /// [`BYTES_PER_FRAME`] bytes.
-    sent: u64,
-    /// The time of the last refill of `allowed`. The next refill adds [`EVENTS_PER_SECOND_MAX`] control frames for each
+    allowance: u64,
+    /// Number of WINDOW_UPDATE frames that the peer may still send for free. Further updates count against
+    /// `allowance`, like other control frames.
+    update_allowance: u64,
+    /// Bytes sent to the peer that have not raised `allowance` yet. The peer earns one more control frame for
+    /// every [`BYTES_PER_FRAME`] bytes.
+    sent_bytes: u64,
+    /// The time of the last refill of `allowance`. The next refill adds [`PER_SECOND`] control frames for each
     /// full second since then.
     refilled_at: Instant,
 }
@@ -54,17 +54,17 @@ impl ControlFrames {
     pub(crate) fn new(now: Instant) -> Self {
         ControlFrames {
             scanner: FrameScanner::default(),
-            allowed: BURST,
-            allowed_updates: 0,
-            sent: 0,
+            allowance: BURST,
+            update_allowance: 0,
+            sent_bytes: 0,
             refilled_at: now,
         }
     }
 
     /// Records that `bytes` bytes were sent to the peer. The more bytes a peer receives, the more control frames it may
     /// send.
-    pub(crate) fn sent(&mut self, bytes: usize) {
-        self.sent = self.sent.saturating_add(bytes as u64);
+    pub(crate) fn record_sent(&mut self, bytes: usize) {
+        self.sent_bytes = self.sent_bytes.saturating_add(bytes as u64);
         self.allow_updates(bytes as u64 / BYTES_PER_UPDATE);
     }
 
@@ -77,8 +77,8 @@ impl ControlFrames {
                     self.allow_updates(UPDATES_PER_REQUEST);
                     true
                 }
-                WINDOW_UPDATE if self.allowed_updates > 0 => {
-                    self.allowed_updates -= 1;
+                WINDOW_UPDATE if self.update_allowance > 0 => {
+                    self.update_allowance -= 1;
                     true
                 }
                 _ => self.try_consume(now),
@@ -91,20 +91,21 @@ impl ControlFrames {
     }
 
     fn allow_updates(&mut self, count: u64) {
-        self.allowed_updates = self.allowed_updates.saturating_add(count).min(SAVED_MAX);
+        self.update_allowance = self.update_allowance.saturating_add(count).min(ALLOWANCE_MAX);
     }
 
     /// Counts one control frame against the peer's rate limit. Returns `false` if the peer has exceeded the limit.
     fn try_consume(&mut self, now: Instant) -> bool {
-        if self.allowed == 0 {
+        if self.allowance == 0 {
             let seconds = now.duration_since(self.refilled_at).as_secs();
             self.refilled_at += Duration::from_secs(seconds);
-            let earned = self.sent / BYTES_PER_FRAME;
-            self.sent %= BYTES_PER_FRAME;
-            self.allowed = seconds.saturating_mul(PER_SECOND).saturating_add(earned).min(SAVED_MAX);
+            let earned = self.sent_bytes / BYTES_PER_FRAME;
+            self.sent_bytes %= BYTES_PER_FRAME;
+            self.allowance =
+                seconds.saturating_mul(PER_SECOND).saturating_add(earned).min(ALLOWANCE_MAX);
         }
-        let is_allowed = self.allowed > 0;
-        self.allowed = self.allowed.saturating_sub(1);
+        let is_allowed = self.allowance > 0;
+        self.allowance = self.allowance.saturating_sub(1);
         is_allowed
     }
 }
@@ -136,9 +137,13 @@ mod tests {
         let flood = frame(PING, 8).repeat(BURST as usize + 1);
         for size in [1, 7, 16, 17, flood.len()] {
             let mut frames = connection(now);
-            let noticed = flood.chunks(size).position(|part| frames.received(now, part));
+            let detected_at = flood.chunks(size).position(|part| frames.received(now, part));
             let end_of_last_head = flood.len() - 8;
-            assert_eq!(noticed, Some(end_of_last_head.div_ceil(size) - 1), "in parts of {size}");
+            assert_eq!(
+                detected_at,
+                Some(end_of_last_head.div_ceil(size) - 1),
+                "in parts of {size}"
+            );
         }
     }
 
@@ -163,7 +168,7 @@ mod tests {
         // Simulate 5000 response messages of 16 bytes. A gRPC client answers each with two window updates, which must
         // not exceed the rate limit.
         for _ in 0..5000 {
-            frames.sent(16);
+            frames.record_sent(16);
             assert!(!frames.received(now, &frame(WINDOW_UPDATE, 4).repeat(2)));
         }
         let reset = [frame(HEADERS, 50), frame(RST_STREAM, 4)].concat();
@@ -175,7 +180,7 @@ mod tests {
         let now = Instant::now();
         let mut frames = connection(now);
         assert!(!frames.received(now, &frame(PING, 8).repeat(BURST as usize)));
-        frames.sent(64 * 5000);
+        frames.record_sent(64 * 5000);
         assert!(
             !frames.received(now, &frame(PING, 8).repeat(5000)),
             "the peer may send pings in proportion to the data sent to it"

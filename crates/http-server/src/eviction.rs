@@ -21,11 +21,11 @@ impl EvictionQueue {
     /// Adds a new connection, and returns its key.
     pub(crate) fn add_unauthenticated(
         &mut self,
-        authenticated: &ConnectionPrincipal,
+        principal: &ConnectionPrincipal,
         eviction: &Arc<Notify>,
     ) -> u64 {
         self.last_key += 1;
-        self.unauthenticated.insert(self.last_key, (authenticated.clone(), Arc::clone(eviction)));
+        self.unauthenticated.insert(self.last_key, (principal.clone(), Arc::clone(eviction)));
         self.last_key
     }
 
@@ -43,8 +43,8 @@ impl EvictionQueue {
 
     /// Removes the next connection to evict, and returns its notifier.
     pub(crate) fn take_first(&mut self) -> Option<Arc<Notify>> {
-        while let Some((_, (authenticated, eviction))) = self.unauthenticated.pop_first() {
-            if !authenticated.is_recorded() {
+        while let Some((_, (principal, eviction))) = self.unauthenticated.pop_first() {
+            if !principal.is_recorded() {
                 return Some(eviction);
             }
         }

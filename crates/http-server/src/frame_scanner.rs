@@ -30,14 +30,14 @@ pub(crate) struct FrameHeader {
 pub(crate) struct FrameScanner {
     head: [u8; HEAD_BYTES],
     /// Bytes of the next frame header that have arrived.
-    arrived: usize,
+    filled: usize,
     /// Bytes to skip before the next frame header.
     skip: usize,
 }
 
 impl Default for FrameScanner {
     fn default() -> Self {
-        FrameScanner { head: [0; HEAD_BYTES], arrived: 0, skip: PREFACE_BYTES }
+        FrameScanner { head: [0; HEAD_BYTES], filled: 0, skip: PREFACE_BYTES }
     }
 }
 
@@ -52,15 +52,15 @@ impl FrameScanner {
     pub(crate) fn next(&mut self, bytes: &mut &[u8]) -> Option<FrameHeader> {
         let skipped = self.skip.min(bytes.len());
         self.skip -= skipped;
-        let part = (HEAD_BYTES - self.arrived).min(bytes.len() - skipped);
-        self.head[self.arrived..][..part].copy_from_slice(&bytes[skipped..][..part]);
-        self.arrived += part;
-        *bytes = &bytes[skipped + part..];
-        if self.arrived < HEAD_BYTES {
+        let count = (HEAD_BYTES - self.filled).min(bytes.len() - skipped);
+        self.head[self.filled..][..count].copy_from_slice(&bytes[skipped..][..count]);
+        self.filled += count;
+        *bytes = &bytes[skipped + count..];
+        if self.filled < HEAD_BYTES {
             return None;
         }
         let [high, middle, low, kind, flags, stream @ ..] = self.head;
-        self.arrived = 0;
+        self.filled = 0;
         self.skip = u32::from_be_bytes([0, high, middle, low]) as usize;
         // The highest bit is reserved, and not part of the stream id.
         let stream = u32::from_be_bytes(stream) & (u32::MAX >> 1);

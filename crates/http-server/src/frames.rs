@@ -55,7 +55,7 @@ impl MessageCharge {
     /// a small message. The large message is still unread at that point, so its memory must stay reserved.
     fn hold(&self, charge: Charge) {
         let mut current = lock(&self.0);
-        if charge.held() > current.held() {
+        if charge.reserved_bytes() > current.reserved_bytes() {
             *current = charge;
         }
     }
@@ -72,7 +72,7 @@ struct Progress {
     /// Number of header bytes received.
     filled: usize,
     /// Number of message bytes still to come after a complete header.
-    missing: u64,
+    remaining: u64,
     /// Number of complete messages.
     messages: u64,
 }
@@ -125,25 +125,25 @@ impl<B> Frames<B> {
             let partial = self.partial.get_or_insert_with(new_partial);
             let progress = &mut self.progress;
             if progress.filled < PREFIX_BYTES {
-                let part = bytes.len().min(PREFIX_BYTES - progress.filled);
-                let (header, rest) = bytes.split_at(part);
-                progress.header[progress.filled..][..part].copy_from_slice(header);
-                progress.filled += part;
+                let count = bytes.len().min(PREFIX_BYTES - progress.filled);
+                let (header, rest) = bytes.split_at(count);
+                progress.header[progress.filled..][..count].copy_from_slice(header);
+                progress.filled += count;
                 bytes = rest;
                 if progress.filled < PREFIX_BYTES {
                     break;
                 }
                 let [_, length @ ..] = progress.header;
                 let length = u32::from_be_bytes(length);
-                progress.missing = u64::from(length);
+                progress.remaining = u64::from(length);
                 let size = usize::try_from(length).unwrap_or(usize::MAX);
-                partial.announced(size)?;
+                partial.reserve(size)?;
             }
             let progress = &mut self.progress;
-            let part = bytes.len().min(usize::try_from(progress.missing).unwrap_or(usize::MAX));
-            bytes = &bytes[part..];
-            progress.missing -= part as u64;
-            if progress.missing == 0 {
+            let count = bytes.len().min(usize::try_from(progress.remaining).unwrap_or(usize::MAX));
+            bytes = &bytes[count..];
+            progress.remaining -= count as u64;
+            if progress.remaining == 0 {
                 progress.filled = 0;
                 progress.messages += 1;
                 if !self.is_single {
@@ -161,7 +161,7 @@ impl<B> Frames<B> {
 fn abort_status(reason: AbortReason) -> Status {
     Status::deadline_exceeded(match reason {
         AbortReason::Slow => "the gRPC request message took too long to arrive",
-        AbortReason::Displaced => {
+        AbortReason::Evicted => {
             "the gRPC request message stalled and was dropped to free memory for other requests; \
              send the request again"
         }
@@ -198,7 +198,7 @@ where
                     return Poll::Ready(Some(Err(abort_status(reason).into())));
                 }
             };
-            let messages = this.progress.messages;
+            let messages_before = this.progress.messages;
             if let Some(data) = frame.data_ref()
                 && let Err(status) = this.track(data)
             {
@@ -207,7 +207,7 @@ where
             // This frame completed one message and began the next, for which memory is already reserved. The handler
             // may not poll again for a long time, so call `poll_aborted` now to let other requests reclaim that
             // memory. Ignore the result: if the memory is reclaimed, a later poll reports the error.
-            if this.progress.messages > messages
+            if this.progress.messages > messages_before
                 && let Some(partial) = &mut this.partial
             {
                 let _ = partial.poll_aborted(context);
@@ -219,11 +219,11 @@ where
             // empty or contain trailers, and no gRPC handler reads request trailers.
             this.held_frame.get_or_insert(frame);
         }
-        let Some(last) = this.held_frame.take() else { return Poll::Ready(None) };
+        let Some(held_frame) = this.held_frame.take() else { return Poll::Ready(None) };
         // The body has ended, so pass on the held-back frame. Another request may have reclaimed the message's
         // memory during the wait. In that case `track(&[])` fails; otherwise it stops other requests from
         // reclaiming the memory.
-        Poll::Ready(Some(this.track(&[]).map(|()| last).map_err(Into::into)))
+        Poll::Ready(Some(this.track(&[]).map(|()| held_frame).map_err(Into::into)))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -300,7 +300,7 @@ mod tests {
             let mut frames = frames(pieces, false);
             let passed = (&mut frames).collect().await.expect("passes").to_bytes();
             assert_eq!(passed, all);
-            assert_eq!((frames.progress.filled, frames.progress.missing), (0, 0));
+            assert_eq!((frames.progress.filled, frames.progress.remaining), (0, 0));
         }
     }
 

@@ -30,7 +30,7 @@ static PRINCIPALS: LazyLock<ClientSemaphores<Arc<str>>> =
 #[derive(Debug, Clone)]
 pub(crate) struct Connection {
     semaphore: Arc<Semaphore>,
-    authenticated: ConnectionPrincipal,
+    principal: ConnectionPrincipal,
 }
 
 /// Limits how many jobs of one kind of CPU-intensive work run at once. There is one slot for every two CPUs, and each
@@ -60,7 +60,7 @@ impl HeavyWork {
     ) -> Result<T, JoinError> {
         // Wait for the per-connection and per-principal limits before waiting for a slot. Each connection then has at
         // most one job in the queue for slots, which all connections share.
-        let permits = wait_for_turn().await;
+        let permits = acquire_permits().await;
         // `acquire` cannot fail, because the semaphore is never closed.
         let slot = self.slots.acquire().await.ok();
         let work = move || {
@@ -79,8 +79,8 @@ fn cpus_divided_by(divisor: usize) -> usize {
 }
 
 impl Connection {
-    pub(crate) fn new(authenticated: ConnectionPrincipal) -> Self {
-        Self { semaphore: Arc::new(Semaphore::new(1)), authenticated }
+    pub(crate) fn new(principal: ConnectionPrincipal) -> Self {
+        Self { semaphore: Arc::new(Semaphore::new(1)), principal }
     }
 
     /// Runs `handler`, the future of a request. Any [`HeavyWork`] job that the handler starts counts against the
@@ -112,22 +112,22 @@ struct WorkPermits {
 
 /// Waits until the current request's connection and principal may start another CPU-intensive job, and returns their
 /// semaphore permits. Returns `None` if the current task is not handling a request.
-async fn wait_for_turn() -> Option<WorkPermits> {
+async fn acquire_permits() -> Option<WorkPermits> {
     let connection = CONNECTION.try_with(Connection::clone).ok()?;
     // Acquiring cannot fail, because the semaphores are never closed.
     let connection_permit = connection.semaphore.acquire_owned().await.ok();
-    let principal_permit = match connection.authenticated.principal() {
-        Some(principal) => PRINCIPALS.of(Arc::clone(principal)).acquire_owned().await.ok(),
+    let principal_permit = match connection.principal.principal() {
+        Some(principal) => PRINCIPALS.for_client(Arc::clone(principal)).acquire_owned().await.ok(),
         None => None,
     };
     Some(WorkPermits { _connection: connection_permit, _principal: principal_permit })
 }
 
-/// Parses a request body. Large bodies are parsed on blocking threads, a few at a time. `held` is the guard that
-/// reserves the body's memory. The guard is dropped only when parsing ends, even if the client disconnects earlier.
+/// Parses a request body. Large bodies are parsed on blocking threads, a few at a time. `memory_guard`
+/// reserves the body's memory. It is dropped only when parsing ends, even if the client disconnects earlier.
 pub(crate) async fn parse<B, T>(
     body: B,
-    held: impl Send + 'static,
+    memory_guard: impl Send + 'static,
     parse: impl FnOnce(B) -> T + Send + 'static,
 ) -> T
 where
@@ -139,7 +139,7 @@ where
     }
     let parse = move || {
         let parsed = parse(body);
-        drop(held);
+        drop(memory_guard);
         parsed
     };
     match LARGE_BODIES.run(parse).await {
@@ -161,27 +161,28 @@ mod tests {
 
     #[tokio::test]
     async fn requests_of_one_connection_take_turns() {
-        let (one, other) = [(); 2].map(|()| Connection::new(ConnectionPrincipal::default())).into();
-        let begin = |connection: &Connection| connection.clone().scope(wait_for_turn());
-        let first = begin(&one).await;
+        let (connection, other) =
+            [(); 2].map(|()| Connection::new(ConnectionPrincipal::default())).into();
+        let begin = |connection: &Connection| connection.clone().scope(acquire_permits());
+        let first = begin(&connection).await;
         assert!(first.is_some() && begin(&other).await.is_some());
-        let second = tokio::time::timeout(Duration::from_millis(50), begin(&one));
+        let second = tokio::time::timeout(Duration::from_millis(50), begin(&connection));
         assert!(second.await.is_err(), "the first request is still running");
         drop(first);
-        assert!(begin(&one).await.is_some());
-        assert!(wait_for_turn().await.is_none(), "work outside a request needs no permit");
+        assert!(begin(&connection).await.is_some());
+        assert!(acquire_permits().await.is_none(), "work outside a request needs no permit");
     }
 
     /// Regression test: 36 connections of one principal blocked all other clients for 20 seconds.
     #[tokio::test]
     async fn connections_of_one_principal_share_its_slots() {
         let begin = async |principal: &str| {
-            let (mut extensions, authenticated) =
+            let (mut extensions, connection_principal) =
                 (http::Extensions::new(), ConnectionPrincipal::default());
-            extensions.insert(authenticated.clone());
+            extensions.insert(connection_principal.clone());
             ConnectionPrincipal::record(&extensions, principal);
-            let turn = Connection::new(authenticated).scope(wait_for_turn());
-            tokio::time::timeout(Duration::from_millis(50), turn).await
+            let permits = Connection::new(connection_principal).scope(acquire_permits());
+            tokio::time::timeout(Duration::from_millis(50), permits).await
         };
         let mut held = Vec::new();
         for _ in 0..cpus_divided_by(4) {

@@ -25,7 +25,7 @@ const SLOW_AFTER: Duration = Duration::from_secs(10);
 /// their chunks. Clones share the list.
 #[derive(Debug, Clone)]
 pub struct Leases {
-    alive: Arc<Mutex<Vec<Weak<Lease>>>>,
+    active: Arc<Mutex<Vec<Weak<Lease>>>>,
     /// Maximum total memory, in bytes, of the responses that have been in progress for longer than
     /// [`SLOW_AFTER`].
     limit_bytes: usize,
@@ -47,43 +47,44 @@ struct LeaseRevoked;
 
 impl Leases {
     pub fn new(limit_bytes: usize) -> Leases {
-        Leases { alive: Arc::default(), limit_bytes }
+        Leases { active: Arc::default(), limit_bytes }
     }
 
     /// Returns a response body of known length made of `parts`. If slow responses hold too much memory, aborts the
     /// oldest slow responses. The `parts` vector, without the chunks' bytes, counts against the connection's memory.
     /// `extensions` are the request's extensions, which identify the connection.
     pub fn body(&self, parts: Vec<Bytes>, extensions: &Extensions) -> Body {
-        let list = ResponseMemory::count(extensions, parts.len() * size_of::<Bytes>());
+        let list_memory = ResponseMemory::count(extensions, parts.len() * size_of::<Bytes>());
         let bytes = parts.iter().map(Bytes::len).sum();
         let lease = Arc::new(Lease {
             parts: Mutex::new(Some(parts.into())),
             unsent_bytes: AtomicUsize::new(bytes),
             started_at: Instant::now(),
         });
-        let mut alive = self.alive.lock().unwrap_or_else(PoisonError::into_inner);
-        alive.retain(|lease| lease.strong_count() > 0);
-        revoke_slow(&alive, self.limit_bytes, SLOW_AFTER);
-        alive.push(Arc::downgrade(&lease));
-        drop(alive);
-        Body::new(LeaseGuard { lease, _list: list })
+        let mut active = self.active.lock().unwrap_or_else(PoisonError::into_inner);
+        active.retain(|lease| lease.strong_count() > 0);
+        revoke_slow(&active, self.limit_bytes, SLOW_AFTER);
+        active.push(Arc::downgrade(&lease));
+        drop(active);
+        Body::new(LeaseGuard { lease, _list_memory: list_memory })
     }
 }
 
 /// Aborts slow responses, oldest first, until the remaining slow responses hold at most `limit_bytes` of
-/// memory. A response is slow once it has been in progress for `slow_after`. `alive` is sorted by start time.
-fn revoke_slow(alive: &[Weak<Lease>], limit_bytes: usize, slow_after: Duration) {
-    let slow: Vec<Arc<Lease>> = alive
+/// memory. A response is slow once it has been in progress for `slow_after`. `active` is sorted by start time.
+fn revoke_slow(active: &[Weak<Lease>], limit_bytes: usize, slow_after: Duration) {
+    let slow: Vec<Arc<Lease>> = active
         .iter()
         .filter_map(Weak::upgrade)
         .filter(|lease| lease.started_at.elapsed() >= slow_after)
         .collect();
-    let mut held: usize = slow.iter().map(|lease| lease.unsent_bytes.load(Ordering::Relaxed)).sum();
+    let mut held_bytes: usize =
+        slow.iter().map(|lease| lease.unsent_bytes.load(Ordering::Relaxed)).sum();
     for lease in slow {
-        if held <= limit_bytes {
+        if held_bytes <= limit_bytes {
             return;
         }
-        held -= lease.unsent_bytes.swap(0, Ordering::Relaxed).min(held);
+        held_bytes -= lease.unsent_bytes.swap(0, Ordering::Relaxed).min(held_bytes);
         *lease.parts.lock().unwrap_or_else(PoisonError::into_inner) = None;
         tracing::warn!(
             "aborted an HTTP response to free memory, because the client read it too slowly"
@@ -93,7 +94,7 @@ fn revoke_slow(alive: &[Weak<Lease>], limit_bytes: usize, slow_after: Duration) 
 
 struct LeaseGuard {
     lease: Arc<Lease>,
-    _list: Option<MemoryGuard>,
+    _list_memory: Option<MemoryGuard>,
 }
 
 impl HttpBody for LeaseGuard {
@@ -170,11 +171,11 @@ mod tests {
         first.frame().await.unwrap().unwrap();
         let second = leases.body(parts(4), &extensions);
         {
-            let alive = leases.alive.lock().unwrap();
-            revoke_slow(&alive, 7000, SLOW_AFTER);
-            revoke_slow(&alive, 8000, Duration::ZERO);
-            assert!(alive[0].upgrade().unwrap().parts.lock().unwrap().is_some());
-            revoke_slow(&alive, 7000, Duration::ZERO);
+            let active = leases.active.lock().unwrap();
+            revoke_slow(&active, 7000, SLOW_AFTER);
+            revoke_slow(&active, 8000, Duration::ZERO);
+            assert!(active[0].upgrade().unwrap().parts.lock().unwrap().is_some());
+            revoke_slow(&active, 7000, Duration::ZERO);
         }
         let error = first.frame().await.unwrap().unwrap_err();
         assert!(error.to_string().contains("aborted to free memory"), "{error}");

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 /// Maximum total header size on HTTP/2. Mesos clients send a few hundred bytes; a token adds a few thousand.
-pub(crate) const HEAD_BYTES: usize = 64 * 1024;
+pub(crate) const HTTP2_HEAD_BYTES: usize = 64 * 1024;
 /// Maximum size of the request line and headers on HTTP/1.1. This is also hyper's write buffer size: with 64
 /// KiB, sending the state of a large cluster took a third longer.
 pub(crate) const HTTP1_BUFFER: usize = 256 * 1024;
 /// Maximum number of headers in a request.
-pub(crate) const HEADERS: usize = 100;
+pub(crate) const HEADERS_MAX: usize = 100;
 
 /// Maximum number of concurrent requests per HTTP/2 connection. One process may host many frameworks or agents.
-pub(crate) const STREAMS: u32 = 1024;
+pub(crate) const STREAMS_MAX: u32 = 1024;
 /// Maximum number of responses being prepared per connection; each takes about 30 KB. Further requests wait,
 /// but their bodies are still read: see `response_slots`.
 pub(crate) const RESPONSE_SLOTS: usize = 64;

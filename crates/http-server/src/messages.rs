@@ -43,7 +43,7 @@ pub struct Messages {
     /// The unread part of the last HTTP/2 frame.
     received: Bytes,
     /// The bytes received so far of the current gRPC message, or of its length prefix while the prefix is incomplete.
-    part: Vec<u8>,
+    buffer: Vec<u8>,
     /// Length of the message that is arriving; `None` while its prefix is arriving.
     length: Option<usize>,
     last_charge: MessageCharge,
@@ -54,7 +54,10 @@ impl Messages {
     ///
     /// # Errors
     /// The request did not pass through [`detach_messages`].
-    pub fn of(extensions: &Extensions, limit_bytes: usize) -> Result<Messages, Status> {
+    pub fn from_extensions(
+        extensions: &Extensions,
+        limit_bytes: usize,
+    ) -> Result<Messages, Status> {
         let DetachedBody(body) =
             extensions.get().ok_or_else(|| Status::internal("the gRPC stream has no body"))?;
         let mut messages = Messages::new(take(&mut *lock(body)), limit_bytes);
@@ -73,7 +76,7 @@ impl Messages {
             body,
             limit_bytes,
             received: Bytes::new(),
-            part: Vec::new(),
+            buffer: Vec::new(),
             length: None,
             last_charge: MessageCharge::default(),
         }
@@ -86,30 +89,30 @@ impl Messages {
     pub async fn message(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
             let wanted = self.length.unwrap_or(PREFIX_BYTES);
-            let available = self.received.len().min(wanted - self.part.len());
-            self.part.extend_from_slice(&self.received[..available]);
+            let available = self.received.len().min(wanted - self.buffer.len());
+            self.buffer.extend_from_slice(&self.received[..available]);
             self.received.advance(available);
-            if self.part.len() < wanted {
+            if self.buffer.len() < wanted {
                 // `received` is empty now, but still references the connection's read buffer. Replace it, so that the
                 // buffer can be freed during the wait for the next frame.
                 self.received = Bytes::new();
                 match self.body.frame().await {
                     Some(Ok(frame)) => self.received = frame.into_data().unwrap_or_default(),
                     Some(Err(error)) => return Err(Status::from_error(error.into_inner())),
-                    None if self.length.is_none() && self.part.is_empty() => return Ok(None),
+                    None if self.length.is_none() && self.buffer.is_empty() => return Ok(None),
                     None => return Err(Status::internal("the gRPC stream ended within a message")),
                 }
             } else if self.length.take().is_some() {
-                return Ok(Some(take(&mut self.part).into()));
+                return Ok(Some(take(&mut self.buffer).into()));
             } else {
                 let length = self.announced_length()?;
-                (self.length, self.part) = (Some(length), Vec::with_capacity(length));
+                (self.length, self.buffer) = (Some(length), Vec::with_capacity(length));
             }
         }
     }
 
     fn announced_length(&self) -> Result<usize, Status> {
-        let mut prefix = self.part.as_slice();
+        let mut prefix = self.buffer.as_slice();
         if prefix.get_u8() != 0 {
             return Err(Status::unimplemented(
                 "compressed gRPC messages are not supported; turn compression off",
@@ -147,7 +150,7 @@ mod tests {
             for expected in [&[7; 100][..], &[], &[9]] {
                 let message = messages.message().await.unwrap().unwrap();
                 assert_eq!(message, expected);
-                assert_eq!(messages.part.capacity(), 0);
+                assert_eq!(messages.buffer.capacity(), 0);
             }
             assert_eq!(messages.message().await.unwrap(), None);
         }

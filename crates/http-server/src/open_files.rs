@@ -40,7 +40,7 @@ const CONNECTIONS_MIN: u64 = 8;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Share {
     /// Connections may use three quarters of the file descriptors. The rest is kept for the daemon's embedded database.
-    Most,
+    ThreeQuarters,
     /// Connections may use half of the file descriptors. The rest is kept for the daemon's embedded database and for
     /// running containers.
     Half,
@@ -50,7 +50,7 @@ pub enum Share {
 /// the daemon can still open files during a connection flood.
 pub fn connection_limit_for(open_files: u64, share: Share) -> usize {
     let connections = match share {
-        Share::Most => open_files / 4 * 3,
+        Share::ThreeQuarters => open_files / 4 * 3,
         Share::Half => open_files / 2,
     };
     usize::try_from(connections.clamp(CONNECTIONS_MIN, CONNECTIONS_MAX)).unwrap_or(usize::MAX)
@@ -63,7 +63,7 @@ mod tests {
     #[test]
     fn reserves_descriptors_for_daemon() {
         for open_files in [64, 1024, 20_000, 1_048_576] {
-            for share in [Share::Most, Share::Half] {
+            for share in [Share::ThreeQuarters, Share::Half] {
                 let connections = connection_limit_for(open_files, share) as u64;
                 assert!((CONNECTIONS_MIN..=CONNECTIONS_MAX).contains(&connections));
                 assert!(connections <= open_files * 3 / 4, "{open_files}");

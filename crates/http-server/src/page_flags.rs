@@ -69,7 +69,7 @@ fn machine_names() -> Vec<String> {
 
 /// Returns the host name, the host name in each search domain of `/etc/resolv.conf`, and its aliases in
 /// `/etc/hosts`, such as `127.0.1.1 m1.example.org m1`.
-fn names_in(hostname: &str, hosts: &str, resolver: &str) -> Vec<String> {
+fn names_in(hostname: &str, hosts: &str, resolv_conf: &str) -> Vec<String> {
     let hostname = hostname.trim();
     let lines = hosts.lines().filter_map(|line| line.split('#').next());
     let aliases = lines
@@ -79,7 +79,7 @@ fn names_in(hostname: &str, hosts: &str, resolver: &str) -> Vec<String> {
     if hostname.is_empty() {
         return Vec::new();
     }
-    let searches = resolver.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+    let searches = resolv_conf.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     let searches = searches.filter(|line| matches!(line.first(), Some(&("search" | "domain"))));
     let domains = searches.flat_map(|line| line.into_iter().skip(1));
     let in_domains = domains.map(|domain| format!("{hostname}.{}", domain.trim_end_matches('.')));
@@ -96,9 +96,9 @@ mod tests {
         let hosts =
             "127.0.0.1 localhost\n127.0.1.1\tm1.example.org m1 # m3\n0.0.0.0 evil.example\n";
         assert_eq!(names_in("m1\n", hosts, ""), ["m1", "m1.example.org", "m1"]);
-        let resolver = "nameserver 10.0.0.1\nsearch lan. example.net\n";
-        assert_eq!(names_in("m3\n", hosts, resolver), ["m3", "m3.lan", "m3.example.net"]);
-        assert!(names_in("", hosts, resolver).is_empty());
+        let resolv_conf = "nameserver 10.0.0.1\nsearch lan. example.net\n";
+        assert_eq!(names_in("m3\n", hosts, resolv_conf), ["m3", "m3.lan", "m3.example.net"]);
+        assert!(names_in("", hosts, resolv_conf).is_empty());
     }
 
     #[test]

@@ -22,10 +22,10 @@ pub(crate) struct PartialBody {
     /// Holds the body's memory reservation (`charge`) while the reader waits for more bytes, so that another
     /// request can reclaim the memory.
     loan: Option<Loan>,
-    /// The body is timed in parts of [`PART`] bytes. `since` is the start time of the current part, and `part` is the
-    /// number of its bytes received so far.
-    since: Instant,
-    part: usize,
+    /// The body is timed in parts of [`PART`] bytes. `part_started_at` is the start time of the current
+    /// part, and `part_received` is the number of its bytes received so far.
+    part_started_at: Instant,
+    part_received: usize,
     deadline: Pin<Box<Sleep>>,
 }
 
@@ -35,21 +35,21 @@ pub(crate) enum AbortReason {
     /// The next [`PART`] bytes of the body did not arrive before the timeout.
     Slow,
     /// The body had stalled, and another request needed its memory.
-    Displaced,
+    Evicted,
 }
 
 impl PartialBody {
     /// Starts the timer for a body. Each [`PART`] bytes of the body must arrive within `timeout`.
     pub(crate) fn new(timeout: Duration, budget: Budget) -> PartialBody {
-        let since = Instant::now();
-        let deadline = Box::pin(sleep_until(since + timeout));
+        let part_started_at = Instant::now();
+        let deadline = Box::pin(sleep_until(part_started_at + timeout));
         PartialBody {
             budget,
             timeout,
             charge: Charge::default(),
             loan: None,
-            since,
-            part: 0,
+            part_started_at,
+            part_received: 0,
             deadline,
         }
     }
@@ -60,11 +60,11 @@ impl PartialBody {
     pub(crate) fn poll_aborted(&mut self, context: &mut Context<'_>) -> Poll<AbortReason> {
         match &self.loan {
             Some(loan) if loan.poll_taken(context).is_ready() => {
-                return Poll::Ready(AbortReason::Displaced);
+                return Poll::Ready(AbortReason::Evicted);
             }
-            None if self.charge.held() > 0 => {
+            None if self.charge.reserved_bytes() > 0 => {
                 let charge = std::mem::take(&mut self.charge);
-                self.loan = Some(self.budget.lend(charge, self.since, context.waker()));
+                self.loan = Some(self.budget.lend(charge, self.part_started_at, context.waker()));
             }
             _ => {}
         }
@@ -75,12 +75,12 @@ impl PartialBody {
     /// if `bytes` is zero. Fails if the memory has already been reclaimed.
     pub(crate) fn received(&mut self, bytes: usize) -> Result<(), AbortReason> {
         if let Some(loan) = self.loan.take() {
-            self.charge = loan.recover().ok_or(AbortReason::Displaced)?;
+            self.charge = loan.recover().ok_or(AbortReason::Evicted)?;
         }
-        self.part += bytes;
-        if self.part >= PART {
-            (self.part, self.since) = (0, Instant::now());
-            self.deadline.as_mut().reset(self.since + self.timeout);
+        self.part_received += bytes;
+        if self.part_received >= PART {
+            (self.part_received, self.part_started_at) = (0, Instant::now());
+            self.deadline.as_mut().reset(self.part_started_at + self.timeout);
         }
         Ok(())
     }
@@ -92,7 +92,7 @@ impl PartialBody {
     }
 
     /// Reserves memory for a whole gRPC message, whose length prefix has announced `bytes`.
-    pub(crate) fn announced(&mut self, bytes: usize) -> Result<(), BudgetExhausted> {
+    pub(crate) fn reserve(&mut self, bytes: usize) -> Result<(), BudgetExhausted> {
         self.charge = self.budget.charge(bytes)?;
         Ok(())
     }

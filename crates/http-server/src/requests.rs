@@ -22,39 +22,39 @@ const UNAUTHENTICATED_REQUESTS: usize = 8;
 /// Maximum number of requests started per poll of the connection.
 const STARTS_PER_POLL: usize = 16;
 
-type Request = Pin<Box<dyn Future<Output = ()> + Send>>;
+type RequestFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// A hyper `Executor` that puts the future of each new request into a queue instead of spawning a task. Clones share
 /// the queue.
 #[derive(Clone, Default)]
-pub(crate) struct NewRequests(Arc<Mutex<VecDeque<Request>>>);
+pub(crate) struct RequestQueue(Arc<Mutex<VecDeque<RequestFuture>>>);
 
-impl<F: Future<Output = ()> + Send + 'static> Executor<F> for NewRequests {
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for RequestQueue {
     fn execute(&self, request: F) {
-        self.with(|queue| queue.push_back(Box::pin(request)));
+        self.with_locked(|queue| queue.push_back(Box::pin(request)));
     }
 }
 
-impl NewRequests {
-    fn with<T>(&self, access: impl FnOnce(&mut VecDeque<Request>) -> T) -> T {
+impl RequestQueue {
+    fn with_locked<T>(&self, access: impl FnOnce(&mut VecDeque<RequestFuture>) -> T) -> T {
         access(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
 /// The requests of one connection.
 struct Requests<S> {
-    queue: NewRequests,
-    running: FuturesUnordered<Request>,
+    queue: RequestQueue,
+    running: FuturesUnordered<RequestFuture>,
     is_unauthenticated: S,
 }
 
 impl<S: Fn() -> bool> Requests<S> {
     fn is_empty(&self) -> bool {
-        self.running.is_empty() && self.queue.with(|new| new.is_empty())
+        self.running.is_empty() && self.queue.with_locked(|queue| queue.is_empty())
     }
 
-    /// Polls the running requests and starts up to `allowed` new requests, decrementing `allowed`.
-    fn poll(&mut self, context: &mut Context<'_>, allowed: &mut usize) {
+    /// Polls the running requests and starts up to `starts_left` new requests, decrementing `starts_left`.
+    fn poll(&mut self, context: &mut Context<'_>, starts_left: &mut usize) {
         loop {
             while let Poll::Ready(Some(())) = self.running.poll_next_unpin(context) {}
             // Limit the concurrent requests of an unauthenticated connection. Check this in every iteration, because
@@ -62,24 +62,24 @@ impl<S: Fn() -> bool> Requests<S> {
             if self.running.len() >= UNAUTHENTICATED_REQUESTS && (self.is_unauthenticated)() {
                 return;
             }
-            if *allowed == 0 {
-                if self.queue.with(|new| !new.is_empty()) {
+            if *starts_left == 0 {
+                if self.queue.with_locked(|queue| !queue.is_empty()) {
                     context.waker().wake_by_ref();
                 }
                 return;
             }
-            let Some(request) = self.queue.with(VecDeque::pop_front) else { return };
+            let Some(request) = self.queue.with_locked(VecDeque::pop_front) else { return };
             self.running.push(request);
-            *allowed -= 1;
+            *starts_left -= 1;
         }
     }
 }
 
 impl<S> Drop for Requests<S> {
     /// Clears the queue of new requests to break a reference cycle. Each queued request holds a clone of the
-    /// `NewRequests` executor, which owns the queue.
+    /// `RequestQueue` executor, which owns the queue.
     fn drop(&mut self) {
-        drop(self.queue.with(std::mem::take));
+        drop(self.queue.with_locked(std::mem::take));
     }
 }
 
@@ -88,22 +88,22 @@ impl<S> Drop for Requests<S> {
 /// returns whether required authentication is still missing.
 pub(crate) async fn with_requests<F: Future + Unpin>(
     serving: F,
-    queue: NewRequests,
+    queue: RequestQueue,
     is_unauthenticated: impl Fn() -> bool,
 ) -> F::Output {
     let mut requests = Requests { queue, running: FuturesUnordered::new(), is_unauthenticated };
-    let (mut serving, mut ended) = (Some(serving), None);
+    let (mut serving, mut connection_output) = (Some(serving), None);
     poll_fn(move |context| {
-        let mut allowed = STARTS_PER_POLL;
+        let mut starts_left = STARTS_PER_POLL;
         // Poll the requests first, so that the connection sends their output in this poll.
-        requests.poll(context, &mut allowed);
+        requests.poll(context, &mut starts_left);
         if let Some(connection) = &mut serving {
             let was_unauthenticated = (requests.is_unauthenticated)();
             if let Poll::Ready(output) = Pin::new(connection).poll(context) {
                 // Drop the connection now. After some I/O errors, its streams end only when it is dropped.
-                (serving, ended) = (None, Some(output));
+                (serving, connection_output) = (None, Some(output));
             }
-            requests.poll(context, &mut allowed);
+            requests.poll(context, &mut starts_left);
             if was_unauthenticated && !(requests.is_unauthenticated)() {
                 // The peer has just authenticated. Poll the connection again, because it may have paused reading while
                 // the peer was unauthenticated.
@@ -111,7 +111,7 @@ pub(crate) async fn with_requests<F: Future + Unpin>(
             }
         }
         let is_done = (requests.is_unauthenticated)() || requests.is_empty();
-        match ended.take_if(|_| is_done) {
+        match connection_output.take_if(|_| is_done) {
             Some(output) => Poll::Ready(output),
             None => Poll::Pending,
         }
@@ -125,19 +125,19 @@ mod tests {
 
     use super::*;
 
-    /// Returns a connection that opens `count` requests at once. Each increments `begun` and never finishes.
+    /// Returns a connection that opens `count` requests at once. Each increments `started` and never finishes.
     fn connection(
         count: usize,
-        begun: &Arc<AtomicUsize>,
-    ) -> (impl Future<Output = ()> + Unpin + use<>, NewRequests) {
-        let queue = NewRequests::default();
-        let (executor, begun, mut is_first) = (queue.clone(), Arc::clone(begun), true);
+        started: &Arc<AtomicUsize>,
+    ) -> (impl Future<Output = ()> + Unpin + use<>, RequestQueue) {
+        let queue = RequestQueue::default();
+        let (executor, started, mut is_first) = (queue.clone(), Arc::clone(started), true);
         let serving = poll_fn(move |_| {
             if std::mem::take(&mut is_first) {
                 for _ in 0..count {
-                    let begun = Arc::clone(&begun);
+                    let started = Arc::clone(&started);
                     executor.execute(async move {
-                        begun.fetch_add(1, Ordering::Relaxed);
+                        started.fetch_add(1, Ordering::Relaxed);
                         std::future::pending().await
                     });
                 }
@@ -153,25 +153,25 @@ mod tests {
         const CONNECTIONS: usize = 10;
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         runtime.block_on(async {
-            let begun = Arc::new(AtomicUsize::new(0));
+            let started = Arc::new(AtomicUsize::new(0));
             for _ in 0..CONNECTIONS {
-                let (serving, queue) = connection(1000, &begun);
+                let (serving, queue) = connection(1000, &started);
                 tokio::spawn(with_requests(serving, queue, || false));
             }
-            let (mut longest, mut before) = (0, 0);
+            let (mut max_started, mut before) = (0, 0);
             let other = tokio::spawn(poll_fn(move |context| {
-                let now = begun.load(Ordering::Relaxed);
-                longest = longest.max(now - before);
-                before = now;
+                let count = started.load(Ordering::Relaxed);
+                max_started = max_started.max(count - before);
+                before = count;
                 context.waker().wake_by_ref();
-                if now == CONNECTIONS * 1000 { Poll::Ready(longest) } else { Poll::Pending }
+                if count == CONNECTIONS * 1000 { Poll::Ready(max_started) } else { Poll::Pending }
             }));
-            let longest = other.await.expect("all requests begin");
+            let max_started = other.await.expect("all requests begin");
             // Each connection may start `STARTS_PER_POLL` requests between two polls of the other task. Allow twice
             // that, because the runtime may run newly spawned tasks first.
             assert!(
-                longest <= 2 * CONNECTIONS * STARTS_PER_POLL,
-                "{longest} requests began between two polls"
+                max_started <= 2 * CONNECTIONS * STARTS_PER_POLL,
+                "{max_started} requests began between two polls"
             );
         });
     }
@@ -199,7 +199,7 @@ mod tests {
     /// thus missed the leader's message that it had been removed from the cluster.
     #[tokio::test]
     async fn processes_received_requests_after_disconnect() {
-        let (queue, processed) = (NewRequests::default(), Arc::new(AtomicUsize::new(0)));
+        let (queue, processed) = (RequestQueue::default(), Arc::new(AtomicUsize::new(0)));
         for _ in 0..3 * STARTS_PER_POLL {
             let processed = Arc::clone(&processed);
             queue.execute(async move {
@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn drops_an_ended_connection_that_a_request_waits_for() {
         let (queue, (alive, dropped)) =
-            (NewRequests::default(), tokio::sync::oneshot::channel::<()>());
+            (RequestQueue::default(), tokio::sync::oneshot::channel::<()>());
         queue.execute(async move { _ = dropped.await });
         let serving = poll_fn(move |_| {
             let _held = &alive;
@@ -228,20 +228,20 @@ mod tests {
 
     #[test]
     fn limits_concurrent_requests_until_authenticated() {
-        let (begun, is_unauthenticated) = (Arc::new(AtomicUsize::new(0)), AtomicBool::new(true));
-        let (serving, queue) = connection(100, &begun);
+        let (started, is_unauthenticated) = (Arc::new(AtomicUsize::new(0)), AtomicBool::new(true));
+        let (serving, queue) = connection(100, &started);
         let mut serving = std::pin::pin!(
             with_requests(serving, queue, || is_unauthenticated.load(Ordering::Relaxed))
         );
         let mut context = Context::from_waker(std::task::Waker::noop());
-        let mut turns = || {
+        let mut poll_many_times = || {
             for _ in 0..100 {
                 assert!(serving.as_mut().poll(&mut context).is_pending());
             }
-            begun.load(Ordering::Relaxed)
+            started.load(Ordering::Relaxed)
         };
-        assert_eq!(turns(), UNAUTHENTICATED_REQUESTS);
+        assert_eq!(poll_many_times(), UNAUTHENTICATED_REQUESTS);
         is_unauthenticated.store(false, Ordering::Relaxed);
-        assert_eq!(turns(), 100);
+        assert_eq!(poll_many_times(), 100);
     }
 }

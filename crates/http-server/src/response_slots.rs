@@ -132,8 +132,8 @@ mod tests {
     #[tokio::test]
     async fn grpc_message_is_incomplete_until_request_has_slot() {
         let slots = ResponseSlots::new();
-        let all = u32::try_from(RESPONSE_SLOTS).unwrap();
-        let taken = Arc::clone(&slots.0).acquire_many_owned(all).await.unwrap();
+        let slot_count = u32::try_from(RESPONSE_SLOTS).unwrap();
+        let permits = Arc::clone(&slots.0).acquire_many_owned(slot_count).await.unwrap();
         let request = Request::post("/mezzo.v1.agent.Operator/Invoke");
         let request = request.body(Body::from("message")).unwrap();
         let read = |request: Request<Body>| async move {
@@ -142,7 +142,7 @@ mod tests {
         };
         let mut response = std::pin::pin!(slots.run(request, read));
         assert!(futures::poll!(response.as_mut()).is_pending());
-        drop(taken);
+        drop(permits);
         assert_eq!(response.await, "message");
     }
 }

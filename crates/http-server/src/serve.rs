@@ -29,17 +29,17 @@ use crate::frames::Frames;
 use crate::grpc_requests::{grpc_refusal, is_grpc_path};
 use crate::heavy_work;
 use crate::limits::{
-    ACCEPT_PAUSE, CONNECTION_WINDOW, ERROR_RESETS, HEAD_BYTES, HEADERS, HTTP1_BUFFER, Limits,
-    PENDING_RESETS, SEND_BUFFER, STREAM_WINDOW, STREAMS,
+    ACCEPT_PAUSE, CONNECTION_WINDOW, ERROR_RESETS, HEADERS_MAX, HTTP1_BUFFER, HTTP2_HEAD_BYTES,
+    Limits, PENDING_RESETS, SEND_BUFFER, STREAM_WINDOW, STREAMS_MAX,
 };
 use crate::metered_socket::MeteredSocket;
 use crate::request_memory::{TYPICAL_BYTES, request_bytes};
-use crate::requests::{NewRequests, with_requests};
+use crate::requests::{RequestQueue, with_requests};
 use crate::response_headers::limit_headers;
 use crate::response_slots::ResponseSlots;
 use crate::unread_data::{TrackedBody, UnreadData};
 use crate::unread_responses::{
-    ANSWERING_BYTES, ConnectionMemory, MemoryGauge, MemoryGuard, ResponseMemory, STREAM_BYTES,
+    ConnectionMemory, HANDLER_BYTES, MemoryGauge, MemoryGuard, ResponseMemory, STREAM_BYTES,
     UnreadResponses, UnsentChunk,
 };
 use crate::web_pages::PageRules;
@@ -108,14 +108,14 @@ pub async fn serve(
             tracing::debug!(%error, "could not set the TCP options of an accepted connection");
         }
         let (connection_memory, priority) =
-            (unread.connection_of(permit.authenticated()), Priority::default());
+            (unread.connection_of(permit.principal()), Priority::default());
         let mut connection_service = ConnectionService {
             router: router.clone(),
             limits,
             permit: Arc::clone(&permit),
             budget: budget.clone(),
             memory: Arc::clone(&connection_memory),
-            heavy: heavy_work::Connection::new(permit.authenticated()),
+            heavy_work: heavy_work::Connection::new(permit.principal()),
             slots: ResponseSlots::new(),
             priority: priority.clone(),
             identity: CertificateIdentity::default(),
@@ -132,7 +132,7 @@ pub async fn serve(
             let handshake = Box::pin(negotiate_tls(acceptor, stream, metered, limits));
             // No request has arrived yet, so cancelling the handshake loses nothing.
             let negotiated = tokio::select! {
-                encrypted = share_threads(handshake, priority.clone()) => encrypted,
+                result = share_threads(handshake, priority.clone()) => result,
                 () = permit.evicted() => return,
                 () = connection_memory.over_limit() => return,
             };
@@ -144,18 +144,23 @@ pub async fn serve(
                 }
                 Err(error) => return tracing::debug!(%error, "TLS handshake failed"),
             };
-            let (memory, data) =
+            let (memory, unread_data) =
                 (Arc::clone(&connection_memory), UnreadData::new(Arc::clone(&connection_memory)));
-            let connection =
-                Connection::new(stream, limits, Arc::clone(&permit), memory, Arc::clone(&data));
+            let connection = Connection::new(
+                stream,
+                limits,
+                Arc::clone(&permit),
+                memory,
+                Arc::clone(&unread_data),
+            );
             let (connection_service, polled_data) =
-                (Arc::new(connection_service), Arc::clone(&data));
+                (Arc::new(connection_service), Arc::clone(&unread_data));
             let service = hyper::service::service_fn(move |request| {
                 let (connection_service, guard) =
                     (Arc::clone(&connection_service), connection_service.request_guard(&request));
                 let request_memory = connection_service.gauge();
                 request_memory.set(request_bytes(&request));
-                let request = data.track(request);
+                let request = unread_data.track(request);
                 // Allocate the handler's large future only at the first poll. A request that is still queued then holds
                 // only this small outer future.
                 async move {
@@ -165,7 +170,7 @@ pub async fn serve(
                         .await
                 }
             });
-            let requests = NewRequests::default();
+            let requests = RequestQueue::default();
             let builder = builder(limits.peer, requests.clone());
             // Box the connection, so that `with_requests` owns it and can drop it.
             let mut http = Box::pin(builder.serve_connection(TokioIo::new(connection), service));
@@ -239,7 +244,7 @@ fn set_tcp_options(stream: &TcpStream, peer_timeout: Duration) -> io::Result<()>
     socket.set_tcp_keepalive(&probes)
 }
 
-fn builder(peer_timeout: Duration, requests: NewRequests) -> Builder<NewRequests> {
+fn builder(peer_timeout: Duration, requests: RequestQueue) -> Builder<RequestQueue> {
     let mut builder = Builder::new(requests);
     builder
         .http1()
@@ -248,12 +253,12 @@ fn builder(peer_timeout: Duration, requests: NewRequests) -> Builder<NewRequests
         // why.
         .header_read_timeout(None)
         .max_buf_size(HTTP1_BUFFER)
-        .max_headers(HEADERS);
+        .max_headers(HEADERS_MAX);
     builder
         .http2()
         .timer(TokioTimer::new())
-        .max_header_list_size(u32::try_from(HEAD_BYTES).unwrap_or(u32::MAX))
-        .max_concurrent_streams(STREAMS)
+        .max_header_list_size(u32::try_from(HTTP2_HEAD_BYTES).unwrap_or(u32::MAX))
+        .max_concurrent_streams(STREAMS_MAX)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_send_buf_size(SEND_BUFFER)
@@ -272,7 +277,7 @@ struct ConnectionService {
     permit: Arc<ConnectionPermit>,
     budget: Budget,
     memory: Arc<ConnectionMemory>,
-    heavy: heavy_work::Connection,
+    heavy_work: heavy_work::Connection,
     slots: ResponseSlots,
     priority: Priority,
     identity: CertificateIdentity,
@@ -293,7 +298,10 @@ impl ConnectionService {
     fn request_guard(&self, request: &Request<Incoming>) -> RequestGuard {
         let is_standard_service = request.uri().path().starts_with("/grpc.");
         let bytes = STREAM_BYTES + if is_standard_service { TONIC_BUFFER_BYTES } else { 0 };
-        RequestGuard { _busy: self.permit.request(), _stream: self.memory.count_stream(bytes) }
+        RequestGuard {
+            _busy: self.permit.begin_request(),
+            _stream: self.memory.count_stream(bytes),
+        }
     }
 
     fn gauge(&self) -> MemoryGauge {
@@ -305,11 +313,11 @@ impl ConnectionService {
         mut request: Request<TrackedBody>,
         guard: RequestGuard,
     ) -> Result<Response<ResponseBody>, Infallible> {
-        let _answering = self.memory.count(ANSWERING_BYTES);
+        let _handler_memory = self.memory.count(HANDLER_BYTES);
         let grpc = is_grpc_path(request.uri().path()) && is_grpc(request.headers());
         // Keep this gauge until the handler returns, because the handler holds the message longer than the body.
         let small_message = grpc.then(|| Arc::new(self.gauge()));
-        request.extensions_mut().insert(self.permit.authenticated());
+        request.extensions_mut().insert(self.permit.principal());
         request.extensions_mut().insert(self.priority);
         request.extensions_mut().insert(ResponseMemory(Arc::clone(&self.memory)));
         if let Some(principal) = self.identity.principal {
@@ -341,7 +349,7 @@ impl ConnectionService {
         let mut response = match refusal {
             None => {
                 let handler = self.slots.run(request, |request| self.router.oneshot(request));
-                self.heavy.scope(handler).await?
+                self.heavy_work.scope(handler).await?
             }
             Some(response) => {
                 discard(request.into_body()).await;
@@ -372,14 +380,14 @@ impl HttpBody for ResponseBody {
         let frame = Pin::new(&mut self.body).poll_frame(context);
         // Count a chunk's bytes only if the chunk has memory of its own, as a gRPC message always does. Other
         // chunks may be shared between responses.
-        let is_own = |bytes: &Bytes| self.is_grpc || bytes.is_unique();
+        let is_owned = |bytes: &Bytes| self.is_grpc || bytes.is_unique();
         frame.map_ok(|mut frame| {
             if let Some(trailers) = frame.trailers_mut() {
                 limit_headers(trailers, &self.memory);
             }
             frame.map_data(|bytes| {
-                let is_own = is_own(&bytes);
-                self.memory.track_chunk(bytes, is_own)
+                let is_owned = is_owned(&bytes);
+                self.memory.track_chunk(bytes, is_owned)
             })
         })
     }

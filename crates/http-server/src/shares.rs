@@ -19,15 +19,19 @@ pub(crate) struct Shares {
 
 impl Shares {
     /// Adds a connection, and returns its key.
-    pub(crate) fn add(&mut self, authenticated: &ConnectionPrincipal, close: &Arc<Notify>) -> u64 {
+    pub(crate) fn add(
+        &mut self,
+        connection_principal: &ConnectionPrincipal,
+        close: &Arc<Notify>,
+    ) -> u64 {
         self.last_key += 1;
-        self.unsorted.insert(self.last_key, (authenticated.clone(), Arc::clone(close)));
+        self.unsorted.insert(self.last_key, (connection_principal.clone(), Arc::clone(close)));
         self.last_key
     }
 
-    pub(crate) fn remove(&mut self, key: u64, authenticated: &ConnectionPrincipal) {
+    pub(crate) fn remove(&mut self, key: u64, connection_principal: &ConnectionPrincipal) {
         if self.unsorted.remove(&key).is_none()
-            && let Some(principal) = authenticated.principal()
+            && let Some(principal) = connection_principal.principal()
             && let Some(connections) = self.by_principal.get_mut(principal)
         {
             connections.remove(&key);
@@ -40,8 +44,8 @@ impl Shares {
     /// Removes the newest connection of the principal with the most connections, if that principal has more than
     /// `protected` connections.
     pub(crate) fn take_from_largest(&mut self, protected: usize) -> Option<Arc<Notify>> {
-        self.unsorted.retain(|key, (authenticated, close)| {
-            let Some(principal) = authenticated.principal() else { return true };
+        self.unsorted.retain(|key, (connection_principal, close)| {
+            let Some(principal) = connection_principal.principal() else { return true };
             self.by_principal
                 .entry(Arc::clone(principal))
                 .or_default()

@@ -51,15 +51,15 @@ impl Loans {
         let mut table = self.table();
         let stalled =
             table.charges.iter().take_while(|((since, _), _)| now - *since >= STALL_TIMEOUT);
-        let (mut free, mut keys) = (0, Vec::new());
+        let (mut freed_bytes, mut keys) = (0, Vec::new());
         for (key, (charge, _)) in stalled {
-            if free >= bytes {
+            if freed_bytes >= bytes {
                 break;
             }
-            free += charge.held();
+            freed_bytes += charge.reserved_bytes();
             keys.push(*key);
         }
-        if free < bytes {
+        if freed_bytes < bytes {
             return false;
         }
         let removed = keys.iter().filter_map(|key| table.charges.remove(key));
@@ -67,11 +67,11 @@ impl Loans {
         // Unlock the table before waking the readers. Waking can drop a reader, and dropping its `Loan` locks the
         // table.
         drop(table);
-        if free > 0 {
+        if freed_bytes > 0 {
             let bodies = readers.len();
             tracing::warn!(
                 bodies,
-                bytes = free,
+                bytes = freed_bytes,
                 "aborted requests whose bodies had stalled, to free memory for other requests"
             );
         }

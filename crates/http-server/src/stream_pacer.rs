@@ -39,9 +39,9 @@ impl StreamPacer {
             return Poll::Pending;
         }
         let held = take(&mut self.held);
-        let (now, later) = held.split_at(held.len().min(buffer.remaining()));
-        buffer.put_slice(now);
-        self.held = later.to_vec();
+        let (fitting, rest) = held.split_at(held.len().min(buffer.remaining()));
+        buffer.put_slice(fitting);
+        self.held = rest.to_vec();
         Poll::Ready(!held.is_empty())
     }
 
@@ -78,9 +78,9 @@ mod tests {
             Vec::from_iter(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".iter().copied().chain(frames));
         for size in [7, 100, sent.len()] {
             let mut pacer = StreamPacer { held: sent.clone(), ..StreamPacer::default() };
-            let (mut delivered, mut pauses, mut space) = (Vec::new(), 0, vec![0; size]);
+            let (mut delivered, mut pauses, mut storage) = (Vec::new(), 0, vec![0; size]);
             loop {
-                let mut buffer = ReadBuf::new(&mut space);
+                let mut buffer = ReadBuf::new(&mut storage);
                 match pacer.poll_held(&mut Context::from_waker(Waker::noop()), &mut buffer) {
                     Poll::Pending => pauses += 1,
                     Poll::Ready(true) => pacer.limit(&mut buffer, 0),

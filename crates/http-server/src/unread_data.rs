@@ -143,7 +143,7 @@ impl UnreadData {
 struct Reader {
     connection: Arc<UnreadData>,
     state: Mutex<ReaderState>,
-    handler: AtomicWaker,
+    handler_waker: AtomicWaker,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -161,17 +161,17 @@ impl Reader {
     fn new(connection: Arc<UnreadData>) -> Arc<Self> {
         connection.lagging_bodies.fetch_add(1, Ordering::Relaxed);
         let state = Mutex::new(ReaderState::Lagging);
-        Arc::new(Self { connection, state, handler: AtomicWaker::new() })
+        Arc::new(Self { connection, state, handler_waker: AtomicWaker::new() })
     }
 
     fn change_state(&self, next: impl FnOnce(ReaderState) -> ReaderState) {
-        let lags = |state| matches!(state, ReaderState::Lagging | ReaderState::Polling);
+        let is_lagging = |state| matches!(state, ReaderState::Lagging | ReaderState::Polling);
         let (mut state, count) = (lock(&self.state), &self.connection.lagging_bodies);
         let before = *state;
         if before != ReaderState::Dropped {
             *state = next(before);
         }
-        match (lags(before), lags(*state)) {
+        match (is_lagging(before), is_lagging(*state)) {
             (false, true) => _ = count.fetch_add(1, Ordering::Relaxed),
             (true, false) => _ = count.fetch_sub(1, Ordering::Relaxed),
             _ => {}
@@ -182,7 +182,7 @@ impl Reader {
 impl Wake for Reader {
     fn wake(self: Arc<Self>) {
         self.change_state(|_| ReaderState::Lagging);
-        self.handler.wake();
+        self.handler_waker.wake();
     }
 }
 
@@ -203,7 +203,7 @@ impl Body for TrackedBody {
     ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
         let Self { body, reader } = &mut *self;
         let Some(reader) = reader else { return Pin::new(body).poll_frame(context) };
-        reader.handler.register(context.waker());
+        reader.handler_waker.register(context.waker());
         reader.change_state(|_| ReaderState::Polling);
         let waker = Waker::from(Arc::clone(reader));
         let polled = Pin::new(body).poll_frame(&mut Context::from_waker(&waker));

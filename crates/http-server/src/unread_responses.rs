@@ -24,7 +24,7 @@ pub(crate) const STREAM_BYTES: usize = 4 * 1024;
 
 /// Estimated memory that a request takes while its handler runs, in addition to [`STREAM_BYTES`]. It is counted from
 /// the request's first poll until its response starts.
-pub(crate) const ANSWERING_BYTES: usize = 28 * 1024;
+pub(crate) const HANDLER_BYTES: usize = 28 * 1024;
 
 /// Estimated memory that each concurrent stream leaves behind until its connection closes, because the tables of the
 /// HTTP/2 library never shrink.
@@ -76,10 +76,10 @@ impl Shared {
 #[derive(Debug, Default)]
 struct Connections {
     all: BTreeMap<u64, Arc<Backlog>>,
-    next: u64,
+    next_key: u64,
     /// Number of connections closed since this count was last logged.
     closed: usize,
-    reported: Option<Instant>,
+    logged_at: Option<Instant>,
 }
 
 impl Connections {
@@ -87,8 +87,8 @@ impl Connections {
     fn report(&mut self, closed: usize) {
         self.closed += closed;
         let now = Instant::now();
-        if self.closed > 0 && is_due(self.reported, now) {
-            self.reported = Some(now);
+        if self.closed > 0 && is_due(self.logged_at, now) {
+            self.logged_at = Some(now);
             tracing::warn!(
                 connections = std::mem::take(&mut self.closed),
                 "closed connections that held too much memory in unread responses or incomplete \
@@ -142,8 +142,8 @@ impl UnreadResponses {
     pub(crate) fn connection_of(&self, principal: ConnectionPrincipal) -> Arc<ConnectionMemory> {
         let backlog = Arc::new(Backlog { principal, ..Backlog::default() });
         let mut connections = self.connections();
-        let key = connections.next;
-        connections.next += 1;
+        let key = connections.next_key;
+        connections.next_key += 1;
         connections.all.insert(key, Arc::clone(&backlog));
         Arc::new(ConnectionMemory { unread: self.clone(), backlog, key })
     }
@@ -152,7 +152,7 @@ impl UnreadResponses {
     /// connection of the principal with the most unread bytes. The largest connection of all is exempt if it holds only
     /// one response: the state of a large cluster can exceed the limit on its own, and clients must still be able to
     /// fetch that state.
-    fn shed(&self) {
+    fn close_excess_connections(&self) {
         let mut connections = self.connections();
         // Check again: another thread may have closed connections while this thread waited for the lock.
         if !self.shared.is_scan_due() {
@@ -177,16 +177,17 @@ impl UnreadResponses {
             group.push((backlog, bytes, bytes.saturating_sub(allowance)));
         }
         let mut groups = Vec::from_iter(by_principal.into_values());
-        let blame =
-            groups.iter().map(|group| group.iter().map(|(.., blamed)| blamed).sum::<usize>());
-        let mut blame = BinaryHeap::from_iter(blame.zip(0_usize..));
+        let group_totals = groups
+            .iter()
+            .map(|group| group.iter().map(|(.., ranked_bytes)| ranked_bytes).sum::<usize>());
+        let mut largest_groups = BinaryHeap::from_iter(group_totals.zip(0_usize..));
         let mut closed = 0;
         while total > self.shared.limit {
-            let Some((sum, group)) = blame.pop() else { break };
-            let Some((largest, bytes, blamed)) = groups[group].pop() else { continue };
+            let Some((sum, group)) = largest_groups.pop() else { break };
+            let Some((largest, bytes, ranked_bytes)) = groups[group].pop() else { continue };
             largest.is_closing.store(true, Ordering::Relaxed);
             largest.close.notify_one();
-            blame.push((sum - blamed, group));
+            largest_groups.push((sum - ranked_bytes, group));
             total -= bytes;
             closed += 1;
         }
@@ -219,46 +220,46 @@ impl ConnectionMemory {
         shared.total.load(Ordering::Relaxed) > shared.limit.saturating_add(shared.limit / 2)
     }
 
-    /// Wraps a chunk of a response, so that it counts against this connection's memory until it is dropped. If `is_own`
-    /// is false, the chunk is shared or already counted elsewhere, and counts as zero bytes.
-    pub(crate) fn track_chunk(self: &Arc<Self>, bytes: Bytes, is_own: bool) -> UnsentChunk {
-        let counted = if is_own { bytes.len() } else { 0 };
+    /// Wraps a chunk of a response, so that it counts against this connection's memory until it is dropped. If
+    /// `is_owned` is false, the chunk is shared or already counted elsewhere, and counts as zero bytes.
+    pub(crate) fn track_chunk(self: &Arc<Self>, bytes: Bytes, is_owned: bool) -> UnsentChunk {
+        let counted = if is_owned { bytes.len() } else { 0 };
         UnsentChunk { bytes, _memory: self.count(counted) }
     }
 
     /// Counts a new stream like [`Self::count`]. If the connection has never been this busy, also counts the growth of
     /// its stream tables, until the connection closes.
-    pub(crate) fn count_stream(self: &Arc<Self>, counted: usize) -> MemoryGuard {
+    pub(crate) fn count_stream(self: &Arc<Self>, bytes: usize) -> MemoryGuard {
         // Every open stream holds at least one guard, so the number of guards is an upper bound.
         let streams = self.backlog.guards.load(Ordering::Relaxed);
         let needed = streams.saturating_sub(FREE_TABLE_ENTRIES) * TABLE_ENTRY_BYTES;
         let before = self.backlog.table_bytes.fetch_max(needed, Ordering::Relaxed);
         self.add(needed.saturating_sub(before));
-        self.count(counted)
+        self.count(bytes)
     }
 
-    pub(crate) fn count(self: &Arc<Self>, counted: usize) -> MemoryGuard {
+    pub(crate) fn count(self: &Arc<Self>, bytes: usize) -> MemoryGuard {
         self.backlog.guards.fetch_add(1, Ordering::Relaxed);
-        self.add(counted);
-        MemoryGuard { bytes: counted, connection: Arc::clone(self) }
+        self.add(bytes);
+        MemoryGuard { bytes, connection: Arc::clone(self) }
     }
 
-    fn add(&self, counted: usize) {
-        if counted > 0 {
-            self.backlog.bytes.fetch_add(counted, Ordering::Relaxed);
+    fn add(&self, bytes: usize) {
+        if bytes > 0 {
+            self.backlog.bytes.fetch_add(bytes, Ordering::Relaxed);
             let shared = &self.unread.shared;
-            shared.total.fetch_add(counted, Ordering::Relaxed);
+            shared.total.fetch_add(bytes, Ordering::Relaxed);
             if shared.is_scan_due() {
-                self.unread.shed();
+                self.unread.close_excess_connections();
             }
         }
     }
 
-    fn subtract(&self, counted: usize) {
-        if counted > 0 {
-            self.backlog.bytes.fetch_sub(counted, Ordering::Relaxed);
+    fn subtract(&self, bytes: usize) {
+        if bytes > 0 {
+            self.backlog.bytes.fetch_sub(bytes, Ordering::Relaxed);
             let shared = &self.unread.shared;
-            shared.total.fetch_sub(counted, Ordering::Relaxed);
+            shared.total.fetch_sub(bytes, Ordering::Relaxed);
             if shared.next_scan_bytes.load(Ordering::Relaxed) > shared.limit {
                 shared.next_scan_bytes.fetch_min(shared.scan_threshold(), Ordering::Relaxed);
             }
@@ -291,7 +292,7 @@ pub struct QueuedErrors(Option<ResponseMemory>);
 
 impl QueuedErrors {
     /// Counts against the connection of the request with these extensions.
-    pub fn of(extensions: &Extensions) -> Self {
+    pub fn from_extensions(extensions: &Extensions) -> Self {
         Self(extensions.get().cloned())
     }
 
@@ -400,11 +401,11 @@ mod tests {
     #[test]
     fn closes_the_connection_with_the_most_unread_bytes() {
         let unread = UnreadResponses::new(3 * FREE_BYTES);
-        let [polite, greedy, single] = [(); 3].map(|()| unread.connection());
-        let kept = [polite.track_chunk(bytes(1000), true), polite.track_chunk(bytes(1000), true)];
+        let [light, greedy, single] = [(); 3].map(|()| unread.connection());
+        let kept = [light.track_chunk(bytes(1000), true), light.track_chunk(bytes(1000), true)];
         let large = single.track_chunk(bytes(100 * FREE_BYTES), true);
         assert!(
-            !is_closed(&single) && !is_closed(&polite),
+            !is_closed(&single) && !is_closed(&light),
             "a single response may exceed the limit"
         );
         let many = [(); 60].map(|()| unread.connection());
@@ -416,7 +417,7 @@ mod tests {
         drop((large, small, many));
         let piece = || greedy.track_chunk(bytes(5000), true);
         let pieces = Vec::from_iter((0..60).map(|_| piece()));
-        assert!(is_closed(&greedy) && !is_closed(&polite) && !is_closed(&single));
+        assert!(is_closed(&greedy) && !is_closed(&light) && !is_closed(&single));
         let responders = [(); 4].map(|()| unread.connection());
         let large =
             responders.each_ref().map(|connection| connection.track_chunk(bytes(FREE_BYTES), true));
@@ -426,7 +427,7 @@ mod tests {
         );
         drop((pieces, large, kept, responders));
         assert_eq!(unread.shared.total.load(Ordering::Relaxed), 0);
-        drop((polite, greedy, single));
+        drop((light, greedy, single));
         assert!(unread.connections().all.is_empty());
     }
 
@@ -484,10 +485,10 @@ mod tests {
             drop(Vec::from_iter((0..streams).map(|_| connection.count_stream(0))));
             connection
         };
-        let polite = burst(FREE_TABLE_ENTRIES);
+        let light = burst(FREE_TABLE_ENTRIES);
         let flood = [1000; 20].map(burst);
         assert!(flood.iter().filter(|connection| is_closed(connection)).count() >= 10);
-        assert!(!is_closed(&polite));
+        assert!(!is_closed(&light));
         drop(flood);
         assert_eq!(unread.shared.total.load(Ordering::Relaxed), 0);
     }

@@ -29,7 +29,7 @@ const NAME_CHARACTERS_MAX: usize = 253;
 #[derive(Debug, Clone, Default)]
 pub struct PageRules {
     names: Arc<[String]>,
-    jsonp: bool,
+    allows_jsonp: bool,
 }
 
 /// Reason why a request is refused.
@@ -58,10 +58,10 @@ pub enum PageError {
 }
 
 impl PageRules {
-    /// Creates rules that accept `names` in addition to `localhost` and IP addresses. `jsonp` lets pages of
+    /// Creates rules that accept `names` in addition to `localhost` and IP addresses. `allows_jsonp` lets pages of
     /// other sites read responses as scripts.
-    pub fn new(names: impl IntoIterator<Item = String>, jsonp: bool) -> PageRules {
-        PageRules { names: names.into_iter().collect(), jsonp }
+    pub fn new(names: impl IntoIterator<Item = String>, allows_jsonp: bool) -> PageRules {
+        PageRules { names: names.into_iter().collect(), allows_jsonp }
     }
 
     /// Decides whether a request is answered.
@@ -86,8 +86,8 @@ impl PageRules {
             let name = unknown.host().chars().take(NAME_CHARACTERS_MAX).collect();
             return Err(PageError::UnknownHost(name));
         }
-        let is_script = query_value(request.uri().query(), "jsonp").is_some();
-        if is_script && !self.jsonp {
+        let is_jsonp = query_value(request.uri().query(), "jsonp").is_some();
+        if is_jsonp && !self.allows_jsonp {
             return Err(PageError::Jsonp);
         }
         let is_trusted_origin = match (headers.get("sec-fetch-site"), headers.get(header::ORIGIN)) {
@@ -113,10 +113,12 @@ impl PageRules {
         let is_read = request.method() == Method::GET && !changes_log_level(request);
         // Allow a user to follow a link: the browser shows the response to the user, and the page with the link
         // cannot read it.
-        let has = |name: &str, value: &str| headers.get(name).is_some_and(|found| found == value);
-        let is_link = has("sec-fetch-mode", "navigate") && has("sec-fetch-dest", "document");
+        let has_header =
+            |name: &str, value: &str| headers.get(name).is_some_and(|found| found == value);
+        let is_link =
+            has_header("sec-fetch-mode", "navigate") && has_header("sec-fetch-dest", "document");
         // Any site may read with JSONP, because that is the purpose of `--jsonp`.
-        if is_trusted_origin || (is_read && (is_link || is_script)) {
+        if is_trusted_origin || (is_read && (is_link || is_jsonp)) {
             Ok(())
         } else {
             Err(PageError::OtherSite)
@@ -276,8 +278,8 @@ mod tests {
         for (request, is_answered) in
             [("GET /state", true), ("GET /logging/toggle?level=1", false), ("POST /quota", false)]
         {
-            let decided = decide(&format!("{request}\n{host}\n{link}"), false, false);
-            assert_eq!(decided.is_ok(), is_answered, "{request}");
+            let result = decide(&format!("{request}\n{host}\n{link}"), false, false);
+            assert_eq!(result.is_ok(), is_answered, "{request}");
         }
         // A web page tries to change the log level by loading the URL as an image. The browser sends neither `Origin`
         // nor `Sec-Fetch-Site`, so only `User-Agent` distinguishes the request from curl's.

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The first bytes of a 512-byte TLS handshake record.
-const BEGINNING: &[u8] = &[22, 3, 1, 2, 0, 1];
+const PARTIAL_HANDSHAKE: &[u8] = &[22, 3, 1, 2, 0, 1];
 
 #[tokio::test]
 async fn stalled_handshake_times_out() {
@@ -38,12 +38,12 @@ async fn stalled_handshake_times_out() {
     let limits = Limits { head: Duration::from_millis(50), ..Limits::new(8) };
     let (budget, pages) = (Budget::new(1 << 20), PageRules::default());
     tokio::spawn(serve(listener, router, limits, limiter.clone(), budget, acceptor, pages));
-    for sent in [BEGINNING, b""] {
+    for sent in [PARTIAL_HANDSHAKE, b""] {
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(sent).await.unwrap();
-        let ended = timeout(TEST_TIMEOUT, stream.read(&mut [0; 64]))
+        let result = timeout(TEST_TIMEOUT, stream.read(&mut [0; 64]))
             .await
             .expect("the server should close the connection");
-        assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
+        assert!(matches!(result, Ok(0) | Err(_)), "{result:?}");
     }
 }

@@ -21,12 +21,13 @@ const CHUNK_BYTES: usize = 64 * 1024;
 /// Maximum bytes in the server's buffers and both socket buffers (`tcp_wmem` and `tcp_rmem`: 4 and 6 MiB).
 const BUFFERED_BYTES_MAX: usize = 12 * 1024 * 1024;
 
-/// `SHORT` is the size of a small response. `UNREAD` is the server's limit for the total size of unread responses.
-const SHORT: usize = 47 * 1024;
-const UNREAD: usize = 3 * 1024 * 1024;
+/// `SHORT_RESPONSE_BYTES` is the size of a small response. `UNREAD_LIMIT` is the server's limit for the total
+/// size of unread responses.
+const SHORT_RESPONSE_BYTES: usize = 47 * 1024;
+const UNREAD_LIMIT: usize = 3 * 1024 * 1024;
 
-/// A server whose `/endless` streams chunks forever. It disconnects peers that read nothing within the `peer`
-/// timeout.
+/// A server whose `/endless` streams chunks forever. It disconnects peers that read nothing within
+/// `peer_timeout`.
 struct Server {
     address: SocketAddr,
     produced: Arc<AtomicUsize>,
@@ -34,7 +35,7 @@ struct Server {
 }
 
 impl Server {
-    async fn start(peer: Duration) -> Server {
+    async fn start(peer_timeout: Duration) -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let produced = Arc::new(AtomicUsize::new(0));
@@ -48,13 +49,18 @@ impl Server {
         };
         let router =
             Router::new().route("/endless", get(endless)).route("/", get(|| async { "here" }));
-        let short = || async { "x".repeat(SHORT) };
+        let short = || async { "x".repeat(SHORT_RESPONSE_BYTES) };
         let router = router.route("/short", get(short));
         let upload = |body: Bytes| async move { format!("{} bytes arrived", body.len()) };
         let router = router.route("/upload", post(upload));
         let router = router.route("/mezzo.v1.Test/Upload", post(upload));
         let limiter = ConnectionLimiter::new(32, false);
-        let limits = Limits { peer, unread: UNREAD, head: 10 * TEST_TIMEOUT, ..Limits::new(32) };
+        let limits = Limits {
+            peer: peer_timeout,
+            unread: UNREAD_LIMIT,
+            head: 10 * TEST_TIMEOUT,
+            ..Limits::new(32)
+        };
         let (budget, pages) = (Budget::new(1 << 20), PageRules::new(["x".to_owned()], false));
         tokio::spawn(serve(listener, router, limits, limiter.clone(), budget, None, pages));
         Server { address, produced, limiter }
@@ -90,7 +96,7 @@ impl Server {
 async fn disconnects_non_reading_peer_after_bounded_output() {
     let server = Server::start(Duration::from_millis(300)).await;
     let request = b"GET /endless HTTP/1.1\r\nHost: x\r\n\r\n";
-    let lazy = [server.send(request).await, server.send(request).await];
+    let non_readers = [server.send(request).await, server.send(request).await];
     server.assert_serves_others().await;
     server.wait_until_all_closed().await;
     let produced = server.produced();
@@ -100,7 +106,7 @@ async fn disconnects_non_reading_peer_after_bounded_output() {
     );
     server.assert_serves_others().await;
     assert_eq!(server.produced(), produced, "nothing is produced for disconnected peers");
-    drop(lazy);
+    drop(non_readers);
 }
 
 /// An HTTP/2 preface that blocks all response data: SETTINGS with an initial window of 0.
@@ -152,11 +158,11 @@ async fn peers_with_large_incomplete_requests_lose_their_connections() {
         greedy.push(server.send(head.as_bytes()).await);
     }
     let mut buffers = [[0; 8]; 24];
-    let mut ends: FuturesUnordered<_> =
+    let mut reads: FuturesUnordered<_> =
         greedy.iter_mut().zip(&mut buffers).map(|(stream, buffer)| stream.read(buffer)).collect();
-    for _ in 0..24 - UNREAD / head.len() {
-        let end = timeout(TEST_TIMEOUT, ends.next()).await.expect("the connection is closed");
-        assert!(matches!(end, Some(Ok(0) | Err(_))), "{end:?}");
+    for _ in 0..24 - UNREAD_LIMIT / head.len() {
+        let result = timeout(TEST_TIMEOUT, reads.next()).await.expect("the connection is closed");
+        assert!(matches!(result, Some(Ok(0) | Err(_))), "{result:?}");
     }
     modest.write_all(b"Connection: close\r\n\r\n").await.unwrap();
     let mut response = String::new();

@@ -101,7 +101,7 @@ async fn counts_earlier_requests_of_idle_unauthenticated_peers() {
     let (limiter, budget) = (ConnectionLimiter::new(CONNECTIONS, true), Budget::new(1 << 20));
     tokio::spawn(serve(listener, router, limits, limiter, budget, None, PageRules::default()));
 
-    let mut peer = burst(address, "/watch", b"", 1, 1).await;
+    let mut peer = send_burst(address, "/watch", b"", 1, 1).await;
     for id in (3_u32..).step_by(2).take(300) {
         // Send a frame of an unknown type with 8192 bytes, and then `GET /watch`.
         let filler = [&b"\0\x20\0\xf0\0\0\0\0\0"[..], &[0; 8192]].concat();
@@ -140,10 +140,10 @@ async fn unauthenticated_streams_do_not_lock_out_authenticated_callers() {
     }
     let later = open_stream(address, "/events", Some(&ops)).await;
     assert_eq!(limiter.refused(), 0);
-    let ended = timeout(TEST_TIMEOUT, anonymous_peers[0].read(&mut [0; 64]))
+    let result = timeout(TEST_TIMEOUT, anonymous_peers[0].read(&mut [0; 64]))
         .await
         .expect("the server should close the connection");
-    assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
+    assert!(matches!(result, Ok(0) | Err(_)), "{result:?}");
     let error =
         events.try_read(&mut [0; 64]).expect_err("an authenticated stream should stay open");
     assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock);
@@ -173,14 +173,14 @@ async fn streams_of_one_principal_do_not_lock_out_other_principals() {
     assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock);
 }
 
-/// Opens an HTTP/2 connection and sends `requests` GET requests in one write. Waits until `answers` response bodies
-/// have begun to arrive.
-async fn burst(
+/// Opens an HTTP/2 connection and sends `requests` GET requests in one write. Waits until `responses`
+/// response bodies have begun to arrive.
+async fn send_burst(
     address: SocketAddr,
     path: &str,
     authorization: &[u8],
     requests: usize,
-    answers: usize,
+    responses: usize,
 ) -> TcpStream {
     // Encode the headers with HPACK. `:method` and `:scheme` come from the static table. `:path`, `:authority` and
     // `authorization` (table entries 4, 1 and 23) have literal values.
@@ -197,7 +197,7 @@ async fn burst(
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(&bytes).await.unwrap();
     let mut received = Vec::new();
-    while String::from_utf8_lossy(&received).matches("begun").count() < answers {
+    while String::from_utf8_lossy(&received).matches("begun").count() < responses {
         let length = timeout(TEST_TIMEOUT, stream.read_buf(&mut received)).await.unwrap().unwrap();
         assert!(length > 0, "the server should keep the connection open");
     }
@@ -226,8 +226,8 @@ async fn accepts_few_streams_until_the_peer_is_authenticated() {
         PageRules::default(),
     ));
 
-    let _anonymous = burst(address, "/watch", b"", 1000, 8).await;
+    let _anonymous = send_burst(address, "/watch", b"", 1000, 8).await;
     let ops = Credential::new("ops", "x").authorization();
-    let _operator = burst(address, "/events", ops.as_bytes(), 100, 100).await;
+    let _operator = send_burst(address, "/events", ops.as_bytes(), 100, 100).await;
     assert_eq!(limiter.open(), 2);
 }

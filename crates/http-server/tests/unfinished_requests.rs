@@ -50,8 +50,13 @@ async fn start_server(memory_limit: usize) -> SocketAddr {
         .route("/stalled", any(stall))
         .route(CONNECT, post(upload))
         .route("/mezzo.v1.Open/Connect", post(open_stream));
-    let never = 10 * TEST_TIMEOUT;
-    let limits = Limits { unread: memory_limit, body: never, peer: never, ..Limits::new(1000) };
+    let long_timeout = 10 * TEST_TIMEOUT;
+    let limits = Limits {
+        unread: memory_limit,
+        body: long_timeout,
+        peer: long_timeout,
+        ..Limits::new(1000)
+    };
     let (limiter, budget) = (ConnectionLimiter::new(1000, false), Budget::new(1 << 20));
     tokio::spawn(serve(listener, router, limits, limiter, budget, None, PageRules::default()));
     address
@@ -240,7 +245,7 @@ async fn closes_idle_connections_with_large_stream_tables() {
         assert!(is_answered || number > 0, "a single burst should be answered");
         peers.push(peer);
     }
-    let closed = async |peer: &mut TcpStream| peer.read_to_end(&mut Vec::new()).await.ok();
-    let mut closes = FuturesUnordered::from_iter(peers.iter_mut().map(closed));
+    let wait_for_close = async |peer: &mut TcpStream| peer.read_to_end(&mut Vec::new()).await.ok();
+    let mut closes = FuturesUnordered::from_iter(peers.iter_mut().map(wait_for_close));
     timeout(TEST_TIMEOUT, closes.next()).await.expect("the server should close a connection");
 }

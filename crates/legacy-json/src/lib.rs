@@ -24,8 +24,8 @@ pub use entities::{
 };
 pub use object::{Object, list, number, object, text};
 pub use resources::{
-    amounts, attributes, by_role, endpoint, endpoint_resource, full, proto_resources, quantities,
-    resources, scalars,
+    amounts, attributes, by_role, endpoint_resource, full_resources, proto_resources, quantities,
+    resources, scalars, to_endpoint_format,
 };
 pub use task::{task, task_info};
 

@@ -6,18 +6,18 @@ use mezzo_proto::json::{self, JsonMessage};
 #[derive(Debug)]
 pub struct Object<'a> {
     out: &'a mut Vec<u8>,
-    first: bool,
+    is_first: bool,
 }
 
 impl<'a> Object<'a> {
     pub fn begin(out: &'a mut Vec<u8>) -> Self {
         out.push(b'{');
-        Object { out, first: true }
+        Object { out, is_first: true }
     }
 
     /// Continues an unclosed object that already has fields.
     pub fn resume(out: &'a mut Vec<u8>) -> Self {
-        Object { out, first: false }
+        Object { out, is_first: false }
     }
 
     pub fn end(self) {
@@ -26,10 +26,10 @@ impl<'a> Object<'a> {
 
     /// Adds a field whose value is appended by `write`.
     pub fn field(&mut self, name: &str, write: impl FnOnce(&mut Vec<u8>)) -> &mut Self {
-        if !self.first {
+        if !self.is_first {
             self.out.push(b',');
         }
-        self.first = false;
+        self.is_first = false;
         text(self.out, name);
         self.out.push(b':');
         write(self.out);

@@ -25,7 +25,7 @@ pub fn resources(out: &mut Vec<u8>, resources: &Resources) {
         };
         match &resource.value {
             Value::Scalar(scalar) => *scalars.entry(name).or_default() += scalar.to_f64(),
-            Value::Ranges(more) => ranges.entry(name).or_default().add(more),
+            Value::Ranges(resource_ranges) => ranges.entry(name).or_default().add(resource_ranges),
             Value::Set(set) => sets.entry(name).or_default().extend(set.iter()),
         }
     }
@@ -105,26 +105,26 @@ pub fn attributes(out: &mut Vec<u8>, messages: &[v1::Attribute]) {
 
 /// Converts resources to Mesos' endpoint format: `reservations`, plus the older `role` and `reservation` fields
 /// where they can express the reservation. Clients may read either form.
-pub fn endpoint(resources: &Resources) -> Vec<v1::Resource> {
+pub fn to_endpoint_format(resources: &Resources) -> Vec<v1::Resource> {
     resources.iter().map(endpoint_resource).collect()
 }
 
-/// Converts one resource to the format of Mesos' HTTP endpoints; see [`endpoint`].
+/// Converts one resource to the format of Mesos' HTTP endpoints; see [`to_endpoint_format`].
 #[expect(deprecated, reason = "some clients understand only the older format")]
 pub fn endpoint_resource(resource: &Resource) -> v1::Resource {
     let mut message = resource.to_proto();
     if resource.reservations.is_empty() {
         message.role = Some(UNRESERVED_ROLE.to_owned());
-    } else if let Some(older) = resource.to_proto_unrefined() {
-        message.role = older.role;
-        message.reservation = older.reservation;
+    } else if let Some(unrefined) = resource.to_proto_unrefined() {
+        message.role = unrefined.role;
+        message.reservation = unrefined.reservation;
     }
     message
 }
 
 /// Writes resources with all their fields: `[{"name":"cpus",…}]`.
-pub fn full(out: &mut Vec<u8>, resources: &Resources) {
-    list(out, endpoint(resources), |out, resource| out.extend(json::to_vec(&resource)));
+pub fn full_resources(out: &mut Vec<u8>, resources: &Resources) {
+    list(out, to_endpoint_format(resources), |out, resource| out.extend(json::to_vec(&resource)));
 }
 
 /// Writes the reserved resources, grouped by role.

@@ -15,7 +15,7 @@ use tonic::transport::Channel;
 use crate::socket;
 
 /// Initial and maximum delay between attempts to reach the plugin. The delay doubles each time.
-const RETRY_FIRST: Duration = Duration::from_millis(50);
+const RETRY_INITIAL: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(5);
 
 /// Returns the ACLs that `--acls` specifies; without the flag, everything is allowed. An authorizer plugin is
@@ -23,7 +23,7 @@ const RETRY_MAX: Duration = Duration::from_secs(5);
 pub fn current_acls(flag: Option<&AclsFlag>) -> CurrentAcls {
     match flag {
         None => CurrentAcls::default(),
-        Some(AclsFlag::Given(acls)) => CurrentAcls::from(Arc::clone(acls)),
+        Some(AclsFlag::Fixed(acls)) => CurrentAcls::from(Arc::clone(acls)),
         Some(AclsFlag::Authorizer(socket)) => {
             let (sender, receiver) = watch::channel(Arc::new(Acls::closed()));
             tokio::spawn(follow(socket.clone(), sender));
@@ -34,24 +34,24 @@ pub fn current_acls(flag: Option<&AclsFlag>) -> CurrentAcls {
 
 async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>) {
     let channel = socket::channel(&socket);
-    let mut retry = RETRY_FIRST;
+    let mut retry_delay = RETRY_INITIAL;
     let mut is_unreachable = false;
     let mut is_first = true;
     loop {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         // Cancelling `listen` loses nothing: it is cancelled only when all receivers of the ACLs have been dropped.
-        let ended = tokio::select! {
-            ended = listen(&channel, &sender, &mut is_first) => ended,
+        let result = tokio::select! {
+            result = listen(&channel, &sender, &mut is_first) => result,
             () = sender.closed() => return,
         };
         // Reset the backoff only if the connection lasted for a while. A plugin that keeps disconnecting thus counts as
         // one outage, with growing delays and a single warning.
-        if begun.elapsed() > RETRY_MAX {
-            retry = RETRY_FIRST;
+        if started_at.elapsed() > RETRY_MAX {
+            retry_delay = RETRY_INITIAL;
             is_unreachable = false;
         }
         if !std::mem::replace(&mut is_unreachable, true) {
-            let reason = ended.err().map_or(
+            let reason = result.err().map_or(
                 "the authorizer plugin closed the stream of ACL updates".to_owned(),
                 |status| status.to_string(),
             );
@@ -62,8 +62,8 @@ async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>) {
                  plugin has not sent any ACLs yet, every action is denied"
             );
         }
-        tokio::time::sleep(retry).await;
-        retry = RETRY_MAX.min(2 * retry);
+        tokio::time::sleep(retry_delay).await;
+        retry_delay = RETRY_MAX.min(2 * retry_delay);
     }
 }
 

@@ -33,11 +33,11 @@ pub(crate) fn channel(socket: &Path) -> Channel {
 
 async fn connect(socket: &Path) -> io::Result<UnixStream> {
     let stream = UnixStream::connect(socket).await?;
-    let (peer, own_uid) = (stream.peer_cred()?.uid(), geteuid().as_raw());
-    if peer != 0 && peer != own_uid {
+    let (peer_uid, own_uid) = (stream.peer_cred()?.uid(), geteuid().as_raw());
+    if peer_uid != 0 && peer_uid != own_uid {
         return Err(io::Error::new(
             io::ErrorKind::PermissionDenied,
-            format!("the plugin runs as user {peer}, but must run as root or user {own_uid}"),
+            format!("the plugin runs as user {peer_uid}, but must run as root or user {own_uid}"),
         ));
     }
     Ok(stream)

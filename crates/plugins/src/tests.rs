@@ -24,7 +24,7 @@ fn policy(permissive: bool) -> String {
 }
 
 async fn wait_for_decision(acls: &mut CurrentAcls, allowed: bool) {
-    while acls.now().allow(Some("ann"), Action::RunTasks, Some("www")) != allowed {
+    while acls.snapshot().allow(Some("ann"), Action::RunTasks, Some("www")) != allowed {
         acls.changed().await;
     }
 }
@@ -34,7 +34,7 @@ async fn applies_latest_valid_policy_from_authorizer() {
     let directory = TempDir::new().expect("a directory");
     let socket = directory.path().join("authorizer");
     let mut current = current_acls(Some(&AclsFlag::Authorizer(socket.clone())));
-    assert_eq!(*current.now(), Acls::closed(), "no policy has arrived yet");
+    assert_eq!(*current.snapshot(), Acls::closed(), "no policy has arrived yet");
     let (sender, policies) = watch::channel(policy(true));
     // Use a separate runtime, so that shutting it down closes all of the plugin's connections.
     let serve = || {
@@ -44,26 +44,29 @@ async fn applies_latest_valid_policy_from_authorizer() {
         runtime.spawn(async move { plugin::serve(&socket, policies).await });
         runtime
     };
-    let serving = serve();
+    let runtime = serve();
     wait_for_decision(&mut current, true).await;
     sender.send_replace("no list".to_owned());
     sender.send_replace(policy(false));
     wait_for_decision(&mut current, false).await;
     sender.send_replace(policy(true));
     wait_for_decision(&mut current, true).await;
-    serving.shutdown_background();
-    assert!(current.now().allow(None, Action::RunTasks, None), "the last policy still applies");
+    runtime.shutdown_background();
+    assert!(
+        current.snapshot().allow(None, Action::RunTasks, None),
+        "the last policy still applies"
+    );
     sender.send_replace(policy(false));
-    let serving = serve();
+    let runtime = serve();
     wait_for_decision(&mut current, false).await;
-    serving.shutdown_background();
+    runtime.shutdown_background();
 }
 
 #[tokio::test]
 async fn uses_fixed_acls_from_flag() {
     let acls = Arc::new(Acls::closed());
-    assert_eq!(current_acls(Some(&AclsFlag::Given(Arc::clone(&acls)))).now(), acls);
-    assert_eq!(*current_acls(None).now(), Acls::default());
+    assert_eq!(current_acls(Some(&AclsFlag::Fixed(Arc::clone(&acls)))).snapshot(), acls);
+    assert_eq!(*current_acls(None).snapshot(), Acls::default());
 }
 
 #[tokio::test]
@@ -85,8 +88,8 @@ async fn resolver_returns_secret_or_error() {
         tokio::spawn(async move { plugin::serve(&socket, policies).await });
     });
     assert_eq!(resolved.expect("the secret should be resolved"), "hello");
-    let refused = resolve("other").await.expect_err("refused");
-    assert_eq!(refused.to_string(), "role 'web' has no secret 'other'");
+    let error = resolve("other").await.expect_err("refused");
+    assert_eq!(error.to_string(), "role 'web' has no secret 'other'");
 }
 
 #[tokio::test]
@@ -128,10 +131,10 @@ async fn rejects_plugin_of_another_user() {
     // Make the socket appear to belong to user 65534 by calling `listen` on it as that user. `SO_PEERCRED` reports the
     // process that last called `listen`, even after that process has exited.
     let input = OwnedFd::from(listener.try_clone().expect("a descriptor"));
-    let listened = Command::new("python3").args(["-Ic", LISTEN]).uid(65534).stdin(input).status();
-    assert!(listened.expect("python3 runs").success());
+    let status = Command::new("python3").args(["-Ic", LISTEN]).uid(65534).stdin(input).status();
+    assert!(status.expect("python3 runs").success());
     let mut client = SecretResolverClient::new(socket::channel(&path));
-    let refused = client.resolve(ResolveRequest::default()).await.expect_err("refused");
+    let error = client.resolve(ResolveRequest::default()).await.expect_err("refused");
     let expected = "the plugin runs as user 65534, but must run as root or user 0";
-    assert_eq!(refused.message(), expected, "{refused:?}");
+    assert_eq!(error.message(), expected, "{error:?}");
 }

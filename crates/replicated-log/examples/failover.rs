@@ -110,26 +110,30 @@ fn round(root: &Path) -> Result<Duration, Failure> {
     dead.runtime.shutdown_background();
     drop((dead.log, dead.events));
     first_commit(&mut nodes)?;
-    let took = begin.elapsed();
+    let elapsed = begin.elapsed();
     for (_, Node { runtime, log, mut events }) in nodes {
         drop(log);
         while events.blocking_recv().is_some() {}
         runtime.shutdown_background();
     }
-    Ok(took)
+    Ok(elapsed)
 }
 
 fn main() -> Result<(), Failure> {
     let mut arguments = std::env::args().skip(1);
     let parent = arguments.next().map_or_else(std::env::temp_dir, Into::into);
     let rounds = arguments.next().map_or(Ok(10), |rounds| rounds.parse())?;
-    let mut took = Vec::new();
+    let mut durations = Vec::new();
     for _ in 0..rounds {
         let root = tempfile::tempdir_in(&parent)?;
-        took.push(round(root.path())?);
-        println!("{:.1?}", took[took.len() - 1]);
+        durations.push(round(root.path())?);
+        println!("{:.1?}", durations[durations.len() - 1]);
     }
-    took.sort_unstable();
-    println!("median {:.1?}, longest {:.1?}", took[took.len() / 2], took[took.len() - 1]);
+    durations.sort_unstable();
+    println!(
+        "median {:.1?}, longest {:.1?}",
+        durations[durations.len() / 2],
+        durations[durations.len() - 1]
+    );
     Ok(())
 }

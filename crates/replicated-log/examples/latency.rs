@@ -14,7 +14,7 @@ use mezzo_store::{Batch, Layout, Store};
 
 type Failure = Box<dyn std::error::Error>;
 
-const PAYLOAD: usize = 256;
+const PAYLOAD_BYTES: usize = 256;
 const SEQUENTIAL_COUNT: usize = 2000;
 const PIPELINED_COUNT: u64 = 200_000;
 const WINDOW: u64 = 1024;
@@ -50,10 +50,10 @@ fn propose(name: &str, dir: &Path, window: u64, count: u64) -> Result<(), Failur
     let mut proposed_at = vec![Instant::now(); count as usize];
     let mut samples = Vec::with_capacity(count as usize);
     let start = Instant::now();
-    let syncs = store.counts().syncs;
+    let syncs_before = store.counts().syncs;
     for token in 0..window.min(count) {
         proposed_at[token as usize] = Instant::now();
-        log.propose(token, vec![7; PAYLOAD])?;
+        log.propose(token, vec![7; PAYLOAD_BYTES])?;
     }
     while samples.len() < count as usize {
         match events.blocking_recv() {
@@ -63,7 +63,7 @@ fn propose(name: &str, dir: &Path, window: u64, count: u64) -> Result<(), Failur
                 let next = token + window;
                 if next < count {
                     proposed_at[next as usize] = Instant::now();
-                    log.propose(next, vec![7; PAYLOAD])?;
+                    log.propose(next, vec![7; PAYLOAD_BYTES])?;
                 }
             }
             Some(LogEvent::Leader { .. }) => {}
@@ -75,7 +75,7 @@ fn propose(name: &str, dir: &Path, window: u64, count: u64) -> Result<(), Failur
         }
     }
     report(name, samples, start.elapsed());
-    println!("{:<44} {} syncs for {count} proposals", "", store.counts().syncs - syncs);
+    println!("{:<44} {} syncs for {count} proposals", "", store.counts().syncs - syncs_before);
     Ok(())
 }
 
@@ -91,7 +91,7 @@ fn main() -> Result<(), Failure> {
 fn run(root: &Path) -> Result<(), Failure> {
     let mut file = fs::File::create(root.join("floor"))?;
     measure("floor: append 256 B + fdatasync", || {
-        file.write_all(&[7; PAYLOAD])?;
+        file.write_all(&[7; PAYLOAD_BYTES])?;
         Ok(file.sync_data()?)
     })?;
 
@@ -99,7 +99,7 @@ fn run(root: &Path) -> Result<(), Failure> {
     let mut key = 0_u64;
     let mut batch = move || {
         key += 1;
-        Batch::new().put("f", key.to_be_bytes(), [7; PAYLOAD])
+        Batch::new().put("f", key.to_be_bytes(), [7; PAYLOAD_BYTES])
     };
     measure("store: write (unsynced)", || Ok(store.write(batch())?))?;
     measure("store: write_and_sync", || Ok(store.write_and_sync(batch())?))?;

@@ -19,16 +19,17 @@ impl Clock {
     /// does not mistake a stall of its own thread for unresponsive peers.
     pub fn take_ticks(&mut self, limit: usize) -> usize {
         let now = Instant::now();
-        let passed = now.saturating_duration_since(self.last).as_nanos() / self.tick.as_nanos();
-        if passed > limit.max(1) as u128 {
+        let elapsed_ticks =
+            now.saturating_duration_since(self.last).as_nanos() / self.tick.as_nanos();
+        if elapsed_ticks > limit.max(1) as u128 {
             self.last = now;
             return limit.max(1);
         }
-        self.last += self.tick * passed as u32;
-        passed as usize
+        self.last += self.tick * elapsed_ticks as u32;
+        elapsed_ticks as usize
     }
 
-    pub fn until(&self, ticks: usize) -> Duration {
+    pub fn time_until(&self, ticks: usize) -> Duration {
         let due = self.last + self.tick * ticks as u32;
         due.saturating_duration_since(Instant::now())
     }

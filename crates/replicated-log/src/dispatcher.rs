@@ -25,7 +25,7 @@ pub(crate) struct Dispatcher {
     transport: Box<dyn Transport>,
     inbox: Inbox,
     /// Threads that send snapshots.
-    senders: Vec<JoinHandle<()>>,
+    snapshot_threads: Vec<JoinHandle<()>>,
 }
 
 impl Dispatcher {
@@ -36,7 +36,7 @@ impl Dispatcher {
             buffered_bytes: 0,
             transport,
             inbox,
-            senders: Vec::new(),
+            snapshot_threads: Vec::new(),
         }
     }
 
@@ -98,9 +98,9 @@ impl Dispatcher {
             }
             inbox.queue.state_sent(recipient, sent.is_ok());
         };
-        self.senders.retain(|sender| !sender.is_finished());
+        self.snapshot_threads.retain(|thread| !thread.is_finished());
         match std::thread::Builder::new().name("log-state".to_owned()).spawn(send) {
-            Ok(sender) => self.senders.push(sender),
+            Ok(thread) => self.snapshot_threads.push(thread),
             // Report the transfer as failed, so that raft retries it.
             Err(_) => self.inbox.queue.state_sent(recipient, false),
         }
@@ -109,12 +109,12 @@ impl Dispatcher {
     /// Shuts down the dispatcher: drops the transport, joins the threads that send snapshots, and returns the event
     /// sender. Those threads stop before their next frame, because the log's input queue is already closed.
     pub fn shut_down(self) -> EventSender {
-        let Self { events, mut buffer, transport, senders, .. } = self;
+        let Self { events, mut buffer, transport, snapshot_threads, .. } = self;
         events.send(buffer.drain(..));
         drop(transport);
-        for sender in senders {
+        for thread in snapshot_threads {
             // Ignore a panic in a snapshot thread: it has aborted only that thread's transfer.
-            let _ = sender.join();
+            let _ = thread.join();
         }
         events
     }

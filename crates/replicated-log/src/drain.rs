@@ -18,7 +18,7 @@ impl Drain for ToTracing {
     fn log(&self, record: &Record<'_>, values: &OwnedKVList) -> Result<(), slog::Never> {
         // This is a macro because `tracing` requires the level to be a constant. The `match` below maps raft's info
         // level to debug, because raft logs every step of an election at info level.
-        macro_rules! hand_over {
+        macro_rules! forward {
             ($level:expr) => {
                 if tracing::enabled!(target: "raft", $level) {
                     let mut fields = Fields::default();
@@ -30,10 +30,10 @@ impl Drain for ToTracing {
             };
         }
         match record.level() {
-            Level::Critical | Level::Error => hand_over!(tracing::Level::ERROR),
-            Level::Warning => hand_over!(tracing::Level::WARN),
-            Level::Info | Level::Debug => hand_over!(tracing::Level::DEBUG),
-            Level::Trace => hand_over!(tracing::Level::TRACE),
+            Level::Critical | Level::Error => forward!(tracing::Level::ERROR),
+            Level::Warning => forward!(tracing::Level::WARN),
+            Level::Info | Level::Debug => forward!(tracing::Level::DEBUG),
+            Level::Trace => forward!(tracing::Level::TRACE),
         }
         Ok(())
     }

@@ -36,12 +36,12 @@ impl Election {
             early_campaign_ticks: None,
             timeouts_without_leader: 0,
         };
-        election.draw();
+        election.draw_timeout();
         election
     }
 
     /// Draws the next election timeout at random from `base_ticks..2 * base_ticks`.
-    fn draw(&mut self) {
+    fn draw_timeout(&mut self) {
         self.timeout_ticks = self.base_ticks + self.draw_below(self.base_ticks);
     }
 
@@ -49,7 +49,7 @@ impl Election {
         self.random.below(limit as u64) as usize
     }
 
-    pub fn campaigns_early(&self) -> bool {
+    pub fn has_early_campaign(&self) -> bool {
         self.early_campaign_ticks.is_some()
     }
 
@@ -57,7 +57,7 @@ impl Election {
     pub fn note_term(&mut self, term: u64) {
         if self.term != term {
             self.term = term;
-            self.draw();
+            self.draw_timeout();
         }
     }
 
@@ -74,10 +74,10 @@ impl Election {
     /// Records that the election timeout has expired, and chooses a new random timeout.
     pub fn restart(&mut self) {
         self.timeouts_without_leader = self.timeouts_without_leader.saturating_add(1);
-        self.draw();
+        self.draw_timeout();
     }
 
-    pub fn campaign_early(&mut self, ticks: usize) {
+    pub fn schedule_early_campaign(&mut self, ticks: usize) {
         self.early_campaign_ticks = Some(ticks);
     }
 
@@ -101,7 +101,7 @@ impl Election {
     }
 
     /// Returns the number of ticks until the next campaign, if no message arrives.
-    pub fn due_ticks(&self, elapsed_ticks: usize) -> usize {
+    pub fn ticks_until_campaign(&self, elapsed_ticks: usize) -> usize {
         let remaining = self.timeout_ticks.saturating_sub(elapsed_ticks);
         self.early_campaign_ticks.unwrap_or(remaining).min(remaining).max(1)
     }
@@ -134,12 +134,12 @@ mod tests {
     #[test]
     fn leader_cancels_early_campaign() {
         let mut election = Election::new(1, 1, 10);
-        election.campaign_early(2);
-        assert_eq!(election.due_ticks(0), 2);
+        election.schedule_early_campaign(2);
+        assert_eq!(election.ticks_until_campaign(0), 2);
         assert!(!election.tick(0, false));
         assert!(election.tick(1, false));
         assert!(!election.tick(2, false));
-        election.campaign_early(1);
+        election.schedule_early_campaign(1);
         assert!(!election.tick(0, true));
         assert!(!election.tick(1, false));
         assert!(election.tick(20, false), "silence is still noticed");

@@ -37,9 +37,9 @@ struct State {
     /// Wakes the task that waits for events in `recv` or `recv_many`.
     waker: Option<Waker>,
     /// The sender was dropped.
-    is_ended: bool,
+    is_sender_dropped: bool,
     /// The receiver was dropped.
-    is_abandoned: bool,
+    is_receiver_dropped: bool,
 }
 
 impl State {
@@ -74,9 +74,9 @@ impl Channel {
 
     /// Wakes the log's thread if it is waiting for space in the channel. Call this after removing events.
     fn notify_freed(&self, mut state: MutexGuard<'_, State>) {
-        let is_awaited = std::mem::take(&mut state.is_full);
+        let is_sender_waiting = std::mem::take(&mut state.is_full);
         drop(state);
-        if is_awaited {
+        if is_sender_waiting {
             self.freed.notify_one();
         }
     }
@@ -103,7 +103,7 @@ impl EventSender {
         let mut state = self.channel.state();
         for event in events {
             let bytes = bytes_of(&event);
-            while state.is_full_for(bytes) && !state.is_abandoned {
+            while state.is_full_for(bytes) && !state.is_receiver_dropped {
                 state.is_full = true;
                 // Wake the application so that it frees space.
                 self.channel.notify(state);
@@ -111,10 +111,10 @@ impl EventSender {
                 state = self
                     .channel
                     .freed
-                    .wait_while(guard, |state| state.is_full && !state.is_abandoned)
+                    .wait_while(guard, |state| state.is_full && !state.is_receiver_dropped)
                     .unwrap_or_else(PoisonError::into_inner);
             }
-            if state.is_abandoned {
+            if state.is_receiver_dropped {
                 return;
             }
             state.bytes += bytes;
@@ -124,14 +124,14 @@ impl EventSender {
     }
 
     pub fn is_closed(&self) -> bool {
-        self.channel.state().is_abandoned
+        self.channel.state().is_receiver_dropped
     }
 }
 
 impl Drop for EventSender {
     fn drop(&mut self) {
         let mut state = self.channel.state();
-        state.is_ended = true;
+        state.is_sender_dropped = true;
         self.channel.notify(state);
     }
 }
@@ -162,7 +162,7 @@ impl Events {
 
     /// Like [`Events::recv`], but blocks. Do not call this from async code.
     pub fn blocking_recv(&mut self) -> Option<LogEvent> {
-        let is_idle = |state: &mut State| state.events.is_empty() && !state.is_ended;
+        let is_idle = |state: &mut State| state.events.is_empty() && !state.is_sender_dropped;
         let state = self.channel.filled.wait_while(self.channel.state(), is_idle);
         let mut state = state.unwrap_or_else(PoisonError::into_inner);
         let event = state.pop();
@@ -178,7 +178,7 @@ impl Events {
     ) -> Poll<Option<T>> {
         let mut state = self.channel.state();
         let taken = take(&mut state);
-        if taken.is_none() && !state.is_ended {
+        if taken.is_none() && !state.is_sender_dropped {
             state.waker = Some(context.waker().clone());
             return Poll::Pending;
         }
@@ -190,7 +190,7 @@ impl Events {
 impl Drop for Events {
     fn drop(&mut self) {
         let mut state = self.channel.state();
-        state.is_abandoned = true;
+        state.is_receiver_dropped = true;
         let events = std::mem::take(&mut state.events);
         drop(state);
         // Dropping the events also drops any queued `StateHold`, which wakes the log's thread if it is waiting for that
@@ -220,9 +220,9 @@ mod tests {
                     sent.fetch_add(1, Ordering::SeqCst);
                 }
             });
-            for taken in 0..count {
+            for received in 0..count {
                 // The sender blocks at the limit and resumes when an event is received.
-                assert!(sent.load(Ordering::SeqCst) <= taken + limit, "{taken}");
+                assert!(sent.load(Ordering::SeqCst) <= received + limit, "{received}");
                 assert!(matches!(events.blocking_recv(), Some(LogEvent::Committed { .. })));
             }
         });
@@ -267,8 +267,8 @@ mod tests {
             sender
         });
         while batch.len() < 5 {
-            let left = 5 - batch.len();
-            assert!(events.recv_many(&mut batch, left).await > 0);
+            let remaining = 5 - batch.len();
+            assert!(events.recv_many(&mut batch, remaining).await > 0);
         }
         drop(sending.join().expect("the sending thread should not panic"));
         assert!(events.recv().await.is_some() && events.recv().await.is_some());

@@ -124,9 +124,9 @@ impl Header {
                 "the snapshot format is unknown; run the same release on all nodes",
             ));
         }
-        let mut number = || Ok::<_, StateError>(u64::from_be_bytes(take_array(&mut rest)?));
-        let recipient = Recipient { to: number()?, from: number()?, term: number()? };
-        let conf_index = number()?;
+        let mut read_u64 = || Ok::<_, StateError>(u64::from_be_bytes(take_array(&mut rest)?));
+        let recipient = Recipient { to: read_u64()?, from: read_u64()?, term: read_u64()? };
+        let conf_index = read_u64()?;
         let group = GroupId(take_array(&mut rest)?);
         let metadata = SnapshotMetadata::decode(take_sized(&mut rest)?)
             .map_err(|_| damaged("the header's raft metadata cannot be decoded"))?;
@@ -139,12 +139,12 @@ impl Header {
 }
 
 /// Returns a new frame of the kind "records", with no records in it yet.
-pub(crate) fn records() -> Vec<u8> {
+pub(crate) fn new_records_frame() -> Vec<u8> {
     vec![RECORDS]
 }
 
 /// Returns a frame of the kind "rest", which continues the previous record's value with `piece`.
-pub(crate) fn rest(piece: &[u8]) -> Vec<u8> {
+pub(crate) fn rest_frame(piece: &[u8]) -> Vec<u8> {
     [&[REST], piece].concat()
 }
 
@@ -156,7 +156,7 @@ pub(crate) fn put_record(frame: &mut Vec<u8>, family: u8, key: &[u8], value: &[u
     frame.extend(value);
 }
 
-pub(crate) fn end(checksum: &Checksum) -> Vec<u8> {
+pub(crate) fn end_frame(checksum: &Checksum) -> Vec<u8> {
     let mut frame = vec![END];
     frame.extend(checksum.records.to_be_bytes());
     frame.extend(checksum.digest());
@@ -192,14 +192,16 @@ fn take_sized<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], StateError> {
 }
 
 fn take<'a>(rest: &mut &'a [u8], length: usize) -> Result<&'a [u8], StateError> {
-    let (taken, left) = rest.split_at_checked(length).ok_or(damaged("the frame is truncated"))?;
-    *rest = left;
+    let (taken, remaining) =
+        rest.split_at_checked(length).ok_or(damaged("the frame is truncated"))?;
+    *rest = remaining;
     Ok(taken)
 }
 
 fn take_array<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], StateError> {
-    let (taken, left) = rest.split_first_chunk::<N>().ok_or(damaged("the frame is truncated"))?;
-    *rest = left;
+    let (taken, remaining) =
+        rest.split_first_chunk::<N>().ok_or(damaged("the frame is truncated"))?;
+    *rest = remaining;
     Ok(*taken)
 }
 
@@ -225,7 +227,7 @@ mod tests {
     fn frames_round_trip() {
         let encoded = header().encode();
         assert_eq!(decode(&encoded).expect("the frame should decode"), Frame::Header(header()));
-        let mut frame = records();
+        let mut frame = new_records_frame();
         put_record(&mut frame, 0, b"key", b"value");
         put_record(&mut frame, 1, b"", b"");
         let Ok(Frame::Records(decoded)) = decode(&frame) else { panic!("the frame should decode") };
@@ -233,13 +235,13 @@ mod tests {
             decoded.map(|record| record.expect("the frame should decode")).collect();
         assert_eq!(decoded, [(0, &b"key"[..], &b"value"[..]), (1, b"", b"")]);
         assert_eq!(
-            decode(&rest(b"piece")).expect("the frame should decode"),
+            decode(&rest_frame(b"piece")).expect("the frame should decode"),
             Frame::Rest(b"piece")
         );
         let mut checksum = Checksum { records: 2, ..Checksum::default() };
         checksum.add(&encoded);
         checksum.add(&frame);
-        let Ok(Frame::End { records, digest }) = decode(&end(&checksum)) else {
+        let Ok(Frame::End { records, digest }) = decode(&end_frame(&checksum)) else {
             panic!("the frame should decode")
         };
         assert_eq!((records, digest), (2, checksum.digest()));
@@ -247,9 +249,9 @@ mod tests {
 
     #[test]
     fn truncated_frames_are_rejected_without_panic() {
-        let mut frame = records();
+        let mut frame = new_records_frame();
         put_record(&mut frame, 0, b"key", b"value");
-        for frame in [header().encode(), frame, end(&Checksum::default())] {
+        for frame in [header().encode(), frame, end_frame(&Checksum::default())] {
             for length in 0..frame.len() {
                 match decode(&frame[..length]) {
                     // Some truncated frames still decode: a records frame that is cut before its first record, and a

@@ -120,15 +120,22 @@ fn snapshot_encoding_is_stable() {
         conf_index: 41,
         families: vec!["agents".to_owned(), "registry".to_owned()],
     };
-    let mut pairs = frame::records();
-    frame::put_record(&mut pairs, 0, b"key", b"value");
-    frame::put_record(&mut pairs, 1, b"applied", &40_u64.to_be_bytes());
-    let (first, rest) = (header.encode(), frame::rest(b" that goes on"));
+    let mut records_frame = frame::new_records_frame();
+    frame::put_record(&mut records_frame, 0, b"key", b"value");
+    frame::put_record(&mut records_frame, 1, b"applied", &40_u64.to_be_bytes());
+    let (header_frame, rest) = (header.encode(), frame::rest_frame(b" that goes on"));
     let mut checksum = Checksum::default();
-    [&first, &pairs, &rest].into_iter().for_each(|frame| checksum.add(frame));
+    [&header_frame, &records_frame, &rest].into_iter().for_each(|frame| checksum.add(frame));
     checksum.records += 2;
-    let frames =
-        [("header", &first), ("records", &pairs), ("rest", &rest), ("end", &frame::end(&checksum))];
+    let frames = [
+        ("header", &header_frame),
+        ("records", &records_frame),
+        ("rest", &rest),
+        ("end", &frame::end_frame(&checksum)),
+    ];
     check(&frames.map(|(name, frame)| (format!("frame {name}"), hex(frame))));
-    assert_eq!(frame::decode(&first).expect("the frame should decode"), Frame::Header(header));
+    assert_eq!(
+        frame::decode(&header_frame).expect("the frame should decode"),
+        Frame::Header(header)
+    );
 }

@@ -54,10 +54,10 @@ pub enum Content {
 impl Inspection {
     /// Inspects the records of [`FAMILIES`](crate::FAMILIES). `applied` is the application's applied index.
     pub fn of(state: &FamilyContents, entries: &FamilyContents, applied: u64) -> Self {
-        let conf_state = decoded::<ConfState>(state, CONF_STATE);
+        let conf_state = decode_or_default::<ConfState>(state, CONF_STATE);
         let node_id = state.get(NODE).and_then(|value| value.as_slice().try_into().ok());
-        let hard_state = decoded::<HardState>(state, HARD_STATE);
-        let base = decoded::<SnapshotMetadata>(state, BASE);
+        let hard_state = decode_or_default::<HardState>(state, HARD_STATE);
+        let base = decode_or_default::<SnapshotMetadata>(state, BASE);
         let mut inspection = Self {
             node_id: node_id.map(u64::from_be_bytes).or(conf_state.voters.first().copied()),
             group: state.get(GROUP).and_then(|id| id.as_slice().try_into().ok()).map(GroupId),
@@ -80,7 +80,7 @@ impl Inspection {
         for (key, value) in entries {
             inspection.add_entry(key, value);
         }
-        inspection.check_ends(applied);
+        inspection.check_bounds(applied);
         inspection
     }
 
@@ -148,7 +148,7 @@ impl Inspection {
     }
 
     /// Checks that the log, the commit index and the applied index are consistent.
-    fn check_ends(&mut self, applied: u64) {
+    fn check_bounds(&mut self, applied: u64) {
         let last = self.last();
         let last_term = self.entries.last().map_or(self.compacted.1, |entry| entry.term);
         // The first log entry (index 1) never holds an application payload, so it counts as applied even if the
@@ -178,7 +178,7 @@ impl Inspection {
 }
 
 /// Decodes a record. Returns the default if it is missing or damaged.
-fn decoded<M: Message + Default>(state: &FamilyContents, key: &[u8]) -> M {
+fn decode_or_default<M: Message + Default>(state: &FamilyContents, key: &[u8]) -> M {
     state.get(key).and_then(|value| M::decode(value.as_slice()).ok()).unwrap_or_default()
 }
 
@@ -227,8 +227,8 @@ mod tests {
         assert_eq!(inspection.entries[0].content, Content::Empty);
         assert_eq!(inspection.entries[3].content, Content::Payload(b"three".to_vec()));
         assert_eq!((inspection.term_of(4), inspection.term_of(5)), (Some(1), None));
-        let nothing = Inspection::of(&FamilyContents::new(), &FamilyContents::new(), 0);
-        assert_eq!(nothing, Inspection::default());
+        let empty = Inspection::of(&FamilyContents::new(), &FamilyContents::new(), 0);
+        assert_eq!(empty, Inspection::default());
     }
 
     #[test]
@@ -247,11 +247,11 @@ mod tests {
                     records.into_iter().for_each(|(key, value)| batch.add_put(family, key, value));
                 }
                 store.write_and_sync(batch).expect("writes");
-                let refused = LogStorage::open(store, &Config::new(5), applied).map(drop).err();
+                let open_error = LogStorage::open(store, &Config::new(5), applied).map(drop).err();
                 assert_eq!(
-                    refused.is_none(),
+                    open_error.is_none(),
                     inspection.faults.is_empty(),
-                    "{refused:?} {inspection:?}"
+                    "{open_error:?} {inspection:?}"
                 );
                 let faults = inspection.faults.join("; ");
                 assert!(

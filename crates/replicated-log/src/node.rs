@@ -182,7 +182,7 @@ impl Node {
             if !self.raw.has_ready() {
                 break;
             }
-            self.round(emit)?;
+            self.process_ready(emit)?;
             self.election.note_term(self.raw.raft.term);
         }
         self.abandon_proposals(emit);
@@ -191,14 +191,14 @@ impl Node {
         Ok(())
     }
 
-    fn round(&mut self, emit: Emit<'_>) -> Result<(), LogError> {
+    fn process_ready(&mut self, emit: Emit<'_>) -> Result<(), LogError> {
         let mut ready = self.raw.ready();
         let stored = self.raw.store().hard_state();
-        let is_vote_new =
+        let has_new_term_or_vote =
             ready.hs().is_some_and(|new| (new.term, new.vote) != (stored.term, stored.vote));
         let mut messages = ready.take_messages();
         let mut synced_messages = ready.take_persisted_messages();
-        if is_vote_new {
+        if has_new_term_or_vote {
             // Hold back all messages until the new term and vote are synced to disk. Raft does not ensure this for a
             // sole voter: that voter becomes the leader within one `Ready`, and would send entries of the new term to a
             // learner before the term is durable. After a crash, the node could then lead a second time in the same
@@ -217,12 +217,12 @@ impl Node {
         let mut deferred = committed
             .iter()
             .position(is_change)
-            .map_or_else(Vec::new, |change| committed.split_off(change));
+            .map_or_else(Vec::new, |position| committed.split_off(position));
         self.deliver(committed, emit)?;
         // Decide whether the write may be synced in the background. That is allowed only on a leader, and only if this
         // `Ready` has no new term or vote, no membership change and no snapshot.
         let may_defer_sync = self.is_leader()
-            && !is_vote_new
+            && !has_new_term_or_vote
             && deferred.is_empty()
             && ready.snapshot().is_empty()
             && !ready.entries().iter().any(is_change);
@@ -244,12 +244,12 @@ impl Node {
             self.raw.advance_append_async(ready);
         } else {
             self.send_messages(synced_messages, emit);
-            let mut light = self.raw.advance_append(ready);
-            if let Some(commit) = light.commit_index() {
+            let mut light_ready = self.raw.advance_append(ready);
+            if let Some(commit) = light_ready.commit_index() {
                 self.raw.mut_store().set_commit(commit);
             }
-            self.send_messages(light.take_messages(), emit);
-            deferred.append(&mut light.take_committed_entries());
+            self.send_messages(light_ready.take_messages(), emit);
+            deferred.append(&mut light_ready.take_committed_entries());
             self.deliver(deferred, emit)?;
         }
         self.raw.advance_apply();

@@ -26,9 +26,14 @@ impl PendingProposals {
 
     /// Returns the token of the proposal that became the committed entry (`index`, `term`), if any.
     ///
-    /// Calls `drop` for each proposal that can never be committed, because another entry was committed at its index, or
-    /// an entry of a later term was committed at a lower index.
-    pub fn settle(&mut self, index: u64, term: u64, mut drop: impl FnMut(u64)) -> Option<u64> {
+    /// Calls `on_dropped` for each proposal that can never be committed, because another entry was committed at
+    /// its index, or an entry of a later term was committed at a lower index.
+    pub fn settle(
+        &mut self,
+        index: u64,
+        term: u64,
+        mut on_dropped: impl FnMut(u64),
+    ) -> Option<u64> {
         while let Some(first) = self.proposals.front() {
             if (first.index, first.term) == (index, term) {
                 return Some(self.proposals.pop_front()?.token);
@@ -36,18 +41,18 @@ impl PendingProposals {
             if first.term >= term && first.index > index {
                 return None;
             }
-            drop(self.proposals.pop_front()?.token);
+            on_dropped(self.proposals.pop_front()?.token);
         }
         None
     }
 
     /// Removes the proposals with a log index up to `index`, and returns their tokens. Use this when their outcome
     /// cannot be known, for example because a snapshot has replaced those log entries.
-    pub fn forget_to(&mut self, index: u64) -> Vec<u64> {
+    pub fn remove_up_to(&mut self, index: u64) -> Vec<u64> {
         let (removed, kept) =
-            self.proposals.drain(..).partition::<Vec<_>, _>(|proposed| proposed.index <= index);
+            self.proposals.drain(..).partition::<Vec<_>, _>(|proposal| proposal.index <= index);
         self.proposals = kept.into();
-        removed.into_iter().map(|proposed| proposed.token).collect()
+        removed.into_iter().map(|proposal| proposal.token).collect()
     }
 }
 
@@ -89,7 +94,7 @@ mod tests {
         for index in 3..7 {
             pending.push(index, 1, index);
         }
-        assert_eq!(pending.forget_to(4), [3, 4]);
+        assert_eq!(pending.remove_up_to(4), [3, 4]);
         check(&mut pending, (5, 1), Some(5), &[]);
     }
 }

@@ -73,7 +73,7 @@ pub(crate) enum Command {
         index: u64,
     },
     /// A snapshot was received in full.
-    State(Spool),
+    Snapshot(Spool),
 }
 
 /// The outcome of sending a snapshot.
@@ -90,11 +90,11 @@ pub(crate) struct Work {
     pub messages: Vec<PeerMessage>,
     /// Outcomes of finished snapshot transfers. Process them before `messages`, because raft must learn that a transfer
     /// has ended before it sees the recipient's response to the snapshot.
-    pub sent: Vec<StateSent>,
+    pub sent_snapshots: Vec<StateSent>,
     pub commands: Vec<Command>,
     /// Number of the latest batch from raft-rs (a `Ready`) that has been synced in the background. `None` if that number
     /// has not changed.
-    pub written: Option<u64>,
+    pub synced_ready_number: Option<u64>,
     /// The application's applied index, if it has changed.
     pub applied: Option<u64>,
 }
@@ -113,9 +113,9 @@ struct State {
     bytes: usize,
     messages: Vec<PeerMessage>,
     message_bytes: usize,
-    sent: Vec<StateSent>,
+    sent_snapshots: Vec<StateSent>,
     commands: Vec<Command>,
-    written: Option<u64>,
+    synced_ready_number: Option<u64>,
     applied: Option<u64>,
     closed: bool,
 }
@@ -124,9 +124,9 @@ impl State {
     fn is_idle(&self) -> bool {
         self.proposals.is_empty()
             && self.messages.is_empty()
-            && self.sent.is_empty()
+            && self.sent_snapshots.is_empty()
             && self.commands.is_empty()
-            && self.written.is_none()
+            && self.synced_ready_number.is_none()
     }
 }
 
@@ -167,7 +167,7 @@ impl Queue {
 
     /// Queues a message from another node, or drops it if the queue is full. Returns whether the log is still
     /// running.
-    pub fn message(&self, incoming: PeerMessage) -> bool {
+    pub fn push_message(&self, incoming: PeerMessage) -> bool {
         let mut state = self.state();
         if state.closed {
             return false;
@@ -188,12 +188,12 @@ impl Queue {
         if self.state().commands.len() >= MAX_COMMANDS {
             return Err(ProposeError::Full);
         }
-        self.command(command)
+        self.push_command(command)
     }
 
     /// Queues a command without checking the queue's limit. The transport uses this to report a lost connection or lost
     /// messages. Those reports need no limit, because each peer causes only a few.
-    pub fn command(&self, command: Command) -> Result<(), ProposeError> {
+    pub fn push_command(&self, command: Command) -> Result<(), ProposeError> {
         let mut state = self.state();
         if state.closed {
             return Err(ProposeError::Stopped);
@@ -211,17 +211,17 @@ impl Queue {
         let mut state = self.state();
         if !state.closed {
             let was_idle = state.is_idle();
-            state.sent.push(StateSent { recipient, is_complete });
+            state.sent_snapshots.push(StateSent { recipient, is_complete });
             self.wake(state, was_idle);
         }
     }
 
     /// Tells the log's thread that a background sync has finished: all writes up to the raft `Ready` with this `number`
     /// are durable.
-    pub fn written(&self, number: u64) {
+    pub fn mark_synced(&self, number: u64) {
         let mut state = self.state();
         let was_idle = state.is_idle();
-        state.written = state.written.max(Some(number));
+        state.synced_ready_number = state.synced_ready_number.max(Some(number));
         self.wake(state, was_idle);
     }
 
@@ -236,11 +236,11 @@ impl Queue {
     /// empty [`Work`] if no input arrives within `max_wait`. Returns `None` once the queue is closed.
     pub fn take(&self, max_wait: Option<Duration>) -> Option<Work> {
         let mut state = self.state();
-        let idle = |state: &mut State| state.is_idle() && !state.closed;
+        let is_idle = |state: &mut State| state.is_idle() && !state.closed;
         state = match max_wait {
-            None => self.wake.wait_while(state, idle).unwrap_or_else(PoisonError::into_inner),
+            None => self.wake.wait_while(state, is_idle).unwrap_or_else(PoisonError::into_inner),
             Some(max_wait) => {
-                let waited = self.wake.wait_timeout_while(state, max_wait, idle);
+                let waited = self.wake.wait_timeout_while(state, max_wait, is_idle);
                 waited.unwrap_or_else(PoisonError::into_inner).0
             }
         };
@@ -251,9 +251,9 @@ impl Queue {
         let mut work = Work {
             proposals: Vec::new(),
             messages: std::mem::take(&mut state.messages),
-            sent: std::mem::take(&mut state.sent),
+            sent_snapshots: std::mem::take(&mut state.sent_snapshots),
             commands: std::mem::take(&mut state.commands),
-            written: state.written.take(),
+            synced_ready_number: state.synced_ready_number.take(),
             applied: state.applied.take(),
         };
         let mut bytes = 0;

@@ -129,11 +129,11 @@ pub(crate) fn load_state(source: &impl Source) -> Result<Option<StateRecords>, R
             hard_state,
             conf_state,
             base,
-            conf_index: number(source, STATE, CONF_INDEX)?.unwrap_or(0),
-            node: number(source, STATE, NODE)?,
-            group: fixed(source, STATE, GROUP)?.map(GroupId),
-            founders: numbers(source, FOUNDERS)?,
-            founding: fixed(source, STATE, FOUNDING_TAG)?.map(FoundingTag),
+            conf_index: load_u64(source, STATE, CONF_INDEX)?.unwrap_or(0),
+            node: load_u64(source, STATE, NODE)?,
+            group: load_array(source, STATE, GROUP)?.map(GroupId),
+            founders: load_u64_list(source, FOUNDERS)?,
+            founding: load_array(source, STATE, FOUNDING_TAG)?.map(FoundingTag),
         })),
         (hard_state, conf_state, base) => Err(RecordError::Damaged(format!(
             "the raft metadata is only partly present (hard_state: {}, conf_state: {}, base: {})",
@@ -160,7 +160,7 @@ pub(crate) fn load<M: Message + Default>(
 }
 
 /// Loads a value of exactly `N` bytes.
-fn fixed<const N: usize>(
+fn load_array<const N: usize>(
     source: &impl Source,
     family: &str,
     key: &[u8],
@@ -173,16 +173,16 @@ fn fixed<const N: usize>(
 }
 
 /// Loads a big-endian `u64`.
-pub(crate) fn number(
+pub(crate) fn load_u64(
     source: &impl Source,
     family: &str,
     key: &[u8],
 ) -> Result<Option<u64>, RecordError> {
-    Ok(fixed(source, family, key)?.map(u64::from_be_bytes))
+    Ok(load_array(source, family, key)?.map(u64::from_be_bytes))
 }
 
 /// Loads a list of big-endian `u64` values. A missing record is an empty list.
-fn numbers(source: &impl Source, key: &[u8]) -> Result<Vec<u64>, RecordError> {
+fn load_u64_list(source: &impl Source, key: &[u8]) -> Result<Vec<u64>, RecordError> {
     let value = source.value(STATE, key)?.unwrap_or_default();
     let (numbers, rest) = value.as_chunks();
     if !rest.is_empty() {

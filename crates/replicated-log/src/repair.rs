@@ -28,12 +28,12 @@ pub fn repair(
     node_id: u64,
     applied: Option<u64>,
 ) -> (u64, Vec<String>) {
-    let mut lost = Vec::new();
+    let mut losses = Vec::new();
     let hard_state = decode_record::<HardState>(state, HARD_STATE);
     let base = decode_record::<SnapshotMetadata>(state, BASE);
-    let intact = decode_entries(entries, &mut lost);
+    let intact = decode_entries(entries, &mut losses);
     if applied.is_none() {
-        lost.push("the index of the last applied log entry".to_owned());
+        losses.push("the index of the last applied log entry".to_owned());
     }
     let first = intact.keys().next().copied();
     let applied = applied
@@ -53,7 +53,7 @@ pub fn repair(
     let after_gap =
         intact.range(applied + 1..).filter(|(index, _)| !kept.contains_key(index)).count();
     if after_gap > 0 {
-        lost.push(format!("{after_gap} entries of the log that follow a lost entry"));
+        losses.push(format!("{after_gap} entries of the log that follow a lost entry"));
     }
     let base_term = base
         .as_ref()
@@ -63,36 +63,36 @@ pub fn repair(
         .or(kept.values().next().map(|entry| entry.term))
         .or(hard_state.as_ref().map(|hard_state| hard_state.term))
         .unwrap_or(0);
-    let highest = kept.values().map(|entry| entry.term).max().unwrap_or(0).max(base_term);
+    let highest_term = kept.values().map(|entry| entry.term).max().unwrap_or(0).max(base_term);
     let last = kept.keys().next_back().copied().unwrap_or(base_index);
     let hard_state = match hard_state {
         Some(mut hard_state) => {
             if hard_state.commit > last {
                 let missing = hard_state.commit - last;
-                lost.push(format!("the last {missing} entries of the log, which were committed"));
+                losses.push(format!("the last {missing} entries of the log, which were committed"));
             }
-            hard_state.term = hard_state.term.max(highest);
+            hard_state.term = hard_state.term.max(highest_term);
             hard_state.commit = hard_state.commit.clamp(applied, last);
             hard_state
         }
         None => {
-            lost.push(
+            losses.push(
                 "the record of the raft term and vote; new terms will start far above the highest \
                  known term"
                     .to_owned(),
             );
-            HardState { term: highest + TERMS_SKIPPED, vote: 0, commit: applied }
+            HardState { term: highest_term + TERMS_SKIPPED, vote: 0, commit: applied }
         }
     };
-    if lost.is_empty() && left_out == 0 && base.is_some() && state.contains_key(CONF_STATE) {
-        return (applied, lost);
+    if losses.is_empty() && left_out == 0 && base.is_some() && state.contains_key(CONF_STATE) {
+        return (applied, losses);
     }
     let base = SnapshotMetadata { index: base_index, term: base_term, ..Default::default() };
     put_single_node_group(state, node_id, hard_state, base, last);
     entries.retain(|key, _| {
         key.as_slice().try_into().is_ok_and(|key| kept.contains_key(&u64::from_be_bytes(key)))
     });
-    (applied, lost)
+    (applied, losses)
 }
 
 /// Turns a member's log into the log of a new single-node group, which commits all its entries. Run [`repair`]
@@ -162,14 +162,14 @@ fn decode_record<M: Message + Default>(state: &FamilyContents, key: &[u8]) -> Op
     M::decode(state.get(key)?.as_slice()).ok()
 }
 
-fn decode_entries(entries: &FamilyContents, lost: &mut Vec<String>) -> BTreeMap<u64, Entry> {
+fn decode_entries(entries: &FamilyContents, losses: &mut Vec<String>) -> BTreeMap<u64, Entry> {
     let mut intact = BTreeMap::new();
     for (key, value) in entries {
         match Entry::decode(value.as_slice()) {
             Ok(entry) if *key == entry_key(entry.index) => {
                 intact.insert(entry.index, entry);
             }
-            _ => lost.push(format!("the log entry with key {key:02x?}")),
+            _ => losses.push(format!("the log entry with key {key:02x?}")),
         }
     }
     intact
@@ -201,14 +201,14 @@ mod tests {
     use crate::node::Node;
     use crate::{Config, FAMILIES, LogEvent, Role, StateFamilies, Status};
 
-    const MACHINE: &str = "machine";
+    const STATE_FAMILY: &str = "machine";
 
     fn open(dir: &TempDir) -> Store {
-        let layout = Layout::new("test", 1, FAMILIES.into_iter().chain([MACHINE]));
+        let layout = Layout::new("test", 1, FAMILIES.into_iter().chain([STATE_FAMILY]));
         Store::open(dir.path(), &layout).expect("opens")
     }
 
-    fn saved(store: &Store, family: &str) -> FamilyContents {
+    fn read_family(store: &Store, family: &str) -> FamilyContents {
         let items = store.scan(family, b"").map(|item| item.expect("reads"));
         items.map(|(key, value)| (key.into_vec(), value.into_vec())).collect()
     }
@@ -219,9 +219,10 @@ mod tests {
 
     /// Returns the records of node 2 of 3, with three committed entries: a payload, a new learner, and another
     /// payload.
-    fn member() -> (FamilyContents, FamilyContents) {
+    fn member_records() -> (FamilyContents, FamilyContents) {
         let dir = TempDir::new().expect("a directory");
-        let state = StateFamilies { families: vec![MACHINE], applied: (MACHINE, b"applied") };
+        let state =
+            StateFamilies { families: vec![STATE_FAMILY], applied: (STATE_FAMILY, b"applied") };
         let config = Config { founders: vec![1, 2, 3], state: Some(state), ..Config::new(2) };
         let store = open(&dir);
         let mut node = Node::open(store.clone(), &config, 0).expect("the node should start");
@@ -235,22 +236,25 @@ mod tests {
         node.step(None, &append.encode_to_vec(), &mut |_| {}).expect("taken");
         node.drive(&mut |_| {}).expect("the node should keep running");
         assert_eq!(node.status().learners, [4]);
-        (saved(&store, FAMILIES[0]), saved(&store, FAMILIES[1]))
+        (read_family(&store, FAMILIES[0]), read_family(&store, FAMILIES[1]))
     }
 
     #[test]
     fn member_without_hard_state_becomes_new_single_node_group() {
-        let (mut state, mut entries) = member();
+        let (mut state, mut entries) = member_records();
         let (group, founding) = (state.get(GROUP).cloned(), state.get(FOUNDING_TAG).cloned());
         state.remove(HARD_STATE).expect("the hard state should exist");
-        let (applied, lost) = repair(&mut state, &mut entries, 2, Some(1));
+        let (applied, losses) = repair(&mut state, &mut entries, 2, Some(1));
         assert_eq!(applied, 1);
-        assert!(lost.iter().any(|lost| lost.contains("record of the raft term")), "{lost:?}");
+        assert!(
+            losses.iter().any(|losses| losses.contains("record of the raft term")),
+            "{losses:?}"
+        );
         assert!(state.get(GROUP).is_some_and(|new| group.as_ref() != Some(new)));
         assert!(!state.contains_key(FOUNDERS));
         assert!(state.get(FOUNDING_TAG).is_some_and(|new| founding.as_ref() != Some(new)));
 
-        let (payloads, term, status) = lead(state, entries, applied);
+        let (payloads, term, status) = start_as_leader(state, entries, applied);
         assert_eq!(payloads, [b"one".to_vec(), b"two".to_vec()]);
         assert!(
             term > 2 + TERMS_SKIPPED,
@@ -260,7 +264,7 @@ mod tests {
     }
 
     /// Starts node 2 from these records. Returns the delivered payloads, its term as leader, and its status.
-    fn lead(
+    fn start_as_leader(
         state: FamilyContents,
         entries: FamilyContents,
         applied: u64,
@@ -276,7 +280,7 @@ mod tests {
         let (mut payloads, mut term) = (Vec::new(), 0);
         let mut emit = |effect| match effect {
             Effect::Event(LogEvent::Committed { payload, .. }) => payloads.push(payload),
-            Effect::Event(LogEvent::Leader { term: new }) => term = new,
+            Effect::Event(LogEvent::Leader { term: leader_term }) => term = leader_term,
             Effect::Event(LogEvent::Members { .. }) => {
                 panic!("an old membership change was applied")
             }
@@ -290,7 +294,7 @@ mod tests {
 
     #[test]
     fn forced_new_group_keeps_all_entries() {
-        let (mut state, entries) = member();
+        let (mut state, entries) = member_records();
         let group = state.get(GROUP).cloned();
         state.insert([KNOWN_MEMBER, &[1]].concat(), Vec::new());
         force_new_group(&mut state, &entries, 2, 5000);
@@ -299,21 +303,22 @@ mod tests {
             !state.keys().any(|key| key.starts_with(KNOWN_MEMBER)),
             "the old members are forgotten"
         );
-        let (payloads, term, status) = lead(state, entries, 1);
+        let (payloads, term, status) = start_as_leader(state, entries, 1);
         assert_eq!((payloads.len(), term), (2, 5001));
         assert_eq!((status.role, status.voters), (Role::Leader, vec![2]));
     }
 
     #[test]
     fn state_without_log_starts_as_leader() {
-        let (payloads, term, status) = lead(begin_after(40, 7, 2, 5000), FamilyContents::new(), 40);
+        let (payloads, term, status) =
+            start_as_leader(begin_after(40, 7, 2, 5000), FamilyContents::new(), 40);
         assert_eq!((payloads.len(), term), (0, 5001));
         assert_eq!((status.first_index, status.commit_index, status.voters), (41, 41, vec![2]));
     }
 
     #[test]
     fn leaves_intact_log_unchanged() {
-        let (mut state, mut entries) = member();
+        let (mut state, mut entries) = member_records();
         let before = (state.clone(), entries.clone());
         assert_eq!(repair(&mut state, &mut entries, 2, Some(1)), (1, Vec::new()));
         assert_eq!((state, entries), before);

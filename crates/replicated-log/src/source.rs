@@ -25,7 +25,7 @@ pub fn send_state(
         records::load_state(&view)?.ok_or_else(|| inconsistent("the store has no log"))?;
     let group = log_state.group.ok_or_else(|| inconsistent("the raft group has no id yet"))?;
     let (family, key) = state.applied;
-    let applied = records::number(&view, family, key)?.unwrap_or(0);
+    let applied = records::load_u64(&view, family, key)?.unwrap_or(0);
     // The first log entry (index 1) never holds an application payload, so it always counts as applied.
     let index = applied.max(FOUNDING.0);
     let term = if index == log_state.base.index {
@@ -55,7 +55,7 @@ pub fn send_state(
     };
     let mut writer = ChecksumSink { checksum: Checksum::default(), sink };
     writer.send(header.encode())?;
-    let mut frame = frame::records();
+    let mut frame = frame::new_records_frame();
     for (family_index, family) in (0_u8..).zip(families) {
         for record in view.scan(family, b"") {
             let (key, value) = record.map_err(StateError::Read)?;
@@ -67,15 +67,15 @@ pub fn send_state(
             frame::put_record(&mut frame, family_index, &key, first);
             writer.checksum.records += 1;
             if frame.len() >= FRAME_BYTES {
-                writer.send(std::mem::replace(&mut frame, frame::records()))?;
+                writer.send(std::mem::replace(&mut frame, frame::new_records_frame()))?;
             }
             for piece in rest.chunks(FRAME_BYTES) {
-                writer.send(frame::rest(piece))?;
+                writer.send(frame::rest_frame(piece))?;
             }
         }
     }
     writer.send(frame)?;
-    let end = frame::end(&writer.checksum);
+    let end = frame::end_frame(&writer.checksum);
     (writer.sink)(end)
 }
 

@@ -21,7 +21,7 @@ const FILE: &str = "arriving-state";
 /// Sanity limit for a received snapshot: the maximum number of log entries by which its last membership change may be
 /// ahead of its last applied entry. The change can be ahead because the log applies membership changes as soon as they
 /// are committed, while the application may still be applying earlier entries.
-const ENTRIES_AHEAD: u64 = 1 << 32;
+const ENTRIES_AHEAD_MAX: u64 = 1 << 32;
 
 /// An incoming snapshot, buffered in a temporary file. Dropping the `Spool` frees the file's disk space.
 #[derive(Debug)]
@@ -47,16 +47,20 @@ impl Spool {
         store: &Store,
         config: &Config,
         group: Option<GroupId>,
-        first: &[u8],
+        header_frame: &[u8],
     ) -> Result<Self, StateError> {
-        let Frame::Header(header) = frame::decode(first)? else {
+        let Frame::Header(header) = frame::decode(header_frame)? else {
             return Err(damaged("the first frame is not a header"));
         };
         let StateFamilies { families, .. } = config.state.clone().ok_or(StateError::NoFamilies)?;
         // The sender's column families must be a prefix of this node's families. A sender of an older release may lack
         // the newest families, which then count as empty.
         let is_compatible = families.len() >= header.families.len()
-            && header.families.iter().zip(&families).all(|(theirs, ours)| theirs == ours);
+            && header
+                .families
+                .iter()
+                .zip(&families)
+                .all(|(sender_family, own_family)| sender_family == own_family);
         if !is_compatible {
             return Err(StateError::OtherFamilies { found: header.families });
         }
@@ -79,7 +83,7 @@ impl Spool {
             .and_then(|file| fs::remove_file(&path).map(|()| file))
             .map_err(|source| StateError::Spool { path: path.clone(), source })?;
         let mut header_checksum = Checksum::default();
-        header_checksum.add(first);
+        header_checksum.add(header_frame);
         Ok(Self {
             path,
             file: BufWriter::new(file),
@@ -168,20 +172,20 @@ impl Spool {
         let mut checksum = self.header_checksum.clone();
         let mut frame = Vec::new();
         let mut length = [0; 4];
-        let mut left = self.bytes;
+        let mut remaining_bytes = self.bytes;
         // The last record's value may continue in the next frame.
-        let mut last: Option<(&'static str, Vec<u8>, Vec<u8>)> = None;
-        while left > 0 {
+        let mut pending_record: Option<(&'static str, Vec<u8>, Vec<u8>)> = None;
+        while remaining_bytes > 0 {
             file.read_exact(&mut length).map_err(spool_error)?;
             let length = u32::from_be_bytes(length);
-            left = left
+            remaining_bytes = remaining_bytes
                 .checked_sub(u64::from(length))
                 .ok_or(damaged("the temporary snapshot file changed after it was written"))?;
             frame.resize(length as usize, 0);
             file.read_exact(&mut frame).map_err(spool_error)?;
             checksum.add(&frame);
-            match (frame::decode(&frame)?, &mut last) {
-                (Frame::Records(records), last) => {
+            match (frame::decode(&frame)?, &mut pending_record) {
+                (Frame::Records(records), pending_record) => {
                     for record in records {
                         let (family_index, key, value) = record?;
                         let family = *self
@@ -189,7 +193,7 @@ impl Spool {
                             .get(usize::from(family_index))
                             .ok_or(damaged("a record belongs to an unknown column family"))?;
                         let record = (family, key.to_vec(), value.to_vec());
-                        if let Some((family, key, value)) = last.replace(record) {
+                        if let Some((family, key, value)) = pending_record.replace(record) {
                             batch.add_put(family, key, value);
                         }
                     }
@@ -202,7 +206,7 @@ impl Spool {
                 }
             }
         }
-        if let Some((family, key, value)) = last {
+        if let Some((family, key, value)) = pending_record {
             batch.add_put(family, key, value);
         }
         if checksum.digest() != self.checksum.digest() {
@@ -219,12 +223,12 @@ fn rejection_reason(header: &Header) -> Option<&'static str> {
     let Some(members) = &metadata.conf_state else {
         return Some("the snapshot does not name the members of the group");
     };
-    let all: Vec<u64> = members.voters.iter().chain(&members.learners).copied().collect();
-    let distinct: BTreeSet<u64> = all.iter().copied().collect();
-    if members.voters.is_empty() || distinct.contains(&0) || distinct.len() != all.len() {
+    let ids: Vec<u64> = members.voters.iter().chain(&members.learners).copied().collect();
+    let distinct: BTreeSet<u64> = ids.iter().copied().collect();
+    if members.voters.is_empty() || distinct.contains(&0) || distinct.len() != ids.len() {
         return Some("the snapshot has invalid members: no voter, an id of 0, or a duplicate id");
     }
-    if all.len() > MAX_MEMBERS {
+    if ids.len() > MAX_MEMBERS {
         return Some("the snapshot has more members than a group may have");
     }
     if !members.voters_outgoing.is_empty()
@@ -239,7 +243,7 @@ fn rejection_reason(header: &Header) -> Option<&'static str> {
     if metadata.term > recipient.term {
         return Some("the snapshot has entries of a later term than the sender's current term");
     }
-    (*conf_index > metadata.index.saturating_add(ENTRIES_AHEAD))
+    (*conf_index > metadata.index.saturating_add(ENTRIES_AHEAD_MAX))
         .then_some("the index of the snapshot's membership change is far beyond its last entry")
 }
 
@@ -266,12 +270,12 @@ mod tests {
 
     const STATE: &str = "state";
     /// A column family that only a newer release has.
-    const LATER: &str = "later";
+    const NEWER_FAMILY: &str = "later";
 
     /// Creates a store with a single-node log.
-    fn founded() -> (TempDir, Store, Config) {
+    fn single_node_store() -> (TempDir, Store, Config) {
         let dir = TempDir::new().expect("a directory");
-        let layout = Layout::new("test", 1, FAMILIES.into_iter().chain([STATE, LATER]));
+        let layout = Layout::new("test", 1, FAMILIES.into_iter().chain([STATE, NEWER_FAMILY]));
         let store = Store::open(dir.path(), &layout).expect("opens");
         let state = StateFamilies { families: vec![STATE], applied: (STATE, b"applied") };
         let config = Config { state: Some(state), ..Config::new(1) };
@@ -298,7 +302,7 @@ mod tests {
 
     #[test]
     fn transfers_large_values_and_rejects_oversized_keys() {
-        let (_dir, store, config) = founded();
+        let (_dir, store, config) = single_node_store();
         // The value is larger than the maximum message size, so it must be split across frames.
         let large: Vec<u8> = (0..65 << 20).map(|index: u32| (index % 251) as u8).collect();
         let records = [("a", vec![1; FRAME_BYTES]), ("b", large), ("c", Vec::new())];
@@ -311,9 +315,11 @@ mod tests {
         let frames = frames(&store, &config).expect("reads");
         assert!(frames.iter().all(|frame| frame.len() <= MAX_FRAME_BYTES));
         let mut spool = Spool::begin(&store, &config, None, &frames[0]).expect("begins");
-        let (end, between) = frames[1..].split_last().expect("an end");
+        let (end, data_frames) = frames[1..].split_last().expect("an end");
         assert!(
-            between.iter().all(|frame| !spool.add(frame).expect("the frame should be accepted"))
+            data_frames
+                .iter()
+                .all(|frame| !spool.add(frame).expect("the frame should be accepted"))
         );
         assert!(spool.add(end).expect("the frame should be accepted"));
         let batch = spool.read(&store).expect("reads");
@@ -324,16 +330,16 @@ mod tests {
 
         let key = vec![1; MAX_KEY_BYTES + 1];
         store.write_and_sync(Batch::new().put(STATE, key, [])).expect("writes");
-        let refused = super::tests::frames(&store, &config).map(drop);
-        let refused = refused.expect_err("refused").to_string();
-        assert!(refused.contains("longer than the"), "{refused}");
+        let result = super::tests::frames(&store, &config).map(drop);
+        let error = result.expect_err("refused").to_string();
+        assert!(error.contains("longer than the"), "{error}");
     }
 
     #[test]
     fn snapshots_tolerate_families_that_older_nodes_lack() {
-        let (_dir, store, older) = founded();
+        let (_dir, store, older) = single_node_store();
         let mut newer = older.clone();
-        newer.state.as_mut().expect("known").families.push(LATER);
+        newer.state.as_mut().expect("known").families.push(NEWER_FAMILY);
         let put = |family| store.write_and_sync(Batch::new().put(family, "a", "1"));
         put(STATE).expect("writes");
         // The column family that only the newer release has is still empty, so a node of the older release accepts the
@@ -341,10 +347,10 @@ mod tests {
         let sent = frames(&store, &newer).expect("reads");
         assert!(Spool::begin(&store, &older, None, &sent[0]).is_ok());
 
-        put(LATER).expect("writes");
+        put(NEWER_FAMILY).expect("writes");
         let sent = frames(&store, &newer).expect("reads");
-        let refused = Spool::begin(&store, &older, None, &sent[0]).map(drop).expect_err("refused");
-        assert!(matches!(refused, StateError::OtherFamilies { .. }), "{refused}");
+        let error = Spool::begin(&store, &older, None, &sent[0]).map(drop).expect_err("refused");
+        assert!(matches!(error, StateError::OtherFamilies { .. }), "{error}");
 
         let sent = frames(&store, &older).expect("reads");
         let mut spool = Spool::begin(&store, &newer, None, &sent[0]).expect("begins");
@@ -353,7 +359,7 @@ mod tests {
         }
         store.write_and_sync(spool.read(&store).expect("reads")).expect("writes");
         assert_eq!(
-            store.get(LATER, "a").expect("reads"),
+            store.get(NEWER_FAMILY, "a").expect("reads"),
             None,
             "the column family that the older node lacks should be empty"
         );
@@ -362,7 +368,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_snapshot_metadata() {
-        let (_dir, store, config) = founded();
+        let (_dir, store, config) = single_node_store();
         let frames = frames(&store, &config).expect("reads");
         let Ok(Frame::Header(valid)) = frame::decode(&frames[0]) else { panic!("a header") };
         let members = ConfState { voters: vec![1, 2, 3], learners: vec![4], ..Default::default() };
@@ -374,8 +380,8 @@ mod tests {
         let check = |change: &dyn Fn(&mut Header), part: &str| {
             let mut header = valid.clone();
             change(&mut header);
-            let refused = begin(&header).expect("refused").to_string();
-            assert!(refused.contains(part), "{refused}");
+            let error = begin(&header).expect("refused").to_string();
+            assert!(error.contains(part), "{error}");
         };
         let with_members = |change: &dyn Fn(&mut ConfState)| {
             let mut members = members.clone();

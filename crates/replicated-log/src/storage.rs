@@ -25,7 +25,7 @@ pub(crate) struct LogStorage {
     /// Index of the log entry whose membership change was last applied to `conf_state`, the member list.
     conf_index: u64,
     group: Option<GroupId>,
-    founding: Option<FoundingTag>,
+    founding_tag: Option<FoundingTag>,
     /// Metadata of the last compacted entry; see [`records`].
     base: SnapshotMetadata,
     /// Stored size in bytes of each entry, starting at index `base.index + 1`. The number of sizes determines the index
@@ -58,7 +58,7 @@ impl LogStorage {
             conf_state: state.conf_state,
             conf_index: state.conf_index,
             group: state.group,
-            founding: state.founding,
+            founding_tag: state.founding,
             base: state.base,
             sizes: VecDeque::new(),
             bytes: 0,
@@ -123,15 +123,15 @@ impl LogStorage {
     /// Updates the stored hash of the initial members (the founding tag) from `config`. This lets an operator correct
     /// the bootstrap configuration while the log is empty.
     fn update_founding_tag(&mut self, config: &Config) -> Result<(), StartError> {
-        let founding = config.founding_tag();
-        if self.group.is_some() || self.last() > FOUNDING.0 || founding == self.founding {
+        let founding_tag = config.founding_tag();
+        if self.group.is_some() || self.last() > FOUNDING.0 || founding_tag == self.founding_tag {
             return Ok(());
         }
-        if let Some(tag) = founding {
+        if let Some(tag) = founding_tag {
             let mut batch = Batch::new();
             records::put_founding(&mut batch, tag);
             self.store.write_and_sync(batch).map_err(StartError::Write)?;
-            self.founding = founding;
+            self.founding_tag = founding_tag;
         }
         Ok(())
     }
@@ -147,7 +147,7 @@ impl LogStorage {
     }
 
     pub fn founding_tag(&self) -> Option<FoundingTag> {
-        self.founding
+        self.founding_tag
     }
 
     pub fn members(&self) -> &ConfState {
@@ -208,7 +208,7 @@ impl LogStorage {
             self.hard_state = hard_state.clone();
         }
         if let Some(first) = entries.first() {
-            self.forget_from(&mut batch, first.index);
+            self.truncate_from(&mut batch, first.index);
             for entry in entries {
                 let bytes = records::put_entry(&mut batch, &entry);
                 self.index_entry(&entry, bytes);
@@ -280,7 +280,7 @@ impl LogStorage {
         records::put_conf_state(&mut batch, &self.conf_state);
         records::put_conf_index(&mut batch, self.conf_index);
         records::put_group(&mut batch, group);
-        if deliberate_bug!(LogInstallsInTwo) {
+        if deliberate_bug!(LogInstallsInTwoWrites) {
             let mut first = Batch::new();
             records::put_hard_state(&mut first, &self.hard_state);
             self.store.write_and_sync(first)?;
@@ -289,12 +289,12 @@ impl LogStorage {
         self.store.write_and_sync(batch)
     }
 
-    /// Returns the index up to which entries must be dropped so that the rest take at most `bytes`.
-    pub fn droppable(&self, bytes: u64) -> u64 {
+    /// Returns the index up to which entries must be dropped so that the rest take at most `max_bytes`.
+    pub fn compaction_index(&self, max_bytes: u64) -> u64 {
         let mut left = self.bytes;
         let mut index = self.base.index;
         for size in &self.sizes {
-            if left <= bytes {
+            if left <= max_bytes {
                 break;
             }
             left -= u64::from(*size);
@@ -304,7 +304,7 @@ impl LogStorage {
     }
 
     /// Truncates the log from `index` on, for entries that a new leader overwrites.
-    fn forget_from(&mut self, batch: &mut Batch, index: u64) {
+    fn truncate_from(&mut self, batch: &mut Batch, index: u64) {
         let last = self.last();
         assert!(
             index > self.base.index && index <= last + 1,
@@ -516,13 +516,13 @@ impl Storage for LogStorage {
         if let Some(entries) = self.tail.entries(low, high, limit) {
             return Ok(entries);
         }
-        let mut taken = 0_u64;
+        let mut total_bytes = 0_u64;
         let mut entries = Vec::new();
         for item in records::entries(&self.store, low, high) {
             let (entry, bytes) = item?;
-            taken += u64::from(bytes);
+            total_bytes += u64::from(bytes);
             // Raft requires at least one entry in the result, even if that entry exceeds the limit.
-            if taken > limit && !entries.is_empty() {
+            if total_bytes > limit && !entries.is_empty() {
                 break;
             }
             if entry.index != low + entries.len() as u64 {
@@ -568,7 +568,8 @@ impl Storage for LogStorage {
         let Some((family, key)) = self.state.as_ref().map(|state| state.applied) else {
             return Err(unavailable);
         };
-        let index = self.effective_applied(records::number(&self.store, family, key)?.unwrap_or(0));
+        let index =
+            self.effective_applied(records::load_u64(&self.store, family, key)?.unwrap_or(0));
         // The applied index that was just read can be lower than the start of the log. That happens if the entries were
         // compacted while the application's last write is still buffered in memory. Report the snapshot as unavailable,
         // so that raft retries later.

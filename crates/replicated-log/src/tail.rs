@@ -60,11 +60,11 @@ impl Tail {
     /// Returns the entries `low..high` up to `limit` bytes, but at least one. Returns `None` on a cache miss.
     pub fn entries(&self, low: u64, high: u64, limit: u64) -> Option<Vec<Entry>> {
         let skipped = low.checked_sub(self.first()?)? as usize;
-        let mut taken = 0_u64;
+        let mut total_bytes = 0_u64;
         let fits = |(_, bytes): &&(Entry, u32)| {
-            let is_first = taken == 0;
-            taken += u64::from(*bytes);
-            is_first || taken <= limit
+            let is_first = total_bytes == 0;
+            total_bytes += u64::from(*bytes);
+            is_first || total_bytes <= limit
         };
         let found = self.entries.range(skipped.min(self.entries.len())..);
         let found = found.take((high - low) as usize).take_while(fits);

@@ -143,8 +143,8 @@ fn restart_replays_unapplied_entries_then_leads_in_new_term() {
     let mut machine = Machine::start(dir.path(), u64::MAX);
     (0..4).for_each(|token| machine.propose(token));
     machine.drive();
-    let forget = Batch::new().put(MACHINE, "applied", 3_u64.to_be_bytes());
-    machine.store.write(forget).expect("writes");
+    let rewind_batch = Batch::new().put(MACHINE, "applied", 3_u64.to_be_bytes());
+    machine.store.write(rewind_batch).expect("writes");
     drop(machine);
 
     let machine = Machine::start(dir.path(), u64::MAX);
@@ -261,16 +261,16 @@ fn a_crash_after_any_step_loses_nothing_that_was_delivered() {
         let committed = after_crash(dir.path(), 0);
         machine.compact();
         let compacted = after_crash(dir.path(), 0);
-        for (copy, least) in
+        for (copy, payload_count) in
             [(proposed, delivered), (committed, delivered + 1), (compacted, delivered + 1)]
         {
             let mut restarted = Machine::start(copy.path(), 150);
-            assert_eq!(restarted.payloads(), expected(0..least));
-            restarted.propose(least);
+            assert_eq!(restarted.payloads(), expected(0..payload_count));
+            restarted.propose(payload_count);
             restarted.drive();
             restarted.compact();
             drop(restarted);
-            assert_eq!(Machine::start(copy.path(), 150).payloads(), expected(0..least + 1));
+            assert_eq!(Machine::start(copy.path(), 150).payloads(), expected(0..payload_count + 1));
         }
     }
     assert!(machine.node.status().first_index > 5, "the steps should include compactions");
@@ -300,7 +300,7 @@ fn a_power_loss_at_any_byte_leaves_a_log_that_starts() {
     assert_eq!(seen.into_iter().collect::<Vec<_>>(), [0, 1, 2, 3, 4, 5, 6]);
 }
 
-fn refusal(dir: &Path, node_id: u64) -> String {
+fn start_error(dir: &Path, node_id: u64) -> String {
     match Machine::try_start(dir, &Config::new(node_id)) {
         Ok(_) => panic!("must not start"),
         Err(error) => error.to_string(),
@@ -310,17 +310,17 @@ fn refusal(dir: &Path, node_id: u64) -> String {
 #[test]
 fn refuses_to_start_if_log_and_state_are_inconsistent() {
     let dir = TempDir::new().expect("a directory");
-    assert!(refusal(dir.path(), 0).contains("number the masters from 1"));
+    assert!(start_error(dir.path(), 0).contains("number the masters from 1"));
     let mut machine = Machine::start(dir.path(), 10);
     (0..5).for_each(|token| machine.propose(token));
     machine.drive();
     machine.compact();
     let store = machine.store.clone();
     drop(machine);
-    let set = |applied: u64| {
+    let set_applied = |applied: u64| {
         store.write(Batch::new().put(MACHINE, "applied", applied.to_be_bytes())).expect("writes");
     };
-    let check = |node_id: u64, part: &str| {
+    let check = |node_id: u64, expected_text: &str| {
         let config = Config::new(node_id);
         let applied = store.get(MACHINE, "applied").expect("reads").expect("set");
         let applied = u64::from_be_bytes(applied.try_into().expect("eight bytes"));
@@ -328,14 +328,14 @@ fn refuses_to_start_if_log_and_state_are_inconsistent() {
             .map(drop)
             .expect_err("must not start")
             .to_string();
-        assert!(error.contains(part), "{error}");
+        assert!(error.contains(expected_text), "{error}");
     };
     check(2, "belongs to the group of nodes [1], not to node 2 alone");
-    set(5);
+    set_applied(5);
     check(1, "applied up to entry 5, but the log begins at entry 7");
-    set(7);
+    set_applied(7);
     check(1, "applied up to entry 7, but the log ends at entry 6");
-    set(6);
+    set_applied(6);
     store.write(Batch::new().put(FAMILIES[1], 8_u64.to_be_bytes(), [])).expect("writes");
     check(1, "entry 0 is stored under");
     store.write(Batch::new().put(FAMILIES[1], 8_u64.to_be_bytes(), [0x18, 0x08])).expect("writes");
@@ -356,7 +356,8 @@ fn opens_log_from_before_multi_node_support() {
     machine.store.write(batch).expect("writes");
     drop(machine);
     assert!(
-        refusal(dir.path(), 2).contains("belongs to the group of nodes [1], not to node 2 alone")
+        start_error(dir.path(), 2)
+            .contains("belongs to the group of nodes [1], not to node 2 alone")
     );
     let machine = Machine::start(dir.path(), u64::MAX);
     assert_eq!(machine.events, ["leader in 2"]);
@@ -370,11 +371,11 @@ fn opens_log_from_before_multi_node_support() {
 #[test]
 fn rejects_invalid_founder_configuration() {
     let state = crate::StateFamilies { families: vec![MACHINE], applied: (MACHINE, b"applied") };
-    let check = |founders: &[u64], state: Option<crate::StateFamilies>, part: &str| {
+    let check = |founders: &[u64], state: Option<crate::StateFamilies>, expected_text: &str| {
         let dir = TempDir::new().expect("a directory");
         let config = Config { founders: founders.to_vec(), state, ..Config::new(1) };
         let error = Node::open(open(dir.path()), &config, 0).map(drop).expect_err("must not start");
-        assert!(error.to_string().contains(part), "{error}");
+        assert!(error.to_string().contains(expected_text), "{error}");
     };
     check(&[1, 2, 2], Some(state.clone()), "list each node once");
     check(&[2, 3], Some(state.clone()), "is not among the initial members");
@@ -421,9 +422,9 @@ fn rejects_messages_that_would_panic_raft() {
         let mut message = Message { to: 1, from: 2, term: 2, ..Message::default() };
         message.set_msg_type(kind);
         change(&mut message);
-        let stepped = node.step(None, &message.encode_to_vec(), &mut |_| {});
+        let result = node.step(None, &message.encode_to_vec(), &mut |_| {});
         node.drive(&mut |_| {}).expect("the node should keep running");
-        stepped
+        result
     };
     let entry = |index, term| Entry { index, term, ..Entry::default() };
     type Case<'a> = (MessageType, &'a dyn Fn(&mut Message));
@@ -465,8 +466,10 @@ fn rejects_messages_that_would_panic_raft() {
         "{error}"
     );
     node.step(Some(2), &heartbeat.encode_to_vec(), &mut |_| {}).expect("taken");
-    let many = [0x3a, 0].repeat((1 << 20) + 1);
-    let error = node.step(Some(2), &many, &mut |_| {}).expect_err("the message should be rejected");
+    let oversized_message = [0x3a, 0].repeat((1 << 20) + 1);
+    let error = node
+        .step(Some(2), &oversized_message, &mut |_| {})
+        .expect_err("the message should be rejected");
     assert!(error.to_string().contains("more entries"), "{error}");
 }
 

@@ -51,7 +51,7 @@ pub struct Inbox {
     pub(crate) status: Arc<Mutex<Status>>,
     pub(crate) config: Arc<Config>,
     /// Hash of the group's initial members (founders), if this node was among them.
-    pub(crate) founding: Option<FoundingTag>,
+    pub(crate) founding_tag: Option<FoundingTag>,
     /// A random id that this process chooses at startup. It lets other nodes tell this process from earlier runs of the
     /// same node.
     pub(crate) incarnation: [u8; 16],
@@ -65,7 +65,7 @@ pub struct Inbox {
     pub(crate) store: Arc<Mutex<Option<Store>>>,
     /// Refers to the guard of the snapshot that is being received, if any. Only one snapshot is received at a time, to
     /// limit disk usage.
-    pub(crate) arriving: Arc<Mutex<Weak<()>>>,
+    pub(crate) incoming_snapshot: Arc<Mutex<Weak<()>>>,
     /// For each node id, the process that last sent this group's id in a handshake. A process is identified by the
     /// random id (`incarnation`) that it chooses at startup.
     pub(crate) known_members: Arc<Mutex<BTreeMap<u64, Bytes>>>,
@@ -145,12 +145,12 @@ impl Inbox {
     /// Queues a message without checking its sender, or drops it if the queue is full. Returns whether the log
     /// is still running.
     pub fn message(&self, message: Vec<u8>) -> bool {
-        self.queue.message(PeerMessage { from: None, message })
+        self.queue.push_message(PeerMessage { from: None, message })
     }
 
-    /// Like [`Inbox::message`], but the message is rejected unless it names `node_id` as its sender.
+    /// Like [`Inbox::push_message`], but the message is rejected unless it names `node_id` as its sender.
     pub fn message_from(&self, node_id: u64, message: Vec<u8>) -> bool {
-        self.queue.message(PeerMessage { from: Some(node_id), message })
+        self.queue.push_message(PeerMessage { from: Some(node_id), message })
     }
 
     /// Returns whether the log is still running.
@@ -167,32 +167,33 @@ impl Inbox {
     /// was the leader, this node campaigns without waiting for the election timeout.
     pub fn lost(&self, node_id: u64) {
         // Ignore the error if the log has stopped.
-        let _ = self.queue.command(Command::Lost { node_id });
+        let _ = self.queue.push_command(Command::Lost { node_id });
     }
 
     /// Reports that messages to `node_id` may have been lost.
     pub fn unreachable(&self, node_id: u64) {
-        let _ = self.queue.command(Command::Unreachable { node_id });
+        let _ = self.queue.push_command(Command::Unreachable { node_id });
     }
 
     /// Reports that the group's committed membership at log index `index` does not include this node.
     pub(crate) fn absent_at(&self, index: u64) {
-        let _ = self.queue.command(Command::Absent { index });
+        let _ = self.queue.push_command(Command::Absent { index });
     }
 
     /// Starts receiving a snapshot with its first frame.
     ///
     /// # Errors
     /// The snapshot is invalid for this node, or another snapshot is being received. The sender retries.
-    pub fn begin_state(&self, first: &[u8]) -> Result<StateInbox, StateError> {
+    pub fn begin_state(&self, first_frame: &[u8]) -> Result<StateInbox, StateError> {
         let store = self.store().ok_or(StateError::Ended)?;
-        let mut arriving = self.arriving.lock().unwrap_or_else(PoisonError::into_inner);
-        if arriving.strong_count() > 0 {
+        let mut incoming_snapshot =
+            self.incoming_snapshot.lock().unwrap_or_else(PoisonError::into_inner);
+        if incoming_snapshot.strong_count() > 0 {
             return Err(StateError::Busy);
         }
-        let mut spool = Spool::begin(&store, &self.config, self.group(), first)?;
+        let mut spool = Spool::begin(&store, &self.config, self.group(), first_frame)?;
         let guard = Arc::new(());
-        *arriving = Arc::downgrade(&guard);
+        *incoming_snapshot = Arc::downgrade(&guard);
         spool.exclusive_guard = Some(guard);
         Ok(StateInbox { inbox: self.clone(), spool: Some(spool) })
     }
@@ -214,7 +215,10 @@ impl StateInbox {
         let spool = self.spool.as_mut().ok_or(StateError::Ended)?;
         let is_complete = spool.add(frame)?;
         if is_complete && let Some(spool) = self.spool.take() {
-            self.inbox.queue.command(Command::State(spool)).map_err(|_| StateError::Ended)?;
+            self.inbox
+                .queue
+                .push_command(Command::Snapshot(spool))
+                .map_err(|_| StateError::Ended)?;
         }
         Ok(is_complete)
     }

@@ -92,13 +92,13 @@ impl Worker {
                 self.finish_write()?;
             }
             let due = self.node.due_ticks().map(|ticks| ticks.min(self.max_ticks_per_wakeup()));
-            let max_wait = due.map(|ticks| self.clock.until(ticks));
+            let max_wait = due.map(|ticks| self.clock.time_until(ticks));
             let Some(work) = self.inbox.queue.take(max_wait) else { return self.drive() };
             if self.dispatcher.events.is_closed() {
                 return Ok(());
             }
             let applied = work.applied;
-            while work.written.is_some_and(|number| self.node.is_written(number)) {
+            while work.synced_ready_number.is_some_and(|number| self.node.is_written(number)) {
                 self.finish_write()?;
             }
             self.round(work)?;
@@ -115,7 +115,7 @@ impl Worker {
         let max_ticks = self.max_ticks_per_wakeup();
         let Self { node, dispatcher, .. } = self;
         let mut emit = |effect| dispatcher.dispatch(effect);
-        for StateSent { recipient, is_complete } in work.sent {
+        for StateSent { recipient, is_complete } in work.sent_snapshots {
             node.state_sent(recipient, is_complete);
         }
         for incoming in work.messages {
@@ -152,7 +152,7 @@ impl Worker {
                 }
                 Command::Unreachable { node_id } => node.unreachable(node_id),
                 Command::Absent { index } => node.note_absence(index),
-                Command::State(state) => node.restore(state, &mut emit)?,
+                Command::Snapshot(state) => node.restore(state, &mut emit)?,
             }
         }
         node.propose_all(work.proposals, &mut emit);
@@ -171,12 +171,12 @@ impl Worker {
         if lost.into_iter().any(|node_id| self.node.leader() == Some(node_id)) {
             self.retries = RETRIES;
             self.campaign_early(ELECTION_STAGGER * self.node.campaign_rank(), ELECTION_STAGGER / 4);
-            // While this node still had a leader, it may have ignored another node's pre-vote request. `campaign_early`
-            // has passed that request to raft again, so run raft now to send the response.
+            // While this node still had a leader, it may have ignored another node's pre-vote request.
+            // `schedule_early_campaign` has passed that request to raft again, so run raft now to send the response.
             self.drive()?;
         } else if self.node.leader().is_some() {
             self.retries = 0;
-        } else if self.retries > 0 && !self.node.campaigns_early() {
+        } else if self.retries > 0 && !self.node.has_early_campaign() {
             self.campaign_early(Duration::ZERO, JITTER * (2 << (RETRIES - self.retries)));
             self.retries -= 1;
         }
@@ -212,7 +212,7 @@ impl Worker {
         let queue = &self.inbox.queue;
         let has_more_work = self.node.is_at_write_limit() || !queue.is_idle();
         let queue = Arc::clone(queue);
-        if has_more_work && self.node.begin_write(move |number| queue.written(number)) {
+        if has_more_work && self.node.begin_write(move |number| queue.mark_synced(number)) {
             return Ok(());
         }
         self.drive()?;

@@ -40,9 +40,9 @@ fn child() {
     // Keep the log small, so that kills also interrupt compactions.
     let config = Config { retain_bytes: 2000, ..Config::new(1) };
     let (log, mut events) = Log::start(store.clone(), &config, applied).expect("starts");
-    let run = std::process::id();
+    let pid = std::process::id();
     let propose = |number: u64| {
-        log.propose(number, format!("p {run} {number}").into_bytes())
+        log.propose(number, format!("p {pid} {number}").into_bytes())
             .expect("the queue should have room")
     };
     (0..WINDOW).for_each(propose);

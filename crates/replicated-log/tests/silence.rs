@@ -77,10 +77,10 @@ fn silent_leader_is_replaced_and_steps_down() {
     for (id, dir) in &dirs {
         logs.insert(*id, start(*id, dir, &network));
     }
-    let first = leader(&logs, 0);
-    network.silent.store(first, Ordering::SeqCst);
-    let second = leader(&logs, first);
-    let (log, events) = logs.get_mut(&second).expect("leads");
+    let first_leader = leader(&logs, 0);
+    network.silent.store(first_leader, Ordering::SeqCst);
+    let second_leader = leader(&logs, first_leader);
+    let (log, events) = logs.get_mut(&second_leader).expect("leads");
     log.propose(7, b"x".to_vec()).expect("runs");
     loop {
         match events.blocking_recv().expect("the log should keep running") {
@@ -90,7 +90,7 @@ fn silent_leader_is_replaced_and_steps_down() {
         }
     }
     // The old leader steps down by itself, because it has no majority.
-    let (_, events) = logs.get_mut(&first).expect("runs");
+    let (_, events) = logs.get_mut(&first_leader).expect("runs");
     let mut was_leader = false;
     loop {
         match events.blocking_recv().expect("the log should keep running") {

@@ -20,7 +20,7 @@ impl Default for Backoff {
 }
 
 impl Backoff {
-    pub(crate) fn after(&self, wait: Duration) -> Duration {
+    pub(crate) fn next_delay(&self, wait: Duration) -> Duration {
         wait.saturating_mul(2).min(self.longest)
     }
 }

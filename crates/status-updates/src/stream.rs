@@ -29,19 +29,19 @@ pub(crate) struct Stream<B> {
     /// True once a terminal update was pushed.
     pub(crate) has_terminal: bool,
     /// The retry delay to use after the next send.
-    pub(crate) wait: Duration,
+    pub(crate) retry_delay: Duration,
     /// Monotonic time of the next retry; set while an update is in flight on a connection.
     pub(crate) due_ns: Option<u64>,
 }
 
 impl<B> Stream<B> {
-    pub(crate) fn new(wait: Duration) -> Self {
+    pub(crate) fn new(retry_delay: Duration) -> Self {
         Stream {
             queue: VecDeque::new(),
             queued: BTreeSet::new(),
             acknowledged: VecDeque::new(),
             has_terminal: false,
-            wait,
+            retry_delay,
             due_ns: None,
         }
     }
@@ -50,7 +50,7 @@ impl<B> Stream<B> {
         self.acknowledged.contains(&uuid) || self.queued.contains(&uuid)
     }
 
-    pub(crate) fn remember(&mut self, uuid: Uuid16) {
+    pub(crate) fn record_acknowledged(&mut self, uuid: Uuid16) {
         if self.acknowledged.len() == REMEMBERED_ACKNOWLEDGEMENTS {
             self.acknowledged.pop_front();
         }

@@ -89,8 +89,8 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
     /// # Errors
     /// The stream already has a different terminal update.
     pub fn push(&mut self, now: Now, key: K, update: Update<B>) -> Result<PushOutcome, PushError> {
-        let first_wait = self.backoff.first;
-        let stream = self.streams.entry(key.clone()).or_insert_with(|| Stream::new(first_wait));
+        let first_delay = self.backoff.first;
+        let stream = self.streams.entry(key.clone()).or_insert_with(|| Stream::new(first_delay));
         if stream.knows(update.uuid) {
             return Ok(PushOutcome::Duplicate);
         }
@@ -140,8 +140,8 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         let terminal = first.terminal;
         stream.queue.pop_front();
         stream.queued.remove(&uuid);
-        stream.remember(uuid);
-        stream.wait = self.backoff.first;
+        stream.record_acknowledged(uuid);
+        stream.retry_delay = self.backoff.first;
         if let Some(due) = stream.due_ns.take() {
             self.timers.remove(&(due, key.clone()));
         }
@@ -173,7 +173,7 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         self.effects.clear();
         for stream in self.streams.values_mut() {
             stream.due_ns = None;
-            stream.wait = self.backoff.first;
+            stream.retry_delay = self.backoff.first;
         }
     }
 
@@ -243,8 +243,8 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         let next = if sends_newest { stream.queue.back() } else { stream.queue.front() };
         let Some(update) = next else { return };
         self.effects.push_back(Effect::Send { stream: key.clone(), update: update.clone() });
-        let due = now.plus(stream.wait);
-        stream.wait = self.backoff.after(stream.wait);
+        let due = now.plus(stream.retry_delay);
+        stream.retry_delay = self.backoff.next_delay(stream.retry_delay);
         stream.due_ns = Some(due);
         self.timers.insert((due, key.clone()));
     }

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 type Key = u8;
 
 struct World {
-    seed: IdSource,
+    rng: IdSource,
     now: Now,
     streams: UpdateStreams<Key, u32>,
     /// The sender's checkpoint of unacknowledged updates.
@@ -29,7 +29,7 @@ const STREAMS: u64 = 5;
 impl World {
     fn new(seed: u64) -> Self {
         let mut world = World {
-            seed: IdSource::new([seed, 0]),
+            rng: IdSource::new([seed, 0]),
             now: Now::default(),
             streams: UpdateStreams::new(Backoff::default()),
             stored: BTreeMap::new(),
@@ -43,13 +43,13 @@ impl World {
     }
 
     fn chance(&mut self, percent: u64) -> bool {
-        self.seed.next_u64() % 100 < percent
+        self.rng.next_u64() % 100 < percent
     }
 
     fn push(&mut self, terminal: bool) {
-        let key = (self.seed.next_u64() % STREAMS) as Key;
+        let key = (self.rng.next_u64() % STREAMS) as Key;
         let Some(body) = *self.next.entry(key).or_insert(Some(0)) else { return };
-        let update = Update { uuid: self.seed.next_uuid(), terminal, body };
+        let update = Update { uuid: self.rng.next_uuid(), terminal, body };
         self.next.insert(key, (!terminal).then_some(body + 1));
         self.stored.entry(key).or_default().push_back(update.clone());
         self.streams.push(self.now, key, update).unwrap();
@@ -66,9 +66,9 @@ impl World {
         self.streams.connected(self.now);
     }
 
-    fn exchange(&mut self, loss: u64) {
+    fn exchange(&mut self, loss_percent: u64) {
         while let Some(Effect::Send { stream, update }) = self.streams.poll_effect() {
-            if !self.chance(loss) {
+            if !self.chance(loss_percent) {
                 self.to_receiver.push_back((stream, update));
             }
         }
@@ -79,7 +79,7 @@ impl World {
             if update.body == expected {
                 bodies.push(update.body);
             }
-            if !self.chance(loss) {
+            if !self.chance(loss_percent) {
                 self.to_sender.push_back((key, update.uuid));
             }
         }
@@ -101,14 +101,14 @@ impl World {
     }
 
     fn step(&mut self) {
-        match self.seed.next_u64() % 10 {
+        match self.rng.next_u64() % 10 {
             0..=3 => self.push(false),
             4 => self.push(true),
             5 => self.streams.disconnected(),
             6 => self.streams.connected(self.now),
             7 => self.restart(),
             _ => {
-                let seconds = self.seed.next_u64() % 30;
+                let seconds = self.rng.next_u64() % 30;
                 self.now = self.now.advanced(Duration::from_secs(seconds));
                 self.streams.handle_timeout(self.now);
             }

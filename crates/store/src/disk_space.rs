@@ -100,18 +100,18 @@ pub struct Shortage {
     /// True if the disk is completely full, so that even the writes of already accepted work have to wait in memory.
     pub full: bool,
     /// True if a disk quota is exceeded. `free` may still be large then, because it describes the whole file system.
-    pub quota: bool,
+    pub is_over_quota: bool,
     /// True if the file system has too few free inodes.
-    pub inodes: bool,
+    pub lacks_inodes: bool,
 }
 
 impl fmt::Display for Shortage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let dir = self.dir.display();
         let free = mib(self.free);
-        if self.quota {
+        if self.is_over_quota {
             write!(f, "the disk quota of {dir} is used up")?;
-        } else if self.inodes {
+        } else if self.lacks_inodes {
             write!(f, "the file system of {dir} has too many files (see `df -i`)")?;
         } else if self.full {
             write!(f, "the file system of {dir} is full ({free} MiB left)")?;
@@ -122,8 +122,11 @@ impl fmt::Display for Shortage {
                 "the file system of {dir} has {free} MiB left, and {headroom} MiB are reserved for running work"
             )?;
         }
-        let restart =
-            if self.quota { "the daemon then restarts itself" } else { "no restart is needed" };
+        let restart = if self.is_over_quota {
+            "the daemon then restarts itself"
+        } else {
+            "no restart is needed"
+        };
         write!(f, ": new work is rejected; free some space there and try again ({restart})")
     }
 }
@@ -168,8 +171,8 @@ impl SpaceMonitor {
             free: space.free,
             headroom: space.headroom(),
             full,
-            quota: out_of_space == Some(OutOfSpace::Quota),
-            inodes: space.lacks_inodes,
+            is_over_quota: out_of_space == Some(OutOfSpace::Quota),
+            lacks_inodes: space.lacks_inodes,
         };
         if low != was_low && self.low.swap(low, Ordering::Relaxed) != low {
             if low {
@@ -259,8 +262,8 @@ mod tests {
             free: 5 * MIB + MIB / 2,
             headroom: 64 * MIB,
             full: false,
-            quota: false,
-            inodes: false,
+            is_over_quota: false,
+            lacks_inodes: false,
         };
         assert_eq!(
             low.to_string(),
@@ -270,7 +273,7 @@ mod tests {
         );
         let full = Shortage { full: true, free: 0, ..low };
         assert!(full.to_string().contains("/data/store is full (0.0 MiB left): new work"));
-        let quota = Shortage { quota: true, ..full };
+        let quota = Shortage { is_over_quota: true, ..full };
         let text = quota.to_string();
         assert!(text.starts_with("the disk quota of /data/store is used up: new work"), "{text}");
     }
@@ -279,8 +282,8 @@ mod tests {
     fn reserve_file_allocates_and_frees_disk_blocks() {
         let dir = tempfile::TempDir::new().expect("a directory");
         allocate(&dir.path().join(RESERVE_NAME), 3 * MIB).expect("allocates");
-        let found = fs::metadata(dir.path().join(RESERVE_NAME)).expect("exists");
-        assert!(std::os::unix::fs::MetadataExt::blocks(&found) * 512 >= 3 * MIB);
+        let metadata = fs::metadata(dir.path().join(RESERVE_NAME)).expect("exists");
+        assert!(std::os::unix::fs::MetadataExt::blocks(&metadata) * 512 >= 3 * MIB);
         assert!(release_reserve(dir.path()));
         assert!(!release_reserve(dir.path()));
     }

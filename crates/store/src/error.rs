@@ -168,7 +168,7 @@ pub enum WriteError {
     Refusing {
         dir: PathBuf,
         #[source]
-        first: Box<WriteError>,
+        first_error: Box<WriteError>,
     },
 }
 

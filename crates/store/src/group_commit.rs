@@ -92,7 +92,7 @@ enum SyncOutcome {
 struct State {
     /// Time of the oldest write for which no sync has started yet.
     dirty_since: Option<Instant>,
-    waiting: Vec<Callback>,
+    waiters: Vec<Callback>,
     held: HeldBatches,
     /// True while the sync thread writes the batches that were queued in memory because the disk was full or slow. New
     /// batches are queued behind them, to keep the order of writes.
@@ -125,7 +125,7 @@ impl State {
             || self
                 .latency
                 .longest_running(Instant::now())
-                .is_some_and(|waiting| waiting > SYNC_STALL_THRESHOLD)
+                .is_some_and(|elapsed| elapsed > SYNC_STALL_THRESHOLD)
     }
 }
 
@@ -185,20 +185,20 @@ impl GroupCommit {
 
     fn note_slowness(&self, state: &mut State) -> Option<Slowness> {
         let now = Instant::now();
-        let (sync, is_running) = state.latency.slowness(now)?;
-        let slow = Slowness { dir: self.dir.clone(), sync, is_running };
+        let (duration, is_running) = state.latency.slowness(now)?;
+        let slowness = Slowness { dir: self.dir.clone(), duration, is_running };
         if state.latency.should_warn(now) {
-            tracing::warn!("{slow}");
+            tracing::warn!("{slowness}");
         }
-        Some(slow)
+        Some(slowness)
     }
 
     pub fn failure(&self) -> Option<WriteError> {
         self.state().failure.clone()
     }
 
-    fn refusing_error(&self, first: &WriteError) -> WriteError {
-        WriteError::Refusing { dir: self.dir.clone(), first: Box::new(first.clone()) }
+    fn refusing_error(&self, first_error: &WriteError) -> WriteError {
+        WriteError::Refusing { dir: self.dir.clone(), first_error: Box::new(first_error.clone()) }
     }
 
     /// Writes a batch to the WAL (in the page cache) and the memtables, and returns `notification` for the caller to
@@ -209,8 +209,8 @@ impl GroupCommit {
         notification: WriteNotification,
     ) -> Result<Option<WriteNotification>, WriteError> {
         let mut state = self.state();
-        if let Some(first) = &state.failure {
-            return Err(self.refusing_error(first));
+        if let Some(first_error) = &state.failure {
+            return Err(self.refusing_error(first_error));
         }
         if state.must_hold() {
             return self.hold(state, batch, notification);
@@ -349,7 +349,7 @@ impl GroupCommit {
             state.dirty_since = Some(Instant::now());
             // This is the first write since the last sync, so wake the sync thread to set its flush timer. If writers
             // are waiting for a sync, the thread has been woken already.
-            if state.waiting.is_empty() {
+            if state.waiters.is_empty() {
                 drop(state);
                 self.wake.notify_one();
             }
@@ -361,9 +361,9 @@ impl GroupCommit {
         self.synced_writes.fetch_add(1, Ordering::Relaxed);
         let mut state = self.state();
         state.dirty_since.get_or_insert_with(Instant::now);
-        state.waiting.push(callback);
+        state.waiters.push(callback);
         // Only the first waiter has to wake the thread.
-        if state.waiting.len() == 1 {
+        if state.waiters.len() == 1 {
             drop(state);
             self.wake.notify_one();
         }
@@ -374,7 +374,7 @@ impl GroupCommit {
     pub fn sync_on_this_thread(&self, callback: Callback) {
         self.synced_writes.fetch_add(1, Ordering::Relaxed);
         let mut state = self.state();
-        state.waiting.push(callback);
+        state.waiters.push(callback);
         if state.full_since.is_some() {
             state.dirty_since.get_or_insert_with(Instant::now);
             return;
@@ -386,9 +386,9 @@ impl GroupCommit {
     /// its batch before it starts to wait.
     fn sync_round<'a>(&'a self, mut state: MutexGuard<'a, State>) {
         state.dirty_since = None;
-        let waiting = std::mem::take(&mut state.waiting);
+        let waiters = std::mem::take(&mut state.waiters);
         let outcome = match &state.failure {
-            Some(first) => Err(self.refusing_error(first)),
+            Some(first_error) => Err(self.refusing_error(first_error)),
             None => {
                 let began = Instant::now();
                 state.latency.begin(began);
@@ -410,7 +410,7 @@ impl GroupCommit {
                         // for this sync back at the front of the queue, so that writers are still notified in order.
                         self.enter_full(&mut state, out_of_space);
                         state.dirty_since.get_or_insert(began);
-                        state.waiting.splice(0..0, waiting);
+                        state.waiters.splice(0..0, waiters);
                         drop(state);
                         // Wake the sync thread, which polls until the disk has space again. The wake-up is needed
                         // because this code may be running on a writer's thread.
@@ -422,7 +422,7 @@ impl GroupCommit {
             }
         };
         drop(state);
-        for callback in waiting {
+        for callback in waiters {
             callback(outcome.clone());
         }
     }
@@ -478,13 +478,13 @@ impl GroupCommit {
     pub fn run(&self) {
         let mut state = self.state();
         loop {
-            if let Some(first) = state.failure.clone() {
+            if let Some(first_error) = state.failure.clone() {
                 // The store has failed, so the batches that wait in memory can no longer be written.
-                let waiting = state.held.drain();
+                let callbacks = state.held.drain();
                 state.full_since = None;
                 drop(state);
-                for callback in waiting {
-                    callback(Err(self.refusing_error(&first)));
+                for callback in callbacks {
+                    callback(Err(self.refusing_error(&first_error)));
                 }
                 state = self.state();
             } else if state.full_since.is_some() {
@@ -506,15 +506,15 @@ impl GroupCommit {
                 continue;
             }
             let due = state.dirty_since.map(|since| since + FLUSH_INTERVAL);
-            let left = due.map(|due| due.saturating_duration_since(Instant::now()));
-            if state.waiting.is_empty() && !state.stopping && left != Some(Duration::ZERO) {
-                state = match left {
+            let until_flush = due.map(|due| due.saturating_duration_since(Instant::now()));
+            if state.waiters.is_empty() && !state.stopping && until_flush != Some(Duration::ZERO) {
+                state = match until_flush {
                     None => self.wake.wait(state).unwrap_or_else(PoisonError::into_inner),
-                    Some(left) => self.wait(state, left),
+                    Some(until_flush) => self.wait(state, until_flush),
                 };
                 continue;
             }
-            if state.stopping && state.waiting.is_empty() && state.dirty_since.is_none() {
+            if state.stopping && state.waiters.is_empty() && state.dirty_since.is_none() {
                 return;
             }
             self.sync_round(state);
@@ -522,8 +522,8 @@ impl GroupCommit {
         }
     }
 
-    fn wait<'a>(&self, state: MutexGuard<'a, State>, time: Duration) -> MutexGuard<'a, State> {
-        self.wake.wait_timeout(state, time).unwrap_or_else(PoisonError::into_inner).0
+    fn wait<'a>(&self, state: MutexGuard<'a, State>, timeout: Duration) -> MutexGuard<'a, State> {
+        self.wake.wait_timeout(state, timeout).unwrap_or_else(PoisonError::into_inner).0
     }
 
     /// Checks whether RocksDB accepts writes again after a full disk, by trying a write without data.
@@ -556,7 +556,7 @@ impl GroupCommit {
                 let mut state = self.state();
                 let since = state.full_since.take();
                 (state.out_of_space, state.space_since) = (None, None);
-                let (held, waiting) = (state.held.len(), state.waiting.len());
+                let (held, waiting) = (state.held.len(), state.waiters.len());
                 state.dirty_since.get_or_insert_with(Instant::now);
                 drop(state);
                 let seconds = since.map(|since| since.elapsed().as_secs()).unwrap_or_default();
@@ -630,10 +630,10 @@ impl GroupCommit {
         let mut state = self.state();
         state.dirty_since.get_or_insert_with(Instant::now);
         match notification {
-            WriteNotification::Nobody => {}
+            WriteNotification::None => {}
             WriteNotification::Synced(callback) => {
                 self.synced_writes.fetch_add(1, Ordering::Relaxed);
-                state.waiting.push(callback);
+                state.waiters.push(callback);
             }
             WriteNotification::Logged(callback) => {
                 drop(state);

@@ -15,7 +15,7 @@ const HELD_MAX: usize = 65_536;
 
 /// The notification that a writer requested.
 pub(crate) enum WriteNotification {
-    Nobody,
+    None,
     /// Call back once the batch is in the write-ahead log.
     Logged(Callback),
     /// Call back once the batch is durable.
@@ -25,7 +25,7 @@ pub(crate) enum WriteNotification {
 impl WriteNotification {
     pub fn into_callback(self) -> Option<Callback> {
         match self {
-            Self::Nobody => None,
+            Self::None => None,
             Self::Logged(callback) | Self::Synced(callback) => Some(callback),
         }
     }
@@ -94,22 +94,22 @@ mod tests {
     fn queue_is_bounded_and_ordered() {
         let mut held = HeldBatches::default();
         let large = || Batch::new().put("f", "k", vec![0; HELD_BYTES_MAX / 2]);
-        assert!(held.push(Batch::new().put("f", "first", "x"), WriteNotification::Nobody).is_ok());
-        assert!(held.push(large(), WriteNotification::Nobody).is_ok());
-        assert!(held.push(large(), WriteNotification::Nobody).is_err());
+        assert!(held.push(Batch::new().put("f", "first", "x"), WriteNotification::None).is_ok());
+        assert!(held.push(large(), WriteNotification::None).is_ok());
+        assert!(held.push(large(), WriteNotification::None).is_err());
         let (first, notification) = held.pop().expect("two batches are queued");
         assert_eq!(first, Batch::new().put("f", "first", "x"));
         held.push_front(first, notification);
         assert_eq!(held.len(), 2);
         held.pop();
-        assert!(held.push(large(), WriteNotification::Nobody).is_err());
+        assert!(held.push(large(), WriteNotification::None).is_err());
         held.pop();
         assert!(held.is_empty() && held.bytes == 0);
         let larger = Batch::new().put("f", "k", vec![0; HELD_BYTES_MAX + 1]);
         assert!(
-            held.push(larger, WriteNotification::Nobody).is_ok(),
+            held.push(larger, WriteNotification::None).is_ok(),
             "an empty queue accepts a batch of any size"
         );
-        assert!(held.push(Batch::new().put("f", "k", "x"), WriteNotification::Nobody).is_err());
+        assert!(held.push(Batch::new().put("f", "k", "x"), WriteNotification::None).is_err());
     }
 }

@@ -11,7 +11,7 @@ pub struct Layout {
     pub version: u32,
     /// The format version that a newly created store gets; defaults to `version`.
     /// [`Batch::add_format`](crate::Batch::add_format) raises a store's version later.
-    pub first_version: u32,
+    pub initial_version: u32,
     /// Names of the column families. Opening a store creates missing families and keeps unlisted families. Add new
     /// names at the end, because a repair identifies families by their position in this list.
     pub families: Vec<&'static str>,
@@ -24,14 +24,14 @@ impl Layout {
         families: impl IntoIterator<Item = &'static str>,
     ) -> Self {
         let families = families.into_iter().collect();
-        Self { kind, version, first_version: version, families }
+        Self { kind, version, initial_version: version, families }
     }
 
     /// Sets the format version that a newly created store gets. Use it for a daemon that can read a newer format, but
     /// keeps writing an older format until the store is explicitly upgraded.
     #[must_use]
     pub fn with_initial_version(mut self, version: u32) -> Self {
-        self.first_version = version;
+        self.initial_version = version;
         self
     }
 }
@@ -63,7 +63,7 @@ pub(crate) struct Marker {
 impl Marker {
     /// Returns the format marker (daemon kind and format version) for a new store with this `layout`.
     pub fn of(layout: &Layout) -> Self {
-        Self { version: layout.first_version, kind: layout.kind.to_owned() }
+        Self { version: layout.initial_version, kind: layout.kind.to_owned() }
     }
 
     pub fn encode(&self) -> Vec<u8> {

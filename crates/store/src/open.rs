@@ -42,8 +42,8 @@ pub(crate) fn open_read_only(dir: &Path, layout: &Layout) -> Result<(DB, File), 
 
 /// Takes the same lock as RocksDB: a POSIX write lock on the whole file `LOCK`.
 fn lock(dir: &Path) -> Result<File, OpenError> {
-    let io = |source| OpenError::from_io(dir.to_owned(), source);
-    let file = File::options().write(true).open(dir.join("LOCK")).map_err(io)?;
+    let io_error = |source| OpenError::from_io(dir.to_owned(), source);
+    let file = File::options().write(true).open(dir.join("LOCK")).map_err(io_error)?;
     let whole_file = libc::flock {
         l_type: libc::F_WRLCK as libc::c_short,
         l_whence: libc::SEEK_SET as libc::c_short,
@@ -56,7 +56,7 @@ fn lock(dir: &Path) -> Result<File, OpenError> {
         Err(Errno::EAGAIN | Errno::EACCES) => {
             Err(OpenError::Locked { dir: dir.to_owned(), holder: lock_holder(dir) })
         }
-        Err(errno) => Err(io(errno.into())),
+        Err(errno) => Err(io_error(errno.into())),
     }
 }
 
@@ -65,13 +65,13 @@ fn try_open(dir: &Path, layout: &Layout) -> Result<DB, OpenError> {
     let options = tuning::database();
     let mut names = Vec::new();
     if exists {
-        let unreadable = |error| OpenError::from_io(dir.to_owned(), error);
-        if let Some(damage) = wal::check(dir).map_err(unreadable)? {
-            if damage.is_loss {
+        let io_error = |error| OpenError::from_io(dir.to_owned(), error);
+        if let Some(damage) = wal::check(dir).map_err(io_error)? {
+            if damage.lost_synced_data {
                 let (dir, kind, log) = (dir.to_owned(), layout.kind, damage.log());
                 return Err(OpenError::DamagedLog { dir, kind, log, offset: damage.offset });
             }
-            damage.end_log().map_err(unreadable)?;
+            damage.end_log().map_err(io_error)?;
         }
         names = DB::list_cf(&options, dir)
             .map_err(|error| OpenError::from_engine(dir.to_owned(), layout.kind, error))?;
@@ -97,24 +97,24 @@ fn families(mut names: Vec<String>, layout: &Layout) -> Vec<ColumnFamilyDescript
 
 /// Ensures that `dir` is a directory that is empty or holds a database. Returns whether it holds a database.
 fn prepare_directory(dir: &Path) -> Result<bool, OpenError> {
-    let io = |source| OpenError::from_io(dir.to_owned(), source);
+    let io_error = |source| OpenError::from_io(dir.to_owned(), source);
     match fs::metadata(dir) {
         Ok(metadata) if !metadata.is_dir() => {
             return Err(OpenError::NotADirectory { dir: dir.to_owned() });
         }
         Ok(_) => {}
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(io)?;
+            fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(io_error)?;
             // Sync the parent, so that the new directory survives a power loss.
-            if let Some(parent) = dir.canonicalize().map_err(io)?.parent() {
-                File::open(parent).and_then(|parent| parent.sync_all()).map_err(io)?;
+            if let Some(parent) = dir.canonicalize().map_err(io_error)?.parent() {
+                File::open(parent).and_then(|parent| parent.sync_all()).map_err(io_error)?;
             }
         }
-        Err(error) => return Err(io(error)),
+        Err(error) => return Err(io_error(error)),
     }
     let mut foreign = None;
-    for entry in fs::read_dir(dir).map_err(io)? {
-        let name = entry.map_err(io)?.file_name().to_string_lossy().into_owned();
+    for entry in fs::read_dir(dir).map_err(io_error)? {
+        let name = entry.map_err(io_error)?.file_name().to_string_lossy().into_owned();
         if name == "CURRENT" {
             return Ok(true);
         }
@@ -147,9 +147,11 @@ fn check_marker(db: &DB, dir: &Path, layout: &Layout) -> Result<(), OpenError> {
                 found: "a RocksDB database".to_owned(),
             });
         }
-        let mut synced = WriteOptions::default();
-        synced.set_sync(true);
-        return db.put_opt(FORMAT_KEY, Marker::of(layout).encode(), &synced).map_err(engine_error);
+        let mut sync_options = WriteOptions::default();
+        sync_options.set_sync(true);
+        return db
+            .put_opt(FORMAT_KEY, Marker::of(layout).encode(), &sync_options)
+            .map_err(engine_error);
     };
     let Some(marker) = Marker::decode(&value) else {
         let found = String::from_utf8_lossy(&value).into_owned();

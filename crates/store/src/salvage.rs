@@ -81,7 +81,7 @@ impl Salvage {
             salvage.families.insert(family, FamilyContents::new());
         }
         match wal::check(dir) {
-            Ok(Some(damage)) if damage.is_loss => {
+            Ok(Some(damage)) if damage.lost_synced_data => {
                 let (log, offset) = (damage.log(), damage.offset);
                 salvage
                     .damage
@@ -129,13 +129,13 @@ impl Salvage {
         layout: &Layout,
         suffix: &str,
     ) -> Result<PathBuf, SalvageError> {
-        let fresh = sibling_path(dir, "repaired");
+        let new_dir = sibling_path(dir, "repaired");
         let file_error = |path: &Path| {
             let path = path.to_owned();
             move |source| SalvageError::File { path, source }
         };
-        remove_leftover(&fresh)?;
-        let store = Store::open(&fresh, layout).map_err(SalvageError::Open)?;
+        remove_leftover(&new_dir)?;
+        let store = Store::open(&new_dir, layout).map_err(SalvageError::Open)?;
         let mut batch = Batch::new();
         if let Some(owner) = self.owner {
             batch.add_put(DEFAULT_COLUMN_FAMILY_NAME, OWNER_KEY, owner);
@@ -151,24 +151,24 @@ impl Salvage {
         store.write_and_sync(batch).map_err(SalvageError::Write)?;
         drop(store);
         let metadata = fs::metadata(dir).map_err(file_error(dir))?;
-        fs::set_permissions(&fresh, metadata.permissions()).map_err(file_error(&fresh))?;
+        fs::set_permissions(&new_dir, metadata.permissions()).map_err(file_error(&new_dir))?;
         // Swap the old and the new directory atomically. If a crash left no store at `dir`, the daemon would assume
         // that it is starting for the first time.
-        renameat2(AT_FDCWD, &fresh, AT_FDCWD, dir, RenameFlags::RENAME_EXCHANGE)
+        renameat2(AT_FDCWD, &new_dir, AT_FDCWD, dir, RenameFlags::RENAME_EXCHANGE)
             .map_err(|errno| file_error(dir)(errno.into()))?;
         let mut number = 1;
-        let kept = loop {
-            let kept = sibling_path(dir, &format!("{suffix}-{number}"));
-            if !kept.exists() {
-                break kept;
+        let backup_dir = loop {
+            let candidate = sibling_path(dir, &format!("{suffix}-{number}"));
+            if !candidate.exists() {
+                break candidate;
             }
             number += 1;
         };
-        fs::rename(&fresh, &kept).map_err(file_error(&fresh))?;
+        fs::rename(&new_dir, &backup_dir).map_err(file_error(&new_dir))?;
         if let Some(parent) = dir.parent() {
             File::open(parent).and_then(|parent| parent.sync_all()).map_err(file_error(parent))?;
         }
-        Ok(kept)
+        Ok(backup_dir)
     }
 
     /// Reads the store in place and skips damaged parts. Returns whether everything was readable.
@@ -227,7 +227,7 @@ impl Salvage {
             let records = self.families.entry(family).or_default();
             // Scan forwards and backwards, each time up to the first damaged block. Only the records between two
             // damaged blocks are lost.
-            let mut damaged = None;
+            let mut read_error = None;
             for mode in [IteratorMode::Start, IteratorMode::End] {
                 for item in db.iterator_cf(handle, mode) {
                     match item {
@@ -235,16 +235,16 @@ impl Salvage {
                             records.insert(key.into_vec(), value.into_vec());
                         }
                         Err(error) => {
-                            damaged = Some(error);
+                            read_error = Some(error);
                             break;
                         }
                     }
                 }
-                if damaged.is_none() {
+                if read_error.is_none() {
                     break;
                 }
             }
-            if let Some(error) = damaged {
+            if let Some(error) = read_error {
                 self.damage.push(format!(
                     "records of the column family '{family}' cannot be read: {error}"
                 ));
@@ -331,9 +331,9 @@ fn looks_like_a_store(dir: &Path) -> bool {
 /// Takes RocksDB's lock on `dir`. Closing the file releases it.
 fn lock(dir: &Path) -> Result<File, SalvageError> {
     let path = dir.join("LOCK");
-    let failed = |source| SalvageError::File { path: path.clone(), source };
+    let file_error = |source| SalvageError::File { path: path.clone(), source };
     let file = File::options().write(true).create(true).truncate(false).open(&path);
-    let file = file.map_err(failed)?;
+    let file = file.map_err(file_error)?;
     // A length of 0 locks the whole file.
     let whole_file = nix::libc::flock {
         l_type: nix::libc::F_WRLCK as nix::libc::c_short,
@@ -347,7 +347,7 @@ fn lock(dir: &Path) -> Result<File, SalvageError> {
         Err(nix::errno::Errno::EAGAIN | nix::errno::Errno::EACCES) => {
             Err(SalvageError::Locked { dir: dir.to_owned(), holder: open::lock_holder(dir) })
         }
-        Err(errno) => Err(failed(errno.into())),
+        Err(errno) => Err(file_error(errno.into())),
     }
 }
 

@@ -171,8 +171,8 @@ impl Disk {
             free: 0,
             headroom: 0,
             full,
-            quota: false,
-            inodes: false,
+            is_over_quota: false,
+            lacks_inodes: false,
         };
         if full { Err(shortage) } else { Ok(()) }
     }

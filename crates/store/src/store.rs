@@ -43,7 +43,7 @@ enum Engine {
 
 struct Rocks {
     group: Arc<GroupCommit>,
-    syncer: Mutex<Option<JoinHandle<()>>>,
+    sync_thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 /// Returns early with the simulated disk's result, if the store uses that disk. Expands to nothing in release
@@ -72,28 +72,28 @@ impl Store {
         layout: &Layout,
     ) -> Result<Self, OpenError> {
         let dir = dir.as_ref();
-        let full = match Self::open(dir, layout) {
-            Err(full @ OpenError::OutOfSpace { .. }) => full,
+        let space_error = match Self::open(dir, layout) {
+            Err(space_error @ OpenError::OutOfSpace { .. }) => space_error,
             opened => return opened,
         };
         match open::open_read_only(dir, layout) {
             Ok((db, lock)) => Self::start(GroupCommit::read_only(db, dir.to_owned(), lock)),
             // The store or one of its column families does not exist yet, and creating it needs space.
-            Err(OpenError::Directory { .. } | OpenError::Engine { .. }) => Err(full),
+            Err(OpenError::Directory { .. } | OpenError::Engine { .. }) => Err(space_error),
             Err(error) => Err(error),
         }
     }
 
     fn start(group: GroupCommit) -> Result<Self, OpenError> {
         let group = Arc::new(group);
-        let syncer = std::thread::Builder::new()
+        let sync_thread = std::thread::Builder::new()
             .name("store-sync".to_owned())
             .spawn({
                 let group = Arc::clone(&group);
                 move || group.run()
             })
             .map_err(|source| OpenError::Thread { dir: group.dir.clone(), source })?;
-        let rocks = Rocks { group, syncer: Mutex::new(Some(syncer)) };
+        let rocks = Rocks { group, sync_thread: Mutex::new(Some(sync_thread)) };
         Ok(Self { engine: Arc::new(Engine::Rocks(rocks)) })
     }
 
@@ -151,7 +151,7 @@ impl Store {
     /// [`Store::write_or_hold`] to find out when that happens.
     pub fn write(&self, batch: Batch) -> Result<(), WriteError> {
         simulated!(self, disk => disk.write(batch));
-        if self.group().log(batch, WriteNotification::Nobody)?.is_some() {
+        if self.group().log(batch, WriteNotification::None)?.is_some() {
             self.group().schedule_flush();
         }
         Ok(())
@@ -161,7 +161,7 @@ impl Store {
     /// Use it for data that can be rebuilt from synced data after a power loss.
     pub fn write_derived(&self, batch: Batch) -> Result<(), WriteError> {
         simulated!(self, disk => disk.write(batch));
-        self.group().log(batch, WriteNotification::Nobody)?;
+        self.group().log(batch, WriteNotification::None)?;
         Ok(())
     }
 
@@ -184,8 +184,8 @@ impl Store {
     /// immediately, unless it is queued in memory because the disk is full or slow. An error means that the batch was
     /// not written.
     pub fn write_synced(&self, batch: Batch) -> Result<Ticket, WriteError> {
-        let (ticket, fill) = ticket::ticket();
-        self.write_synced_then(batch, fill)?;
+        let (ticket, complete) = ticket::ticket();
+        self.write_synced_then(batch, complete)?;
         Ok(ticket)
     }
 
@@ -214,8 +214,8 @@ impl Store {
     /// unless it is queued in memory because the disk is full or slow. An error means that the batch was not written.
     pub fn write_unsynced(&self, batch: Batch) -> Result<UnsyncedWrite, WriteError> {
         simulated!(self, disk => disk.write(batch).map(|()| UnsyncedWrite::simulated(disk.clone())));
-        let (ticket, fill) = ticket::ticket();
-        let logged = self.group().log(batch, WriteNotification::Synced(Box::new(fill)))?;
+        let (ticket, complete) = ticket::ticket();
+        let logged = self.group().log(batch, WriteNotification::Synced(Box::new(complete)))?;
         Ok(UnsyncedWrite::new(
             self.clone(),
             ticket,
@@ -305,12 +305,12 @@ impl fmt::Debug for Store {
 impl Drop for Rocks {
     fn drop(&mut self) {
         self.group.stop();
-        let syncer = self.syncer.get_mut().unwrap_or_else(PoisonError::into_inner).take();
+        let sync_thread = self.sync_thread.get_mut().unwrap_or_else(PoisonError::into_inner).take();
         // A callback on the sync thread may drop the last handle of the store. The thread cannot join itself, so skip
         // the join in that case; the thread exits right afterwards.
-        if let Some(syncer) =
-            syncer.filter(|syncer| syncer.thread().id() != std::thread::current().id())
-            && syncer.join().is_err()
+        if let Some(sync_thread) = sync_thread
+            .filter(|sync_thread| sync_thread.thread().id() != std::thread::current().id())
+            && sync_thread.join().is_err()
         {
             tracing::error!(store = %self.group.dir.display(), "the store's sync thread panicked");
         }

@@ -16,14 +16,14 @@ const SLOWNESS_WINDOW: Duration = Duration::from_secs(60);
 pub struct Slowness {
     pub dir: PathBuf,
     /// Duration of the sync, or its elapsed time if it is still running.
-    pub sync: Duration,
+    pub duration: Duration,
     /// True if the sync is still running.
     pub is_running: bool,
 }
 
 impl fmt::Display for Slowness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (dir, seconds) = (self.dir.display(), self.sync.as_secs_f64());
+        let (dir, seconds) = (self.dir.display(), self.duration.as_secs_f64());
         match self.is_running {
             true => write!(
                 f,
@@ -42,7 +42,7 @@ pub(crate) struct SyncLatency {
     running: Vec<Instant>,
     /// End time and duration of the latest sync.
     latest: Option<(Instant, Duration)>,
-    warned: Option<Instant>,
+    last_warning: Option<Instant>,
     /// True if a slow-disk warning was logged and the disk's recovery has not been logged yet.
     recovery_unreported: bool,
 }
@@ -70,25 +70,25 @@ impl SyncLatency {
 
     /// Returns the duration of a current or recent slow sync, and whether it is still running.
     pub fn slowness(&self, now: Instant) -> Option<(Duration, bool)> {
-        let slow = |sync: &Duration| *sync >= SLOW_SYNC;
-        if let Some(sync) = self.longest_running(now).filter(slow) {
-            return Some((sync, true));
+        let is_slow = |duration: &Duration| *duration >= SLOW_SYNC;
+        if let Some(duration) = self.longest_running(now).filter(is_slow) {
+            return Some((duration, true));
         }
-        let (ended, sync) = self.latest?;
+        let (ended, duration) = self.latest?;
         let is_recently_slow =
-            slow(&sync) && now.saturating_duration_since(ended) < SLOWNESS_WINDOW;
-        is_recently_slow.then_some((sync, false))
+            is_slow(&duration) && now.saturating_duration_since(ended) < SLOWNESS_WINDOW;
+        is_recently_slow.then_some((duration, false))
     }
 
     /// Returns whether to log a slow-disk warning now.
     pub fn should_warn(&mut self, now: Instant) -> bool {
         let warned_recently = self
-            .warned
+            .last_warning
             .is_some_and(|warned| now.saturating_duration_since(warned) < SLOWNESS_WINDOW);
         if warned_recently || self.slowness(now).is_none() {
             return false;
         }
-        self.warned = Some(now);
+        self.last_warning = Some(now);
         self.recovery_unreported = true;
         true
     }
@@ -146,7 +146,7 @@ mod tests {
     fn message_names_directory_duration_and_effect() {
         let slow = Slowness {
             dir: "/data/store".into(),
-            sync: Duration::from_millis(3240),
+            duration: Duration::from_millis(3240),
             is_running: true,
         };
         assert_eq!(

@@ -422,8 +422,8 @@ fn copy_with_corrupt_byte(from: &Path, to: &Path, name: &str, offset: u64) {
     copy_with_log_cut(from, to, u64::MAX);
     for entry in fs::read_dir(to).expect("lists") {
         let path = entry.expect("lists").path();
-        let found = path.file_name().expect("a name").to_string_lossy().into_owned();
-        if found.starts_with(name) || found.ends_with(name) {
+        let file_name = path.file_name().expect("a name").to_string_lossy().into_owned();
+        if file_name.starts_with(name) || file_name.ends_with(name) {
             let mut bytes = fs::read(&path).expect("reads");
             if let Some(byte) = bytes.get_mut(offset as usize) {
                 *byte ^= 0x55;
@@ -496,7 +496,7 @@ fn discards_records_after_gap_in_log() {
     for number in 3..103 {
         assert_eq!(write(number, RECORD - overhead) % RECORD, 0);
     }
-    let numbers = |end: u64| 3 + (end - begin) / RECORD;
+    let records_before = |end: u64| 3 + (end - begin) / RECORD;
     for gap in [BLOCK..2 * BLOCK, BLOCK + 5 * RECORD..2 * BLOCK, BLOCK + 100..BLOCK + 9000] {
         let torn = TempDir::new().expect("a directory");
         copy_with_log_cut(dir.path(), torn.path(), u64::MAX);
@@ -506,7 +506,7 @@ fn discards_records_after_gap_in_log() {
             fs::write(&log, bytes).expect("writes");
         }
         let found = keys_of_numbers(&open(torn.path()));
-        assert_eq!(found, (0..numbers(gap.start) as u32).collect::<Vec<_>>(), "{gap:?}");
+        assert_eq!(found, (0..records_before(gap.start) as u32).collect::<Vec<_>>(), "{gap:?}");
     }
 }
 
@@ -567,17 +567,17 @@ fn create_filled_store(dir: &Path) {
 fn repair_and_count(dir: &Path) -> usize {
     let salvage = Salvage::read(dir, &layout()).expect("reads");
     assert!(!salvage.damage().is_empty());
-    let kept = salvage.replace(dir, &layout()).expect("replaces");
-    assert!(kept.join("CURRENT").exists() || kept.is_dir());
+    let backup_dir = salvage.replace(dir, &layout()).expect("replaces");
+    assert!(backup_dir.join("CURRENT").exists() || backup_dir.is_dir());
     let store = open(dir);
-    let mut numbers = 0;
+    let mut count = 0;
     for item in store.scan(NUMBERS, "") {
         let (key, value) = item.expect("reads");
         let number = u32::from_be_bytes((*key).try_into().expect("a number"));
         assert_eq!(*value, *number.to_string().repeat(20).as_bytes(), "no garbage");
-        numbers += 1;
+        count += 1;
     }
-    numbers
+    count
 }
 
 #[test]
@@ -604,8 +604,8 @@ fn salvage_recovers_only_valid_records_of_damaged_table() {
         let corrupted = parent.path().join("store");
         fs::create_dir(&corrupted).expect("creates");
         copy_with_corrupt_byte(dir.path(), &corrupted, ".sst", offset);
-        let numbers = repair_and_count(&corrupted);
-        assert!((250..500).contains(&numbers), "byte {offset}: {numbers} of 500 records are left");
+        let count = repair_and_count(&corrupted);
+        assert!((250..500).contains(&count), "byte {offset}: {count} of 500 records are left");
     }
 }
 
@@ -619,8 +619,11 @@ fn salvage_reads_intact_store_and_rejects_other_directories() {
     drop(salvage);
     let other = Layout::new("other", 2, [NUMBERS]);
     assert!(matches!(Salvage::read(dir.path(), &other), Err(SalvageError::Incompatible(_))));
-    let nothing = TempDir::new().expect("a directory");
-    assert!(matches!(Salvage::read(nothing.path(), &layout()), Err(SalvageError::NoStore { .. })));
+    let empty_dir = TempDir::new().expect("a directory");
+    assert!(matches!(
+        Salvage::read(empty_dir.path(), &layout()),
+        Err(SalvageError::NoStore { .. })
+    ));
 }
 
 #[derive(Debug, Clone)]

@@ -37,7 +37,7 @@ impl Shared {
 pub(crate) fn ticket() -> (Ticket, impl FnOnce(Result<(), WriteError>) + Send + 'static) {
     let shared = Arc::new(Shared::default());
     let ticket = Ticket { shared: Arc::clone(&shared) };
-    let fill = move |outcome| {
+    let complete = move |outcome| {
         let mut slot = shared.slot();
         slot.outcome = Some(outcome);
         let waker = slot.waker.take();
@@ -47,7 +47,7 @@ pub(crate) fn ticket() -> (Ticket, impl FnOnce(Result<(), WriteError>) + Send + 
             waker.wake();
         }
     };
-    (ticket, fill)
+    (ticket, complete)
 }
 
 impl Ticket {

@@ -36,7 +36,7 @@ pub(crate) struct Damage {
     pub path: PathBuf,
     pub offset: u64,
     /// True if the damaged records had been synced, so that the damage has destroyed data that was reported as durable.
-    pub is_loss: bool,
+    pub lost_synced_data: bool,
 }
 
 impl Damage {
@@ -121,22 +121,22 @@ fn written_length(bytes: &[u8]) -> usize {
 
 /// Looks for damage that RocksDB would silently ignore on opening.
 pub(crate) fn check(dir: &Path) -> io::Result<Option<Damage>> {
-    // `last` is the sequence number of the last change that RocksDB can replay. `damage` is the damaged part at which
-    // the replay would stop.
-    let mut last: Option<u64> = None;
+    // `last_sequence` is the sequence number of the last change that RocksDB can replay. `damage` is the
+    // damaged part at which the replay would stop.
+    let mut last_sequence: Option<u64> = None;
     let mut damage: Option<Damage> = None;
     // True if a batch after the damage leaves a gap in the sequence numbers.
     let mut is_gap = false;
     for path in files(dir)? {
         let bytes = fs::read(&path)?;
-        for found in batches(&bytes) {
-            let header = match found {
+        for batch_result in batches(&bytes) {
+            let header = match batch_result {
                 Ok(batch) => Header::of(&batch),
                 Err(offset) => {
                     damage.get_or_insert_with(|| Damage {
                         path: path.clone(),
                         offset: offset as u64,
-                        is_loss: false,
+                        lost_synced_data: false,
                     });
                     continue;
                 }
@@ -145,11 +145,15 @@ pub(crate) fn check(dir: &Path) -> io::Result<Option<Damage>> {
             // Earlier damage is harmless if this batch continues the sequence numbers without a gap. That happens after
             // a full disk: the failed write leaves a partial record, and RocksDB continues in a new file without losing
             // data.
-            if damage.is_none() || last.is_some_and(|last| header.sequence <= last + 1) {
+            if damage.is_none()
+                || last_sequence.is_some_and(|last_sequence| header.sequence <= last_sequence + 1)
+            {
                 (damage, is_gap) = (None, false);
-                last = last.max(Some(header.last()));
-            } else if header.synced.is_some_and(|synced| last.is_none_or(|last| synced > last)) {
-                return Ok(damage.map(|damage| Damage { is_loss: true, ..damage }));
+                last_sequence = last_sequence.max(Some(header.last_sequence()));
+            } else if header.synced.is_some_and(|synced| {
+                last_sequence.is_none_or(|last_sequence| synced > last_sequence)
+            }) {
+                return Ok(damage.map(|damage| Damage { lost_synced_data: true, ..damage }));
             } else {
                 is_gap = true;
             }
@@ -184,7 +188,7 @@ impl Header {
         })
     }
 
-    fn last(&self) -> u64 {
+    fn last_sequence(&self) -> u64 {
         (self.sequence + u64::from(self.changes)).saturating_sub(1)
     }
 }
@@ -220,9 +224,9 @@ impl Changes<'_> {
 
     fn length_prefixed(&mut self) -> Option<Vec<u8>> {
         let length = self.varint()? as usize;
-        let (text, rest) = self.rest.split_at_checked(length)?;
+        let (bytes, rest) = self.rest.split_at_checked(length)?;
         self.rest = rest;
-        Some(text.to_owned())
+        Some(bytes.to_owned())
     }
 }
 
@@ -252,7 +256,7 @@ impl Iterator for Changes<'_> {
 
 /// Returns the batches of one file in order, with an error offset for each damaged part.
 pub(crate) fn batches(bytes: &[u8]) -> Vec<Result<Vec<u8>, usize>> {
-    let mut found = Vec::new();
+    let mut results = Vec::new();
     // The start offset and data of the batch being reassembled.
     let mut partial: Option<(usize, Vec<u8>)> = None;
     let mut position = 0;
@@ -263,28 +267,28 @@ pub(crate) fn batches(bytes: &[u8]) -> Vec<Result<Vec<u8>, usize>> {
             continue;
         }
         let Some((kind, data)) = record(bytes, position) else {
-            found.push(Err(partial.take().map_or(position, |(began, _)| began)));
+            results.push(Err(partial.take().map_or(position, |(began, _)| began)));
             // Most files end with preallocated zeros.
             if bytes[position..].iter().all(|byte| *byte == 0) {
-                return found;
+                return results;
             }
             let next = (position + 1..bytes.len()).find(|offset| {
                 record(bytes, *offset).is_some_and(|(kind, _)| matches!(kind, FULL..=LAST))
             });
             match next {
                 Some(next) => position = next,
-                None => return found,
+                None => return results,
             }
             continue;
         };
         match (kind, partial.take()) {
             (FULL | FIRST, Some((began, _))) => {
-                found.push(Err(began));
+                results.push(Err(began));
                 // This record starts a new batch, but the previous batch never ended and was just reported as damaged.
                 // Process this record again, now that no batch is in progress.
                 continue;
             }
-            (FULL, None) => found.push(Ok(data.to_owned())),
+            (FULL, None) => results.push(Ok(data.to_owned())),
             (FIRST, None) => partial = Some((position, data.to_owned())),
             (MIDDLE, Some((began, mut batch))) => {
                 batch.extend_from_slice(data);
@@ -292,18 +296,18 @@ pub(crate) fn batches(bytes: &[u8]) -> Vec<Result<Vec<u8>, usize>> {
             }
             (LAST, Some((_, mut batch))) => {
                 batch.extend_from_slice(data);
-                found.push(Ok(batch));
+                results.push(Ok(batch));
             }
-            (MIDDLE | LAST, None) => found.push(Err(position)),
+            (MIDDLE | LAST, None) => results.push(Err(position)),
             // Other record types hold file metadata.
             (_, kept) => partial = kept,
         }
         position += RECORD_HEADER + data.len();
     }
     if let Some((began, _)) = partial {
-        found.push(Err(began));
+        results.push(Err(began));
     }
-    found
+    results
 }
 
 /// Returns the type and data of the record at `offset`, if it is valid.

@@ -100,10 +100,10 @@ mod child {
         fill(&filler);
         report(store.check_disk_space().expect_err("the disk space check should fail"));
         let (sender, receiver) = std::sync::mpsc::channel();
-        let held = write_until_held(&store, &sender);
+        let first_held = write_until_held(&store, &sender);
         // The disk is full, so the store queues all further writes in memory, in order, without blocking the caller.
         let ticket = store
-            .write_synced(Batch::new().put(PLAIN, (held + 1).to_be_bytes(), "y"))
+            .write_synced(Batch::new().put(PLAIN, (first_held + 1).to_be_bytes(), "y"))
             .expect("waits");
         store.write(Batch::new().put(SYNCED, "late", "x")).expect("waits");
         let mut unsynced =
@@ -116,7 +116,7 @@ mod child {
         fs::remove_file(&filler).expect("removes");
         ticket.wait().expect("the write should succeed without a restart");
         unsynced.wait().expect("the unsynced write should succeed too");
-        assert_eq!(receiver.recv(), Ok(held));
+        assert_eq!(receiver.recv(), Ok(first_held));
         store.write_and_sync(Batch::new().put(SYNCED, "last", "x")).expect("writes work again");
         assert!(store.get(SYNCED, "late").expect("reads").is_some());
         store.check_disk_space().expect("the disk should have free space again");
@@ -127,7 +127,7 @@ mod child {
             store.scan(PLAIN, []).map(|item| number_of(&item.expect("reads"))).collect();
         assert_eq!(
             found,
-            (0..=held + 1).collect::<Vec<_>>(),
+            (0..=first_held + 1).collect::<Vec<_>>(),
             "all batches are present, complete and in order"
         );
         report("done");
@@ -144,7 +144,7 @@ mod child {
         fill(&filler);
         let (sender, receiver) = std::sync::mpsc::channel();
         let synced_sender = sender.clone();
-        let held = (0_u64..)
+        let first_held = (0_u64..)
             .find(|number| {
                 let batch = Batch::new().put(PLAIN, number.to_be_bytes(), vec![7; 1 << 14]);
                 let sender = sender.clone();
@@ -174,7 +174,10 @@ mod child {
             store.scan(PLAIN, []).map(|item| number_of(&item.expect("reads"))).collect();
         // Allow one extra batch: the batch that first hit the full disk was held in memory, but may also have reached
         // the log completely.
-        assert!(found.len() as u64 == held || found.len() as u64 == held + 1, "{found:?}");
+        assert!(
+            found.len() as u64 == first_held || found.len() as u64 == first_held + 1,
+            "{found:?}"
+        );
         assert_eq!(found, (0..found.len() as u64).collect::<Vec<_>>(), "no batch is missing");
         assert!(store.get(SYNCED, "kept").expect("reads").is_some());
         store.write_and_sync(Batch::new().put(SYNCED, "last", "x")).expect("writes work again");
@@ -219,12 +222,13 @@ mod child {
         // used up too.
         report(store().expect_err("full"));
         let dir = PathBuf::from(std::env::var(DIRECTORY).expect("started by its parent"));
-        let waiting = Store::open_or_wait_for_space(&dir, &layout()).expect("opens for reading");
-        assert!(waiting.is_full());
-        let readable = waiting.scan(PLAIN, []).count();
+        let read_only_store =
+            Store::open_or_wait_for_space(&dir, &layout()).expect("opens for reading");
+        assert!(read_only_store.is_full());
+        let readable = read_only_store.scan(PLAIN, []).count();
         report("waiting");
         std::io::stdin().lines().next();
-        drop(waiting);
+        drop(read_only_store);
         fs::remove_file(dir.with_file_name("filler")).expect("removes");
         let store = store().expect("opens");
         let found: Vec<u64> = store
@@ -306,8 +310,8 @@ impl ChildProcess {
 
     /// Returns the child's next line, or `None` after it has exited.
     fn next_line(&mut self) -> Option<String> {
-        // Search for the mark anywhere in a line: the harness prints `test … ... ` without a newline before the
-        // child's first line.
+        // Search for `OUTPUT_PREFIX` anywhere in a line: the harness prints `test … ... ` without a newline before
+        // the child's first line.
         self.lines
             .by_ref()
             .map(|line| line.expect("text"))
@@ -387,16 +391,17 @@ fn ext4(dir: &Path) -> String {
 /// Returns a temporary directory, a mount point in it, and a store path below that.
 fn temp_mount_point() -> (TempDir, PathBuf, PathBuf) {
     let dir = TempDir::new().expect("a directory");
-    let mounted = dir.path().join("disk");
-    fs::create_dir(&mounted).expect("creates");
-    let store = mounted.join("store");
-    (dir, mounted, store)
+    let mount_point = dir.path().join("disk");
+    fs::create_dir(&mount_point).expect("creates");
+    let store = mount_point.join("store");
+    (dir, mount_point, store)
 }
 
 #[test]
 fn writes_wait_for_space_on_full_disk() {
-    let (_dir, mounted, store) = temp_mount_point();
-    let mut process = ChildProcess::start("outlives_a_full_disk", &store, Some(&ext4(&mounted)));
+    let (_dir, mount_point, store) = temp_mount_point();
+    let mut process =
+        ChildProcess::start("outlives_a_full_disk", &store, Some(&ext4(&mount_point)));
     let low = process.next_line().expect("the child fills the file system");
     assert!(low.contains("are reserved for running work: new work is rejected"), "{low}");
     let full = process.next_line().expect("the child continues to write");
@@ -408,8 +413,9 @@ fn writes_wait_for_space_on_full_disk() {
 /// Regression test: after RocksDB had failed to create a file, the store waited forever although the disk had space again.
 #[test]
 fn lack_of_inodes_holds_writes_and_requires_reopen() {
-    let (_dir, mounted, store) = temp_mount_point();
-    let setup = format!("mount -t tmpfs -o size=64m,nr_inodes=256 tmpfs '{}'", mounted.display());
+    let (_dir, mount_point, store) = temp_mount_point();
+    let setup =
+        format!("mount -t tmpfs -o size=64m,nr_inodes=256 tmpfs '{}'", mount_point.display());
     let mut process = ChildProcess::start("outlives_a_lack_of_inodes", &store, Some(&setup));
     let full = process.next_line().expect("the child should use up the inodes");
     assert!(full.contains("has too many files"), "{full}");
@@ -444,8 +450,8 @@ fn exceeded_quota_holds_writes_and_requires_reopen() {
 
 #[test]
 fn kill_9_on_full_disk_keeps_logged_batches_intact() {
-    let (_dir, mounted, store) = temp_mount_point();
-    let mount = ext4(&mounted);
+    let (_dir, mount_point, store) = temp_mount_point();
+    let mount = ext4(&mount_point);
     let mut process =
         ChildProcess::start("waits_on_a_full_disk_until_killed", &store, Some(&mount));
     let logged: usize =
@@ -457,8 +463,8 @@ fn kill_9_on_full_disk_keeps_logged_batches_intact() {
     assert_eq!(process.next_line().as_deref(), Some("waiting"));
     let child_root = Path::new("/proc").join(process.child.id().to_string()).join("root");
     let store = child_root.join(store.strip_prefix("/").expect("an absolute path"));
-    let second = Store::open_or_wait_for_space(store, &layout()).expect_err("locked");
-    assert!(matches!(second, OpenError::Locked { .. }), "{second:?}");
+    let error = Store::open_or_wait_for_space(store, &layout()).expect_err("locked");
+    assert!(matches!(error, OpenError::Locked { .. }), "{error:?}");
     drop(process.child.stdin.take());
     let found: usize = process.next_line().expect("opens").parse().expect("a number");
     assert!(found >= logged, "{logged} records were written, {found} were found");
@@ -485,8 +491,8 @@ fn a_read_only_file_system_is_named() {
         .expect("answers");
     assert!(text.contains("is on a file system that is mounted read-only"), "{text}");
 
-    let below = dir.path().join("new");
+    let subdir = dir.path().join("new");
     let text =
-        ChildProcess::start("opens_read_only", &below, Some(&mount)).next_line().expect("answers");
+        ChildProcess::start("opens_read_only", &subdir, Some(&mount)).next_line().expect("answers");
     assert!(text.contains("is on a file system that is mounted read-only"), "{text}");
 }

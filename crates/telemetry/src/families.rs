@@ -59,7 +59,7 @@ impl EncodeLabelSet for Labels {
 /// The values collected for one scrape. Names omit the prefix `mezzo_` and, for counters, the suffix `_total`.
 #[derive(Debug, Default)]
 pub struct Families {
-    all: BTreeMap<&'static str, Family>,
+    by_name: BTreeMap<&'static str, Family>,
 }
 
 #[derive(Debug)]
@@ -102,12 +102,13 @@ impl Families {
     }
 
     fn add(&mut self, name: &'static str, kind: MetricType, labels: &Labels, value: Value) {
-        let family = self.all.entry(name).or_insert_with(|| Family { kind, values: Vec::new() });
+        let family =
+            self.by_name.entry(name).or_insert_with(|| Family { kind, values: Vec::new() });
         family.values.push((labels.clone(), value));
     }
 
     pub(crate) fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        for (name, Family { kind, values }) in &self.all {
+        for (name, Family { kind, values }) in &self.by_name {
             let name = format!("mezzo_{name}");
             let mut family = encoder.encode_descriptor(&name, &name, None, *kind)?;
             for (labels, value) in values {

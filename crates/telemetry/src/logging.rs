@@ -46,11 +46,14 @@ pub fn init_logging(level: Option<&str>) -> Result<(), LogError> {
     let original = filter.to_string();
     let (filter, handle) = reload::Layer::new(filter);
     let has_colors = io::stderr().is_terminal();
-    let lines = fmt::layer()
+    let stderr_layer = fmt::layer()
         .with_writer(move || SingleLine { output: io::stderr(), has_colors })
         .with_ansi(has_colors)
         .with_filter(filter);
-    tracing_subscriber::registry().with(lines).try_init().map_err(LogError::AlreadyInstalled)?;
+    tracing_subscriber::registry()
+        .with(stderr_layer)
+        .try_init()
+        .map_err(LogError::AlreadyInstalled)?;
     Verbosity::install(handle, original);
     Ok(())
 }

@@ -164,21 +164,22 @@ impl Metrics {
 
     /// Returns every metric by its Mesos name, omitting non-finite values.
     pub fn snapshot(&self) -> BTreeMap<String, f64> {
-        let mut all: BTreeMap<String, f64> = BTreeMap::new();
+        let mut values: BTreeMap<String, f64> = BTreeMap::new();
         let sources = [&self.shared.sources, &self.shared.snapshot_sources];
-        for (name, reading) in sources.into_iter().flat_map(|sources| read(sources).values) {
+        for (name, reading) in sources.into_iter().flat_map(|sources| read_sources(sources).values)
+        {
             let (Reading::Counter(value) | Reading::Gauge(value)) = reading;
-            all.insert(name, value);
+            values.insert(name, value);
         }
         for (name, instrument) in self.instruments() {
             match instrument {
-                Instrument::Counter(counter) => drop(all.insert(name, counter.get() as f64)),
-                Instrument::Gauge(gauge) => drop(all.insert(name, gauge.get())),
-                Instrument::Timer(timer) => all.extend(timer.statistics(&name)),
+                Instrument::Counter(counter) => drop(values.insert(name, counter.get() as f64)),
+                Instrument::Gauge(gauge) => drop(values.insert(name, gauge.get())),
+                Instrument::Timer(timer) => values.extend(timer.statistics(&name)),
             }
         }
-        all.retain(|_, value| value.is_finite());
-        all
+        values.retain(|_, value| value.is_finite());
+        values
     }
 
     /// Renders the response of Mesos' `/metrics/snapshot`: one flat JSON object, sorted by name.
@@ -201,7 +202,7 @@ impl Metrics {
     /// `…_seconds`.
     pub fn render_prometheus(&self) -> String {
         let mut registry = Registry::default();
-        registry.register_collector(Box::new(Rendering(self.clone())));
+        registry.register_collector(Box::new(MetricsCollector(self.clone())));
         let mut out = String::new();
         // Writing to a string cannot fail.
         let _ = text::encode_registry(&mut out, &registry);
@@ -231,7 +232,7 @@ impl Metrics {
     }
 }
 
-fn read(sources: &Mutex<Vec<Source>>) -> Readings {
+fn read_sources(sources: &Mutex<Vec<Source>>) -> Readings {
     let sources = lock(sources).clone();
     let mut readings = Readings::default();
     for source in sources {
@@ -252,15 +253,15 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 #[derive(Debug)]
-struct Rendering(Metrics);
+struct MetricsCollector(Metrics);
 
-impl Collector for Rendering {
+impl Collector for MetricsCollector {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
-        let mut all: BTreeMap<String, Instrument> = BTreeMap::new();
-        let mut readings = read(&self.0.shared.sources).values;
+        let mut instruments: BTreeMap<String, Instrument> = BTreeMap::new();
+        let mut readings = read_sources(&self.0.shared.sources).values;
         for (name, instrument) in self.0.instruments() {
             readings.remove(&name);
-            all.insert(name, instrument);
+            instruments.insert(name, instrument);
         }
         // Two Mesos names can map to the same Prometheus name, which must appear only once.
         let mut written = BTreeSet::new();
@@ -272,7 +273,7 @@ impl Collector for Rendering {
             let encoder = encoder.encode_descriptor(&name, mesos_name, None, metric.kind())?;
             metric.encode(encoder)
         };
-        for (name, instrument) in &all {
+        for (name, instrument) in &instruments {
             match instrument {
                 Instrument::Counter(counter) => {
                     encode_metric(name, &ConstCounter::new(counter.get()))?
@@ -316,8 +317,9 @@ fn prometheus_name(mesos_name: &str, kind: MetricType) -> String {
         (MetricType::Histogram, Some(base)) => (base, "_seconds"),
         _ => (mesos_name, ""),
     };
-    let allowed = |character: char| if character.is_ascii_alphanumeric() { character } else { '_' };
-    format!("mezzo_{}{unit}", base.chars().map(allowed).collect::<String>())
+    let sanitize =
+        |character: char| if character.is_ascii_alphanumeric() { character } else { '_' };
+    format!("mezzo_{}{unit}", base.chars().map(sanitize).collect::<String>())
 }
 
 fn write_json_string(json: &mut String, text: &str) {

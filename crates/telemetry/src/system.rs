@@ -6,18 +6,20 @@ use crate::readings::Readings;
 
 /// Reads the `system/…` gauges from the given `/proc` and `/sys` directories. Omits unreadable values.
 pub(crate) fn read(proc: &Path, sys: &Path, readings: &mut Readings) {
-    let file = |path: &Path| std::fs::read_to_string(path).ok();
+    let read_file = |path: &Path| std::fs::read_to_string(path).ok();
     if let Some(cpus) =
-        file(&sys.join("devices/system/cpu/online")).and_then(|text| count_cpus(&text))
+        read_file(&sys.join("devices/system/cpu/online")).and_then(|text| count_cpus(&text))
     {
         readings.gauge("system/cpus_total", cpus as f64);
     }
-    if let Some([one, five, fifteen]) = file(&proc.join("loadavg")).and_then(|text| loads(&text)) {
+    if let Some([one, five, fifteen]) =
+        read_file(&proc.join("loadavg")).and_then(|text| loads(&text))
+    {
         readings.gauge("system/load_1min", one);
         readings.gauge("system/load_5min", five);
         readings.gauge("system/load_15min", fifteen);
     }
-    if let Some(text) = file(&proc.join("meminfo")) {
+    if let Some(text) = read_file(&proc.join("meminfo")) {
         for (key, name) in
             [("MemTotal:", "system/mem_total_bytes"), ("MemFree:", "system/mem_free_bytes")]
         {

@@ -67,8 +67,8 @@ impl Timer {
             (format!("{name}/min"), sorted[0]),
             (format!("{name}/max"), sorted[sorted.len() - 1]),
         ];
-        for (suffix, share) in PERCENTILES {
-            statistics.push((format!("{name}/{suffix}"), percentile(&sorted, share)));
+        for (suffix, quantile) in PERCENTILES {
+            statistics.push((format!("{name}/{suffix}"), percentile(&sorted, quantile)));
         }
         statistics
     }
@@ -91,8 +91,8 @@ impl Drop for Timing<'_> {
 }
 
 /// Returns a percentile, interpolated between the two nearest values as in Mesos.
-fn percentile(sorted: &[f64], share: f64) -> f64 {
-    let rank = share * (sorted.len() - 1) as f64;
+fn percentile(sorted: &[f64], quantile: f64) -> f64 {
+    let rank = quantile * (sorted.len() - 1) as f64;
     let below = rank as usize;
     let above = (below + 1).min(sorted.len() - 1);
     sorted[below] + (rank - below as f64) * (sorted[above] - sorted[below])

@@ -8,7 +8,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::value as wire_value;
 
 use crate::message::{read_ranges, write_ranges};
-use crate::syntax::{Literal, Span, SyntaxError, literal};
+use crate::syntax::{Literal, Span, SyntaxError, parse_literal};
 use crate::{Ranges, Scalar};
 
 /// Attributes in the order given; a name may appear more than once.
@@ -74,14 +74,14 @@ impl Attributes {
         if text.trim_start().starts_with('[') {
             return parse_json(text);
         }
-        let mut all = Vec::new();
+        let mut attributes = Vec::new();
         for entry in Span::new(text).split(|character| matches!(character, ';' | '\n')) {
             let entry = entry.trim();
             if !entry.is_empty() {
-                all.push(parse_entry(entry).map_err(ParseAttributesError::Syntax)?);
+                attributes.push(parse_entry(entry).map_err(ParseAttributesError::Syntax)?);
             }
         }
-        Ok(Attributes(all))
+        Ok(Attributes(attributes))
     }
 
     pub fn from_proto(messages: &[v1::Attribute]) -> Result<Attributes, AttributeError> {
@@ -123,7 +123,7 @@ impl std::str::FromStr for Attributes {
 
 fn parse_entry(entry: Span<'_>) -> Result<Attribute, SyntaxError> {
     let (name, value) = entry.split_once(':').ok_or_else(|| {
-        entry.after().expected(format!("`:` and a value after `{}`", entry.text()))
+        entry.end_span().expected(format!("`:` and a value after `{}`", entry.text()))
     })?;
     let (name, value) = (name.trim(), value.trim());
     if name.is_empty() {
@@ -148,7 +148,7 @@ fn parse_entry(entry: Span<'_>) -> Result<Attribute, SyntaxError> {
 
 /// Parses a value. A number that is not a valid amount (negative or out of range) becomes text.
 fn literal_or_text(value: Span<'_>) -> Result<Literal<'_>, SyntaxError> {
-    match literal(value) {
+    match parse_literal(value) {
         Err(_) if !value.text().starts_with(['[', '{']) => Ok(Literal::Text(value)),
         result => result,
     }

@@ -122,7 +122,7 @@ impl ContainerRequest {
         let mut request = ContainerRequest::default();
         let Some(info) = info else { return Ok(request) };
         if !info.network_infos.is_empty() {
-            return Err(ContainerError::new("container.network_infos", NO_NETWORKS));
+            return Err(ContainerError::new("container.network_infos", NO_NETWORKS_RULE));
         }
         if info.tty_info.is_some() {
             let rule = "attaching to a task's terminal is not supported yet; remove this field, or use \
@@ -220,7 +220,7 @@ impl ContainerRequest {
     }
 }
 
-const NO_NETWORKS: &str = "this version of Mezzo has no container networks; use the network of the host, and request \
+const NO_NETWORKS_RULE: &str = "this version of Mezzo has no container networks; use the network of the host, and request \
      ports as resources";
 
 /// Maximum length of an image name, which may contain the path of an archive.

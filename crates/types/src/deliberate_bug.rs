@@ -22,9 +22,9 @@ pub enum Bug {
     MasterAcknowledgesEarly,
     /// Master: acknowledges an update to the agent on forwarding it, without waiting for the
     /// framework.
-    MasterAcknowledgesUnread,
+    MasterAcknowledgesOnForward,
     /// Master: does not detect a launch that never reached its agent.
-    MasterMissesNoLaunch,
+    MasterIgnoresLostLaunch,
     /// Master: admits an agent that has already seen a leader of a later term.
     MasterAdmitsLaterTerms,
     /// Master: forgets kills that were requested while the agent was disconnected.
@@ -36,9 +36,9 @@ pub enum Bug {
     /// Agent: does not recover pending updates after a restart.
     AgentForgetsUpdates,
     /// Agent: treats running containers as orphans after a restart.
-    AgentDestroysOrphans,
+    AgentOrphansRunningContainers,
     /// Agent: launches a task before checkpointing it.
-    AgentLaunchesUnwritten,
+    AgentLaunchesBeforeCheckpoint,
     /// Agent: deletes a volume's data before checkpointing its destruction.
     AgentRemovesEarly,
     /// Agent: does not notice that the host rebooted, and recovers as if only the agent process had restarted.
@@ -56,11 +56,11 @@ pub enum Bug {
     LogVotesTwice,
     /// Log: installs a received snapshot in two writes instead of one atomic write: first raft's hard state, then the
     /// snapshot's data.
-    LogInstallsInTwo,
+    LogInstallsInTwoWrites,
     /// Log: a node does not persist membership changes.
     LogForgetsMembers,
     /// Log: a leader answers reads without asking a majority whether it still leads.
-    LogReadsAlone,
+    LogReadsWithoutQuorum,
 }
 
 #[cfg(feature = "deliberate-bugs")]

@@ -39,9 +39,9 @@ pub enum DurationError {
 /// Parses `5secs`, `1.5mins` or `1weeks` with integer arithmetic, to whole nanoseconds.
 pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     let trimmed = text.trim();
-    let owned = || trimmed.to_owned();
+    let owned_text = || trimmed.to_owned();
     if trimmed.starts_with('-') {
-        return Err(DurationError::Negative(owned()));
+        return Err(DurationError::Negative(owned_text()));
     }
     let unit_start = trimmed
         .find(|character: char| !character.is_ascii_digit() && character != '.')
@@ -49,14 +49,14 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     let (number, unit) = trimmed.split_at(unit_start);
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     if whole.is_empty() && fraction.is_empty() || fraction.contains('.') {
-        return Err(DurationError::NoNumber(owned()));
+        return Err(DurationError::NoNumber(owned_text()));
     }
     let unit = unit.trim_start();
     if unit.is_empty() {
-        return Err(DurationError::NoUnit { text: owned() });
+        return Err(DurationError::NoUnit { text: owned_text() });
     }
     let Some((_, unit_ns)) = UNITS.iter().find(|(name, _)| *name == unit) else {
-        return Err(DurationError::UnknownUnit { text: owned(), unit: unit.to_owned() });
+        return Err(DurationError::UnknownUnit { text: owned_text(), unit: unit.to_owned() });
     };
     let fraction = &fraction[..fraction.len().min(DECIMALS_MAX)];
     let digits = |text: &str| match text {
@@ -71,7 +71,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     nanos
         .and_then(|nanos| u64::try_from(nanos).ok())
         .map(Duration::from_nanos)
-        .ok_or_else(|| DurationError::TooLong(owned()))
+        .ok_or_else(|| DurationError::TooLong(owned_text()))
 }
 
 /// Formats a duration in the largest unit that needs at most three decimals: `1.5mins`, `1001ms`.
@@ -82,11 +82,11 @@ pub fn format_duration(duration: Duration) -> String {
         if nanos < *unit_ns || !thousandths.is_multiple_of(*unit_ns) {
             continue;
         }
-        let (whole, part) = (nanos / unit_ns, thousandths / unit_ns % 1000);
-        if part == 0 {
+        let (whole, fraction) = (nanos / unit_ns, thousandths / unit_ns % 1000);
+        if fraction == 0 {
             return format!("{whole}{unit}");
         }
-        let digits = format!("{part:03}");
+        let digits = format!("{fraction:03}");
         return format!("{whole}.{}{unit}", digits.trim_end_matches('0'));
     }
     "0ns".to_owned()

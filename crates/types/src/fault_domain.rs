@@ -20,7 +20,9 @@ pub struct DomainError(String);
 pub fn parse_domain(text: &str) -> Result<DomainInfo, DomainError> {
     let text = text.trim();
     let fault_domain = match text.starts_with('{') {
-        true => json::from_slice::<DomainInfo>(text.as_bytes()).ok().and_then(|it| it.fault_domain),
+        true => {
+            json::from_slice::<DomainInfo>(text.as_bytes()).ok().and_then(|info| info.fault_domain)
+        }
         false => text.split_once('/').map(|(region, zone)| FaultDomain {
             region: RegionInfo { name: region.to_owned() },
             zone: ZoneInfo { name: zone.to_owned() },

@@ -111,13 +111,13 @@ mod tests {
 
     #[test]
     fn same_seed_same_ids_and_different_seeds_differ() {
-        let take = |seed| {
+        let generate_uuids = |seed| {
             let mut source = IdSource::new(seed);
             (0..1000).map(|_| source.next_uuid()).collect::<Vec<_>>()
         };
-        assert_eq!(take([1, 2]), take([1, 2]));
+        assert_eq!(generate_uuids([1, 2]), generate_uuids([1, 2]));
         let all: BTreeSet<_> =
-            [[0, 0], [1, 2], [2, 1], [0, 1]].into_iter().flat_map(take).collect();
+            [[0, 0], [1, 2], [2, 1], [0, 1]].into_iter().flat_map(generate_uuids).collect();
         assert_eq!(all.len(), 4000);
     }
 

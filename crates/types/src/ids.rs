@@ -217,8 +217,8 @@ pub fn validate_id(id: &str) -> Result<(), IdError> {
     if id == "." || id == ".." {
         return Err(IdError::Directory(id.to_owned()));
     }
-    let bad = |character: char| matches!(character, '/' | '\\') || character.is_control();
-    match id.chars().enumerate().find(|&(_, character)| bad(character)) {
+    let is_forbidden = |character: char| matches!(character, '/' | '\\') || character.is_control();
+    match id.chars().enumerate().find(|&(_, character)| is_forbidden(character)) {
         Some((index, character)) => {
             Err(IdError::Character { id: id.to_owned(), character, position: index + 1 })
         }

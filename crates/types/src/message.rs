@@ -78,7 +78,7 @@ pub enum ResourceFault {
         "`{0}` must not be set in the deprecated field `reservation`; describe the reservation as \
          an entry of the list `reservations` instead"
     )]
-    NewerField(&'static str),
+    FieldOfNewerFormat(&'static str),
     #[error("entry {level} of `reservations` has no `{field}`")]
     NoReservationField { level: usize, field: &'static str },
     #[error("entry {level} of `reservations` is STATIC; only the first entry may be STATIC")]
@@ -115,19 +115,19 @@ impl Resources {
     /// Converts messages in either reservation format and drops empty resources. Fails on the first
     /// invalid resource.
     pub fn from_proto(messages: &[v1::Resource]) -> Result<Resources, ResourceError> {
-        let mut all = Resources::new();
+        let mut resources = Resources::new();
         for (index, message) in messages.iter().enumerate() {
             let error = |fault| ResourceError { index, name: message.name.clone(), fault };
             let resource = Resource::from_proto(message).map_err(error)?;
             // Reject copies of a volume that differ. The list stores only the first copy, and `to_proto` repeats it. If
             // a copy with long mount settings came before many short copies, the output would be far larger than
             // `messages`.
-            if all.has_conflicting_copy(&resource) {
+            if resources.has_conflicting_copy(&resource) {
                 return Err(error(ResourceFault::ConflictingCopy));
             }
-            all.try_insert(resource).map_err(|sum| error(ResourceFault::Sum(sum)))?;
+            resources.try_insert(resource).map_err(|sum| error(ResourceFault::Sum(sum)))?;
         }
-        Ok(all)
+        Ok(resources)
     }
 
     /// Converts to messages in the newer reservation format. Emits one message per copy of a shared
@@ -387,10 +387,10 @@ fn read_old_reservation(
         return Err(ResourceFault::ReservedForDefaultRole);
     }
     if info.r#type.is_some() {
-        return Err(ResourceFault::NewerField("type"));
+        return Err(ResourceFault::FieldOfNewerFormat("type"));
     }
     if info.role.is_some() {
-        return Err(ResourceFault::NewerField("role"));
+        return Err(ResourceFault::FieldOfNewerFormat("role"));
     }
     Ok(Reservations::from(vec![Reservation {
         role: role.into(),

@@ -69,11 +69,11 @@ impl Quantities {
 
 impl FromIterator<(ResourceName, Scalar)> for Quantities {
     fn from_iter<I: IntoIterator<Item = (ResourceName, Scalar)>>(amounts: I) -> Self {
-        let mut all = Quantities::new();
+        let mut quantities = Quantities::new();
         for (name, amount) in amounts {
-            all.add(&name, amount);
+            quantities.add(&name, amount);
         }
-        all
+        quantities
     }
 }
 
@@ -99,12 +99,12 @@ mod tests {
 
     #[test]
     fn missing_name_equals_zero_amount() {
-        let one = Quantities::from_iter([(ResourceName::CPUS, Scalar::ONE)]);
-        let mut sum = one.clone();
+        let one_cpu = Quantities::from_iter([(ResourceName::CPUS, Scalar::ONE)]);
+        let mut sum = one_cpu.clone();
         sum.add(&ResourceName::MEM, Scalar::from_units(64));
         assert_eq!(sum.to_string(), "cpus:1; mem:64");
-        assert!(sum.contains(&one) && !one.contains(&sum));
-        sum.subtract_all(&one);
+        assert!(sum.contains(&one_cpu) && !one_cpu.contains(&sum));
+        sum.subtract_all(&one_cpu);
         assert_eq!(sum.to_string(), "mem:64");
         assert_eq!(sum.get(&ResourceName::CPUS), Scalar::ZERO);
         sum.subtract_all(&Quantities::from_iter([(ResourceName::MEM, Scalar::from_units(65))]));

@@ -99,20 +99,20 @@ impl Ranges {
         let mut removed = other.0.iter().copied().peekable();
         let mut remaining = Vec::with_capacity(self.0.len() + other.0.len());
         for &(mut begin, end) in &self.0 {
-            while removed.next_if(|&(_, taken_end)| taken_end < begin).is_some() {}
+            while removed.next_if(|&(_, removed_end)| removed_end < begin).is_some() {}
             let mut exhausted = false;
-            while let Some(&(taken_begin, taken_end)) = removed.peek() {
-                if taken_begin > end {
+            while let Some(&(removed_begin, removed_end)) = removed.peek() {
+                if removed_begin > end {
                     break;
                 }
-                if taken_begin > begin {
-                    remaining.push((begin, taken_begin - 1));
+                if removed_begin > begin {
+                    remaining.push((begin, removed_begin - 1));
                 }
-                if taken_end >= end {
+                if removed_end >= end {
                     exhausted = true;
                     break;
                 }
-                begin = taken_end + 1;
+                begin = removed_end + 1;
                 removed.next();
             }
             if !exhausted {
@@ -186,7 +186,7 @@ mod tests {
 
     fn some_ranges() -> impl Strategy<Value = Ranges> {
         prop::collection::vec((0u64..60, 0u64..8), 0..8).prop_map(|pairs| {
-            Ranges::from_pairs(pairs.into_iter().map(|(begin, more)| (begin, begin + more)))
+            Ranges::from_pairs(pairs.into_iter().map(|(begin, span)| (begin, begin + span)))
                 .unwrap()
         })
     }

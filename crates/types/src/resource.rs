@@ -333,7 +333,7 @@ impl Resource {
     /// Returns whether this resource never merges with an equal resource, so that [`Resources`](crate::Resources)
     /// counts its copies instead of adding the amounts. True for shared volumes, persistent volumes and indivisible
     /// disks.
-    pub(crate) fn is_counted(&self) -> bool {
+    pub(crate) fn counts_copies(&self) -> bool {
         self.shared || self.disk.as_ref().is_some_and(|disk| disk.is_indivisible())
     }
 
@@ -349,7 +349,7 @@ impl Resource {
             .then_with(|| self.shared.cmp(&other.shared))
             .then_with(|| self.provider_id.cmp(&other.provider_id))
             .then_with(|| disk_order(self.disk.as_deref(), other.disk.as_deref()))
-            .then_with(|| match self.is_counted() {
+            .then_with(|| match self.counts_copies() {
                 true => self.value.cmp(&other.value),
                 false => Ordering::Equal,
             })

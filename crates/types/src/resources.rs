@@ -35,7 +35,7 @@ struct Entry {
 impl Entry {
     /// Subtracts an entry for the same kind of resource. Returns whether nothing is left.
     fn subtract(&mut self, other: &Entry) -> bool {
-        if other.resource.is_counted() {
+        if other.resource.counts_copies() {
             self.copies = self.copies.saturating_sub(other.copies);
         } else {
             self.resource.value.subtract(&other.resource.value);
@@ -87,8 +87,8 @@ impl Resources {
     /// once, because its copies use the same space.
     pub fn iter(&self) -> impl Iterator<Item = &Resource> {
         self.list().iter().flat_map(|entry| {
-            let times = if entry.resource.shared { 1 } else { entry.copies };
-            std::iter::repeat_n(&entry.resource, times as usize)
+            let count = if entry.resource.shared { 1 } else { entry.copies };
+            std::iter::repeat_n(&entry.resource, count as usize)
         })
     }
 
@@ -126,7 +126,7 @@ impl Resources {
     pub(crate) fn try_insert(&mut self, resource: Resource) -> Result<(), Scalar> {
         if let (Ok(index), Value::Scalar(added)) = (self.position(&resource), &resource.value)
             && let Value::Scalar(held) = &self.list()[index].resource.value
-            && !resource.is_counted()
+            && !resource.counts_copies()
             && held.saturating_add(*added) > Scalar::MAX
         {
             return Err(held.saturating_add(*added));
@@ -137,7 +137,7 @@ impl Resources {
 
     /// Returns whether the list has the same volume or indivisible disk with another creator or other mount settings.
     pub(crate) fn has_conflicting_copy(&self, resource: &Resource) -> bool {
-        resource.is_counted()
+        resource.counts_copies()
             && self
                 .position(resource)
                 .is_ok_and(|index| self.list()[index].resource.disk != resource.disk)
@@ -148,7 +148,7 @@ impl Resources {
             return;
         }
         match self.position(&resource) {
-            Ok(index) if resource.is_counted() => {
+            Ok(index) if resource.counts_copies() => {
                 let entry = &mut self.list_mut()[index];
                 entry.copies = entry.copies.saturating_add(copies);
             }
@@ -189,30 +189,30 @@ impl Resources {
         if self.is_same_list(other) {
             return Some(Resources::new());
         }
-        let mut left = self.clone();
+        let mut remaining = self.clone();
         let mut emptied = false;
         for wanted in other.list() {
-            let index = left.index_containing(wanted)?;
-            emptied |= left.list_mut()[index].subtract(wanted);
+            let index = remaining.index_containing(wanted)?;
+            emptied |= remaining.list_mut()[index].subtract(wanted);
         }
         if emptied {
-            left.list_mut().retain(|entry| !entry.is_empty());
+            remaining.list_mut().retain(|entry| !entry.is_empty());
         }
-        Some(left)
+        Some(remaining)
     }
 
     /// Subtracts `other`, ignoring any part that this list does not contain.
     pub fn without(&self, other: &Resources) -> Resources {
-        let mut left = self.clone();
+        let mut remaining = self.clone();
         let mut emptied = false;
         for wanted in other.list() {
-            let Ok(index) = left.position(&wanted.resource) else { continue };
-            emptied |= left.list_mut()[index].subtract(wanted);
+            let Ok(index) = remaining.position(&wanted.resource) else { continue };
+            emptied |= remaining.list_mut()[index].subtract(wanted);
         }
         if emptied {
-            left.list_mut().retain(|entry| !entry.is_empty());
+            remaining.list_mut().retain(|entry| !entry.is_empty());
         }
-        left
+        remaining
     }
 
     /// Returns the resources for which `keep` returns true.
@@ -342,15 +342,15 @@ impl Resources {
     /// Returns the union of all ranges resources called `name`.
     pub fn ranges(&self, name: impl AsRef<str>) -> Ranges {
         let name = name.as_ref();
-        let mut all = Ranges::new();
+        let mut union = Ranges::new();
         for Entry { resource, .. } in self.list() {
             if let Value::Ranges(ranges) = &resource.value
                 && resource.name == *name
             {
-                all.add(ranges);
+                union.add(ranges);
             }
         }
-        all
+        union
     }
 
     pub fn ports(&self) -> Ranges {
@@ -422,11 +422,11 @@ impl Add for Resources {
 
 impl FromIterator<Resource> for Resources {
     fn from_iter<I: IntoIterator<Item = Resource>>(resources: I) -> Self {
-        let mut all = Resources::new();
+        let mut sum = Resources::new();
         for resource in resources {
-            all.insert(resource);
+            sum.insert(resource);
         }
-        all
+        sum
     }
 }
 

@@ -17,7 +17,7 @@ use crate::message::ResourceError;
 use crate::resource::{Reservations, Resource, ResourceName};
 use crate::resources::Resources;
 use crate::role::validate_role_syntax;
-use crate::syntax::{Literal, Span, SyntaxError, literal};
+use crate::syntax::{Literal, Span, SyntaxError, parse_literal};
 use crate::value::Value;
 
 /// A hint to print after a parse error.
@@ -96,21 +96,21 @@ fn read_json_array<M: json::JsonMessage>(text: &str) -> Result<Vec<M>, ParseReso
 }
 
 fn parse_text(text: &str, default_role: &str) -> Result<Resources, SyntaxError> {
-    let mut all = Resources::new();
+    let mut resources = Resources::new();
     for entry in Span::new(text).split(|character| character == ';') {
         let entry = entry.trim();
         if !entry.is_empty() {
-            all.try_insert(parse_entry(entry, default_role)?).map_err(|_| {
+            resources.try_insert(parse_entry(entry, default_role)?).map_err(|_| {
                 entry.expected("amounts of the same resource that add up to at most 10^12")
             })?;
         }
     }
-    Ok(all)
+    Ok(resources)
 }
 
 fn parse_entry(entry: Span<'_>, default_role: &str) -> Result<Resource, SyntaxError> {
     let (left, right) = entry.split_once(':').ok_or_else(|| {
-        entry.after().expected(format!("`:` and a value after `{}`", entry.text()))
+        entry.end_span().expected(format!("`:` and a value after `{}`", entry.text()))
     })?;
     let left = left.trim();
     let (name, role) = match left.split_once('(') {
@@ -135,7 +135,7 @@ fn parse_entry(entry: Span<'_>, default_role: &str) -> Result<Resource, SyntaxEr
 /// Parses the text after the opening parenthesis.
 fn parse_role(rest: Span<'_>) -> Result<&str, SyntaxError> {
     let (role, after) =
-        rest.split_once(')').ok_or_else(|| rest.after().expected("`)` after the role"))?;
+        rest.split_once(')').ok_or_else(|| rest.end_span().expected("`)` after the role"))?;
     let (role, after) = (role.trim(), after.trim());
     if !after.is_empty() {
         return Err(after.expected("`:` after the role"));
@@ -146,7 +146,7 @@ fn parse_role(rest: Span<'_>) -> Result<&str, SyntaxError> {
 }
 
 fn parse_value(name: &str, span: Span<'_>) -> Result<Value, SyntaxError> {
-    let value = match literal(span)? {
+    let value = match parse_literal(span)? {
         Literal::Scalar(scalar) => Value::Scalar(scalar),
         Literal::Ranges(ranges) => Value::Ranges(ranges),
         Literal::Set(set) => Value::Set(set),

@@ -50,7 +50,7 @@ pub fn validate_role(role: &str) -> Result<(), RoleError> {
 /// Validates a role without the size limits. Earlier releases persisted reservations and volumes
 /// with roles of any length.
 pub(crate) fn validate_role_syntax(role: &str) -> Result<(), RoleError> {
-    let owned = || role.to_owned();
+    let owned_role = || role.to_owned();
     if role == UNRESERVED_ROLE {
         return Ok(());
     }
@@ -58,29 +58,29 @@ pub(crate) fn validate_role_syntax(role: &str) -> Result<(), RoleError> {
         return Err(RoleError::Empty);
     }
     if role.starts_with('/') {
-        return Err(RoleError::LeadingSlash { role: owned() });
+        return Err(RoleError::LeadingSlash { role: owned_role() });
     }
     if role.ends_with('/') {
-        return Err(RoleError::TrailingSlash { role: owned() });
+        return Err(RoleError::TrailingSlash { role: owned_role() });
     }
-    let refused = |character: char| character.is_whitespace() || character.is_control();
+    let is_forbidden = |character: char| character.is_whitespace() || character.is_control();
     if let Some((index, character)) =
-        role.chars().enumerate().find(|&(_, character)| refused(character))
+        role.chars().enumerate().find(|&(_, character)| is_forbidden(character))
     {
-        return Err(RoleError::Character { role: owned(), character, position: index + 1 });
+        return Err(RoleError::Character { role: owned_role(), character, position: index + 1 });
     }
     for component in role.split('/') {
         if component.is_empty() {
-            return Err(RoleError::DoubleSlash { role: owned() });
+            return Err(RoleError::DoubleSlash { role: owned_role() });
         }
         if matches!(component, "." | ".." | "*") {
             return Err(RoleError::ReservedComponent {
-                role: owned(),
+                role: owned_role(),
                 component: component.into(),
             });
         }
         if component.starts_with('-') {
-            return Err(RoleError::LeadingDash { role: owned(), component: component.into() });
+            return Err(RoleError::LeadingDash { role: owned_role(), component: component.into() });
         }
     }
     Ok(())

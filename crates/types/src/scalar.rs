@@ -76,12 +76,12 @@ impl Scalar {
 /// Formats without trailing zeros: `2`, `0.5`, `1.125`.
 impl fmt::Display for Scalar {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (whole, part) = (self.0.unsigned_abs() / 1000, self.0.unsigned_abs() % 1000);
+        let (whole, fraction) = (self.0.unsigned_abs() / 1000, self.0.unsigned_abs() % 1000);
         let sign = if self.0 < 0 { "-" } else { "" };
-        let text = if part == 0 {
+        let text = if fraction == 0 {
             format!("{sign}{whole}")
         } else {
-            let digits = format!("{part:03}");
+            let digits = format!("{fraction:03}");
             format!("{sign}{whole}.{}", digits.trim_end_matches('0'))
         };
         f.pad(&text)

@@ -48,7 +48,7 @@ impl<'a> Span<'a> {
         self.start == self.end
     }
 
-    fn cut(self, from: usize, to: usize) -> Span<'a> {
+    fn slice(self, from: usize, to: usize) -> Span<'a> {
         Span { whole: self.whole, start: self.start + from, end: self.start + to }
     }
 
@@ -57,7 +57,7 @@ impl<'a> Span<'a> {
         let text = self.text();
         let from = text.len() - text.trim_start().len();
         let length = text.trim().len();
-        self.cut(from, from + length)
+        self.slice(from, from + length)
     }
 
     /// Splits the span at each character that matches `separator`.
@@ -67,38 +67,38 @@ impl<'a> Span<'a> {
         for (offset, character) in
             self.text().char_indices().filter(|&(_, character)| separator(character))
         {
-            parts.push(self.cut(from, offset));
+            parts.push(self.slice(from, offset));
             from = offset + character.len_utf8();
         }
-        parts.push(self.cut(from, self.text().len()));
+        parts.push(self.slice(from, self.text().len()));
         parts
     }
 
     /// Splits at the first `separator`.
     pub(crate) fn split_once(self, separator: char) -> Option<(Span<'a>, Span<'a>)> {
         let offset = self.text().find(separator)?;
-        Some((self.cut(0, offset), self.cut(offset + separator.len_utf8(), self.text().len())))
+        Some((self.slice(0, offset), self.slice(offset + separator.len_utf8(), self.text().len())))
     }
 
     /// Returns the text between the delimiters. The span must start with `open`.
-    fn inside(self, open: char, close: char, what: &str) -> Result<Span<'a>, SyntaxError> {
+    fn inside(self, open: char, close: char, description: &str) -> Result<Span<'a>, SyntaxError> {
         let text = self.text();
         if let Some(offset) = text.find(close)
             && offset + 1 < text.len()
         {
             return Err(self
-                .cut(offset + 1, text.len())
+                .slice(offset + 1, text.len())
                 .trim()
                 .expected(format!("nothing after the `{close}`")));
         }
         match text.strip_suffix(close) {
-            Some(_) => Ok(self.cut(open.len_utf8(), text.len() - close.len_utf8())),
-            None => Err(self.after().expected(format!("`{close}` at the end of {what}"))),
+            Some(_) => Ok(self.slice(open.len_utf8(), text.len() - close.len_utf8())),
+            None => Err(self.end_span().expected(format!("`{close}` at the end of {description}"))),
         }
     }
 
     /// Returns the empty span at the end of this span.
-    pub(crate) fn after(self) -> Span<'a> {
+    pub(crate) fn end_span(self) -> Span<'a> {
         Span { start: self.end, ..self }
     }
 
@@ -122,17 +122,17 @@ pub(crate) enum Literal<'a> {
 }
 
 /// Parses a value: ranges after `[`, a set after `{`, otherwise a number or text.
-pub(crate) fn literal(span: Span<'_>) -> Result<Literal<'_>, SyntaxError> {
+pub(crate) fn parse_literal(span: Span<'_>) -> Result<Literal<'_>, SyntaxError> {
     let span = span.trim();
     match span.text().as_bytes().first() {
-        Some(b'[') => ranges(span).map(Literal::Ranges),
-        Some(b'{') => set(span).map(Literal::Set),
-        _ => Ok(scalar(span)?.map_or(Literal::Text(span), Literal::Scalar)),
+        Some(b'[') => parse_ranges(span).map(Literal::Ranges),
+        Some(b'{') => parse_set(span).map(Literal::Set),
+        _ => Ok(parse_scalar(span)?.map_or(Literal::Text(span), Literal::Scalar)),
     }
 }
 
 /// Parses a decimal number. Returns `None` for other text, including `inf` and `nan`.
-fn scalar(span: Span<'_>) -> Result<Option<Scalar>, SyntaxError> {
+fn parse_scalar(span: Span<'_>) -> Result<Option<Scalar>, SyntaxError> {
     let text = span.text();
     let looks_numeric =
         |byte: u8| byte.is_ascii_digit() || matches!(byte, b'.' | b'+' | b'-' | b'e' | b'E');
@@ -153,9 +153,9 @@ fn scalar(span: Span<'_>) -> Result<Option<Scalar>, SyntaxError> {
     Ok(Some(scalar))
 }
 
-const RANGE: &str = "a range `BEGIN-END` of whole numbers";
+const EXPECTED_RANGE: &str = "a range `BEGIN-END` of whole numbers";
 
-fn ranges(span: Span<'_>) -> Result<Ranges, SyntaxError> {
+fn parse_ranges(span: Span<'_>) -> Result<Ranges, SyntaxError> {
     let inside = span.inside('[', ']', "the ranges")?;
     if inside.trim().is_empty() {
         return Ok(Ranges::new());
@@ -163,8 +163,8 @@ fn ranges(span: Span<'_>) -> Result<Ranges, SyntaxError> {
     let mut pairs = Vec::new();
     for part in inside.split(|character| character == ',') {
         let part = part.trim();
-        let (begin, end) = part.split_once('-').ok_or_else(|| part.expected(RANGE))?;
-        let (begin, end) = (number(begin)?, number(end)?);
+        let (begin, end) = part.split_once('-').ok_or_else(|| part.expected(EXPECTED_RANGE))?;
+        let (begin, end) = (parse_number(begin)?, parse_number(end)?);
         if begin > end {
             return Err(part.expected("a range that does not end before it begins"));
         }
@@ -173,7 +173,7 @@ fn ranges(span: Span<'_>) -> Result<Ranges, SyntaxError> {
     Ranges::from_pairs(pairs).map_err(|error| span.expected(error.to_string()))
 }
 
-fn number(span: Span<'_>) -> Result<u64, SyntaxError> {
+fn parse_number(span: Span<'_>) -> Result<u64, SyntaxError> {
     let span = span.trim();
     let digits = span.text();
     if !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -184,7 +184,7 @@ fn number(span: Span<'_>) -> Result<u64, SyntaxError> {
     Err(span.expected("a whole number"))
 }
 
-fn set(span: Span<'_>) -> Result<ItemSet, SyntaxError> {
+fn parse_set(span: Span<'_>) -> Result<ItemSet, SyntaxError> {
     let inside = span.inside('{', '}', "the set")?;
     if inside.trim().is_empty() {
         return Ok(ItemSet::new());

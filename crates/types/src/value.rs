@@ -34,9 +34,9 @@ impl Value {
     /// Returns whether `other` is of the same kind and fully contained in this value.
     pub fn contains(&self, other: &Value) -> bool {
         match (self, other) {
-            (Value::Scalar(held), Value::Scalar(asked)) => held >= asked,
-            (Value::Ranges(held), Value::Ranges(asked)) => held.contains(asked),
-            (Value::Set(held), Value::Set(asked)) => held.contains(asked),
+            (Value::Scalar(held), Value::Scalar(wanted)) => held >= wanted,
+            (Value::Ranges(held), Value::Ranges(wanted)) => held.contains(wanted),
+            (Value::Set(held), Value::Set(wanted)) => held.contains(wanted),
             _ => false,
         }
     }
@@ -44,9 +44,9 @@ impl Value {
     /// Adds `other`, which must be of the same kind.
     pub(crate) fn add(&mut self, other: &Value) {
         match (self, other) {
-            (Value::Scalar(held), Value::Scalar(more)) => *held = held.saturating_add(*more),
-            (Value::Ranges(held), Value::Ranges(more)) => held.add(more),
-            (Value::Set(held), Value::Set(more)) => held.add(more),
+            (Value::Scalar(held), Value::Scalar(added)) => *held = held.saturating_add(*added),
+            (Value::Ranges(held), Value::Ranges(added)) => held.add(added),
+            (Value::Set(held), Value::Set(added)) => held.add(added),
             _ => debug_assert!(
                 false,
                 "cannot add resource values of different types (scalar, ranges, set)"
@@ -57,9 +57,9 @@ impl Value {
     /// Subtracts `other`, which `self` must contain.
     pub(crate) fn subtract(&mut self, other: &Value) {
         match (self, other) {
-            (Value::Scalar(held), Value::Scalar(less)) => *held = held.saturating_sub(*less),
-            (Value::Ranges(held), Value::Ranges(less)) => held.subtract(less),
-            (Value::Set(held), Value::Set(less)) => held.subtract(less),
+            (Value::Scalar(held), Value::Scalar(removed)) => *held = held.saturating_sub(*removed),
+            (Value::Ranges(held), Value::Ranges(removed)) => held.subtract(removed),
+            (Value::Set(held), Value::Set(removed)) => held.subtract(removed),
             _ => debug_assert!(
                 false,
                 "cannot subtract resource values of different types (scalar, ranges, set)"

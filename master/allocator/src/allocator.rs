@@ -110,9 +110,10 @@ pub trait Allocator: Send {
     /// Releases allocated resources: a declined or rescinded offer, the unused part of an accepted offer, or the
     /// resources of a finished task. The allocation role is taken from `resources`.
     ///
-    /// `refuse` sets a decline filter: for that duration, the framework is not offered these resources, or a subset,
-    /// from this agent in this role. `Some(ZERO)` is raised to [`AllocatorConfig::pause`]; `None` sets no filter.
-    /// The duration is shortened while the decline filters of the framework's principal use too much memory.
+    /// `refuse_for` sets a decline filter: for that duration, the framework is not offered these resources, or a
+    /// subset, from this agent in this role. `Some(ZERO)` is raised to [`AllocatorConfig::min_filter_duration`].
+    /// `None` sets no filter. The duration is shortened while the decline filters of the framework's principal
+    /// use too much memory.
     /// Recovering resources that were not allocated changes nothing and makes `check_invariants` fail.
     fn recover(
         &mut self,
@@ -120,7 +121,7 @@ pub trait Allocator: Send {
         framework: &FrameworkId,
         agent: &AgentId,
         resources: &Resources,
-        refuse: Option<Duration>,
+        refuse_for: Option<Duration>,
     );
 
     /// Applies conversions to resources that the framework holds on the agent, and to the agent's total. The allocation
@@ -260,13 +261,13 @@ pub struct AllocatorConfig {
     pub coalesce: Duration,
     /// Minimum duration of a decline filter; shorter durations are raised to this value. Otherwise a framework that
     /// declines every offer for zero seconds would keep the master busy.
-    pub pause: Duration,
+    pub min_filter_duration: Duration,
     /// Minimum size of an offer: it must contain at least one of these alternatives. Empty means no minimum.
     pub min_allocatable: Vec<Quantities>,
     /// Time that a framework waits for an offer that meets its [`FrameworkOptions::min_allocatable`]. After that time,
     /// one agent is withheld from all other frameworks until the agent has enough free resources for such an offer.
     /// With `None`, no agent is withheld.
-    pub hold_back: Option<Duration>,
+    pub hold_back_after: Option<Duration>,
     /// Offer agents with GPUs only to frameworks with the `GPU_RESOURCES` capability.
     pub filter_gpu_resources: bool,
     /// Scalar resources that do not count towards a share.
@@ -282,9 +283,9 @@ impl Default for AllocatorConfig {
             roles: Sorter::Fair,
             frameworks: Sorter::Fair,
             coalesce: Duration::from_millis(5),
-            pause: Duration::from_millis(100),
+            min_filter_duration: Duration::from_millis(100),
             min_allocatable: vec![min_cpus, min_mem],
-            hold_back: Some(Duration::from_secs(30)),
+            hold_back_after: Some(Duration::from_secs(30)),
             filter_gpu_resources: true,
             excluded_from_shares: BTreeSet::new(),
         }

@@ -96,8 +96,8 @@ impl Constraints {
         for (group, members) in message.groups.iter().enumerate() {
             let members = members.attribute_constraints.iter().enumerate();
             let members = members.map(|(index, constraint)| {
-                let subject = subject(constraint.selector.selector.as_ref());
-                let predicate = predicate(constraint.predicate.predicate.as_ref(), memory);
+                let subject = parse_subject(constraint.selector.selector.as_ref());
+                let predicate = parse_predicate(constraint.predicate.predicate.as_ref(), memory);
                 let parsed =
                     subject.and_then(|subject| Ok(Constraint { subject, predicate: predicate? }));
                 parsed.map_err(|error| (group, index, error))
@@ -127,7 +127,7 @@ impl Constraints {
     }
 }
 
-fn subject(selector: Option<&Selector>) -> Result<Subject, ConstraintError> {
+fn parse_subject(selector: Option<&Selector>) -> Result<Subject, ConstraintError> {
     match selector.ok_or(ConstraintError::NoSelector)? {
         Selector::AttributeName(name) => Ok(Subject::Attribute(name.clone())),
         Selector::PseudoattributeType(kind) => match PseudoattributeType::try_from(*kind) {
@@ -139,7 +139,7 @@ fn subject(selector: Option<&Selector>) -> Result<Subject, ConstraintError> {
     }
 }
 
-fn predicate(
+fn parse_predicate(
     predicate: Option<&Wire>,
     memory: &mut ExpressionMemory,
 ) -> Result<Predicate, ConstraintError> {
@@ -202,8 +202,8 @@ impl Constraint {
             (Predicate::Equals(wanted, expected), SubjectValue::Text(text)) => {
                 (text == wanted) == *expected
             }
-            (Predicate::Matches(wanted, expected), SubjectValue::Text(text)) => {
-                wanted.matches(text) == *expected
+            (Predicate::Matches(expression, expected), SubjectValue::Text(text)) => {
+                expression.matches(text) == *expected
             }
         }
     }
@@ -337,7 +337,7 @@ mod tests {
     }
 
     /// Parses `count` constraints that each match the host name against `regex`.
-    fn repeated(regex: &str, count: usize) -> Result<(), ConstraintError> {
+    fn parse_repeated(regex: &str, count: usize) -> Result<(), ConstraintError> {
         let predicate = Wire::TextMatches(predicate::TextMatches { regex: regex.to_owned() });
         let selector = Selector::PseudoattributeType(PseudoattributeType::Hostname as i32);
         let constraint = AttributeConstraint {
@@ -355,15 +355,15 @@ mod tests {
     fn rejects_expressions_that_are_expensive_to_compile() {
         // The DFA has about 25 states, and each stands for 800 states of the NFA.
         let regex = "(?s)(?:.*){400}.{20}[13579BDFHJLNPRTVXZbdfhjlnprtvxz]";
-        assert_eq!(repeated(regex, 1), Ok(()));
-        assert_eq!(repeated(regex, 100), Err(ConstraintError::CompileWork));
+        assert_eq!(parse_repeated(regex, 1), Ok(()));
+        assert_eq!(parse_repeated(regex, 100), Err(ConstraintError::CompileWork));
     }
 
     #[test]
     fn the_memory_of_all_expressions_is_limited() {
-        assert_eq!(repeated(r"node-[0-9]+\.example\.com", 300), Ok(()));
+        assert_eq!(parse_repeated(r"node-[0-9]+\.example\.com", 300), Ok(()));
         assert_eq!(
-            repeated(r"\w{300}", 300),
+            parse_repeated(r"\w{300}", 300),
             Err(ConstraintError::Memory),
             "each short pattern compiles to an automaton of several KB"
         );

@@ -85,7 +85,7 @@ pub enum Obstacle {
     /// The agent is in a remote region, and the framework lacks the `REGION_AWARE` capability.
     Region,
     /// The resources available to the framework are below the minimum size of an offer.
-    TooLittle,
+    BelowMinimum,
     /// The role's quota limit leaves too little for an offer.
     Limit,
     /// The resources are kept free for roles with unmet guarantees.
@@ -113,7 +113,7 @@ impl fmt::Display for Obstacle {
             Obstacle::Region => {
                 "the agent is in another region and the framework lacks REGION_AWARE"
             }
-            Obstacle::TooLittle => "the free resources are below the minimum offer size",
+            Obstacle::BelowMinimum => "the free resources are below the minimum offer size",
             Obstacle::Limit => "the role has reached its quota limit",
             Obstacle::Headroom => {
                 "the resources are kept free for the quota guarantees of other roles"

@@ -59,9 +59,9 @@ pub struct HierarchicalAllocator {
     quotas: Quotas,
     frameworks: BTreeMap<FrameworkId, Framework>,
     /// Number of frameworks that set their own minimum offer size.
-    custom_minimums: u64,
+    custom_minimum_count: u64,
     agents: Agents,
-    numbers: IdMap<AgentId, AgentNo>,
+    agent_numbers: IdMap<AgentId, AgentNo>,
     work_queue: WorkQueue,
     offer_cache: OfferCache,
     hold_back: HoldBack,
@@ -100,16 +100,16 @@ impl HierarchicalAllocator {
         let excluded = config.excluded_from_shares.clone();
         HierarchicalAllocator {
             tree: RoleTree::new(excluded, config.roles, config.frameworks),
-            hold_back: HoldBack::new(config.hold_back),
+            hold_back: HoldBack::new(config.hold_back_after),
             config,
             offer_filters: OfferFilters::default(),
             filter_budgets: FilterBudgets::default(),
             quotas: Quotas::new(minimum.clone()),
             minimum,
             frameworks: BTreeMap::new(),
-            custom_minimums: 0,
+            custom_minimum_count: 0,
             agents: Agents::default(),
-            numbers: IdMap::default(),
+            agent_numbers: IdMap::default(),
             work_queue: WorkQueue::default(),
             offer_cache: OfferCache::default(),
             due: None,
@@ -148,21 +148,21 @@ impl HierarchicalAllocator {
     fn apply_quota_changes(&mut self) {
         for role in self.quotas.take_relieved() {
             let is_full = self.quotas.quota_priority(role) == QuotaPriority::Full
-                && self.custom_minimums == 0;
+                && self.custom_minimum_count == 0;
             if !is_full && self.tree.is_live(role) {
                 self.work_queue.start_round(role);
             }
         }
         for (role, quota_priority) in self.quotas.take_priority_changes() {
             self.tree.set_quota_priority(role, quota_priority);
-            if quota_priority == QuotaPriority::Full && self.custom_minimums == 0 {
+            if quota_priority == QuotaPriority::Full && self.custom_minimum_count == 0 {
                 self.work_queue.end_round(role);
             }
         }
     }
 
     /// Puts agents back into the work queue if their resources were withheld for a quota and may be available now.
-    fn wake(&mut self, now: Now) {
+    fn recheck_quotas(&mut self, now: Now) {
         self.apply_quota_changes();
         for agent in self.quotas.take_agents_to_recheck() {
             self.work_queue.add(agent);
@@ -192,11 +192,11 @@ impl HierarchicalAllocator {
             let before = std::mem::replace(&mut agent.counted_free, free);
             self.quotas.change_free(&before, &agent.counted_free);
         }
-        let left = agent.free();
+        let remaining = agent.free();
         let is_candidate = agent.active
-            && match self.custom_minimums {
-                0 => suffices(&left.amounts, &self.minimum, !left.resources.is_empty()),
-                _ => !left.resources.is_empty(),
+            && match self.custom_minimum_count {
+                0 => suffices(&remaining.amounts, &self.minimum, !remaining.resources.is_empty()),
+                _ => !remaining.resources.is_empty(),
             };
         self.work_queue.set_candidate(number, is_candidate);
         if !is_candidate {
@@ -294,12 +294,13 @@ impl HierarchicalAllocator {
         self.schedule_framework(now, framework);
     }
 
-    fn count_custom_minimum(&mut self, before: bool, after: bool) {
-        let had_custom_minimums = self.custom_minimums > 0;
-        self.custom_minimums = self.custom_minimums + u64::from(after) - u64::from(before);
-        if had_custom_minimums != (self.custom_minimums > 0) {
-            let all = Vec::from_iter(self.agents.iter().map(|(number, _)| number));
-            for agent in all {
+    fn count_custom_minimum(&mut self, had_minimum: bool, has_minimum: bool) {
+        let had_custom_minimums = self.custom_minimum_count > 0;
+        self.custom_minimum_count =
+            self.custom_minimum_count + u64::from(has_minimum) - u64::from(had_minimum);
+        if had_custom_minimums != (self.custom_minimum_count > 0) {
+            let numbers = Vec::from_iter(self.agents.iter().map(|(number, _)| number));
+            for agent in numbers {
                 self.reindex(agent);
             }
         }
@@ -361,24 +362,25 @@ impl HierarchicalAllocator {
                 &state.filter_usage,
             );
         }
-        self.count_returned(client, resources, &removed, is_last);
+        self.record_release(client, resources, &removed, is_last);
         self.reindex(number);
         Some(())
     }
 
-    /// Updates shares and quota consumption after the client (a framework in a role) released `resources`. `counted` is
-    /// the amount to subtract from its share. `last` is true if the client holds nothing more on that agent.
-    fn count_returned(
+    /// Updates shares and quota consumption after the client (a framework in a role) released `resources`.
+    /// `share_amounts` is subtracted from its share. `is_last` is true if the client holds nothing more on that
+    /// agent.
+    fn record_release(
         &mut self,
         client: NodeId,
         resources: &Resources,
-        counted: &Amounts,
-        last: bool,
+        share_amounts: &Amounts,
+        is_last: bool,
     ) {
-        self.tree.discharge(client, counted, last);
+        self.tree.discharge(client, share_amounts, is_last);
         let Some(client_info) = self.tree.client_of(client) else { return };
         self.quotas.discharge(client_info.top, &open_amounts(resources));
-        if last && client_info.preferences.is_none() && client_info.agent_count == 0 {
+        if is_last && client_info.preferences.is_none() && client_info.agent_count == 0 {
             let (framework, role) = (client_info.framework.clone(), client_info.role.clone());
             self.sync_client(&framework, &role);
         }

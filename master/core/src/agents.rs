@@ -37,7 +37,7 @@ use mezzo_types::{AgentId, Now, Position};
 
 pub(crate) use self::departure::machine_down_message;
 pub(crate) use self::description::Descriptions;
-pub(crate) use self::table::{Agent, Agents, identity};
+pub(crate) use self::table::{Agent, Agents, identifying_info};
 pub(crate) use self::unreachable::RemovalRate;
 use crate::input::LinkId;
 use crate::master::Master;
@@ -117,10 +117,10 @@ impl Master {
         let Some(agent) = self.agents.get_mut(id) else { return };
         agent.received_since_ping = true;
         agent.silent_intervals = 0;
-        let may_be_offered = !agent.deactivated;
+        let is_offerable = !agent.deactivated;
         if agent.awaits_removal() {
             self.cancel_removal(id);
-            if may_be_offered {
+            if is_offerable {
                 self.allocator.activate_agent(now, id);
             }
         }
@@ -152,12 +152,12 @@ impl Master {
         if !std::mem::take(&mut agent.received_since_ping) {
             agent.silent_intervals = agent.silent_intervals.saturating_add(1);
         }
-        let silent = agent.silent_intervals >= limit;
+        let has_timed_out = agent.silent_intervals >= limit;
         agent.ping_due_ns = now.plus(interval);
         let due = agent.ping_due_ns;
         self.timers.set(due, Timer::Ping(link));
         self.output.send_agent(link, master_to_agent::Message::Ping(Ping {}), Position(0));
-        if silent {
+        if has_timed_out {
             self.schedule_removal(now, &id);
         }
     }

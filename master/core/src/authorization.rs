@@ -36,10 +36,10 @@ pub(crate) fn may_tear_down(
     framework: Option<&Framework>,
 ) -> Result<(), AccessDenied> {
     if let Some(framework) = framework {
-        let checked = framework.may_be_torn_down(acls, principal);
+        let result = framework.may_be_torn_down(acls, principal);
         let user = framework.info().user.as_str();
-        if checked.is_ok() || acls.allow(principal, Action::ViewFrameworks, Some(user)) {
-            return checked;
+        if result.is_ok() || acls.allow(principal, Action::ViewFrameworks, Some(user)) {
+            return result;
         }
     }
     acls.check_all(principal, Action::TeardownFrameworks)
@@ -140,13 +140,13 @@ impl Framework {
     }
 
     /// Checks whether the framework may apply the operation to an agent with the resources `total`.
-    pub(crate) fn may_operate(
+    pub(crate) fn may_apply_operation(
         &self,
         acls: &Acls,
         operation: &ResourceOperation,
         total: &Resources,
     ) -> Result<(), AccessDenied> {
-        may_operate(acls, self.acl_principal(), operation, total)
+        may_apply_operation(acls, self.acl_principal(), operation, total)
     }
 }
 
@@ -179,7 +179,7 @@ pub(crate) fn may_subscribe(
 }
 
 /// Checks whether `principal` may apply the operation to an agent with the resources `total`.
-pub(crate) fn may_operate(
+pub(crate) fn may_apply_operation(
     acls: &Acls,
     principal: Option<&str>,
     operation: &ResourceOperation,

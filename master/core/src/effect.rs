@@ -33,7 +33,7 @@ pub enum Effect {
     /// Update the API view, the copy of the state that serves read requests.
     View(Box<ViewChange>),
     /// Write a record to the audit log.
-    Audit(Box<Decision>),
+    Audit(Box<AuditRecord>),
     /// Log that an agent is being marked unreachable.
     LogUnreachable { agent: AgentId, hostname: String },
     /// Stop leading and exit with this error message. Used after a failover if so many agents have not reregistered
@@ -105,7 +105,7 @@ impl Refusal {
 
 /// An audit record of a framework's request and its outcome.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Decision {
+pub struct AuditRecord {
     /// The framework's principal, as used for ACL checks.
     pub principal: Option<String>,
     /// Human-readable description of the request.

@@ -25,11 +25,11 @@ mod unattended;
 mod unclaimed;
 
 pub(crate) use self::full_disk::FullDiskWrites;
-pub(crate) use self::subscribe::options;
+pub(crate) use self::subscribe::allocator_options;
 #[cfg(test)]
 pub(crate) use self::table::DISCONNECTED_MAX;
 pub(crate) use self::table::{
-    Framework, FrameworkBytes, Frameworks, has_capability, owner, roles_of,
+    Framework, FrameworkBytes, Frameworks, describe_owner, has_capability, roles_of,
 };
 pub(crate) use self::throttle::Throttle;
 pub use self::throttle::{CallRate, CallRates, WAITING_MAX};

@@ -12,7 +12,7 @@ use crate::master::Master;
 /// Limits how far an unknown agent or framework id may advance the id counter, so that a forged id cannot exhaust it.
 ///
 /// The master accepts the id if its number is below `counter + SKIPPED_MAX`. It also accepts a number below the Unix
-/// time in milliseconds ([`number_of_clock`]), because the counter restarts from that time after a restore.
+/// time in milliseconds ([`unix_millis`]), because the counter restarts from that time after a restore.
 const SKIPPED_MAX: u64 = 1 << 20;
 
 /// Threshold above which an id counter is considered corrupt. Earlier releases did not check the number in an agent's
@@ -122,18 +122,18 @@ impl Master {
 /// forged. `next` is the next number that the master would issue. The limit is higher than `next`, because after a
 /// restore from an older backup, genuine ids can be above `next`.
 fn id_number_limit(now: Now, next: u64) -> u64 {
-    next.saturating_add(SKIPPED_MAX).max(number_of_clock(now))
+    next.saturating_add(SKIPPED_MAX).max(unix_millis(now))
 }
 
 /// Returns the Unix time in milliseconds. After the registry is restored from a backup, the id counters continue from
 /// this number, so that ids issued after the backup are not issued again.
-fn number_of_clock(now: Now) -> u64 {
+fn unix_millis(now: Now) -> u64 {
     u64::try_from(now.unix_ns).unwrap_or_default() / 1_000_000
 }
 
 fn take_number(now: Now, next: &mut u64) -> u64 {
     if *next > CORRUPT_COUNTER_THRESHOLD {
-        *next = number_of_clock(now).saturating_add(SKIPPED_MAX);
+        *next = unix_millis(now).saturating_add(SKIPPED_MAX);
     }
     let number = *next;
     *next += 1;

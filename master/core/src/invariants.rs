@@ -21,7 +21,7 @@ impl Master {
     pub fn check_invariants(&self) -> Result<(), Violation> {
         self.check_no_double_offer()?;
         self.check_references()?;
-        self.executors_are_known()?;
+        self.check_executor_records()?;
         self.check_operation_records()?;
         self.check_descriptions()?;
         self.agents.check()?;
@@ -68,7 +68,7 @@ impl Master {
             for executor in agent.executors().values() {
                 used += &executor.resources.unallocated();
             }
-            for resources in agent.ending() {
+            for resources in agent.ending_resources() {
                 used += &resources.non_shared().unallocated();
             }
             let enough = if agent.has_failed_operation() {
@@ -133,12 +133,12 @@ impl Master {
             if let Some(uuid) = agent.operations().iter().find(is_unknown) {
                 return broken(format!("agent '{}' lists unknown operation {uuid}", agent.id()));
             }
-            if agent.total().quantities() != agent.confirmed().quantities() {
+            if agent.total().quantities() != agent.confirmed_total().quantities() {
                 return broken(format!(
                     "agent '{}' has the resources {}, but would have {} after its pending \
                      operations: operations must preserve quantities",
                     agent.id(),
-                    agent.confirmed(),
+                    agent.confirmed_total(),
                     agent.total()
                 ));
             }
@@ -208,7 +208,7 @@ impl Master {
                 ));
             }
         }
-        if let Some(detail) = self.inverse_offers.contradiction() {
+        if let Some(detail) = self.inverse_offers.find_inconsistency() {
             return broken(detail);
         }
         Ok(())

@@ -61,7 +61,9 @@ pub mod validation;
 mod tests;
 
 pub use config::{Config, RateLimit};
-pub use effect::{AgentState, Answer, Decision, Effect, NewOffer, Refusal, TaskDelta, ViewChange};
+pub use effect::{
+    AgentState, Answer, AuditRecord, Effect, NewOffer, Refusal, TaskDelta, ViewChange,
+};
 pub use frameworks::{CallRate, CallRates, WAITING_MAX};
 pub use input::{Input, LinkId, RequestId, StreamId};
 pub use invariants::Violation;

@@ -10,7 +10,7 @@ use mezzo_types::{AgentId, FrameworkId, Now, Position, TaskId};
 
 use crate::agents::{Agents, Descriptions, RemovalRate};
 use crate::config::Config;
-use crate::effect::{Decision, Effect, ViewChange};
+use crate::effect::{AuditRecord, Effect, ViewChange};
 use crate::frameworks::{Frameworks, FullDiskWrites, Throttle};
 use crate::ids::Ids;
 use crate::input::{Input, StreamId};
@@ -147,8 +147,8 @@ impl Master {
     /// Runs the work that is deferred until an input is fully handled: completing drains, requesting task lists from
     /// agents, allocation, and inverse offers.
     fn run_deferred_work(&mut self, now: Now) {
-        self.settle_drains(now);
-        self.ask_for_descriptions();
+        self.complete_drains(now);
+        self.request_task_lists();
         self.allocate_if_due(now);
         self.send_inverse_offers(now);
     }
@@ -169,7 +169,7 @@ impl Master {
     /// Returns the counters and gauges for the metrics endpoints.
     pub fn statistics(&self) -> Statistics {
         let (connected, disconnected) = self.frameworks.count();
-        let agents = self.agents.count();
+        let agents = self.agents.counts();
         Statistics {
             frameworks_connected: count(connected),
             frameworks_disconnected: count(disconnected),
@@ -236,7 +236,7 @@ impl Master {
         let Some(framework) = self.frameworks.get(framework) else { return };
         let principal = framework.acl_principal().map(str::to_owned);
         let outcome = outcome.map_err(crate::size::shortened);
-        self.output.audit(Decision { principal, description, outcome });
+        self.output.audit(AuditRecord { principal, description, outcome });
     }
 
     pub(crate) fn view_framework(&mut self, id: &FrameworkId) {

@@ -109,7 +109,7 @@ impl Master {
                 self.timers.set(due, Timer::OfferTimeout(id.clone()));
             }
             let (after, batches) = by_framework.entry(allocation.framework.clone()).or_default();
-            *after = agent.admitted().max(*after);
+            *after = agent.admitted_position().max(*after);
             let new_offer = NewOffer {
                 id: id.clone(),
                 framework: allocation.framework.clone(),

@@ -126,7 +126,7 @@ impl Master {
             return;
         }
         agent.fail_operation();
-        let total = self.total_in_flight(&agent_id);
+        let total = self.speculative_total(&agent_id);
         self.replace_total(now, &agent_id, total);
     }
 
@@ -142,9 +142,9 @@ impl Master {
 
     /// Returns the total resources that the agent will have if its pending operations succeed. Skips operations that
     /// can no longer be applied.
-    fn total_in_flight(&self, id: &AgentId) -> Resources {
+    fn speculative_total(&self, id: &AgentId) -> Resources {
         let Some(agent) = self.agents.get(id) else { return Resources::default() };
-        let mut total = agent.confirmed().clone();
+        let mut total = agent.confirmed_total().clone();
         let operations = agent.operations().iter().filter_map(|uuid| self.operations.get(uuid));
         for operation in operations.filter(|operation| !operation.ended()) {
             if let Ok(converted) = total.convert(&operation.steps) {
@@ -229,10 +229,10 @@ impl Master {
 }
 
 /// Returns whether any conversion in `steps` consumes a resource that matches one of `resources`, ignoring amounts.
-pub(crate) fn touches(steps: &[Conversion], resources: &Resources) -> bool {
+pub(crate) fn consumes_any(steps: &[Conversion], resources: &Resources) -> bool {
     steps.iter().any(|step| {
         step.consumed
             .iter()
-            .any(|wanted| resources.iter().any(|resource| wanted.is_alike(resource)))
+            .any(|consumed| resources.iter().any(|resource| consumed.is_alike(resource)))
     })
 }

@@ -77,11 +77,11 @@ impl Master {
                     "no live task that you may kill has the id '{task}': `mezzo ps` lists the tasks"
                 )));
             }
-            several => {
+            candidates => {
                 return Err(Refusal::Conflict(format!(
                     "{} frameworks have a task '{task}': specify the framework, one of {}",
-                    several.len(),
-                    several.iter().map(|id| format!("'{id}'")).collect::<Vec<_>>().join(", ")
+                    candidates.len(),
+                    candidates.iter().map(|id| format!("'{id}'")).collect::<Vec<_>>().join(", ")
                 )));
             }
         };

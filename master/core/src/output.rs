@@ -8,7 +8,7 @@ use mezzo_proto::storage::v1::command::Command as CommandKind;
 use mezzo_proto::v1::scheduler::Event;
 use mezzo_types::{AgentId, Position};
 
-use crate::effect::{Answer, Decision, Effect, Refusal, ViewChange};
+use crate::effect::{Answer, AuditRecord, Effect, Refusal, ViewChange};
 use crate::input::{LinkId, RequestId, StreamId};
 
 /// Queue of effects (messages, log writes and so on) that the I/O layer has yet to carry out. The n-th `Persist` effect
@@ -80,7 +80,7 @@ impl Output {
     }
 
     /// Adds a line to the audit log.
-    pub(crate) fn audit(&mut self, decision: Decision) {
+    pub(crate) fn audit(&mut self, decision: AuditRecord) {
         self.effects.push_back(Effect::Audit(Box::new(decision)));
     }
 

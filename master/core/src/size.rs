@@ -15,14 +15,14 @@ use mezzo_proto::v1;
 use prost::Message;
 
 pub(crate) use calls::{
-    LISTED_ROLES_MAX, call, is_cheap_to_parse, resource_lists, tasks_of, values,
+    LISTED_ROLES_MAX, call, check_parsing_cost, is_cheap_to_parse, resource_lists, tasks_of,
 };
 pub use commands::COMMAND_BYTES_MAX;
 pub(crate) use commands::operator_command;
 pub(crate) use memory::{of_agent, of_held_role, of_role, of_task};
 pub(crate) use registrations::{USED_RANGES_MAX, registration, reported_tasks};
 pub(crate) use resources::{
-    RANGES_MAX, RESOURCE_NAME_BYTES_MAX, converted_resources, count_ranges, resource_bytes,
+    RANGES_MAX, RESOURCE_NAME_BYTES_MAX, check_converted_resources, count_ranges, resource_bytes,
 };
 pub(crate) use tasks::{ACCEPT_BYTES_MAX, executor, task};
 

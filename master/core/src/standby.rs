@@ -9,10 +9,10 @@ use mezzo_proto::storage::v1::{
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, FrameworkId, Now, Resources, TaskId};
 
-use crate::agents::{Agent, identity};
+use crate::agents::{Agent, identifying_info};
 use crate::config::Config;
 use crate::effect::{Effect, ViewChange};
-use crate::frameworks::{Framework, options};
+use crate::frameworks::{Framework, allocator_options};
 use crate::ids::Ids;
 use crate::master::Master;
 use crate::registry::Registry;
@@ -164,7 +164,11 @@ impl Standby {
         if before.is_some() {
             master.allocator.remove_framework(id);
         }
-        master.allocator.add_framework(now, id, options(&info, &[], ConstraintsOfRoles::default()));
+        master.allocator.add_framework(
+            now,
+            id,
+            allocator_options(&info, &[], ConstraintsOfRoles::default()),
+        );
         master.allocator.deactivate_framework(id);
         let constraints = ConstraintsOfRoles::default();
         let mut framework = Framework::new(id.clone(), info, principal, &constraints);
@@ -199,13 +203,13 @@ impl Standby {
         let unreachable = record.state() == agent_record::State::Unreachable;
         // For an unreachable agent, keep only the id, hostname and port. Records written by earlier releases still
         // contain the full `AgentInfo`.
-        let info = if unreachable { identity(&info) } else { info };
+        let info = if unreachable { identifying_info(&info) } else { info };
         let configured = Resources::from_proto(&info.resources).unwrap_or_default();
         let total =
             Master::registered_total(&configured, &record.total_resources).unwrap_or(configured);
-        let changed = if unreachable { &[][..] } else { &record.total_resources };
+        let total_resources = if unreachable { &[][..] } else { &record.total_resources };
         let principal = (!record.principal.is_empty()).then(|| record.principal.as_str().into());
-        let mut agent = Agent::new(id.clone(), info, total, changed, principal);
+        let mut agent = Agent::new(id.clone(), info, total, total_resources, principal);
         agent.restore(record);
         if let Some(before) = before {
             agent.keep_tasks(before);

@@ -43,7 +43,7 @@ impl RequestKind {
             SocketOwner::Remote if self != RequestKind::Backup => return Ok(()),
             SocketOwner::User(user) => format!("the caller is user {user}"),
             SocketOwner::Remote => "the caller is on another machine".to_owned(),
-            SocketOwner::Nobody => "the caller has closed its connection".to_owned(),
+            SocketOwner::Unowned => "the caller has closed its connection".to_owned(),
         };
         let action = match self {
             RequestKind::Backup => "take a backup",
@@ -78,7 +78,7 @@ async fn check_request(trusted: TrustedUsers, request: Request, next: Next) -> R
     };
     let caller = match request.extensions().get::<SocketAddresses>() {
         Some(addresses) => addresses.client_owner().await,
-        None => Ok(SocketOwner::Nobody),
+        None => Ok(SocketOwner::Unowned),
     };
     let result = match caller {
         Ok(caller) => kind.check(caller, trusted),
@@ -127,7 +127,7 @@ mod tests {
         for kind in [RequestKind::Backup, RequestKind::Membership, RequestKind::Messages] {
             assert!(is_allowed(kind, SocketOwner::User(0)), "{kind:?}");
             assert!(!is_allowed(kind, SocketOwner::User(4_000_000)), "{kind:?}");
-            assert!(!is_allowed(kind, SocketOwner::Nobody), "{kind:?}");
+            assert!(!is_allowed(kind, SocketOwner::Unowned), "{kind:?}");
         }
         assert!(!is_allowed(RequestKind::Backup, SocketOwner::Remote));
         assert!(

@@ -49,11 +49,16 @@ impl AgentLink for Api {
                 .log_outcome(&Err::<(), _>(&denied));
             Status::permission_denied(denied.to_string())
         })?;
-        let incoming = Messages::of(request.extensions(), MAX_MESSAGE_BYTES)?;
+        let incoming = Messages::from_extensions(request.extensions(), MAX_MESSAGE_BYTES)?;
         let link = self.handle.link(caller.name()).await.map_err(unavailable)?;
         let principal = caller.name().map(str::to_owned);
         let (reject, rejection) = oneshot::channel();
-        tokio::spawn(for_same_connection(read(incoming, link.sender, principal.clone(), reject)));
+        tokio::spawn(for_same_connection(read_messages(
+            incoming,
+            link.sender,
+            principal.clone(),
+            reject,
+        )));
         let keys = self.agent_keys.clone();
         let outgoing = Outgoing { messages: link.messages, rejection, principal, keys, key: None };
         let messages = futures::stream::unfold(outgoing, |mut outgoing| async move {
@@ -98,7 +103,7 @@ impl Outgoing {
 }
 
 /// Forwards an agent's messages until its stream ends. Dropping the sender then notifies the leader loop.
-async fn read(
+async fn read_messages(
     mut messages: Messages,
     sender: LinkSender,
     principal: Option<String>,
@@ -170,13 +175,13 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build();
         runtime.expect("a runtime").block_on(async {
             let (release, released) = std::sync::mpsc::channel::<()>();
-            let occupied = tokio::task::spawn_blocking(move || released.recv().ok());
+            let blocker = tokio::task::spawn_blocking(move || released.recv().ok());
             let mut size = pin!(measure(bytes.clone()));
             let mut decoded = pin!(decode(bytes.clone()));
             assert!(futures::poll!(size.as_mut()).is_pending());
             assert!(futures::poll!(decoded.as_mut()).is_pending());
             drop(release);
-            occupied.await.expect("ends");
+            blocker.await.expect("ends");
             assert!(size.await.expect("valid") >= 1 << 20);
             assert_eq!(decoded.await.expect("valid").encode_to_vec(), bytes);
         });

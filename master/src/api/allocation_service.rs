@@ -45,12 +45,12 @@ impl Allocation for Api {
         };
         // An explanation reveals other frameworks, roles and quotas, so the caller must be allowed to view all of them.
         let required = [Action::ViewFrameworks, Action::ViewRoles, Action::GetQuotas];
-        if let Some(hidden) = required.into_iter().find(|action| !caller.may_all(*action)) {
+        if let Some(missing_action) = required.into_iter().find(|action| !caller.may_all(*action)) {
             let principal = caller.name().unwrap_or("anonymous");
             return Err(Status::permission_denied(format!(
-                "Not authorized: '{principal}' lacks the permission {hidden} for all {}, which is \
+                "Not authorized: '{principal}' lacks the permission {missing_action} for all {}, which is \
                  required to explain offer decisions",
-                hidden.objects()
+                missing_action.objects()
             )));
         }
         let answer = handle.explain(subject).await.map_err(unavailable)?;
@@ -104,21 +104,21 @@ fn claim_to_wire(now: Now, claim: Claim) -> wire::Claim {
         dominant_resource,
         dominant_share,
         held: amounts(claim.held.iter()),
-        agents: claim.agents.into_iter().map(|verdict| agent_group_to_wire(now, verdict)).collect(),
+        agents: claim.agents.into_iter().map(|group| agent_group_to_wire(now, group)).collect(),
     }
 }
 
-fn agent_group_to_wire(now: Now, verdict: AgentGroup) -> wire::AgentsVerdict {
+fn agent_group_to_wire(now: Now, group: AgentGroup) -> wire::AgentsVerdict {
     use agents_verdict::Obstacle as WireObstacle;
-    let refused_ns = match verdict.obstacle {
+    let refused_ns = match group.obstacle {
         Some(Obstacle::Refused { until_ns }) => until_ns.saturating_sub(now.mono_ns),
         _ => 0,
     };
-    let obstacle = match verdict.obstacle {
+    let obstacle = match group.obstacle {
         None => WireObstacle::None,
         Some(Obstacle::Gpus) => WireObstacle::Gpus,
         Some(Obstacle::Region) => WireObstacle::Region,
-        Some(Obstacle::TooLittle) => WireObstacle::TooLittle,
+        Some(Obstacle::BelowMinimum) => WireObstacle::TooLittle,
         Some(Obstacle::Limit) => WireObstacle::Limit,
         Some(Obstacle::Headroom) => WireObstacle::Headroom,
         Some(Obstacle::Refused { .. }) => WireObstacle::Refused,
@@ -127,8 +127,8 @@ fn agent_group_to_wire(now: Now, verdict: AgentGroup) -> wire::AgentsVerdict {
     };
     wire::AgentsVerdict {
         obstacle: obstacle.into(),
-        agents: verdict.agents,
-        example_agent_id: verdict.example.to_string(),
+        agents: group.agents,
+        example_agent_id: group.example.to_string(),
         refused_for_seconds: refused_ns as f64 / 1e9,
     }
 }

@@ -70,10 +70,10 @@ async fn respond(
 ) -> Result<Response, Response> {
     let callback = jsonp_callback(query)?;
     let caller = Caller::of(&request.extensions);
-    let mut master = Arc::clone(&context.master_facts);
+    let mut facts = Arc::clone(&context.master_facts);
     if !caller.may(Action::ViewFlags, None) {
-        let master = Arc::make_mut(&mut master);
-        (master.cluster, master.flags) = (None, Arc::default());
+        let facts = Arc::make_mut(&mut facts);
+        (facts.cluster, facts.flags) = (None, Arc::default());
     }
     let build = move |view: &View| {
         let snapshot = match endpoint {
@@ -82,17 +82,17 @@ async fn respond(
         };
         let snapshot = snapshot.seen_by(&caller);
         match &endpoint {
-            Endpoint::State => snapshot.state(&master),
-            Endpoint::Summary => snapshot.summary(&master),
+            Endpoint::State => snapshot.state(&facts),
+            Endpoint::Summary => snapshot.summary(&facts),
             Endpoint::Slaves { id } => snapshot.slaves(id.as_deref()),
             Endpoint::Frameworks { id } => snapshot.frameworks(id.as_deref()),
             Endpoint::Tasks(query) => snapshot.tasks(query),
             Endpoint::Roles => snapshot.roles(),
         }
     };
-    let answer = context.readers.build(build).await?;
-    let (answer, kind) = wrap_jsonp(answer, callback);
-    Ok(context.readers.send(answer, kind, request))
+    let body = context.readers.build(build).await?;
+    let (body, content_type) = wrap_jsonp(body, callback);
+    Ok(context.readers.send(body, content_type, request))
 }
 
 /// Returns the JSONP callback name, if the query has the parameter.
@@ -112,23 +112,23 @@ pub(super) fn jsonp_callback(query: Option<&str>) -> Result<Option<String>, Resp
 
 /// Wraps the response in the JSONP callback, if any. Also returns the content type.
 pub(super) fn wrap_jsonp(
-    mut answer: ChunkedBody,
+    mut body: ChunkedBody,
     callback: Option<String>,
 ) -> (ChunkedBody, &'static str) {
-    let Some(function) = callback else { return (answer, "application/json") };
+    let Some(function) = callback else { return (body, "application/json") };
     let head = Bytes::from(format!("{function}("));
     let tail = Bytes::from_static(b");");
-    answer.bytes += head.len() + tail.len();
-    answer.parts.insert(0, head);
-    answer.parts.push(tail);
-    (answer, "text/javascript")
+    body.bytes += head.len() + tail.len();
+    body.parts.insert(0, head);
+    body.parts.push(tail);
+    (body, "text/javascript")
 }
 
 /// Builds a small JSON or JSONP response.
 #[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 pub(super) fn json_or_jsonp(json: String, query: Option<&str>) -> Result<Response, Response> {
-    let (answer, kind) = wrap_jsonp(json.into_bytes().into(), jsonp_callback(query)?);
-    Ok(([(header::CONTENT_TYPE, kind)], answer.concat()).into_response())
+    let (body, content_type) = wrap_jsonp(json.into_bytes().into(), jsonp_callback(query)?);
+    Ok(([(header::CONTENT_TYPE, content_type)], body.concat()).into_response())
 }
 
 #[cfg(test)]
@@ -149,8 +149,8 @@ mod tests {
     fn jsonp_accepts_only_function_names() {
         assert_eq!(jsonp_callback(None).expect("none"), None);
         let name = jsonp_callback(Some("jsonp=jQuery1_2.cb")).expect("a name");
-        let (answer, kind) = wrap_jsonp(b"{}".to_vec().into(), name);
-        assert_eq!((&*answer.concat(), kind), (&b"jQuery1_2.cb({});"[..], "text/javascript"));
+        let (body, content_type) = wrap_jsonp(b"{}".to_vec().into(), name);
+        assert_eq!((&*body.concat(), content_type), (&b"jQuery1_2.cb({});"[..], "text/javascript"));
         for bad in ["jsonp=alert(1)//", "jsonp=", "jsonp=a%3Cb"] {
             jsonp_callback(Some(bad)).expect_err(bad);
         }

@@ -19,8 +19,8 @@ pub(super) fn answer(path: &str, request: &Parts) -> Option<Response> {
         // In Mesos, `/files/debug` lists the mapping from virtual paths to real paths. Here that mapping is empty.
         "debug" => match jsonp_callback(query) {
             Ok(callback) => {
-                let (answer, kind) = wrap_jsonp(b"{}".to_vec().into(), callback);
-                ([(http::header::CONTENT_TYPE, kind)], answer.concat()).into_response()
+                let (body, content_type) = wrap_jsonp(b"{}".to_vec().into(), callback);
+                ([(http::header::CONTENT_TYPE, content_type)], body.concat()).into_response()
             }
             Err(refusal) => refusal,
         },
@@ -44,14 +44,14 @@ pub(super) fn answer(path: &str, request: &Parts) -> Option<Response> {
 
 /// Returns the error for LIST_FILES and READ_FILE, or `None` for other calls.
 pub(crate) fn refusal(call: &Call) -> Option<CallError> {
-    let (part, path) = match call.r#type() {
+    let (field, path) = match call.r#type() {
         Type::ListFiles => ("list_files", call.list_files.as_ref().map(|request| &request.path)),
         Type::ReadFile => ("read_file", call.read_file.as_ref().map(|request| &request.path)),
         _ => return None,
     };
     Some(match path {
         Some(path) => CallError { code: 404, message: no_file_message(path) },
-        None => CallError { code: 400, message: format!("Expecting '{part}' to be present") },
+        None => CallError { code: 400, message: format!("Expecting '{field}' to be present") },
     })
 }
 

@@ -9,7 +9,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::master::Call;
 use mezzo_proto::v1::master::call::{self, Type};
 
-use super::legacy_operator::{call_of, with_array};
+use super::legacy_operator::{call_of, parse_with_array};
 use super::operator;
 use super::scheduler_http::refuse;
 
@@ -40,9 +40,9 @@ pub(super) fn operation(path: &str, body: &Bytes) -> Result<Call, Response> {
     })
 }
 
-/// Builds a message from the form's `slaveId` and the resources in its field `list`.
+/// Builds a message from the form's `slaveId` and the resources in the form field named `field`.
 #[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
-fn agent_message<M: JsonMessage>(list: &str, body: &Bytes) -> Result<M, Response> {
+fn agent_message<M: JsonMessage>(field: &str, body: &Bytes) -> Result<M, Response> {
     let agent = required_field(body, "slaveId")?;
     if agent.len() > AGENT_ID_BYTES_MAX {
         let message = format!(
@@ -52,9 +52,9 @@ fn agent_message<M: JsonMessage>(list: &str, body: &Bytes) -> Result<M, Response
         );
         return Err(refuse(StatusCode::BAD_REQUEST, message));
     }
-    let text = required_field(body, list)?;
+    let text = required_field(body, field)?;
     let members = format!("\"agent_id\":{},", json::to_string(&v1::AgentId { value: agent }));
-    with_array(&members, list, list, text.as_bytes())
+    parse_with_array(&members, field, field, text.as_bytes())
 }
 
 /// Converts `/logging/toggle?level=1&duration=15mins` to a call. Returns `None` if the request only reads the

@@ -45,7 +45,7 @@ pub(super) fn serves(path: &str) -> bool {
 
 /// Answers one request.
 pub(super) async fn handle(context: Context, path: String, request: Request) -> Response {
-    answer(context, &path, request).await.unwrap_or_else(|refused| refused)
+    answer(context, &path, request).await.unwrap_or_else(|error_response| error_response)
 }
 
 /// Responds with `json` after a quorum has confirmed that this master is still the leader (a linearizable read).
@@ -63,7 +63,7 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
     let (parts, body) = request.into_parts();
     let caller = Caller::of(&parts.extensions);
     let settings = &context.settings;
-    let command = match (path, &parts.method) {
+    let call = match (path, &parts.method) {
         ("/flags", _) => {
             let allowed = caller.check(Action::ViewFlags, None);
             allowed.map_err(|denied| refuse(StatusCode::FORBIDDEN, denied.to_string()))?;
@@ -89,13 +89,14 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
         ("/maintenance/status", other) => return Err(not_allowed(&["GET"], other)),
         ("/weights", &Method::PUT) => {
             let body = receive(&context, &parts.headers, body).await?;
-            let weights = body.parse(|body| array("weight_infos", "weights", &body)).await;
+            let weights = body.parse(|body| parse_array("weight_infos", "weights", &body)).await;
             Call { update_weights: Some(weights?), ..call_of(Type::UpdateWeights) }
         }
         ("/weights", other) => return Err(not_allowed(&["GET", "PUT"], other)),
         ("/quota", &Method::POST) => {
             let body = receive(&context, &parts.headers, body).await?;
-            let quota = body.parse(|body| object::<QuotaRequest>("set quota request", &body)).await;
+            let quota =
+                body.parse(|body| parse_object::<QuotaRequest>("set quota request", &body)).await;
             let set_quota = Some(call::SetQuota { quota_request: quota? });
             Call { set_quota, ..call_of(Type::SetQuota) }
         }
@@ -106,7 +107,8 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
         ("/quota", other) => return Err(not_allowed(&["GET", "POST", "DELETE"], other)),
         ("/maintenance/schedule", &Method::POST) => {
             let body = receive(&context, &parts.headers, body).await?;
-            let schedule = body.parse(|body| object::<Schedule>("maintenance schedule", &body));
+            let schedule =
+                body.parse(|body| parse_object::<Schedule>("maintenance schedule", &body));
             let schedule = schedule.await?;
             Call {
                 update_maintenance_schedule: Some(call::UpdateMaintenanceSchedule { schedule }),
@@ -116,12 +118,14 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
         ("/maintenance/schedule", other) => return Err(not_allowed(&["GET", "POST"], other)),
         ("/machine/down", &Method::POST) => {
             let body = receive(&context, &parts.headers, body).await?;
-            let machines = body.parse(|body| array("machines", "list of machines", &body)).await;
+            let machines =
+                body.parse(|body| parse_array("machines", "list of machines", &body)).await;
             Call { start_maintenance: Some(machines?), ..call_of(Type::StartMaintenance) }
         }
         ("/machine/up", &Method::POST) => {
             let body = receive(&context, &parts.headers, body).await?;
-            let machines = body.parse(|body| array("machines", "list of machines", &body)).await;
+            let machines =
+                body.parse(|body| parse_array("machines", "list of machines", &body)).await;
             Call { stop_maintenance: Some(machines?), ..call_of(Type::StopMaintenance) }
         }
         ("/teardown", &Method::POST) => {
@@ -143,7 +147,7 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
             return Err(not_allowed(&["POST"], other));
         }
         ("/logging/toggle", &Method::GET) => match form::toggle(parts.uri.query())? {
-            Some(command) => command,
+            Some(call) => call,
             None => return Ok(form::level().into_response()),
         },
         ("/logging/toggle", other) => return Err(not_allowed(&["GET"], other)),
@@ -157,9 +161,9 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
         (_, other) => return Err(not_allowed(&["DELETE"], other)),
     };
     // Respond with 202 to a resource operation, because the agent applies the operation later.
-    let code = if is_operation(&command) { StatusCode::ACCEPTED } else { StatusCode::OK };
+    let code = if is_operation(&call) { StatusCode::ACCEPTED } else { StatusCode::OK };
     // The ACLs may have changed while the body arrived.
-    match invoke(&context, command, &caller.refreshed()).await {
+    match invoke(&context, call, &caller.refreshed()).await {
         Ok(_) => Ok(code.into_response()),
         Err(CallError { code, message }) => {
             Err(refuse(StatusCode::from_u16(code).unwrap_or(StatusCode::BAD_REQUEST), message))
@@ -172,18 +176,22 @@ pub(super) fn call_of(kind: Type) -> Call {
 }
 
 /// Reads a body that is one JSON object.
-fn object<M: JsonMessage>(description: &str, body: &Bytes) -> Result<M, Response> {
+fn parse_object<M: JsonMessage>(description: &str, body: &Bytes) -> Result<M, Response> {
     json::from_slice(body).map_err(|error| malformed(description, &error))
 }
 
 /// Parses `body` as a JSON array. Returns a message of type `M` that has the array in `field`, and no other fields.
-fn array<M: JsonMessage>(field: &str, description: &str, body: &Bytes) -> Result<M, Response> {
-    with_array("", field, description, body)
+fn parse_array<M: JsonMessage>(
+    field: &str,
+    description: &str,
+    body: &Bytes,
+) -> Result<M, Response> {
+    parse_with_array("", field, description, body)
 }
 
 /// Parses a message of type `M` whose field `field` has the JSON array `array` as its value. `members` is the
 /// JSON of the message's other fields, each followed by a comma. `description` names the array in errors.
-pub(super) fn with_array<M: JsonMessage>(
+pub(super) fn parse_with_array<M: JsonMessage>(
     members: &str,
     field: &str,
     description: &str,
@@ -227,15 +235,15 @@ mod tests {
 
     #[test]
     fn array_body_cannot_inject_other_fields() {
-        let read = |text: &'static str| {
+        let parse = |text: &'static str| {
             let body = Bytes::from_static(text.as_bytes());
-            let read = array::<call::StartMaintenance>("machines", "list", &body);
-            read.map_err(|refused| refused.status())
+            let result = parse_array::<call::StartMaintenance>("machines", "list", &body);
+            result.map_err(|refused| refused.status())
         };
-        let machines = read(r#"[{"hostname":"a","ip":"10.0.0.1"}]"#).expect("valid").machines;
+        let machines = parse(r#"[{"hostname":"a","ip":"10.0.0.1"}]"#).expect("valid").machines;
         assert_eq!(machines[0].hostname.as_deref(), Some("a"));
         for bad in ["", "{}", "[1]", r#"[],"x":[]"#] {
-            assert_eq!(read(bad), Err(StatusCode::BAD_REQUEST), "{bad}");
+            assert_eq!(parse(bad), Err(StatusCode::BAD_REQUEST), "{bad}");
         }
     }
 
@@ -244,7 +252,7 @@ mod tests {
     #[tokio::test]
     async fn rejects_array_above_memory_limit() {
         let body = Bytes::from(format!("[{}0]", "[[[[[[[[0]]]]]]]],".repeat(1_000_000)));
-        let refused = array::<call::UpdateWeights>("weight_infos", "weights", &body);
+        let refused = parse_array::<call::UpdateWeights>("weight_infos", "weights", &body);
         let message = axum::body::to_bytes(refused.unwrap_err().into_body(), 4096).await.unwrap();
         let limit = mezzo_proto::MAX_DECODED_BYTES.to_string();
         assert!(String::from_utf8_lossy(&message).contains(&limit), "{message:?}");

@@ -164,14 +164,14 @@ impl MastersApi for Api {
             node_id => node_id,
         };
         let audit = AuditGuard::new(&caller, format!("HAND_OVER to master {successor}"));
-        let refused = self
+        let refusal = self
             .membership
             .hand_over(successor)
             .map_err(|error| Status::unavailable(error.to_string()))?;
         // All arms are cancel-safe.
         let outcome = tokio::select! {
             () = self.context.handle.gone() => Ok(Response::new(HandOverResponse {})),
-            Ok(reason) = refused => Err(Status::failed_precondition(format!(
+            Ok(reason) = refusal => Err(Status::failed_precondition(format!(
                 "cannot hand over the leadership to master {successor}: {reason}"
             ))),
             () = tokio::time::sleep(TRANSFER_TIMEOUT) => {

@@ -48,7 +48,7 @@ pub(crate) use operator::parse_command;
 pub(crate) use readers::Readers;
 #[cfg(test)]
 pub(crate) use reservations::operation_of;
-pub(crate) use routes::{GUARDED, endpoint, is_under, router, static_routes};
+pub(crate) use routes::{GUARDED_ENDPOINTS, endpoint, is_under, router, static_routes};
 pub(crate) use scheduler_http::Encoding;
 
 /// Maximum size of a request body or gRPC message in bytes; enough for an ACCEPT with tens of thousands of

@@ -129,8 +129,8 @@ impl UnaryService<Bytes> for Invoke {
                 let build = move |view: &crate::view::View| {
                     reads::snapshot(view, &caller, read).response(read, Encoding::Protobuf)
                 };
-                let answer = context.readers.build(build).await.map_err(build_failure_status)?;
-                return Ok(tonic::Response::new(EncodedMessage(answer.parts)));
+                let body = context.readers.build(build).await.map_err(build_failure_status)?;
+                return Ok(tonic::Response::new(EncodedMessage(body.parts)));
             }
             let response = invoke(&context, call, &caller)
                 .await
@@ -228,17 +228,17 @@ impl ServerStreamingService<SubscribeRequest> for Subscribe {
             });
             let (watch, first) = subscription.await.map_err(build_failure_status)?;
             let state = (Some(watch), vec![EncodedMessage(first.parts)].into_iter());
-            let events = futures::stream::unfold(state, |(watch, mut waiting)| async move {
+            let events = futures::stream::unfold(state, |(watch, mut pending)| async move {
                 // `watch` is `None` after the final error was sent, which ends the stream.
                 let mut watch = watch?;
                 loop {
-                    if let Some(event) = waiting.next() {
-                        return Some((Ok(event), (Some(watch), waiting)));
+                    if let Some(event) = pending.next() {
+                        return Some((Ok(event), (Some(watch), pending)));
                     }
-                    match next(&mut watch).await {
-                        Ok(events) => waiting = events.into_iter(),
+                    match next_events(&mut watch).await {
+                        Ok(events) => pending = events.into_iter(),
                         Err(reason) => {
-                            return Some((Err(close_status(&watch, &reason)), (None, waiting)));
+                            return Some((Err(close_status(&watch, &reason)), (None, pending)));
                         }
                     }
                 }
@@ -249,7 +249,7 @@ impl ServerStreamingService<SubscribeRequest> for Subscribe {
     }
 }
 
-async fn next(watch: &mut Watch) -> Result<Vec<EncodedMessage>, CloseReason> {
+async fn next_events(watch: &mut Watch) -> Result<Vec<EncodedMessage>, CloseReason> {
     let events = watch.messages().await?;
     Ok(events.into_iter().map(|event| EncodedMessage(vec![event])).collect())
 }
@@ -257,8 +257,8 @@ async fn next(watch: &mut Watch) -> Result<Vec<EncodedMessage>, CloseReason> {
 fn close_status(watch: &Watch, reason: &CloseReason) -> Status {
     watch.log_closing(reason);
     let code = match reason {
-        CloseReason::Slow { .. } | CloseReason::Oldest => Code::ResourceExhausted,
-        CloseReason::Ended => Code::Unavailable,
+        CloseReason::Slow { .. } | CloseReason::Evicted => Code::ResourceExhausted,
+        CloseReason::ShuttingDown => Code::Unavailable,
     };
     Status::new(code, reason.to_string())
 }
@@ -280,12 +280,12 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build();
         runtime.expect("a runtime").block_on(async {
             let (release, released) = std::sync::mpsc::channel::<()>();
-            let occupied = tokio::task::spawn_blocking(move || released.recv().ok());
+            let blocker = tokio::task::spawn_blocking(move || released.recv().ok());
             let mut decoded = std::pin::pin!(decode_call(&budget, call.encode_to_vec().into()));
             assert!(futures::poll!(decoded.as_mut()).is_pending());
             budget.charge(2 << 20).expect_err("the waiting message is charged");
             drop(release);
-            occupied.await.expect("ends");
+            blocker.await.expect("ends");
             assert!(decoded.await.expect("valid").teardown.is_some());
         });
     }

@@ -36,7 +36,7 @@ const BUFFERED_CHUNKS: usize = 4;
 
 /// Limits how many responses about the whole cluster are built at once. A request that has to wait can then reuse the
 /// encodings that earlier requests have cached.
-static ANSWERS: HeavyWork = HeavyWork::new();
+static RESPONSE_BUILDS: HeavyWork = HeavyWork::new();
 
 /// Serves reads of the cluster state.
 #[derive(Debug, Clone)]
@@ -80,23 +80,23 @@ impl Readers {
         build: impl FnOnce(&View) -> T + Send + 'static,
     ) -> Result<T, Response> {
         let view = self.view.clone();
-        ANSWERS.run(move || build(&view)).await.map_err(|_| {
+        RESPONSE_BUILDS.run(move || build(&view)).await.map_err(|_| {
             let message = "could not build the response; see the master's log".to_owned();
             refuse(StatusCode::INTERNAL_SERVER_ERROR, message)
         })
     }
 
     /// Sends a response, compressed if it is large enough and the caller accepts gzip.
-    pub(crate) fn send(&self, answer: ChunkedBody, kind: &str, request: &Parts) -> Response {
-        let kind = [(header::CONTENT_TYPE, kind)];
-        if answer.bytes >= COMPRESS_MIN_BYTES
+    pub(crate) fn send(&self, body: ChunkedBody, content_type: &str, request: &Parts) -> Response {
+        let content_type = [(header::CONTENT_TYPE, content_type)];
+        if body.bytes >= COMPRESS_MIN_BYTES
             && accepts_gzip(&request.headers)
             && let Ok(permit) = Arc::clone(&self.compressors).try_acquire_owned()
         {
             let encoding = [(header::CONTENT_ENCODING, "gzip"), (header::VARY, "Accept-Encoding")];
-            return (kind, encoding, gzip_body(answer.parts, permit)).into_response();
+            return (content_type, encoding, gzip_body(body.parts, permit)).into_response();
         }
-        (kind, self.leases.body(answer.parts, &request.extensions)).into_response()
+        (content_type, self.leases.body(body.parts, &request.extensions)).into_response()
     }
 }
 
@@ -110,8 +110,8 @@ fn gzip_body(parts: Vec<Bytes>, permit: OwnedSemaphorePermit) -> Body {
             for piece in parts.iter().flat_map(|part| part.chunks(COMPRESS_CHUNK_BYTES)) {
                 encoder.write_all(piece)?;
                 if encoder.get_ref().len() >= COMPRESS_CHUNK_BYTES {
-                    let full = std::mem::take(encoder.get_mut());
-                    if sender.blocking_send(Ok(full.into())).is_err() {
+                    let chunk = std::mem::take(encoder.get_mut());
+                    if sender.blocking_send(Ok(chunk.into())).is_err() {
                         // The client has disconnected, so stop compressing.
                         return Err(std::io::ErrorKind::BrokenPipe.into());
                     }

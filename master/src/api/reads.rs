@@ -61,7 +61,7 @@ pub(crate) async fn answer(
     let caller = caller.clone();
     let build = move |view: &View| snapshot(view, &caller, read).response(read, encoding);
     let response = context.readers.build(build);
-    let send = |answer| context.readers.send(answer, encoding.mime(), request);
+    let send = |body| context.readers.send(body, encoding.mime(), request);
     Some(response.await.map(send))
 }
 
@@ -73,7 +73,7 @@ async fn subscribe(
     extensions: &Extensions,
     encoding: Encoding,
 ) -> Result<Response, Response> {
-    let (watch, mut first) = begin(context, caller.clone(), encoding).await?;
+    let (watch, mut first) = start_watch(context, caller.clone(), encoding).await?;
     // The first event contains the cluster state. For a caller with restricted permissions, that is a filtered copy,
     // which is not shared and stays in memory until the caller has read it. Count the unshared chunks towards the
     // connection's memory usage.
@@ -125,7 +125,7 @@ impl Events {
 }
 
 /// Subscribes to operator events. Returns the subscription and its first record, SUBSCRIBED.
-pub(crate) async fn begin(
+pub(crate) async fn start_watch(
     context: &Context,
     caller: Caller,
     encoding: Encoding,

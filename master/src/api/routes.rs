@@ -22,11 +22,11 @@ use super::{
 };
 
 /// Endpoints that require the `get_endpoints` permission: those of Mesos, plus the Prometheus metrics.
-pub(crate) const GUARDED: &[&str] =
+pub(crate) const GUARDED_ENDPOINTS: &[&str] =
     &["/metrics/snapshot", "/metrics", "/logging/toggle", "/files/debug"];
 
 /// Read-only endpoints, which accept any HTTP method.
-const READ_ONLY: [&str; 12] = [
+const READ_ONLY_ENDPOINTS: [&str; 12] = [
     "/health",
     "/version",
     "/redirect",
@@ -81,8 +81,8 @@ pub(crate) async fn router(context: Context, static_routes: Routes) -> axum::Rou
 }
 
 async fn dispatch(context: Context, request: Request) -> Response {
-    let full = request.uri().path().trim_end_matches('/').to_owned();
-    let path = endpoint(&full);
+    let full_path = request.uri().path().trim_end_matches('/').to_owned();
+    let path = endpoint(&full_path);
     match path {
         "/health" => health(&context.store),
         "/version" => json(operator::version_json().to_string(), &request),
@@ -107,11 +107,11 @@ async fn dispatch(context: Context, request: Request) -> Response {
         }
         _ => {
             let (head, _) = request.into_parts();
-            if let Some(answer) = files::answer(path, &head) {
-                return answer;
+            if let Some(response) = files::answer(path, &head) {
+                return response;
             }
-            if let Some(answer) = endpoints::answer(&context, path, &head).await {
-                return answer;
+            if let Some(response) = endpoints::answer(&context, path, &head).await {
+                return response;
             }
             let message = format!(
                 "no endpoint at '{}'; this is a Mezzo master: try GET /state, /health or /metrics, or run \
@@ -139,7 +139,7 @@ pub(crate) fn endpoint(path: &str) -> &str {
         Some(rest) if rest.is_empty() || rest.starts_with('/') => rest,
         _ => path,
     };
-    known_endpoint(&READ_ONLY, path).unwrap_or(path)
+    known_endpoint(&READ_ONLY_ENDPOINTS, path).unwrap_or(path)
 }
 
 pub(crate) fn is_under(path: &str, prefix: &str) -> bool {
@@ -171,6 +171,6 @@ fn json(text: String, request: &Request) -> Response {
 
 /// Builds a response in the OpenMetrics format.
 pub(super) fn open_metrics(text: String) -> Response {
-    let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-    ([(header::CONTENT_TYPE, kind)], text).into_response()
+    let content_type = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+    ([(header::CONTENT_TYPE, content_type)], text).into_response()
 }

@@ -53,7 +53,7 @@ impl Api {
         request: Request<Streaming<Bytes>>,
     ) -> Result<Response<Responses>, Status> {
         let principal = Caller::of(request.extensions()).principal();
-        let mut calls = Messages::of(request.extensions(), MAX_MESSAGE_BYTES)?;
+        let mut calls = Messages::from_extensions(request.extensions(), MAX_MESSAGE_BYTES)?;
         let Some(first) = calls.message().await? else {
             return Err(Status::invalid_argument("the stream ended before SUBSCRIBE"));
         };
@@ -77,7 +77,8 @@ impl Api {
         let sent = results.try_send((subscribed, None));
         sent.map_err(|error| Status::internal(error.to_string()))?;
         let (end_sender, end_receiver) = oneshot::channel();
-        let results = Results { queue: results, errors: QueuedErrors::of(request.extensions()) };
+        let results =
+            Results { queue: results, errors: QueuedErrors::from_extensions(request.extensions()) };
         tokio::spawn(for_same_connection(read_calls(
             calls,
             self.clone(),

@@ -110,7 +110,7 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
     let handle = context.handle.charged(charge);
     let stream_name = headers.get(STREAM_ID).map(|v| String::from_utf8_lossy(v.as_bytes()));
     if call.r#type == Some(Type::Subscribe as i32) {
-        let accepted = Encoding::accepted(&headers)?;
+        let response_encoding = Encoding::accepted(&headers)?;
         if stream_name.is_some() {
             return Err(refuse(
                 StatusCode::BAD_REQUEST,
@@ -120,14 +120,14 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
         context.may_subscribe(&call).map_err(|shortage| unavailable(&shortage))?;
         let subscription =
             handle.subscribe(call, principal).await.map_err(|gone| unavailable(&gone))?;
-        return Ok(stream(subscription, accepted));
+        return Ok(event_stream_response(subscription, response_encoding));
     }
     // Mesos checks `Accept` for RECONCILE_OPERATIONS too, although the response to that call has no body.
     if call.r#type == Some(Type::ReconcileOperations as i32) {
         Encoding::accepted(&headers)?;
     }
     let result = handle
-        .call_named(stream_name.as_deref(), principal.as_deref(), call, task_infos)
+        .call_by_stream_name(stream_name.as_deref(), principal.as_deref(), call, task_infos)
         .await
         .map_err(|gone| unavailable(&gone))?;
     match result {
@@ -169,12 +169,12 @@ fn decode(
         Encoding::Json => {
             let call = json::from_slice::<Call>(bytes).map_err(|error| parse_error(&error))?;
             let charge = budget.charge(mezzo_proto::memory_of(&call));
-            (call, Vec::new(), charge.map_err(|busy| unavailable(&busy))?)
+            (call, Vec::new(), charge.map_err(|error| unavailable(&error))?)
         }
         Encoding::Protobuf => {
             let size =
                 mezzo_proto::decoded_size::<Call>(bytes).map_err(|error| parse_error(&error))?;
-            let charge = budget.charge(size).map_err(|busy| unavailable(&busy))?;
+            let charge = budget.charge(size).map_err(|error| unavailable(&error))?;
             let (call, tasks) = decode_protobuf(bytes).map_err(|error| parse_error(&error))?;
             (call, tasks, charge)
         }
@@ -196,7 +196,7 @@ pub(super) fn decode_protobuf(bytes: &Bytes) -> Result<(Call, Vec<Bytes>), Decod
 
 /// Builds the response to SUBSCRIBE: a RecordIO stream of events, with one HTTP chunk per record, until either side
 /// closes.
-fn stream(subscription: Subscription, encoding: Encoding) -> Response {
+fn event_stream_response(subscription: Subscription, encoding: Encoding) -> Response {
     let name = subscription.name.clone();
     let records =
         EventRecords::new(subscription, |subscription| &mut subscription.events, encoding);

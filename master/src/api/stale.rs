@@ -39,7 +39,7 @@ pub(crate) async fn answer(readers: &Readers, request: Request) -> Response {
 async fn answer_or_refuse(readers: &Readers, request: Request) -> Result<Response, Response> {
     let (parts, body) = request.into_parts();
     let encoding = Encoding::of_body(&parts.headers)?;
-    let accepted = Encoding::accepted(&parts.headers)?;
+    let response_encoding = Encoding::accepted(&parts.headers)?;
     let bad_request = |message: String| refuse(StatusCode::BAD_REQUEST, message);
     let body = axum::body::to_bytes(body, BODY_BYTES_MAX).await;
     let body = body.map_err(|error| bad_request(format!("Failed to read the body: {error}")))?;
@@ -54,9 +54,9 @@ async fn answer_or_refuse(readers: &Readers, request: Request) -> Result<Respons
         )));
     };
     let caller = Caller::of(&parts.extensions);
-    let build = move |view: &_| snapshot(view, &caller, read).response(read, accepted);
-    let answer = readers.build_unconfirmed(build).await?;
-    let mut response = readers.send(answer, accepted.mime(), &parts);
+    let build = move |view: &_| snapshot(view, &caller, read).response(read, response_encoding);
+    let response_body = readers.build_unconfirmed(build).await?;
+    let mut response = readers.send(response_body, response_encoding.mime(), &parts);
     response.headers_mut().insert(STALE_HEADER, HeaderValue::from_static("true"));
     Ok(response)
 }

@@ -64,9 +64,9 @@ mod tests {
     fn refuses_the_stream_of_another_principal() {
         let names = StreamNames::default();
         let ann_stream = names.add(StreamId(7), Some("ann".to_owned()));
-        let open = names.add(StreamId(8), None);
+        let anonymous_stream = names.add(StreamId(8), None);
         assert_eq!(names.find(&ann_stream, Some("ann")), Ok(StreamId(7)));
-        assert_eq!(names.find(&open, None), Ok(StreamId(8)));
+        assert_eq!(names.find(&anonymous_stream, None), Ok(StreamId(8)));
         assert_eq!(names.find("unknown", Some("bob")), Ok(StreamId(0)));
         for other_principal in [Some("bob"), None] {
             let refused =

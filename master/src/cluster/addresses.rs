@@ -138,13 +138,16 @@ impl Masters {
         let mut committed = self.committed();
         if committed.records.get(node_id).is_none_or(|record| record.address != *address) {
             match self.shared.identity.endpoint(ServerKind::Master, address) {
-                Ok(first) => {
+                Ok(first_endpoint) => {
                     let (identity, address) = (self.shared.identity.clone(), address.clone());
                     let attempts = AtomicUsize::new(0);
                     self.shared.peers.set_with(*node_id, move || {
                         let attempt = attempts.fetch_add(1, Ordering::Relaxed);
-                        let endpoint = identity.endpoint_at(attempt, ServerKind::Master, &address);
-                        endpoint.unwrap_or_else(|_| first.clone()).connect_timeout(CONNECT_TIMEOUT)
+                        let endpoint =
+                            identity.endpoint_for_attempt(attempt, ServerKind::Master, &address);
+                        endpoint
+                            .unwrap_or_else(|_| first_endpoint.clone())
+                            .connect_timeout(CONNECT_TIMEOUT)
                     });
                     self.dialled().insert(*node_id);
                 }

@@ -11,7 +11,7 @@ use mezzo_proto::v1::master::{
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::server::LEADER;
+use crate::server::LEADER_METADATA_KEY;
 
 /// Time to keep trying; long enough for an election to finish.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -62,31 +62,33 @@ pub(crate) struct JoinOutcome {
     pub(crate) masters: Vec<(u64, String)>,
 }
 
-/// Finds the leader through `masters` and asks to join. `own_record` is this master's record; `former` is its
-/// stored identity if it has joined before.
+/// Finds the leader through `masters` and asks to join. `own_record` is this master's record; `stored` is
+/// its stored identity if it has joined before.
 pub(crate) async fn join(
     masters: &[String],
     identity: &Identity,
     own_record: &MasterRecord,
-    former: Option<&StoredIdentity>,
+    stored: Option<&StoredIdentity>,
 ) -> Result<JoinOutcome, JoinError> {
     let deadline = Instant::now() + JOIN_TIMEOUT;
-    let mut last = String::new();
+    let mut last_error = String::new();
     for round in 0.. {
         for master in masters {
             let mut address = master.clone();
             // Follow one redirect. A longer chain means that the masters disagree about the leader.
             for _ in 0..2 {
-                match try_join(round, &address, identity, own_record, former).await {
-                    Ok(joined) => return joined,
+                match try_join(round, &address, identity, own_record, stored).await {
+                    Ok(outcome) => return outcome,
                     Err(status) if is_final(&status) => {
                         let message = status.message().to_owned();
                         return Err(JoinError::Refused { master: address, message });
                     }
                     Err(status) => {
-                        last = format!("{address}: {}", status.message());
-                        let leader =
-                            status.metadata().get(LEADER).and_then(|leader| leader.to_str().ok());
+                        last_error = format!("{address}: {}", status.message());
+                        let leader = status
+                            .metadata()
+                            .get(LEADER_METADATA_KEY)
+                            .and_then(|leader| leader.to_str().ok());
                         match leader {
                             Some(leader) => address = leader.to_owned(),
                             None => break,
@@ -100,7 +102,7 @@ pub(crate) async fn join(
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
-    Err(JoinError::LeaderUnreachable { masters: masters.join(","), last })
+    Err(JoinError::LeaderUnreachable { masters: masters.join(","), last: last_error })
 }
 
 async fn try_join(
@@ -108,17 +110,17 @@ async fn try_join(
     address: &str,
     identity: &Identity,
     own_record: &MasterRecord,
-    former: Option<&StoredIdentity>,
+    stored: Option<&StoredIdentity>,
 ) -> Result<Result<JoinOutcome, JoinError>, Status> {
     let endpoint = identity
-        .endpoint_at(round, ServerKind::Master, address)
+        .endpoint_for_attempt(round, ServerKind::Master, address)
         .map_err(|error| Status::invalid_argument(error.to_string()))?;
     let channel = identity
         .connect(endpoint.connect_timeout(CONNECT_TIMEOUT))
         .await
         .map_err(|error| Status::unavailable(mezzo_telemetry::chain(&error).to_string()))?;
     let mut client = MastersClient::new(identity.wrap(channel));
-    let Some(former) = former else {
+    let Some(stored) = stored else {
         let MasterRecord { address, release, format, .. } = own_record.clone();
         let request = AddMasterRequest { address, release, format };
         let added = client.add(request).await?.into_inner();
@@ -127,16 +129,16 @@ async fn try_join(
             masters: ids_and_addresses(added.masters),
         }));
     };
-    Ok(rejoin(former, &own_record.address, client.list(ListMastersRequest {}).await?.into_inner()))
+    Ok(rejoin(stored, &own_record.address, client.list(ListMastersRequest {}).await?.into_inner()))
 }
 
 /// Checks that a returning master is still a member and that no other master uses its node id.
 fn rejoin(
-    former: &StoredIdentity,
+    stored: &StoredIdentity,
     own_address: &str,
     cluster: ListMastersResponse,
 ) -> Result<JoinOutcome, JoinError> {
-    let StoredIdentity { node_id, cluster_id } = former.clone();
+    let StoredIdentity { node_id, cluster_id } = stored.clone();
     if !cluster_id.is_empty() && cluster_id != cluster.cluster_id {
         return Err(JoinError::OtherCluster { found: cluster_id, expected: cluster.cluster_id });
     }
@@ -183,8 +185,8 @@ mod tests {
             ..ListMastersResponse::default()
         };
         let try_rejoin = |node_id, cluster_id: &str, address: &str| {
-            let former = StoredIdentity { node_id, cluster_id: cluster_id.to_owned() };
-            match rejoin(&former, address, cluster.clone()) {
+            let stored = StoredIdentity { node_id, cluster_id: cluster_id.to_owned() };
+            match rejoin(&stored, address, cluster.clone()) {
                 Ok(joined) => joined.node_id.to_string(),
                 Err(error) => error.to_string(),
             }

@@ -33,8 +33,8 @@ pub(crate) fn next_step(wanted: &BTreeSet<u64>, status: &Status) -> Option<Step>
         return None;
     }
     let is_member = |id: &u64| status.voters.contains(id) || status.learners.contains(id);
-    if let Some(&newcomer) = wanted.iter().find(|id| !is_member(id)) {
-        return Some(Step::Change(MembershipChange::AddLearner(newcomer)));
+    if let Some(&new_master) = wanted.iter().find(|id| !is_member(id)) {
+        return Some(Step::Change(MembershipChange::AddLearner(new_master)));
     }
     let unwanted = |id: &&u64| !wanted.contains(id) && **id != leader;
     if let Some(&departed) = status.learners.iter().chain(&status.voters).find(unwanted) {

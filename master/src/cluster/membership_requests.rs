@@ -48,13 +48,13 @@ impl MembershipRequests {
         &self,
         change: MembershipChange,
     ) -> Result<RejectionReceiver, ProposeError> {
-        let (token, refused) = self.begin();
-        self.shared.log.change_members(token, change).map(|()| refused)
+        let (token, rejection) = self.begin();
+        self.shared.log.change_members(token, change).map(|()| rejection)
     }
 
     pub(crate) fn hand_over(&self, node_id: u64) -> Result<RejectionReceiver, ProposeError> {
-        let (token, refused) = self.begin();
-        self.shared.log.transfer_leader(token, node_id).map(|()| refused)
+        let (token, rejection) = self.begin();
+        self.shared.log.transfer_leader(token, node_id).map(|()| rejection)
     }
 
     /// Starts a raft election in which this master is the candidate.
@@ -76,7 +76,7 @@ impl MembershipRequests {
         token >= FIRST_TOKEN
     }
 
-    pub(crate) fn refused(&self, token: u64, reason: DropReason) {
+    pub(crate) fn report_rejection(&self, token: u64, reason: DropReason) {
         if let Some(waiting) = self.waiting().remove(&token) {
             // The requester may no longer be waiting.
             waiting.send(reason).ok();
@@ -92,13 +92,13 @@ impl MembershipRequests {
 
     fn begin(&self) -> (u64, RejectionReceiver) {
         let token = self.shared.next.fetch_add(1, Ordering::Relaxed);
-        let (sender, refused) = oneshot::channel();
+        let (sender, rejection) = oneshot::channel();
         let mut waiting = self.waiting();
         if waiting.len() >= WAITING_MAX {
             waiting.clear();
         }
         waiting.insert(token, sender);
-        (token, refused)
+        (token, rejection)
     }
 
     fn waiting(&self) -> MutexGuard<'_, HashMap<u64, oneshot::Sender<DropReason>>> {

@@ -21,7 +21,7 @@ pub(crate) enum NodeIdentityError {
         "--initial-cluster={cluster} does not name this master, whose address is {own}: set \
          --hostname and --port to match an entry"
     )]
-    NotNamed { cluster: String, own: String },
+    NotListed { cluster: String, own: String },
     #[error("--initial-cluster lists {0} masters: a cluster can have at most {MASTERS_MAX}")]
     TooManyMasters(usize),
     #[error("could not join the cluster")]
@@ -73,8 +73,9 @@ impl NodeIdentity {
         };
         if !flags.join.is_empty() {
             let cluster_id = cluster_id(store);
-            let former = stored.map(|node_id| StoredIdentity { node_id, cluster_id });
-            let joined = join::join(&flags.join, identity, &node.record(), former.as_ref()).await;
+            let stored_identity = stored.map(|node_id| StoredIdentity { node_id, cluster_id });
+            let joined =
+                join::join(&flags.join, identity, &node.record(), stored_identity.as_ref()).await;
             let joined = joined.map_err(NodeIdentityError::Join)?;
             (node.node_id, node.initial_masters) = (joined.node_id, joined.masters);
             return Ok(node);
@@ -91,7 +92,7 @@ impl NodeIdentity {
             (None, None) if founders.is_empty() => 1,
             (None, None) => {
                 let cluster = flags.initial_cluster.join(",");
-                return Err(NodeIdentityError::NotNamed { cluster, own: node.address });
+                return Err(NodeIdentityError::NotListed { cluster, own: node.address });
             }
         };
         // Decide whether this master is an initial member (a founder) of the cluster. With `--initial-cluster`, it is a
@@ -119,7 +120,7 @@ impl NodeIdentity {
     }
 
     #[cfg(test)]
-    pub(crate) fn alone() -> Self {
+    pub(crate) fn single_node() -> Self {
         let bound = SocketAddr::from(([127, 0, 0, 1], 5050));
         let (address, hostname) = (bound.to_string(), bound.ip().to_string());
         let initial_masters = vec![(1, address.clone())];

@@ -24,9 +24,9 @@ pub(crate) enum ZooKeeperRegistration {
     /// `--election=raft`: raft elects the leader by itself. ZooKeeper only publishes the result: the leader's znode is
     /// made the first in sequence order, where Mesos tools look for the leader.
     Announced(Announcer),
-    /// `--election=zookeeper`: the master whose znode has the lowest sequence number starts a raft election. This
-    /// master's znode exists until `end` is dropped.
-    Competing { end: oneshot::Sender<()>, competing: JoinHandle<()> },
+    /// `--election=zookeeper`: the master whose znode has the lowest sequence number starts a raft election.
+    /// This master's znode exists until `stop` is dropped.
+    Competing { stop: oneshot::Sender<()>, task: JoinHandle<()> },
 }
 
 impl ZooKeeperRegistration {
@@ -48,17 +48,17 @@ impl ZooKeeperRegistration {
             }
             Election::Zookeeper => {
                 let contender = Contender::start(url, info, settings, ELECTION);
-                let (end, ended) = oneshot::channel();
-                let competing = tokio::spawn(compete(contender, membership.clone(), ended));
-                Self::Competing { end, competing }
+                let (stop, stopped) = oneshot::channel();
+                let task = tokio::spawn(compete(contender, membership.clone(), stopped));
+                Self::Competing { stop, task }
             }
         }
     }
 
     /// Publishes whether this master is the leader.
-    pub(crate) fn set_leading(&self, leads: bool) {
+    pub(crate) fn set_leading(&self, is_leader: bool) {
         match self {
-            Self::Announced(announcer) if leads => announcer.lead(),
+            Self::Announced(announcer) if is_leader => announcer.lead(),
             Self::Announced(announcer) => announcer.follow(),
             // With `--election=zookeeper` there is nothing to do here: the `compete` task watches raft's leadership
             // itself.
@@ -70,10 +70,10 @@ impl ZooKeeperRegistration {
     pub(crate) async fn close(self) {
         match self {
             Self::Announced(announcer) => announcer.close().await,
-            Self::Competing { end, competing } => {
-                drop(end);
+            Self::Competing { stop, task } => {
+                drop(stop);
                 // Wait until the task has removed the znode. The task returns no result.
-                let _ = competing.await;
+                let _ = task.await;
             }
         }
     }
@@ -84,23 +84,23 @@ impl ZooKeeperRegistration {
 async fn compete(
     mut contender: Contender,
     membership: MembershipRequests,
-    mut ended: oneshot::Receiver<()>,
+    mut stopped: oneshot::Receiver<()>,
 ) {
     let mut leadership = membership.leadership();
-    contender.raft(view(*leadership.borrow_and_update()));
+    contender.report_raft_view(raft_view(*leadership.borrow_and_update()));
     loop {
         // All arms are cancel-safe.
         tokio::select! {
-            _ = &mut ended => break,
+            _ = &mut stopped => break,
             changed = leadership.changed() => match changed {
-                Ok(()) => contender.raft(view(*leadership.borrow_and_update())),
+                Ok(()) => contender.report_raft_view(raft_view(*leadership.borrow_and_update())),
                 // The replicated log has stopped, so the process is about to exit.
                 Err(_) => break,
             },
-            () = contender.turn() => {
+            () = contender.wait_for_turn() => {
                 // Report the campaign to `contender` directly instead of relying on the `leadership` watch. The
                 // election may be lost so quickly that the watch never shows this master as a candidate.
-                contender.raft(RaftView::Campaigning);
+                contender.report_raft_view(RaftView::Campaigning);
                 if let Err(error) = membership.campaign() {
                     tracing::warn!(%error, "could not start a raft leader election");
                 }
@@ -110,7 +110,7 @@ async fn compete(
     contender.close().await;
 }
 
-fn view(leadership: Leadership) -> RaftView {
+fn raft_view(leadership: Leadership) -> RaftView {
     match leadership {
         Leadership { role: Role::Leader, .. } => RaftView::Leading,
         Leadership { role: Role::Candidate, .. } => RaftView::Campaigning,

@@ -101,7 +101,7 @@ pub(crate) struct Access {
 
 impl AccessFlags {
     /// Returns whether every request that changes state requires authentication.
-    pub(crate) fn is_closed(&self, identity_flags: &IdentityFlags) -> bool {
+    pub(crate) fn authenticates_all_writes(&self, identity_flags: &IdentityFlags) -> bool {
         let RequiredAuthentication { readonly: _, readwrite, frameworks, agents, masters } =
             RequiredAuthentication::from_flags(self);
         let can_authenticate = self.can_authenticate() || identity_flags.tls_ca.is_some();
@@ -161,21 +161,21 @@ impl AccessFlags {
 
     /// Returns the flags that are set, for GET_FLAGS.
     pub(crate) fn flag_values(&self) -> impl Iterator<Item = v1::Flag> {
-        let is_on = |flag: Option<bool>| flag.map(|is_on| is_on.to_string());
-        let set = [
+        let format_bool = |flag: Option<bool>| flag.map(|is_on| is_on.to_string());
+        let values = [
             ("credentials", self.credentials.as_ref().map(|path| path.display().to_string())),
             ("jwt_keys", self.jwt_keys.as_ref().map(|path| path.display().to_string())),
             ("acls", self.acls.as_ref().map(ToString::to_string)),
             ("allow_plaintext", self.allow_plaintext.then(|| "true".to_owned())),
-            ("authenticate_http_readonly", is_on(self.authenticate_http_readonly)),
-            ("authenticate_http_readwrite", is_on(self.authenticate_http_readwrite)),
-            ("authenticate_http_frameworks", is_on(self.authenticate_http_frameworks)),
-            ("authenticate_agents", is_on(self.authenticate_agents)),
+            ("authenticate_http_readonly", format_bool(self.authenticate_http_readonly)),
+            ("authenticate_http_readwrite", format_bool(self.authenticate_http_readwrite)),
+            ("authenticate_http_frameworks", format_bool(self.authenticate_http_frameworks)),
+            ("authenticate_agents", format_bool(self.authenticate_agents)),
         ];
         let flag = |(name, value): (&str, Option<String>)| {
             Some(v1::Flag { name: name.to_owned(), value: Some(value?) })
         };
-        set.into_iter().filter_map(flag)
+        values.into_iter().filter_map(flag)
     }
 }
 
@@ -293,8 +293,8 @@ mod tests {
 
     #[test]
     fn is_closed_requires_authentication_for_all_writes() {
-        let nothing = IdentityFlags::default();
-        let closed = |arguments: &[&str]| flags(arguments).is_closed(&nothing);
+        let no_identity = IdentityFlags::default();
+        let closed = |arguments: &[&str]| flags(arguments).authenticates_all_writes(&no_identity);
         assert!(!closed(&[]));
         assert!(closed(&["--credentials=f"]));
         assert!(closed(&["--credentials=f", "--authenticate-http-readonly=false"]));
@@ -305,25 +305,25 @@ mod tests {
             );
         }
         let tls = IdentityFlags { tls_ca: Some("f".into()), ..IdentityFlags::default() };
-        assert!(flags(&[]).is_closed(&tls));
-        assert!(!flags(&["--allow-plaintext"]).is_closed(&tls));
+        assert!(flags(&[]).authenticates_all_writes(&tls));
+        assert!(!flags(&["--allow-plaintext"]).authenticates_all_writes(&tls));
         let others = ["--authenticate-http-readwrite", "--authenticate-agents"];
         let others = [&others[..], &["--authenticate-frameworks", "--allow-plaintext"]].concat();
-        assert!(!flags(&others).is_closed(&tls), "masters are not authenticated");
-        assert!(flags(&["--allow-plaintext", "--credentials=f"]).is_closed(&tls));
+        assert!(!flags(&others).authenticates_all_writes(&tls), "masters are not authenticated");
+        assert!(flags(&["--allow-plaintext", "--credentials=f"]).authenticates_all_writes(&tls));
     }
 
     #[test]
     fn rejects_inconsistent_flags() {
-        let nothing = IdentityFlags::default();
-        let refused = |arguments: &[&str], has_peers| {
-            let access = flags(arguments).access(&nothing, has_peers);
+        let no_identity = IdentityFlags::default();
+        let error_for = |arguments: &[&str], has_peers| {
+            let access = flags(arguments).access(&no_identity, has_peers);
             access.map(drop).expect_err("refused").to_string()
         };
-        assert!(refused(&["--authenticate_agents"], false).contains("give --credentials"));
-        assert!(refused(&["--allow-plaintext"], false).contains("give --tls-ca"));
-        assert!(refused(&["--credentials=f"], true).contains("must authenticate to each other"));
-        assert!(refused(&["--credentials=/none"], false).contains("cannot read"));
-        assert!(flags(&["--authenticate_agents=false"]).access(&nothing, true).is_ok());
+        assert!(error_for(&["--authenticate_agents"], false).contains("give --credentials"));
+        assert!(error_for(&["--allow-plaintext"], false).contains("give --tls-ca"));
+        assert!(error_for(&["--credentials=f"], true).contains("must authenticate to each other"));
+        assert!(error_for(&["--credentials=/none"], false).contains("cannot read"));
+        assert!(flags(&["--authenticate_agents=false"]).access(&no_identity, true).is_ok());
     }
 }

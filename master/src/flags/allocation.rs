@@ -87,7 +87,7 @@ impl AllocationFlags {
             excluded_from_shares: BTreeSet::from_iter(
                 self.fair_sharing_excluded_resource_names.clone(),
             ),
-            hold_back: Some(self.hold_back).filter(|time| !time.is_zero()),
+            hold_back_after: Some(self.hold_back).filter(|time| !time.is_zero()),
             ..AllocatorConfig::default()
         }
     }
@@ -97,7 +97,7 @@ impl AllocationFlags {
         let alternatives = self.min_allocatable_resources.0.iter();
         let alternatives = alternatives.map(|minimum| minimum.to_string().replace("; ", ";"));
         let order = |order: SortOrder| format!("{order:?}").to_lowercase();
-        let all = [
+        let values = [
             ("role_sorter", order(self.role_sorter)),
             ("framework_sorter", order(self.framework_sorter)),
             (
@@ -111,7 +111,7 @@ impl AllocationFlags {
         ];
         let flag =
             |(name, value): (&str, String)| v1::Flag { name: name.to_owned(), value: Some(value) };
-        all.into_iter().map(flag).collect()
+        values.into_iter().map(flag).collect()
     }
 }
 
@@ -161,7 +161,7 @@ mod tests {
         ]);
         let config = flags.allocation.config();
         assert_eq!((config.roles, config.frameworks), (Sorter::Random, Sorter::Fair));
-        assert_eq!((config.filter_gpu_resources, config.hold_back), (false, None));
+        assert_eq!((config.filter_gpu_resources, config.hold_back_after), (false, None));
         assert_eq!(config.excluded_from_shares.len(), 2);
     }
 }

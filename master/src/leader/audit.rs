@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use mezzo_access::AuditGuard;
-use mezzo_master_core::{Decision, Effect, Input, StreamId};
+use mezzo_master_core::{AuditRecord, Effect, Input, StreamId};
 use mezzo_proto::internal::v1::MasterToAgent;
 use mezzo_proto::internal::v1::master_to_agent::Message;
 use mezzo_proto::v1::scheduler::{Call, Event};
@@ -15,8 +15,8 @@ use prost::Message as _;
 pub(crate) struct Audit {
     /// Audit records of the SUBSCRIBE calls whose outcome is not known yet, by event stream.
     subscribing: HashMap<StreamId, AuditGuard>,
-    /// Streams in `subscribing` that have closed. Their audit records are kept until `settled` is called, because the
-    /// core's pending effects may still show whether the SUBSCRIBE succeeded.
+    /// Streams in `subscribing` that have closed. Their audit records are kept until `forget_closed` is called,
+    /// because the core's pending effects may still show whether the SUBSCRIBE succeeded.
     closed: Vec<StreamId>,
 }
 
@@ -55,7 +55,7 @@ impl Audit {
 
     /// Forgets the SUBSCRIBE calls whose streams have closed. Call this only after all pending effects of the core have
     /// been passed to `effect`, because they may still show whether such a call succeeded.
-    pub(crate) fn settled(&mut self) {
+    pub(crate) fn forget_closed(&mut self) {
         for stream in self.closed.drain(..) {
             self.subscribing.remove(&stream);
         }
@@ -73,8 +73,8 @@ impl Audit {
 }
 
 /// Logs the core's decision on a framework's request.
-pub(crate) fn log_decision(decision: Decision) {
-    let Decision { principal, description, outcome } = decision;
+pub(crate) fn log_decision(decision: AuditRecord) {
+    let AuditRecord { principal, description, outcome } = decision;
     AuditGuard::for_principal(principal.as_deref(), description).log_outcome(&outcome);
 }
 
@@ -93,8 +93,8 @@ fn log_launches(message: &MasterToAgent) {
         let (id, agent) = (&task.task_id.value, &task.agent_id.value);
         let principal = framework.as_ref().and_then(|info| info.principal.as_deref());
         let principal = principal.unwrap_or("-");
-        let order = format!("LAUNCH task '{id}' on {agent}");
-        tracing::debug!(target: "mezzo::audit", principal, request = order, "request carried out");
+        let description = format!("LAUNCH task '{id}' on {agent}");
+        tracing::debug!(target: "mezzo::audit", principal, request = description, "request carried out");
     };
     match &message.message {
         Some(Message::RunTask(run)) => log_launch(&run.framework_info, &run.task_info),
@@ -118,7 +118,7 @@ mod tests {
         audit.input(&Input::Subscribe { stream, call: Box::default(), principal: None });
         audit.input(&Input::StreamClosed { stream });
         assert!(audit.subscribing.contains_key(&stream));
-        audit.settled();
+        audit.forget_closed();
         assert!(audit.subscribing.is_empty());
     }
 }

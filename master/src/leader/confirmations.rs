@@ -21,7 +21,7 @@ pub(crate) struct Confirmations {
     /// Groups of readers whose leadership confirmation has been requested, oldest first.
     rounds: VecDeque<Round>,
     next_token: u64,
-    promised: Position,
+    view_position: Position,
     committed: Position,
 }
 
@@ -31,7 +31,7 @@ struct Round {
     /// The log position that the view had reached when this group of readers was formed. The view is the copy of the
     /// cluster state that serves reads. The readers may have seen uncommitted changes up to that position, so they wait
     /// until it is committed.
-    promised: Position,
+    view_position: Position,
     confirmed: bool,
     readers: Vec<oneshot::Sender<()>>,
 }
@@ -44,8 +44,8 @@ impl Confirmations {
 
     /// Records that the view, which serves reads, now shows the changes up to log position `position`. These changes
     /// may not be committed yet.
-    pub(crate) fn promised(&mut self, position: Position) {
-        self.promised = position;
+    pub(crate) fn set_view_position(&mut self, position: Position) {
+        self.view_position = position;
     }
 
     /// Groups all new readers into one leadership confirmation (a round). Returns the token with which to request the
@@ -56,8 +56,8 @@ impl Confirmations {
         }
         self.next_token += 1;
         let readers = std::mem::take(&mut self.new_readers);
-        let (token, promised) = (self.next_token, self.promised);
-        self.rounds.push_back(Round { token, promised, confirmed: false, readers });
+        let (token, view_position) = (self.next_token, self.view_position);
+        self.rounds.push_back(Round { token, view_position, confirmed: false, readers });
         Some(token)
     }
 
@@ -76,7 +76,7 @@ impl Confirmations {
     }
 
     fn release(&mut self) {
-        let is_ready = |round: &Round| round.confirmed && round.promised <= self.committed;
+        let is_ready = |round: &Round| round.confirmed && round.view_position <= self.committed;
         while self.rounds.front().is_some_and(is_ready) {
             for reader in self.rounds.pop_front().into_iter().flat_map(|round| round.readers) {
                 // Ignore the error: the reader may have disconnected.
@@ -99,11 +99,11 @@ mod tests {
             waiting
         };
         assert_eq!(confirmations.next_round(), None);
-        confirmations.promised(Position(3));
+        confirmations.set_view_position(Position(3));
         let (mut first, mut second) =
             (add_reader(&mut confirmations), add_reader(&mut confirmations));
         assert_eq!((confirmations.next_round(), confirmations.next_round()), (Some(1), None));
-        confirmations.promised(Position(5));
+        confirmations.set_view_position(Position(5));
         let mut third = add_reader(&mut confirmations);
         assert_eq!(confirmations.next_round(), Some(2));
         confirmations.committed(Position(2));

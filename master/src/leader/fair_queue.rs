@@ -72,10 +72,10 @@ impl<C: Clone + Eq + Hash + Ord, M> FairQueue<C, M> {
     }
 
     /// Adds the time that a message took to process to the total of its caller.
-    pub(crate) fn charge(&mut self, caller: C, took: Duration) {
+    pub(crate) fn charge(&mut self, caller: C, elapsed: Duration) {
         let Some(queue) = self.callers.get_mut(&caller) else { return };
         let before = queue.used;
-        queue.used += took;
+        queue.used += elapsed;
         if !queue.messages.is_empty() {
             self.waiting.remove(&(before, caller.clone()));
             self.waiting.insert((queue.used, caller));

@@ -167,7 +167,7 @@ impl Handle {
 
     /// Carries out a call on the subscription that a `Mesos-Stream-Id` names. The caller must be the principal that
     /// opened this subscription.
-    pub(crate) async fn call_named(
+    pub(crate) async fn call_by_stream_name(
         &self,
         name: Option<&str>,
         principal: Option<&str>,

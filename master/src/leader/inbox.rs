@@ -48,7 +48,7 @@ pub(crate) struct Inbox {
     /// The caller that opened each framework stream.
     streams: HashMap<StreamId, Caller>,
     /// Sender of the message that was taken last; `None` if that was an agent.
-    last: Option<Caller>,
+    last_caller: Option<Caller>,
     backlog: LinkBacklog<Caller>,
 }
 
@@ -68,7 +68,7 @@ impl Inbox {
             waiting_bytes,
             fair_queue_len,
             streams,
-            last: None,
+            last_caller: None,
             backlog: LinkBacklog::default(),
         }
     }
@@ -85,7 +85,7 @@ impl Inbox {
             tokio::select! {
                 message = self.calls.recv() => self.enqueue(message?),
                 message = self.agents.recv() => {
-                    self.last = None;
+                    self.last_caller = None;
                     return message;
                 }
                 () = self.backlog.relieved() => {}
@@ -106,9 +106,9 @@ impl Inbox {
     }
 
     /// Adds the processing time of the last message to its sender's total in the fair queue.
-    pub(crate) fn charge(&mut self, took: Duration) {
-        if let Some(caller) = self.last.take() {
-            self.fair_queue.charge(caller, took);
+    pub(crate) fn charge(&mut self, elapsed: Duration) {
+        if let Some(caller) = self.last_caller.take() {
+            self.fair_queue.charge(caller, elapsed);
         }
     }
 
@@ -116,7 +116,7 @@ impl Inbox {
     /// see [`LinkBacklog`].
     pub(crate) fn count_unsent(&mut self, link: LinkId, bytes: usize) -> Option<Unsent> {
         // Never pause `Others`: unrelated clients share that queue.
-        let caller = self.last.as_ref().filter(|caller| **caller != Caller::Others)?;
+        let caller = self.last_caller.as_ref().filter(|caller| **caller != Caller::Others)?;
         Some(self.backlog.add(caller, link, bytes))
     }
 
@@ -130,7 +130,7 @@ impl Inbox {
 
     fn next_agent_message(&mut self) -> Option<Message> {
         let message = self.agents.try_recv().ok()?;
-        self.last = None;
+        self.last_caller = None;
         Some(message)
     }
 
@@ -144,7 +144,7 @@ impl Inbox {
                 self.waiting_bytes.remove(&caller);
             }
         }
-        self.last = Some(caller);
+        self.last_caller = Some(caller);
         Some(message)
     }
 

@@ -87,7 +87,7 @@ impl Leadership {
         let (handle, inbox) = Handle::new();
         metrics::register_queues(&metrics, handle.queues());
         let meters = Meters::new(&metrics);
-        metrics::register_port(&metrics, shared.limiter.clone());
+        metrics::register_connections(&metrics, shared.limiter.clone());
         let flag_values = Arc::new(flags.flag_values());
         let elected_time = clock.now().unix_secs_f64();
         let (masters, versions_handle) = (replica.masters().clone(), handle.clone());

@@ -47,7 +47,7 @@ struct QueuedCommand {
     bytes: usize,
     /// The position (sequence number) of the last command that is completely in the log once this command is appended.
     /// If a large command was split, only its last part has that command's position.
-    completes: Position,
+    last_position: Position,
 }
 
 /// Commands that wait to become entries, oldest first.
@@ -94,16 +94,16 @@ impl Entries {
                 Ok(())
             }
             None => {
-                let nothing = Kind::ForgetTasks(ForgetTasks::default());
-                self.add(Command { command: Some(nothing) }, 0, position);
+                let empty_command = Kind::ForgetTasks(ForgetTasks::default());
+                self.add(Command { command: Some(empty_command) }, 0, position);
                 Err(TooLarge { bytes })
             }
         }
     }
 
-    fn add(&mut self, command: Command, bytes: usize, completes: Position) {
+    fn add(&mut self, command: Command, bytes: usize, last_position: Position) {
         self.bytes += bytes;
-        self.waiting.push_back(QueuedCommand { command, bytes, completes });
+        self.waiting.push_back(QueuedCommand { command, bytes, last_position });
     }
 
     /// Builds the next log entry from the oldest waiting commands. Returns the entry, the position up to which all
@@ -114,7 +114,7 @@ impl Entries {
     /// whole record, and one call can cause thousands of changes.
     pub(crate) fn next(&mut self) -> Option<(CommandBatch, Position, usize)> {
         let mut bytes = 0;
-        let mut completes = None;
+        let mut last_position = None;
         let mut commands = Vec::with_capacity(self.waiting.len());
         // For each agent: the index in `commands` and the size of the latest command that writes the agent's record.
         let mut agents = HashMap::<String, (usize, usize)>::new();
@@ -122,8 +122,8 @@ impl Entries {
             let agent = written_agent_id(&next.command);
             let replaced = agent.and_then(|id| agents.get(id)).copied();
             let added_bytes = next.bytes + FRAME_BYTES;
-            let rest = bytes - replaced.map_or(0, |(_, bytes)| bytes);
-            if completes.is_some() && rest + added_bytes > ENTRY_BYTES {
+            let kept_bytes = bytes - replaced.map_or(0, |(_, bytes)| bytes);
+            if last_position.is_some() && kept_bytes + added_bytes > ENTRY_BYTES {
                 break;
             }
             if let Some((index, _)) = replaced {
@@ -133,13 +133,13 @@ impl Entries {
                 agents.insert(id.to_owned(), (commands.len(), added_bytes));
             }
             let Some(next) = self.waiting.pop_front() else { break };
-            bytes = rest + added_bytes;
+            bytes = kept_bytes + added_bytes;
             self.bytes -= next.bytes;
-            completes = Some(next.completes);
+            last_position = Some(next.last_position);
             commands.push(Some(next.command));
         }
         let commands = commands.into_iter().flatten().collect();
-        completes.map(|completes| (CommandBatch { commands }, completes, bytes))
+        last_position.map(|last_position| (CommandBatch { commands }, last_position, bytes))
     }
 }
 

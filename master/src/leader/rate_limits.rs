@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn explains_invalid_limits() {
-        for (text, part) in [
+        for (text, expected) in [
             ("{", "invalid JSON for rate limits: EOF"),
             (r#"{"limits":[{"qps":1}]}"#, "missing field `principal`"),
             (r#"{"limits":[{"principal":"p","qsp":1}]}"#, "unknown field `qsp`"),
@@ -122,7 +122,7 @@ mod tests {
             ("file:///nowhere", "cannot read the file '/nowhere'"),
         ] {
             let error = rate_limits(text).expect_err(text);
-            assert!(error.contains(part), "{error} lacks {part}");
+            assert!(error.contains(expected), "{error} lacks {expected}");
         }
     }
 

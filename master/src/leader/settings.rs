@@ -60,7 +60,7 @@ impl OperatorSettings {
         let visible = state.quotas.values();
         let visible = visible.filter(|quota| caller.may(Action::GetQuotas, Some(&quota.role)));
         let configs: Vec<QuotaConfig> = visible.cloned().collect();
-        QuotaStatus { infos: configs.iter().map(old_form).collect(), configs }
+        QuotaStatus { infos: configs.iter().map(legacy_quota_info).collect(), configs }
     }
 
     /// GET_MAINTENANCE_SCHEDULE: empty if the caller lacks the permission, as in Mesos.
@@ -80,7 +80,7 @@ impl OperatorSettings {
     }
 }
 
-fn old_form(config: &QuotaConfig) -> QuotaInfo {
+fn legacy_quota_info(config: &QuotaConfig) -> QuotaInfo {
     let guarantee = config.guarantees.iter().map(|(name, scalar)| v1::Resource {
         name: name.clone(),
         r#type: v1::value::Type::Scalar as i32,

@@ -65,12 +65,12 @@ fn disconnects_frameworks_with_largest_backlog_first() {
         let event = Event { message: Some(message), ..Event::default() };
         leader.deliver_event(stream, Box::new(event));
     };
-    let modest = StreamId(0);
-    deliver(modest, data.slice(..1000));
+    let small_stream = StreamId(0);
+    deliver(small_stream, data.slice(..1000));
     for stream in 1..=400 {
         deliver(StreamId(stream), data.clone());
     }
-    assert!(leader.streams.contains_key(&modest));
+    assert!(leader.streams.contains_key(&small_stream));
     let waiting = leader.streams.values().map(|events| events.waiting().bytes).sum::<usize>();
     // The total size of the queued events is checked only after every 16 MiB, so it can exceed the limit of 256 MiB by
     // that much.

@@ -15,7 +15,7 @@ use mezzo_types::{AgentId, Conversion, ConversionError, FrameworkId, Now, Quanti
 pub(crate) struct TimedAllocator {
     inner: HierarchicalAllocator,
     runs: Counter,
-    run: Timer,
+    run_timer: Timer,
     latency: Timer,
 }
 
@@ -24,7 +24,7 @@ impl TimedAllocator {
         Self {
             inner,
             runs: metrics.counter("allocator/mesos/allocation_runs"),
-            run: metrics.timer("allocator/mesos/allocation_run_ms"),
+            run_timer: metrics.timer("allocator/mesos/allocation_run_ms"),
             latency: metrics.timer("allocator/mesos/allocation_run_latency_ms"),
         }
     }
@@ -32,11 +32,13 @@ impl TimedAllocator {
 
 impl Allocator for TimedAllocator {
     fn allocate(&mut self, now: Now) -> Vec<Allocation> {
-        if let Some(late) = self.inner.poll_timeout().and_then(|due| now.mono_ns.checked_sub(due)) {
-            self.latency.observe(Duration::from_nanos(late));
+        if let Some(delay_ns) =
+            self.inner.poll_timeout().and_then(|due| now.mono_ns.checked_sub(due))
+        {
+            self.latency.observe(Duration::from_nanos(delay_ns));
         }
         self.runs.inc();
-        let _timing = self.run.start();
+        let _timing = self.run_timer.start();
         self.inner.allocate(now)
     }
 
@@ -137,9 +139,9 @@ impl Allocator for TimedAllocator {
         framework: &FrameworkId,
         agent: &AgentId,
         resources: &Resources,
-        refuse: Option<Duration>,
+        refuse_for: Option<Duration>,
     ) {
-        self.inner.recover(now, framework, agent, resources, refuse);
+        self.inner.recover(now, framework, agent, resources, refuse_for);
     }
 
     fn convert_allocated(

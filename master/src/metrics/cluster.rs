@@ -84,11 +84,11 @@ fn read_resources(totals: &Totals, readings: &mut Readings) {
     }
     for name in ALLOCATOR_RESOURCES {
         let sum = |parts: &[&Quantities]| parts.iter().map(|amounts| amount(amounts, name)).sum();
-        let taken =
+        let offered_or_used =
             [&used.non_revocable, &used.revocable, &offered.non_revocable, &offered.revocable];
         let prefix = format!("allocator/mesos/resources/{name}");
         readings.gauge(format!("{prefix}/total"), sum(&[&total.non_revocable, &total.revocable]));
-        readings.gauge(format!("{prefix}/offered_or_allocated"), sum(&taken));
+        readings.gauge(format!("{prefix}/offered_or_allocated"), sum(&offered_or_used));
     }
 }
 
@@ -142,8 +142,8 @@ fn read_framework(
     counts: Option<&FrameworkCounts>,
     readings: &mut Readings,
 ) {
-    let none = FrameworkCounts::default();
-    let counts = counts.unwrap_or(&none);
+    let zero_counts = FrameworkCounts::default();
+    let counts = counts.unwrap_or(&zero_counts);
     let prefix = format!("master/frameworks/{}/{}", encode(&framework.name), framework.id);
     readings.gauge(format!("{prefix}/subscribed"), f64::from(u8::from(framework.subscribed)));
     readings.gauge(format!("{prefix}/shares/dominant"), share);

@@ -66,11 +66,11 @@ pub(super) fn role(role: &RoleFigures, share: f64, families: &mut Families) {
     let Some(quota) = &role.quota else { return };
     for resource in ALLOCATOR_RESOURCES {
         let labels = labels.with([("resource", resource)]);
-        let set = [
+        let quota_amounts = [
             ("allocator_quota_guarantee", quota.guarantees.get(resource)),
             ("allocator_quota_limit", quota.limits.get(resource)),
         ];
-        for (family, amount) in set {
+        for (family, amount) in quota_amounts {
             if let Some(amount) = amount {
                 families.gauge(family, &labels, amount.value);
             }

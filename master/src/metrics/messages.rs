@@ -106,20 +106,20 @@ fn read_endings(statistics: &Statistics, readings: &mut Readings) {
             continue;
         };
         let parts = [state.as_str_name(), source.as_str_name(), reason.as_str_name()];
-        let [state, source, reason] = parts.map(old_name);
+        let [state, source, reason] = parts.map(pre_v1_name);
         readings.counter(format!("master/{state}/{source}/{reason}"), count.get());
     }
 }
 
 /// Converts a name to the pre-v1 spelling of Mesos metrics, which says "slave" for "agent".
-fn old_name(name: &str) -> String {
+fn pre_v1_name(name: &str) -> String {
     name.to_lowercase().replace("_agent", "_slave")
 }
 
 /// Reports the number of offer operations in each state. As in Mesos, these metrics are gauges, because they can
 /// decrease: for example, when an operation is removed before it reaches a terminal state.
 fn read_operations(statistics: &Statistics, readings: &mut Readings) {
-    let mut all = [0; OPERATION_STATES.len()];
+    let mut totals = [0; OPERATION_STATES.len()];
     for number in (1..).take(OPERATION_TYPES - 1) {
         let Ok(kind) = OperationType::try_from(number) else { continue };
         // Skip launch operations, which the task metrics already count.
@@ -133,11 +133,11 @@ fn read_operations(statistics: &Statistics, readings: &mut Readings) {
         });
         let name = kind.as_str_name().to_lowercase();
         read_states(&format!("master/operations/{name}"), &by_state, readings);
-        for (sum, count) in all.iter_mut().zip(by_state) {
+        for (sum, count) in totals.iter_mut().zip(by_state) {
             *sum += count;
         }
     }
-    read_states("master/operations", &all, readings);
+    read_states("master/operations", &totals, readings);
 }
 
 fn read_states(prefix: &str, counts: &[i64; OPERATION_STATES.len()], readings: &mut Readings) {

@@ -36,7 +36,7 @@ impl Meters {
 
 /// Registers the metric that reports the registry's size in bytes.
 pub(crate) fn register_registry(metrics: &Metrics, store: RegistryStore) {
-    let size = Size { store, state: Arc::default() };
+    let size = SizeCache { store, state: Arc::default() };
     metrics.source(move |readings| {
         if let Some(bytes) = size.cached() {
             readings.gauge("registrar/registry_size_bytes", bytes as f64);
@@ -61,7 +61,7 @@ pub(crate) fn register_log(metrics: &Metrics, membership: &MembershipRequests) {
 }
 
 #[derive(Debug, Clone)]
-struct Size {
+struct SizeCache {
     store: RegistryStore,
     state: Arc<Mutex<SizeState>>,
 }
@@ -70,21 +70,22 @@ struct Size {
 struct SizeState {
     bytes: Option<u64>,
     /// Time at which the latest measurement of the registry's size started.
-    since: Option<Instant>,
-    reading: bool,
+    measured_at: Option<Instant>,
+    is_measuring: bool,
 }
 
-impl Size {
+impl SizeCache {
     /// Returns the cached size of the registry. If that value is stale, starts a new measurement in the background.
     fn cached(&self) -> Option<u64> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let stale = state.since.is_none_or(|since| since.elapsed() >= SIZE_CACHE_TTL);
+        let stale =
+            state.measured_at.is_none_or(|measured_at| measured_at.elapsed() >= SIZE_CACHE_TTL);
         if stale
-            && !state.reading
+            && !state.is_measuring
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            state.since = Some(Instant::now());
-            state.reading = true;
+            state.measured_at = Some(Instant::now());
+            state.is_measuring = true;
             let this = self.clone();
             runtime.spawn_blocking(move || this.refresh());
         }
@@ -92,10 +93,10 @@ impl Size {
     }
 
     fn refresh(&self) {
-        let found = self.store.size();
+        let result = self.store.size();
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        state.reading = false;
-        match found {
+        state.is_measuring = false;
+        match result {
             Ok(bytes) => state.bytes = Some(bytes),
             Err(error) => {
                 // The measurement failed, so omit the registry size from the metrics instead of reporting an old value.

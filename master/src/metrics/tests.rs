@@ -97,7 +97,7 @@ impl Rig {
 }
 
 /// Metrics that mesos_exporter and Mesos dashboards read. A missing metric breaks a collector of the exporter.
-const WANTED: &str = "
+const REQUIRED_METRICS: &str = "
     master/{cpus,mem,disk,gpus}_{total,used,percent}
     master/{cpus,mem,disk,gpus}_revocable_{total,used,percent}
     master/elected master/uptime_secs
@@ -146,9 +146,10 @@ fn exports_all_metrics_that_mesos_tools_read() {
     rig.add_agent_and_framework("any", "cpus:1;mem:64");
     rig.meters.store.observe(Duration::from_millis(2));
     let snapshot = rig.snapshot();
-    let wanted: Vec<String> = WANTED.split_whitespace().flat_map(expand).collect();
-    assert!(wanted.len() > 150, "{}", wanted.len());
-    let absent: Vec<&String> = wanted.iter().filter(|name| !snapshot.contains_key(*name)).collect();
+    let required: Vec<String> = REQUIRED_METRICS.split_whitespace().flat_map(expand).collect();
+    assert!(required.len() > 150, "{}", required.len());
+    let absent: Vec<&String> =
+        required.iter().filter(|name| !snapshot.contains_key(*name)).collect();
     assert!(absent.is_empty(), "{absent:?}");
 }
 

@@ -23,13 +23,13 @@ const FORMAT: u32 = 1;
 /// Maximum length of the header line.
 const HEADER_BYTES_MAX: u64 = 64 << 10;
 
-const END: u8 = 0xff;
+const END_MARKER: u8 = 0xff;
 
 /// Reason why a backup could not be written.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     #[error("could not read the master's store")]
-    Stored(#[source] SalvageError),
+    ReadStore(#[source] SalvageError),
     #[error("cannot back up, because the master's records are damaged: {fault}")]
     Damaged { fault: String },
     #[error("could not read the registry for the backup")]
@@ -50,7 +50,7 @@ pub enum BackupFileError {
         source: io::Error,
     },
     #[error("{path} is not a backup; use a file written by `mezzo log backup`")]
-    NoBackup { path: PathBuf },
+    NotABackup { path: PathBuf },
     #[error(
         "{path} has format {found}, written by a newer Mezzo; this version reads formats up to {FORMAT}: use \
          the newer binary"
@@ -86,11 +86,11 @@ pub struct Backup {
 /// # Errors
 /// See [`BackupError`]. Partial output must be discarded.
 pub fn back_up(work_dir: &Path, out: &mut dyn Write) -> Result<BackupHeader, BackupError> {
-    let stored = StoreContents::read(work_dir).map_err(BackupError::Stored)?;
-    if let Some(fault) = stored.faults().into_iter().next() {
+    let contents = StoreContents::read(work_dir).map_err(BackupError::ReadStore)?;
+    if let Some(fault) = contents.faults().into_iter().next() {
         return Err(BackupError::Damaged { fault });
     }
-    let StoreContents { registry, applied, log, records, .. } = &stored;
+    let StoreContents { registry, applied, log, records, .. } = &contents;
     let header = header(registry.counters.cluster_id.clone(), *applied, log.term)?;
     let mut writer = Writer::begin(out, &header)?;
     for family in REGISTRY {
@@ -108,13 +108,13 @@ pub(crate) fn back_up_running(
     term: u64,
     out: &mut dyn Write,
 ) -> Result<(), BackupError> {
-    let view = store.snapshot();
-    let applied = view.get(META, APPLIED_KEY).map_err(BackupError::Read)?.unwrap_or_default();
+    let snapshot = store.snapshot();
+    let applied = snapshot.get(META, APPLIED_KEY).map_err(BackupError::Read)?.unwrap_or_default();
     let applied = applied.as_slice().try_into().map_or(0, u64::from_be_bytes);
     let header = header(cluster_id(store), applied, term)?;
     let mut writer = Writer::begin(out, &header)?;
     for family in REGISTRY {
-        for record in view.scan(family, b"") {
+        for record in snapshot.scan(family, b"") {
             let (key, value) = record.map_err(BackupError::Read)?;
             writer.add(family, &key, &value)?;
         }
@@ -163,7 +163,7 @@ impl<'a> Writer<'a> {
     }
 
     fn end(mut self) -> Result<(), BackupError> {
-        self.put(&[END])?;
+        self.put(&[END_MARKER])?;
         self.put(&self.records.to_be_bytes())?;
         let digest = self.digest.finalize();
         self.out.write_all(&digest).and_then(|()| self.out.flush()).map_err(BackupError::Write)
@@ -197,7 +197,7 @@ impl Backup {
         let mut count = 0_u64;
         loop {
             let [family_index] = reader.array()?;
-            if family_index == END {
+            if family_index == END_MARKER {
                 break;
             }
             let key_length = u32::from_be_bytes(reader.array()?);
@@ -233,23 +233,23 @@ impl Reader<'_> {
     fn header(&mut self) -> Result<BackupHeader, BackupFileError> {
         let mut line = Vec::new();
         let limited = &mut (&mut self.input).take(HEADER_BYTES_MAX);
-        limited.read_until(b'\n', &mut line).map_err(|source| self.unreadable(source))?;
+        limited.read_until(b'\n', &mut line).map_err(|source| self.read_error(source))?;
         self.digest.update(&line);
-        let no_backup = || BackupFileError::NoBackup { path: self.path.to_owned() };
-        let json: serde_json::Value = serde_json::from_slice(&line).map_err(|_| no_backup())?;
+        let not_a_backup = || BackupFileError::NotABackup { path: self.path.to_owned() };
+        let json: serde_json::Value = serde_json::from_slice(&line).map_err(|_| not_a_backup())?;
         let format = json.get("mezzo_backup").and_then(serde_json::Value::as_u64);
         match format.and_then(|format| u32::try_from(format).ok()) {
-            None => Err(no_backup()),
+            None => Err(not_a_backup()),
             Some(found) if found > FORMAT => {
                 Err(BackupFileError::Newer { path: self.path.to_owned(), found })
             }
-            Some(_) => serde_json::from_value(json).map_err(|_| no_backup()),
+            Some(_) => serde_json::from_value(json).map_err(|_| not_a_backup()),
         }
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], BackupFileError> {
         let mut bytes = [0; N];
-        self.input.read_exact(&mut bytes).map_err(|source| self.unreadable(source))?;
+        self.input.read_exact(&mut bytes).map_err(|source| self.read_error(source))?;
         self.digest.update(bytes);
         Ok(bytes)
     }
@@ -258,7 +258,7 @@ impl Reader<'_> {
     fn bytes(&mut self, length: u32) -> Result<Vec<u8>, BackupFileError> {
         let mut bytes = Vec::new();
         let limited = &mut (&mut self.input).take(u64::from(length));
-        limited.read_to_end(&mut bytes).map_err(|source| self.unreadable(source))?;
+        limited.read_to_end(&mut bytes).map_err(|source| self.read_error(source))?;
         if bytes.len() < length as usize {
             return Err(self.damaged("the file ends too early"));
         }
@@ -266,7 +266,7 @@ impl Reader<'_> {
         Ok(bytes)
     }
 
-    fn unreadable(&self, source: io::Error) -> BackupFileError {
+    fn read_error(&self, source: io::Error) -> BackupFileError {
         if source.kind() == io::ErrorKind::UnexpectedEof {
             return self.damaged("the file ends too early");
         }

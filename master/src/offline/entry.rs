@@ -21,7 +21,7 @@ pub struct EntryLine {
 }
 
 impl EntryLine {
-    pub(crate) fn of(entry: &RetainedEntry, applied: u64) -> Self {
+    pub(crate) fn of(entry: &RetainedEntry, applied_index: u64) -> Self {
         let what = match &entry.content {
             Content::Payload(payload) => match commands(payload) {
                 Ok(commands) => commands.join("; "),
@@ -37,7 +37,7 @@ impl EntryLine {
             Content::Group(id) => format!("the raft group gets the id {id}"),
             Content::Empty => "a new leader begins its term".to_owned(),
         };
-        Self { index: entry.index, term: entry.term, applied: entry.index <= applied, what }
+        Self { index: entry.index, term: entry.term, applied: entry.index <= applied_index, what }
     }
 }
 
@@ -64,9 +64,9 @@ fn describe(kind: &Kind) -> String {
                 agent_record::State::Unreachable => "unreachable",
                 agent_record::State::Gone => "gone",
             });
-            list("put agent", id.map(|id| format!("{} ({state})", id.value)))
+            format_ids("put agent", id.map(|id| format!("{} ({state})", id.value)))
         }
-        Kind::RemoveAgent(remove) => list("remove agent", [&remove.agent_id]),
+        Kind::RemoveAgent(remove) => format_ids("remove agent", [&remove.agent_id]),
         Kind::PutFramework(put) => {
             let framework = put.framework.as_ref();
             let id = framework.and_then(|framework| framework.info.as_ref()?.id.as_ref());
@@ -74,17 +74,17 @@ fn describe(kind: &Kind) -> String {
                 framework_record::State::Active => "active",
                 framework_record::State::Completed => "completed",
             });
-            list("put framework", id.map(|id| format!("{} ({state})", id.value)))
+            format_ids("put framework", id.map(|id| format!("{} ({state})", id.value)))
         }
-        Kind::RemoveFramework(remove) => list("remove framework", [&remove.framework_id]),
-        Kind::PlaceTasks(place) => list(
+        Kind::RemoveFramework(remove) => format_ids("remove framework", [&remove.framework_id]),
+        Kind::PlaceTasks(place) => format_ids(
             "place tasks",
             place
                 .placements
                 .iter()
                 .map(|p| format!("{}/{} on {}", p.framework_id, p.task_id, p.agent_id)),
         ),
-        Kind::ForgetTasks(forget) => list(
+        Kind::ForgetTasks(forget) => format_ids(
             "forget tasks",
             forget.tasks.iter().map(|task| format!("{}/{}", task.framework_id, task.task_id)),
         ),
@@ -98,34 +98,36 @@ fn describe(kind: &Kind) -> String {
                 counters.next_master
             )
         }
-        Kind::PutOperations(put) => list(
+        Kind::PutOperations(put) => format_ids(
             "put operations",
             put.operations.iter().map(|o| format!("{} on {}", hex(&o.operation_uuid), o.agent_id)),
         ),
         Kind::ForgetOperations(forget) => {
-            list("forget operations", forget.operation_uuids.iter().map(|uuid| hex(uuid)))
+            format_ids("forget operations", forget.operation_uuids.iter().map(|uuid| hex(uuid)))
         }
-        Kind::PutWeights(put) => list(
+        Kind::PutWeights(put) => format_ids(
             "put weights",
             put.weights
                 .iter()
                 .map(|w| format!("{}={}", w.role.as_deref().unwrap_or("*"), w.weight)),
         ),
-        Kind::PutQuotas(put) => list("put quotas", put.quotas.iter().map(|quota| &quota.role)),
+        Kind::PutQuotas(put) => {
+            format_ids("put quotas", put.quotas.iter().map(|quota| &quota.role))
+        }
         Kind::PutMaintenance(put) => {
             let windows = put.schedule.as_ref().map_or(0, |schedule| schedule.windows.len());
             format!("put maintenance: {windows} windows, {} machines not up", put.machines.len())
         }
-        Kind::PutMasters(put) => list(
+        Kind::PutMasters(put) => format_ids(
             "put masters",
             put.masters.iter().map(|master| format!("{} at {}", master.node_id, master.address)),
         ),
-        Kind::RemoveMaster(remove) => list("remove master", [remove.node_id]),
+        Kind::RemoveMaster(remove) => format_ids("remove master", [remove.node_id]),
         Kind::PutFormat(put) => format!("put format {}", put.format),
     }
 }
 
-fn list<T: ToString>(name: &str, ids: impl IntoIterator<Item = T>) -> String {
+fn format_ids<T: ToString>(name: &str, ids: impl IntoIterator<Item = T>) -> String {
     let mut ids = ids.into_iter();
     let listed: Vec<String> = ids.by_ref().take(IDS_MAX).map(|id| id.to_string()).collect();
     let rest = match ids.count() {

@@ -13,7 +13,7 @@ const MASTERS_SKIPPED: u64 = 10;
 
 /// Minimum distance between a new id or term and the highest known id or term. New numbers normally come from the
 /// clock; this distance applies if the clock gives a lower number.
-const SKIPPED: u64 = 1000;
+const MIN_GAP: u64 = 1000;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FreshIds {
@@ -26,15 +26,15 @@ impl FreshIds {
         Self { unix_s }
     }
 
-    /// Returns a raft term that is higher than `known`, and higher than any term that the cluster may have used.
-    pub(crate) fn term(self, known: u64) -> u64 {
-        self.unix_s.max(known + SKIPPED)
+    /// Returns a raft term that is higher than `known_term`, and than any term that the cluster may have used.
+    pub(crate) fn term(self, known_term: u64) -> u64 {
+        self.unix_s.max(known_term + MIN_GAP)
     }
 
     /// Advances the counters for agent, framework and master ids beyond every id that the cluster may have issued.
     pub(crate) fn skip(self, counters: &mut Counters) {
         for next in [&mut counters.next_agent, &mut counters.next_framework] {
-            *next = (self.unix_s * 1000).max(*next + SKIPPED);
+            *next = (self.unix_s * 1000).max(*next + MIN_GAP);
         }
         counters.next_master += MASTERS_SKIPPED;
     }

@@ -8,7 +8,7 @@ use mezzo_store::FamilyContents;
 use prost::Message;
 
 /// Node id to assume if the store does not record one. The first master of a cluster has this id.
-const FIRST: u64 = 1;
+const FIRST_NODE_ID: u64 = 1;
 
 /// A stopped master and its peers.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub(crate) struct StoredMembership {
     /// This master's address, if known.
     pub(crate) address: Option<String>,
     /// Node ids of the peers, with their addresses if known.
-    pub(crate) others: Vec<(u64, Option<String>)>,
+    pub(crate) peers: Vec<(u64, Option<String>)>,
 }
 
 impl StoredMembership {
@@ -31,26 +31,26 @@ impl StoredMembership {
             let master = masters.iter().find(|master| master.node_id == node_id);
             master.map(|master| master.address.clone())
         };
-        let node_id = log.node_id.unwrap_or(FIRST);
+        let node_id = log.node_id.unwrap_or(FIRST_NODE_ID);
         let mut members: Vec<u64> = log.voters.iter().chain(&log.learners).copied().collect();
         if members.is_empty() {
             // The raft configuration is lost, so fall back to the registry.
             members = masters.iter().map(|master| master.node_id).collect();
         }
         members.retain(|member| *member != node_id);
-        let others = members.into_iter().map(|member| (member, address(member))).collect();
-        Self { node_id, address: address(node_id), others }
+        let peers = members.into_iter().map(|member| (member, address(member))).collect();
+        Self { node_id, address: address(node_id), peers }
     }
 
     pub(crate) fn is_alone(&self) -> bool {
-        self.others.is_empty()
+        self.peers.is_empty()
     }
 
     /// Formats the peers' addresses for `mezzo master join`.
     fn addresses(&self) -> String {
-        let known: Vec<&str> =
-            self.others.iter().filter_map(|(_, address)| address.as_deref()).collect();
-        if known.is_empty() { "HOST:PORT".to_owned() } else { known.join(",") }
+        let addresses: Vec<&str> =
+            self.peers.iter().filter_map(|(_, address)| address.as_deref()).collect();
+        if addresses.is_empty() { "HOST:PORT".to_owned() } else { addresses.join(",") }
     }
 
     /// Returns advice on how to recover if this master's store is damaged.
@@ -97,13 +97,13 @@ mod tests {
     fn advises_rejoin_with_peers_and_repair_without() {
         let masters = records(&[(1, "a:1"), (2, "b:1"), (4, "d:1")]);
         let log = Inspection { node_id: Some(2), voters: vec![1, 2, 3], ..Inspection::default() };
-        let group = StoredMembership::of(&log, &masters);
-        assert_eq!(group.others, [(1, Some("a:1".to_owned())), (3, None)]);
-        let remedy = group.remedy(Path::new("/w"));
+        let membership = StoredMembership::of(&log, &masters);
+        assert_eq!(membership.peers, [(1, Some("a:1".to_owned())), (3, None)]);
+        let remedy = membership.remedy(Path::new("/w"));
         assert!(remedy.contains("`mezzo master join a:1 --work-dir /w`"), "{remedy}");
         // If the log has no raft configuration, the list of masters is taken from the registry.
         let log = Inspection { voters: Vec::new(), ..log };
-        assert_eq!(StoredMembership::of(&log, &masters).others.len(), 2);
+        assert_eq!(StoredMembership::of(&log, &masters).peers.len(), 2);
         let log = Inspection { voters: vec![2], ..log };
         let alone = StoredMembership::of(&log, &masters);
         assert!(alone.is_alone() && alone.address.as_deref() == Some("b:1"));

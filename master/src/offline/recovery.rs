@@ -43,9 +43,9 @@ pub enum RecoveryError {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recovery {
     work_dir: PathBuf,
-    group: StoredMembership,
+    membership: StoredMembership,
     /// Index and term of this master's last log entry.
-    last: (u64, u64),
+    last_entry: (u64, u64),
     report: RepairReport,
 }
 
@@ -64,9 +64,9 @@ pub fn recover_from_minority(
     work_dir: &Path,
     accept_loss: bool,
 ) -> Result<Recovery, RecoveryError> {
-    let RepairedStore { dir, mut salvage, mut report, group } =
+    let RepairedStore { dir, mut salvage, mut report, membership } =
         RepairedStore::read(work_dir).map_err(RecoveryError::Store)?;
-    if group.is_alone() {
+    if membership.is_alone() {
         return Err(RecoveryError::Alone(work_dir.to_owned()));
     }
     let [state, entries] =
@@ -77,7 +77,7 @@ pub fn recover_from_minority(
     if applied.is_none() && log.entries.is_empty() {
         return Err(RecoveryError::NoData);
     }
-    let last = (log.last(), log.term_of(log.last()).unwrap_or_default());
+    let last_entry = (log.last(), log.term_of(log.last()).unwrap_or_default());
     let counters = meta.get(COUNTERS_KEY).map(|value| Counters::decode(value.as_slice()));
     let Some(Ok(mut counters)) = counters else { return Err(RecoveryError::NoClusterId) };
     if accept_loss {
@@ -85,9 +85,9 @@ pub fn recover_from_minority(
         fresh_ids.skip(&mut counters);
         meta.insert(COUNTERS_KEY.to_vec(), counters.encode_to_vec());
         let mut state = state;
-        force_new_group(&mut state, &entries, group.node_id, fresh_ids.term(log.term));
+        force_new_group(&mut state, &entries, membership.node_id, fresh_ids.term(log.term));
         if let Some(masters) = salvage.family(MASTERS) {
-            masters.retain(|key, _| *key == group.node_id.to_be_bytes());
+            masters.retain(|key, _| *key == membership.node_id.to_be_bytes());
         }
         let families = FAMILIES.into_iter().zip([state, entries]).chain([(META, meta)]);
         for (family, records) in families {
@@ -95,19 +95,19 @@ pub fn recover_from_minority(
                 *contents = records;
             }
         }
-        let kept = salvage.replace_and_keep(&dir, &layout(), "of-the-old-group");
-        report.replaced = Some(kept.map_err(RecoveryError::Store)?);
+        let old_store_path = salvage.replace_and_keep(&dir, &layout(), "of-the-old-group");
+        report.replaced = Some(old_store_path.map_err(RecoveryError::Store)?);
     }
-    Ok(Recovery { work_dir: work_dir.to_owned(), group, last, report })
+    Ok(Recovery { work_dir: work_dir.to_owned(), membership, last_entry, report })
 }
 
 impl fmt::Display for Recovery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { work_dir, group, last: (index, term), report } = self;
-        let this_master = describe_master(&(group.node_id, group.address.clone()));
-        let others: Vec<String> = group.others.iter().map(describe_master).collect();
+        let Self { work_dir, membership, last_entry: (index, term), report } = self;
+        let this_master = describe_master(&(membership.node_id, membership.address.clone()));
+        let peers: Vec<String> = membership.peers.iter().map(describe_master).collect();
         let kept: Vec<_> = report.kept.iter().map(|(kind, n)| format!("{n} {kind}")).collect();
-        writeln!(f, "{this_master} continues without {}", others.join(" and "))?;
+        writeln!(f, "{this_master} continues without {}", peers.join(" and "))?;
         writeln!(f, "  it has: {}", kept.join(", "))?;
         writeln!(f, "  lost: all changes committed after entry {index} of term {term}")?;
         for (label, lines) in
@@ -125,9 +125,9 @@ impl fmt::Display for Recovery {
             "  so: delete the other masters' work directories; starting them with their old data \
              would create two clusters"
         )?;
-        let Some(old) = &report.replaced else { return Ok(()) };
-        let address = group.address.as_deref().unwrap_or("HOST:PORT");
-        writeln!(f, "done; the old store is kept as {}", old.display())?;
+        let Some(old_store_path) = &report.replaced else { return Ok(()) };
+        let address = membership.address.as_deref().unwrap_or("HOST:PORT");
+        writeln!(f, "done; the old store is kept as {}", old_store_path.display())?;
         writeln!(
             f,
             "  next: `mezzo master --work-dir {}`, without --initial-cluster",

@@ -23,9 +23,9 @@ use crate::registry::store::{APPLIED_KEY, layout, store_path};
 /// # Errors
 /// The store is missing or in use, or the new store cannot be written. Nothing is changed in that case.
 pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, SalvageError> {
-    let RepairedStore { dir, salvage, mut report, group } = RepairedStore::read(work_dir)?;
-    if !report.is_intact() && !group.is_alone() {
-        report.alternative = Some(group.remedy(work_dir));
+    let RepairedStore { dir, salvage, mut report, membership } = RepairedStore::read(work_dir)?;
+    if !report.is_intact() && !membership.is_alone() {
+        report.alternative = Some(membership.remedy(work_dir));
     } else if replace && !report.is_intact() {
         report.replaced = Some(salvage.replace(&dir, &layout())?);
     }
@@ -39,7 +39,7 @@ pub(crate) struct RepairedStore {
     pub(crate) salvage: Salvage,
     pub(crate) report: RepairReport,
     /// Membership before the repair.
-    pub(crate) group: StoredMembership,
+    pub(crate) membership: StoredMembership,
 }
 
 impl RepairedStore {
@@ -52,11 +52,11 @@ impl RepairedStore {
             ..RepairReport::default()
         };
         let families = layout().families;
-        let mut saved: Vec<FamilyContents> = families
+        let mut salvaged: Vec<FamilyContents> = families
             .iter()
             .map(|family| salvage.family(family).map(std::mem::take).unwrap_or_default())
             .collect();
-        let mut group = None;
+        let mut membership = None;
         if let [
             agents,
             frameworks,
@@ -68,30 +68,31 @@ impl RepairedStore {
             meta,
             state,
             entries,
-        ] = saved.as_mut_slice()
+        ] = salvaged.as_mut_slice()
         {
-            let found = StoredMembership::of(&Inspection::of(state, entries, 0), masters);
+            let stored_membership =
+                StoredMembership::of(&Inspection::of(state, entries, 0), masters);
             repair_masters(masters, &mut report);
             repair_registry(agents, frameworks, placements, masters, meta, &mut report);
             repair_operations_and_settings(operations, weights, quotas, meta, &mut report);
-            repair_log(meta, state, entries, found.node_id, &mut report);
+            repair_log(meta, state, entries, stored_membership.node_id, &mut report);
             report.kept = vec![
                 ("agents", agents.len()),
                 ("frameworks", frameworks.len()),
                 ("placed tasks", placements.len()),
                 ("entries of the log", entries.len()),
             ];
-            group = Some(found);
+            membership = Some(stored_membership);
         }
-        for (family, records) in families.into_iter().zip(saved) {
+        for (family, records) in families.into_iter().zip(salvaged) {
             if let Some(contents) = salvage.family(family) {
                 *contents = records;
             }
         }
-        let group = group.unwrap_or_else(|| {
+        let membership = membership.unwrap_or_else(|| {
             StoredMembership::of(&Inspection::default(), &FamilyContents::new())
         });
-        Ok(Self { dir, salvage, report, group })
+        Ok(Self { dir, salvage, report, membership })
     }
 }
 

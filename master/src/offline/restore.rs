@@ -18,7 +18,7 @@ use crate::offline::fresh_ids::FreshIds;
 use crate::registry::store::{COUNTERS_KEY, MASTERS, META, layout, store_path};
 
 /// Temporary name of the store, so that a master cannot start from a partial restore.
-const UNFINISHED: &str = "store.unfinished";
+const UNFINISHED_STORE: &str = "store.unfinished";
 
 /// Number of records per write batch.
 const BATCH_RECORDS: usize = 1000;
@@ -53,22 +53,22 @@ pub enum RestoreError {
 /// See [`RestoreError`]. A master never starts from a partial restore.
 pub fn restore(file: &Path, work_dir: &Path) -> Result<BackupHeader, RestoreError> {
     let Backup { header, mut records } = Backup::read(file).map_err(RestoreError::Backup)?;
-    let unfinished = work_dir.join(UNFINISHED);
-    let failed = |path: &Path| {
+    let unfinished_dir = work_dir.join(UNFINISHED_STORE);
+    let file_error = |path: &Path| {
         let path = path.to_owned();
         move |source| RestoreError::File { path, source }
     };
-    fs::create_dir_all(work_dir).map_err(failed(work_dir))?;
-    for item in fs::read_dir(work_dir).map_err(failed(work_dir))? {
-        let name = item.map_err(failed(work_dir))?.file_name();
+    fs::create_dir_all(work_dir).map_err(file_error(work_dir))?;
+    for item in fs::read_dir(work_dir).map_err(file_error(work_dir))? {
+        let name = item.map_err(file_error(work_dir))?.file_name();
         // Ignore the leftovers of an interrupted restore and of `mkfs`.
-        if name != UNFINISHED && name != "lost+found" {
+        if name != UNFINISHED_STORE && name != "lost+found" {
             let found = name.to_string_lossy().into_owned();
             return Err(RestoreError::NotEmpty { dir: work_dir.to_owned(), found });
         }
     }
-    if unfinished.exists() {
-        fs::remove_dir_all(&unfinished).map_err(failed(&unfinished))?;
+    if unfinished_dir.exists() {
+        fs::remove_dir_all(&unfinished_dir).map_err(file_error(&unfinished_dir))?;
     }
 
     let fresh_ids = FreshIds::at(Clock::start().now());
@@ -85,7 +85,7 @@ pub fn restore(file: &Path, work_dir: &Path) -> Result<BackupHeader, RestoreErro
     let log = begin_after(header.index, header.term, node_id, fresh_ids.term(header.term));
     records.insert(FAMILIES[0], log);
 
-    let store = Store::open(&unfinished, &layout()).map_err(RestoreError::Open)?;
+    let store = Store::open(&unfinished_dir, &layout()).map_err(RestoreError::Open)?;
     let mut batch = Batch::new();
     for (family, records) in records {
         for (key, value) in records {
@@ -98,8 +98,8 @@ pub fn restore(file: &Path, work_dir: &Path) -> Result<BackupHeader, RestoreErro
     store.write_and_sync(batch).map_err(RestoreError::Write)?;
     drop(store);
     let store_dir = store_path(work_dir);
-    fs::rename(&unfinished, &store_dir).map_err(failed(&store_dir))?;
-    File::open(work_dir).and_then(|dir| dir.sync_all()).map_err(failed(work_dir))?;
+    fs::rename(&unfinished_dir, &store_dir).map_err(file_error(&store_dir))?;
+    File::open(work_dir).and_then(|dir| dir.sync_all()).map_err(file_error(work_dir))?;
     Ok(header)
 }
 
@@ -180,32 +180,32 @@ mod tests {
         fs::write(&file, &bytes).expect("writes");
         assert_eq!(restore(&file, &new).expect("restores"), header);
         assert_eq!(StoreContents::read(&new).expect("reads").faults(), Vec::<String>::new());
-        let stored = StoreContents::read(&new).expect("reads").summary();
-        assert!(stored.term > header.term + 1000 && stored.node_id > 10, "{stored:?}");
+        let summary = StoreContents::read(&new).expect("reads").summary();
+        assert!(summary.term > header.term + 1000 && summary.node_id > 10, "{summary:?}");
 
-        let refused =
+        let error =
             restore(&file, &new).expect_err("a second restore should be refused").to_string();
-        assert!(refused.contains("is not empty (it contains store)"), "{refused}");
-        let elsewhere = dir.path().join("elsewhere");
+        assert!(error.contains("is not empty (it contains store)"), "{error}");
+        let other_dir = dir.path().join("elsewhere");
         for offset in [0, bytes.len() / 2, bytes.len() - 1] {
             let mut damaged = bytes.clone();
             damaged[offset] ^= 0x55;
             fs::write(&file, damaged).expect("writes");
-            restore(&file, &elsewhere).map(drop).expect_err("damaged");
+            restore(&file, &other_dir).map(drop).expect_err("damaged");
             fs::write(&file, &bytes[..offset]).expect("writes");
-            restore(&file, &elsewhere).map(drop).expect_err("cut");
+            restore(&file, &other_dir).map(drop).expect_err("cut");
         }
-        assert!(!elsewhere.exists());
+        assert!(!other_dir.exists());
         let newer = String::from_utf8_lossy(&bytes).replacen("backup\":1", "backup\":2", 1);
         fs::write(&file, newer).expect("writes");
-        let refused = Backup::read(&file).expect_err("newer").to_string();
-        assert!(refused.contains("written by a newer Mezzo"), "{refused}");
+        let error = Backup::read(&file).expect_err("newer").to_string();
+        assert!(error.contains("written by a newer Mezzo"), "{error}");
 
-        let mut node = crate::cluster::node_identity::NodeIdentity::alone();
-        (node.node_id, node.initial_masters[0].0) = (stored.node_id, stored.node_id);
+        let mut node = crate::cluster::node_identity::NodeIdentity::single_node();
+        (node.node_id, node.initial_masters[0].0) = (summary.node_id, summary.node_id);
         let store = RegistryStore::open(&new).expect("opens");
-        let after = crate::registry::replica::lead_once_at(store, node).await;
+        let after = crate::registry::replica::lead_once_as(store, node).await;
         assert_eq!(after.counters.cluster_id, before.counters.cluster_id);
-        assert_eq!(after.masters.keys().copied().collect::<Vec<_>>(), [stored.node_id]);
+        assert_eq!(after.masters.keys().copied().collect::<Vec<_>>(), [summary.node_id]);
     }
 }

@@ -21,7 +21,7 @@ pub struct StoreContents {
     pub(crate) registry: Registry,
     pub(crate) applied: u64,
     pub(crate) log: Inspection,
-    group: StoredMembership,
+    membership: StoredMembership,
     faults: Vec<String>,
 }
 
@@ -99,13 +99,13 @@ impl StoreContents {
         };
         let [state, entries] = FAMILIES.map(|family| &records[family]);
         let log = Inspection::of(state, entries, applied);
-        let group = StoredMembership::of(&log, &records[MASTERS]);
+        let membership = StoredMembership::of(&log, &records[MASTERS]);
         let work_dir = work_dir.to_owned();
-        Ok(Self { work_dir, records, registry, applied, log, group, faults })
+        Ok(Self { work_dir, records, registry, applied, log, membership, faults })
     }
 
     pub fn summary(&self) -> Summary {
-        let Self { registry, log, applied, group, .. } = self;
+        let Self { registry, log, applied, membership, .. } = self;
         let members = log.voters.iter().chain(&log.learners);
         let masters = members.map(|&node_id| MasterLine {
             node_id,
@@ -115,7 +115,7 @@ impl StoreContents {
         Summary {
             cluster_id: registry.counters.cluster_id.clone(),
             group_id: log.group.map(|group| group.to_string()),
-            node_id: group.node_id,
+            node_id: membership.node_id,
             masters: masters.collect(),
             term: log.term,
             vote: log.vote,
@@ -156,7 +156,7 @@ impl StoreContents {
 
     /// Returns advice on how to recover from faults.
     pub fn remedy(&self) -> String {
-        self.group.remedy(&self.work_dir)
+        self.membership.remedy(&self.work_dir)
     }
 }
 
@@ -172,13 +172,13 @@ mod tests {
         let work = tempfile::tempdir().expect("a directory");
         let store = RegistryStore::open(work.path()).expect("opens");
         let registry = crate::registry::replica::lead_once(store).await;
-        let stored = StoreContents::read(work.path()).expect("reads");
-        assert_eq!(stored.faults(), Vec::<String>::new());
-        let summary = stored.summary();
+        let contents = StoreContents::read(work.path()).expect("reads");
+        assert_eq!(contents.faults(), Vec::<String>::new());
+        let summary = contents.summary();
         assert_eq!((summary.cluster_id, summary.node_id), (registry.counters.cluster_id, 1));
         assert_eq!(summary.masters[0].address.as_deref(), Some("127.0.0.1:5050"));
         assert_eq!((summary.applied_index, summary.last_index), (2, 2));
-        let entries: Vec<EntryLine> = stored.entries(2).collect();
+        let entries: Vec<EntryLine> = contents.entries(2).collect();
         assert!(entries[0].what.ends_with("put masters 1 at 127.0.0.1:5050"), "{entries:?}");
         {
             let store = Store::open(store_path(work.path()), &layout()).expect("opens");

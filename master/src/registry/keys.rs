@@ -43,14 +43,14 @@ pub(crate) fn insert_record(
     key: &[u8],
     value: &[u8],
 ) -> Result<(), DecodeError> {
-    let text = || String::from_utf8_lossy(key);
+    let key_text = || String::from_utf8_lossy(key);
     match family {
         AGENTS => {
-            registry.agents.insert(AgentId::from(&*text()), AgentRecord::decode(value)?);
+            registry.agents.insert(AgentId::from(&*key_text()), AgentRecord::decode(value)?);
         }
         FRAMEWORKS => {
             let record = FrameworkRecord::decode(value)?;
-            registry.frameworks.insert(FrameworkId::from(&*text()), record);
+            registry.frameworks.insert(FrameworkId::from(&*key_text()), record);
         }
         PLACEMENTS => {
             let record = Placement::decode(value)?;
@@ -63,10 +63,10 @@ pub(crate) fn insert_record(
             registry.operations.insert(record.operation_uuid.clone(), record);
         }
         WEIGHTS => {
-            registry.weights.insert(text().into_owned(), WeightInfo::decode(value)?.weight);
+            registry.weights.insert(key_text().into_owned(), WeightInfo::decode(value)?.weight);
         }
         QUOTAS => {
-            registry.quotas.insert(text().into_owned(), QuotaConfig::decode(value)?);
+            registry.quotas.insert(key_text().into_owned(), QuotaConfig::decode(value)?);
         }
         MASTERS => {
             let record = MasterRecord::decode(value)?;

@@ -28,7 +28,7 @@ use crate::server::Role;
 const NOTIFICATION_QUEUE: usize = 4096;
 /// The token that identifies a new leader's first proposal, which records the cluster id and the leader's address. The
 /// leader loop's tokens start at 1, so they do not collide with this token.
-const INTRODUCTION: u64 = 0;
+const LEADER_RECORD_TOKEN: u64 = 0;
 /// Time to wait for raft to report a change of leadership after this master has stepped down. Raft finishes or aborts a
 /// leadership transfer within the election timeout, which is at most two seconds.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(4);
@@ -54,7 +54,7 @@ pub(crate) enum ReplicaError {
         "this master must stop leading, but raft did not change the leadership in time; \
          restarting the master to give up the leadership"
     )]
-    Stranded,
+    StepDownTimeout,
     #[error("the replicated log failed")]
     Log(#[source] mezzo_replicated_log::LogError),
     #[error("the replicated log stopped unexpectedly")]
@@ -94,10 +94,10 @@ pub(crate) struct Replica {
     membership: MembershipRequests,
     /// The leader's node id, if it is known and is another master.
     leader: Option<u64>,
-    /// True if this master stopped leading because the log dropped one of its entries, while raft still considers it
-    /// the leader. `follow` then expects raft to report the loss of the leadership soon, and fails with `Stranded`
-    /// otherwise.
-    stranded: bool,
+    /// True if this master stopped leading because the log dropped one of its entries, while raft still
+    /// considers it the leader. `follow` then expects raft to report the loss of the leadership soon, and
+    /// fails with `StepDownTimeout` otherwise.
+    stepping_down: bool,
 }
 
 /// The leader loop's handle for appending entries to the log and confirming reads.
@@ -162,16 +162,19 @@ impl Replica {
         let masters = Masters::new(peers, identity.clone(), node, log.peer_metadata());
         masters.replace(&registry);
         let membership = MembershipRequests::new(log.clone());
-        let (node_id, leader, stranded) = (node.node_id, None, false);
-        Ok((Self { node_id, log, events, store, masters, membership, leader, stranded }, registry))
+        let (node_id, leader, stepping_down) = (node.node_id, None, false);
+        Ok((
+            Self { node_id, log, events, store, masters, membership, leader, stepping_down },
+            registry,
+        ))
     }
 
     /// Returns whether this master is the only member.
     pub(crate) fn is_alone(&self) -> bool {
-        let log = self.log.status();
-        log.learners.is_empty()
-            && log.voters.iter().all(|voter| *voter == self.node_id)
-            && !log.voters.is_empty()
+        let status = self.log.status();
+        status.learners.is_empty()
+            && status.voters.iter().all(|voter| *voter == self.node_id)
+            && !status.voters.is_empty()
     }
 
     pub(crate) fn inbox(&self) -> Inbox {
@@ -201,16 +204,16 @@ impl Replica {
         loop {
             self.publish_leader(role);
             // The timeout cannot lose an event, because `recv` is cancel-safe.
-            let event = match self.stranded {
+            let event = match self.stepping_down {
                 false => self.events.recv().await,
                 true => tokio::time::timeout(TRANSFER_TIMEOUT, self.events.recv())
                     .await
-                    .map_err(|_| ReplicaError::Stranded)?,
+                    .map_err(|_| ReplicaError::StepDownTimeout)?,
             };
             match event {
                 Some(LogEvent::Leader { term }) => return Ok(term),
                 Some(LogEvent::NotLeader { leader }) => {
-                    self.stranded = false;
+                    self.stepping_down = false;
                     self.leader = leader;
                 }
                 Some(LogEvent::Committed { index, payload, .. }) => {
@@ -222,7 +225,9 @@ impl Replica {
                     self.masters.replace(&registry);
                     *standby = reload(&registry);
                 }
-                Some(LogEvent::Dropped { token, reason }) => self.membership.refused(token, reason),
+                Some(LogEvent::Dropped { token, reason }) => {
+                    self.membership.report_rejection(token, reason)
+                }
                 Some(LogEvent::Members { voters, learners, .. }) => {
                     self.masters.disconnect_non_members(&voters, &learners);
                     self.membership.members_changed();
@@ -249,23 +254,25 @@ impl Replica {
 
     /// Commits the cluster id and this leader's address, unless the registry already has them. Returns false if
     /// the leadership was lost meanwhile.
-    pub(crate) async fn introduce(
+    pub(crate) async fn record_leader(
         &mut self,
         standby: &mut Standby,
         node: &NodeIdentity,
     ) -> Result<bool, ReplicaError> {
-        let commands = introduction(standby.rest(), node);
+        let commands = leader_record_commands(standby.rest(), node);
         if commands.is_empty() {
             return Ok(true);
         }
         let batch = CommandBatch { commands };
-        self.log.propose(INTRODUCTION, batch.encode_to_vec()).map_err(ReplicaError::Propose)?;
+        self.log
+            .propose(LEADER_RECORD_TOKEN, batch.encode_to_vec())
+            .map_err(ReplicaError::Propose)?;
         loop {
             match self.events.recv().await {
                 Some(LogEvent::Committed { index, payload, token, .. }) => {
                     standby.apply(&self.apply(index, &payload)?);
                     mezzo_fault_points::hit!("master.start.founded");
-                    if token == Some(INTRODUCTION) {
+                    if token == Some(LEADER_RECORD_TOKEN) {
                         return Ok(true);
                     }
                 }
@@ -273,11 +280,13 @@ impl Replica {
                     self.leader = leader;
                     return Ok(false);
                 }
-                Some(LogEvent::Dropped { token: INTRODUCTION, .. }) => {
-                    self.stranded = self.log.status().leading.is_some();
+                Some(LogEvent::Dropped { token: LEADER_RECORD_TOKEN, .. }) => {
+                    self.stepping_down = self.log.status().leading.is_some();
                     return Ok(false);
                 }
-                Some(LogEvent::Dropped { token, reason }) => self.membership.refused(token, reason),
+                Some(LogEvent::Dropped { token, reason }) => {
+                    self.membership.report_rejection(token, reason)
+                }
                 Some(LogEvent::Failed { error }) => return Err(ReplicaError::Log(error)),
                 Some(LogEvent::Removed) => return Err(ReplicaError::Removed),
                 Some(_) => {}
@@ -300,7 +309,7 @@ impl Replica {
             node_id: self.node_id,
             log: self.log.clone(),
             store: self.store.store().clone(),
-            next_token: AtomicU64::new(INTRODUCTION + 1),
+            next_token: AtomicU64::new(LEADER_RECORD_TOKEN + 1),
         };
         (log, notifications, tokio::spawn(self.apply_and_notify(sender)))
     }
@@ -324,7 +333,7 @@ impl Replica {
                     None
                 }
                 Some(LogEvent::Dropped { token, reason }) if self.membership.owns_token(token) => {
-                    self.membership.refused(token, reason);
+                    self.membership.report_rejection(token, reason);
                     None
                 }
                 Some(LogEvent::NotLeader { leader }) => {
@@ -339,7 +348,7 @@ impl Replica {
                         "the replicated log dropped an entry of this master; stepping down as \
                          leader"
                     );
-                    self.stranded = self.log.status().leading.is_some();
+                    self.stepping_down = self.log.status().leading.is_some();
                     return Ok(self);
                 }
                 Some(LogEvent::Removed) => return Err(ReplicaError::Removed),
@@ -407,7 +416,7 @@ fn log_config(node: &NodeIdentity, campaigns: Campaigns, identity: &Identity) ->
 
 /// Returns the commands with which a new leader records the cluster id and the masters' addresses. Values that
 /// `registry` already has are not written again.
-fn introduction(registry: &Registry, node: &NodeIdentity) -> Vec<Command> {
+fn leader_record_commands(registry: &Registry, node: &NodeIdentity) -> Vec<Command> {
     let mut kinds = Vec::new();
     let mut counters = registry.counters.clone();
     if counters.cluster_id.is_empty() {
@@ -448,12 +457,12 @@ fn introduction(registry: &Registry, node: &NodeIdentity) -> Vec<Command> {
 /// Runs a single master until it leads, then returns its registry.
 #[cfg(test)]
 pub(crate) async fn lead_once(store: RegistryStore) -> Registry {
-    lead_once_at(store, NodeIdentity::alone()).await
+    lead_once_as(store, NodeIdentity::single_node()).await
 }
 
 /// Like [`lead_once`], with the given identity.
 #[cfg(test)]
-pub(crate) async fn lead_once_at(store: RegistryStore, node: NodeIdentity) -> Registry {
+pub(crate) async fn lead_once_as(store: RegistryStore, node: NodeIdentity) -> Registry {
     let (mut replica, registry) =
         Replica::start(store, &node, Campaigns::Automatic, &Identity::default(), false)
             .expect("starts");
@@ -464,7 +473,10 @@ pub(crate) async fn lead_once_at(store: RegistryStore, node: NodeIdentity) -> Re
     let (role, _) = watch::channel(Role::Following { leader: None });
     replica.follow(&mut standby, new_standby, &role).await.expect("leads");
     assert!(
-        replica.introduce(&mut standby, &node).await.expect("the master should announce itself")
+        replica
+            .record_leader(&mut standby, &node)
+            .await
+            .expect("the master should announce itself")
     );
     let (registry, _) = replica.store().load().expect("reads");
     replica.end().await;
@@ -483,7 +495,7 @@ mod tests {
         let store = RegistryStore::open(dir.path()).expect("opens");
         // A thread that closes RocksDB while the process exits would abort it.
         std::mem::forget(store.store().clone());
-        let mut node = NodeIdentity::alone();
+        let mut node = NodeIdentity::single_node();
         node.initial_masters = (1..=masters).map(|id| (id, format!("127.0.0.1:{id}"))).collect();
         let (replica, _) =
             Replica::start(store, &node, Campaigns::Automatic, &Identity::default(), false)
@@ -492,7 +504,7 @@ mod tests {
         while replica.log.status().voters.is_empty() {
             tokio::task::yield_now().await;
         }
-        let (log, _notices, applying) = replica.lead();
+        let (log, _notifications, applying) = replica.lead();
         let needs_quorum = log.confirm(1).expect("the log runs");
         applying.abort();
         needs_quorum
@@ -506,7 +518,8 @@ mod tests {
 
     #[test]
     fn master_accepts_snapshot_of_any_size() {
-        let config = log_config(&NodeIdentity::alone(), Campaigns::Automatic, &Identity::default());
+        let config =
+            log_config(&NodeIdentity::single_node(), Campaigns::Automatic, &Identity::default());
         assert_eq!(config.max_snapshot_bytes, u64::MAX);
     }
 }

@@ -33,7 +33,7 @@ impl Standby {
         let metrics = Arc::new(Metrics::new());
         let allocator = HierarchicalAllocator::new(flags.allocation.config());
         let allocator = Box::new(TimedAllocator::new(allocator, &metrics));
-        let core = mezzo_master_core::Standby::new(flags.core(), allocator);
+        let core = mezzo_master_core::Standby::new(flags.core_config(), allocator);
         let history_limits = HistoryLimits {
             completed_frameworks: flags.max_completed_frameworks,
             completed_tasks_per_framework: flags.max_completed_tasks_per_framework,

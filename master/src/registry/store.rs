@@ -177,9 +177,9 @@ impl RegistryStore {
     fn check_format(&self, registry: &Registry) -> Result<(), RegistryError> {
         let found = registry.format();
         if found > FIRST_FORMAT {
-            let mut mark = Batch::new();
-            mark.add_format(KIND, found);
-            self.store.write_derived(mark).map_err(RegistryError::Write)?;
+            let mut marker_batch = Batch::new();
+            marker_batch.add_format(KIND, found);
+            self.store.write_derived(marker_batch).map_err(RegistryError::Write)?;
         }
         match found > self.max_format {
             true => Err(RegistryError::TooNew { found, supported: self.max_format }),
@@ -440,8 +440,8 @@ mod tests {
             1,
             "removing framework f should remove its placements"
         );
-        let left = (expected.operations.len(), expected.weights.len(), expected.quotas.len());
-        assert_eq!(left, (1, 1, 1), "{expected:?}");
+        let remaining = (expected.operations.len(), expected.weights.len(), expected.quotas.len());
+        assert_eq!(remaining, (1, 1, 1), "{expected:?}");
         // These keys must never change: they are on disk, and masters of different releases exchange them.
         let keys = REGISTRY.into_iter().flat_map(|family| {
             store.store().scan(family, b"").map(move |item| {
@@ -473,20 +473,20 @@ mod tests {
     fn older_master_rejects_newer_format() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let open = |max_format| RegistryStore::open_up_to(dir.path(), max_format);
-        let older = Layout::new(KIND, 1, layout().families);
-        let raw = || Store::open(store_path(dir.path()), &older);
+        let older_layout = Layout::new(KIND, 1, layout().families);
+        let open_raw = || Store::open(store_path(dir.path()), &older_layout);
         {
             open(2).expect("a new store").load().expect("reads");
-            let store = raw().expect("a store begins with the first format");
+            let store = open_raw().expect("a store begins with the first format");
             let format = PutFormat { format: 2 }.encode_to_vec();
             store.write_and_sync(Batch::new().put(META, FORMAT_KEY, format)).expect("writes");
         }
-        let refused = open(1).expect("the store should open").load().expect_err("refused");
-        assert!(matches!(refused, RegistryError::TooNew { found: 2, supported: 1 }), "{refused}");
-        let refused = raw().expect_err("marked").to_string();
-        assert!(refused.contains("has format 2, written by a newer Mezzo"), "{refused}");
-        let refused = open(1).expect_err("refused").to_string();
-        assert!(refused.contains("--cluster-format-max=1 is too low"), "{refused}");
+        let error = open(1).expect("the store should open").load().expect_err("refused");
+        assert!(matches!(error, RegistryError::TooNew { found: 2, supported: 1 }), "{error}");
+        let error = open_raw().expect_err("marked").to_string();
+        assert!(error.contains("has format 2, written by a newer Mezzo"), "{error}");
+        let error = open(1).expect_err("refused").to_string();
+        assert!(error.contains("--cluster-format-max=1 is too low"), "{error}");
         assert_eq!(open(2).expect("opens").load().expect("reads").0.format(), 2);
     }
 }

@@ -139,7 +139,7 @@ impl AgentFacts {
             pid: Some(self.pid()),
             registered_time: Some(time(self.registered_unix_ns)),
             reregistered_time: self.reregistered_unix_ns().map(time),
-            total_resources: legacy::endpoint(&self.total),
+            total_resources: legacy::to_endpoint_format(&self.total),
             capabilities: legacy::AGENT_CAPABILITIES
                 .iter()
                 .map(|kind| v1::agent_info::Capability { r#type: Some(*kind as i32) })
@@ -162,13 +162,13 @@ impl AgentFacts {
 impl AgentEntry {
     pub(super) fn to_proto(&self) -> get_agents::Agent {
         get_agents::Agent {
-            allocated_resources: legacy::endpoint(&self.load.allocated.total()),
-            offered_resources: legacy::endpoint(&self.load.offered.total()),
+            allocated_resources: legacy::to_endpoint_format(&self.load.allocated.total()),
+            offered_resources: legacy::to_endpoint_format(&self.load.offered.total()),
             ..self.facts.to_proto()
         }
     }
 
-    fn legacy(&self, object: &mut Object<'_>) {
+    fn write_legacy_fields(&self, object: &mut Object<'_>) {
         let AgentFacts { info, total, .. } = &*self.facts;
         legacy::agent_info(object, info);
         object.text("pid", &self.facts.pid());
@@ -197,21 +197,23 @@ impl AgentEntry {
         }
     }
 
-    fn full(&self, object: &mut Object<'_>) {
+    fn write_full_resources(&self, object: &mut Object<'_>) {
         let total = &self.facts.total;
-        legacy::by_role(object, "reserved_resources_full", total, legacy::full);
-        object.field("unreserved_resources_full", |out| legacy::full(out, &total.unreserved()));
+        legacy::by_role(object, "reserved_resources_full", total, legacy::full_resources);
+        object.field("unreserved_resources_full", |out| {
+            legacy::full_resources(out, &total.unreserved())
+        });
         object.field("used_resources_full", |out| {
-            legacy::full(out, &self.load.allocated.total());
+            legacy::full_resources(out, &self.load.allocated.total());
         });
         object.field("offered_resources_full", |out| {
-            legacy::full(out, &self.load.offered.total());
+            legacy::full_resources(out, &self.load.offered.total());
         });
     }
 }
 
 /// Writes one field per task state, such as `"TASK_RUNNING":3`. The states and their order are those of Mesos.
-pub(super) fn state_counts(object: &mut Object<'_>, counts: &Counts) {
+pub(super) fn write_state_counts(object: &mut Object<'_>, counts: &Counts) {
     use v1::TaskState::{
         TaskError, TaskFailed, TaskFinished, TaskKilled, TaskKilling, TaskLost, TaskRunning,
         TaskStaging, TaskStarting, TaskUnreachable,
@@ -277,16 +279,16 @@ impl Entry for Arc<AgentEntry> {
             }
             Form::Legacy | Form::Full => {
                 let mut object = Object::begin(out);
-                self.legacy(&mut object);
+                self.write_legacy_fields(&mut object);
                 if form == Form::Full {
-                    self.full(&mut object);
+                    self.write_full_resources(&mut object);
                 }
                 object.end();
             }
             Form::Summary => {
                 let mut object = Object::begin(out);
-                self.legacy(&mut object);
-                state_counts(&mut object, &self.load.counts);
+                self.write_legacy_fields(&mut object);
+                write_state_counts(&mut object, &self.load.counts);
                 object.field("framework_ids", |out| {
                     list(out, &self.load.frameworks, |out, (id, _)| text(out, id.as_str()));
                 });

@@ -39,43 +39,47 @@ pub(crate) struct TasksQuery {
 impl Snapshot {
     /// Builds the response of `/state`.
     pub(crate) fn state(&self, master: &MasterFacts) -> ChunkedBody {
-        self.last_requests.note(Form::Legacy);
+        self.last_requests.record(Form::Legacy);
         let mut parts = Parts::default();
-        let active = self.agents.registered.iter().filter(|agent| agent.facts.active()).count();
+        let active_count =
+            self.agents.registered.iter().filter(|agent| agent.facts.active()).count();
         let mut head = Object::begin(parts.tail());
-        master_fields(&mut head, master, |head| {
-            head.integer("activated_slaves", active);
-            head.integer("deactivated_slaves", self.agents.registered.len() - active);
+        write_master_fields(&mut head, master, |head| {
+            head.integer("activated_slaves", active_count);
+            head.integer("deactivated_slaves", self.agents.registered.len() - active_count);
             head.integer("unreachable_slaves", self.agents.unreachable.len());
         });
         parts.list("slaves", Form::Legacy, [&self.agents.registered]);
         parts.list("recovered_slaves", Form::Legacy, [&self.agents.recovered]);
-        self.framework_lists(&mut parts, None);
+        self.write_framework_lists(&mut parts, None);
         parts.literal(r#","orphan_tasks":[],"unregistered_frameworks":[]}"#);
         parts.finish()
     }
 
     /// Builds the response of `/frameworks`.
     pub(crate) fn frameworks(&self, id_filter: Option<&str>) -> ChunkedBody {
-        self.last_requests.note(Form::Legacy);
+        self.last_requests.record(Form::Legacy);
         let mut parts = Parts::default();
         parts.literal("{");
-        self.framework_lists(&mut parts, id_filter);
+        self.write_framework_lists(&mut parts, id_filter);
         parts.literal(r#","unregistered_frameworks":[]}"#);
         parts.finish()
     }
 
-    fn framework_lists(&self, parts: &mut Parts, id_filter: Option<&str>) {
+    fn write_framework_lists(&self, parts: &mut Parts, id_filter: Option<&str>) {
         let wanted = |framework: &&FrameworkEntry| id_filter.is_none_or(|id| framework.id() == id);
         parts.name("frameworks");
-        frameworks(parts, self.frameworks.iter().map(|framework| &**framework).filter(wanted));
+        write_frameworks(
+            parts,
+            self.frameworks.iter().map(|framework| &**framework).filter(wanted),
+        );
         parts.name("completed_frameworks");
-        frameworks(parts, self.completed.iter().map(|framework| &**framework).filter(wanted));
+        write_frameworks(parts, self.completed.iter().map(|framework| &**framework).filter(wanted));
     }
 
     /// Builds the response of `/slaves`.
     pub(crate) fn slaves(&self, id_filter: Option<&str>) -> ChunkedBody {
-        self.last_requests.note(Form::Full);
+        self.last_requests.record(Form::Full);
         let mut parts = Parts::default();
         parts.literal("{");
         for (name, pages) in
@@ -97,7 +101,7 @@ impl Snapshot {
 
     /// Builds the response of `/state-summary`.
     pub(crate) fn summary(&self, master: &MasterFacts) -> ChunkedBody {
-        self.last_requests.note(Form::Summary);
+        self.last_requests.record(Form::Summary);
         let mut parts = Parts::default();
         let mut head = Object::begin(parts.tail());
         head.text("hostname", master.info.hostname.as_deref().unwrap_or_default());
@@ -105,21 +109,22 @@ impl Snapshot {
             head.text("cluster", cluster);
         }
         parts.list("slaves", Form::Summary, [&self.agents.registered]);
-        let mut slaves: HashMap<&str, Vec<&str>> = HashMap::new();
+        let mut agents_by_framework: HashMap<&str, Vec<&str>> = HashMap::new();
         for pages in [&self.agents.registered, &self.agents.recovered, &self.agents.unreachable] {
             for agent in pages.iter() {
                 let Some(id) = &agent.facts.info.id else { continue };
                 for (framework, _) in &agent.load.frameworks {
-                    slaves.entry(framework.as_str()).or_default().push(&id.value);
+                    agents_by_framework.entry(framework.as_str()).or_default().push(&id.value);
                 }
             }
         }
         parts.name("frameworks");
         list(parts.tail(), self.frameworks.iter(), |out, framework| {
             object(out, |object| {
-                framework.summary(object);
-                framework.summary_counts(object);
-                let ids = slaves.get(framework.id()).map(Vec::as_slice).unwrap_or_default();
+                framework.write_summary(object);
+                framework.write_summary_counts(object);
+                let ids =
+                    agents_by_framework.get(framework.id()).map(Vec::as_slice).unwrap_or_default();
                 object.list("slave_ids", ids, |out, id| text(out, id));
             });
         });
@@ -172,14 +177,14 @@ impl Snapshot {
     /// Builds the response of `/roles`.
     pub(crate) fn roles(&self) -> ChunkedBody {
         let mut out = Vec::new();
-        let mut answer = Object::begin(&mut out);
-        answer.list("roles", self.known_roles(), |out, (name, usage)| {
+        let mut response = Object::begin(&mut out);
+        response.list("roles", self.known_roles(), |out, (name, usage)| {
             object(out, |object| {
                 object.text("name", &name);
                 object.number("weight", self.weights.get(&name).copied().unwrap_or(1.0));
                 object.object("quota", |object| {
-                    let none = QuotaConfig::default();
-                    let quota = self.quotas.get(&name).unwrap_or(&none);
+                    let no_quota = QuotaConfig::default();
+                    let quota = self.quotas.get(&name).unwrap_or(&no_quota);
                     object.text("role", &name);
                     object.field("guarantee", |out| legacy::scalars(out, &quota.guarantees));
                     object.field("limit", |out| legacy::scalars(out, &quota.limits));
@@ -192,7 +197,7 @@ impl Snapshot {
                 object.list("frameworks", &usage.frameworks, |out, id| text(out, id.as_str()));
             });
         });
-        answer.end();
+        response.end();
         out.into()
     }
 }
@@ -204,10 +209,10 @@ struct SortableTask<'a> {
     task: &'a TaskEntry,
 }
 
-fn master_fields(
+fn write_master_fields(
     object: &mut Object<'_>,
     master: &MasterFacts,
-    counts: impl FnOnce(&mut Object<'_>),
+    write_counts: impl FnOnce(&mut Object<'_>),
 ) {
     let info = &master.info;
     object.text("version", &master.version);
@@ -222,7 +227,7 @@ fn master_fields(
     let capabilities: BTreeSet<&str> =
         info.capabilities.iter().map(|kind| kind.r#type().as_str_name()).collect();
     object.list("capabilities", capabilities, text);
-    counts(object);
+    write_counts(object);
     if let Some(domain) = &info.domain {
         object.message("domain", domain);
     }
@@ -247,22 +252,22 @@ fn master_fields(
     });
 }
 
-fn frameworks<'a>(parts: &mut Parts, frameworks: impl Iterator<Item = &'a FrameworkEntry>) {
+fn write_frameworks<'a>(parts: &mut Parts, frameworks: impl Iterator<Item = &'a FrameworkEntry>) {
     parts.literal("[");
     for (index, framework) in frameworks.enumerate() {
         if index > 0 {
             parts.literal(",");
         }
         let mut head = Object::begin(parts.tail());
-        framework.summary(&mut head);
-        framework.details(&mut head);
+        framework.write_summary(&mut head);
+        framework.write_details(&mut head);
         parts.list("tasks", Form::Legacy, [&framework.tasks]);
         parts.list("unreachable_tasks", Form::Legacy, [&framework.unreachable]);
         parts.list("completed_tasks", Form::Legacy, [&framework.completed]);
         parts.list("offers", Form::Legacy, [&framework.offers]);
         parts.list("executors", Form::Legacy, [&framework.executors]);
         let mut tail = Object::resume(parts.tail());
-        framework.trailing_fields(&mut tail);
+        framework.write_trailing_fields(&mut tail);
         tail.end();
     }
     parts.literal("]");

@@ -22,7 +22,7 @@ impl OfferEntry {
     }
 }
 
-fn put<'a>(message: &impl Message, scratch: &'a mut Vec<u8>) -> &'a [u8] {
+fn encode_protobuf<'a>(message: &impl Message, scratch: &'a mut Vec<u8>) -> &'a [u8] {
     // Encoding into a `Vec` cannot fail.
     message.encode(scratch).ok();
     scratch
@@ -50,7 +50,7 @@ impl Entry for Arc<OfferEntry> {
 
 impl Entry for Arc<v1::InverseOffer> {
     fn protobuf<'a>(&'a self, scratch: &'a mut Vec<u8>) -> &'a [u8] {
-        put(&**self, scratch)
+        encode_protobuf(&**self, scratch)
     }
 
     fn json(&self, form: Form, out: &mut Vec<u8>) {
@@ -60,7 +60,7 @@ impl Entry for Arc<v1::InverseOffer> {
 
 impl Entry for Arc<get_executors::Executor> {
     fn protobuf<'a>(&'a self, scratch: &'a mut Vec<u8>) -> &'a [u8] {
-        put(&**self, scratch)
+        encode_protobuf(&**self, scratch)
     }
 
     fn json(&self, form: Form, out: &mut Vec<u8>) {
@@ -73,7 +73,7 @@ impl Entry for Arc<get_executors::Executor> {
 
 impl Entry for Arc<v1::Operation> {
     fn protobuf<'a>(&'a self, scratch: &'a mut Vec<u8>) -> &'a [u8] {
-        put(&**self, scratch)
+        encode_protobuf(&**self, scratch)
     }
 
     fn json(&self, form: Form, out: &mut Vec<u8>) {

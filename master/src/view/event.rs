@@ -45,7 +45,7 @@ pub(super) enum EventData {
 
 impl EventData {
     /// Estimates the bytes of memory that the event keeps alive once the view no longer shares the event's data.
-    fn bytes(&self) -> usize {
+    fn memory_bytes(&self) -> usize {
         match self {
             EventData::TaskAdded { task, .. } => task.size(),
             EventData::TaskUpdated { status, .. } => status.encoded_len(),
@@ -73,7 +73,7 @@ pub(crate) struct EventCell {
 
 impl EventCell {
     pub(super) fn new(event_data: EventData) -> EventCell {
-        let excess_bytes = event_data.bytes().saturating_sub(ORDINARY_BYTES);
+        let excess_bytes = event_data.memory_bytes().saturating_sub(ORDINARY_BYTES);
         EventCell { event_data, excess_bytes, protobuf: OnceLock::new(), json: OnceLock::new() }
     }
 
@@ -82,19 +82,21 @@ impl EventCell {
     pub(super) fn record(&self, encoding: Encoding) -> &Bytes {
         match encoding {
             Encoding::Protobuf => {
-                self.protobuf.get_or_init(|| record(&event(&self.event_data), encoding))
+                self.protobuf.get_or_init(|| record(&build_event(&self.event_data), encoding))
             }
-            Encoding::Json => self.json.get_or_init(|| record(&event(&self.event_data), encoding)),
+            Encoding::Json => {
+                self.json.get_or_init(|| record(&build_event(&self.event_data), encoding))
+            }
         }
     }
 
     /// Returns the event as a RecordIO record with only the parts that `viewer` may see, or `None` if `viewer` may not
     /// see the event at all.
     pub(super) fn record_for(&self, viewer: &Viewer, encoding: Encoding) -> Option<Bytes> {
-        let is_seen = match &self.event_data {
+        let is_visible = match &self.event_data {
             EventData::AgentAdded(agent) => {
-                let agent = Arc::new(viewer.agent(agent, None));
-                return Some(record(&event(&EventData::AgentAdded(agent)), encoding));
+                let agent = Arc::new(viewer.filter_agent(agent, None));
+                return Some(record(&build_event(&EventData::AgentAdded(agent)), encoding));
             }
             EventData::AgentRemoved(_) => true,
             EventData::TaskAdded { task, framework } => {
@@ -107,11 +109,11 @@ impl EventCell {
             | EventData::FrameworkUpdated(facts)
             | EventData::FrameworkRemoved(facts) => viewer.sees_framework(&facts.info),
         };
-        is_seen.then(|| self.record(encoding).clone())
+        is_visible.then(|| self.record(encoding).clone())
     }
 }
 
-fn event(event_data: &EventData) -> Event {
+fn build_event(event_data: &EventData) -> Event {
     let base_event = |kind: Type| Event { r#type: Some(kind as i32), ..Event::default() };
     match event_data {
         EventData::TaskAdded { task, .. } => Event {

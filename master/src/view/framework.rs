@@ -9,7 +9,7 @@ use mezzo_proto::v1::scheduler::OfferConstraints;
 use mezzo_types::{FrameworkId, Quantities, Resources};
 use prost::Message;
 
-use super::agent::{Counts, adjust_count, state_counts};
+use super::agent::{Counts, adjust_count, write_state_counts};
 use super::entries::OfferEntry;
 use super::pages::{Entry, Form, Pages};
 use super::sum::Sum;
@@ -114,14 +114,14 @@ impl FrameworkEntry {
         let oldest = self.next_completed.min(tasks.len());
         tasks.rotate_left(oldest);
         let kept_bytes = self.completed_bytes / 2;
-        let mut older = 0;
+        let mut older_count = 0;
         while self.completed_bytes > kept_bytes {
-            let Some(task) = tasks.get(older) else { break };
+            let Some(task) = tasks.get(older_count) else { break };
             self.completed_bytes -= task.size();
             adjust_count(&mut self.counts, task.state(), false);
-            older += 1;
+            older_count += 1;
         }
-        let newer = tasks.split_off(older);
+        let newer = tasks.split_off(older_count);
         self.completed = newer.into_iter().collect();
         self.next_completed = 0;
         tasks
@@ -135,14 +135,14 @@ impl FrameworkEntry {
     pub(super) fn to_proto(&self) -> get_frameworks::Framework {
         let facts = &*self.facts;
         get_frameworks::Framework {
-            allocated_resources: legacy::endpoint(&self.allocated.total()),
-            offered_resources: legacy::endpoint(&self.offered.total()),
+            allocated_resources: legacy::to_endpoint_format(&self.allocated.total()),
+            offered_resources: legacy::to_endpoint_format(&self.offered.total()),
             ..facts.to_proto()
         }
     }
 
     /// Writes the fields that `/state` and `/state-summary` share.
-    pub(super) fn summary(&self, object: &mut Object<'_>) {
+    pub(super) fn write_summary(&self, object: &mut Object<'_>) {
         let FrameworkFacts { info, .. } = &*self.facts;
         object.text("id", self.id());
         object.text("name", &info.name);
@@ -156,12 +156,12 @@ impl FrameworkEntry {
         object.boolean("recovered", self.facts.recovered);
     }
 
-    pub(super) fn summary_counts(&self, object: &mut Object<'_>) {
-        state_counts(object, &self.counts);
+    pub(super) fn write_summary_counts(&self, object: &mut Object<'_>) {
+        write_state_counts(object, &self.counts);
     }
 
     /// Writes the framework's fields for `/state` that precede its lists of tasks, offers and executors.
-    pub(super) fn details(&self, object: &mut Object<'_>) {
+    pub(super) fn write_details(&self, object: &mut Object<'_>) {
         let FrameworkFacts { info, .. } = &*self.facts;
         object.text("user", &info.user);
         object.number("failover_timeout", info.failover_timeout());
@@ -189,7 +189,7 @@ impl FrameworkEntry {
     }
 
     /// Writes the framework's fields for `/state` that follow its lists of tasks, offers and executors.
-    pub(super) fn trailing_fields(&self, object: &mut Object<'_>) {
+    pub(super) fn write_trailing_fields(&self, object: &mut Object<'_>) {
         if let Some(labels) = &self.facts.info.labels {
             object.list("labels", &labels.labels, |out, label| out.extend(json::to_vec(label)));
         }

@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 use super::pages::{FORMS, Form};
 
 /// Time after which an unused encoding is evicted; longer than usual polling intervals.
-pub(super) const IDLE: Duration = Duration::from_secs(60);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// For each output format ([`Form`]), the time at which a response in that format was last requested.
 #[derive(Debug, Default)]
 pub(super) struct LastRequests(Mutex<[Option<Instant>; FORMS]>);
 
 impl LastRequests {
-    pub(super) fn note(&self, form: Form) {
+    pub(super) fn record(&self, form: Form) {
         let mut last_requests = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         last_requests[form as usize] = Some(Instant::now());
     }
@@ -43,8 +43,8 @@ mod tests {
     fn reports_idle_form_once() {
         let last_requests = LastRequests::default();
         assert_eq!(last_requests.take_idle(Duration::ZERO), []);
-        last_requests.note(Form::Json);
-        assert_eq!(last_requests.take_idle(IDLE), []);
+        last_requests.record(Form::Json);
+        assert_eq!(last_requests.take_idle(IDLE_TIMEOUT), []);
         assert_eq!(last_requests.take_idle(Duration::ZERO), [Form::Json]);
         assert_eq!(last_requests.take_idle(Duration::ZERO), []);
     }

@@ -70,7 +70,7 @@ pub(crate) const SUBSCRIBERS_MAX: usize = 1000;
 #[derive(Debug, Clone)]
 pub(crate) struct View {
     state: Arc<Mutex<State>>,
-    hub: Arc<Broadcaster>,
+    broadcaster: Arc<Broadcaster>,
     last_requests: Arc<LastRequests>,
     settings: OperatorSettings,
 }
@@ -85,7 +85,7 @@ impl View {
     pub(crate) fn new(history_limits: HistoryLimits, subscribers_max: usize) -> View {
         View {
             state: Arc::new(Mutex::new(State::new(history_limits))),
-            hub: Arc::new(Broadcaster::new(subscribers_max)),
+            broadcaster: Arc::new(Broadcaster::new(subscribers_max)),
             last_requests: Arc::default(),
             settings: OperatorSettings::default(),
         }
@@ -100,7 +100,7 @@ impl View {
             !state.events.is_empty()
         };
         if has_events {
-            self.hub.events_pending.notify_one();
+            self.broadcaster.events_pending.notify_one();
         }
     }
 
@@ -143,14 +143,14 @@ impl View {
         if roles.len() > limit || roles.name_bytes() > limit.saturating_mul(ROLE_BYTES_MAX) {
             return Vec::new();
         }
-        let all = roles.with_ancestors(quotas.keys().map(String::as_str));
+        let usage_by_role = roles.with_ancestors(quotas.keys().map(String::as_str));
         let figures = |(name, usage): (String, RoleUse)| RoleFigures {
             consumed: usage.consumed(),
             held: usage.held(),
             quota: quotas.get(&name).cloned(),
             name,
         };
-        all.into_iter().map(figures).collect()
+        usage_by_role.into_iter().map(figures).collect()
     }
 
     /// Returns the weights, quotas and maintenance state.
@@ -160,7 +160,7 @@ impl View {
 
     /// Returns the number of event subscribers.
     pub(crate) fn subscribers(&self) -> usize {
-        self.hub.count()
+        self.broadcaster.count()
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -54,7 +54,7 @@ impl ListKind {
     }
 
     /// Returns the key in a token, or `None` if the token is malformed or belongs to another list.
-    fn key_in(self, token: &str) -> Option<(String, String)> {
+    fn parse_token(self, token: &str) -> Option<(String, String)> {
         let json = URL_SAFE_NO_PAD.decode(token).ok()?;
         let (call_name, key): (String, (String, String)) = serde_json::from_slice(&json).ok()?;
         (call_name == self.call_name()).then_some(key)
@@ -91,7 +91,9 @@ impl PageQuery {
         };
         let after = match request.page_token.as_str() {
             "" => None,
-            token => Some(list.key_in(token).ok_or(PageError::InvalidToken(list.call_name()))?),
+            token => {
+                Some(list.parse_token(token).ok_or(PageError::InvalidToken(list.call_name()))?)
+            }
         };
         Ok(PageQuery { list, size, after })
     }

@@ -7,14 +7,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 
-use super::scan::put_head;
+use super::scan::put_field_header;
 
 /// Number of entries per page. A page is small enough to encode again cheaply after a change, and large enough to be
 /// worth its own write to the socket.
-const PAGE: usize = 64;
-/// Number of pages per group. A list stores its pages in groups, so that cloning the list copies only one pointer per
-/// group.
-const NODE: usize = 64;
+const ENTRIES_PER_PAGE: usize = 64;
+/// Number of pages per [`Node`]. A list groups its pages into nodes, so that cloning the list copies only
+/// one pointer per node.
+const PAGES_PER_NODE: usize = 64;
 
 /// Output format of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,7 +83,7 @@ fn encode<T: Entry>(entries: &[T], form: Form, number: u32) -> Bytes {
         for entry in entries {
             scratch.clear();
             let message = entry.protobuf(&mut scratch);
-            put_head(&mut out, number, message.len());
+            put_field_header(&mut out, number, message.len());
             out.extend_from_slice(message);
         }
     } else {
@@ -145,30 +145,39 @@ impl<T: Clone> Pages<T> {
     }
 
     pub(super) fn get(&self, index: usize) -> Option<&T> {
-        let page = self.nodes.get(index / (PAGE * NODE))?.pages.get(index / PAGE % NODE)?;
-        page.entries.get(index % PAGE)
+        let page = self
+            .nodes
+            .get(index / (ENTRIES_PER_PAGE * PAGES_PER_NODE))?
+            .pages
+            .get(index / ENTRIES_PER_PAGE % PAGES_PER_NODE)?;
+        page.entries.get(index % ENTRIES_PER_PAGE)
     }
 
     /// Returns an entry for modification and invalidates its page's encodings.
     pub(super) fn get_mut(&mut self, index: usize) -> Option<&mut T> {
-        self.page_mut(index)?.get_mut(index % PAGE)
+        self.page_mut(index)?.get_mut(index % ENTRIES_PER_PAGE)
     }
 
     fn page_mut(&mut self, index: usize) -> Option<&mut Vec<T>> {
-        let node = Arc::make_mut(self.nodes.get_mut(index / (PAGE * NODE))?);
-        Some(Arc::make_mut(node.pages.get_mut(index / PAGE % NODE)?).entries_mut())
+        let node = Arc::make_mut(self.nodes.get_mut(index / (ENTRIES_PER_PAGE * PAGES_PER_NODE))?);
+        Some(
+            Arc::make_mut(node.pages.get_mut(index / ENTRIES_PER_PAGE % PAGES_PER_NODE)?)
+                .entries_mut(),
+        )
     }
 
     /// Appends an entry and returns its index.
     pub(super) fn push(&mut self, entry: T) -> usize {
         let index = self.len;
-        if index.is_multiple_of(PAGE * NODE) {
+        if index.is_multiple_of(ENTRIES_PER_PAGE * PAGES_PER_NODE) {
             self.nodes.push(Arc::new(Node { pages: Vec::new() }));
         }
-        if index.is_multiple_of(PAGE)
+        if index.is_multiple_of(ENTRIES_PER_PAGE)
             && let Some(node) = self.nodes.last_mut()
         {
-            Arc::make_mut(node).pages.push(Arc::new(Page::new(Vec::with_capacity(PAGE))));
+            Arc::make_mut(node)
+                .pages
+                .push(Arc::new(Page::new(Vec::with_capacity(ENTRIES_PER_PAGE))));
         }
         if let Some(page) = self.page_mut(index) {
             page.push(entry);
@@ -182,11 +191,11 @@ impl<T: Clone> Pages<T> {
         let last = self.len.checked_sub(1).filter(|last| index <= *last)?;
         let moved = self.page_mut(last)?.pop()?;
         self.len = last;
-        if last.is_multiple_of(PAGE) {
+        if last.is_multiple_of(ENTRIES_PER_PAGE) {
             if let Some(node) = self.nodes.last_mut() {
                 Arc::make_mut(node).pages.pop();
             }
-            if last.is_multiple_of(PAGE * NODE) {
+            if last.is_multiple_of(ENTRIES_PER_PAGE * PAGES_PER_NODE) {
                 self.nodes.pop();
             }
         }
@@ -201,7 +210,7 @@ impl<T: Clone> Pages<T> {
     }
 
     /// Evicts the cached encodings in one output format.
-    pub(super) fn forget(&self, form: Form) {
+    pub(super) fn evict(&self, form: Form) {
         for page in self.pages() {
             let mut encoded = page.encoded.lock().unwrap_or_else(PoisonError::into_inner);
             encoded[form as usize] = None;
@@ -261,7 +270,7 @@ mod tests {
     proptest! {
         #[test]
         fn pages_behave_like_vec(
-            start in 0..(2 * PAGE * NODE + 3),
+            start in 0..(2 * ENTRIES_PER_PAGE * PAGES_PER_NODE + 3),
             acts in proptest::collection::vec(action(), 0..200),
         ) {
             let mut model: Vec<u32> = (0..start as u32).collect();
@@ -305,7 +314,7 @@ mod tests {
     #[test]
     fn an_encoding_is_kept_until_its_page_changes() {
         let mut pages = Pages::default();
-        for value in 0..3 * PAGE as u32 {
+        for value in 0..3 * ENTRIES_PER_PAGE as u32 {
             pages.push(Number(value));
         }
         let encoded = |pages: &Pages<Number>| -> Vec<*const u8> {
@@ -313,15 +322,15 @@ mod tests {
         };
         let before = encoded(&pages);
         assert_eq!(encoded(&pages), before);
-        let held = pages.clone();
-        pages.get_mut(PAGE).expect("the entry should exist").0 = 7;
+        let snapshot = pages.clone();
+        pages.get_mut(ENTRIES_PER_PAGE).expect("the entry should exist").0 = 7;
         let after = encoded(&pages);
         assert_eq!((after[0], after[2]), (before[0], before[2]));
-        assert_ne!(text(&pages), text(&held));
-        assert_eq!(encoded(&held), before);
-        pages.forget(Form::Legacy);
+        assert_ne!(text(&pages), text(&snapshot));
+        assert_eq!(encoded(&snapshot), before);
+        pages.evict(Form::Legacy);
         assert_eq!(encoded(&pages), after);
-        pages.forget(Form::Json);
-        assert_eq!(text(&pages).len(), text(&held).len() - 1);
+        pages.evict(Form::Json);
+        assert_eq!(text(&pages).len(), text(&snapshot).len() - 1);
     }
 }

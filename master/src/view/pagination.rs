@@ -12,7 +12,7 @@ use mezzo_access::Caller;
 use super::page_query::{Key, ListKind, PageQuery};
 use super::pages::{Entry, Form};
 use super::parts::{ChunkedBody, Parts};
-use super::scan::put_head;
+use super::scan::put_field_header;
 use super::snapshot::Snapshot;
 use super::state::Agents;
 use super::task::TaskEntry;
@@ -34,7 +34,7 @@ impl Snapshot {
     /// Builds a `ListPageResponse` with objects that the caller may see. Call this method on an unfiltered snapshot:
     /// [`seen_by`](Self::seen_by) would copy the whole state for each page.
     pub(crate) fn page(&self, caller: &Caller, query: &PageQuery) -> ChunkedBody {
-        self.last_requests.note(Form::Protobuf);
+        self.last_requests.record(Form::Protobuf);
         let viewer = Viewer::of(caller);
         let page = match query.list {
             ListKind::Tasks => self.task_page(viewer.as_ref(), query),
@@ -43,7 +43,7 @@ impl Snapshot {
         };
         let read = query.list.read();
         let mut response = Parts::default();
-        response.number(1, read.kind() as i32);
+        response.varint_field(1, read.kind() as i32);
         response.nested(read.field().0, page.list.into());
         let mut parts = Parts::default();
         parts.nested(1, response.finish());
@@ -56,9 +56,11 @@ impl Snapshot {
     fn task_page<'a>(&'a self, viewer: Option<&Viewer>, query: &'a PageQuery) -> EncodedPage<'a> {
         let mut selection = Selection::new(query);
         // Visit the frameworks in order, to scan only the tasks of the frameworks that the page covers.
-        let first = query.after().map_or("", |(framework_id, _)| framework_id);
-        let mut frameworks: Vec<_> =
-            self.all_frameworks().filter(|framework| framework.id() >= first).collect();
+        let first_framework_id = query.after().map_or("", |(framework_id, _)| framework_id);
+        let mut frameworks: Vec<_> = self
+            .all_frameworks()
+            .filter(|framework| framework.id() >= first_framework_id)
+            .collect();
         frameworks.sort_unstable_by_key(|framework| framework.id());
         for framework in frameworks {
             if selection.ends_before((framework.id(), "")) {
@@ -109,7 +111,7 @@ impl Snapshot {
             }
         }
         selection.encode(|agent| match viewer {
-            Some(viewer) => Arc::new(viewer.agent(agent, None)),
+            Some(viewer) => Arc::new(viewer.filter_agent(agent, None)),
             None => Arc::clone(agent),
         })
     }
@@ -158,7 +160,7 @@ impl<'a, T: Entry> Selection<'a, T> {
                 let entry = visible_part(entry);
                 scratch.clear();
                 let message = entry.protobuf(&mut scratch);
-                put_head(&mut list, field, message.len());
+                put_field_header(&mut list, field, message.len());
                 list.extend_from_slice(message);
             }
             last = Some(key);

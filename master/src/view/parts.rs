@@ -3,11 +3,11 @@
 use bytes::Bytes;
 
 use super::pages::{Entry, Form, Pages};
-use super::scan::{put_head, put_varint};
+use super::scan::{put_field_header, put_varint};
 use mezzo_legacy_json::text;
 
 /// Chunks below this size in bytes are merged, to reduce the number of writes.
-const SMALL: usize = 2048;
+const MIN_CHUNK_BYTES: usize = 2048;
 
 /// Builder of a response.
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ impl Parts {
     }
 
     pub(super) fn put(&mut self, piece: Bytes) {
-        if piece.len() < SMALL {
+        if piece.len() < MIN_CHUNK_BYTES {
             return self.tail.extend_from_slice(&piece);
         }
         self.flush();
@@ -60,14 +60,14 @@ impl Parts {
         }
     }
 
-    pub(super) fn number(&mut self, number: u32, value: i32) {
+    pub(super) fn varint_field(&mut self, number: u32, value: i32) {
         put_varint(&mut self.tail, u64::from(number) << 3);
         put_varint(&mut self.tail, u64::try_from(value).unwrap_or_default());
     }
 
     /// Appends a message as the field `number`.
     pub(super) fn nested(&mut self, number: u32, message: ChunkedBody) {
-        put_head(&mut self.tail, number, message.bytes);
+        put_field_header(&mut self.tail, number, message.bytes);
         for part in message.parts {
             self.put(part);
         }

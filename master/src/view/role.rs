@@ -70,8 +70,8 @@ impl Roles {
         }
     }
 
-    pub(super) fn allocated(&mut self, resources: &Resources, direction: Direction) {
-        self.sums.used(resources, direction);
+    pub(super) fn update_allocated(&mut self, resources: &Resources, direction: Direction) {
+        self.sums.update_used(resources, direction);
         for (role, amounts) in by_allocation(resources) {
             self.change(&role, |usage| adjust(&mut usage.allocated, &amounts, direction));
         }
@@ -80,22 +80,22 @@ impl Roles {
         }
     }
 
-    pub(super) fn offered(&mut self, resources: &Resources, direction: Direction) {
-        self.sums.offered(resources, direction);
+    pub(super) fn update_offered(&mut self, resources: &Resources, direction: Direction) {
+        self.sums.update_offered(resources, direction);
         for (role, amounts) in by_allocation(resources) {
             self.change(&role, |usage| adjust(&mut usage.offered, &amounts, direction));
         }
     }
 
     /// Adds or subtracts a registered agent's total resources and reservations.
-    pub(super) fn reserved(&mut self, total: &Resources, direction: Direction) {
-        self.sums.total(total, direction);
+    pub(super) fn update_agent_total(&mut self, total: &Resources, direction: Direction) {
+        self.sums.update_total(total, direction);
         for (role, amounts) in by_reservation(total) {
             self.change(&role, |usage| adjust(&mut usage.reserved, &amounts, direction));
         }
     }
 
-    pub(super) fn subscribed(&mut self, info: &v1::FrameworkInfo, direction: Direction) {
+    pub(super) fn update_subscription(&mut self, info: &v1::FrameworkInfo, direction: Direction) {
         let Some(id) = info.id.as_ref().map(FrameworkId::from) else { return };
         for role in roles_of(info) {
             self.change(role, |usage| {
@@ -113,25 +113,25 @@ impl Roles {
         &self,
         extra_roles: impl Iterator<Item = &'a str>,
     ) -> BTreeMap<String, RoleUse> {
-        let mut all: BTreeMap<String, RoleUse> = BTreeMap::new();
+        let mut by_role: BTreeMap<String, RoleUse> = BTreeMap::new();
         for role in extra_roles {
             for name in role_and_ancestors(role) {
-                all.entry(name.to_owned()).or_default();
+                by_role.entry(name.to_owned()).or_default();
             }
         }
         for (role, usage) in &self.by_name {
             for name in role_and_ancestors(role) {
-                let sum = all.entry(name.to_owned()).or_default();
+                let sum = by_role.entry(name.to_owned()).or_default();
                 sum.allocated.add_all(&usage.allocated);
                 sum.offered.add_all(&usage.offered);
                 sum.reserved.add_all(&usage.reserved);
                 sum.reserved_allocated.add_all(&usage.reserved_allocated);
             }
-            if let Some(sum) = all.get_mut(&**role) {
+            if let Some(sum) = by_role.get_mut(&**role) {
                 sum.frameworks.clone_from(&usage.frameworks);
             }
         }
-        all
+        by_role
     }
 }
 
@@ -207,26 +207,29 @@ mod tests {
         let mut roles = Roles::default();
         let allocated_to =
             |role: &str, text: &str| Resources::parse(text, "*").expect("resources").allocate(role);
-        roles.allocated(&allocated_to("eng/web", "cpus:2;mem:64"), Direction::Add);
-        roles.allocated(&allocated_to("eng", "cpus:1;ports:[80-89]"), Direction::Add);
-        roles.offered(&allocated_to("eng/db", "cpus:4"), Direction::Add);
-        roles.reserved(
+        roles.update_allocated(&allocated_to("eng/web", "cpus:2;mem:64"), Direction::Add);
+        roles.update_allocated(&allocated_to("eng", "cpus:1;ports:[80-89]"), Direction::Add);
+        roles.update_offered(&allocated_to("eng/db", "cpus:4"), Direction::Add);
+        roles.update_agent_total(
             &Resources::parse("cpus(eng/web):3", "*").expect("resources"),
             Direction::Add,
         );
-        let all = roles.with_ancestors(["ops/a"].into_iter());
-        assert_eq!(all.keys().collect::<Vec<_>>(), ["eng", "eng/db", "eng/web", "ops", "ops/a"]);
+        let by_role = roles.with_ancestors(["ops/a"].into_iter());
+        assert_eq!(
+            by_role.keys().collect::<Vec<_>>(),
+            ["eng", "eng/db", "eng/web", "ops", "ops/a"]
+        );
         let cpus = |quantities: &Quantities| quantities.get(&"cpus".into()).to_f64();
-        assert_eq!(cpus(&all["eng"].allocated), 3.0);
-        assert_eq!(all["eng"].allocated.get(&"ports".into()).to_f64(), 10.0);
-        assert_eq!(cpus(&all["eng"].offered), 4.0);
-        assert_eq!(cpus(&all["eng"].reserved), 3.0);
-        assert_eq!(cpus(&all["eng"].consumed()), 6.0);
-        assert_eq!(cpus(&all["ops"].consumed()), 0.0);
-        roles.allocated(&allocated_to("eng/web", "cpus:2;mem:64"), Direction::Subtract);
-        roles.allocated(&allocated_to("eng", "cpus:1;ports:[80-89]"), Direction::Subtract);
-        roles.offered(&allocated_to("eng/db", "cpus:4"), Direction::Subtract);
-        roles.reserved(
+        assert_eq!(cpus(&by_role["eng"].allocated), 3.0);
+        assert_eq!(by_role["eng"].allocated.get(&"ports".into()).to_f64(), 10.0);
+        assert_eq!(cpus(&by_role["eng"].offered), 4.0);
+        assert_eq!(cpus(&by_role["eng"].reserved), 3.0);
+        assert_eq!(cpus(&by_role["eng"].consumed()), 6.0);
+        assert_eq!(cpus(&by_role["ops"].consumed()), 0.0);
+        roles.update_allocated(&allocated_to("eng/web", "cpus:2;mem:64"), Direction::Subtract);
+        roles.update_allocated(&allocated_to("eng", "cpus:1;ports:[80-89]"), Direction::Subtract);
+        roles.update_offered(&allocated_to("eng/db", "cpus:4"), Direction::Subtract);
+        roles.update_agent_total(
             &Resources::parse("cpus(eng/web):3", "*").expect("resources"),
             Direction::Subtract,
         );

@@ -98,7 +98,7 @@ pub(super) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
 }
 
 /// Appends the key and the length of a field whose content is `length` bytes.
-pub(super) fn put_head(out: &mut Vec<u8>, number: u32, length: usize) {
+pub(super) fn put_field_header(out: &mut Vec<u8>, number: u32, length: usize) {
     put_varint(out, u64::from(number) << 3 | 2);
     put_varint(out, length as u64);
 }
@@ -106,18 +106,18 @@ pub(super) fn put_head(out: &mut Vec<u8>, number: u32, length: usize) {
 /// Appends `resources` as the repeated field `number`, in the format that [`legacy::endpoint`] produces.
 pub(super) fn put_resources(out: &mut Vec<u8>, number: u32, resources: &Resources) {
     for resource in resources.iter() {
-        if put_plain(out, number, resource) {
+        if put_plain_scalar(out, number, resource) {
             continue;
         }
         let message = legacy::endpoint_resource(resource);
-        put_head(out, number, message.encoded_len());
+        put_field_header(out, number, message.encoded_len());
         message.encode_raw(out);
     }
 }
 
 /// Appends a plain scalar resource (the usual case) as the protobuf field `number`. Writes the bytes directly, which
 /// saves the half dozen allocations of building a message. For any other resource, appends nothing and returns false.
-fn put_plain(out: &mut Vec<u8>, number: u32, resource: &Resource) -> bool {
+fn put_plain_scalar(out: &mut Vec<u8>, number: u32, resource: &Resource) -> bool {
     let Resource { name, value, reservations, allocation_role, disk, .. } = resource;
     let Value::Scalar(amount) = value else { return false };
     let is_special = resource.revocable || resource.shared || resource.provider_id.is_some();
@@ -142,21 +142,21 @@ fn put_plain(out: &mut Vec<u8>, number: u32, resource: &Resource) -> bool {
         + SCALAR_LEN
         + text_field_len(UNRESERVED_ROLE)
         + allocation_len;
-    put_head(out, number, length);
+    put_field_header(out, number, length);
     put_text(out, NAME, name.as_str());
     int32::encode(TYPE, &(v1::value::Type::Scalar as i32), out);
-    put_head(out, SCALAR, SCALAR_LEN);
+    put_field_header(out, SCALAR, SCALAR_LEN);
     doubles::encode(1, &amount.to_f64(), out);
     put_text(out, ROLE, UNRESERVED_ROLE);
     if let Some((role, length)) = allocation {
-        put_head(out, ALLOCATION, length);
+        put_field_header(out, ALLOCATION, length);
         put_text(out, ALLOCATION_ROLE, role);
     }
     true
 }
 
 fn put_text(out: &mut Vec<u8>, number: u32, text: &str) {
-    put_head(out, number, text.len());
+    put_field_header(out, number, text.len());
     out.extend_from_slice(text.as_bytes());
 }
 
@@ -188,7 +188,7 @@ mod tests {
     fn field_headers_match_prost() {
         for length in [0, 1, 127, 128, 16_383, 16_384, 5_000_000] {
             let mut out = Vec::new();
-            put_head(&mut out, 20, length);
+            put_field_header(&mut out, 20, length);
             let mut expected = Vec::new();
             prost::encoding::encode_varint(20 << 3 | 2, &mut expected);
             prost::encoding::encode_varint(length as u64, &mut expected);
@@ -199,8 +199,8 @@ mod tests {
     #[test]
     fn resource_encoding_matches_prost() {
         let mut resources = Resources::default();
-        let long = "a-role-of-a-length-".repeat(8);
-        for role in [None, Some("*"), Some("web/front"), Some(long.as_str())] {
+        let long_role = "a-role-of-a-length-".repeat(8);
+        for role in [None, Some("*"), Some("web/front"), Some(long_role.as_str())] {
             let texts = "cpus:0.123;mem:1e9;disk:5;gpus:2;a-name-of-its-own:7;ports:[1-2,5-9];set:{a,b};cpus(ads):1;disk(ads):9";
             for resource in Resources::parse(texts, "*").expect("resources").iter() {
                 let allocation_role = role.map(Into::into);
@@ -216,13 +216,13 @@ mod tests {
         let mut out = Vec::new();
         put_resources(&mut out, 8, &resources);
         let expected = v1::master::response::get_agents::Agent {
-            allocated_resources: legacy::endpoint(&resources),
+            allocated_resources: legacy::to_endpoint_format(&resources),
             ..Default::default()
         };
-        let whole = expected.encode_to_vec();
-        let expected: Vec<u8> = fields(&whole)
+        let encoded = expected.encode_to_vec();
+        let expected: Vec<u8> = fields(&encoded)
             .filter(|field| field.number == 8)
-            .flat_map(|field| whole[field.whole].to_vec())
+            .flat_map(|field| encoded[field.whole].to_vec())
             .collect();
         assert_eq!(out, expected);
     }

@@ -120,7 +120,7 @@ impl Snapshot {
         let mut parts = Parts::default();
         match encoding {
             Encoding::Protobuf => {
-                parts.number(1, read.kind() as i32);
+                parts.varint_field(1, read.kind() as i32);
                 parts.nested(number, self.protobuf(read));
             }
             Encoding::Json => {
@@ -146,7 +146,7 @@ impl Snapshot {
         let (number, _) = read.field();
         let piece = |content: ChunkedBody| {
             let mut parts = Parts::default();
-            parts.number(1, read.kind() as i32);
+            parts.varint_field(1, read.kind() as i32);
             parts.nested(number, content);
             parts.finish()
         };
@@ -168,7 +168,7 @@ impl Snapshot {
 
     /// Encodes the result of `read`, such as `GetTasks`, without the enclosing `Response`.
     pub(super) fn protobuf(&self, read: Read) -> ChunkedBody {
-        self.last_requests.note(Form::Protobuf);
+        self.last_requests.record(Form::Protobuf);
         let mut parts = Parts::default();
         match read {
             Read::State => {
@@ -208,7 +208,7 @@ impl Snapshot {
     }
 
     pub(super) fn json(&self, read: Read, parts: &mut Parts) {
-        self.last_requests.note(Form::Json);
+        self.last_requests.record(Form::Json);
         if read == Read::Roles {
             let text = json::to_vec(&self.get_roles());
             return parts.put(text.into());
@@ -265,21 +265,21 @@ impl Snapshot {
     }
 
     /// Evicts the cached encodings in one output format.
-    pub(super) fn forget(&self, form: Form) {
+    pub(super) fn evict(&self, form: Form) {
         let Agents { registered, recovered, unreachable, gone } = &self.agents;
         for agents in [registered, recovered, unreachable, gone] {
-            agents.forget(form);
+            agents.evict(form);
         }
-        self.frameworks.forget(form);
-        self.operations.forget(form);
-        self.orphan_tasks.forget(form);
+        self.frameworks.evict(form);
+        self.operations.evict(form);
+        self.orphan_tasks.evict(form);
         for framework in self.all_frameworks() {
             for tasks in [&framework.tasks, &framework.unreachable, &framework.completed] {
-                tasks.forget(form);
+                tasks.evict(form);
             }
-            framework.executors.forget(form);
-            framework.offers.forget(form);
-            framework.inverse_offers.forget(form);
+            framework.executors.evict(form);
+            framework.offers.evict(form);
+            framework.inverse_offers.evict(form);
         }
     }
 
@@ -318,7 +318,7 @@ impl Snapshot {
         let configured_roles = self.weights.keys().chain(self.quotas.keys());
         let known = self.roles.with_ancestors(configured_roles.map(String::as_str));
         match &self.viewer {
-            Some(viewer) => viewer.roles(known, &self.frameworks),
+            Some(viewer) => viewer.filter_roles(known, &self.frameworks),
             None => known,
         }
     }

@@ -79,7 +79,7 @@ pub(super) struct State {
     pub(super) weights: Arc<BTreeMap<String, f64>>,
     pub(super) quotas: Arc<BTreeMap<String, QuotaConfig>>,
     /// True if there are subscribers. Events are recorded only then.
-    pub(super) watched: bool,
+    pub(super) has_subscribers: bool,
     /// Unpublished events. `last_event` is the sequence number of the newest.
     pub(super) events: Vec<Arc<EventCell>>,
     pub(super) last_event: u64,
@@ -139,7 +139,7 @@ struct TaskIndex {
     agent: AgentId,
     state: i32,
     /// The `TaskState` in the task's last status update, which can lag behind `state`.
-    status: Option<i32>,
+    status_state: Option<i32>,
 }
 
 impl TaskIndex {
@@ -221,7 +221,7 @@ impl State {
     }
 
     fn publish(&mut self, event_data: EventData) {
-        if !self.watched {
+        if !self.has_subscribers {
             return;
         }
         self.last_event += 1;

@@ -12,16 +12,16 @@ use super::role::Direction;
 /// stay in the sum until its last occurrence is subtracted.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Sum {
-    amounts: Resources,
+    scalars: Resources,
     /// The resources that are not plain scalars, such as ports and volumes, each with the number of times that it was
     /// added. The key is the resource's protobuf encoding.
     others: BTreeMap<Vec<u8>, (Resource, u32)>,
 }
 
-/// Returns whether a resource is a plain scalar that is summed in `Sum::amounts`. That list must stay short, because
-/// updating it takes linear time. Dynamically reserved resources are therefore excluded: a framework can have hundreds
-/// of different reservations on each agent.
-fn is_amount(resource: &Resource) -> bool {
+/// Returns whether a resource is a plain scalar that is summed in `Sum::scalars`. That list must stay short,
+/// because updating it takes linear time. Dynamically reserved resources are therefore excluded: a framework
+/// can have hundreds of different reservations on each agent.
+fn is_plain_scalar(resource: &Resource) -> bool {
     matches!(resource.value, Value::Scalar(_))
         && resource.disk.is_none()
         && !resource.shared
@@ -30,13 +30,13 @@ fn is_amount(resource: &Resource) -> bool {
 
 impl Sum {
     pub(super) fn is_empty(&self) -> bool {
-        self.amounts.is_empty() && self.others.is_empty()
+        self.scalars.is_empty() && self.others.is_empty()
     }
 
     pub(super) fn add(&mut self, resources: &Resources) {
         for resource in resources.iter() {
-            if is_amount(resource) {
-                self.amounts.insert(resource.clone());
+            if is_plain_scalar(resource) {
+                self.scalars.insert(resource.clone());
                 continue;
             }
             let key = resource.to_proto().encode_to_vec();
@@ -46,11 +46,11 @@ impl Sum {
 
     /// Subtracts resources from the sum. Resources that the sum does not contain are ignored.
     pub(super) fn subtract(&mut self, resources: &Resources) {
-        let amounts = resources.filter(is_amount);
-        if let Some(left) = self.amounts.checked_sub(&amounts) {
-            self.amounts = left;
+        let scalars = resources.filter(is_plain_scalar);
+        if let Some(remaining) = self.scalars.checked_sub(&scalars) {
+            self.scalars = remaining;
         }
-        for resource in resources.iter().filter(|resource| !is_amount(resource)) {
+        for resource in resources.iter().filter(|resource| !is_plain_scalar(resource)) {
             let key = resource.to_proto().encode_to_vec();
             if let Some((_, count)) = self.others.get_mut(&key) {
                 *count -= 1;
@@ -71,10 +71,10 @@ impl Sum {
     /// Returns the sum. A shared volume appears once.
     pub(super) fn total(&self) -> Resources {
         let others = self.others.values().flat_map(|(resource, count)| {
-            let is_added = !resource.shared && matches!(resource.value, Value::Scalar(_));
-            std::iter::repeat_n(resource, if is_added { *count as usize } else { 1 })
+            let is_additive = !resource.shared && matches!(resource.value, Value::Scalar(_));
+            std::iter::repeat_n(resource, if is_additive { *count as usize } else { 1 })
         });
-        &self.amounts + &Resources::from_unsorted(others)
+        &self.scalars + &Resources::from_unsorted(others)
     }
 }
 
@@ -120,7 +120,7 @@ mod tests {
             sum.add(&reserved(label));
         }
         sum.subtract(&reserved(1));
-        assert!(sum.amounts.is_empty());
+        assert!(sum.scalars.is_empty());
         assert_eq!(sum.total(), reserved(2) + reserved(2) + reserved(10));
     }
 }

@@ -12,7 +12,7 @@ use mezzo_types::{Resources, is_terminal};
 use prost::Message;
 
 use super::pages::{Entry, Form};
-use super::scan::{self, put_head, put_varint};
+use super::scan::{self, put_field_header, put_varint};
 use mezzo_legacy_json as legacy;
 
 // Field numbers of `v1::Task` and `v1::TaskStatus`.
@@ -57,7 +57,7 @@ pub(super) struct TaskEntry {
 }
 
 impl TaskEntry {
-    fn of(bytes: Bytes) -> TaskEntry {
+    fn from_encoded(bytes: Bytes) -> TaskEntry {
         let status = scan::content(&bytes, STATUSES);
         let start_time = status.map_or(f64::NEG_INFINITY, |status| {
             scan::double(status, STATUS_TIMESTAMP).unwrap_or_default()
@@ -80,15 +80,15 @@ impl TaskEntry {
         }
         let mut bytes = Vec::new();
         if let Some(before) = before {
-            let next = task.statuses.first().map(|status| status.state);
-            for whole in before.kept_statuses(next, task.statuses.len()) {
-                bytes.extend_from_slice(&before.bytes[whole]);
+            let next_state = task.statuses.first().map(|status| status.state);
+            for range in before.kept_statuses(next_state, task.statuses.len()) {
+                bytes.extend_from_slice(&before.bytes[range]);
             }
         }
         bytes.reserve_exact(task.encoded_len());
         // Encoding into a `Vec` cannot fail.
         task.encode(&mut bytes).ok();
-        TaskEntry::of(bytes.into())
+        TaskEntry::from_encoded(bytes.into())
     }
 
     /// Returns a copy of this entry with the update applied, without decoding the task. The result is the same as
@@ -98,8 +98,8 @@ impl TaskEntry {
         let status_len = status.as_ref().map_or(0, |status| status.encoded_len());
         let capacity = self.bytes.len() + status_len + 64;
         let mut bytes = Vec::with_capacity(capacity);
-        let next = status.as_ref().map(|status| status.state);
-        let statuses = self.kept_statuses(next, usize::from(status.is_some()));
+        let next_state = status.as_ref().map(|status| status.state);
+        let statuses = self.kept_statuses(next_state, usize::from(status.is_some()));
         for field in scan::fields(&self.bytes) {
             let replaced =
                 matches!(field.number, STATE | STATUS_UPDATE_STATE | STATUS_UPDATE_UUID | STATUSES);
@@ -109,11 +109,11 @@ impl TaskEntry {
         }
         put_varint(&mut bytes, STATE << 3);
         put_varint(&mut bytes, u64::try_from(delta.state as i32).unwrap_or_default());
-        for whole in statuses {
-            bytes.extend_from_slice(&self.bytes[whole]);
+        for range in statuses {
+            bytes.extend_from_slice(&self.bytes[range]);
         }
         if let Some(status) = &status {
-            put_head(&mut bytes, STATUSES as u32, status_len);
+            put_field_header(&mut bytes, STATUSES as u32, status_len);
             // Encoding into a `Vec` cannot fail.
             status.encode(&mut bytes).ok();
         }
@@ -122,36 +122,38 @@ impl TaskEntry {
             put_varint(&mut bytes, u64::try_from(state).unwrap_or_default());
         }
         if let Some(uuid) = &delta.status_update_uuid {
-            put_head(&mut bytes, STATUS_UPDATE_UUID as u32, uuid.len());
+            put_field_header(&mut bytes, STATUS_UPDATE_UUID as u32, uuid.len());
             bytes.extend_from_slice(uuid);
         }
-        TaskEntry::of(Bytes::from(bytes.into_boxed_slice()))
+        TaskEntry::from_encoded(Bytes::from(bytes.into_boxed_slice()))
     }
 
-    /// Returns the byte ranges of the task's stored statuses to keep when `new_count` statuses are added. `next`
-    /// is the task state in the first new status. If the last stored status has that same state, it is not kept.
+    /// Returns the byte ranges of the task's stored statuses to keep when `new_count` statuses are added.
+    /// `next_state` is the task state in the first new status. If the last stored status has that same state,
+    /// it is not kept.
     fn kept_statuses(
         &self,
-        next: Option<i32>,
+        next_state: Option<i32>,
         new_count: usize,
     ) -> impl Iterator<Item = Range<usize>> + use<> {
         let mut kept: Vec<_> =
             scan::fields(&self.bytes).filter(|field| field.number == STATUSES).collect();
-        if let (Some(last), Some(next)) = (kept.last(), next) {
+        if let (Some(last), Some(next_state)) = (kept.last(), next_state) {
             let state = scan::number(&self.bytes[last.content.clone()], STATUS_STATE);
-            if state == u64::try_from(next).ok() {
+            if state == u64::try_from(next_state).ok() {
                 kept.pop();
             }
         }
         let max_kept = STATUSES_MAX.saturating_sub(new_count);
         let earlier = &kept[..kept.len().saturating_sub(usize::from(new_count == 0))];
         let mut bytes = 0;
-        let excess = earlier.iter().rposition(|field| {
+        let last_excess_index = earlier.iter().rposition(|field| {
             bytes += field.whole.len();
             bytes > EARLIER_STATUSES_BYTES_MAX
         });
-        let from = kept.len().saturating_sub(max_kept).max(excess.map_or(0, |index| index + 1));
-        kept.into_iter().skip(from).map(|field| field.whole)
+        let first_kept =
+            kept.len().saturating_sub(max_kept).max(last_excess_index.map_or(0, |index| index + 1));
+        kept.into_iter().skip(first_kept).map(|field| field.whole)
     }
 
     pub(super) fn decode(&self) -> v1::Task {
@@ -259,9 +261,9 @@ mod tests {
             v1::Task { name: "n".into(), resources: resources.to_proto(), ..v1::Task::default() };
         let mut bytes = task.encode_to_vec();
         // Append malformed labels, which would make decoding the whole task fail.
-        put_head(&mut bytes, LABELS, 1);
+        put_field_header(&mut bytes, LABELS, 1);
         bytes.push(0xff);
-        let entry = TaskEntry::of(bytes.into());
+        let entry = TaskEntry::from_encoded(bytes.into());
         assert_eq!((entry.name(), entry.resources()), ("n", resources));
     }
 
@@ -336,8 +338,8 @@ mod tests {
             statuses: Vec::new(),
             ..task(TaskState::TaskStaging, 0.0)
         };
-        let mut whole = TaskEntry::new(first.clone(), None);
-        let mut by_delta = whole.clone();
+        let mut by_full_update = TaskEntry::new(first.clone(), None);
+        let mut by_delta = by_full_update.clone();
         for (index, state) in states.into_iter().enumerate() {
             let mut updated = first.clone();
             updated.state = state as i32;
@@ -354,9 +356,9 @@ mod tests {
                 status_update_state: updated.status_update_state,
                 status_update_uuid: updated.status_update_uuid.clone(),
             };
-            whole = TaskEntry::new(updated, Some(&whole));
+            by_full_update = TaskEntry::new(updated, Some(&by_full_update));
             by_delta = by_delta.with_delta(&delta);
-            assert_eq!(by_delta.decode(), whole.decode());
+            assert_eq!(by_delta.decode(), by_full_update.decode());
         }
         let without_status = TaskDelta {
             framework: "f".into(),

@@ -112,11 +112,11 @@ fn new_offer(offer: v1::Offer) -> NewOffer {
 }
 
 fn read(view: &View, read: Read) -> Response {
-    let answer = view.snapshot_with_roles().response(read, Encoding::Protobuf);
-    let bytes = answer.bytes;
-    let whole = answer.concat();
-    assert_eq!(whole.len(), bytes, "the length should match the announced length");
-    let response = Response::decode(whole).expect("a response");
+    let body = view.snapshot_with_roles().response(read, Encoding::Protobuf);
+    let bytes = body.bytes;
+    let encoded = body.concat();
+    assert_eq!(encoded.len(), bytes, "the length should match the announced length");
+    let response = Response::decode(encoded).expect("a response");
     let json = view.snapshot_with_roles().response(read, Encoding::Json).concat();
     let json: serde_json::Value = serde_json::from_slice(&json).expect("JSON");
     let expected: serde_json::Value =

@@ -35,24 +35,24 @@ pub(super) struct Sums {
 }
 
 impl Sums {
-    pub(super) fn total(&mut self, resources: &Resources, direction: Direction) {
+    pub(super) fn update_total(&mut self, resources: &Resources, direction: Direction) {
         self.totals.total.change(resources.iter(), direction);
     }
 
-    pub(super) fn offered(&mut self, resources: &Resources, direction: Direction) {
+    pub(super) fn update_offered(&mut self, resources: &Resources, direction: Direction) {
         self.totals.offered.change(resources.iter(), direction);
     }
 
-    pub(super) fn used(&mut self, resources: &Resources, direction: Direction) {
+    pub(super) fn update_used(&mut self, resources: &Resources, direction: Direction) {
         let shared = &mut self.used_shared;
         let counted =
-            resources.iter().filter(|r| !r.shared || is_first_or_last(shared, r, direction));
+            resources.iter().filter(|r| !r.shared || update_user_count(shared, r, direction));
         self.totals.used.change(counted, direction);
     }
 }
 
 /// Updates a volume's reference count. Returns whether the first user was added or the last removed.
-fn is_first_or_last(
+fn update_user_count(
     users: &mut BTreeMap<Vec<u8>, u32>,
     volume: &Resource,
     direction: Direction,
@@ -106,12 +106,12 @@ mod tests {
         let volume =
             Resource { shared: true, ..parse("disk:5").iter().next().expect("one").clone() };
         for direction in [Direction::Add, Direction::Subtract] {
-            sums.total(&agent, direction);
-            sums.total(&revocable.clone().into(), direction);
+            sums.update_total(&agent, direction);
+            sums.update_total(&revocable.clone().into(), direction);
             for _ in 0..3 {
-                sums.used(&(task.clone() + volume.clone().into()), direction);
+                sums.update_used(&(task.clone() + volume.clone().into()), direction);
             }
-            sums.offered(&parse("mem:32"), direction);
+            sums.update_offered(&parse("mem:32"), direction);
             if direction == Direction::Add {
                 let Totals { total, used, offered } = &sums.totals;
                 assert_eq!(total.non_revocable.to_string(), "cpus:8; mem:64");

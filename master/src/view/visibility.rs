@@ -38,8 +38,10 @@ impl Viewer {
 
     /// A resource is visible only if all its reservation roles and its allocation role are visible.
     fn sees_resource(&self, resource: &Resource) -> bool {
-        let reserved = resource.reservations.iter().map(|level| &*level.role);
-        reserved.chain(resource.allocation_role.as_deref()).all(|role| self.sees_role(role))
+        let reservation_roles = resource.reservations.iter().map(|level| &*level.role);
+        reservation_roles
+            .chain(resource.allocation_role.as_deref())
+            .all(|role| self.sees_role(role))
     }
 
     pub(super) fn sees_framework(&self, info: &v1::FrameworkInfo) -> bool {
@@ -64,20 +66,21 @@ impl Viewer {
         })
     }
 
-    fn framework(&self, entry: &Arc<FrameworkEntry>) -> Option<Arc<FrameworkEntry>> {
+    fn filter_framework(&self, entry: &Arc<FrameworkEntry>) -> Option<Arc<FrameworkEntry>> {
         let info = &entry.facts.info;
         if !self.sees_framework(info) {
             return None;
         }
-        let task = |task: &&TaskEntry| self.sees_task(task.user(), info);
-        let tasks = |tasks: &Pages<TaskEntry>| tasks.iter().filter(task).cloned().collect();
+        let is_visible = |task: &&TaskEntry| self.sees_task(task.user(), info);
+        let visible_tasks =
+            |tasks: &Pages<TaskEntry>| tasks.iter().filter(is_visible).cloned().collect();
         let executors = entry.executors.iter();
         let executors =
             executors.filter(|executor| self.sees_executor(&executor.executor_info, info));
         Some(Arc::new(FrameworkEntry {
-            tasks: tasks(&entry.tasks),
-            unreachable: tasks(&entry.unreachable),
-            completed: tasks(&entry.completed),
+            tasks: visible_tasks(&entry.tasks),
+            unreachable: visible_tasks(&entry.unreachable),
+            completed: visible_tasks(&entry.completed),
             executors: executors.cloned().collect(),
             ..(**entry).clone()
         }))
@@ -85,7 +88,7 @@ impl Viewer {
 
     /// Returns a copy of an agent's entry with only the resources and frameworks that the caller may see. `frameworks`
     /// holds the ids of the visible frameworks; if it is `None`, the copy lists no frameworks.
-    pub(super) fn agent(
+    pub(super) fn filter_agent(
         &self,
         entry: &AgentEntry,
         frameworks: Option<&HashSet<&str>>,
@@ -125,7 +128,7 @@ impl Viewer {
     }
 
     /// Removes hidden roles and frameworks.
-    pub(super) fn roles(
+    pub(super) fn filter_roles(
         &self,
         mut roles: BTreeMap<String, RoleUse>,
         frameworks: &Pages<Arc<FrameworkEntry>>,
@@ -160,21 +163,25 @@ impl Snapshot {
     pub(crate) fn seen_by(self, caller: &Caller) -> Snapshot {
         let Some(viewer) = Viewer::of(caller) else { return self };
         let frameworks: Pages<_> =
-            self.frameworks.iter().filter_map(|entry| viewer.framework(entry)).collect();
+            self.frameworks.iter().filter_map(|entry| viewer.filter_framework(entry)).collect();
         let ids: HashSet<&str> = frameworks.iter().map(|framework| framework.id()).collect();
-        let agents = |agents: &Pages<Arc<AgentEntry>>| {
-            agents.iter().map(|agent| Arc::new(viewer.agent(agent, Some(&ids)))).collect()
+        let filter_agents = |agents: &Pages<Arc<AgentEntry>>| {
+            agents.iter().map(|agent| Arc::new(viewer.filter_agent(agent, Some(&ids)))).collect()
         };
         let operations =
             self.operations.iter().filter(|operation| viewer.sees_operation(operation));
         Snapshot {
             agents: Agents {
-                registered: agents(&self.agents.registered),
-                recovered: agents(&self.agents.recovered),
-                unreachable: agents(&self.agents.unreachable),
-                gone: agents(&self.agents.gone),
+                registered: filter_agents(&self.agents.registered),
+                recovered: filter_agents(&self.agents.recovered),
+                unreachable: filter_agents(&self.agents.unreachable),
+                gone: filter_agents(&self.agents.gone),
             },
-            completed: self.completed.iter().filter_map(|entry| viewer.framework(entry)).collect(),
+            completed: self
+                .completed
+                .iter()
+                .filter_map(|entry| viewer.filter_framework(entry))
+                .collect(),
             orphan_tasks: self.visible_orphan_tasks(Some(&viewer)).cloned().collect(),
             operations: operations.cloned().collect(),
             weights: Arc::clone(&self.weights),

@@ -15,9 +15,9 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use super::View;
 use super::event::{EventCell, heartbeat};
-use super::idle::IDLE;
+use super::idle::IDLE_TIMEOUT;
 use super::parts::{ChunkedBody, Parts};
-use super::scan::{put_head, put_varint};
+use super::scan::{put_field_header, put_varint};
 use super::snapshot::{Read, Snapshot};
 use super::visibility::Viewer;
 use crate::api::Encoding;
@@ -30,7 +30,7 @@ const BATCH_INTERVAL_PER_LISTENER: Duration = Duration::from_micros(15);
 const BATCH_EVENTS: usize = 4096;
 /// A batch of up to this many events is sent as one HTTP chunk per event, because some clients expect one record per
 /// chunk. The events of a larger batch share a chunk: those clients could not keep up with that many events anyway.
-const SINGLE_EVENTS: usize = 8;
+const UNJOINED_EVENTS_MAX: usize = 8;
 /// Size in bytes of the buffer that keeps published events for subscribers that have not read them yet. All subscribers
 /// share it.
 ///
@@ -44,10 +44,10 @@ const KEPT_BATCHES: usize = 1024;
 /// batches, so a batch is also ended once it reaches this size.
 const TAKEN_BYTES: usize = 256 * 1024;
 /// Heartbeat interval, as in Mesos.
-pub(crate) const HEARTBEAT: Duration = Duration::from_secs(15);
+pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 /// Maximum size in bytes up to which the SUBSCRIBED event, which contains the cluster state, is sent as a single HTTP
 /// chunk.
-const ONE_PIECE: usize = 1024 * 1024;
+const SINGLE_CHUNK_BYTES_MAX: usize = 1024 * 1024;
 /// Approximate length of a log line about a closed subscription, for the log's rate limit.
 const LOG_LINE_BYTES: usize = 160;
 
@@ -63,9 +63,9 @@ pub(crate) enum CloseReason {
         "the subscription was closed because --max-operator-event-stream-subscribers was \
          exceeded or the ACLs changed: subscribe again"
     )]
-    Oldest,
+    Evicted,
     #[error("the master is shutting down")]
-    Ended,
+    ShuttingDown,
 }
 
 /// The shared event buffer and its subscribers.
@@ -119,11 +119,11 @@ impl Batch {
             Encoding::Json => &self.json,
         };
         let join = || {
-            let mut all = BytesMut::new();
+            let mut joined = BytesMut::new();
             for cell in &self.cells {
-                all.extend_from_slice(cell.record(encoding));
+                joined.extend_from_slice(cell.record(encoding));
             }
-            all.freeze()
+            joined.freeze()
         };
         cached.get_or_init(join).clone()
     }
@@ -183,22 +183,22 @@ impl Broadcaster {
 impl View {
     /// Publishes events and evicts unused encodings, until the future is dropped.
     pub(crate) async fn run_publisher(self) {
-        let mut sweeps = interval_at(Instant::now() + IDLE, IDLE);
+        let mut sweeps = interval_at(Instant::now() + IDLE_TIMEOUT, IDLE_TIMEOUT);
         loop {
             // Both arms are cancel-safe. `Notify` stores a permit, so no wake-up is lost. A delayed `sweeps` tick only
             // postpones the eviction of unused cached encodings.
             tokio::select! {
-                () = self.hub.events_pending.notified() => {}
+                () = self.broadcaster.events_pending.notified() => {}
                 _ = sweeps.tick() => {
-                    for form in self.last_requests.take_idle(IDLE) {
-                        self.snapshot().forget(form);
+                    for form in self.last_requests.take_idle(IDLE_TIMEOUT) {
+                        self.snapshot().evict(form);
                     }
                     continue;
                 }
             }
             let started = Instant::now();
             self.publish_pending().await;
-            let listeners = u32::try_from(self.hub.count()).unwrap_or(u32::MAX);
+            let listeners = u32::try_from(self.broadcaster.count()).unwrap_or(u32::MAX);
             let interval = BATCH_INTERVAL + BATCH_INTERVAL_PER_LISTENER.saturating_mul(listeners);
             tokio::time::sleep_until(started + interval).await;
         }
@@ -211,7 +211,7 @@ impl View {
         };
         // Look up which encodings the subscribers use only after taking the events. A subscriber that registers after
         // this point starts from a snapshot that includes these events, so it does not need them in its encoding.
-        let encodings = self.hub.encodings();
+        let encodings = self.broadcaster.encodings();
         let mut first = end - cells.len() as u64;
         // Move the events into their batches, so that an event is freed as soon as its batch leaves the buffer.
         let mut rest = cells.into_iter();
@@ -230,31 +230,31 @@ impl View {
             let batch =
                 Batch { first, cells, bytes, protobuf: OnceLock::new(), json: OnceLock::new() };
             first = batch.end();
-            self.hub.push_batch(batch);
+            self.broadcaster.push_batch(batch);
             tokio::task::yield_now().await;
         }
         // Free the buffered events if there are no subscribers. Holding the `listeners` lock keeps a new subscriber
         // from registering in the meantime. A subscriber that registers afterwards starts from a snapshot and does not
         // need these events.
-        let listeners = self.hub.listeners();
+        let listeners = self.broadcaster.listeners();
         if listeners.is_empty() {
-            *self.hub.retained() = RetainedBatches::default();
+            *self.broadcaster.retained() = RetainedBatches::default();
         }
     }
 
     /// Closes the event streams of all subscribers. Called when the ACLs change, because each stream is filtered by the
     /// permissions that its subscriber had when it subscribed.
     pub(crate) fn disconnect_listeners(&self) {
-        self.hub.listeners().iter().for_each(|listener| listener.close_signal.notify_one());
+        self.broadcaster.listeners().iter().for_each(|listener| listener.close_signal.notify_one());
     }
 
     /// Subscribes to the current state and all later events. If that exceeds the subscriber limit, closes the oldest
     /// subscription of the principal that has the most subscriptions. One principal therefore cannot displace all other
     /// principals.
     pub(crate) fn watch(&self, caller: &Caller, encoding: Encoding) -> Watch {
-        let id = self.hub.next_id.fetch_add(1, Ordering::Relaxed);
+        let id = self.broadcaster.next_id.fetch_add(1, Ordering::Relaxed);
         let close_signal = Arc::new(Notify::new());
-        let mut listeners = self.hub.listeners();
+        let mut listeners = self.broadcaster.listeners();
         let principal = caller.principal();
         listeners.push_back(Listener {
             id,
@@ -262,14 +262,14 @@ impl View {
             encoding,
             close_signal: Arc::clone(&close_signal),
         });
-        if listeners.len() > self.hub.listeners_max
+        if listeners.len() > self.broadcaster.listeners_max
             && let Some(surplus) = take_surplus(&mut listeners)
         {
             if may_log_refusal(caller.name(), LOG_LINE_BYTES) {
                 tracing::info!(
                     subscriber = surplus.id,
                     principal = surplus.principal,
-                    limit = self.hub.listeners_max,
+                    limit = self.broadcaster.listeners_max,
                     "too many subscribers of operator events; closing the oldest subscription of \
                      the principal that has the most subscriptions"
                 );
@@ -279,7 +279,7 @@ impl View {
         }
         let snapshot = {
             let mut state = self.lock();
-            state.watched = true;
+            state.has_subscribers = true;
             Snapshot::of(&state, false, &self.last_requests)
         };
         drop(listeners);
@@ -287,7 +287,7 @@ impl View {
         // subscribers only, so in the opposite order a change between the two steps would be missed.
         let caller = &caller.refreshed();
         let next = snapshot.last_event + 1;
-        let mut heartbeats = interval_at(Instant::now() + HEARTBEAT, HEARTBEAT);
+        let mut heartbeats = interval_at(Instant::now() + HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL);
         heartbeats.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Watch {
             view: self.clone(),
@@ -297,7 +297,7 @@ impl View {
             snapshot: Some(snapshot.seen_by(caller)),
             viewer: Viewer::of(caller),
             next,
-            newest: self.hub.newest.subscribe(),
+            newest: self.broadcaster.newest.subscribe(),
             heartbeats,
             close_signal,
             separate_events: false,
@@ -312,8 +312,8 @@ fn take_surplus(listeners: &mut VecDeque<Listener>) -> Option<Listener> {
     for listener in &*listeners {
         *counts.entry(listener.principal.as_deref()).or_default() += 1;
     }
-    let most = counts.values().max()?;
-    let has_most = |listener: &Listener| counts[&listener.principal.as_deref()] == *most;
+    let max_count = counts.values().max()?;
+    let has_most = |listener: &Listener| counts[&listener.principal.as_deref()] == *max_count;
     let oldest = listeners.iter().position(has_most)?;
     listeners.remove(oldest)
 }
@@ -340,16 +340,16 @@ impl Watch {
     /// Returns the initial SUBSCRIBED record. Encoding is slow, so call this on a blocking thread.
     pub(crate) fn subscribed(&mut self) -> ChunkedBody {
         let Some(snapshot) = self.snapshot.take() else { return ChunkedBody::default() };
-        let record = subscribed(&snapshot, self.encoding);
+        let record = encode_subscribed(&snapshot, self.encoding);
         let mut parts = Parts::default();
         parts.literal(&format!("{}\n", record.bytes));
         for part in record.parts {
             parts.put(part);
         }
-        let answer = parts.finish();
-        match answer.bytes <= ONE_PIECE {
-            true => ChunkedBody { bytes: answer.bytes, parts: vec![answer.concat()] },
-            false => answer,
+        let body = parts.finish();
+        match body.bytes <= SINGLE_CHUNK_BYTES_MAX {
+            true => ChunkedBody { bytes: body.bytes, parts: vec![body.concat()] },
+            false => body,
         }
     }
 
@@ -363,7 +363,7 @@ impl Watch {
             // Check whether the subscriber must be disconnected before taking events. The `select!` below checks that
             // too, but a subscriber that always has unread events never reaches it.
             if self.close_signal.notified().now_or_never().is_some() {
-                return Err(CloseReason::Oldest);
+                return Err(CloseReason::Evicted);
             }
             let records = self.take_records()?;
             if !records.is_empty() {
@@ -371,8 +371,8 @@ impl Watch {
             }
             // All arms are cancel-safe.
             tokio::select! {
-                () = self.close_signal.notified() => return Err(CloseReason::Oldest),
-                changed = self.newest.changed() => changed.map_err(|_| CloseReason::Ended)?,
+                () = self.close_signal.notified() => return Err(CloseReason::Evicted),
+                changed = self.newest.changed() => changed.map_err(|_| CloseReason::ShuttingDown)?,
                 _ = self.heartbeats.tick() => return Ok(vec![heartbeat(self.encoding)]),
             }
         }
@@ -381,7 +381,9 @@ impl Watch {
     /// Returns the initial SUBSCRIBED message of a gRPC stream.
     pub(crate) fn subscribed_message(&mut self) -> ChunkedBody {
         let snapshot = self.snapshot.take();
-        snapshot.map_or_else(ChunkedBody::default, |snapshot| subscribed(&snapshot, self.encoding))
+        snapshot.map_or_else(ChunkedBody::default, |snapshot| {
+            encode_subscribed(&snapshot, self.encoding)
+        })
     }
 
     /// Like [`records`](Self::records), for gRPC: each element is one event without framing.
@@ -390,7 +392,7 @@ impl Watch {
     /// Returns the reason why the subscription ended.
     pub(crate) async fn messages(&mut self) -> Result<Vec<Bytes>, CloseReason> {
         self.separate_events = true;
-        Ok(self.records().await?.iter().map(message).collect())
+        Ok(self.records().await?.iter().map(strip_length_prefix).collect())
     }
 
     /// Logs why the subscription ended, with a rate limit.
@@ -406,7 +408,7 @@ impl Watch {
             return Ok(Vec::new());
         }
         let batches: Vec<Arc<Batch>> = {
-            let retained = self.view.hub.retained();
+            let retained = self.view.broadcaster.retained();
             let from = retained.batches.partition_point(|batch| batch.end() <= self.next);
             retained.batches.range(from..).cloned().collect()
         };
@@ -424,7 +426,7 @@ impl Watch {
             if let Some(viewer) = &self.viewer {
                 pieces
                     .extend(cells.iter().filter_map(|cell| cell.record_for(viewer, self.encoding)));
-            } else if skip == 0 && cells.len() > SINGLE_EVENTS && !self.separate_events {
+            } else if skip == 0 && cells.len() > UNJOINED_EVENTS_MAX && !self.separate_events {
                 pieces.push(batch.joined(self.encoding));
             } else {
                 pieces.extend(cells.iter().map(|cell| cell.record(self.encoding).clone()));
@@ -440,29 +442,29 @@ impl Watch {
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        let mut listeners = self.view.hub.listeners();
+        let mut listeners = self.view.broadcaster.listeners();
         listeners.retain(|listener| listener.id != self.id);
         if listeners.is_empty() {
             let mut state = self.view.lock();
-            state.watched = false;
+            state.has_subscribers = false;
             state.take_events();
         }
     }
 }
 
 /// Encodes the SUBSCRIBED event, which contains the whole state, without the RecordIO length prefix.
-fn subscribed(snapshot: &Snapshot, encoding: Encoding) -> ChunkedBody {
+fn encode_subscribed(snapshot: &Snapshot, encoding: Encoding) -> ChunkedBody {
     let mut parts = Parts::default();
     match encoding {
         Encoding::Protobuf => {
-            parts.number(1, Type::Subscribed as i32);
+            parts.varint_field(1, Type::Subscribed as i32);
             let mut inner = Parts::default();
             inner.nested(1, snapshot.protobuf(Read::State));
             // The heartbeat interval in seconds: field 2, a double.
             put_varint(inner.tail(), 2 << 3 | 1);
-            inner.tail().extend_from_slice(&HEARTBEAT.as_secs_f64().to_le_bytes());
+            inner.tail().extend_from_slice(&HEARTBEAT_INTERVAL.as_secs_f64().to_le_bytes());
             let inner = inner.finish();
-            put_head(parts.tail(), 2, inner.bytes);
+            put_field_header(parts.tail(), 2, inner.bytes);
             for part in inner.parts {
                 parts.put(part);
             }
@@ -472,7 +474,7 @@ fn subscribed(snapshot: &Snapshot, encoding: Encoding) -> ChunkedBody {
             snapshot.json(Read::State, &mut parts);
             parts.literal(&format!(
                 r#","heartbeat_interval_seconds":{:.1}}}}}"#,
-                HEARTBEAT.as_secs_f64()
+                HEARTBEAT_INTERVAL.as_secs_f64()
             ));
         }
     }
@@ -480,7 +482,7 @@ fn subscribed(snapshot: &Snapshot, encoding: Encoding) -> ChunkedBody {
 }
 
 /// Strips the RecordIO length prefix from a record.
-fn message(record: &Bytes) -> Bytes {
+fn strip_length_prefix(record: &Bytes) -> Bytes {
     let begin = record.iter().position(|byte| *byte == b'\n').map_or(0, |index| index + 1);
     record.slice(begin..)
 }

@@ -31,7 +31,7 @@ impl Context {
     }
 
     /// Adds the size of one list or map element to the memory count, and fails if the count exceeds the limit.
-    fn element<T>(&mut self) -> Result<(), JsonError> {
+    fn count_element<T>(&mut self) -> Result<(), JsonError> {
         self.count(size_of::<T>())
     }
 
@@ -140,14 +140,14 @@ pub(super) fn repeated<T: ReadValue>(
     slot.clear();
     let Json::Array(values) = value else {
         // The JSON has a single value instead of an array. Accept it as a list with one element.
-        context.element::<T>()?;
+        context.count_element::<T>()?;
         slot.reserve_exact(1);
         slot.push(T::read(value, context)?);
         return Ok(());
     };
     for (i, value) in values.iter().enumerate() {
         if *value != Json::Null {
-            context.element::<T>()?;
+            context.count_element::<T>()?;
             slot.push(context.within(&|| format!("[{i}]"), |context| T::read(value, context))?);
         }
     }
@@ -168,7 +168,7 @@ pub(super) fn map<T: ReadValue>(
             slot.remove(key.as_ref());
             continue;
         }
-        context.element::<(String, T)>()?;
+        context.count_element::<(String, T)>()?;
         let value =
             context.within(&|| format!("[{}]", quoted(key)), |context| T::read(value, context))?;
         slot.insert(key.to_string(), value);
@@ -293,7 +293,7 @@ impl ReadValue for f64 {
 }
 
 /// Reads an integer. Accepts floats without a fraction, such as `5.0`.
-fn whole(value: &Json<'_>) -> Option<i128> {
+fn whole_number(value: &Json<'_>) -> Option<i128> {
     match number(value)? {
         Json::Unsigned(value) => Some(i128::from(value)),
         Json::Signed(value) => Some(i128::from(value)),
@@ -306,7 +306,7 @@ macro_rules! integer {
     ($($type:ty: $expected:literal),*) => {$(
         impl ReadValue for $type {
             fn read(value: &Json<'_>, _: &mut Context) -> Result<Self, JsonError> {
-                whole(value)
+                whole_number(value)
                     .and_then(|number| Self::try_from(number).ok())
                     .ok_or_else(|| JsonError::mismatch($expected, value))
             }

@@ -25,7 +25,7 @@ fn framework(field: &str) -> FrameworkInfo {
 }
 
 #[track_caller]
-fn framework_refused(field: &str, message: &str) {
+fn assert_framework_refused(field: &str, message: &str) {
     assert_refused::<FrameworkInfo>(&format!(r#"{{"user":"u","name":"n",{field}}}"#), message);
 }
 
@@ -184,11 +184,11 @@ mod reading {
 
     #[test]
     fn invalid_number_error_names_expected_type() {
-        framework_refused(
+        assert_framework_refused(
             r#""failover_timeout":"NaN""#,
             r#"field 'failover_timeout': expected a number, got the string "NaN""#,
         );
-        framework_refused(
+        assert_framework_refused(
             r#""failover_timeout":true"#,
             "field 'failover_timeout': expected a number, got the bool true",
         );
@@ -213,11 +213,11 @@ mod reading {
         assert_eq!(framework(r#""checkpoint":"true""#).checkpoint, Some(true));
         assert_eq!(framework(r#""checkpoint":"false""#).checkpoint, Some(false));
         assert_eq!(framework(r#""checkpoint":true"#).checkpoint, Some(true));
-        framework_refused(
+        assert_framework_refused(
             r#""checkpoint":1"#,
             "field 'checkpoint': expected true or false, got the number 1",
         );
-        framework_refused(
+        assert_framework_refused(
             r#""checkpoint":"yes""#,
             r#"field 'checkpoint': expected true or false, got the string "yes""#,
         );
@@ -227,11 +227,14 @@ mod reading {
     fn one_value_may_stand_for_a_list() {
         assert_eq!(framework(r#""roles":"a""#).roles, ["a"]);
         assert_eq!(framework(r#""capabilities":{"type":"MULTI_ROLE"}"#).capabilities.len(), 1);
-        framework_refused(
+        assert_framework_refused(
             r#""roles":["a",["b"]]"#,
             "field 'roles[1]': expected a string, got a list",
         );
-        framework_refused(r#""hostname":["h"]"#, "field 'hostname': expected a string, got a list");
+        assert_framework_refused(
+            r#""hostname":["h"]"#,
+            "field 'hostname': expected a string, got a list",
+        );
     }
 
     #[test]
@@ -276,11 +279,11 @@ mod reading {
             &filters.min_allocatable_resources.as_ref().unwrap().quantities[0].quantities;
         assert_eq!(quantities["cpus"].value, 1.0);
         assert_eq!((quantities.len(), info.offer_filters.len()), (1, 2));
-        framework_refused(
+        assert_framework_refused(
             r#""offer_filters":[]"#,
             "field 'offer_filters': expected an object, got a list",
         );
-        framework_refused(
+        assert_framework_refused(
             r#""offer_filters":{"a b":3}"#,
             r#"field 'offer_filters["a b"]': expected an object, got the number 3"#,
         );

@@ -27,12 +27,12 @@ pub enum Json<'a> {
 }
 
 pub(super) fn parse(text: &[u8]) -> Result<Json<'_>, JsonError> {
-    let left = Cell::new(MAX_DECODED_BYTES);
+    let remaining_bytes = Cell::new(MAX_DECODED_BYTES);
     let mut deserializer = serde_json::Deserializer::from_slice(text);
-    let tree = TreeBuilder { left: &left }.deserialize(&mut deserializer);
+    let tree = TreeBuilder { remaining_bytes: &remaining_bytes }.deserialize(&mut deserializer);
     match tree.and_then(|tree| deserializer.end().map(|()| tree)) {
         Ok(tree) => Ok(tree),
-        Err(_) if left.get() == 0 => Err(JsonError::too_large()),
+        Err(_) if remaining_bytes.get() == 0 => Err(JsonError::too_large()),
         Err(error) => Err(JsonError::Syntax { reason: error.to_string() }),
     }
 }
@@ -58,23 +58,23 @@ impl Json<'_> {
 /// the spare capacity, to save the reallocation.
 const UNTRIMMED_BYTES_MAX: usize = 1 << 20;
 
-/// Builds the tree of a JSON document during parsing, and fails if the tree takes too much memory. `left` is the number
-/// of bytes that the tree may still use.
+/// Builds the tree of a JSON document during parsing, and fails if the tree takes too much memory.
+/// `remaining_bytes` is the number of bytes that the tree may still use.
 #[derive(Clone, Copy)]
 struct TreeBuilder<'c> {
-    left: &'c Cell<usize>,
+    remaining_bytes: &'c Cell<usize>,
 }
 
 impl TreeBuilder<'_> {
     /// Subtracts `size` bytes from the memory that the JSON tree may still use. Fails if too little is left.
     fn consume_budget<E: serde::de::Error>(self, size: usize) -> Result<(), E> {
-        let left = self.left.get().checked_sub(size);
-        self.left.set(left.unwrap_or(0));
-        left.map(|_| ()).ok_or_else(|| E::custom("too large"))
+        let remaining = self.remaining_bytes.get().checked_sub(size);
+        self.remaining_bytes.set(remaining.unwrap_or(0));
+        remaining.map(|_| ()).ok_or_else(|| E::custom("too large"))
     }
 
     fn trimmed<T>(self, mut list: Vec<T>) -> Vec<T> {
-        if MAX_DECODED_BYTES - self.left.get() > UNTRIMMED_BYTES_MAX {
+        if MAX_DECODED_BYTES - self.remaining_bytes.get() > UNTRIMMED_BYTES_MAX {
             list.shrink_to_fit();
         }
         list

@@ -171,7 +171,7 @@ fn last_value_of_required_enum_wins() {
 #[test]
 fn rejects_message_above_memory_limit() {
     // An empty operation is only two bytes on the wire, but takes a whole struct in memory.
-    let operation = size_of::<crate::v1::offer::Operation>();
+    let operation_bytes = size_of::<crate::v1::offer::Operation>();
     let call = |operations: usize| {
         let mut call = vec![0x22];
         prost::encoding::encode_varint(2 * operations as u64, &mut call);
@@ -180,10 +180,10 @@ fn rejects_message_above_memory_limit() {
     };
     let bytes = call(1000);
     let size = super::decoded_size::<Call>(&bytes).unwrap();
-    assert_eq!(size, size_of::<Call>() + bytes.len() + 1000 * operation);
+    assert_eq!(size, size_of::<Call>() + bytes.len() + 1000 * operation_bytes);
     assert_eq!(decode_checked::<Call>(&bytes).unwrap().accept.unwrap().operations.len(), 1000);
     let limit = super::MAX_DECODED_BYTES;
-    let bomb = call(limit / operation);
+    let bomb = call(limit / operation_bytes);
     assert_eq!(decode_checked::<Call>(&bomb), Err(DecodeError::TooLarge { limit }));
 }
 

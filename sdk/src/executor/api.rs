@@ -16,7 +16,7 @@ pub(crate) struct Api;
 /// Identifies a status update whose UPDATE call awaits a response. If the agent refuses the call, the SDK uses the uuid
 /// to remove the update from the list of updates to resend.
 #[derive(Debug)]
-pub(crate) struct Update {
+pub(crate) struct UpdateContext {
     pub(crate) uuid: prost::bytes::Bytes,
 }
 
@@ -30,13 +30,13 @@ impl link::Api for Api {
     type Event = Event;
     type Request = ConnectRequest;
     type Response = ConnectResponse;
-    type Note = Update;
+    type CallContext = UpdateContext;
 
     fn request(sequence: u64, call: Call) -> ConnectRequest {
         ConnectRequest { seq: sequence, call: Some(call) }
     }
 
-    fn received(response: ConnectResponse) -> Option<ServerMessage<Self>> {
+    fn from_response(response: ConnectResponse) -> Option<ServerMessage<Self>> {
         Some(match response.message? {
             Message::Event(event) => ServerMessage::Event(event),
             Message::Result(result) => ServerMessage::Outcome(Outcome {
@@ -54,13 +54,13 @@ impl link::Api for Api {
 
     fn liveness(event: &Event) -> Liveness {
         match event.r#type == Some(event::Type::Heartbeat as i32) {
-            true => Liveness::Beat,
+            true => Liveness::Heartbeat,
             false => Liveness::Alive,
         }
     }
 
-    fn note(call: &Call) -> Option<Update> {
-        call.update.as_ref()?.status.uuid.clone().map(|uuid| Update { uuid })
+    fn call_context(call: &Call) -> Option<UpdateContext> {
+        call.update.as_ref()?.status.uuid.clone().map(|uuid| UpdateContext { uuid })
     }
 }
 

@@ -16,33 +16,33 @@ use crate::v1::executor::{Call, call};
 #[derive(Clone)]
 pub struct ExecutorCalls {
     commands: mpsc::Sender<Command<Api>>,
-    identity: ExecutorIds,
+    ids: ExecutorIds,
     ledger: Ledger,
 }
 
 impl std::fmt::Debug for ExecutorCalls {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ExecutorCalls").field("identity", &self.identity).finish_non_exhaustive()
+        f.debug_struct("ExecutorCalls").field("identity", &self.ids).finish_non_exhaustive()
     }
 }
 
 impl ExecutorCalls {
     pub(crate) fn new(
         commands: mpsc::Sender<Command<Api>>,
-        identity: ExecutorIds,
+        ids: ExecutorIds,
         ledger: Ledger,
     ) -> Self {
-        ExecutorCalls { commands, identity, ledger }
+        ExecutorCalls { commands, ids, ledger }
     }
 
     /// The executor's own id.
     pub fn executor_id(&self) -> &v1::ExecutorId {
-        &self.identity.executor_id
+        &self.ids.executor_id
     }
 
     /// Returns the id of the executor's framework.
     pub fn framework_id(&self) -> &v1::FrameworkId {
-        &self.identity.framework_id
+        &self.ids.framework_id
     }
 
     /// Reports the state of a task. Fills in the uuid, timestamp, source and executor id.
@@ -59,15 +59,15 @@ impl ExecutorCalls {
         status.uuid = Some(Uuid::new_v4().into_bytes().to_vec().into());
         status.timestamp = Some(now());
         status.source = Some(v1::task_status::Source::Executor as i32);
-        status.executor_id = Some(self.identity.executor_id.clone());
+        status.executor_id = Some(self.ids.executor_id.clone());
         if !self.ledger.record_update(status.clone()) {
             let requirement = "fewer than 65536 unacknowledged updates; wait for the agent";
             return Err(CallError::Invalid { call: "UPDATE", requirement });
         }
-        match self.call("UPDATE", self.identity.update(status)).await {
+        match self.call("UPDATE", self.ids.update(status)).await {
             // The update stays buffered, and is resent after the next reconnection.
             Err(CallError::Disconnected { .. }) => Ok(()),
-            answer => answer,
+            result => result,
         }
     }
 
@@ -84,19 +84,19 @@ impl ExecutorCalls {
     pub async fn message(&self, data: Vec<u8>) -> Result<(), CallError> {
         let call = Call {
             message: Some(call::Message { data: data.into() }),
-            ..self.identity.call(call::Type::Message)
+            ..self.ids.call(call::Type::Message)
         };
         self.call("MESSAGE", call).await
     }
 
     async fn call(&self, name: &'static str, call: Call) -> Result<(), CallError> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, reply_receiver) = oneshot::channel();
         if self.commands.send(Command { name, call, reply }).await.is_err() {
             return Err(CallError::Ended { call: name });
         }
         // The reply channel is dropped if the connection breaks before the response.
         let disconnected = CallError::Disconnected { server: ServerKind::Agent, call: name };
-        answer.await.unwrap_or(Err(disconnected))
+        reply_receiver.await.unwrap_or(Err(disconnected))
     }
 }
 

@@ -28,24 +28,25 @@ enum SessionEnd {
 /// An established subscription and its first event.
 pub(crate) struct Subscribed {
     link: Link<Api>,
-    first: executor::Event,
+    first_event: executor::Event,
     event: ExecutorEvent,
 }
 
 /// Subscribes. The SUBSCRIBE call includes the unacknowledged tasks and status updates from `ledger`.
 pub(crate) async fn subscribe(
     finder: &mut Finder,
-    identity: &ExecutorIds,
+    ids: &ExecutorIds,
     ledger: &Ledger,
 ) -> Result<Subscribed, ConnectError> {
-    let call = Call { subscribe: Some(ledger.subscribe()), ..identity.call(call::Type::Subscribe) };
-    let OpenLink { link, first, target } = finder.open::<Api>(&call).await?;
-    let problem = match DecodedEvent::from_wire(first.clone()) {
+    let call =
+        Call { subscribe: Some(ledger.build_subscribe()), ..ids.call(call::Type::Subscribe) };
+    let OpenLink { link, first_event, target } = finder.open::<Api>(&call).await?;
+    let problem = match DecodedEvent::from_wire(first_event.clone()) {
         DecodedEvent::Event(event @ ExecutorEvent::Subscribed { .. }) => {
-            return Ok(Subscribed { link, first, event });
+            return Ok(Subscribed { link, first_event, event });
         }
         DecodedEvent::Event(ExecutorEvent::Shutdown) => {
-            return Ok(Subscribed { link, first, event: ExecutorEvent::Shutdown });
+            return Ok(Subscribed { link, first_event, event: ExecutorEvent::Shutdown });
         }
         DecodedEvent::Error(message) => {
             return Err(ConnectError::Refused {
@@ -57,14 +58,14 @@ pub(crate) async fn subscribe(
         }
         DecodedEvent::Event(_) => "an event came before SUBSCRIBED".to_owned(),
         DecodedEvent::Heartbeat => "a heartbeat came before SUBSCRIBED".to_owned(),
-        DecodedEvent::Unintelligible => "its first event is not SUBSCRIBED".to_owned(),
+        DecodedEvent::Unrecognized => "its first event is not SUBSCRIBED".to_owned(),
     };
     Err(ConnectError::Protocol { server: target.server, address: target.address, problem })
 }
 
 pub(crate) struct Connection {
     pub(crate) finder: Finder,
-    pub(crate) identity: ExecutorIds,
+    pub(crate) ids: ExecutorIds,
     pub(crate) ledger: Ledger,
     pub(crate) backoff: Backoff,
     /// Maximum time to try to reconnect after the connection to the agent is lost. With `None`, the executor shuts down
@@ -77,19 +78,20 @@ pub(crate) struct Connection {
 impl Connection {
     pub(crate) async fn run(mut self, first: Subscribed) {
         let mut subscribed = first;
-        let mut shutdown = false;
-        let ended = loop {
-            let reason = match self.serve(subscribed, &mut shutdown).await {
+        let mut shutdown_requested = false;
+        let end_reason = loop {
+            let reason = match self.serve(subscribed, &mut shutdown_requested).await {
                 SessionEnd::EventsDropped => return,
-                SessionEnd::Ended(ended) => break ended,
+                SessionEnd::Ended(end_reason) => break end_reason,
                 SessionEnd::Lost(reason) => reason,
             };
-            let Some(recovery_timeout) = self.recovery_timeout.filter(|_| !shutdown) else {
-                let reason = match shutdown {
+            let Some(recovery_timeout) = self.recovery_timeout.filter(|_| !shutdown_requested)
+            else {
+                let reason = match shutdown_requested {
                     true => "the agent requested a shutdown and disconnected".to_owned(),
                     false => format!("{reason}, and the framework has checkpointing disabled"),
                 };
-                if self.shut_down(shutdown).await.is_none() {
+                if self.shut_down(shutdown_requested).await.is_none() {
                     return;
                 }
                 break SubscriptionEnd::Shutdown { reason };
@@ -99,11 +101,11 @@ impl Connection {
             }
             subscribed = match self.reconnect(recovery_timeout).await {
                 Some(Ok(subscribed)) => subscribed,
-                Some(Err(ended)) => {
+                Some(Err(end_reason)) => {
                     if self.shut_down(false).await.is_none() {
                         return;
                     }
-                    break ended;
+                    break end_reason;
                 }
                 None => return,
             };
@@ -114,16 +116,16 @@ impl Connection {
         while let Some(command) = self.commands.recv().await {
             command.refuse_ended();
         }
-        let _ = self.events.send(Err(ended)).await;
+        let _ = self.events.send(Err(end_reason)).await;
     }
 
-    async fn serve(&mut self, subscribed: Subscribed, shutdown: &mut bool) -> SessionEnd {
-        let Subscribed { link, first, event } = subscribed;
-        let mut session = Session::new(link, &first);
-        for status in self.ledger.unsent() {
-            session.enqueue("UPDATE", self.identity.update(status));
+    async fn serve(&mut self, subscribed: Subscribed, shutdown_requested: &mut bool) -> SessionEnd {
+        let Subscribed { link, first_event, event } = subscribed;
+        let mut session = Session::new(link, &first_event);
+        for status in self.ledger.take_unsent() {
+            session.enqueue("UPDATE", self.ids.update(status));
         }
-        *shutdown |= event == ExecutorEvent::Shutdown;
+        *shutdown_requested |= event == ExecutorEvent::Shutdown;
         if let Some(end) = self.forward(event) {
             return end;
         }
@@ -138,14 +140,14 @@ impl Connection {
                 () = self.events.closed() => return SessionEnd::EventsDropped,
                 // Cancel-safe: if another branch completes first, no tick of the interval is lost.
                 _ = heartbeat.tick() => {
-                    session.enqueue("HEARTBEAT", self.identity.call(call::Type::Heartbeat));
+                    session.enqueue("HEARTBEAT", self.ids.call(call::Type::Heartbeat));
                     continue;
                 }
             };
             match step {
                 Ok(Step::Event(event)) => match DecodedEvent::from_wire(event) {
                     DecodedEvent::Event(event) => {
-                        *shutdown |= event == ExecutorEvent::Shutdown;
+                        *shutdown_requested |= event == ExecutorEvent::Shutdown;
                         if let Some(end) = self.forward(event) {
                             return end;
                         }
@@ -156,14 +158,16 @@ impl Connection {
                             message,
                         });
                     }
-                    DecodedEvent::Heartbeat | DecodedEvent::Unintelligible => {}
+                    DecodedEvent::Heartbeat | DecodedEvent::Unrecognized => {}
                 },
-                Ok(Step::Answered { note, accepted: false }) => self.ledger.refused(&note.uuid),
+                Ok(Step::Answered { context, accepted: false }) => {
+                    self.ledger.refused(&context.uuid)
+                }
                 Ok(Step::Answered { accepted: true, .. }) => {}
                 Err(LinkError::Lost(reason)) => return SessionEnd::Lost(reason),
                 Err(LinkError::Fatal(error)) => {
                     return match error.fatal_reason() {
-                        Some(ended) => SessionEnd::Ended(ended),
+                        Some(end_reason) => SessionEnd::Ended(end_reason),
                         None => SessionEnd::Lost(error.to_string()),
                     };
                 }
@@ -178,9 +182,9 @@ impl Connection {
             Ok(permit) => permit,
             Err(TrySendError::Closed(())) => return Some(SessionEnd::EventsDropped),
             Err(TrySendError::Full(())) => {
-                let waiting = self.events.max_capacity();
+                let queued = self.events.max_capacity();
                 return Some(SessionEnd::Lost(format!(
-                    "the executor reads events too slowly: {waiting} were queued"
+                    "the executor reads events too slowly: {queued} were queued"
                 )));
             }
         };
@@ -226,8 +230,8 @@ impl Connection {
         &mut self,
         recovery_timeout: Duration,
     ) -> Option<Result<Subscribed, SubscriptionEnd>> {
-        let (mut finder, identity) = (self.finder.clone(), self.identity.clone());
-        finder.lost();
+        let (mut finder, ids) = (self.finder.clone(), self.ids.clone());
+        finder.record_disconnect();
         let ledger = self.ledger.clone();
         let deadline = Instant::now() + recovery_timeout;
         loop {
@@ -239,7 +243,7 @@ impl Connection {
             }
             let attempt = async {
                 finder.pause(pause).await;
-                subscribe(&mut finder, &identity, &ledger).await
+                subscribe(&mut finder, &ids, &ledger).await
             };
             match self.while_disconnected(attempt).await? {
                 Ok(subscribed) => {
@@ -247,8 +251,8 @@ impl Connection {
                     return Some(Ok(subscribed));
                 }
                 Err(error) => {
-                    if let Some(ended) = error.fatal_reason() {
-                        return Some(Err(ended));
+                    if let Some(end_reason) = error.fatal_reason() {
+                        return Some(Err(end_reason));
                     }
                 }
             }

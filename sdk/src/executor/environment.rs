@@ -105,15 +105,16 @@ impl Environment {
 mod tests {
     use super::*;
 
-    const USUAL: [(&str, &str); 3] = [
+    const REQUIRED_VARIABLES: [(&str, &str); 3] = [
         ("MESOS_AGENT_ENDPOINT", "10.0.0.1:5051"),
         ("MESOS_FRAMEWORK_ID", "f"),
         ("MESOS_EXECUTOR_ID", "e"),
     ];
 
     fn read(extra: &[(&str, &str)], without: &str) -> Result<Environment, String> {
-        let variables =
-            Vec::from_iter(USUAL.iter().chain(extra).filter(|(name, _)| *name != without));
+        let variables = Vec::from_iter(
+            REQUIRED_VARIABLES.iter().chain(extra).filter(|(name, _)| *name != without),
+        );
         let find = |name: &str| {
             variables
                 .iter()
@@ -126,22 +127,22 @@ mod tests {
 
     #[test]
     fn reads_variables_set_by_agent() {
-        let usual = read(&[], "").expect("complete");
-        assert_eq!(usual.agent, "10.0.0.1:5051");
-        assert_eq!((usual.checkpoint, usual.shutdown_grace), (false, SHUTDOWN_GRACE));
-        let set = [
+        let defaults = read(&[], "").expect("complete");
+        assert_eq!(defaults.agent, "10.0.0.1:5051");
+        assert_eq!((defaults.checkpoint, defaults.shutdown_grace), (false, SHUTDOWN_GRACE));
+        let variables = [
             ("MESOS_CHECKPOINT", "1"),
             ("MESOS_RECOVERY_TIMEOUT", "1.5mins"),
             ("MESOS_SUBSCRIPTION_BACKOFF_MAX", "250ms"),
             ("MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD", "7secs"),
             ("MESOS_EXECUTOR_AUTHENTICATION_TOKEN", "t"),
         ];
-        let set = read(&set, "").expect("complete");
-        assert!(set.checkpoint);
-        assert_eq!(set.recovery_timeout, Duration::from_secs(90));
-        assert_eq!(set.subscription_backoff_max, Duration::from_millis(250));
-        assert_eq!(set.shutdown_grace, Duration::from_secs(7));
-        assert_eq!(set.token.as_deref(), Some("t"));
+        let environment = read(&variables, "").expect("complete");
+        assert!(environment.checkpoint);
+        assert_eq!(environment.recovery_timeout, Duration::from_secs(90));
+        assert_eq!(environment.subscription_backoff_max, Duration::from_millis(250));
+        assert_eq!(environment.shutdown_grace, Duration::from_secs(7));
+        assert_eq!(environment.token.as_deref(), Some("t"));
         let pid = read(&[("MESOS_SLAVE_PID", "slave(1)@h:1")], "MESOS_AGENT_ENDPOINT");
         assert_eq!(pid.map(|environment| environment.agent).as_deref(), Ok("h:1"));
     }

@@ -57,7 +57,7 @@ pub(crate) enum DecodedEvent {
     /// The agent sent an ERROR event with this message, which ends the subscription.
     Error(String),
     /// The event has an unknown type, or lacks the field that its type requires.
-    Unintelligible,
+    Unrecognized,
 }
 
 impl DecodedEvent {
@@ -99,7 +99,7 @@ impl DecodedEvent {
             }
             Some(Type::Unknown) | None => None,
         };
-        received.map_or(DecodedEvent::Unintelligible, DecodedEvent::Event)
+        received.map_or(DecodedEvent::Unrecognized, DecodedEvent::Event)
     }
 }
 
@@ -111,7 +111,7 @@ mod tests {
     fn rejects_event_without_body() {
         for kind in [executor::event::Type::Launch, executor::event::Type::Unknown] {
             let event = executor::Event { r#type: Some(kind as i32), ..Default::default() };
-            assert!(matches!(DecodedEvent::from_wire(event), DecodedEvent::Unintelligible));
+            assert!(matches!(DecodedEvent::from_wire(event), DecodedEvent::Unrecognized));
         }
         let kind = Some(executor::event::Type::Shutdown as i32);
         let event = executor::Event { r#type: kind, ..Default::default() };

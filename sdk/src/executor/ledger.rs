@@ -67,7 +67,7 @@ impl Ledger {
     }
 
     /// Builds the body of SUBSCRIBE and marks all updates as sent.
-    pub(crate) fn subscribe(&self) -> call::Subscribe {
+    pub(crate) fn build_subscribe(&self) -> call::Subscribe {
         let mut entries = self.entries();
         for entry in &mut entries.updates {
             entry.sent = true;
@@ -81,7 +81,7 @@ impl Ledger {
 
     /// Returns the status updates that were added after the latest SUBSCRIBE call was built, and marks them as sent.
     /// That call did not include them, so send them once the agent has confirmed the subscription.
-    pub(crate) fn unsent(&self) -> Vec<v1::TaskStatus> {
+    pub(crate) fn take_unsent(&self) -> Vec<v1::TaskStatus> {
         let mut entries = self.entries();
         let unsent = entries.updates.iter_mut().filter(|entry| !entry.sent);
         let take = |entry: &mut Entry| {
@@ -135,23 +135,23 @@ mod tests {
         ledger.launched([task("a"), task("b")]);
         assert!(ledger.record_update(status("a", 1)) && ledger.record_update(status("a", 2)));
         ledger.acknowledged(&task("a").task_id, &vec![1; 16].into());
-        let subscribe = ledger.subscribe();
+        let subscribe = ledger.build_subscribe();
         assert_eq!(subscribe.unacknowledged_tasks, [task("b")]);
         let updates = subscribe.unacknowledged_updates.into_iter().map(|update| update.status);
         assert_eq!(uuids(&Vec::from_iter(updates)), [2]);
         ledger.refused(&vec![2; 16].into());
-        assert!(ledger.subscribe().unacknowledged_updates.is_empty());
+        assert!(ledger.build_subscribe().unacknowledged_updates.is_empty());
     }
 
     #[test]
     fn sends_updates_added_while_subscribing_in_order() {
         let ledger = Ledger::default();
         ledger.record_update(status("a", 1));
-        ledger.subscribe();
+        ledger.build_subscribe();
         ledger.record_update(status("a", 2));
         ledger.record_update(status("a", 3));
-        assert_eq!(uuids(&ledger.unsent()), [2, 3]);
-        assert_eq!(uuids(&ledger.unsent()), [0; 0]);
+        assert_eq!(uuids(&ledger.take_unsent()), [2, 3]);
+        assert_eq!(uuids(&ledger.take_unsent()), [0; 0]);
     }
 
     #[test]

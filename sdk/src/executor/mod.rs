@@ -106,18 +106,18 @@ impl Executor {
             detector.with_identity(AuthHeader::from(authorization).into()),
             self.transport,
         );
-        let identity = ExecutorIds { framework_id, executor_id };
+        let ids = ExecutorIds { framework_id, executor_id };
         let ledger = Ledger::default();
 
-        let longest = self.environment.subscription_backoff_max.max(FIRST_PAUSE);
-        let backoff = Backoff::new(FIRST_PAUSE, longest);
+        let max_pause = self.environment.subscription_backoff_max.max(FIRST_PAUSE);
+        let backoff = Backoff::new(FIRST_PAUSE, max_pause);
         let deadline = Instant::now() + self.start_timeout;
-        let mut pauses = backoff.clone();
+        let mut start_backoff = backoff.clone();
         let subscribed = loop {
-            match connection::subscribe(&mut finder, &identity, &ledger).await {
+            match connection::subscribe(&mut finder, &ids, &ledger).await {
                 Ok(subscribed) => break subscribed,
                 Err(error) if error.is_temporary() => {
-                    let pause = pauses.next_pause();
+                    let pause = start_backoff.next_pause();
                     if Instant::now() + pause > deadline {
                         return Err(error);
                     }
@@ -129,12 +129,12 @@ impl Executor {
 
         let (commands, command_queue) = mpsc::channel(COMMAND_QUEUE);
         let (event_queue, events) = mpsc::channel(EVENT_QUEUE);
-        let calls = ExecutorCalls::new(commands, identity.clone(), ledger.clone());
+        let calls = ExecutorCalls::new(commands, ids.clone(), ledger.clone());
         let recovery_timeout =
             self.environment.checkpoint.then_some(self.environment.recovery_timeout);
         let connection = Connection {
             finder,
-            identity,
+            ids,
             ledger,
             backoff,
             recovery_timeout,

@@ -38,17 +38,17 @@ impl Client {
         C: Message + JsonMessage,
         R: Message + JsonMessage + Default,
     {
-        let lost = |message| self.lost(name, message);
+        let lost = |message| self.lost_error(name, message);
         let exchange = async {
             let (reply, sender) = self.post(name, call).await?;
             let body = reply.bytes().await.map_err(lost)?;
             if let Some(sender) = sender {
-                self.keep(sender);
+                self.store_idle(sender);
             }
             Ok(body)
         };
-        let answered = timeout(CALL_TIMEOUT, exchange).await;
-        let body = answered.unwrap_or_else(|_| {
+        let result = timeout(CALL_TIMEOUT, exchange).await;
+        let body = result.unwrap_or_else(|_| {
             Err(lost(format!("no answer within {} s", CALL_TIMEOUT.as_secs())))
         })?;
         if body.is_empty() {
@@ -69,10 +69,10 @@ impl Client {
     where
         C: Message + JsonMessage,
     {
-        let answered = timeout(CALL_TIMEOUT, self.post(name, call)).await;
+        let result = timeout(CALL_TIMEOUT, self.post(name, call)).await;
         let timeout_error =
-            || self.lost(name, format!("no answer within {} s", CALL_TIMEOUT.as_secs()));
-        answered.unwrap_or_else(|_| Err(timeout_error())).map(|(reply, _)| reply)
+            || self.lost_error(name, format!("no answer within {} s", CALL_TIMEOUT.as_secs()));
+        result.unwrap_or_else(|_| Err(timeout_error())).map(|(reply, _)| reply)
     }
 
     pub(crate) fn peer(&self) -> &Peer {
@@ -96,7 +96,7 @@ impl Client {
             let request = peer.request(self.path, message.clone());
             let (reply, sender) = send(&peer, idle, request)
                 .await
-                .map_err(|error| self.lost(name, error.to_string()))?;
+                .map_err(|error| self.lost_error(name, error.to_string()))?;
             if let Some(address) = reply.redirect_target() {
                 peer.target.address = address.to_string();
                 continue;
@@ -107,7 +107,7 @@ impl Client {
             let code = reply.code.as_u16();
             let message = reply.error_message().await;
             if is_original_peer {
-                self.keep(sender);
+                self.store_idle(sender);
             }
             return Err(OperatorError::Refused {
                 server: peer.target.server,
@@ -117,14 +117,14 @@ impl Client {
                 message,
             });
         }
-        Err(self.lost(name, format!("more than {MAX_REDIRECTS} redirects")))
+        Err(self.lost_error(name, format!("more than {MAX_REDIRECTS} redirects")))
     }
 
-    fn keep(&self, sender: Sender) {
+    fn store_idle(&self, sender: Sender) {
         *self.idle.lock().unwrap_or_else(PoisonError::into_inner) = Some(sender);
     }
 
-    fn lost(&self, call: &str, message: String) -> OperatorError {
+    fn lost_error(&self, call: &str, message: String) -> OperatorError {
         OperatorError::Lost {
             server: self.peer.target.server,
             address: self.peer.target.address.clone(),
@@ -156,9 +156,9 @@ pub(crate) async fn send(
     {
         match sender.try_send_request(request).await {
             Ok(response) => return Ok((response.into(), sender)),
-            Err(mut failed) => match failed.take_message() {
+            Err(mut error) => match error.take_message() {
                 Some(unsent) => request = unsent,
-                None => return Err(SendError::Broken(failed.into_error())),
+                None => return Err(SendError::Broken(error.into_error())),
             },
         }
     }

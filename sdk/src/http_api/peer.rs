@@ -14,7 +14,7 @@ use crate::error::ConnectError;
 use crate::http_api::Encoding;
 
 /// Maximum size of an error body. A longer body is replaced by the status code's reason phrase.
-const MAX_REFUSAL_BYTES: usize = 64 << 10;
+const MAX_ERROR_BODY_BYTES: usize = 64 << 10;
 
 /// Sends requests on one connection, one after the other.
 pub(crate) type Sender = hyper::client::conn::http1::SendRequest<Full<Bytes>>;
@@ -100,7 +100,7 @@ impl Reply {
     /// Reads the body as an error message.
     pub(crate) async fn error_message(self) -> String {
         let code = self.code;
-        let body = collect(self.body, MAX_REFUSAL_BYTES).await.unwrap_or_default();
+        let body = collect(self.body, MAX_ERROR_BODY_BYTES).await.unwrap_or_default();
         let text = String::from_utf8_lossy(&body).trim().to_owned();
         if text.is_empty() {
             return code.canonical_reason().unwrap_or("no reason given").to_owned();
@@ -110,6 +110,6 @@ impl Reply {
 }
 
 async fn collect(body: Incoming, limit: usize) -> Result<Bytes, String> {
-    let whole = http_body_util::Limited::new(body, limit).collect().await;
-    whole.map(http_body_util::Collected::to_bytes).map_err(|error| error.to_string())
+    let collected = http_body_util::Limited::new(body, limit).collect().await;
+    collected.map(http_body_util::Collected::to_bytes).map_err(|error| error.to_string())
 }

@@ -18,7 +18,7 @@ pub(crate) enum RecordsError {
     #[error("the connection failed while reading the event stream: {0}")]
     Broken(hyper::Error),
     #[error("{0}")]
-    Unintelligible(String),
+    Decode(String),
 }
 
 /// A stream of messages.
@@ -40,9 +40,9 @@ impl<M: Message + JsonMessage + Default> RecordReader<M> {
     /// stays in the decoder.
     pub(crate) async fn next(&mut self) -> Result<Option<M>, RecordsError> {
         loop {
-            let record = self.decoder.next_record().map_err(unintelligible)?;
+            let record = self.decoder.next_record().map_err(decode_error)?;
             if let Some(record) = record {
-                return self.encoding.decode(&record).map(Some).map_err(unintelligible);
+                return self.encoding.decode(&record).map(Some).map_err(decode_error);
             }
             let frame = match self.body.frame().await {
                 Some(frame) => frame.map_err(RecordsError::Broken)?,
@@ -55,6 +55,6 @@ impl<M: Message + JsonMessage + Default> RecordReader<M> {
     }
 }
 
-fn unintelligible(problem: impl std::fmt::Display) -> RecordsError {
-    RecordsError::Unintelligible(format!("could not decode the event stream: {problem}"))
+fn decode_error(problem: impl std::fmt::Display) -> RecordsError {
+    RecordsError::Decode(format!("could not decode the event stream: {problem}"))
 }

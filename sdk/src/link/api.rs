@@ -44,13 +44,13 @@ pub(crate) trait Api: Send + Sync + Sized + 'static {
     type Request: Send + 'static;
     type Response: Send + 'static;
     /// Context that the client keeps for a call until the response arrives.
-    type Note: Send + 'static;
+    type CallContext: Send + 'static;
 
     fn request(sequence: u64, call: Self::Call) -> Self::Request;
-    fn received(response: Self::Response) -> Option<ServerMessage<Self>>;
+    fn from_response(response: Self::Response) -> Option<ServerMessage<Self>>;
     fn connect(channel: AuthChannel, requests: Requests<Self>) -> ConnectFuture<Self>;
     fn liveness(event: &Self::Event) -> Liveness;
-    fn note(call: &Self::Call) -> Option<Self::Note>;
+    fn call_context(call: &Self::Call) -> Option<Self::CallContext>;
 }
 
 /// A message from the server.
@@ -71,7 +71,7 @@ pub(crate) struct Outcome {
 pub(crate) enum Liveness {
     /// The server announced its heartbeat interval, or `None` for no interval.
     Announced(Option<Duration>),
-    Beat,
+    Heartbeat,
     /// Any other event, which only shows that the stream is alive.
     Alive,
 }

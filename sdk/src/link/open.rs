@@ -20,11 +20,11 @@ const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Replaces `SUBSCRIBE_TIMEOUT` if there are several servers to try. It is shorter, so that the client soon moves on
 /// from a hung server to the next.
-const SUBSCRIBE_TIMEOUT_OF_MANY: Duration = Duration::from_secs(10);
+const SUBSCRIBE_TIMEOUT_MULTI_SERVER: Duration = Duration::from_secs(10);
 
 /// Timeout for checking that a master that ZooKeeper announces as the new leader answers calls. After a failed check,
 /// this is also the delay before the next check.
-const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
+const LEADER_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Disables the backoff of the leader search. The scheduler and executor apply their own backoff between
 /// attempts to connect.
@@ -42,7 +42,7 @@ pub(super) enum OpenError {
 pub(crate) struct OpenLink<A: Api> {
     pub(crate) link: Link<A>,
     /// The first event that the server sent on this subscription.
-    pub(crate) first: A::Event,
+    pub(crate) first_event: A::Event,
     pub(crate) target: Target,
 }
 
@@ -53,9 +53,9 @@ pub(crate) struct Finder {
     transport: Transport,
     search: Search,
     /// The first address that the detector returned in the latest attempt, which is the most likely leader.
-    likeliest: Option<Address>,
+    likely_leader: Option<Address>,
     /// The server that accepted the subscription.
-    subscribed: Option<Address>,
+    current_server: Option<Address>,
     /// The last master that answered with a redirect, and so is not the leader. If ZooKeeper announces this master as
     /// the new leader, the client assumes that ZooKeeper is out of date and keeps its current connection.
     rejected: Option<Address>,
@@ -64,7 +64,14 @@ pub(crate) struct Finder {
 impl Finder {
     pub(crate) fn new(detector: Detector, transport: Transport) -> Self {
         let search = Search::new(NO_PAUSES, random_seed());
-        Finder { detector, transport, search, likeliest: None, subscribed: None, rejected: None }
+        Finder {
+            detector,
+            transport,
+            search,
+            likely_leader: None,
+            current_server: None,
+            rejected: None,
+        }
     }
 
     /// Tries the servers in turn, redirect targets first, until a server accepts or refuses the
@@ -76,9 +83,9 @@ impl Finder {
         let candidates = self.detector.candidates().await?;
         let attempt_timeout = match candidates.len() {
             0 | 1 => SUBSCRIBE_TIMEOUT,
-            _ => SUBSCRIBE_TIMEOUT_OF_MANY,
+            _ => SUBSCRIBE_TIMEOUT_MULTI_SERVER,
         };
-        self.likeliest = candidates.first().cloned();
+        self.likely_leader = candidates.first().cloned();
         self.search.begin_round(candidates);
         let mut best_error: Option<ConnectError> = None;
         let mut redirect = None;
@@ -87,10 +94,10 @@ impl Finder {
             let target = self.detector.target(&address);
             let attempt = self.subscribe::<A>(&target, subscribe.clone());
             let error = match timeout(attempt_timeout, attempt).await {
-                Ok(Ok((link, first))) => {
+                Ok(Ok((link, first_event))) => {
                     self.search.established();
-                    self.subscribed = Some(address);
-                    return Ok(OpenLink { link, first, target });
+                    self.current_server = Some(address);
+                    return Ok(OpenLink { link, first_event, target });
                 }
                 Ok(Err(OpenError::Failed(error @ ConnectError::Refused { .. }))) => {
                     return Err(error);
@@ -121,25 +128,28 @@ impl Finder {
 
     /// Records that the connection was lost, so that the next attempt tries the other servers
     /// first.
-    pub(crate) fn lost(&mut self) {
+    pub(crate) fn record_disconnect(&mut self) {
         self.search.lost(true);
     }
 
     /// Waits until ZooKeeper announces a new leader and that leader responds. This lets the client leave a former
     /// leader that hangs: such a master keeps its connections open, so no connection error occurs. Cancel-safe.
-    pub(crate) async fn moved(&self) {
+    pub(crate) async fn wait_for_new_leader(&self) {
         loop {
-            let announced =
-                self.detector.moved(self.subscribed.as_ref(), self.rejected.as_ref()).await;
+            let announced = self
+                .detector
+                .wait_for_new_leader(self.current_server.as_ref(), self.rejected.as_ref())
+                .await;
             // ZooKeeper's data may be stale, so the code below checks that the announced master really is the leader.
             let announced = self.detector.target(&announced);
             // The leader check is a gRPC call. Skip it if this client uses HTTP, because the master may be a Mesos
             // master, which has no gRPC.
             let uses_grpc = Encoding::of(self.transport).is_none();
-            if !uses_grpc || timeout(SUCCESSOR_TIMEOUT, is_leader(&announced)).await == Ok(true) {
+            if !uses_grpc || timeout(LEADER_CHECK_TIMEOUT, is_leader(&announced)).await == Ok(true)
+            {
                 return;
             }
-            sleep(SUCCESSOR_TIMEOUT).await;
+            sleep(LEADER_CHECK_TIMEOUT).await;
         }
     }
 
@@ -147,7 +157,7 @@ impl Finder {
     pub(crate) async fn pause(&self, pause: Duration) {
         tokio::select! {
             () = sleep(pause) => {}
-            () = self.detector.leader_changed(self.likeliest.as_ref()) => {}
+            () = self.detector.leader_changed(self.likely_leader.as_ref()) => {}
         }
     }
 

@@ -34,7 +34,7 @@ impl<A: Api> Incoming<A> {
         loop {
             match self.0.message().await {
                 Ok(Some(response)) => {
-                    if let Some(received) = A::received(response) {
+                    if let Some(received) = A::from_response(response) {
                         return Ok(received);
                     }
                 }

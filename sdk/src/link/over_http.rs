@@ -28,7 +28,7 @@ pub(super) struct Incoming<A: Api> {
     records: RecordReader<A::Event>,
     outcomes: mpsc::Receiver<Outcome>,
     /// Time at which to stop waiting for the responses to pending calls. `None` until the event stream ends.
-    closing: Option<Instant>,
+    linger_deadline: Option<Instant>,
 }
 
 /// Connects and subscribes.
@@ -41,8 +41,8 @@ pub(super) async fn open<A: Api>(
     let message = encoding.encode(subscribe);
     let request = peer.request(A::HTTP_PATH, message);
     let mut sender = peer.dial().await.map_err(OpenError::Failed)?;
-    let answered = sender.send_request(request).await;
-    let reply: Reply = answered
+    let response = sender.send_request(request).await;
+    let reply: Reply = response
         .map_err(|error| not_ready(target, format!("the connection broke: {error}")))?
         .into();
     if let Some(address) = reply.redirect_target() {
@@ -53,10 +53,10 @@ pub(super) async fn open<A: Api>(
     }
     let stream_id = reply.headers.get(STREAM_ID).cloned();
     let (outgoing, queue) = mpsc::channel(OUTGOING_QUEUE);
-    let (answers, outcomes) = mpsc::channel(OUTGOING_QUEUE);
-    tokio::spawn(post_all::<A>(peer, stream_id, queue, answers));
+    let (outcome_sender, outcomes) = mpsc::channel(OUTGOING_QUEUE);
+    tokio::spawn(post_all::<A>(peer, stream_id, queue, outcome_sender));
     let records = RecordReader::new(reply.body, encoding);
-    let incoming = Incoming { records, outcomes, closing: None };
+    let incoming = Incoming { records, outcomes, linger_deadline: None };
     Ok(Link { outgoing, incoming: super::Incoming::Http(Box::new(incoming)) })
 }
 
@@ -89,19 +89,19 @@ fn not_ready(target: &Target, message: String) -> OpenError {
 impl<A: Api> Incoming<A> {
     pub(super) async fn next(&mut self, pending: usize) -> Result<ServerMessage<A>, LinkError> {
         loop {
-            let closing = self.closing;
-            if closing.is_some() && pending == 0 {
+            let linger_deadline = self.linger_deadline;
+            if linger_deadline.is_some() && pending == 0 {
                 return Err(closed::<A>());
             }
             tokio::select! {
                 // Cancel-safe: a partial record stays in the decoder.
-                record = self.records.next(), if closing.is_none() => match record {
+                record = self.records.next(), if linger_deadline.is_none() => match record {
                     Ok(Some(event)) => return Ok(ServerMessage::Event(event)),
-                    Ok(None) => self.closing = Some(Instant::now() + LINGER),
+                    Ok(None) => self.linger_deadline = Some(Instant::now() + LINGER),
                     Err(RecordsError::Broken(error)) => {
                         return Err(LinkError::Lost(error.to_string()));
                     }
-                    Err(RecordsError::Unintelligible(problem)) => {
+                    Err(RecordsError::Decode(problem)) => {
                         return Err(LinkError::Fatal(ConnectError::Protocol {
                             server: A::SERVER,
                             address: String::new(),
@@ -114,7 +114,7 @@ impl<A: Api> Incoming<A> {
                     Some(outcome) => Ok(ServerMessage::Outcome(outcome)),
                     None => Err(LinkError::Lost("the HTTP connection used for sending calls broke".to_owned())),
                 },
-                () = sleep_until(closing.unwrap_or_else(Instant::now)), if closing.is_some() => {
+                () = sleep_until(linger_deadline.unwrap_or_else(Instant::now)), if linger_deadline.is_some() => {
                     return Err(closed::<A>());
                 }
             }
@@ -132,7 +132,7 @@ async fn post_all<A: Api>(
     peer: Peer,
     stream_id: Option<HeaderValue>,
     mut queue: mpsc::Receiver<NumberedCall<A>>,
-    answers: mpsc::Sender<Outcome>,
+    outcome_sender: mpsc::Sender<Outcome>,
 ) {
     let mut idle = None;
     while let Some((sequence, call)) = queue.recv().await {
@@ -143,11 +143,11 @@ async fn post_all<A: Api>(
         let posted = tokio::select! {
             posted = timeout(CALL_TIMEOUT, post(&peer, idle.take(), request)) => posted,
             // The session has ended, so the response is no longer needed.
-            () = answers.closed() => return,
+            () = outcome_sender.closed() => return,
         };
         let Ok(Some((code, message, sender))) = posted else { return };
         idle = Some(sender);
-        if answers.send(Outcome { sequence, code, message }).await.is_err() {
+        if outcome_sender.send(Outcome { sequence, code, message }).await.is_err() {
             return;
         }
     }

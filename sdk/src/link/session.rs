@@ -33,17 +33,17 @@ impl<A: Api> Command<A> {
 
 struct PendingCall<A: Api> {
     name: &'static str,
-    note: Option<A::Note>,
+    context: Option<A::CallContext>,
     reply: Option<oneshot::Sender<Result<(), CallError>>>,
 }
 
 /// The result of [`Session::step`].
 pub(crate) enum Step<A: Api> {
     Event(A::Event),
-    /// The server answered a call whose result the SDK itself must act on, such as TEARDOWN. `note` is the
-    /// [`Api::Note`] that was saved when the call was sent.
+    /// The server answered a call whose result the SDK itself must act on, such as TEARDOWN. `context` is the
+    /// [`Api::CallContext`] that was saved when the call was sent.
     Answered {
-        note: A::Note,
+        context: A::CallContext,
         accepted: bool,
     },
 }
@@ -55,7 +55,7 @@ pub(crate) struct Session<A: Api> {
     pending: HashMap<u64, PendingCall<A>>,
     /// Calls that the SDK generates itself, such as heartbeats. They are sent before the application's calls.
     backlog: VecDeque<(&'static str, A::Call)>,
-    queued: Option<NumberedCall<A>>,
+    next_to_send: Option<NumberedCall<A>>,
     sequence: u64,
     watchdog: Watchdog,
 }
@@ -67,7 +67,7 @@ impl<A: Api> Session<A> {
             link,
             pending: HashMap::new(),
             backlog: VecDeque::new(),
-            queued: None,
+            next_to_send: None,
             sequence: FIRST_SEQUENCE,
             watchdog: Watchdog::new(A::HEARTBEAT_INTERVAL),
         };
@@ -90,7 +90,7 @@ impl<A: Api> Session<A> {
         loop {
             let has_capacity = self.pending.len() < MAX_PENDING;
             if has_capacity
-                && self.queued.is_none()
+                && self.next_to_send.is_none()
                 && let Some((name, call)) = self.backlog.pop_front()
             {
                 self.queue(name, call, None);
@@ -114,8 +114,8 @@ impl<A: Api> Session<A> {
                     }
                 },
                 // Cancel-safe: if another branch wins, no slot in the channel stays reserved.
-                permit = outgoing.reserve(), if self.queued.is_some() => {
-                    match (permit, self.queued.take()) {
+                permit = outgoing.reserve(), if self.next_to_send.is_some() => {
+                    match (permit, self.next_to_send.take()) {
                         (Ok(permit), Some(numbered)) => permit.send(numbered),
                         _ => {
                             let message = format!("the stream to the {} is closed", A::SERVER);
@@ -124,7 +124,7 @@ impl<A: Api> Session<A> {
                     }
                 }
                 // Cancel-safe: a command is either received or still in the queue.
-                Some(command) = commands.recv(), if has_capacity && self.queued.is_none() => {
+                Some(command) = commands.recv(), if has_capacity && self.next_to_send.is_none() => {
                     self.queue(command.name, command.call, Some(command.reply));
                 }
                 () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
@@ -142,26 +142,26 @@ impl<A: Api> Session<A> {
         reply: Option<oneshot::Sender<Result<(), CallError>>>,
     ) {
         self.sequence += 1;
-        let note = A::note(&call);
-        self.pending.insert(self.sequence, PendingCall { name, note, reply });
-        self.queued = Some((self.sequence, call));
+        let context = A::call_context(&call);
+        self.pending.insert(self.sequence, PendingCall { name, context, reply });
+        self.next_to_send = Some((self.sequence, call));
     }
 
     fn track_heartbeat(&mut self, event: &A::Event) {
         let now = Instant::now();
         match A::liveness(event) {
             Liveness::Announced(interval) => self.watchdog.announced(interval, now),
-            Liveness::Beat => self.watchdog.beat(now),
+            Liveness::Heartbeat => self.watchdog.record_heartbeat(now),
             Liveness::Alive => self.watchdog.received(now),
         }
     }
 
     /// Delivers the result of a call to its caller.
     fn complete_call(&mut self, outcome: Outcome) -> Option<Step<A>> {
-        let PendingCall { name, note, reply } = self.pending.remove(&outcome.sequence)?;
+        let PendingCall { name, context, reply } = self.pending.remove(&outcome.sequence)?;
         let accepted = (200..300).contains(&outcome.code);
         if let Some(reply) = reply {
-            let answer = if accepted {
+            let result = if accepted {
                 Ok(())
             } else if is_subscription_closed(&outcome) {
                 Err(CallError::Disconnected { server: A::SERVER, call: name })
@@ -174,9 +174,9 @@ impl<A: Api> Session<A> {
                 })
             };
             // Ignore the error: the caller may have stopped waiting.
-            let _ = reply.send(answer);
+            let _ = reply.send(result);
         }
-        note.map(|note| Step::Answered { note, accepted })
+        context.map(|context| Step::Answered { context, accepted })
     }
 }
 

@@ -8,7 +8,7 @@ const DEFAULT_PORT: i32 = 5051;
 /// comes first; it is taken from the libprocess id in `agent.pid` (`name@ip:port`). The host name comes second, because
 /// it may not resolve on this machine.
 pub fn agent_addresses(agent: &get_agents::Agent) -> Vec<String> {
-    let bound = agent
+    let bound_address = agent
         .pid
         .as_deref()
         .and_then(|pid| pid.rsplit_once('@'))
@@ -16,7 +16,7 @@ pub fn agent_addresses(agent: &get_agents::Agent) -> Vec<String> {
         .filter(|address| !address.starts_with("0.0.0.0:") && !address.starts_with("[::]:"));
     let info = &agent.agent_info;
     let host_address = format!("{}:{}", info.hostname, info.port.unwrap_or(DEFAULT_PORT));
-    let mut addresses: Vec<String> = bound.map(str::to_owned).into_iter().collect();
+    let mut addresses: Vec<String> = bound_address.map(str::to_owned).into_iter().collect();
     if !info.hostname.is_empty() && !addresses.contains(&host_address) {
         addresses.push(host_address);
     }
@@ -28,13 +28,13 @@ mod tests {
     use super::*;
     use crate::v1;
 
-    fn check(pid: Option<&str>, hostname: &str, port: Option<i32>, expect: &[&str]) {
+    fn check(pid: Option<&str>, hostname: &str, port: Option<i32>, expected: &[&str]) {
         let agent = get_agents::Agent {
             pid: pid.map(str::to_owned),
             agent_info: v1::AgentInfo { hostname: hostname.to_owned(), port, ..Default::default() },
             ..Default::default()
         };
-        assert_eq!(agent_addresses(&agent), expect);
+        assert_eq!(agent_addresses(&agent), expected);
     }
 
     #[test]

@@ -20,12 +20,12 @@ pub use crate::operator::watch::{ClusterEvent, ClusterEvents};
 const OPERATOR_PATH: &str = "/api/v1";
 
 /// Converts to Mesos' `DurationInfo`, saturating on overflow.
-fn nanoseconds(duration: Duration) -> v1::DurationInfo {
+fn duration_info(duration: Duration) -> v1::DurationInfo {
     v1::DurationInfo { nanoseconds: i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX) }
 }
 
 /// Converts to `google.protobuf.Duration`, which newer messages use.
-fn duration(duration: Duration) -> prost_types::Duration {
+fn protobuf_duration(duration: Duration) -> prost_types::Duration {
     let seconds = i64::try_from(duration.as_secs()).unwrap_or(i64::MAX);
     // Always below 10^9, so the conversion succeeds.
     let nanos = i32::try_from(duration.subsec_nanos()).unwrap_or_default();

@@ -90,18 +90,19 @@ impl ClusterEvents {
                 // Cancel-safe on both transports: a partial message stays buffered.
                 event = receive(&self.address, &mut self.backend) => event?,
                 () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
-                    return Err(lost(&self.address, "the master's heartbeats stopped".to_owned()));
+                    return Err(lost_error(&self.address, "the master's heartbeats stopped".to_owned()));
                 }
             };
             let Some(event) = event else { return Ok(None) };
             let now = Instant::now();
-            let announced = event.subscribed.as_ref().and_then(|s| s.heartbeat_interval_seconds);
-            match announced {
+            let interval_seconds =
+                event.subscribed.as_ref().and_then(|s| s.heartbeat_interval_seconds);
+            match interval_seconds {
                 Some(seconds) => {
                     self.watchdog.announced(Duration::try_from_secs_f64(seconds).ok(), now);
                 }
                 None if event.r#type == Some(event::Type::Heartbeat as i32) => {
-                    self.watchdog.beat(now);
+                    self.watchdog.record_heartbeat(now);
                 }
                 None => self.watchdog.received(now),
             }
@@ -118,8 +119,8 @@ async fn receive(address: &str, backend: &mut Backend) -> Result<Option<Event>, 
             OperatorError::from_status(ServerKind::Master, address, "SUBSCRIBE", status)
         }),
         Backend::Http(records) => records.next().await.map_err(|error| match error {
-            RecordsError::Broken(error) => lost(address, error.to_string()),
-            RecordsError::Unintelligible(problem) => OperatorError::Unintelligible {
+            RecordsError::Broken(error) => lost_error(address, error.to_string()),
+            RecordsError::Decode(problem) => OperatorError::Unintelligible {
                 server: ServerKind::Master,
                 address: address.to_owned(),
                 call: "SUBSCRIBE".to_owned(),
@@ -129,7 +130,7 @@ async fn receive(address: &str, backend: &mut Backend) -> Result<Option<Event>, 
     }
 }
 
-fn lost(address: &str, message: String) -> OperatorError {
+fn lost_error(address: &str, message: String) -> OperatorError {
     OperatorError::Lost {
         server: ServerKind::Master,
         address: address.to_owned(),

@@ -14,7 +14,7 @@ pub(crate) struct Api;
 
 /// A call whose effect the SDK must remember, because it changes whether or how the SDK resubscribes.
 #[derive(Debug)]
-pub(crate) enum Note {
+pub(crate) enum TrackedCall {
     Teardown,
     UpdateFramework(Box<call::UpdateFramework>),
     /// A SUPPRESS call for these roles. An empty list means all roles.
@@ -31,13 +31,13 @@ impl link::Api for Api {
     type Event = Event;
     type Request = ConnectRequest;
     type Response = ConnectResponse;
-    type Note = Note;
+    type CallContext = TrackedCall;
 
     fn request(sequence: u64, call: Call) -> ConnectRequest {
         ConnectRequest { seq: sequence, call: Some(call) }
     }
 
-    fn received(response: ConnectResponse) -> Option<ServerMessage<Self>> {
+    fn from_response(response: ConnectResponse) -> Option<ServerMessage<Self>> {
         Some(match response.message? {
             Message::Event(event) => ServerMessage::Event(*event),
             Message::Result(result) => ServerMessage::Outcome(Outcome {
@@ -54,24 +54,28 @@ impl link::Api for Api {
     }
 
     fn liveness(event: &Event) -> Liveness {
-        let announced = event.subscribed.as_ref().map(|s| s.heartbeat_interval_seconds);
-        match announced {
+        let interval_seconds = event.subscribed.as_ref().map(|s| s.heartbeat_interval_seconds);
+        match interval_seconds {
             Some(seconds) => {
                 Liveness::Announced(seconds.and_then(|s| Duration::try_from_secs_f64(s).ok()))
             }
-            None if event.r#type == Some(event::Type::Heartbeat as i32) => Liveness::Beat,
+            None if event.r#type == Some(event::Type::Heartbeat as i32) => Liveness::Heartbeat,
             None => Liveness::Alive,
         }
     }
 
-    fn note(call: &Call) -> Option<Note> {
+    fn call_context(call: &Call) -> Option<TrackedCall> {
         match call::Type::try_from(call.r#type?).ok()? {
-            call::Type::Teardown => Some(Note::Teardown),
-            call::Type::UpdateFramework => call.update_framework.clone().map(Note::UpdateFramework),
-            call::Type::Suppress => {
-                Some(Note::Suppress(call.suppress.clone().unwrap_or_default().roles))
+            call::Type::Teardown => Some(TrackedCall::Teardown),
+            call::Type::UpdateFramework => {
+                call.update_framework.clone().map(TrackedCall::UpdateFramework)
             }
-            call::Type::Revive => Some(Note::Revive(call.revive.clone().unwrap_or_default().roles)),
+            call::Type::Suppress => {
+                Some(TrackedCall::Suppress(call.suppress.clone().unwrap_or_default().roles))
+            }
+            call::Type::Revive => {
+                Some(TrackedCall::Revive(call.revive.clone().unwrap_or_default().roles))
+            }
             _ => None,
         }
     }

@@ -296,14 +296,14 @@ impl Calls {
     pub async fn call(&self, mut call: Call) -> Result<(), CallError> {
         let name = name_of(&call);
         call.framework_id = Some(self.framework_id.clone());
-        let (reply, answer) = oneshot::channel();
+        let (reply, reply_receiver) = oneshot::channel();
         let command = Command { name, call, reply };
         if self.commands.send(command).await.is_err() {
             return Err(CallError::Ended { call: name });
         }
         // The reply channel is dropped if the connection breaks before the response.
         let disconnected = CallError::Disconnected { server: ServerKind::Master, call: name };
-        answer.await.unwrap_or(Err(disconnected))
+        reply_receiver.await.unwrap_or(Err(disconnected))
     }
 }
 

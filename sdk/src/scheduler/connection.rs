@@ -13,7 +13,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use crate::backoff::Backoff;
 use crate::error::{ConnectError, ServerKind, SubscriptionEnd};
 use crate::link::{Command, Finder, Link, LinkError, OpenLink, Session, Step};
-use crate::scheduler::api::{Api, Note};
+use crate::scheduler::api::{Api, TrackedCall};
 use crate::scheduler::event::{DecodedEvent, Event};
 use crate::scheduler::subscription::Subscription;
 use crate::v1;
@@ -30,7 +30,7 @@ enum SessionEnd {
 /// An established subscription and its first event.
 pub(crate) struct Subscribed {
     link: Link<Api>,
-    first: scheduler::Event,
+    first_event: scheduler::Event,
     event: Event,
     pub(crate) framework_id: v1::FrameworkId,
 }
@@ -40,24 +40,24 @@ pub(crate) async fn subscribe(
     finder: &mut Finder,
     subscription: &Subscription,
 ) -> Result<Subscribed, ConnectError> {
-    let OpenLink { link, first, target } = finder.open::<Api>(&subscription.call()).await?;
+    let OpenLink { link, first_event, target } = finder.open::<Api>(&subscription.call()).await?;
     let refused = |message| ConnectError::Refused {
         server: target.server,
         address: target.address.clone(),
         code: 403,
         message,
     };
-    let problem = match DecodedEvent::from_wire(first.clone()) {
+    let problem = match DecodedEvent::from_wire(first_event.clone()) {
         DecodedEvent::Event(event) => match &event {
             Event::Subscribed { framework_id, .. } => {
                 let framework_id = framework_id.clone();
-                return Ok(Subscribed { link, first, event, framework_id });
+                return Ok(Subscribed { link, first_event, event, framework_id });
             }
             _ => "an event came before SUBSCRIBED".to_owned(),
         },
         DecodedEvent::Error(message) => return Err(refused(message)),
         DecodedEvent::Heartbeat => "a heartbeat came before SUBSCRIBED".to_owned(),
-        DecodedEvent::Unintelligible => "its first event is not SUBSCRIBED".to_owned(),
+        DecodedEvent::Unrecognized => "its first event is not SUBSCRIBED".to_owned(),
     };
     Err(ConnectError::Protocol { server: target.server, address: target.address, problem })
 }
@@ -73,11 +73,11 @@ pub(crate) struct Connection {
 impl Connection {
     pub(crate) async fn run(mut self, first: Subscribed) {
         let mut subscribed = first;
-        let ended = loop {
+        let end_reason = loop {
             self.subscription.set_framework_id(subscribed.framework_id.clone());
             let reason = match self.serve(subscribed).await {
                 SessionEnd::EventsDropped => return,
-                SessionEnd::Ended(ended) => break ended,
+                SessionEnd::Ended(end_reason) => break end_reason,
                 SessionEnd::Lost(reason) => reason,
             };
             if self.announce_disconnection(reason).await.is_none() {
@@ -85,7 +85,7 @@ impl Connection {
             }
             subscribed = match self.reconnect().await {
                 Some(Ok(subscribed)) => subscribed,
-                Some(Err(ended)) => break ended,
+                Some(Err(end_reason)) => break end_reason,
                 None => return,
             };
         };
@@ -95,24 +95,24 @@ impl Connection {
         while let Some(command) = self.commands.recv().await {
             command.refuse_ended();
         }
-        let _ = self.events.send(Err(ended)).await;
+        let _ = self.events.send(Err(end_reason)).await;
     }
 
     async fn serve(&mut self, subscribed: Subscribed) -> SessionEnd {
-        let Subscribed { link, first, event, .. } = subscribed;
-        let mut session = Session::new(link, &first);
+        let Subscribed { link, first_event, event, .. } = subscribed;
+        let mut session = Session::new(link, &first_event);
         if let Some(end) = self.forward(event) {
             return end;
         }
         self.backoff.reset();
         let finder = self.finder.clone();
-        let mut moved = pin!(finder.moved());
+        let mut leader_changed = pin!(finder.wait_for_new_leader());
         loop {
             let step = tokio::select! {
                 // Cancel-safe; see `Session::step`.
                 step = session.step(&mut self.commands) => step,
-                // Cancel-safe: `moved` is pinned outside the loop, so it keeps its progress.
-                () = &mut moved => {
+                // Cancel-safe: `leader_changed` is pinned outside the loop, so it keeps its progress.
+                () = &mut leader_changed => {
                     return SessionEnd::Lost("ZooKeeper names another master as the leader".to_owned());
                 }
                 () = self.events.closed() => return SessionEnd::EventsDropped,
@@ -130,19 +130,19 @@ impl Connection {
                             message,
                         });
                     }
-                    DecodedEvent::Heartbeat | DecodedEvent::Unintelligible => {}
+                    DecodedEvent::Heartbeat | DecodedEvent::Unrecognized => {}
                 },
-                Ok(Step::Answered { note: Note::Teardown, accepted: true }) => {
+                Ok(Step::Answered { context: TrackedCall::Teardown, accepted: true }) => {
                     return SessionEnd::Ended(SubscriptionEnd::TornDown);
                 }
-                Ok(Step::Answered { note, accepted: true }) => {
-                    self.subscription.apply_accepted_call(note)
+                Ok(Step::Answered { context: call, accepted: true }) => {
+                    self.subscription.apply_accepted_call(call)
                 }
                 Ok(Step::Answered { accepted: false, .. }) => {}
                 Err(LinkError::Lost(reason)) => return SessionEnd::Lost(reason),
                 Err(LinkError::Fatal(error)) => {
                     return match error.fatal_reason() {
-                        Some(ended) => SessionEnd::Ended(ended),
+                        Some(end_reason) => SessionEnd::Ended(end_reason),
                         None => SessionEnd::Lost(error.to_string()),
                     };
                 }
@@ -177,7 +177,7 @@ impl Connection {
     /// Resubscribes, retrying until a fatal error. Returns `None` if the event stream was dropped.
     async fn reconnect(&mut self) -> Option<Result<Subscribed, SubscriptionEnd>> {
         let mut finder = self.finder.clone();
-        finder.lost();
+        finder.record_disconnect();
         let subscription = self.subscription.clone();
         loop {
             let pause = self.backoff.next_pause();
@@ -191,8 +191,8 @@ impl Connection {
                     return Some(Ok(subscribed));
                 }
                 Err(error) => {
-                    if let Some(ended) = error.fatal_reason() {
-                        return Some(Err(ended));
+                    if let Some(end_reason) = error.fatal_reason() {
+                        return Some(Err(end_reason));
                     }
                 }
             }

@@ -64,7 +64,7 @@ pub(crate) enum DecodedEvent {
     /// The master sent an ERROR event with this message, which ends the subscription.
     Error(String),
     /// The event has an unknown type, or lacks the field that its type requires.
-    Unintelligible,
+    Unrecognized,
 }
 
 impl DecodedEvent {
@@ -107,7 +107,7 @@ impl DecodedEvent {
             }),
             Some(Type::Unknown) | None => None,
         };
-        received.map_or(DecodedEvent::Unintelligible, DecodedEvent::Event)
+        received.map_or(DecodedEvent::Unrecognized, DecodedEvent::Event)
     }
 }
 
@@ -121,9 +121,9 @@ mod tests {
             r#type: Some(scheduler::event::Type::Offers as i32),
             ..Default::default()
         };
-        assert!(matches!(DecodedEvent::from_wire(event), DecodedEvent::Unintelligible));
+        assert!(matches!(DecodedEvent::from_wire(event), DecodedEvent::Unrecognized));
         let event = scheduler::Event { r#type: Some(4711), ..Default::default() };
-        assert!(matches!(DecodedEvent::from_wire(event), DecodedEvent::Unintelligible));
+        assert!(matches!(DecodedEvent::from_wire(event), DecodedEvent::Unrecognized));
     }
 
     #[test]

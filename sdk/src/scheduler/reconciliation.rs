@@ -14,7 +14,7 @@ use crate::v1;
 use crate::v1::scheduler::Call;
 
 /// Maximum number of tasks per call, which keeps a call well below a megabyte.
-const BATCH: usize = 10_000;
+const BATCH_TASKS: usize = 10_000;
 
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 
@@ -52,7 +52,7 @@ impl Reconciliation {
             (v1::TaskId { value: id.clone() }, agent.clone())
         };
         let tasks = Vec::from_iter(self.remaining.iter().map(task));
-        tasks.chunks(BATCH).map(|batch| reconciliation(batch.iter().cloned())).collect()
+        tasks.chunks(BATCH_TASKS).map(|batch| reconciliation(batch.iter().cloned())).collect()
     }
 
     /// Schedules the next retry after the calls were sent.
@@ -113,13 +113,13 @@ mod tests {
 
     #[test]
     fn splits_many_tasks_into_batches() {
-        let tasks = (0..BATCH + 1).map(|n| (task(&n.to_string()), None));
+        let tasks = (0..BATCH_TASKS + 1).map(|n| (task(&n.to_string()), None));
         let reconciliation =
             Reconciliation::of(tasks, Instant::now()).expect("the task list is not empty");
         let calls = reconciliation.calls();
         let sizes = Vec::from_iter(
             calls.iter().map(|call| call.reconcile.as_ref().expect("body").tasks.len()),
         );
-        assert_eq!(sizes, [BATCH, 1]);
+        assert_eq!(sizes, [BATCH_TASKS, 1]);
     }
 }

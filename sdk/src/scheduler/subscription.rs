@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::scheduler::api::Note;
+use crate::scheduler::api::TrackedCall;
 use crate::v1;
 use crate::v1::scheduler::{Call, OfferConstraints, call};
 
@@ -44,30 +44,35 @@ impl Subscription {
 
     /// Updates the stored subscription settings after the master has accepted a call, so that the next SUBSCRIBE
     /// includes the change.
-    pub(crate) fn apply_accepted_call(&mut self, note: Note) {
-        match note {
-            Note::Teardown => {}
-            Note::UpdateFramework(update) => {
+    pub(crate) fn apply_accepted_call(&mut self, call: TrackedCall) {
+        match call {
+            TrackedCall::Teardown => {}
+            TrackedCall::UpdateFramework(update) => {
                 let id = self.framework.id.take();
                 self.framework = update.framework_info;
                 self.framework.id = id;
                 self.suppressed = update.suppressed_roles.into_iter().collect();
                 self.constraints = update.offer_constraints;
             }
-            Note::Suppress(roles) if roles.is_empty() => {
+            TrackedCall::Suppress(roles) if roles.is_empty() => {
                 self.suppressed = self.roles().into_iter().collect();
             }
-            Note::Suppress(roles) => self.suppressed.extend(roles),
-            Note::Revive(roles) if roles.is_empty() => self.suppressed.clear(),
-            Note::Revive(roles) => self.suppressed.retain(|role| !roles.contains(role)),
+            TrackedCall::Suppress(roles) => self.suppressed.extend(roles),
+            TrackedCall::Revive(roles) if roles.is_empty() => self.suppressed.clear(),
+            TrackedCall::Revive(roles) => self.suppressed.retain(|role| !roles.contains(role)),
         }
     }
 
     /// Returns the framework's roles. Without `MULTI_ROLE`, the single role is in `role`.
     #[expect(deprecated, reason = "frameworks without MULTI_ROLE still use `role`")]
     fn roles(&self) -> Vec<String> {
-        let multi = v1::framework_info::capability::Type::MultiRole as i32;
-        match self.framework.capabilities.iter().any(|known| known.r#type == Some(multi)) {
+        let multi_role = v1::framework_info::capability::Type::MultiRole as i32;
+        match self
+            .framework
+            .capabilities
+            .iter()
+            .any(|capability| capability.r#type == Some(multi_role))
+        {
             true => self.framework.roles.clone(),
             false => vec![self.framework.role.clone().unwrap_or_else(|| "*".to_owned())],
         }
@@ -87,13 +92,13 @@ mod tests {
     fn suppressed_roles_stay_suppressed() {
         let framework = Framework::new("f", "u").roles(["a", "b", "c"]);
         let mut subscription = Subscription::new(framework.into(), ["c".to_owned()], None);
-        subscription.apply_accepted_call(Note::Suppress(vec!["a".to_owned()]));
+        subscription.apply_accepted_call(TrackedCall::Suppress(vec!["a".to_owned()]));
         assert_eq!(suppressed(&subscription), ["a", "c"]);
-        subscription.apply_accepted_call(Note::Revive(vec!["c".to_owned()]));
+        subscription.apply_accepted_call(TrackedCall::Revive(vec!["c".to_owned()]));
         assert_eq!(suppressed(&subscription), ["a"]);
-        subscription.apply_accepted_call(Note::Suppress(Vec::new()));
+        subscription.apply_accepted_call(TrackedCall::Suppress(Vec::new()));
         assert_eq!(suppressed(&subscription), ["a", "b", "c"]);
-        subscription.apply_accepted_call(Note::Revive(Vec::new()));
+        subscription.apply_accepted_call(TrackedCall::Revive(Vec::new()));
         assert_eq!(suppressed(&subscription), [""; 0]);
     }
 
@@ -102,11 +107,13 @@ mod tests {
         let mut subscription = Subscription::new(Framework::new("f", "u").into(), [], None);
         subscription.set_framework_id(v1::FrameworkId { value: "1".to_owned() });
         let constraints = OfferConstraints::default();
-        subscription.apply_accepted_call(Note::UpdateFramework(Box::new(call::UpdateFramework {
-            framework_info: Framework::new("g", "u").into(),
-            suppressed_roles: vec!["*".to_owned()],
-            offer_constraints: Some(constraints.clone()),
-        })));
+        subscription.apply_accepted_call(TrackedCall::UpdateFramework(Box::new(
+            call::UpdateFramework {
+                framework_info: Framework::new("g", "u").into(),
+                suppressed_roles: vec!["*".to_owned()],
+                offer_constraints: Some(constraints.clone()),
+            },
+        )));
         let call = subscription.call();
         assert_eq!(call.framework_id.map(|id| id.value).as_deref(), Some("1"));
         let subscribe = call.subscribe.expect("body");

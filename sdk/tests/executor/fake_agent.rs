@@ -66,7 +66,7 @@ impl Executor for Service {
         &self,
         request: Request<Streaming<ConnectRequest>>,
     ) -> Result<Response<Self::ConnectStream>, Status> {
-        let (answers, stream) = mpsc::channel(64);
+        let (responses, stream) = mpsc::channel(64);
         let (sender, calls) = mpsc::channel(64);
         let mut requests = request.into_inner();
         tokio::spawn(async move {
@@ -76,7 +76,7 @@ impl Executor for Service {
                 }
             }
         });
-        let session = Session { authorization: None, calls, events: Events::Grpc(answers) };
+        let session = Session { authorization: None, calls, events: Events::Grpc(responses) };
         self.sessions.send(session).await.map_err(|_| Status::unavailable("test is over"))?;
         Ok(Response::new(ReceiverStream::new(stream)))
     }
@@ -166,7 +166,7 @@ impl FakeAgent {
     /// Accepts the next connection and confirms its subscription.
     pub async fn accept_subscription(&mut self) -> (Session, call::Subscribe) {
         let (session, seq, subscribe) = self.accept().await;
-        session.subscribed(seq).await;
+        session.send_subscribed(seq).await;
         (session, subscribe)
     }
 }
@@ -186,26 +186,26 @@ impl Session {
     pub async fn answer(&self, seq: u64, code: u32, message: &str) {
         let message = message.to_owned();
         match &self.events {
-            Events::Grpc(answers) => {
+            Events::Grpc(responses) => {
                 let result = CallResult { seq, code, message };
                 let response = ConnectResponse { message: Some(Message::Result(result)) };
                 // The executor may have disconnected.
-                let _ = answers.send(Ok(response)).await;
+                let _ = responses.send(Ok(response)).await;
             }
             Events::Http { unanswered, .. } => {
-                let waiting =
+                let reply =
                     unanswered.lock().unwrap().remove(&seq).expect("the call should be pending");
-                let _ = waiting.send((u16::try_from(code).expect("a code"), message));
+                let _ = reply.send((u16::try_from(code).expect("a code"), message));
             }
         }
     }
 
-    pub async fn event(&self, kind: event::Type, event: Event) {
+    pub async fn send_event(&self, kind: event::Type, event: Event) {
         let event = Event { r#type: Some(kind as i32), ..event };
         match &self.events {
-            Events::Grpc(answers) => {
+            Events::Grpc(responses) => {
                 let response = ConnectResponse { message: Some(Message::Event(event)) };
-                let _ = answers.send(Ok(response)).await;
+                let _ = responses.send(Ok(response)).await;
             }
             Events::Http { records, .. } => {
                 let _ = records.send(event).await;
@@ -213,7 +213,7 @@ impl Session {
         }
     }
 
-    pub async fn subscribed(&self, seq: u64) {
+    pub async fn send_subscribed(&self, seq: u64) {
         self.answer(seq, 200, "").await;
         let subscribed = event::Subscribed {
             executor_info: v1::ExecutorInfo {
@@ -229,7 +229,7 @@ impl Session {
             container_id: None,
         };
         let event = Event { subscribed: Some(subscribed), ..Default::default() };
-        self.event(event::Type::Subscribed, event).await;
+        self.send_event(event::Type::Subscribed, event).await;
     }
 
     pub async fn launch(&self, task: &str) {
@@ -240,7 +240,7 @@ impl Session {
             ..Default::default()
         };
         let launch = Some(event::Launch { task });
-        self.event(event::Type::Launch, Event { launch, ..Default::default() }).await;
+        self.send_event(event::Type::Launch, Event { launch, ..Default::default() }).await;
     }
 
     pub async fn acknowledge(&self, status: &v1::TaskStatus) {
@@ -249,6 +249,6 @@ impl Session {
             uuid: status.uuid.clone().expect("a uuid"),
         };
         let event = Event { acknowledged: Some(acknowledged), ..Default::default() };
-        self.event(event::Type::Acknowledged, event).await;
+        self.send_event(event::Type::Acknowledged, event).await;
     }
 }

@@ -44,7 +44,7 @@ fn status(task: &str, state: TaskState) -> v1::TaskStatus {
     task_status(v1::TaskId { value: task.to_owned() }, state)
 }
 
-async fn launched(events: &mut ExecutorEvents) -> String {
+async fn next_launched_task(events: &mut ExecutorEvents) -> String {
     match events.next().await.expect("an event") {
         ExecutorEvent::Launch(task) => task.task_id.value,
         other => panic!("not a launch: {other:?}"),
@@ -74,7 +74,7 @@ async fn update_fills_in_required_fields() {
         let environment = environment(&agent.address);
         let (calls, mut events, mut session) = subscribe(&mut agent, environment, transport).await;
         session.launch("a").await;
-        assert_eq!(launched(&mut events).await, "a");
+        assert_eq!(next_launched_task(&mut events).await, "a");
         let received = update(&calls, &mut session, status("a", TaskState::TaskRunning)).await;
         assert_eq!(received.state(), TaskState::TaskRunning);
         assert_eq!(received.source, Some(Source::Executor as i32));
@@ -86,8 +86,11 @@ async fn update_fills_in_required_fields() {
         assert_ne!(other.uuid, received.uuid);
         session.acknowledge(&received).await;
         match events.next().await {
-            Ok(ExecutorEvent::Acknowledged { task_id, uuid: confirmed }) => {
-                assert_eq!((task_id.value.as_str(), confirmed.as_slice()), ("a", uuid.as_ref()));
+            Ok(ExecutorEvent::Acknowledged { task_id, uuid: acknowledged_uuid }) => {
+                assert_eq!(
+                    (task_id.value.as_str(), acknowledged_uuid.as_slice()),
+                    ("a", uuid.as_ref())
+                );
             }
             other => panic!("{other:?}"),
         }
@@ -102,7 +105,7 @@ async fn resubscription_resends_unacknowledged_tasks_and_updates() {
         let (calls, mut events, mut session) = subscribe(&mut agent, environment, transport).await;
         for task in ["a", "b"] {
             session.launch(task).await;
-            assert_eq!(launched(&mut events).await, task);
+            assert_eq!(next_launched_task(&mut events).await, task);
         }
         let first = update(&calls, &mut session, status("a", TaskState::TaskRunning)).await;
         session.acknowledge(&first).await;
@@ -130,7 +133,7 @@ async fn resubscription_resends_unacknowledged_tasks_and_updates() {
             .update(status("b", TaskState::TaskFinished))
             .await
             .expect("the update should be queued");
-        session.subscribed(seq).await;
+        session.send_subscribed(seq).await;
         assert!(matches!(events.next().await, Ok(ExecutorEvent::Subscribed { .. })));
         let (_, fourth) = session.next_update().await;
         assert_eq!(fourth.state(), TaskState::TaskFinished);
@@ -201,7 +204,7 @@ async fn emits_shutdown_only_once() {
         let mut agent = FakeAgent::start().await;
         let environment = environment(&agent.address);
         let (calls, mut events, mut session) = subscribe(&mut agent, environment, transport).await;
-        session.event(event::Type::Shutdown, WireEvent::default()).await;
+        session.send_event(event::Type::Shutdown, WireEvent::default()).await;
         assert_eq!(events.next().await, Ok(ExecutorEvent::Shutdown));
         // Updates are still delivered after `Shutdown`.
         update(&calls, &mut session, status("a", TaskState::TaskKilled)).await;
@@ -218,10 +221,10 @@ async fn forwards_kills_messages_and_errors() {
         let (calls, mut events, mut session) = subscribe(&mut agent, environment, transport).await;
         let task_id = v1::TaskId { value: "a".to_owned() };
         let kill = Some(event::Kill { task_id: task_id.clone(), kill_policy: None });
-        session.event(event::Type::Kill, WireEvent { kill, ..Default::default() }).await;
-        session.event(event::Type::Heartbeat, WireEvent::default()).await;
+        session.send_event(event::Type::Kill, WireEvent { kill, ..Default::default() }).await;
+        session.send_event(event::Type::Heartbeat, WireEvent::default()).await;
         let message = Some(event::Message { data: b"down".to_vec().into() });
-        session.event(event::Type::Message, WireEvent { message, ..Default::default() }).await;
+        session.send_event(event::Type::Message, WireEvent { message, ..Default::default() }).await;
         assert_eq!(events.next().await, Ok(ExecutorEvent::Kill { task_id, policy: None }));
         assert_eq!(events.next().await, Ok(ExecutorEvent::Message(b"down".to_vec())));
         let (sent, ()) = tokio::join!(calls.message(b"up".to_vec()), async {
@@ -232,7 +235,7 @@ async fn forwards_kills_messages_and_errors() {
         });
         sent.expect("the call should be accepted");
         let error = Some(event::Error { message: "broken".to_owned() });
-        session.event(event::Type::Error, WireEvent { error, ..Default::default() }).await;
+        session.send_event(event::Type::Error, WireEvent { error, ..Default::default() }).await;
         let message = "broken".to_owned();
         let ended = SubscriptionEnd::Error { server: ServerKind::Agent, message };
         assert_eq!(events.next().await, Err(ended));

@@ -18,16 +18,16 @@ use tokio::net::TcpListener;
 type RecordedCalls = Arc<Mutex<Vec<Bytes>>>;
 
 /// Answers every call with the same body.
-async fn start(answer: Vec<u8>) -> (String, RecordedCalls) {
+async fn start(body: Vec<u8>) -> (String, RecordedCalls) {
     let recorded = RecordedCalls::default();
-    let state = (recorded.clone(), Bytes::from(answer));
+    let state = (recorded.clone(), Bytes::from(body));
     let app = axum::Router::new().route("/api/v1", axum::routing::post(post)).with_state(state);
     (serve(app).await, recorded)
 }
 
-async fn post(State((recorded, answer)): State<(RecordedCalls, Bytes)>, call: Bytes) -> Response {
+async fn post(State((recorded, body)): State<(RecordedCalls, Bytes)>, call: Bytes) -> Response {
     recorded.lock().unwrap().push(call);
-    answer.into_response()
+    body.into_response()
 }
 
 async fn serve(app: axum::Router) -> String {
@@ -71,14 +71,14 @@ async fn every_call_to_a_master_has_a_method() -> Result<(), OperatorError> {
     let master = Master::connect_over(Transport::Http, &address).await.expect("connects");
     let agent_id = || v1::AgentId { value: "agent-1".to_owned() };
     let disk = || mezzo_sdk::resource::scalar("disk", 1.0);
-    let second = Duration::from_millis(1500);
+    let duration = Duration::from_millis(1500);
 
     assert!(master.health().await?);
     master.flags().await?;
     master.version().await?;
     master.metrics().await?;
     assert_eq!(master.logging_level().await?, 3);
-    master.set_logging_level(2, second).await?;
+    master.set_logging_level(2, duration).await?;
     master.list_files("/master/log").await?;
     master.read_file("/master/log", 7, Some(9)).await?;
     master.state().await?;
@@ -102,7 +102,7 @@ async fn every_call_to_a_master_has_a_method() -> Result<(), OperatorError> {
     master.update_maintenance_schedule(v1::maintenance::Schedule::default()).await?;
     master.start_maintenance([v1::MachineId::default()]).await?;
     master.stop_maintenance([v1::MachineId::default()]).await?;
-    master.drain_agent(agent_id(), Some(second), true).await?;
+    master.drain_agent(agent_id(), Some(duration), true).await?;
     master.deactivate_agent(agent_id()).await?;
     master.reactivate_agent(agent_id()).await?;
     master.quota().await?;
@@ -115,11 +115,11 @@ async fn every_call_to_a_master_has_a_method() -> Result<(), OperatorError> {
     let calls = recorded.lock().unwrap().clone();
     let decode = |bytes: &Bytes| master::Call::decode(bytes.clone()).expect("a call");
     let calls = Vec::from_iter(calls.iter().map(decode));
-    let seen = BTreeSet::from_iter(calls.iter().map(|call| call.r#type() as i32));
+    let sent_types = BTreeSet::from_iter(calls.iter().map(|call| call.r#type() as i32));
     // Skip UNKNOWN, and SUBSCRIBE, which has its own test.
-    let all = (1..64).filter(|number| master::call::Type::try_from(*number).is_ok());
-    let all = BTreeSet::from_iter(all.filter(|number| *number != 18));
-    assert_eq!(seen, all);
+    let expected_types = (1..64).filter(|number| master::call::Type::try_from(*number).is_ok());
+    let expected_types = BTreeSet::from_iter(expected_types.filter(|number| *number != 18));
+    assert_eq!(sent_types, expected_types);
     let call_of_type = |kind: master::call::Type| {
         calls
             .iter()
@@ -199,14 +199,15 @@ async fn every_call_to_an_agent_has_a_method() -> Result<(), OperatorError> {
 
     let calls = recorded.lock().unwrap().clone();
     let kind = |bytes: &Bytes| agent::Call::decode(bytes.clone()).expect("a call").r#type() as i32;
-    let seen = BTreeSet::from_iter(calls.iter().map(kind));
+    let sent_types = BTreeSet::from_iter(calls.iter().map(kind));
     // Every call type must have been sent, except UNKNOWN (0) and the types in `skipped`. Types 14 to 16 and 21
     // are older names of the container calls. Types 17 to 19 stream a container's input and output, which the
     // agent does not support yet.
     let skipped = [14, 15, 16, 17, 18, 19, 21];
-    let all = (1..64).filter(|number| agent::call::Type::try_from(*number).is_ok());
-    let all = BTreeSet::from_iter(all.filter(|number| !skipped.contains(number)));
-    assert_eq!(seen, all);
+    let expected_types = (1..64).filter(|number| agent::call::Type::try_from(*number).is_ok());
+    let expected_types =
+        BTreeSet::from_iter(expected_types.filter(|number| !skipped.contains(number)));
+    assert_eq!(sent_types, expected_types);
     Ok(())
 }
 
@@ -293,8 +294,8 @@ async fn follows_redirect_to_leader() {
     };
     let app = axum::Router::new().route("/api/v1", axum::routing::post(redirect));
     let standby = serve(app).await;
-    let list = format!("127.0.0.1:1,{standby}");
-    let master = Master::connect_over(Transport::Http, &list).await.expect("connects");
+    let addresses = format!("127.0.0.1:1,{standby}");
+    let master = Master::connect_over(Transport::Http, &addresses).await.expect("connects");
     assert_eq!(master.address(), standby);
     assert!(master.health().await.expect("answered"));
     assert_eq!(recorded.lock().unwrap().len(), 1);

@@ -75,9 +75,9 @@ impl Scheduler for Service {
         &self,
         request: Request<Streaming<ConnectRequest>>,
     ) -> Result<Response<Self::ConnectStream>, Status> {
-        let (answers, stream) = mpsc::channel(64);
+        let (responses, stream) = mpsc::channel(64);
         let calls = Calls::Grpc(request.into_inner());
-        let session = Session { calls, events: Events::Grpc(answers) };
+        let session = Session { calls, events: Events::Grpc(responses) };
         self.sessions.send(session).await.map_err(|_| Status::unavailable("test is over"))?;
         Ok(Response::new(ReceiverStream::new(stream)))
     }
@@ -201,7 +201,7 @@ impl FakeMaster {
         let (seq, call) = session.next_call().await;
         assert_eq!(call.r#type, Some(call::Type::Subscribe as i32), "first call");
         session.answer(seq, 200, "").await;
-        session.subscribed(id).await;
+        session.send_subscribed(id).await;
         (session, *call.subscribe.expect("body of SUBSCRIBE"))
     }
 }
@@ -239,26 +239,26 @@ impl Session {
     pub async fn answer(&self, seq: u64, code: u32, message: &str) {
         let message = message.to_owned();
         match &self.events {
-            Events::Grpc(answers) => {
+            Events::Grpc(responses) => {
                 let result = CallResult { seq, code, message };
                 let response = ConnectResponse { message: Some(Message::Result(result)) };
                 // The framework may have disconnected.
-                let _ = answers.send(Ok(response)).await;
+                let _ = responses.send(Ok(response)).await;
             }
             Events::Http { unanswered, .. } => {
-                let waiting =
+                let reply =
                     unanswered.lock().unwrap().remove(&seq).expect("the call should be pending");
-                let _ = waiting.send((u16::try_from(code).expect("a code"), message));
+                let _ = reply.send((u16::try_from(code).expect("a code"), message));
             }
         }
     }
 
-    pub async fn event(&self, kind: event::Type, event: Event) {
+    pub async fn send_event(&self, kind: event::Type, event: Event) {
         let event = Event { r#type: Some(kind as i32), ..event };
         match &self.events {
-            Events::Grpc(answers) => {
+            Events::Grpc(responses) => {
                 let response = ConnectResponse { message: Some(Message::Event(Box::new(event))) };
-                let _ = answers.send(Ok(response)).await;
+                let _ = responses.send(Ok(response)).await;
             }
             Events::Http { records, .. } => {
                 let _ = records.send(event).await;
@@ -266,18 +266,18 @@ impl Session {
         }
     }
 
-    pub async fn subscribed(&self, id: &str) {
-        self.subscribed_with_heartbeats(id, 15.0).await;
+    pub async fn send_subscribed(&self, id: &str) {
+        self.send_subscribed_with_heartbeats(id, 15.0).await;
     }
 
-    pub async fn subscribed_with_heartbeats(&self, id: &str, seconds: f64) {
+    pub async fn send_subscribed_with_heartbeats(&self, id: &str, seconds: f64) {
         let subscribed = event::Subscribed {
             framework_id: v1::FrameworkId { value: id.to_owned() },
             heartbeat_interval_seconds: Some(seconds),
             ..Default::default()
         };
         let event = Event { subscribed: Some(Box::new(subscribed)), ..Default::default() };
-        self.event(event::Type::Subscribed, event).await;
+        self.send_event(event::Type::Subscribed, event).await;
     }
 
     pub async fn offer(&self, id: &str, cpus: f64, mem: f64) {
@@ -293,7 +293,8 @@ impl Session {
             ..Default::default()
         };
         let offers = event::Offers { offers: vec![offer] };
-        self.event(event::Type::Offers, Event { offers: Some(offers), ..Default::default() }).await;
+        self.send_event(event::Type::Offers, Event { offers: Some(offers), ..Default::default() })
+            .await;
     }
 
     pub async fn update(&self, task: &str, state: TaskState, uuid: Option<u8>) {
@@ -305,6 +306,7 @@ impl Session {
             ..Default::default()
         };
         let update = event::Update { status };
-        self.event(event::Type::Update, Event { update: Some(update), ..Default::default() }).await;
+        self.send_event(event::Type::Update, Event { update: Some(update), ..Default::default() })
+            .await;
     }
 }

@@ -32,14 +32,14 @@ async fn subscribe(master: &mut FakeMaster, scheduler: Scheduler) -> (Calls, Eve
     (calls, events, session)
 }
 
-fn update(event: Result<Event, SubscriptionEnd>) -> v1::TaskStatus {
+fn expect_update(event: Result<Event, SubscriptionEnd>) -> v1::TaskStatus {
     match event.expect("an event") {
         Event::Update(status) => status,
         other => panic!("not an update: {other:?}"),
     }
 }
 
-fn task(id: &str) -> v1::TaskId {
+fn task_id(id: &str) -> v1::TaskId {
     v1::TaskId { value: id.to_owned() }
 }
 
@@ -55,12 +55,12 @@ async fn hello_runs_five_tasks_and_tears_itself_down() {
 
     // The first offer fits three tasks, the second fits the rest.
     let mut launched = Vec::new();
-    for (offer, cpus, expect) in [("offer-1", 0.3, 3), ("offer-2", 4.0, 2)] {
+    for (offer, cpus, expected_count) in [("offer-1", 0.3, 3), ("offer-2", 4.0, 2)] {
         session.offer(offer, cpus, 1024.0).await;
         let accept = session.expect(call::Type::Accept).await.accept.expect("body");
         assert_eq!(accept.offer_ids[0].value, offer);
         let launch = accept.operations[0].launch.clone().expect("LAUNCH");
-        assert_eq!(launch.task_infos.len(), expect);
+        assert_eq!(launch.task_infos.len(), expected_count);
         launched.extend(launch.task_infos);
     }
     for (n, info) in launched.iter().enumerate() {
@@ -142,7 +142,7 @@ async fn acknowledges_update_when_next_event_is_requested() {
         // An update from the master itself has no uuid and must not be acknowledged.
         session.update("a", TaskState::TaskRunning, None).await;
         session.update("a", TaskState::TaskFinished, Some(2)).await;
-        let first = update(events.next().await);
+        let first = expect_update(events.next().await);
         assert_eq!(first.uuid.as_deref(), Some([1u8; 16].as_slice()));
         // The SDK must not have acknowledged the first update yet. To prove that, send SUPPRESS and check that it is
         // the next call that the master receives.
@@ -150,7 +150,7 @@ async fn acknowledges_update_when_next_event_is_requested() {
             tokio::join!(calls.suppress(Vec::new()), session.expect(call::Type::Suppress));
         suppressed.expect("the call should be accepted");
 
-        assert!(update(events.next().await).uuid.is_none());
+        assert!(expect_update(events.next().await).uuid.is_none());
         let acknowledged = session.expect(call::Type::Acknowledge).await;
         assert_eq!(acknowledged.framework_id.map(|id| id.value).as_deref(), Some("framework-1"));
         let acknowledged = acknowledged.acknowledge.expect("body");
@@ -160,7 +160,7 @@ async fn acknowledges_update_when_next_event_is_requested() {
             ("a", "agent-1")
         );
 
-        assert_eq!(update(events.next().await).state(), TaskState::TaskFinished);
+        assert_eq!(expect_update(events.next().await).state(), TaskState::TaskFinished);
         let (settled, acknowledged) =
             tokio::join!(events.settle(), session.expect(call::Type::Acknowledge));
         settled.expect("the call should be accepted");
@@ -183,8 +183,8 @@ async fn manual_acknowledgement_is_left_to_the_application() {
         let (calls, mut events, mut session) = subscribe(&mut master, builder).await;
         session.update("a", TaskState::TaskRunning, Some(1)).await;
         session.update("b", TaskState::TaskRunning, Some(2)).await;
-        let first = update(events.next().await);
-        update(events.next().await);
+        let first = expect_update(events.next().await);
+        expect_update(events.next().await);
         let (result, acknowledged) =
             tokio::join!(calls.acknowledge(&first), session.expect(call::Type::Acknowledge));
         result.expect("the call should be accepted");
@@ -205,7 +205,7 @@ async fn refused_call_fails_but_keeps_subscription() {
         let mut master = FakeMaster::start().await;
         let builder = scheduler(&master.address, transport);
         let (calls, mut events, mut session) = subscribe(&mut master, builder).await;
-        let (refused, ()) = tokio::join!(calls.kill(task("x"), None, None), async {
+        let (refused, ()) = tokio::join!(calls.kill(task_id("x"), None, None), async {
             let (seq, _) = session.next_call().await;
             session.answer(seq, 400, "task_id is empty").await;
         });
@@ -232,9 +232,9 @@ async fn resubscribes_with_same_framework_id() {
         // The connection will break before the SDK acknowledges this update. Losing that acknowledgement is harmless,
         // because an unacknowledged update is sent again.
         session.update("a", TaskState::TaskRunning, Some(1)).await;
-        update(events.next().await);
+        expect_update(events.next().await);
 
-        let (unanswered, ()) = tokio::join!(calls.kill(task("a"), None, None), async {
+        let (unanswered, ()) = tokio::join!(calls.kill(task_id("a"), None, None), async {
             let (_, kill) = session.next_call().await;
             assert_eq!(kill.r#type, Some(call::Type::Kill as i32));
             drop(session);
@@ -251,9 +251,9 @@ async fn resubscribes_with_same_framework_id() {
         assert!(matches!(events.next().await, Ok(Event::Subscribed { .. })));
 
         session.update("a", TaskState::TaskRunning, Some(1)).await;
-        update(events.next().await);
+        expect_update(events.next().await);
         let (reconciled, call) = tokio::join!(
-            calls.reconcile([(task("a"), None)]),
+            calls.reconcile([(task_id("a"), None)]),
             session.expect(call::Type::Reconcile)
         );
         reconciled.expect("the call should be accepted");
@@ -299,7 +299,7 @@ async fn error_event_ends_subscription() {
         let (calls, mut events, session) = subscribe(&mut master, builder).await;
         let error = event::Error { message: "framework failed over".to_owned() };
         session
-            .event(event::Type::Error, WireEvent { error: Some(error), ..Default::default() })
+            .send_event(event::Type::Error, WireEvent { error: Some(error), ..Default::default() })
             .await;
         let message = "framework failed over".to_owned();
         assert_eq!(
@@ -361,7 +361,10 @@ async fn slow_framework_is_disconnected_and_receives_updates_again() {
             Err(CallError::Disconnected { server: ServerKind::Master, call: "SUPPRESS" })
         );
         for n in 1..=4u8 {
-            assert_eq!(update(events.next().await).uuid.as_deref(), Some([n; 16].as_slice()));
+            assert_eq!(
+                expect_update(events.next().await).uuid.as_deref(),
+                Some([n; 16].as_slice())
+            );
         }
         match events.next().await {
             Ok(Event::Disconnected { reason }) => {
@@ -372,7 +375,7 @@ async fn slow_framework_is_disconnected_and_receives_updates_again() {
         let (session, _) = master.accept_subscription("framework-1").await;
         assert!(matches!(events.next().await, Ok(Event::Subscribed { .. })));
         session.update("a", TaskState::TaskRunning, Some(5)).await;
-        assert_eq!(update(events.next().await).uuid.as_deref(), Some([5; 16].as_slice()));
+        assert_eq!(expect_update(events.next().await).uuid.as_deref(), Some([5; 16].as_slice()));
     }
 }
 
@@ -436,7 +439,7 @@ async fn reconnects_after_missed_heartbeats() {
             let mut session = master.accept().await;
             let (seq, _) = session.next_call().await;
             session.answer(seq, 200, "").await;
-            session.subscribed_with_heartbeats("framework-1", 0.01).await;
+            session.send_subscribed_with_heartbeats("framework-1", 0.01).await;
             session
         });
         let (_calls, mut events) = started.expect("subscribed");
@@ -490,29 +493,29 @@ async fn reconciliation_continues_across_reconnection() {
         let mut master = FakeMaster::start().await;
         let builder = scheduler(&master.address, transport);
         let (_calls, mut events, mut session) = subscribe(&mut master, builder).await;
-        events.reconcile([(task("a"), None), (task("b"), None)]);
+        events.reconcile([(task_id("a"), None), (task_id("b"), None)]);
         let requested_ids = |call: mezzo_sdk::v1::scheduler::Call| {
             let tasks = call.reconcile.expect("body").tasks;
             Vec::from_iter(tasks.into_iter().map(|task| task.task_id.value))
         };
-        let (answer, call) = tokio::join!(events.next(), async {
+        let (event, call) = tokio::join!(events.next(), async {
             let call = session.expect(call::Type::Reconcile).await;
             session.update("b", TaskState::TaskRunning, None).await;
             call
         });
         assert_eq!(requested_ids(call), ["a", "b"]);
-        assert_eq!(update(answer).task_id.value, "b");
+        assert_eq!(expect_update(event).task_id.value, "b");
         drop(session);
         assert!(matches!(events.next().await, Ok(Event::Disconnected { .. })));
         let (mut session, _) = master.accept_subscription("framework-1").await;
         assert!(matches!(events.next().await, Ok(Event::Subscribed { .. })));
-        let (answer, call) = tokio::join!(events.next(), async {
+        let (event, call) = tokio::join!(events.next(), async {
             let call = session.expect(call::Type::Reconcile).await;
             session.update("a", TaskState::TaskFinished, None).await;
             call
         });
         assert_eq!(requested_ids(call), ["a"]);
-        assert_eq!(update(answer).task_id.value, "a");
+        assert_eq!(expect_update(event).task_id.value, "a");
         assert_eq!(events.next().await, Ok(Event::Reconciled));
         // An empty reconciliation completes immediately.
         events.reconcile([]);
@@ -562,20 +565,20 @@ async fn every_call_reaches_master_with_its_arguments() {
             ..Default::default()
         };
         let minute = Some(Duration::from_secs(60));
-        let all = async {
+        let send_all = async {
             calls.accept(offer_id(), vec![reserve.clone()], minute).await?;
             calls.decline(offer_id(), minute).await?;
             calls.accept_inverse_offers(offer_id(), minute).await?;
             calls.decline_inverse_offers(offer_id(), None).await?;
             calls.revive(vec!["r".to_owned()]).await?;
-            calls.kill(task("t"), Some(agent()), minute).await?;
+            calls.kill(task_id("t"), Some(agent()), minute).await?;
             calls.shutdown_executor(agent(), executor()).await?;
             calls.acknowledge_operation(&status).await?;
             calls.reconcile_operations([operation.clone()]).await?;
             calls.message(agent(), executor(), b"data".to_vec()).await?;
             calls.request(vec![v1::Request::default()]).await
         };
-        let (sent, ()) = tokio::join!(all, async {
+        let (sent, ()) = tokio::join!(send_all, async {
             let accept = session.expect(call::Type::Accept).await.accept.expect("body");
             assert_eq!(accept.operations, std::slice::from_ref(&reserve));
             assert_eq!(accept.filters.expect("filters").refuse_seconds, Some(60.0));

@@ -27,19 +27,19 @@ const INCOMPLETE_REQUEST: &[u8] =
 struct ExhaustedDaemon {
     pid: i32,
     /// Incomplete requests, each of which holds a descriptor.
-    busy: Vec<TcpStream>,
+    busy_connections: Vec<TcpStream>,
 }
 
 impl ExhaustedDaemon {
     /// Lowers the daemon's limit and uses up its remaining descriptors.
     fn exhaust(pid: i32, address: &str) -> ExhaustedDaemon {
-        leave_files(pid, 2);
-        let busy = (0..6).map(|_| {
+        limit_free_descriptors(pid, 2);
+        let busy_connections = (0..6).map(|_| {
             let mut stream = connect(address);
             stream.write_all(INCOMPLETE_REQUEST).expect("the bytes should be sent");
             stream
         });
-        ExhaustedDaemon { pid, busy: busy.collect() }
+        ExhaustedDaemon { pid, busy_connections: busy_connections.collect() }
     }
 
     /// Restores the daemon's open file limit, then closes the connections that used up its descriptors. The order
@@ -49,12 +49,12 @@ impl ExhaustedDaemon {
         let (soft, _) =
             getrlimit(Resource::RLIMIT_NOFILE).expect("the file limit should be readable");
         limit_files(self.pid, &soft.to_string());
-        drop(self.busy);
+        drop(self.busy_connections);
     }
 }
 
 /// Lets a process open only `count` more files.
-fn leave_files(pid: i32, count: usize) {
+fn limit_free_descriptors(pid: i32, count: usize) {
     let open: Vec<usize> = std::fs::read_dir(format!("/proc/{pid}/fd"))
         .expect("the process should be running")
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
@@ -75,7 +75,7 @@ fn limit_files(pid: i32, limit: &str) {
 
 /// Waits until all threads of a process sleep, which proves that it does not spin.
 fn await_idle(pid: i32) {
-    let end = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + TIMEOUT;
     let is_idle = || {
         let threads = std::fs::read_dir(format!("/proc/{pid}/task"))
             .expect("the process should be running")
@@ -85,13 +85,16 @@ fn await_idle(pid: i32) {
     };
     let mut idle_checks = 0;
     while idle_checks < 10 {
-        assert!(Instant::now() < end, "process {pid} is still busy; all its threads should sleep");
+        assert!(
+            Instant::now() < deadline,
+            "process {pid} is still busy; all its threads should sleep"
+        );
         idle_checks = if is_idle() { idle_checks + 1 } else { 0 };
         std::thread::yield_now();
     }
 }
 
-fn health(address: &str) -> TcpStream {
+fn send_health_request(address: &str) -> TcpStream {
     let mut stream = connect(address);
     stream
         .write_all(b"GET /health HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
@@ -107,27 +110,29 @@ async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
 
     let pid = cluster.master_pid().expect("the master should be running");
     let exhausted = ExhaustedDaemon::exhaust(pid, cluster.address());
-    let mut waiting = health(cluster.address());
-    let paused = |cluster: &Cluster| (cluster.logged(Daemon::Master, PAUSED) > 0).then_some(());
+    let mut waiting = send_health_request(cluster.address());
+    let paused =
+        |cluster: &Cluster| (cluster.count_log_lines(Daemon::Master, PAUSED) > 0).then_some(());
     cluster
         .wait("the master to pause accepting connections", paused)
         .expect("the wait should succeed");
     // Even without free descriptors, the master must serve its existing connections and must not busy-loop.
     check_service(&mut probe, "master-starved", 5).await;
     await_idle(pid);
-    assert_eq!(cluster.logged(Daemon::Master, PAUSED), 1);
+    assert_eq!(cluster.count_log_lines(Daemon::Master, PAUSED), 1);
     exhausted.restore();
     assert!(read_to_end(&mut waiting).starts_with(b"HTTP/1.1 200"));
     check_service(&mut probe, "master-fed", 1).await;
 
-    let go = cluster.directory().join("go");
-    let script = format!("while [ ! -e {} ]; do sleep 0.05; done; exit 5", go.display());
+    let go_file = cluster.directory().join("go");
+    let script = format!("while [ ! -e {} ]; do sleep 0.05; done; exit 5", go_file.display());
     probe.launch(task("steady").shell(script));
     probe.until_running("steady").await;
     let pid = cluster.agent_pid().expect("the agent should be running");
     let exhausted = ExhaustedDaemon::exhaust(pid, cluster.agent_address());
-    let mut waiting = health(cluster.agent_address());
-    let paused = |cluster: &Cluster| (cluster.logged(Daemon::Agent, PAUSED) > 0).then_some(());
+    let mut waiting = send_health_request(cluster.agent_address());
+    let paused =
+        |cluster: &Cluster| (cluster.count_log_lines(Daemon::Agent, PAUSED) > 0).then_some(());
     cluster
         .wait("the agent to pause accepting connections", paused)
         .expect("the wait should succeed");
@@ -135,18 +140,18 @@ async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
     let status = probe.run(task("new").shell("true")).await;
     assert_eq!(status.state(), TaskState::TaskFailed);
     assert!(status.message().contains("Too many open files"), "{}", status.message());
-    std::fs::write(go, "").expect("the write should succeed");
+    std::fs::write(go_file, "").expect("the write should succeed");
     let status = probe.until_ended("steady").await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5), "{}", status.message());
     await_idle(pid);
-    assert_eq!(cluster.logged(Daemon::Agent, PAUSED), 1);
+    assert_eq!(cluster.count_log_lines(Daemon::Agent, PAUSED), 1);
     exhausted.restore();
     assert!(read_to_end(&mut waiting).starts_with(b"HTTP/1.1 200"));
     check_service(&mut probe, "agent-fed", 3).await;
     // Now that the agent has file descriptors again, it must finish cleaning up the containers that have ended.
-    let end = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_secs(60);
     while !cluster.leaks().is_empty() {
-        assert!(Instant::now() < end, "the cleanup left these behind: {:#?}", cluster.leaks());
+        assert!(Instant::now() < deadline, "the cleanup left these behind: {:#?}", cluster.leaks());
         std::thread::sleep(Duration::from_millis(20));
     }
 }

@@ -54,8 +54,8 @@ async fn connect_on(
         "/mezzo.v1.scheduler.Scheduler/Connect".parse().expect("the gRPC path should be valid");
     let codec = CheckedCodec::<RawRequest, ConnectResponse>::default();
     let request = Request::new(ReceiverStream::new(requests));
-    let answer = grpc.streaming(request, path, codec).await?;
-    Ok((sender, answer.into_inner()))
+    let response = grpc.streaming(request, path, codec).await?;
+    Ok((sender, response.into_inner()))
 }
 
 fn subscribe() -> Call {
@@ -93,20 +93,20 @@ async fn grpc_validates_calls_and_preserves_unknown_fields() {
     );
 
     let first = RawRequest { seq: 1, call: subscribe().encode_to_vec() };
-    let (calls, mut answers) =
+    let (calls, mut responses) =
         connect(cluster.address(), first).await.expect("the framework should subscribe");
     let (mut framework_id, mut offer) = (None, None);
     while offer.is_none() {
-        let answer = answers
+        let response = responses
             .message()
             .await
             .expect("the stream should not fail")
             .expect("the stream should stay open");
-        let Some(Outgoing::Event(event)) = answer.message else { continue };
+        let Some(Outgoing::Event(event)) = response.message else { continue };
         match event.r#type() {
             event::Type::Subscribed => framework_id = event.subscribed.map(|s| s.framework_id),
             event::Type::Offers => {
-                offer = event.offers.and_then(|all| all.offers.into_iter().next())
+                offer = event.offers.and_then(|offers| offers.offers.into_iter().next())
             }
             _ => {}
         }
@@ -119,7 +119,7 @@ async fn grpc_validates_calls_and_preserves_unknown_fields() {
     // A KILL without a task id gets an error, and the stream stays open.
     let kill = [field(1, &framework_id.encode_to_vec()), vec![0x10, 5], field(6, b"")].concat();
     calls.send(RawRequest { seq: 2, call: kill }).await.expect("the call should be sent");
-    let result = result(&mut answers, 2).await;
+    let result = next_result(&mut responses, 2).await;
     assert_eq!(result.code, 400);
     assert!(result.message.contains("Missing required fields: kill.task_id"), "{}", result.message);
 
@@ -142,28 +142,28 @@ async fn grpc_validates_calls_and_preserves_unknown_fields() {
     let accept =
         [field(1, &framework_id.encode_to_vec()), vec![0x10, 3], field(4, &accept)].concat();
     calls.send(RawRequest { seq: 3, call: accept }).await.expect("the call should be sent");
-    assert_eq!(self::result(&mut answers, 3).await.code, 202);
+    assert_eq!(self::next_result(&mut responses, 3).await.code, 202);
     let mut cluster = cluster;
-    let seen = cluster.wait("the agent to store the task", |cluster| {
+    let stored = cluster.wait("the agent to store the task", |cluster| {
         let records = std::fs::read_dir(cluster.agent_work_dir().join("meta")).ok()?;
         let files = records.flatten().filter_map(|entry| std::fs::read(entry.path()).ok());
         let mut files = files.map(Bytes::from);
         files.any(|file| file.windows(marker.len()).any(|part| part == marker)).then_some(())
     });
-    seen.expect("the unknown field should reach the agent's records");
+    stored.expect("the unknown field should reach the agent's records");
 }
 
-async fn result(
-    answers: &mut Streaming<ConnectResponse>,
+async fn next_result(
+    responses: &mut Streaming<ConnectResponse>,
     seq: u64,
 ) -> mezzo_proto::v1::scheduler::CallResult {
     loop {
-        let answer = answers
+        let response = responses
             .message()
             .await
             .expect("the stream should not fail")
             .expect("the stream should stay open");
-        if let Some(Outgoing::Result(result)) = answer.message
+        if let Some(Outgoing::Result(result)) = response.message
             && result.seq == seq
         {
             return result;
@@ -181,11 +181,14 @@ async fn master_logs_and_returns_reason_for_unreadable_agent_message() {
     // A status update whose status lacks its required fields.
     let raw = tokio_stream::once(RawRequest { seq: 0, call: field(2, b"") });
     let codec = CheckedCodec::<RawRequest, ConnectResponse>::default();
-    let answer =
+    let response =
         grpc.streaming(Request::new(raw), path, codec).await.expect("the stream should open");
-    let status = answer.into_inner().message().await.expect_err("the stream should be rejected");
+    let status = response.into_inner().message().await.expect_err("the stream should be rejected");
     assert!(status.message().contains("Missing required fields"), "{status}");
-    assert_eq!(cluster.logged(Daemon::Master, "could not read a message from an agent"), 1);
+    assert_eq!(
+        cluster.count_log_lines(Daemon::Master, "could not read a message from an agent"),
+        1
+    );
 }
 
 /// Sends garbage on gRPC streams, including the internal agent service, and sends oversized messages.
@@ -209,7 +212,7 @@ async fn garbage_on_grpc_stream_closes_only_that_stream() {
         grpc.ready().await.expect("the gRPC channel should be ready");
         let codec = CheckedCodec::<RawRequest, ConnectResponse>::default();
         let raw = tokio_stream::once(RawRequest { seq: 1, call });
-        let answer = grpc
+        let response = grpc
             .streaming(
                 Request::new(raw),
                 path.parse().expect("the gRPC path should be valid"),
@@ -217,8 +220,8 @@ async fn garbage_on_grpc_stream_closes_only_that_stream() {
             )
             .await;
         // The stream is rejected immediately or closed after its first message.
-        if let Ok(answer) = answer {
-            let mut messages = answer.into_inner();
+        if let Ok(response) = response {
+            let mut messages = response.into_inner();
             while let Ok(Some(_)) = messages.message().await {}
         }
     }
@@ -239,8 +242,8 @@ async fn rejects_large_requests_that_hold_only_names() {
     let killed = OperatorClient::new(channel.clone()).kill_task(kill).await.map(drop);
     let explained = AllocationClient::new(channel.clone()).explain(explain).await.map(drop);
     let added = MastersClient::new(channel).add(add).await.map(drop);
-    for (method, answer) in [("KillTask", killed), ("Explain", explained), ("Add", added)] {
-        assert_eq!(answer.map_err(|status| status.code()), Err(Code::OutOfRange), "{method}");
+    for (method, result) in [("KillTask", killed), ("Explain", explained), ("Add", added)] {
+        assert_eq!(result.map_err(|status| status.code()), Err(Code::OutOfRange), "{method}");
     }
 }
 
@@ -279,6 +282,6 @@ async fn master_closes_a_connection_with_many_unread_results() -> anyhow::Result
     attack.await;
     assert!(streams.len() > 100, "only {} streams were opened", streams.len());
     cluster.wait("the master to close the connection", |cluster| {
-        (cluster.logged(Daemon::Master, "held too much memory") > 0).then_some(())
+        (cluster.count_log_lines(Daemon::Master, "held too much memory") > 0).then_some(())
     })
 }

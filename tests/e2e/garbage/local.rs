@@ -26,8 +26,8 @@ fn connection(path: &Path) -> OwnedFd {
 async fn garbage_on_launcher_socket_does_not_affect_tasks_or_agent_restart() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
-    let go = cluster.directory().join("go");
-    let script = format!("while [ ! -e {} ]; do sleep 0.05; done; exit 5", go.display());
+    let go_file = cluster.directory().join("go");
+    let script = format!("while [ ! -e {} ]; do sleep 0.05; done; exit 5", go_file.display());
     probe.launch(task("waits").shell(script));
     probe.until_running("waits").await;
     check_service(&mut probe, "before", 1).await;
@@ -43,7 +43,7 @@ async fn garbage_on_launcher_socket_does_not_affect_tasks_or_agent_restart() {
         packet[0] = u8::try_from(rng.below(3)).expect("the value should fit in u8");
         let peer = connection(&path);
         // The launcher may have closed the connection already.
-        let _ = send_packet(peer.as_fd(), &packet, &[null().as_fd()], true);
+        let _ = send_packet(peer.as_fd(), &packet, &[open_dev_null().as_fd()], true);
     }
     check_service(&mut probe, "noise", 3).await;
     cluster.kill_agent().expect("the agent should be killed");
@@ -62,20 +62,20 @@ async fn garbage_on_launcher_socket_does_not_affect_tasks_or_agent_restart() {
         status = probe.run(task(&format!("liar-{attempt}")).shell(script)).await;
     }
     assert_eq!(status.state(), TaskState::TaskFailed, "{}", status.message());
-    std::fs::write(go, "").expect("the write should succeed");
+    std::fs::write(go_file, "").expect("the write should succeed");
     let status = probe.until_ended("waits").await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
     check_service(&mut probe, "after", 1).await;
     drop(idle_connections);
-    let end = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + TIMEOUT;
     while usage(launcher).files > before.files {
-        assert!(Instant::now() < end, "{:?}, before {before:?}", usage(launcher));
+        assert!(Instant::now() < deadline, "{:?}, before {before:?}", usage(launcher));
         std::thread::sleep(std::time::Duration::from_millis(20));
     }
     let grown = usage(launcher).memory.saturating_sub(before.memory);
     assert!(grown < 16 << 20, "the launcher grew by {grown} bytes");
 }
 
-fn null() -> std::fs::File {
+fn open_dev_null() -> std::fs::File {
     std::fs::File::open("/dev/null").expect("/dev/null should open")
 }

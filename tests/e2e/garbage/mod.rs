@@ -56,10 +56,10 @@ struct Baseline {
 impl Baseline {
     fn of(cluster: &Cluster) -> Baseline {
         // The agent sets up eBPF accounting in the background, so wait for that.
-        let end = Instant::now() + TIMEOUT;
-        while cluster.logged(Daemon::Agent, "eBPF accounting is ready") == 0 {
+        let deadline = Instant::now() + TIMEOUT;
+        while cluster.count_log_lines(Daemon::Agent, "eBPF accounting is ready") == 0 {
             assert!(
-                Instant::now() < end,
+                Instant::now() < deadline,
                 "timed out waiting for eBPF accounting to be ready: {}",
                 cluster.logs()
             );
@@ -85,13 +85,13 @@ impl Baseline {
 
     /// Waits until each daemon has at most `spare` more open files than at the baseline.
     fn await_files(&self, spare: usize) {
-        let end = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + TIMEOUT;
         for (name, pid, before) in &self.daemons {
             while usage(*pid).files > before.files + spare {
-                let now = usage(*pid).files;
+                let open_files = usage(*pid).files;
                 assert!(
-                    Instant::now() < end,
-                    "the {name} still has {now} open files; it had {} before the test",
+                    Instant::now() < deadline,
+                    "the {name} still has {open_files} open files; it had {} before the test",
                     before.files
                 );
                 std::thread::sleep(Duration::from_millis(20));
@@ -118,12 +118,13 @@ fn connect(address: &str) -> TcpStream {
     stream
 }
 
-/// Sends `bytes`, shuts down the write side if `end` is set, and reads until the connection closes.
-fn exchange(address: &str, bytes: &[u8], end: bool) -> Vec<u8> {
+/// Sends `bytes`, shuts down the write side if `shutdown_write` is set, and reads until the connection
+/// closes.
+fn exchange(address: &str, bytes: &[u8], shutdown_write: bool) -> Vec<u8> {
     let mut stream = connect(address);
     // The daemon may close the connection before all bytes are sent.
     let _ = stream.write_all(bytes);
-    if end {
+    if shutdown_write {
         let _ = stream.shutdown(std::net::Shutdown::Write);
     }
     read_to_end(&mut stream)
@@ -131,17 +132,17 @@ fn exchange(address: &str, bytes: &[u8], end: bool) -> Vec<u8> {
 
 /// Reads until the daemon closes or resets the connection.
 fn read_to_end(stream: &mut TcpStream) -> Vec<u8> {
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     let mut buffer = [0; 16 * 1024];
     loop {
         match stream.read(&mut buffer) {
-            Ok(0) => return answer,
-            Ok(length) => answer.extend_from_slice(&buffer[..length]),
-            Err(error) if error.kind() == ErrorKind::ConnectionReset => return answer,
+            Ok(0) => return response,
+            Ok(length) => response.extend_from_slice(&buffer[..length]),
+            Err(error) if error.kind() == ErrorKind::ConnectionReset => return response,
             Err(error) => {
                 panic!(
                     "the daemon did not close the connection ({error}) after {} bytes",
-                    answer.len()
+                    response.len()
                 )
             }
         }

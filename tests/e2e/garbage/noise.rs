@@ -13,8 +13,8 @@ const POST: &str = "POST /api/v1 HTTP/1.1\r\nHost: localhost\r\nConnection: clos
 /// Allowed memory growth of a daemon. Its allocator does not return all freed memory.
 const MEMORY_GROWTH_MAX: u64 = 96 * 1024 * 1024;
 
-fn status(answer: &[u8]) -> Option<u16> {
-    let line = String::from_utf8_lossy(answer.get(..12)?).into_owned();
+fn status(response: &[u8]) -> Option<u16> {
+    let line = String::from_utf8_lossy(response.get(..12)?).into_owned();
     line.strip_prefix("HTTP/1.1 ")?.parse().ok()
 }
 
@@ -65,29 +65,29 @@ fn check_smuggling(address: &str) {
         "{POST}Content-Length: {}\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n{inner}",
         inner.len() + 5
     );
-    let answer = exchange(address, text.as_bytes(), true);
-    let answers = String::from_utf8_lossy(&answer).matches("HTTP/1.1 ").count();
+    let response = exchange(address, text.as_bytes(), true);
+    let response_count = String::from_utf8_lossy(&response).matches("HTTP/1.1 ").count();
     assert!(
-        answers <= 1,
+        response_count <= 1,
         "one request got several responses: {}",
-        String::from_utf8_lossy(&answer)
+        String::from_utf8_lossy(&response)
     );
 }
 
 /// Checks that the daemon stops answering a flood of pings.
 fn check_flood(address: &str) {
     let ping = frame(6, 0, 0, &[7; 8]);
-    let answer = exchange(address, &[PREFACE, &ping.repeat(50_000)].concat(), true);
-    let answers = answer.len() / ping.len();
+    let response = exchange(address, &[PREFACE, &ping.repeat(50_000)].concat(), true);
+    let ack_count = response.len() / ping.len();
     assert!(
-        answers < 5000,
-        "the daemon answered {answers} pings; it should stop answering a flood"
+        ack_count < 5000,
+        "the daemon answered {ack_count} pings; it should stop answering a flood"
     );
 }
 
 /// Returns HTTP/2 protocol violations and floods of valid frames.
-fn http2(rng: &mut Rng) -> Vec<Vec<u8>> {
-    let mut all = vec![
+fn http2_attacks(rng: &mut Rng) -> Vec<Vec<u8>> {
+    let mut attacks = vec![
         PREFACE[..10].to_vec(),
         [PREFACE, &rng.bytes(5000)].concat(),
         // A frame of maximum length, a zero window increment, and SETTINGS of an invalid size.
@@ -111,8 +111,8 @@ fn http2(rng: &mut Rng) -> Vec<Vec<u8>> {
         resets.extend(frame(1, 5, stream, &[0x82, 0x84, 0x86]));
         resets.extend(frame(3, 0, stream, &8_u32.to_be_bytes()));
     }
-    all.push(resets);
-    all
+    attacks.push(resets);
+    attacks
 }
 
 #[tokio::test]
@@ -130,17 +130,17 @@ async fn malformed_requests_affect_only_their_sender() {
             for (request, expected) in malformed_requests() {
                 // If a response is expected, keep the client's side open, to check that the daemon closes the
                 // connection itself.
-                let answer = exchange(&address, request.as_bytes(), expected.is_none());
+                let response = exchange(&address, request.as_bytes(), expected.is_none());
                 if let Some(expected) = expected {
                     let request_start = &request[..request.len().min(200)];
-                    assert_eq!(status(&answer), Some(expected), "{address}: {request_start:?}");
+                    assert_eq!(status(&response), Some(expected), "{address}: {request_start:?}");
                 }
             }
             check_smuggling(&address);
             check_flood(&address);
             for seed in [1, 2, 3, random_seed] {
                 let mut rng = Rng::new(seed);
-                for bytes in http2(&mut rng) {
+                for bytes in http2_attacks(&mut rng) {
                     exchange(&address, &bytes, true);
                 }
                 for _ in 0..40 {

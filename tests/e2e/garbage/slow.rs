@@ -12,14 +12,14 @@ const HEAD: &str =
     "POST /api/v1/scheduler HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n";
 
 /// Sends one byte at a time until the daemon closes the connection. Returns the response.
-fn drip(address: &str, text: &str) -> String {
+fn send_slowly(address: &str, text: &str) -> String {
     let mut stream = connect(address);
-    let end = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + TIMEOUT;
     stream.set_read_timeout(Some(Duration::from_millis(200))).expect("the timeout should be set");
     let mut response = Vec::new();
     let mut buffer = [0; 1024];
     for byte in text.as_bytes().iter().cycle() {
-        assert!(Instant::now() < end, "the daemon did not close the connection in time");
+        assert!(Instant::now() < deadline, "the daemon did not close the connection in time");
         if stream.write_all(&[*byte]).is_err() {
             break;
         }
@@ -43,31 +43,31 @@ async fn slow_and_silent_clients_time_out() {
     let baseline = Baseline::of(&cluster);
     let mut peers = Vec::new();
     for address in [cluster.address().to_owned(), cluster.agent_address().to_owned()] {
-        let silent = address.clone();
+        let silent_address = address.clone();
         peers.push(tokio::task::spawn_blocking(move || {
-            let response = read_to_end(&mut connect(&silent));
+            let response = read_to_end(&mut connect(&silent_address));
             assert!(
                 response.is_empty(),
                 "a client that sent nothing got the response {response:?}"
             );
         }));
-        let head = address.clone();
+        let slow_head_address = address.clone();
         peers.push(tokio::task::spawn_blocking(move || {
-            let response = drip(&head, "GET /health HTTP/1.1\r\nX: ");
+            let response = send_slowly(&slow_head_address, "GET /health HTTP/1.1\r\nX: ");
             assert!(response.starts_with("HTTP/1.1 408 "), "{response:?}");
         }));
-        let preface = address.clone();
+        let preface_address = address.clone();
         peers.push(tokio::task::spawn_blocking(move || {
             // Send the HTTP/2 preface, then neither answer pings nor send requests.
-            let mut stream = connect(&preface);
+            let mut stream = connect(&preface_address);
             stream
                 .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0")
                 .expect("the bytes should be sent");
             read_to_end(&mut stream);
         }));
         peers.push(tokio::task::spawn_blocking(move || {
-            let path = address.clone();
-            let mut stream = connect(&path);
+            let slow_body_address = address.clone();
+            let mut stream = connect(&slow_body_address);
             let request = HEAD.replace("/api/v1/scheduler", "/api/v1");
             write!(stream, "{request}Content-Length: 1000\r\n\r\n{{")
                 .expect("the request should be sent");
@@ -108,7 +108,7 @@ async fn disconnects_slow_event_reader_with_reason() {
             stream.read_exact(&mut buffer).expect("SUBSCRIBED should arrive");
             response.push(char::from(buffer[0]));
         }
-        let after = |mark: &str| {
+        let value_after = |mark: &str| {
             let start =
                 response.find(mark).expect("the response should contain the marker") + mark.len();
             response[start..]
@@ -117,7 +117,7 @@ async fn disconnects_slow_event_reader_with_reason() {
                 .expect("the field should have a value")
                 .to_owned()
         };
-        let id = after("\"framework_id\":{\"value\":\"");
+        let id = value_after("\"framework_id\":{\"value\":\"");
         let lowercase = response.to_lowercase();
         let start =
             lowercase.find("mesos-stream-id: ").expect("the response should have a stream id") + 17;
@@ -140,14 +140,16 @@ async fn disconnects_slow_event_reader_with_reason() {
                 call.len()
             )
             .expect("the request should be sent");
-            let answer = String::from_utf8_lossy(&read_to_end(&mut caller)).into_owned();
+            let call_response = String::from_utf8_lossy(&read_to_end(&mut caller)).into_owned();
             // A rejected call means that the master has disconnected the slow framework. The framework has no failover
             // timeout, so the master has also removed it.
-            if answer.starts_with("HTTP/1.1 403") || answer.starts_with("HTTP/1.1 400") {
+            if call_response.starts_with("HTTP/1.1 403")
+                || call_response.starts_with("HTTP/1.1 400")
+            {
                 refused = true;
                 break;
             }
-            assert!(answer.starts_with("HTTP/1.1 202"), "{answer}");
+            assert!(call_response.starts_with("HTTP/1.1 202"), "{call_response}");
         }
         assert!(refused, "the master should disconnect a framework that does not read its events");
         let rest = String::from_utf8_lossy(&read_to_end(&mut stream)).into_owned();

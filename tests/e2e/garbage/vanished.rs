@@ -34,9 +34,9 @@ fn read_until(stream: &mut TcpStream, text: &str) -> String {
     let mut received = String::new();
     let mut buffer = [0; 4096];
     // A read timeout would never fire, because heartbeats keep arriving. So use an overall deadline.
-    let end = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + TIMEOUT;
     while !received.contains(text) {
-        assert!(Instant::now() < end, "timed out waiting for {text} in {received}");
+        assert!(Instant::now() < deadline, "timed out waiting for {text} in {received}");
         let length = stream.read(&mut buffer).expect("the stream should be readable");
         assert!(length > 0, "the connection closed early, after {received}");
         received.push_str(&String::from_utf8_lossy(&buffer[..length]));
@@ -47,9 +47,10 @@ fn read_until(stream: &mut TcpStream, text: &str) -> String {
 /// Subscribes a raw HTTP framework that holds its offers. Returns its stream and its id.
 fn subscribe(address: &str, id: Option<&str>) -> (TcpStream, String) {
     let id_field = id.map_or(String::new(), |id| format!(r#","id":{{"value":"{id}"}}"#));
-    let envelope = id.map_or(String::new(), |id| format!(r#","framework_id":{{"value":"{id}"}}"#));
+    let framework_id_field =
+        id.map_or(String::new(), |id| format!(r#","framework_id":{{"value":"{id}"}}"#));
     let body = format!(
-        r#"{{"type":"SUBSCRIBE"{envelope},"subscribe":{{"framework_info":{{"user":"root","name":"far","failover_timeout":600{id_field}}}}}}}"#
+        r#"{{"type":"SUBSCRIBE"{framework_id_field},"subscribe":{{"framework_info":{{"user":"root","name":"far","failover_timeout":600{id_field}}}}}}}"#
     );
     let mut stream = connect(address);
     write!(
@@ -127,15 +128,15 @@ fn master_and_agent_detect_vanished_peer() {
         wire.far.run(|| cluster.start_agent()).expect("the agent should start");
         let mut probe = Probe::connect(&cluster).await;
         let file = cluster.directory().join("waits");
-        let (pid, go) = (file.with_extension("pid"), file.with_extension("go"));
+        let (pid_file, go_file) = (file.with_extension("pid"), file.with_extension("go"));
         let script = format!(
             "echo $$ > {}; while [ ! -e {} ]; do sleep 0.05; done; exit 5",
-            pid.display(),
-            go.display()
+            pid_file.display(),
+            go_file.display()
         );
         probe.launch(task("waits").shell(script));
         probe.until_running("waits").await;
-        let before = read_pid(&mut cluster, &pid);
+        let before = read_pid(&mut cluster, &pid_file);
         let baseline = Baseline::of(&cluster);
 
         wire.cut().expect("the network should be cut");
@@ -143,7 +144,7 @@ fn master_and_agent_detect_vanished_peer() {
         assert_eq!(status.reason(), Reason::AgentRemoved);
         // The agent detects the failure on its own: its link is closed and it cannot reconnect.
         let noticed = |cluster: &Cluster| {
-            (cluster.logged(Daemon::Agent, "could not find the leading master yet") > 0)
+            (cluster.count_log_lines(Daemon::Agent, "could not find the leading master yet") > 0)
                 .then_some(())
         };
         cluster
@@ -153,8 +154,12 @@ fn master_and_agent_detect_vanished_peer() {
         wire.restore().expect("the network should be restored");
         let status = probe.until_state("waits", TaskState::TaskRunning).await;
         assert_eq!(status.reason(), Reason::AgentReregistered);
-        assert_eq!(read_pid(&mut cluster, &pid), before, "the task should be the same process");
-        std::fs::write(go, "").expect("the write should succeed");
+        assert_eq!(
+            read_pid(&mut cluster, &pid_file),
+            before,
+            "the task should be the same process"
+        );
+        std::fs::write(go_file, "").expect("the write should succeed");
         let status = probe.until_state("waits", TaskState::TaskFailed).await;
         assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
         check_service(&mut probe, "mended", 1).await;

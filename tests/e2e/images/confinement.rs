@@ -35,18 +35,18 @@ try 'head -c 1 /proc/kcore'
 #[test]
 fn root_in_image_has_no_host_privileges() {
     let fixture = Fixture::start(&[]);
-    let work = format!("WORK={}", fixture.cluster.agent_work_dir().display());
+    let work_variable = format!("WORK={}", fixture.cluster.agent_work_dir().display());
     let unconfined_flags =
         ["--docker-option=cap-add=ALL", "--docker-option=security-opt=seccomp=unconfined"];
     for extra_flags in [&[][..], &unconfined_flags] {
         assert_eq!(
-            fixture.shell(&[&["--env", &work], extra_flags].concat(), ATTEMPTS),
+            fixture.shell(&[&["--env", &work_variable], extra_flags].concat(), ATTEMPTS),
             "",
             "{extra_flags:?}"
         );
     }
-    let status = "grep -E '^(Seccomp|NoNewPrivs):' /proc/self/status | xargs";
-    assert_eq!(fixture.shell(&["--user", "app"], status), "NoNewPrivs: 1 Seccomp: 2");
+    let status_script = "grep -E '^(Seccomp|NoNewPrivs):' /proc/self/status | xargs";
+    assert_eq!(fixture.shell(&["--user", "app"], status_script), "NoNewPrivs: 1 Seccomp: 2");
 
     fixture.shell(&["--name", "setuid"], "cp /bin/busybox shell; chmod 4755 shell; chmod 777 .");
     let sandboxes = fixture.cluster.sandboxes();

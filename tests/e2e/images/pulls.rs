@@ -63,14 +63,14 @@ fn image_in_use_survives_restart_and_prune() {
         "in use",
     );
     let call = br#"{"type": "PRUNE_IMAGES", "prune_images": {}}"#;
-    let pruned = crate::http::request_to(
+    let response = crate::http::request_to(
         fixture.cluster.agent_address(),
         "POST",
         "/api/v1",
         &[crate::http::JSON],
         call,
     );
-    assert_eq!(pruned.code, 200);
+    assert_eq!(response.code, 200);
     let remaining = list_json(&fixture, "images");
     assert_eq!(
         (remaining.len(), &remaining[0]["digest"], &remaining[0]["in_use"]),
@@ -153,7 +153,7 @@ fn local_images_must_be_in_an_allowed_directory() {
     let run = [
         "run",
         "--image",
-        &format!("oci:{}", fixture.registry.local("busybox")),
+        &format!("oci:{}", fixture.registry.local_reference("busybox")),
         "--",
         "echo",
         "local",

@@ -170,7 +170,7 @@ async fn health_check_runs_like_its_task_even_after_the_launcher_died() {
     std::fs::remove_file(sandbox.join("check")).expect("the old result should be removed");
     probe.until_seen("a check through the new launcher", || !read("check").is_empty()).await;
     assert_eq!(read("check"), read("stdout"));
-    assert!(!probe.has("app", TaskState::TaskFailed));
+    assert!(!probe.has_reached("app", TaskState::TaskFailed));
 }
 
 /// Tests an attack by a task that lacks `CAP_SETUID`. It changes the owner of its sandbox and tries to open the memory
@@ -210,9 +210,10 @@ fn image_with_many_layers_shows_all_of_them() {
     let fixture = Fixture::start(&[]);
     let script = r#"cd "$(mktemp -d)"; trap 'rm -r "$PWD"' EXIT
         for n in $(seq 130); do echo $n | tee top >layer-$n; tar cf t top layer-$n; umoci raw add-layer --image "$0" t; done"#;
-    let added =
-        Command::new("sh").args(["-ec", script, &fixture.registry.local("busybox")]).status();
-    assert!(added.expect("sh should run").success());
+    let status = Command::new("sh")
+        .args(["-ec", script, &fixture.registry.local_reference("busybox")])
+        .status();
+    assert!(status.expect("sh should run").success());
     fixture.registry.push("busybox").expect("the image should be pushed");
     assert_eq!(fixture.shell(&[], "echo $(ls /layer-* | wc -l) $(cat /top)"), "130 130");
 }

@@ -53,10 +53,10 @@ fn working_directory_cannot_be_on_a_volume_that_proc_covers() {
     symlink("/proc", host.path().join("link")).expect("the symlink should be created");
     let path = host.path().display();
     let fixture = Fixture::start(&[&format!("--allowed-host-paths={path}")]);
-    let top = format!("--volume={path}:/host");
-    let closed = format!("--volume={path}/closed:/host/link");
+    let parent_volume = format!("--volume={path}:/host");
+    let closed_volume = format!("--volume={path}/closed:/host/link");
     fixture.assert_refused(
-        &[&top, &closed, "--docker-option=workdir=/proc/inner"],
+        &[&parent_volume, &closed_volume, "--docker-option=workdir=/proc/inner"],
         "cannot enter the working directory",
     );
 }
@@ -97,7 +97,7 @@ fn host_paths_must_be_allowed_by_the_agent() {
         .expect("chmod should succeed");
     // The agent creates missing mount points. An unprivileged task must not be able to use that to create a file in a
     // directory that root owns.
-    let planted = [
+    let plant_arguments = [
         "run",
         "--user=nobody",
         "-v",
@@ -107,7 +107,10 @@ fn host_paths_must_be_allowed_by_the_agent() {
         "--",
         "true",
     ];
-    assert_failed(&fixture.cluster.mezzo(&planted).expect("mezzo should run"), "Permission denied");
+    assert_failed(
+        &fixture.cluster.mezzo(&plant_arguments).expect("mezzo should run"),
+        "Permission denied",
+    );
 
     fixture.assert_refused(&["-v", &format!("{}:/x", host_path("config"))], "only for reading");
     for path in [host_path("private"), host_path("data/link"), "/etc".to_owned()] {
@@ -235,11 +238,11 @@ fn fetched_links_cannot_redirect_volumes() {
     fs::create_dir_all(files.join("victim")).expect("the directory should be created");
     symlink(files.join("victim"), files.join("link")).expect("the symlink should be created");
     fs::write(files.join("app.conf"), "fetched").expect("the write should succeed");
-    let packed = std::process::Command::new("tar")
+    let status = std::process::Command::new("tar")
         .current_dir(&files)
         .args(["cf", "a.tar", "link", "app.conf"])
         .status();
-    assert!(packed.expect("tar should run").success());
+    assert!(status.expect("tar should run").success());
     let uri = format!("--uri={}/a.tar", files.display());
 
     assert_eq!(
@@ -295,8 +298,9 @@ async fn persistent_volume_keeps_data_between_tasks_in_an_image() {
         match events.next().await.expect("the subscription should stay open") {
             Event::Offers(offers) => {
                 for offer in offers {
-                    let fitting = tasks.last().and_then(|task| OfferCapacity::of(&offer).fit(task));
-                    let launch = fitting
+                    let fitted_task =
+                        tasks.last().and_then(|task| OfferCapacity::of(&offer).fit(task));
+                    let launch = fitted_task
                         .inspect(|_| drop(tasks.pop()))
                         .map(|task| vec![operation::launch(vec![task])]);
                     let operations = creation.take().or(launch).unwrap_or_default();
@@ -325,8 +329,8 @@ async fn persistent_volume_keeps_data_between_tasks_in_an_image() {
     for path in [table, "slaves/."] {
         let mut attacker = std::process::Command::new("setpriv");
         attacker.args([&format!("--reuid={owner}"), "ls", path]).current_dir(&work_dir);
-        let errors = attacker.env("LC_ALL", "C").output().expect("setpriv should run").stderr;
-        assert!(String::from_utf8_lossy(&errors).contains("Permission denied"), "{path}");
+        let stderr = attacker.env("LC_ALL", "C").output().expect("setpriv should run").stderr;
+        assert!(String::from_utf8_lossy(&stderr).contains("Permission denied"), "{path}");
     }
 }
 

@@ -42,7 +42,7 @@ fn main() -> ExitCode {
 }
 
 fn inject_faults(testbed: &mut Testbed, seed: u64, kills: u32, verbose: bool) -> Result<()> {
-    let begin = Instant::now();
+    let start = Instant::now();
     let mut reported_hundreds = 0;
     // Leave out this fault point. A master reaches it only while it creates a new cluster, so a restarted master never
     // does.
@@ -58,14 +58,14 @@ fn inject_faults(testbed: &mut Testbed, seed: u64, kills: u32, verbose: bool) ->
         testbed.run_step(&step).with_context(|| format!("at step {number}, {step:?}"))?;
         if testbed.kills / 100 > reported_hundreds {
             reported_hundreds = testbed.kills / 100;
-            println!("{} kills in {:.0} s", testbed.kills, begin.elapsed().as_secs_f64());
+            println!("{} kills in {:.0} s", testbed.kills, start.elapsed().as_secs_f64());
         }
     }
-    let elapsed_s = begin.elapsed().as_secs_f64();
+    let elapsed_s = start.elapsed().as_secs_f64();
     let tally = testbed.close()?;
     println!(
         "{} kills ({} at a fault point) in {elapsed_s:.0} s; {} tasks launched, {} begun, {} ended once:",
-        testbed.kills, testbed.fault_point_kills, tally.launched, tally.begun, tally.ended
+        testbed.kills, testbed.fault_point_kills, tally.launched, tally.started, tally.ended
     );
     for (ending, count) in &tally.endings {
         println!("  {count:>6}  {ending}");

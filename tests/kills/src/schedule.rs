@@ -43,12 +43,12 @@ pub enum Fault {
     Point { trap: Trap },
 }
 
-/// One step of the kill schedule. If `recovers` is set, the test checks that the cluster works again before the next
-/// step: it waits until another task has ended.
+/// One step of the kill schedule. If `awaits_recovery` is set, the test checks that the cluster works again
+/// before the next step: it waits until another task has ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
     pub fault: Fault,
-    pub recovers: bool,
+    pub awaits_recovery: bool,
 }
 
 /// Returns the processes that can reach a fault point.
@@ -81,7 +81,7 @@ impl Iterator for Schedule {
     type Item = Step;
 
     fn next(&mut self) -> Option<Step> {
-        let recovers = self.random.percent(70);
+        let awaits_recovery = self.random.percent(70);
         // Half of the steps kill a process at a fault point. Every point is used once before any point is repeated.
         if !self.points.is_empty() && self.random.percent(50) {
             if self.unused_points.is_empty() {
@@ -92,7 +92,7 @@ impl Iterator for Schedule {
             let point = self.unused_points.pop()?;
             let target = *self.random.choose(targets_reaching(point))?;
             let trap = Trap { target, point, hit };
-            return Some(Step { fault: Fault::Point { trap }, recovers });
+            return Some(Step { fault: Fault::Point { trap }, awaits_recovery });
         }
         let count = *self.random.choose(&[1, 1, 1, 2, 2, 3, 5])?;
         let mut targets = ALL.to_vec();
@@ -100,7 +100,7 @@ impl Iterator for Schedule {
         targets.truncate(count);
         targets.sort_unstable();
         let after_ms = self.random.between(0, 250);
-        Some(Step { fault: Fault::Timed { targets, after_ms }, recovers })
+        Some(Step { fault: Fault::Timed { targets, after_ms }, awaits_recovery })
     }
 }
 

@@ -57,7 +57,7 @@ impl mezzo_tests_load::Testbed for Testbed {
             agent_may_exit: false,
         };
         testbed.load.start()?;
-        testbed.until_tasks_end()?;
+        testbed.until_another_task_ends()?;
         Ok(testbed)
     }
 
@@ -87,8 +87,8 @@ impl Testbed {
             }
             Fault::Point { trap } => self.trigger(*trap)?,
         }
-        if step.recovers {
-            self.until_tasks_end()?;
+        if step.awaits_recovery {
+            self.until_another_task_ends()?;
         }
         self.load.check_guarantees(false)
     }
@@ -116,7 +116,7 @@ impl Testbed {
     }
 
     fn kill_daemon(&mut self, daemon: Daemon) -> Result<bool> {
-        let running = self.cluster.ended(daemon)?.is_none();
+        let running = self.cluster.try_wait(daemon)?.is_none();
         match daemon {
             Daemon::Master => self.cluster.kill_master()?,
             Daemon::Agent => self.cluster.kill_agent()?,
@@ -128,7 +128,7 @@ impl Testbed {
     /// because the agent restarts it.
     fn respawn(&mut self, environment: &[(&str, &str)]) -> Result<()> {
         for daemon in [Daemon::Master, Daemon::Agent] {
-            if self.cluster.ended(daemon)?.is_some() {
+            if self.cluster.try_wait(daemon)?.is_some() {
                 self.cluster.respawn(daemon, environment)?;
             }
         }
@@ -159,7 +159,10 @@ impl Testbed {
         let token_path = token.display().to_string();
         self.respawn(&[("MEZZO_FAULT_POINTS", &points), ("MEZZO_FAULT_POINTS_ONCE", &token_path)])?;
         let deadline = Instant::now() + FAULT_POINT_TIMEOUT;
-        while token.exists() && Instant::now() < deadline && self.cluster.ended(daemon)?.is_none() {
+        while token.exists()
+            && Instant::now() < deadline
+            && self.cluster.try_wait(daemon)?.is_none()
+        {
             std::thread::sleep(POLL_INTERVAL);
         }
         if std::fs::remove_file(&token).is_err() {
@@ -177,7 +180,7 @@ impl Testbed {
     }
 
     /// Waits until at least one more task has ended.
-    fn until_tasks_end(&mut self) -> Result<()> {
+    fn until_another_task_ends(&mut self) -> Result<()> {
         self.load.read_journal()?;
         let before = self.load.ended();
         self.wait("a task to end", |load| load.ended() > before)
@@ -191,7 +194,7 @@ impl Testbed {
                 return Ok(());
             }
             for daemon in [Daemon::Master, Daemon::Agent] {
-                let Some(status) = self.cluster.ended(daemon)? else { continue };
+                let Some(status) = self.cluster.try_wait(daemon)? else { continue };
                 if daemon == Daemon::Agent && std::mem::take(&mut self.agent_may_exit) {
                     self.cluster.respawn(daemon, &[])?;
                 } else {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use crate::zone::{Zone, conflict};
+use crate::zone::{Zone, find_conflict};
 
 /// A read or write of a register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,12 +36,12 @@ pub enum Violation {
     #[error("register {key}: {read} saw a value that was never written")]
     NeverWritten { key: String, read: String },
     #[error("register {key}: {read} saw a value before {write} began")]
-    FromTheFuture { key: String, read: String, write: String },
+    ReadBeforeWrite { key: String, read: String, write: String },
     #[error(
         "register {key}: an overwritten value reappeared: {first} and {last} have the same \
          value, but {other} took effect between them"
     )]
-    CameBack { key: String, first: String, last: String, other: String },
+    ValueReappeared { key: String, first: String, last: String, other: String },
     #[error(
         "register {key}: {again} repeats the value of {write}; each write in a history \
          needs a new value"
@@ -77,10 +77,10 @@ impl<K: Ord + Debug, V: Ord + Clone + Debug> History<K, V> {
     /// # Errors
     /// Returns the first violation found.
     pub fn check(&self) -> Result<(), Violation> {
-        self.registers.iter().try_for_each(|(key, operations)| self.check_one(key, operations))
+        self.registers.iter().try_for_each(|(key, operations)| self.check_register(key, operations))
     }
 
-    fn check_one(&self, key: &K, operations: &[Operation<V>]) -> Result<(), Violation> {
+    fn check_register(&self, key: &K, operations: &[Operation<V>]) -> Result<(), Violation> {
         let key = || format!("{key:?}");
         let call = Call::Write(self.initial.clone());
         let initial = Operation { client: 0, call, invoked: 0, returned: Some(0) };
@@ -89,33 +89,33 @@ impl<K: Ord + Debug, V: Ord + Clone + Debug> History<K, V> {
             let Call::Write(value) = &operation.call else { continue };
             let zone = Zone::new(operation, operation.invoked, operation.end());
             if let Some(earlier) = zones.insert(value, zone) {
-                let (write, again) = (show(earlier.write), show(operation));
+                let (write, again) = (describe(earlier.write), describe(operation));
                 return Err(Violation::WrittenTwice { key: key(), write, again });
             }
         }
         for operation in operations {
             let Call::Read(value) = &operation.call else { continue };
-            let read = || show(operation);
+            let read = || describe(operation);
             let Some(zone) = zones.get_mut(value) else {
                 return Err(Violation::NeverWritten { key: key(), read: read() });
             };
             if operation.end() < zone.write.invoked {
-                let write = show(zone.write);
-                return Err(Violation::FromTheFuture { key: key(), read: read(), write });
+                let write = describe(zone.write);
+                return Err(Violation::ReadBeforeWrite { key: key(), read: read(), write });
             }
             zone.add(operation, operation.invoked, operation.end());
         }
-        match conflict(zones.into_values().collect()) {
+        match find_conflict(zones.into_values().collect()) {
             None => Ok(()),
             Some(conflicting) => {
-                let [first, last, other] = conflicting.map(show);
-                Err(Violation::CameBack { key: key(), first, last, other })
+                let [first, last, other] = conflicting.map(describe);
+                Err(Violation::ValueReappeared { key: key(), first, last, other })
             }
         }
     }
 }
 
-fn show<V: Debug>(operation: &Operation<V>) -> String {
+fn describe<V: Debug>(operation: &Operation<V>) -> String {
     let Operation { client, call, invoked, returned } = operation;
     let returned = returned.map_or("?".to_owned(), |moment| moment.to_string());
     format!("{call:?} of client {client} at {invoked}..{returned}")
@@ -191,7 +191,7 @@ mod tests {
             match call {
                 _ if !is_next => false,
                 Write(written) => is_linearizable(written, &rest()),
-                Read(seen) => seen == value && is_linearizable(value, &rest()),
+                Read(read_value) => read_value == value && is_linearizable(value, &rest()),
             }
         })
     }

@@ -46,7 +46,7 @@ struct LoadScheduler {
     journal: Journal,
     calls: Calls,
     offers: Vec<v1::Offer>,
-    open: BTreeMap<String, OpenTask>,
+    open_tasks: BTreeMap<String, OpenTask>,
     /// The next unused task number.
     next_number: u64,
     connected: bool,
@@ -62,7 +62,7 @@ pub fn run(arguments: Arguments) -> Result<()> {
 async fn launch(arguments: Arguments) -> Result<()> {
     let (mut journal, entries) = Journal::open(&arguments.directory.join("journal"))?;
     let mut framework = Framework::new("load", "root").failover_timeout(Duration::from_secs(3600));
-    let (open, next_number) = replay_journal(&entries);
+    let (open_tasks, next_number) = replay_journal(&entries);
     let previous_id = entries.iter().rev().find_map(|entry| match entry {
         Entry::Subscribed { framework } => Some(framework.clone()),
         _ => None,
@@ -82,7 +82,7 @@ async fn launch(arguments: Arguments) -> Result<()> {
         journal,
         calls,
         offers: Vec::new(),
-        open,
+        open_tasks,
         next_number,
         connected: false,
     };
@@ -91,25 +91,28 @@ async fn launch(arguments: Arguments) -> Result<()> {
 
 /// Replays the journal. Returns the unfinished tasks and the next unused task number.
 fn replay_journal(entries: &[Entry]) -> (BTreeMap<String, OpenTask>, u64) {
-    let mut open = BTreeMap::<String, OpenTask>::new();
-    let mut next = 0;
+    let mut open_tasks = BTreeMap::<String, OpenTask>::new();
+    let mut next_number = 0;
     for entry in entries {
         match entry {
             Entry::Launching { task, agent } => {
-                open.insert(task.clone(), OpenTask { agent: agent.clone(), is_running: false });
-                next = next.max(task::number(task).map_or(0, |number| number + 1));
+                open_tasks
+                    .insert(task.clone(), OpenTask { agent: agent.clone(), is_running: false });
+                next_number = next_number.max(task::number(task).map_or(0, |number| number + 1));
             }
-            Entry::Refused { task, .. } => drop(open.remove(task)),
-            Entry::Update(update) if is_last_update(update) => drop(open.remove(&update.task)),
+            Entry::Refused { task, .. } => drop(open_tasks.remove(task)),
+            Entry::Update(update) if is_last_update(update) => {
+                drop(open_tasks.remove(&update.task))
+            }
             Entry::Update(update) if update.state == "TASK_RUNNING" => {
-                if let Some(task) = open.get_mut(&update.task) {
+                if let Some(task) = open_tasks.get_mut(&update.task) {
                     task.is_running = true;
                 }
             }
             _ => {}
         }
     }
-    (open, next)
+    (open_tasks, next_number)
 }
 
 /// Returns true if `update` is the last status update to expect for its task: a terminal update or TASK_UNKNOWN.
@@ -127,7 +130,7 @@ impl LoadScheduler {
         let mut interval = tokio::time::interval(RECONCILE_INTERVAL);
         loop {
             let stopping = self.arguments.directory.join("stop").exists();
-            if stopping && self.open.is_empty() {
+            if stopping && self.open_tasks.is_empty() {
                 return self.journal.write(&Entry::Settled);
             }
             if !stopping {
@@ -161,15 +164,15 @@ impl LoadScheduler {
     }
 
     async fn handle_update(&mut self, status: &TaskStatus) -> Result<()> {
-        let update = Update::of(status);
+        let update = Update::from_status(status);
         self.journal.write(&Entry::Update(update.clone()))?;
         if status.uuid.is_some() {
-            tolerate(self.calls.acknowledge(status).await)?;
+            ignore_expected_error(self.calls.acknowledge(status).await)?;
         }
         if is_last_update(&update) {
-            self.open.remove(&update.task);
+            self.open_tasks.remove(&update.task);
         } else if update.state == "TASK_RUNNING"
-            && let Some(task) = self.open.get_mut(&update.task)
+            && let Some(task) = self.open_tasks.get_mut(&update.task)
             && !std::mem::replace(&mut task.is_running, true)
             && self.kind(&update.task) == Some(Kind::IsKilled)
         {
@@ -179,19 +182,19 @@ impl LoadScheduler {
     }
 
     fn kind(&self, id: &str) -> Option<Kind> {
-        task::number(id).map(|number| Kind::of(self.arguments.seed, number))
+        task::number(id).map(|number| Kind::generate(self.arguments.seed, number))
     }
 
     /// Launches tasks until the concurrency limit is reached.
     async fn launch_tasks(&mut self) -> Result<()> {
-        while self.connected && self.open.len() < CONCURRENT_TASKS {
+        while self.connected && self.open_tasks.len() < CONCURRENT_TASKS {
             let Some(offer) = self.offers.pop() else { return Ok(()) };
             let mut capacity = OfferCapacity::of(&offer);
             let mut infos = Vec::new();
             let first_number = self.next_number;
-            while self.open.len() + infos.len() < CONCURRENT_TASKS {
+            while self.open_tasks.len() + infos.len() < CONCURRENT_TASKS {
                 let id = task::id(self.next_number);
-                let kind = Kind::of(self.arguments.seed, self.next_number);
+                let kind = Kind::generate(self.arguments.seed, self.next_number);
                 let task = kind.task(&id, &self.arguments.directory.join("witness"));
                 let Some(info) = capacity.fit(&task) else { break };
                 infos.push(info);
@@ -199,13 +202,13 @@ impl LoadScheduler {
             }
             for number in first_number..self.next_number {
                 let (task, agent) = (task::id(number), offer.agent_id.value.clone());
-                let open = OpenTask { agent: agent.clone(), is_running: false };
+                let open_task = OpenTask { agent: agent.clone(), is_running: false };
                 self.journal.write(&Entry::Launching { task: task.clone(), agent })?;
-                self.open.insert(task, open);
+                self.open_tasks.insert(task, open_task);
             }
-            let answer = self.calls.launch(&offer, infos).await;
+            let result = self.calls.launch(&offer, infos).await;
             let tasks: BTreeSet<String> = (first_number..self.next_number).map(task::id).collect();
-            match answer {
+            match result {
                 Ok(()) => {
                     for task in tasks {
                         self.journal.write(&Entry::Accepted { task })?;
@@ -213,14 +216,14 @@ impl LoadScheduler {
                 }
                 Err(CallError::Refused { message, .. }) => {
                     for task in tasks {
-                        self.open.remove(&task);
+                        self.open_tasks.remove(&task);
                         let message = message.clone();
                         self.journal.write(&Entry::Refused { task, message })?;
                     }
                 }
                 // The outcome of the launch is unknown. A later reconciliation will show whether the tasks were
                 // launched.
-                Err(error) => tolerate(Err(error))?,
+                Err(error) => ignore_expected_error(Err(error))?,
             }
         }
         Ok(())
@@ -232,20 +235,20 @@ impl LoadScheduler {
             return Ok(());
         }
         let tasks: Vec<_> = self
-            .open
+            .open_tasks
             .iter()
-            .map(|(id, open)| {
-                let agent = v1::AgentId { value: open.agent.clone() };
+            .map(|(id, open_task)| {
+                let agent = v1::AgentId { value: open_task.agent.clone() };
                 (v1::TaskId { value: id.clone() }, Some(agent))
             })
             .collect();
         if !tasks.is_empty() {
-            tolerate(self.calls.reconcile(tasks).await)?;
+            ignore_expected_error(self.calls.reconcile(tasks).await)?;
         }
         let running: Vec<String> = self
-            .open
+            .open_tasks
             .iter()
-            .filter(|(_, open)| open.is_running)
+            .filter(|(_, open_task)| open_task.is_running)
             .map(|(id, _)| id.clone())
             .collect();
         for id in running {
@@ -259,16 +262,18 @@ impl LoadScheduler {
     }
 
     async fn kill(&mut self, id: &str) -> Result<()> {
-        let Some(open) = self.open.get(id) else { return Ok(()) };
-        let agent = v1::AgentId { value: open.agent.clone() };
+        let Some(open_task) = self.open_tasks.get(id) else { return Ok(()) };
+        let agent = v1::AgentId { value: open_task.agent.clone() };
         self.journal.write(&Entry::Killing { task: id.to_owned() })?;
-        tolerate(self.calls.kill(v1::TaskId { value: id.to_owned() }, Some(agent), None).await)
+        ignore_expected_error(
+            self.calls.kill(v1::TaskId { value: id.to_owned() }, Some(agent), None).await,
+        )
     }
 }
 
 /// Ignores disconnections, and rejected calls about tasks that may have ended in the meantime. Any other error is a bug
 /// in this program or in the master.
-fn tolerate(result: Result<(), CallError>) -> Result<()> {
+fn ignore_expected_error(result: Result<(), CallError>) -> Result<()> {
     match result {
         Ok(()) | Err(CallError::Disconnected { .. }) => Ok(()),
         Err(CallError::Refused { call: "KILL" | "ACKNOWLEDGE", .. }) => Ok(()),

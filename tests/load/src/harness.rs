@@ -59,7 +59,7 @@ impl Harness {
         inject_faults: impl FnOnce(&mut T, u64) -> Result<()>,
     ) -> ExitCode {
         let outcome = match self.command {
-            Some(Command::Framework(load)) => framework::run(load),
+            Some(Command::Framework(arguments)) => framework::run(arguments),
             None => {
                 let seed = self.seed.unwrap_or_else(fresh_seed);
                 let replay = format!("{command} --seed {seed}");
@@ -80,15 +80,15 @@ impl Harness {
 
 fn run_cluster<T: Testbed>(
     seed: u64,
-    keep: Option<&Path>,
+    keep_dir: Option<&Path>,
     inject_faults: impl FnOnce(&mut T, u64) -> Result<()>,
 ) -> Result<()> {
     let mut testbed = T::open(seed)?;
     let outcome = inject_faults(&mut testbed, seed);
     if outcome.is_err() {
         eprintln!("logs:{}", testbed.logs());
-        if let Some(keep) = keep {
-            copy(testbed.files(), keep)?;
+        if let Some(keep_dir) = keep_dir {
+            copy(testbed.files(), keep_dir)?;
         }
     }
     outcome

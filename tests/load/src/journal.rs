@@ -44,7 +44,7 @@ pub struct Update {
 }
 
 impl Update {
-    pub fn of(status: &TaskStatus) -> Self {
+    pub fn from_status(status: &TaskStatus) -> Self {
         let uuid = status.uuid.as_deref();
         let termination = status.termination.as_ref();
         Update {

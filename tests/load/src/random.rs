@@ -40,8 +40,8 @@ impl Random {
 pub fn fresh_seed() -> u64 {
     let now =
         std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    let mut mixed = IdSource::new([now.as_nanos() as u64, u64::from(std::process::id())]);
-    mixed.next_u64() >> 32
+    let mut source = IdSource::new([now.as_nanos() as u64, u64::from(std::process::id())]);
+    source.next_u64() >> 32
 }
 
 #[cfg(test)]
@@ -51,9 +51,9 @@ mod tests {
     #[test]
     fn shuffle_is_a_deterministic_permutation() {
         let shuffled = |seed| {
-            let mut all: Vec<u32> = (0..20).collect();
-            Random::new(seed, 0).shuffle(&mut all);
-            all
+            let mut numbers: Vec<u32> = (0..20).collect();
+            Random::new(seed, 0).shuffle(&mut numbers);
+            numbers
         };
         assert_eq!(shuffled(1), shuffled(1));
         assert_ne!(shuffled(1), shuffled(2));

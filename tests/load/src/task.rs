@@ -29,15 +29,15 @@ pub const LONG_RUNNING_TASKS: u64 = 3;
 
 impl Kind {
     /// Returns the kind of task `number` in the load generated from `seed`.
-    pub fn of(seed: u64, number: u64) -> Kind {
+    pub fn generate(seed: u64, number: u64) -> Kind {
         if number < LONG_RUNNING_TASKS {
             return Kind::LongRunning;
         }
         let mut random = Random::new(seed, number);
         let code = if random.percent(50) { 0 } else { random.between(1, 256) as i32 };
         let mut exits = |from, to| Kind::Exits { after_ms: random.between(from, to) as u32, code };
-        let kind = Random::new(seed, !number).between(0, 100);
-        match kind {
+        let roll = Random::new(seed, !number).between(0, 100);
+        match roll {
             0..45 => Kind::Exits { after_ms: 0, code },
             45..70 => exits(50, 500),
             70..80 => exits(1000, 4000),
@@ -96,9 +96,9 @@ mod tests {
 
     #[test]
     fn task_kinds_are_deterministic_and_varied() {
-        let kinds: Vec<Kind> = (0..500).map(|number| Kind::of(7, number)).collect();
-        assert_eq!(kinds, (0..500).map(|number| Kind::of(7, number)).collect::<Vec<_>>());
-        assert_ne!(kinds, (0..500).map(|number| Kind::of(8, number)).collect::<Vec<_>>());
+        let kinds: Vec<Kind> = (0..500).map(|number| Kind::generate(7, number)).collect();
+        assert_eq!(kinds, (0..500).map(|number| Kind::generate(7, number)).collect::<Vec<_>>());
+        assert_ne!(kinds, (0..500).map(|number| Kind::generate(8, number)).collect::<Vec<_>>());
         for kind in [Kind::ExceedsMemory, Kind::IsKilled, Kind::MissingProgram, Kind::LongRunning] {
             assert!(kinds.contains(&kind), "{kind:?}");
         }

@@ -14,7 +14,7 @@ pub struct Evidence {
     pub start_counts: BTreeMap<String, u32>,
     /// Tasks that had recorded their start in the witness file before the test read the framework's journal. The
     /// framework records each launch before the task starts, so the journal must contain all these tasks.
-    seen_before: BTreeSet<String>,
+    started_before_journal_read: BTreeSet<String>,
     /// Ids of the tasks whose container's init process the test killed on purpose.
     pub init_killed: BTreeSet<String>,
 }
@@ -27,7 +27,7 @@ impl Evidence {
     /// must have a launch for every task in `before`. And every task that ran and ended according to the journal must
     /// be in `after`.
     pub fn read_witness(&mut self, before: &str, after: &str) {
-        self.seen_before = before.lines().map(str::to_owned).collect();
+        self.started_before_journal_read = before.lines().map(str::to_owned).collect();
         self.start_counts.clear();
         for line in after.lines() {
             *self.start_counts.entry(line.to_owned()).or_default() += 1;
@@ -59,7 +59,7 @@ pub struct Verdict {
 pub struct Tally {
     pub launched: usize,
     pub ended: usize,
-    pub begun: usize,
+    pub started: usize,
     /// Number of ended tasks by state and reason.
     pub endings: BTreeMap<String, usize>,
 }
@@ -95,7 +95,7 @@ impl Verdict {
 
     /// Returns the number of tasks that have ended.
     pub fn ended(&self) -> usize {
-        self.tasks.values().filter(|history| history.ending().is_some()).count()
+        self.tasks.values().filter(|history| history.final_update().is_some()).count()
     }
 
     /// Returns the number of tasks that their agents reported as TASK_FINISHED.
@@ -105,11 +105,11 @@ impl Verdict {
 
     pub fn tally(&self, evidence: &Evidence) -> Tally {
         let mut tally = Tally { launched: self.tasks.len(), ..Tally::default() };
-        tally.begun = evidence.start_counts.len();
-        for ending in self.tasks.values().filter_map(History::ending) {
+        tally.started = evidence.start_counts.len();
+        for final_update in self.tasks.values().filter_map(History::final_update) {
             tally.ended += 1;
-            let reason = ending.reason.as_deref().unwrap_or("-");
-            *tally.endings.entry(format!("{} {reason}", ending.state)).or_default() += 1;
+            let reason = final_update.reason.as_deref().unwrap_or("-");
+            *tally.endings.entry(format!("{} {reason}", final_update.state)).or_default() += 1;
         }
         tally
     }
@@ -122,13 +122,13 @@ impl Verdict {
             violations.push(format!("the framework changed its id: {:?}", self.frameworks));
         }
         for (id, history) in &self.tasks {
-            let kind = task::number(id).map(|number| Kind::of(self.seed, number));
+            let kind = task::number(id).map(|number| Kind::generate(self.seed, number));
             let start_count = evidence.start_counts.get(id).copied().unwrap_or(0);
             let init_killed = evidence.init_killed.contains(id);
             let history_violation =
-                history.order_violation().or_else(|| match (history.ending(), kind) {
-                    (Some(ending), Some(kind)) => {
-                        history.ending_violation(kind, ending, start_count, init_killed)
+                history.order_violation().or_else(|| match (history.final_update(), kind) {
+                    (Some(final_update), Some(kind)) => {
+                        history.outcome_violation(kind, final_update, start_count, init_killed)
                     }
                     (None, _) if is_final && !history.refused => {
                         Some("no terminal update arrived, so the task is lost".to_owned())
@@ -144,7 +144,9 @@ impl Verdict {
                 format!("{id} {kind:?} (began {start_count} times{accepted}): {violation}{updates}")
             }));
         }
-        for id in evidence.seen_before.iter().filter(|id| !self.tasks.contains_key(*id)) {
+        for id in
+            evidence.started_before_journal_read.iter().filter(|id| !self.tasks.contains_key(*id))
+        {
             violations.push(format!("task {id} ran, but the framework never launched it"));
         }
         violations
@@ -152,7 +154,7 @@ impl Verdict {
 }
 
 impl History {
-    fn ending(&self) -> Option<&Update> {
+    fn final_update(&self) -> Option<&Update> {
         self.updates.iter().find(|update| is_last_update(update))
     }
 
@@ -160,7 +162,7 @@ impl History {
     /// Returns `None` if there is no such update.
     fn order_violation(&self) -> Option<String> {
         let mut last: Option<&Update> = None;
-        let mut seen = BTreeSet::new();
+        let mut seen_uuids = BTreeSet::new();
         let mut reconciled: Option<&Update> = None;
         for update in &self.updates {
             let rank = rank(&update.state);
@@ -169,7 +171,7 @@ impl History {
             let unknown = matches!(update.state.as_str(), "TASK_GONE" | "TASK_UNKNOWN");
             if unknown
                 && update.uuid.is_none()
-                && (last.is_some_and(is_end) || reconciled.is_some_and(is_last_update))
+                && (last.is_some_and(has_terminal_state) || reconciled.is_some_and(is_last_update))
             {
                 continue;
             }
@@ -178,7 +180,9 @@ impl History {
             // have overtaken it. The exception does not apply if no more updates are expected after the answer.
             if let Some(reconciled) = reconciled
                 && reconciled.state != update.state
-                && (is_last_update(reconciled) || is_end(update) || update.uuid.is_none())
+                && (is_last_update(reconciled)
+                    || has_terminal_state(update)
+                    || update.uuid.is_none())
             {
                 return Some(format!(
                     "{} contradicts the earlier {}",
@@ -186,10 +190,10 @@ impl History {
                 ));
             }
             match &update.uuid {
-                None if is_end(update) => reconciled = Some(update),
+                None if has_terminal_state(update) => reconciled = Some(update),
                 None => {}
-                Some(uuid) if seen.insert(uuid) => {
-                    if last.is_some_and(is_end) {
+                Some(uuid) if seen_uuids.insert(uuid) => {
+                    if last.is_some_and(has_terminal_state) {
                         return Some(format!("{} arrived after the terminal update", update.state));
                     }
                     if last.is_some_and(|last| self::rank(&last.state) >= rank) {
@@ -208,7 +212,8 @@ impl History {
             }
             if update.uuid.is_none()
                 && let Some(last) = last
-                && (rank < self::rank(&last.state) || is_end(last) && last.state != update.state)
+                && (rank < self::rank(&last.state)
+                    || has_terminal_state(last) && last.state != update.state)
             {
                 return Some(format!("{} contradicts the earlier {}", update.state, last.state));
             }
@@ -217,15 +222,15 @@ impl History {
     }
 
     /// Returns a violation if the terminal update does not match the task's kind.
-    fn ending_violation(
+    fn outcome_violation(
         &self,
         kind: Kind,
-        ending: &Update,
+        final_update: &Update,
         start_count: u32,
         init_killed: bool,
     ) -> Option<String> {
-        let reason = ending.reason.as_deref();
-        let never_ran = match ending.state.as_str() {
+        let reason = final_update.reason.as_deref();
+        let never_ran = match final_update.state.as_str() {
             // If no update came from an agent (only those have a UUID), TASK_GONE means that the launch never reached
             // the agent. The master reports such a lost launch as TASK_GONE, not TASK_DROPPED, in two cases: after a
             // master failover, or if the framework was disconnected when the loss was first reported.
@@ -234,7 +239,7 @@ impl History {
             "TASK_UNKNOWN" | "TASK_GONE" | "TASK_LOST" | "TASK_UNREACHABLE" => {
                 return Some(format!(
                     "{} for a task that the master accepted: the task is lost",
-                    ending.state
+                    final_update.state
                 ));
             }
             "TASK_DROPPED" => true,
@@ -242,45 +247,55 @@ impl History {
         };
         if never_ran {
             let ran = start_count > 0;
-            return ran.then(|| format!("{} was reported, although the task ran", ending.state));
+            return ran
+                .then(|| format!("{} was reported, although the task ran", final_update.state));
         }
-        let failed = ending.state == "TASK_FAILED";
-        let by_signal = |signal| failed && ending.signal == Some(signal);
+        let failed = final_update.state == "TASK_FAILED";
+        let by_signal = |signal| failed && final_update.signal == Some(signal);
         // True if the launch failed: the launcher or the container's init process died before the command was known to
         // run.
-        let interrupted = failed && reason == Some("REASON_CONTAINER_LAUNCH_FAILED");
-        let cut_short = init_killed
-            && (by_signal(9) || interrupted || reason == Some("REASON_EXECUTOR_TERMINATED"));
+        let launch_failed = failed && reason == Some("REASON_CONTAINER_LAUNCH_FAILED");
+        let ended_by_init_kill = init_killed
+            && (by_signal(9) || launch_failed || reason == Some("REASON_EXECUTOR_TERMINATED"));
         let is_expected = match kind {
-            Kind::Exits { code: 0, .. } => ending.state == "TASK_FINISHED",
-            Kind::Exits { code, .. } => failed && ending.exit_code == Some(code),
+            Kind::Exits { code: 0, .. } => final_update.state == "TASK_FINISHED",
+            Kind::Exits { code, .. } => failed && final_update.exit_code == Some(code),
             Kind::Signals { signal } => by_signal(signal),
             // Expect the memory limit as the reason. Also accept REASON_EXECUTOR_TERMINATED: the OOM killer may kill
             // the container's init process while the agent is down, and then the real reason is not recorded.
             Kind::ExceedsMemory => {
-                let killed = ["REASON_CONTAINER_LIMITATION_MEMORY", "REASON_EXECUTOR_TERMINATED"];
-                failed && reason.is_some_and(|reason| killed.contains(&reason))
+                let oom_reasons =
+                    ["REASON_CONTAINER_LIMITATION_MEMORY", "REASON_EXECUTOR_TERMINATED"];
+                failed && reason.is_some_and(|reason| oom_reasons.contains(&reason))
             }
             // The task's program does not exist, so expect a launch failure. If the report of that failure got lost,
             // only the exit code is known, which is 127 ("command not found").
-            Kind::MissingProgram => interrupted || (failed && ending.exit_code == Some(127)),
-            Kind::IsKilled | Kind::LongRunning => ending.state == "TASK_KILLED" && self.killing,
+            Kind::MissingProgram => {
+                launch_failed || (failed && final_update.exit_code == Some(127))
+            }
+            Kind::IsKilled | Kind::LongRunning => {
+                final_update.state == "TASK_KILLED" && self.killing
+            }
         };
         let must_have_run =
-            is_expected && kind != Kind::MissingProgram && ending.state != "TASK_KILLED";
+            is_expected && kind != Kind::MissingProgram && final_update.state != "TASK_KILLED";
         if must_have_run && start_count == 0 {
-            return Some(format!("{} was reported, although the task never ran", ending.state));
+            return Some(format!(
+                "{} was reported, although the task never ran",
+                final_update.state
+            ));
         }
-        (!is_expected && !cut_short && !interrupted)
-            .then(|| format!("{} is not the expected outcome for this kind of task", ending.state))
+        (!is_expected && !ended_by_init_kill && !launch_failed).then(|| {
+            format!("{} is not the expected outcome for this kind of task", final_update.state)
+        })
     }
 }
 
-fn is_end(update: &Update) -> bool {
-    rank(&update.state) == ENDED
+fn has_terminal_state(update: &Update) -> bool {
+    rank(&update.state) == TERMINAL_RANK
 }
 
-const ENDED: u8 = 4;
+const TERMINAL_RANK: u8 = 4;
 
 /// Returns the position of a state in the task lifecycle. A task's rank never decreases.
 fn rank(state: &str) -> u8 {
@@ -289,7 +304,7 @@ fn rank(state: &str) -> u8 {
         "TASK_STARTING" => 1,
         "TASK_RUNNING" => 2,
         "TASK_KILLING" => 3,
-        _ => ENDED,
+        _ => TERMINAL_RANK,
     }
 }
 
@@ -313,8 +328,9 @@ mod tests {
 
     /// Returns the id of a task that exits with 0 immediately.
     fn finishing_task_id() -> String {
-        let zero = |number: &u64| Kind::of(SEED, *number) == Kind::Exits { after_ms: 0, code: 0 };
-        task::id((0..).find(zero).unwrap())
+        let exits_with_zero =
+            |number: &u64| Kind::generate(SEED, *number) == Kind::Exits { after_ms: 0, code: 0 };
+        task::id((0..).find(exits_with_zero).unwrap())
     }
 
     #[track_caller]

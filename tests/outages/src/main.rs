@@ -49,17 +49,17 @@ fn main() -> ExitCode {
 }
 
 fn inject_faults(testbed: &mut Testbed, seed: u64, count: usize, verbose: bool) -> Result<()> {
-    let begin = Instant::now();
+    let start = Instant::now();
     for (number, step) in Schedule::new(seed).take(count).enumerate() {
         if verbose {
-            println!("{:.1} s, {number}: {step:?}", begin.elapsed().as_secs_f64());
+            println!("{:.1} s, {number}: {step:?}", start.elapsed().as_secs_f64());
         }
         testbed.run_step(&step).with_context(|| format!("at outage {number}, {step:?}"))?;
         if (number + 1) % outages_per_round() == 0 {
-            println!("{} outages in {:.0} s", number + 1, begin.elapsed().as_secs_f64());
+            println!("{} outages in {:.0} s", number + 1, start.elapsed().as_secs_f64());
         }
     }
-    let elapsed_s = begin.elapsed().as_secs_f64();
+    let elapsed_s = start.elapsed().as_secs_f64();
     let (tally, counts) = testbed.close()?;
     println!(
         "{count} outages in {elapsed_s:.0} s; seconds until a write succeeded (median, longest):"

@@ -77,7 +77,7 @@ impl Masters {
 
     /// Starts a master without waiting for it.
     pub fn respawn(&mut self, number: usize) -> Result<()> {
-        let log = File::options().create(true).append(true).open(self.log(number));
+        let log = File::options().create(true).append(true).open(self.log_path(number));
         let member = &mut self.members[number];
         let mut command = Command::new(binary("mezzo")?);
         command.args(["master", "--insecure", "--root-submissions"]);
@@ -129,7 +129,7 @@ impl Masters {
     }
 
     /// Returns index and exit status of a master that has exited on its own, if any.
-    pub fn ended(&mut self) -> Result<Option<(usize, ExitStatus)>> {
+    pub fn find_exited(&mut self) -> Result<Option<(usize, ExitStatus)>> {
         for (number, member) in self.members.iter_mut().enumerate() {
             let Some(process) = &mut member.process else { continue };
             if let Some(status) = process.try_wait().context("cannot wait for a master")? {
@@ -143,8 +143,8 @@ impl Masters {
     pub fn query_status(&self, number: usize) -> Option<MasterStatus> {
         let address = Self::address(number);
         let get_metrics = || request(address, "/metrics/snapshot", None, REQUEST_TIMEOUT);
-        let answer = self.network.host(number).run(get_metrics).ok()?;
-        let metrics: Value = serde_json::from_str(&answer.body).ok()?;
+        let response = self.network.host(number).run(get_metrics).ok()?;
+        let metrics: Value = serde_json::from_str(&response.body).ok()?;
         let metric = |name: &str| metrics.get(name).and_then(Value::as_f64);
         Some(MasterStatus {
             is_leader: metric("master/elected")? == 1.0,
@@ -168,7 +168,7 @@ impl Masters {
     /// Returns the terms that each master led, according to its log file.
     pub fn terms(&self) -> Vec<Vec<u64>> {
         let terms = |number| {
-            let log = std::fs::read_to_string(self.log(number)).unwrap_or_default();
+            let log = std::fs::read_to_string(self.log_path(number)).unwrap_or_default();
             let leader_lines = log.lines().filter(|line| line.contains("leading and serving"));
             let term = |line: &str| {
                 let (_, rest) = line.split_once("term=")?;
@@ -183,7 +183,7 @@ impl Masters {
     pub fn logs(&self) -> String {
         let mut text = String::new();
         for number in 0..MASTERS {
-            let log = std::fs::read_to_string(self.log(number)).unwrap_or_default();
+            let log = std::fs::read_to_string(self.log_path(number)).unwrap_or_default();
             let lines = Vec::from_iter(log.lines());
             for line in &lines[lines.len().saturating_sub(30)..] {
                 text.push_str(&format!("\n  master {number}: {line}"));
@@ -192,7 +192,7 @@ impl Masters {
         text
     }
 
-    pub fn log(&self, number: usize) -> PathBuf {
+    pub fn log_path(&self, number: usize) -> PathBuf {
         self.directory.join(format!("master-{number}.log"))
     }
 }

@@ -13,7 +13,7 @@ use mezzo_tests_linearizability::{Call, History, Operation};
 use mezzo_tests_load::Random;
 use serde_json::{Value, json};
 
-use crate::request::{Answer, RequestError, request};
+use crate::request::{RequestError, Response, request};
 
 /// Number of registers, which are the role weights that the clients read and write. The number is small, so that
 /// clients often access the same register concurrently.
@@ -34,9 +34,9 @@ const MAX_HOPS: usize = 4;
 #[derive(Debug)]
 struct Shared {
     masters: Vec<SocketAddr>,
-    begin: Instant,
+    start_time: Instant,
     next_value: AtomicU64,
-    /// Time at which the latest successful write was sent, in nanoseconds since `begin`.
+    /// Time at which the latest successful write was sent, in nanoseconds since `start_time`.
     last_served_write: AtomicU64,
     stopping: AtomicBool,
 }
@@ -65,7 +65,7 @@ impl Registers {
     pub fn start(masters: Vec<SocketAddr>, seed: u64) -> Self {
         let shared = Arc::new(Shared {
             masters,
-            begin: Instant::now(),
+            start_time: Instant::now(),
             next_value: AtomicU64::new(INITIAL + 1),
             last_served_write: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
@@ -74,7 +74,7 @@ impl Registers {
             let random = Random::new(seed, 1_000 + number);
             let client =
                 Client { shared: Arc::clone(&shared), random, id: number, master_index: 0 };
-            std::thread::spawn(move || client.work())
+            std::thread::spawn(move || client.run())
         };
         let clients = (0..CLIENTS).map(start).collect();
         Registers { shared, clients }
@@ -95,8 +95,8 @@ impl Registers {
     pub fn check(&mut self) -> Result<()> {
         match self.clients.iter().position(JoinHandle::is_finished) {
             None => Ok(()),
-            Some(ended) => {
-                join(self.clients.remove(ended))?;
+            Some(index) => {
+                join(self.clients.remove(index))?;
                 bail!("a client of the registry stopped unexpectedly")
             }
         }
@@ -141,7 +141,7 @@ fn join(client: JoinHandle<Result<Vec<RecordedOperation>>>) -> Result<Vec<Record
 
 impl Shared {
     fn now(&self) -> u64 {
-        u64::try_from(self.begin.elapsed().as_nanos()).unwrap_or(u64::MAX)
+        u64::try_from(self.start_time.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 }
 
@@ -164,7 +164,7 @@ struct Client {
 }
 
 impl Client {
-    fn work(mut self) -> Result<Vec<RecordedOperation>> {
+    fn run(mut self) -> Result<Vec<RecordedOperation>> {
         let mut recorded = Vec::new();
         while !self.shared.stopping.load(Ordering::Relaxed) {
             let invoked = self.shared.now();
@@ -222,35 +222,35 @@ impl Client {
         let masters = &self.shared.masters;
         let mut master = masters[self.master_index];
         for _ in 0..MAX_HOPS {
-            let answer = match request(master, "/api/v1", Some(&call.to_string()), REQUEST_TIMEOUT)
-            {
-                Ok(answer) => answer,
-                Err(error) => {
-                    self.switch_master();
-                    return Ok(match error {
-                        RequestError::Unreached => Outcome::NoEffect,
-                        RequestError::Unanswered => Outcome::Unknown,
-                    });
-                }
-            };
-            match answer {
-                Answer { code: 200, body, .. } => {
+            let response =
+                match request(master, "/api/v1", Some(&call.to_string()), REQUEST_TIMEOUT) {
+                    Ok(response) => response,
+                    Err(error) => {
+                        self.switch_master();
+                        return Ok(match error {
+                            RequestError::NotConnected => Outcome::NoEffect,
+                            RequestError::NoResponse => Outcome::Unknown,
+                        });
+                    }
+                };
+            match response {
+                Response { code: 200, body, .. } => {
                     // Switch masters occasionally, so that redirects from followers are tested too.
                     if self.random.percent(10) {
                         self.switch_master();
                     }
                     return Ok(Outcome::Done(body));
                 }
-                Answer { code: 307, leader: Some(leader), .. } => master = leader,
-                Answer { code: 503, body, .. } => {
+                Response { code: 307, leader: Some(leader), .. } => master = leader,
+                Response { code: 503, body, .. } => {
                     self.switch_master();
                     // Only "No leader elected" guarantees that the write had no effect. Any other 503 may come from a
                     // leader that replicated the write before it stepped down.
                     let had_no_effect = body == "No leader elected\n";
                     return Ok(if had_no_effect { Outcome::NoEffect } else { Outcome::Unknown });
                 }
-                answer => {
-                    bail!("master {master} gave an unexpected response to {call}: {answer:?}")
+                response => {
+                    bail!("master {master} gave an unexpected response to {call}: {response:?}")
                 }
             }
         }
@@ -270,10 +270,10 @@ fn role(register: u64) -> String {
 
 /// Parses the response to GET_WEIGHTS.
 fn parse_weights(body: &str) -> Option<BTreeMap<String, u64>> {
-    let answer: Value = serde_json::from_str(body).ok()?;
-    let answer = answer.get("get_weights")?;
+    let response: Value = serde_json::from_str(body).ok()?;
+    let response = response.get("get_weights")?;
     // The response omits `weight_infos` if no weight has been set.
-    let infos = answer.get("weight_infos").and_then(Value::as_array).cloned().unwrap_or_default();
+    let infos = response.get("weight_infos").and_then(Value::as_array).cloned().unwrap_or_default();
     let weight = |info: &Value| {
         let role = info.get("role")?.as_str()?.to_owned();
         Some((role, info.get("weight")?.as_f64()? as u64))

@@ -48,8 +48,9 @@ impl Registry {
 
     /// Returns the first record that only one of the two registries has.
     pub fn difference(&self, other: &Registry) -> Option<String> {
-        let first_missing = |one: &Registry, other: &Registry| {
-            let (family, key, value) = one.0.iter().find(|record| !other.0.contains(record))?;
+        let first_missing = |registry: &Registry, other: &Registry| {
+            let (family, key, value) =
+                registry.0.iter().find(|record| !other.0.contains(record))?;
             let (key, value) = (key.escape_ascii(), value.escape_ascii());
             Some(format!("{family}: {key} = {value}"))
         };
@@ -67,12 +68,14 @@ mod tests {
             let bytes = |text: &str| text.as_bytes().into();
             Registry(records.iter().map(|(k, v)| ("weights", bytes(k), bytes(v))).collect())
         };
-        let one = registry(&[("a", "1"), ("b", "2")]);
-        assert_eq!(one.difference(&registry(&[("a", "1"), ("b", "2")])), None);
+        let original = registry(&[("a", "1"), ("b", "2")]);
+        assert_eq!(original.difference(&registry(&[("a", "1"), ("b", "2")])), None);
         let others = [registry(&[("a", "1")]), registry(&[("a", "1"), ("b", "3")])];
         for other in others {
-            assert_eq!(one.difference(&other).as_deref(), Some("weights: b = 2"));
-            assert!(other.difference(&one).is_some_and(|found| found.starts_with("weights: b")));
+            assert_eq!(original.difference(&other).as_deref(), Some("weights: b = 2"));
+            assert!(
+                other.difference(&original).is_some_and(|found| found.starts_with("weights: b"))
+            );
         }
     }
 }

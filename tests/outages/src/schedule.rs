@@ -67,9 +67,9 @@ pub struct Step {
     pub after_ms: u64,
     /// Minimum duration of the outage. An outage that the cluster should tolerate also continues until a client's write
     /// has succeeded during the outage.
-    pub lasts_ms: u64,
-    /// Selects the follower that the outage affects. Its index is `(leader + follower) % MASTERS`.
-    pub follower: usize,
+    pub min_duration_ms: u64,
+    /// Selects the follower that the outage affects. Its index is `(leader + follower_offset) % MASTERS`.
+    pub follower_offset: usize,
 }
 
 /// An endless schedule of outages, generated one round at a time.
@@ -99,22 +99,22 @@ impl Iterator for Schedule {
         let outage = self.remaining.pop()?;
         // Choose the length at random, so that some outages end before the masters detect the failure and some end
         // later.
-        let lasts_ms = match outage {
+        let min_duration_ms = match outage {
             Outage::LeaderKilled => self.random.between(0, 200),
             _ => self.random.between(200, 2500),
         };
-        let (after_ms, follower) =
+        let (after_ms, follower_offset) =
             (self.random.between(0, 250), self.random.between(1, 3) as usize);
-        Some(Step { outage, after_ms, lasts_ms, follower })
+        Some(Step { outage, after_ms, min_duration_ms, follower_offset })
     }
 }
 
 /// Returns the number of outages in one round.
 pub const fn outages_per_round() -> usize {
-    let (mut count, mut kind) = (0, 0);
-    while kind < ROUND.len() {
-        count += ROUND[kind].1;
-        kind += 1;
+    let (mut count, mut index) = (0, 0);
+    while index < ROUND.len() {
+        count += ROUND[index].1;
+        index += 1;
     }
     count
 }

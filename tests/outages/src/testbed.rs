@@ -94,7 +94,7 @@ impl mezzo_tests_load::Testbed for Testbed {
     }
 
     fn files(&self) -> Vec<(PathBuf, String)> {
-        let master = |number| (self.masters.log(number), format!("master-{number}.log"));
+        let master = |number| (self.masters.log_path(number), format!("master-{number}.log"));
         let agent = |(number, agent): (usize, &Cluster)| {
             (agent.directory().join("agent.log"), format!("agent-{number}.log"))
         };
@@ -107,28 +107,28 @@ impl Testbed {
     /// Starts and ends one outage. Checks that the cluster serves requests afterwards. If the cluster should tolerate
     /// this kind of outage, also checks that it serves requests during the outage.
     pub fn run_step(&mut self, step: &Step) -> Result<()> {
-        let Step { outage, after_ms, lasts_ms, follower } = *step;
+        let Step { outage, after_ms, min_duration_ms, follower_offset } = *step;
         // The two sleeps in this function are deliberate: they set the outage's random start time and its length.
         std::thread::sleep(Duration::from_millis(after_ms));
         let leader = self.wait_for_leader()?;
-        let follower = (leader + follower) % MASTERS;
-        let (begin, moment) = (Instant::now(), self.registers.now());
-        self.begin(outage, leader, follower).context("cannot inject the outage")?;
+        let follower = (leader + follower_offset) % MASTERS;
+        let (start, moment) = (Instant::now(), self.registers.now());
+        self.begin_outage(outage, leader, follower).context("cannot inject the outage")?;
         if outage.is_tolerated() {
             self.wait("a majority to serve", |testbed| testbed.registers.served_since(moment))?;
-            self.time_to_serve.entry(outage).or_default().push(begin.elapsed());
+            self.time_to_serve.entry(outage).or_default().push(start.elapsed());
         }
-        std::thread::sleep(Duration::from_millis(lasts_ms).saturating_sub(begin.elapsed()));
+        std::thread::sleep(Duration::from_millis(min_duration_ms).saturating_sub(start.elapsed()));
         let (end, moment) = (Instant::now(), self.registers.now());
-        self.end(outage, leader, follower).context("cannot end the outage")?;
+        self.end_outage(outage, leader, follower).context("cannot end the outage")?;
         self.wait("the masters to serve again", |testbed| testbed.registers.served_since(moment))?;
         self.until_healthy()?;
         self.time_to_recover.entry(outage).or_default().push(end.elapsed());
         self.load.check_guarantees(false)
     }
 
-    fn begin(&mut self, outage: Outage, leader: usize, follower: usize) -> Result<()> {
-        let cut = |shape: Cut| shape.directions(leader, follower, HOSTS);
+    fn begin_outage(&mut self, outage: Outage, leader: usize, follower: usize) -> Result<()> {
+        let directions_of = |partition: Cut| partition.directions(leader, follower, HOSTS);
         match outage {
             Outage::LeaderKilled => self.masters.kill(leader),
             Outage::MajorityKilled => {
@@ -138,7 +138,7 @@ impl Testbed {
             Outage::LeaderStopped => self.masters.signal(leader, Signal::SIGSTOP),
             Outage::FollowerStopped => self.masters.signal(follower, Signal::SIGSTOP),
             Outage::Cut(Cut::LeaderFlapping) => {
-                let directions = cut(Cut::LeaderFlapping);
+                let directions = directions_of(Cut::LeaderFlapping);
                 for flap in 1..=FLAPS {
                     self.network.cut(&directions)?;
                     std::thread::sleep(Duration::from_millis(300 * flap));
@@ -147,7 +147,7 @@ impl Testbed {
                 }
                 Ok(())
             }
-            Outage::Cut(shape) => self.network.cut(&cut(shape)),
+            Outage::Cut(partition) => self.network.cut(&directions_of(partition)),
             Outage::LeaderSlow => self.masters.slow_down(leader, Speed::Slow),
             Outage::LeaderStuck => self.masters.slow_down(leader, Speed::Stuck),
             Outage::LeaderFull => self.masters.disk(leader).fill(),
@@ -155,7 +155,7 @@ impl Testbed {
         }
     }
 
-    fn end(&mut self, outage: Outage, leader: usize, follower: usize) -> Result<()> {
+    fn end_outage(&mut self, outage: Outage, leader: usize, follower: usize) -> Result<()> {
         match outage {
             Outage::LeaderKilled => self.masters.respawn(leader),
             Outage::MajorityKilled => {
@@ -215,11 +215,11 @@ impl Testbed {
                 return Ok(());
             }
             self.registers.check()?;
-            if let Some((number, status)) = self.masters.ended()? {
+            if let Some((number, status)) = self.masters.find_exited()? {
                 bail!("master {number} exited unexpectedly with {status}");
             }
             for agent in &mut self.agents {
-                if let Some(status) = agent.ended(Daemon::Agent)? {
+                if let Some(status) = agent.try_wait(Daemon::Agent)? {
                     bail!("an agent exited unexpectedly with {status}");
                 }
             }

@@ -33,7 +33,7 @@ const FLUSH_NS: u64 = 200 * MS;
 enum Action {
     Effect(Box<Effect>),
     /// Removes the file that holds a container's exit status, after the container's record was deleted from the store.
-    Forget(ContainerId),
+    RemoveExitFile(ContainerId),
 }
 
 /// A machine with its disk; the agent on it may be running or not.
@@ -48,7 +48,7 @@ pub(crate) struct Agent {
     pub(crate) rng: Rng,
     pub(crate) info: v1::AgentInfo,
     /// The agent cannot reach the master before this time.
-    pub(crate) cut_until: u64,
+    pub(crate) unreachable_until: u64,
     /// If true, the next write to the disk fails.
     pub(crate) disk_fails: bool,
     /// The disk is too full to accept new work.
@@ -56,7 +56,7 @@ pub(crate) struct Agent {
     /// Maximum duration of a sync.
     pub(crate) sync_max_ns: u64,
     /// A restart of the process is already scheduled.
-    pub(crate) starting: bool,
+    pub(crate) start_scheduled: bool,
 }
 
 pub(crate) struct AgentProcess {
@@ -67,7 +67,7 @@ pub(crate) struct AgentProcess {
     unwritten: Option<(Vec<Change>, bool)>,
     link: Option<ConnId>,
     started_ns: u64,
-    wake: Option<u64>,
+    wake_at_ns: Option<u64>,
 }
 
 impl Agent {
@@ -97,22 +97,22 @@ impl World {
     /// Starts the agent process, which recovers from its records and the containers on the host.
     pub(crate) fn start_agent(&mut self, number: usize) {
         let agent = &mut self.agents[number];
-        agent.starting = false;
+        agent.start_scheduled = false;
         if agent.process.is_some() {
             return;
         }
         agent.starts += 1;
-        let boot = format!("boot-{}", agent.boots);
+        let boot_id = format!("boot-{}", agent.boots);
         let checkpoint = agent.store.load();
         let mut observed = agent.host.observe();
-        for record in checkpoint.containers.iter().filter(|record| record.boot_id == boot) {
+        for record in checkpoint.containers.iter().filter(|record| record.boot_id == boot_id) {
             let ended = ObservedState::Ended { exit: CommandExit::Unknown, limitation: None };
-            let found = if record.pid > 0 { ended } else { ObservedState::NotStarted };
-            observed.entry(record.container_id.as_str().into()).or_insert(found);
+            let state = if record.pid > 0 { ended } else { ObservedState::NotStarted };
+            observed.entry(record.container_id.as_str().into()).or_insert(state);
         }
         let config = Config {
             reconfiguration_policy: ReconfigurationPolicy::Additive,
-            ..Config::new(agent.info.clone(), "sim", &boot, "10.0.0.1")
+            ..Config::new(agent.info.clone(), "sim", &boot_id, "10.0.0.1")
         };
         let now = Now { mono_ns: 0, unix_ns: EPOCH_NS + self.now_ns as i64 };
         let seed = [agent.rng.draw(), agent.rng.draw()];
@@ -131,7 +131,7 @@ impl World {
             unwritten: None,
             link: None,
             started_ns: self.now_ns,
-            wake: None,
+            wake_at_ns: None,
         });
         self.dial_later(number);
         self.settle_agent(number, process);
@@ -143,7 +143,7 @@ impl World {
             return;
         }
         self.note(format_args!("agent {number} dies"));
-        for conn in self.network.of_client(Client::Agent(number)) {
+        for conn in self.network.conns_of_client(Client::Agent(number)) {
             self.close(conn, End::Client);
         }
         let agent = &mut self.agents[number];
@@ -168,27 +168,27 @@ impl World {
     pub(crate) fn lose_power(&mut self, number: usize) {
         self.note(format_args!("host {number} loses power"));
         // A machine that loses power does not close its connections, so the master has to detect the failure itself.
-        for conn in self.network.of_client(Client::Agent(number)) {
+        for conn in self.network.conns_of_client(Client::Agent(number)) {
             self.break_silently(conn);
         }
         let agent = &mut self.agents[number];
         agent.process = None;
         agent.boots += 1;
-        let kept = agent.rng.below(agent.store.pending() + 1);
-        agent.store.lose_power(kept);
+        let surviving_writes = agent.rng.below(agent.store.pending_count() + 1);
+        agent.store.lose_power(surviving_writes);
         agent.host.clear();
         self.monitor.observe(&Fact::Rebooted { agent: number });
     }
 
     pub(crate) fn start_agent_later(&mut self, number: usize, delay_ns: u64) {
-        self.agents[number].starting = true;
+        self.agents[number].start_scheduled = true;
         self.queue.push(self.now_ns + delay_ns, SimEvent::StartAgent { agent: number });
     }
 
     fn dial_later(&mut self, number: usize) {
         let agent = &mut self.agents[number];
-        let (starts, pause) = (agent.starts, agent.rng.skewed(25 * MS, 2_000 * MS));
-        self.queue.push(self.now_ns + pause, SimEvent::Dial { agent: number, starts });
+        let (starts, delay_ns) = (agent.starts, agent.rng.skewed(25 * MS, 2_000 * MS));
+        self.queue.push(self.now_ns + delay_ns, SimEvent::Dial { agent: number, starts });
     }
 
     pub(crate) fn dial(&mut self, number: usize, starts: u64) {
@@ -206,7 +206,7 @@ impl World {
             Some(deposed) if agent.rng.chance(30) => Some(deposed),
             _ => self.leader,
         };
-        let reachable = agent.cut_until <= now_ns;
+        let reachable = agent.unreachable_until <= now_ns;
         let Some(master) = master.filter(|_| reachable) else { return self.dial_later(number) };
         let conn = self.network.open(Client::Agent(number), master);
         self.note(format_args!("agent {number} dials master {master}: link {conn}"));
@@ -239,7 +239,7 @@ impl World {
                 if matches!(message, ToAgent::Refused(_)) {
                     // A `Refused` message from the master may order the agent to shut down. So tell the invariant
                     // checkers to treat the agent as leaving the cluster.
-                    self.monitor.observe(&Fact::Leaves { agent: number });
+                    self.monitor.observe(&Fact::AgentLeaves { agent: number });
                 }
                 self.monitor.observe(&Fact::AgentReceives { agent: number, message });
             }
@@ -257,8 +257,8 @@ impl World {
     pub(crate) fn wake_agent(&mut self, number: usize, starts: u64) {
         let agent = &mut self.agents[number];
         let Some(mut process) = agent.process.take_if(|_| agent.starts == starts) else { return };
-        if process.wake.is_some_and(|wake| wake <= self.now_ns) {
-            process.wake = None;
+        if process.wake_at_ns.is_some_and(|wake| wake <= self.now_ns) {
+            process.wake_at_ns = None;
             let now = process.now(self.now_ns);
             process.core.handle_timeout(now);
         }
@@ -276,7 +276,7 @@ impl World {
         let agent = &mut self.agents[number];
         agent.store.flush(batch);
         let Some(mut process) = agent.process.take_if(|_| agent.starts == starts) else { return };
-        process.outbox.synced(position);
+        process.outbox.mark_synced(position);
         self.settle_agent(number, process);
     }
 
@@ -298,8 +298,8 @@ impl World {
                     *sync |= persist.synced;
                     for change in persist.changes {
                         if let Change::DeleteContainer(id) = &change {
-                            let forget = Action::Forget(id.clone());
-                            process.outbox.push(process.position, forget);
+                            let remove_exit_file = Action::RemoveExitFile(id.clone());
+                            process.outbox.push(process.position, remove_exit_file);
                         }
                         batch.push(change);
                     }
@@ -319,19 +319,19 @@ impl World {
             for change in &batch {
                 self.monitor.observe(&Fact::Recorded { agent: number, change });
             }
-            self.write(number, &mut process, batch, sync);
+            self.write_changes(number, &mut process, batch, sync);
         }
         if let Err(violation) = process.core.check_invariants() {
-            self.monitor.fail_text(violation.to_string());
+            self.monitor.fail_from_message(violation.to_string());
         }
         let mut has_left = None;
-        while let Some(action) = process.outbox.release() {
+        while let Some(action) = process.outbox.pop_ready() {
             has_left = self.execute_action(number, &mut process, action).or(has_left);
         }
         if let Some(due) = process.core.poll_timeout() {
             let wake_at = self.now_ns.max(process.started_ns.saturating_add(due));
-            if process.wake.is_none_or(|wake| wake_at < wake) {
-                process.wake = Some(wake_at);
+            if process.wake_at_ns.is_none_or(|wake| wake_at < wake) {
+                process.wake_at_ns = Some(wake_at);
                 let starts = self.agents[number].starts;
                 self.queue.push(wake_at, SimEvent::WakeAgent { agent: number, starts });
             }
@@ -342,7 +342,7 @@ impl World {
         }
     }
 
-    fn write(
+    fn write_changes(
         &mut self,
         number: usize,
         process: &mut AgentProcess,
@@ -350,16 +350,16 @@ impl World {
         sync: bool,
     ) {
         let agent = &mut self.agents[number];
-        let idle = agent.store.pending() == 0;
+        let was_flushed = agent.store.pending_count() == 0;
         let batch = agent.store.write(changes);
         let position = process.position;
-        process.outbox.written(position, sync);
+        process.outbox.mark_written(position, sync);
         if sync {
             let at = self.now_ns + agent.rng.skewed(MS / 10, agent.sync_max_ns);
             let starts = agent.starts;
-            let done = SimEvent::Synced { agent: number, starts, batch, position };
-            self.queue.push(at, done);
-        } else if idle {
+            let synced_event = SimEvent::Synced { agent: number, starts, batch, position };
+            self.queue.push(at, synced_event);
+        } else if was_flushed {
             let flush = SimEvent::Flush { agent: number, boot: agent.boots };
             self.queue.push(self.now_ns + FLUSH_NS, flush);
         }
@@ -370,7 +370,7 @@ impl World {
         self.note(format_args!("agent {number} left the cluster"));
         self.kill_agent(number);
         self.agents[number].host.clear();
-        self.monitor.observe(&Fact::Leaves { agent: number });
+        self.monitor.observe(&Fact::AgentLeaves { agent: number });
         self.start_agent_later(number, 1_000 * MS);
     }
 
@@ -381,7 +381,7 @@ impl World {
         action: Action,
     ) -> Option<()> {
         let effect = match action {
-            Action::Forget(id) => {
+            Action::RemoveExitFile(id) => {
                 let containers = &mut self.agents[number].host.containers;
                 if containers.get(&id).is_some_and(|container| container.destroyed) {
                     containers.remove(&id);
@@ -401,8 +401,9 @@ impl World {
                 if process.link.take_if(|current| *current == link.0).is_some() {
                     self.close(link.0, End::Client);
                     let starts = self.agents[number].starts;
-                    let down = SimEvent::LinkClosedByAgent { agent: number, starts, conn: link.0 };
-                    self.queue.push(self.now_ns + MS / 10, down);
+                    let link_closed =
+                        SimEvent::LinkClosedByAgent { agent: number, starts, conn: link.0 };
+                    self.queue.push(self.now_ns + MS / 10, link_closed);
                 }
             }
             Effect::Launch { spec, .. } => self.make_container(number, &spec),
@@ -444,15 +445,15 @@ impl World {
         };
         let agent = &mut self.agents[number];
         let (written, flushed) = (&agent.store.written, agent.store.flushed());
-        self.monitor.observe(&Fact::Launches { agent: number, spec, written, flushed });
+        self.monitor.observe(&Fact::LaunchesContainer { agent: number, spec, written, flushed });
         let container = Container {
             key: (spec.framework_id.to_string(), spec.executor_id.to_string()),
             resources: spec.resources.clone(),
-            behaviour: Behaviour::of(task),
+            behaviour: Behaviour::from_task(task),
             command: Command::Requested,
             pid: 0,
-            early_term: false,
-            limited: false,
+            got_early_sigterm: false,
+            exceeded_memory_limit: false,
             destroyed: false,
         };
         let id = spec.container_id.clone();
@@ -470,15 +471,20 @@ impl World {
         let agent = &mut self.agents[number];
         let delay = agent.rng.skewed(MS, 400 * MS);
         let Some(container) = agent.host.containers.get_mut(id) else { return };
-        let (key, runs) = (&container.key, container.runs());
-        self.monitor.observe(&Fact::StopsContainer { agent: number, container: id, key, runs });
+        let (key, is_running) = (&container.key, container.is_running());
+        self.monitor.observe(&Fact::StopsContainer {
+            agent: number,
+            container: id,
+            key,
+            is_running,
+        });
         let exits_on_sigterm = container.behaviour.exits_on_sigterm;
         match container.command {
-            Command::Requested => container.early_term = true,
+            Command::Requested => container.got_early_sigterm = true,
             Command::Running if exits_on_sigterm => {
                 let (agent, boot, container) = (number, agent.boots, id.clone());
-                let ends = SimEvent::CommandEnds { agent, boot, container, status: 15 };
-                self.queue.push(self.now_ns + delay, ends);
+                let end_event = SimEvent::CommandEnds { agent, boot, container, status: 15 };
+                self.queue.push(self.now_ns + delay, end_event);
             }
             _ => {}
         }
@@ -488,8 +494,13 @@ impl World {
         let agent = &mut self.agents[number];
         let delay = agent.rng.skewed(MS, 400 * MS);
         if let Some(container) = agent.host.containers.get(id) {
-            let (key, runs) = (&container.key, container.runs());
-            self.monitor.observe(&Fact::StopsContainer { agent: number, container: id, key, runs });
+            let (key, is_running) = (&container.key, container.is_running());
+            self.monitor.observe(&Fact::StopsContainer {
+                agent: number,
+                container: id,
+                key,
+                is_running,
+            });
         }
         let (boot, starts) = (agent.boots, agent.starts);
         let event =
@@ -503,7 +514,7 @@ impl World {
             return;
         }
         container.command = Command::NeverStarted;
-        self.note(format_args!("host {number}: launch of {} failed", short(id)));
+        self.note(format_args!("host {number}: launch of {} failed", short_id(id)));
         let message = "simulated launch failure".to_owned();
         self.agent_input(
             number,
@@ -528,19 +539,20 @@ impl World {
             resources: assigned,
         });
         let (task, behaviour) = (container.key.1.clone(), container.behaviour);
-        let terminated_early = container.early_term && behaviour.exits_on_sigterm;
+        let terminated_early = container.got_early_sigterm && behaviour.exits_on_sigterm;
         let boot = agent.boots;
         self.write_to_volumes(number, &resources);
         if terminated_early {
-            let ends =
+            let end_event =
                 SimEvent::CommandEnds { agent: number, boot, container: id.clone(), status: 15 };
-            self.queue.push(self.now_ns + MS, ends);
-        } else if let Some(ms) = behaviour.runs_ms {
+            self.queue.push(self.now_ns + MS, end_event);
+        } else if let Some(ms) = behaviour.run_time_ms {
             let status = behaviour.exit_code << 8;
-            let ends = SimEvent::CommandEnds { agent: number, boot, container: id.clone(), status };
-            self.queue.push(self.now_ns + ms * MS, ends);
+            let end_event =
+                SimEvent::CommandEnds { agent: number, boot, container: id.clone(), status };
+            self.queue.push(self.now_ns + ms * MS, end_event);
         }
-        self.note(format_args!("host {number}: {task} runs in {}", short(id)));
+        self.note(format_args!("host {number}: {task} runs in {}", short_id(id)));
         let start_time_ticks = Host::start_time(pid);
         self.agent_input(
             number,
@@ -556,7 +568,7 @@ impl World {
         if !self.agents[number].host.end(id, exit) {
             return;
         }
-        self.note(format_args!("host {number}: {} ended, {exit:?}", short(id)));
+        self.note(format_args!("host {number}: {} ended, {exit:?}", short_id(id)));
         let success = exit == CommandExit::Status(0);
         self.monitor.observe(&Fact::CommandEnded { agent: number, container: id, success });
         self.agent_input(
@@ -586,10 +598,11 @@ impl World {
     /// Makes a container exceed its memory limit.
     pub(crate) fn exceed_memory_limit(&mut self, number: usize, id: &ContainerId) {
         let Some(container) = self.agents[number].host.containers.get_mut(id) else { return };
-        if !container.runs() || std::mem::replace(&mut container.limited, true) {
+        if !container.is_running() || std::mem::replace(&mut container.exceeded_memory_limit, true)
+        {
             return;
         }
-        self.monitor.observe(&Fact::Limited { agent: number, container: id });
+        self.monitor.observe(&Fact::MemoryLimitExceeded { agent: number, container: id });
         let limitation = limitation();
         self.agent_input(
             number,
@@ -598,13 +611,13 @@ impl World {
     }
 
     /// Returns the agent's containers whose command is running.
-    pub(crate) fn running(&self, number: usize) -> Vec<ContainerId> {
+    pub(crate) fn running_containers(&self, number: usize) -> Vec<ContainerId> {
         let containers: &BTreeMap<_, _> = &self.agents[number].host.containers;
-        containers.iter().filter(|(_, c)| c.runs()).map(|(id, _)| id.clone()).collect()
+        containers.iter().filter(|(_, c)| c.is_running()).map(|(id, _)| id.clone()).collect()
     }
 }
 
-fn short(id: &ContainerId) -> &str {
+fn short_id(id: &ContainerId) -> &str {
     id.as_str().get(..6).unwrap_or_default()
 }
 

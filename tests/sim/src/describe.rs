@@ -12,7 +12,7 @@ use mezzo_proto::v1::scheduler::{Call, Event, call, event};
 pub(crate) fn status(status: &v1::TaskStatus) -> String {
     let mut text = format!("{} {}", status.task_id.value, &status.state().as_str_name()[5..]);
     if let Some(uuid) = &status.uuid {
-        let _ = write!(text, " #{}", short(uuid));
+        let _ = write!(text, " #{}", short_uuid(uuid));
     }
     if status.reason.is_some() {
         let _ = write!(text, " {}", &status.reason().as_str_name()[7..]);
@@ -20,7 +20,7 @@ pub(crate) fn status(status: &v1::TaskStatus) -> String {
     text
 }
 
-pub(crate) fn short(uuid: &[u8]) -> String {
+pub(crate) fn short_uuid(uuid: &[u8]) -> String {
     uuid.iter().take(3).fold(String::new(), |mut text, byte| {
         let _ = write!(text, "{byte:02x}");
         text
@@ -45,7 +45,7 @@ pub(crate) fn to_master(message: &ToMaster) -> String {
                 let _ = write!(text, "[{} {latest}]", task.framework_id);
             }
             if !register.task_digest.is_empty() {
-                let _ = write!(text, "#{}", short(&register.task_digest));
+                let _ = write!(text, "#{}", short_uuid(&register.task_digest));
             }
             text
         }
@@ -59,7 +59,7 @@ pub(crate) fn to_master(message: &ToMaster) -> String {
         ToMaster::Unregister(_) => "Unregister".to_owned(),
         ToMaster::OperationUpdate(update) => {
             let state = update.status.as_ref().map(|status| status.state().as_str_name());
-            let uuid = short(&update.operation_uuid);
+            let uuid = short_uuid(&update.operation_uuid);
             format!("OperationUpdate {uuid} {}", state.unwrap_or_default())
         }
         ToMaster::ExecutorMessage(message) => format!("ExecutorMessage {}", message.executor_id),
@@ -87,7 +87,7 @@ pub(crate) fn to_agent(message: &ToAgent) -> String {
             "Acknowledge {} {} #{}",
             acknowledge.framework_id,
             acknowledge.task_id,
-            short(&acknowledge.uuid)
+            short_uuid(&acknowledge.uuid)
         ),
         ToAgent::ShutdownFramework(shutdown) => {
             format!("ShutdownFramework {}", shutdown.framework_id)
@@ -103,12 +103,12 @@ pub(crate) fn to_agent(message: &ToAgent) -> String {
         ToAgent::ExecutorMessage(message) => format!("ExecutorMessage {}", message.executor_id),
         ToAgent::ApplyOperation(apply) => {
             let position = apply.position.unwrap_or_default();
-            let uuid = short(&apply.operation_uuid);
+            let uuid = short_uuid(&apply.operation_uuid);
             format!("ApplyOperation {uuid} at {}.{}", position.term, position.sequence)
         }
         ToAgent::AcknowledgeOperation(acknowledge) => {
-            let uuid = short(&acknowledge.operation_uuid);
-            format!("AcknowledgeOperation {uuid} #{}", short(&acknowledge.status_uuid))
+            let uuid = short_uuid(&acknowledge.operation_uuid);
+            format!("AcknowledgeOperation {uuid} #{}", short_uuid(&acknowledge.status_uuid))
         }
         ToAgent::Drain(drain) => format!("Drain ended={}", drain.ended),
         ToAgent::UpdateFramework(update) => {
@@ -172,7 +172,7 @@ pub(crate) fn call(call: &Call) -> String {
         }
         call::Type::Acknowledge => {
             if let Some(acknowledge) = &call.acknowledge {
-                let uuid = short(&acknowledge.uuid);
+                let uuid = short_uuid(&acknowledge.uuid);
                 let _ = write!(text, " {} #{uuid}", acknowledge.task_id.value);
             }
         }

@@ -18,8 +18,8 @@ pub type TaskKey = (String, String);
 /// simulation assigns. Each start of a master gets a new index.
 #[derive(Debug)]
 pub enum Fact<'a> {
-    /// An event is about to be handled; `waiting` more events are queued.
-    Step { now_ns: u64, waiting: usize },
+    /// An event is about to be handled. `queued_events` more events are in the queue.
+    Step { now_ns: u64, queued_events: usize },
     /// A master became leader and recovered from the log.
     BecameLeader { master: usize, term: u64, registry: &'a Registry },
     /// A master updated its view, which is the copy of its state from which it answers read-only API requests.
@@ -32,7 +32,7 @@ pub enum Fact<'a> {
     /// yet.
     SentToFramework { framework: usize, deposed: bool, event: &'a Event, registry: &'a Registry },
     /// Number of messages that a master holds back until the log commits.
-    Waiting { count: usize },
+    OutboxSize { count: usize },
     /// An agent wrote a change to its store.
     Recorded { agent: usize, change: &'a Change },
     /// An agent sends a message. `written` holds the records that survive a crash of the process.
@@ -42,11 +42,16 @@ pub enum Fact<'a> {
     /// An agent accepts the master of this term as leader.
     Registered { agent: usize, term: u64 },
     /// An agent launches a container.
-    Launches { agent: usize, spec: &'a ContainerSpec, written: &'a Records, flushed: &'a Records },
-    /// An agent signals or destroys a container. `runs` is true if its command is running.
-    StopsContainer { agent: usize, container: &'a ContainerId, key: &'a TaskKey, runs: bool },
+    LaunchesContainer {
+        agent: usize,
+        spec: &'a ContainerSpec,
+        written: &'a Records,
+        flushed: &'a Records,
+    },
+    /// An agent signals or destroys a container. `is_running` is true if its command is running.
+    StopsContainer { agent: usize, container: &'a ContainerId, key: &'a TaskKey, is_running: bool },
     /// An agent was told to leave the cluster, or has left and will restart with a new identity.
-    Leaves { agent: usize },
+    AgentLeaves { agent: usize },
     /// A container's command started.
     CommandStarted {
         agent: usize,
@@ -57,25 +62,25 @@ pub enum Fact<'a> {
     /// A container's command ended.
     CommandEnded { agent: usize, container: &'a ContainerId, success: bool },
     /// A container exceeded its memory limit.
-    Limited { agent: usize, container: &'a ContainerId },
+    MemoryLimitExceeded { agent: usize, container: &'a ContainerId },
     /// A task exceeded its time limit.
-    TimeOver { agent: usize, container: &'a ContainerId },
+    TimeLimitExceeded { agent: usize, container: &'a ContainerId },
     /// The host rebooted, which ended all its processes.
     Rebooted { agent: usize },
     /// A framework reads an event.
     FrameworkReceives {
         framework: usize,
-        honest: bool,
+        follows_protocol: bool,
         id: Option<&'a FrameworkId>,
         event: &'a Event,
     },
     /// A framework makes a call.
-    Calls { framework: usize, id: Option<&'a FrameworkId>, call: &'a Call },
+    FrameworkCalls { framework: usize, id: Option<&'a FrameworkId>, call: &'a Call },
     /// A volume's directory and data are removed. `flushed` holds the records that survive power loss.
     RemovesVolume { agent: usize, volume: &'a Resource, flushed: &'a Records },
-    /// A task writes to a volume. `found` is the volume's count of writes, including this write, or `None` if the
-    /// volume's directory does not exist.
-    WritesVolume { agent: usize, volume: &'a Resource, found: Option<u64> },
+    /// A task writes to a volume. `write_count` is the volume's count of writes, including this write, or `None`
+    /// if the volume's directory does not exist.
+    WritesVolume { agent: usize, volume: &'a Resource, write_count: Option<u64> },
     /// An operator asks to kill a task.
     OperatorKills { key: TaskKey },
 }

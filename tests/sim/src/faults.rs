@@ -69,7 +69,7 @@ const WEIGHTS: [(Kind, u64); 21] = [
 
 /// Time for which frameworks keep declining offers after the faults end. This creates decline filters, so the run also
 /// checks that those filters expire.
-const DECLINES_NS: u64 = 20_000 * MS;
+const DECLINE_PERIOD_NS: u64 = 20_000 * MS;
 
 /// The fault generator of one run.
 pub(crate) struct Faults {
@@ -99,24 +99,24 @@ impl Faults {
 }
 
 impl World {
-    pub(crate) fn fault(&mut self) {
+    pub(crate) fn inject_fault(&mut self) {
         let Some(remaining) = self.faults.remaining.checked_sub(1) else { return };
         self.faults.remaining = remaining;
         let pause = self.faults.rng.skewed(20 * MS, self.faults.pause_max_ns);
         self.queue.push(self.now_ns + pause, SimEvent::Fault);
-        let Some(kind) = self.faults.rng.weighted(&self.faults.weights) else { return };
-        let kind = WEIGHTS[kind].0;
+        let Some(index) = self.faults.rng.weighted(&self.faults.weights) else { return };
+        let kind = WEIGHTS[index].0;
         self.note(format_args!("fault: {kind:?}"));
         let agent = self.faults.rng.below(self.agents.len() as u64) as usize;
         let framework = self.faults.rng.below(self.frameworks.len() as u64) as usize;
         let rng = &mut self.faults.rng;
-        let short = rng.skewed(10 * MS, 3_000 * MS);
-        let long = rng.skewed(100 * MS, 90_000 * MS);
+        let short_ns = rng.skewed(10 * MS, 3_000 * MS);
+        let long_ns = rng.skewed(100 * MS, 90_000 * MS);
         match kind {
             Kind::MasterDies => {
                 if let Some(leader) = self.leader {
                     self.kill_master(leader);
-                    self.queue.push(self.now_ns + short, SimEvent::StartMaster);
+                    self.queue.push(self.now_ns + short_ns, SimEvent::StartMaster);
                 }
             }
             Kind::MasterDeposed => {
@@ -124,27 +124,27 @@ impl World {
                 // coverage.
                 if let Some(master) = self.leader.filter(|_| self.masters.len() == 1) {
                     self.start_master();
-                    self.queue.push(self.now_ns + short, SimEvent::Deposed { master });
+                    self.queue.push(self.now_ns + short_ns, SimEvent::Deposed { master });
                 }
             }
-            Kind::LogStalls => self.log.stalled_until = self.now_ns + short,
+            Kind::LogStalls => self.log.stalled_until = self.now_ns + short_ns,
             Kind::AgentDies => {
                 if self.agents[agent].process.is_some() {
                     self.kill_agent(agent);
-                    let delay = if self.faults.rng.chance(70) { short } else { long };
+                    let delay = if self.faults.rng.chance(70) { short_ns } else { long_ns };
                     self.start_agent_later(agent, delay);
                 }
             }
             Kind::HostLosesPower => {
-                let needs_start = !self.agents[agent].starting;
+                let needs_start = !self.agents[agent].start_scheduled;
                 self.lose_power(agent);
                 if needs_start {
-                    self.start_agent_later(agent, short + 2_000 * MS);
+                    self.start_agent_later(agent, short_ns + 2_000 * MS);
                 }
             }
             Kind::AgentLeaves => {
                 if self.agents[agent].process.is_some() {
-                    self.monitor.observe(&Fact::Leaves { agent });
+                    self.monitor.observe(&Fact::AgentLeaves { agent });
                     self.agent_input(agent, Input::Leave);
                 }
             }
@@ -152,30 +152,30 @@ impl World {
             Kind::AgentDiskFull => {
                 self.agents[agent].disk_full = true;
                 self.agent_input(agent, agent_disk_space(true));
-                self.queue.push(self.now_ns + long, SimEvent::AgentDiskFreed { agent });
+                self.queue.push(self.now_ns + long_ns, SimEvent::AgentDiskFreed { agent });
             }
             Kind::MasterDiskFull => {
                 self.master_disk_full = true;
                 if let Some(leader) = self.leader {
                     self.master_input(leader, master_disk_space(true));
                 }
-                self.queue.push(self.now_ns + long, SimEvent::MasterDiskFreed);
+                self.queue.push(self.now_ns + long_ns, SimEvent::MasterDiskFreed);
             }
             Kind::AgentGrows => {
                 if self.agents[agent].process.is_some() {
                     self.kill_agent(agent);
                     self.agents[agent].grow();
-                    self.start_agent_later(agent, short);
+                    self.start_agent_later(agent, short_ns);
                 }
             }
-            Kind::LinkBreaks => self.break_all(Client::Agent(agent)),
+            Kind::LinkBreaks => self.break_connections(Client::Agent(agent)),
             Kind::LinkHalfBreaks => {
                 let client = match self.faults.rng.chance(70) {
                     true => Client::Agent(agent),
                     false => Client::Framework(framework),
                 };
                 let to = if self.faults.rng.chance(50) { End::Client } else { End::Master };
-                for conn in self.network.of_client(client) {
+                for conn in self.network.conns_of_client(client) {
                     self.network.cut(conn, to);
                     let detection_delay_ns = self.faults.detection_delay_ns();
                     self.queue
@@ -183,23 +183,23 @@ impl World {
                 }
             }
             Kind::AgentCutOff => {
-                self.agents[agent].cut_until = self.now_ns + long;
-                self.break_all(Client::Agent(agent));
+                self.agents[agent].unreachable_until = self.now_ns + long_ns;
+                self.break_connections(Client::Agent(agent));
             }
-            Kind::StreamBreaks => self.break_all(Client::Framework(framework)),
+            Kind::StreamBreaks => self.break_connections(Client::Framework(framework)),
             Kind::FrameworkCutOff => {
-                self.frameworks[framework].cut_until = self.now_ns + long;
-                self.break_all(Client::Framework(framework));
+                self.frameworks[framework].unreachable_until = self.now_ns + long_ns;
+                self.break_connections(Client::Framework(framework));
             }
-            Kind::FrameworkDies => self.crash_framework(framework, long),
+            Kind::FrameworkDies => self.crash_framework(framework, long_ns),
             Kind::MemoryLimitExceeded => {
-                let running = self.running(agent);
+                let running = self.running_containers(agent);
                 if let Some(container) = self.faults.rng.pick(&running).cloned() {
                     self.exceed_memory_limit(agent, &container);
                 }
             }
             Kind::InitKilled => {
-                let running = self.running(agent);
+                let running = self.running_containers(agent);
                 if let Some(container) = self.faults.rng.pick(&running).cloned() {
                     self.command_ends(agent, &container, CommandExit::Unknown);
                 }
@@ -238,8 +238,8 @@ impl World {
         }
     }
 
-    fn break_all(&mut self, client: Client) {
-        for conn in self.network.of_client(client) {
+    fn break_connections(&mut self, client: Client) {
+        for conn in self.network.conns_of_client(client) {
             self.break_silently(conn);
         }
     }
@@ -248,12 +248,12 @@ impl World {
     pub(crate) fn heal(&mut self) {
         self.note(format_args!("fault injection has ended"));
         self.settling = true;
-        self.declines_until = self.now_ns + DECLINES_NS;
+        self.declines_until = self.now_ns + DECLINE_PERIOD_NS;
         // In some runs, tear down a framework after the faults have ended. This checks that connected agents learn of
         // the teardown.
         if self.faults.rng.chance(30) {
             let framework = self.faults.rng.below(self.frameworks.len() as u64) as usize;
-            let at = self.now_ns + DECLINES_NS / 2;
+            let at = self.now_ns + DECLINE_PERIOD_NS / 2;
             self.queue.push(at, SimEvent::TearDown { framework });
             self.frameworks[framework].teardown_scheduled = true;
         }
@@ -264,7 +264,7 @@ impl World {
             self.queue.push(self.now_ns + MS, SimEvent::StartMaster);
         }
         for agent in &mut self.agents {
-            agent.cut_until = 0;
+            agent.unreachable_until = 0;
             agent.disk_fails = false;
         }
         for number in 0..self.agents.len() {
@@ -273,7 +273,7 @@ impl World {
             }
         }
         for number in 0..self.frameworks.len() {
-            self.frameworks[number].cut_until = 0;
+            self.frameworks[number].unreachable_until = 0;
             if self.frameworks[number].stream.is_none() {
                 self.act_later(number, MS, crate::framework::FrameworkAction::Subscribe);
             } else if self.frameworks[number].subscribed {

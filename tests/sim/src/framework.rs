@@ -94,10 +94,10 @@ pub(crate) struct Framework {
     /// Operations without a terminal status yet.
     pub(crate) pending_operations: BTreeSet<String>,
     /// The framework cannot reach the master before this time.
-    pub(crate) cut_until: u64,
+    pub(crate) unreachable_until: u64,
     /// True if the framework sends all calls on one connection, so that they arrive in order.
     ordered: bool,
-    last_call: u64,
+    last_call_arrival_ns: u64,
     latency_ns: u64,
     /// UUIDs of received status updates. A framework with `Profile::Lying` reuses them in invalid acknowledgements.
     received_uuids: Vec<bytes::Bytes>,
@@ -135,16 +135,16 @@ impl Framework {
             next_task: 0,
             next_operation: 0,
             pending_operations: BTreeSet::new(),
-            cut_until: 0,
+            unreachable_until: 0,
             ordered,
-            last_call: 0,
+            last_call_arrival_ns: 0,
             latency_ns,
             received_uuids: Vec::new(),
             round: 0,
         }
     }
 
-    pub(crate) fn honest(&self) -> bool {
+    pub(crate) fn follows_protocol(&self) -> bool {
         self.profile != Profile::Lying
     }
 
@@ -171,7 +171,7 @@ impl Framework {
     }
 
     /// Clears id and state, so that the next subscription creates a new framework.
-    fn start_over(&mut self) {
+    fn reset(&mut self) {
         self.id = None;
         self.tasks.clear();
         self.pending_operations.clear();
@@ -180,9 +180,9 @@ impl Framework {
 }
 
 impl World {
-    pub(crate) fn act_later(&mut self, number: usize, delay_ns: u64, act: FrameworkAction) {
+    pub(crate) fn act_later(&mut self, number: usize, delay_ns: u64, action: FrameworkAction) {
         let incarnation = self.frameworks[number].incarnation;
-        let sim_event = SimEvent::Framework { framework: number, incarnation, act };
+        let sim_event = SimEvent::Framework { framework: number, incarnation, action };
         self.queue.push(self.now_ns + delay_ns, sim_event);
     }
 
@@ -195,7 +195,7 @@ impl World {
     /// Crashes a framework and restarts it after `downtime_ns`. Its id and its tasks persist.
     pub(crate) fn crash_framework(&mut self, number: usize, downtime_ns: u64) {
         self.note(format_args!("framework {number} dies"));
-        for conn in self.network.of_client(Client::Framework(number)) {
+        for conn in self.network.conns_of_client(Client::Framework(number)) {
             self.close(conn, End::Client);
         }
         let framework = &mut self.frameworks[number];
@@ -210,7 +210,7 @@ impl World {
         if framework.stream.is_some() || framework.gone {
             return;
         }
-        let Some(master) = self.leader.filter(|_| framework.cut_until <= now_ns) else {
+        let Some(master) = self.leader.filter(|_| framework.unreachable_until <= now_ns) else {
             return self.act_later(number, 300 * MS, FrameworkAction::Subscribe);
         };
         let info = framework.info();
@@ -256,10 +256,10 @@ impl World {
             self.note(format_args!("framework {number} < {text}"));
         }
         let framework = &self.frameworks[number];
-        let (honest, id) = (framework.honest(), framework.id.as_ref());
+        let (follows_protocol, id) = (framework.follows_protocol(), framework.id.as_ref());
         self.monitor.observe(&Fact::FrameworkReceives {
             framework: number,
-            honest,
+            follows_protocol,
             id,
             event: &event,
         });
@@ -384,7 +384,7 @@ impl World {
         self.close(conn, End::Client);
         let framework = &mut self.frameworks[number];
         framework.unsubscribe();
-        framework.start_over();
+        framework.reset();
         // While faults are being injected, a removed framework usually subscribes again as a new framework. After the
         // faults have ended, it never does.
         framework.gone = self.settling || framework.rng.chance(30);

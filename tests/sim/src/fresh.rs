@@ -12,6 +12,6 @@ pub fn fresh_seeds(time: Duration) -> impl Iterator<Item = u64> {
     // up from 0.
     let first = 1_000_000 + (nanos / 1_000_000 % 1_000_000_000) as u64;
     println!("fresh seeds start at {first}");
-    let begin = Instant::now();
-    (first..first + SEEDS_MAX).take_while(move |_| begin.elapsed() < time)
+    let start = Instant::now();
+    (first..first + SEEDS_MAX).take_while(move |_| start.elapsed() < time)
 }

@@ -11,7 +11,7 @@ use mezzo_types::{ContainerId, Resources};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Behaviour {
     /// Run time. If unset, the command runs until it is killed.
-    pub runs_ms: Option<u64>,
+    pub run_time_ms: Option<u64>,
     pub exit_code: i32,
     /// True if the command exits on SIGTERM.
     pub exits_on_sigterm: bool,
@@ -19,23 +19,23 @@ pub struct Behaviour {
 
 impl Behaviour {
     pub fn to_command(self) -> v1::CommandInfo {
-        let runs = self.runs_ms.map_or("-".to_owned(), |ms| ms.to_string());
-        let value = format!("{runs} {} {}", self.exit_code, self.exits_on_sigterm);
+        let run_time = self.run_time_ms.map_or("-".to_owned(), |ms| ms.to_string());
+        let value = format!("{run_time} {} {}", self.exit_code, self.exits_on_sigterm);
         v1::CommandInfo { value: Some(value), ..v1::CommandInfo::default() }
     }
 
     /// Parses the behaviour from the task's command string. If the string cannot be parsed, the simulated command exits
     /// at once with code 0.
-    pub fn of(task: &v1::TaskInfo) -> Self {
+    pub fn from_task(task: &v1::TaskInfo) -> Self {
         let value = task.command.as_ref().map(|command| command.value()).unwrap_or_default();
         let mut words = value.split(' ');
         let mut word = || words.next().unwrap_or_default();
-        let runs_ms = match word() {
+        let run_time_ms = match word() {
             "-" => None,
             ms => Some(ms.parse().unwrap_or(0)),
         };
         let exit_code = word().parse().unwrap_or(0);
-        Behaviour { runs_ms, exit_code, exits_on_sigterm: word() != "false" }
+        Behaviour { run_time_ms, exit_code, exits_on_sigterm: word() != "false" }
     }
 }
 
@@ -57,14 +57,14 @@ pub(crate) struct Container {
     pub(crate) command: Command,
     pub(crate) pid: i32,
     /// SIGTERM arrived before the command had started.
-    pub(crate) early_term: bool,
-    pub(crate) limited: bool,
+    pub(crate) got_early_sigterm: bool,
+    pub(crate) exceeded_memory_limit: bool,
     /// True if the container's processes and cgroups are gone. The file with its exit status remains.
     pub(crate) destroyed: bool,
 }
 
 impl Container {
-    pub(crate) fn runs(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.command == Command::Running
     }
 }
@@ -96,10 +96,10 @@ impl Host {
     }
 
     /// Ends a command. Returns false if it was not running.
-    pub(crate) fn end(&mut self, id: &ContainerId, ending: CommandExit) -> bool {
+    pub(crate) fn end(&mut self, id: &ContainerId, exit: CommandExit) -> bool {
         match self.containers.get_mut(id) {
-            Some(container) if container.runs() => {
-                container.command = Command::Ended(ending);
+            Some(container) if container.is_running() => {
+                container.command = Command::Ended(exit);
                 true
             }
             _ => false,
@@ -117,8 +117,8 @@ impl Host {
             if container.command == Command::Requested {
                 container.command = Command::NeverStarted;
             }
-            let limitation = container.limited.then(limitation);
-            let found = match container.command {
+            let limitation = container.exceeded_memory_limit.then(limitation);
+            let state = match container.command {
                 Command::Requested | Command::NeverStarted => ObservedState::NotStarted,
                 Command::Running => ObservedState::Running {
                     pid: container.pid,
@@ -127,7 +127,7 @@ impl Host {
                 },
                 Command::Ended(exit) => ObservedState::Ended { exit, limitation },
             };
-            observed.insert(id.clone(), found);
+            observed.insert(id.clone(), state);
         }
         observed
     }
@@ -148,13 +148,14 @@ mod tests {
 
     #[test]
     fn behaviour_round_trips_through_command() {
-        for runs_ms in [None, Some(70)] {
-            let behaviour = Behaviour { runs_ms, exit_code: 3, exits_on_sigterm: false };
+        for run_time_ms in [None, Some(70)] {
+            let behaviour = Behaviour { run_time_ms, exit_code: 3, exits_on_sigterm: false };
             let task = v1::TaskInfo { command: Some(behaviour.to_command()), ..Default::default() };
-            assert_eq!(Behaviour::of(&task), behaviour);
+            assert_eq!(Behaviour::from_task(&task), behaviour);
         }
-        let nonsense = v1::TaskInfo::default();
-        let ends = Behaviour { runs_ms: Some(0), exit_code: 0, exits_on_sigterm: true };
-        assert_eq!(Behaviour::of(&nonsense), ends);
+        let no_command = v1::TaskInfo::default();
+        let exits_at_once =
+            Behaviour { run_time_ms: Some(0), exit_code: 0, exits_on_sigterm: true };
+        assert_eq!(Behaviour::from_task(&no_command), exits_at_once);
     }
 }

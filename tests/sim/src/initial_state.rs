@@ -58,11 +58,11 @@ fn agent(rng: &mut Rng, number: u64) -> Agent {
         host: Host::default(),
         rng: rng.fork(100 + number),
         info,
-        cut_until: 0,
+        unreachable_until: 0,
         disk_fails: false,
         disk_full: false,
         sync_max_ns: rng.skewed(MS, 500 * MS),
-        starting: true,
+        start_scheduled: true,
     }
 }
 

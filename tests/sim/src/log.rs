@@ -46,7 +46,7 @@ impl Log {
 
     /// Makes `master` the leader. A random prefix of the previous leader's pending entries survives the change. Returns
     /// the commands of those entries.
-    pub(crate) fn lead(&mut self, master: usize) -> Vec<Command> {
+    pub(crate) fn set_leader(&mut self, master: usize) -> Vec<Command> {
         let kept = self.rng.below(self.pending.len() as u64 + 1);
         let committed =
             (0..kept).flat_map(|_| self.pending.pop_front().unwrap_or_default()).collect();
@@ -87,12 +87,12 @@ mod tests {
     #[test]
     fn only_leader_appends_and_prefix_survives_failover() {
         let mut log = Log::new(Rng::new(3, 3));
-        assert_eq!(log.lead(0), []);
+        assert_eq!(log.set_leader(0), []);
         let entry = |n: u32| vec![Command::default(); n as usize];
         // Entries become durable in order, possibly at the same time.
         assert!(log.append(0, 0, entry(1)) <= log.append(0, 0, entry(2)));
         assert_eq!(log.pop_durable(0).map(|entry| entry.len()), Some(1));
-        assert!([0, 2].contains(&log.lead(1).len()));
+        assert!([0, 2].contains(&log.set_leader(1).len()));
         assert_eq!((log.append(0, 0, entry(1)), log.pop_durable(0)), (None, None));
         assert_eq!(log.term, 2);
     }

@@ -12,14 +12,14 @@ const USAGE: &str = "usage: mezzo-sim [--tier 1|2] [--seed N] [--count N] [--ste
 /// The command-line arguments.
 struct Arguments {
     tier: Tier,
-    first: u64,
+    first_seed: u64,
     count: u64,
     steps: u64,
     trace: bool,
 }
 
 fn main() -> ExitCode {
-    match arguments(std::env::args().skip(1)) {
+    match parse_arguments(std::env::args().skip(1)) {
         Ok(arguments) if arguments.trace => print_trace(&arguments),
         Ok(arguments) => sweep(&arguments),
         Err(message) => {
@@ -29,9 +29,9 @@ fn main() -> ExitCode {
     }
 }
 
-fn arguments(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
+fn parse_arguments(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
     let mut arguments =
-        Arguments { tier: Tier::Cores, first: 0, count: 1, steps: STEPS, trace: false };
+        Arguments { tier: Tier::Cores, first_seed: 0, count: 1, steps: STEPS, trace: false };
     while let Some(word) = words.next() {
         let mut number = || {
             let value = words.next().ok_or_else(|| format!("{word} needs a number"))?;
@@ -45,7 +45,7 @@ fn arguments(mut words: impl Iterator<Item = String>) -> Result<Arguments, Strin
                     other => return Err(format!("unknown tier {other}; must be 1 or 2")),
                 }
             }
-            "--seed" => arguments.first = number()?,
+            "--seed" => arguments.first_seed = number()?,
             "--count" => arguments.count = number()?,
             "--steps" => arguments.steps = number()?,
             "--trace" => arguments.trace = true,
@@ -57,12 +57,12 @@ fn arguments(mut words: impl Iterator<Item = String>) -> Result<Arguments, Strin
 
 /// Runs one seed and prints its full trace.
 fn print_trace(arguments: &Arguments) -> ExitCode {
-    let outcome = arguments.tier.run(arguments.first, arguments.steps, true);
-    print!("{}", outcome.trace.all().unwrap_or_default());
-    conclude(&outcome)
+    let outcome = arguments.tier.run(arguments.first_seed, arguments.steps, true);
+    print!("{}", outcome.trace.full_text().unwrap_or_default());
+    print_outcome(&outcome)
 }
 
-fn conclude(outcome: &Outcome) -> ExitCode {
+fn print_outcome(outcome: &Outcome) -> ExitCode {
     match outcome.report() {
         Some(report) => {
             eprint!("{report}");
@@ -75,7 +75,7 @@ fn conclude(outcome: &Outcome) -> ExitCode {
                 outcome.trace.lines(),
                 outcome.trace.hash(),
                 outcome.work,
-                outcome.tier.work(),
+                outcome.tier.work_unit(),
                 outcome.virtual_ms / 1000
             );
             ExitCode::SUCCESS
@@ -86,15 +86,15 @@ fn conclude(outcome: &Outcome) -> ExitCode {
 /// Runs many seeds on all CPUs and stops at the first failure.
 fn sweep(arguments: &Arguments) -> ExitCode {
     if arguments.count == 1 {
-        return conclude(&arguments.tier.run(arguments.first, arguments.steps, false));
+        return print_outcome(&arguments.tier.run(arguments.first_seed, arguments.steps, false));
     }
-    let begin = Instant::now();
-    let next = AtomicU64::new(arguments.first);
-    let end = arguments.first.saturating_add(arguments.count);
+    let start = Instant::now();
+    let next = AtomicU64::new(arguments.first_seed);
+    let end = arguments.first_seed.saturating_add(arguments.count);
     let (work, lines) = (AtomicU64::new(0), AtomicU64::new(0));
     let workers = std::thread::available_parallelism().map_or(1, usize::from);
     let failed: Vec<Outcome> = std::thread::scope(|scope| {
-        let sweeper = || {
+        let worker = || {
             loop {
                 let seed = next.fetch_add(1, Ordering::Relaxed);
                 if seed >= end {
@@ -109,19 +109,19 @@ fn sweep(arguments: &Arguments) -> ExitCode {
                 }
             }
         };
-        let handles = Vec::from_iter((0..workers).map(|_| scope.spawn(sweeper)));
+        let handles = Vec::from_iter((0..workers).map(|_| scope.spawn(worker)));
         handles.into_iter().filter_map(|handle| handle.join().ok().flatten()).collect()
     });
     if let Some(outcome) = failed.iter().min_by_key(|outcome| outcome.seed) {
-        return conclude(outcome);
+        return print_outcome(outcome);
     }
-    let seconds = begin.elapsed().as_secs_f64();
+    let seconds = start.elapsed().as_secs_f64();
     println!(
         "{} seeds passed in {seconds:.1} s ({:.1} seeds/s); {} {}, {} lines",
         arguments.count,
         arguments.count as f64 / seconds,
         work.into_inner(),
-        arguments.tier.work(),
+        arguments.tier.work_unit(),
         lines.into_inner()
     );
     ExitCode::SUCCESS

@@ -26,7 +26,7 @@ pub(crate) enum Outgoing {
     CloseStream,
     Agent(Box<MasterToAgent>),
     CloseLink,
-    Answer,
+    Reply,
 }
 
 /// One master process, from its start until it dies. A restart creates a new `MasterProcess`.
@@ -36,11 +36,11 @@ pub(crate) struct MasterProcess {
     pub(crate) number: usize,
     outbox: Outbox<Outgoing>,
     /// Number of messages in the outbox.
-    waiting: usize,
+    outbox_len: usize,
     in_flight: VecDeque<Position>,
     persisted: Position,
     started_ns: u64,
-    wake: Option<u64>,
+    wake_at_ns: Option<u64>,
     /// Ids of the framework and operator calls that the master has not answered yet.
     requests: BTreeSet<RequestId>,
     next_request: u64,
@@ -73,7 +73,7 @@ impl World {
     pub(crate) fn start_master(&mut self) {
         let number = self.masters_started;
         self.masters_started += 1;
-        let surviving = self.log.lead(number);
+        let surviving = self.log.set_leader(number);
         for command in surviving {
             self.commit(&command);
         }
@@ -89,11 +89,11 @@ impl World {
             term,
             number,
             outbox: Outbox::default(),
-            waiting: 0,
+            outbox_len: 0,
             in_flight: VecDeque::new(),
             persisted: Position(0),
             started_ns: self.now_ns,
-            wake: None,
+            wake_at_ns: None,
             requests: BTreeSet::new(),
             next_request: 0,
         };
@@ -113,7 +113,7 @@ impl World {
         if self.leader == Some(number) {
             self.leader = None;
         }
-        for conn in self.network.of_master(number) {
+        for conn in self.network.conns_of_master(number) {
             self.close(conn, End::Master);
         }
     }
@@ -146,8 +146,8 @@ impl World {
 
     pub(crate) fn wake_master(&mut self, number: usize) {
         let Some(mut process) = self.masters.remove(&number) else { return };
-        if process.wake.is_some_and(|wake| wake <= self.now_ns) {
-            process.wake = None;
+        if process.wake_at_ns.is_some_and(|wake| wake <= self.now_ns) {
+            process.wake_at_ns = None;
             let now = process.now(self.now_ns);
             process.core.handle_timeout(now);
         }
@@ -164,7 +164,7 @@ impl World {
         let Some(mut process) = self.masters.remove(&number) else { return };
         if let Some(position) = process.in_flight.pop_front() {
             for (to, outgoing) in process.outbox.committed(position) {
-                process.waiting -= 1;
+                process.outbox_len -= 1;
                 self.deliver(&mut process, to, outgoing);
             }
         }
@@ -197,7 +197,7 @@ impl World {
                 }
                 Effect::Reply { request, after, .. } => {
                     let to = Destination::Request(request);
-                    self.send(&mut process, to, after, Outgoing::Answer);
+                    self.send(&mut process, to, after, Outgoing::Reply);
                 }
                 Effect::View(change) => {
                     let master = process.number;
@@ -220,14 +220,14 @@ impl World {
                 None => process.in_flight.push_back(process.persisted),
             }
         }
-        self.monitor.observe(&Fact::Waiting { count: process.waiting });
+        self.monitor.observe(&Fact::OutboxSize { count: process.outbox_len });
         if let Err(violation) = process.core.check_invariants() {
             self.monitor.fail(violation.name, violation.detail);
         }
         if let Some(due) = process.core.poll_timeout() {
             let at = self.now_ns.max(process.started_ns.saturating_add(due));
-            if process.wake.is_none_or(|wake| at < wake) {
-                process.wake = Some(at);
+            if process.wake_at_ns.is_none_or(|wake| at < wake) {
+                process.wake_at_ns = Some(at);
                 self.queue.push(at, SimEvent::WakeMaster { master: process.number });
             }
         }
@@ -243,7 +243,7 @@ impl World {
     ) {
         match process.outbox.push(to, after, outgoing) {
             Some(outgoing) => self.deliver(process, to, outgoing),
-            None => process.waiting += 1,
+            None => process.outbox_len += 1,
         }
     }
 

@@ -52,7 +52,7 @@ pub(crate) struct Conn {
 #[derive(Debug)]
 pub(crate) struct Network {
     conns: BTreeMap<ConnId, Conn>,
-    next: ConnId,
+    next_id: ConnId,
     rng: Rng,
     /// Upper bound for the latency that is randomly chosen for each new connection.
     latency_max_ns: u64,
@@ -68,12 +68,12 @@ fn index(end: End) -> usize {
 impl Network {
     pub(crate) fn new(mut rng: Rng) -> Self {
         let latency_max_ns = rng.skewed(100_000, 200_000_000);
-        Network { conns: BTreeMap::new(), next: 1, rng, latency_max_ns }
+        Network { conns: BTreeMap::new(), next_id: 1, rng, latency_max_ns }
     }
 
     pub(crate) fn open(&mut self, client: Client, master: usize) -> ConnId {
-        let id = self.next;
-        self.next += 1;
+        let id = self.next_id;
+        self.next_id += 1;
         let latency_ns = self.rng.skewed(50_000, self.latency_max_ns);
         let conn = Conn {
             client,
@@ -104,7 +104,7 @@ impl Network {
     }
 
     /// Returns true if a message to `to` can be delivered.
-    pub(crate) fn arrives(&self, id: ConnId, to: End) -> bool {
+    pub(crate) fn can_deliver(&self, id: ConnId, to: End) -> bool {
         let conn = self.conns.get(&id);
         conn.is_some_and(|conn| conn.open[index(to)] && !conn.cut[index(to)])
     }
@@ -132,11 +132,11 @@ impl Network {
         }
     }
 
-    pub(crate) fn of_master(&self, master: usize) -> Vec<ConnId> {
+    pub(crate) fn conns_of_master(&self, master: usize) -> Vec<ConnId> {
         self.matching(|conn| conn.master == master)
     }
 
-    pub(crate) fn of_client(&self, client: Client) -> Vec<ConnId> {
+    pub(crate) fn conns_of_client(&self, client: Client) -> Vec<ConnId> {
         self.matching(|conn| conn.client == client)
     }
 
@@ -156,7 +156,7 @@ mod tests {
         let arrivals = Vec::from_iter((0..50).map(|now| network.send(now, id, End::Master)));
         assert!(arrivals.is_sorted() && arrivals.iter().all(Option::is_some));
         network.cut(id, End::Master);
-        assert!(!network.arrives(id, End::Master) && network.arrives(id, End::Client));
+        assert!(!network.can_deliver(id, End::Master) && network.can_deliver(id, End::Client));
         assert_eq!(
             network.close(60, id, End::Client),
             None,

@@ -5,28 +5,28 @@ use std::collections::BTreeMap;
 /// Events ordered by virtual time. Events with the same time keep their insertion order.
 #[derive(Debug)]
 pub(crate) struct Queue<E> {
-    due: BTreeMap<(u64, u64), E>,
-    next: u64,
+    events: BTreeMap<(u64, u64), E>,
+    next_sequence: u64,
 }
 
 impl<E> Default for Queue<E> {
     fn default() -> Self {
-        Queue { due: BTreeMap::new(), next: 0 }
+        Queue { events: BTreeMap::new(), next_sequence: 0 }
     }
 }
 
 impl<E> Queue<E> {
     /// Schedules `event` at the virtual time `at`, in nanoseconds.
     pub(crate) fn push(&mut self, at: u64, event: E) {
-        self.due.insert((at, self.next), event);
-        self.next += 1;
+        self.events.insert((at, self.next_sequence), event);
+        self.next_sequence += 1;
     }
 
     pub(crate) fn pop(&mut self) -> Option<(u64, E)> {
-        self.due.pop_first().map(|((at, _), event)| (at, event))
+        self.events.pop_first().map(|((at, _), event)| (at, event))
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.due.len()
+        self.events.len()
     }
 }

@@ -55,10 +55,10 @@ impl Rng {
     /// Returns an index with a probability proportional to its weight, or `None` if all weights are zero.
     pub fn weighted(&mut self, weights: &[u64]) -> Option<usize> {
         let sum = weights.iter().sum::<u64>();
-        let mut left = (sum > 0).then(|| self.below(sum))?;
-        weights.iter().position(|weight| match left.checked_sub(*weight) {
+        let mut remaining = (sum > 0).then(|| self.below(sum))?;
+        weights.iter().position(|weight| match remaining.checked_sub(*weight) {
             Some(rest) => {
-                left = rest;
+                remaining = rest;
                 false
             }
             None => true,

@@ -13,7 +13,7 @@ pub const STEPS: u64 = 300;
 
 /// Virtual time within which the cluster must converge after the last fault. It exceeds the sum of the longest
 /// timeouts: ten minutes between retries of a status update, and ten minutes for framework failover.
-const SETTLES_WITHIN_NS: u64 = 3_600_000 * MS;
+const CONVERGENCE_TIMEOUT_NS: u64 = 3_600_000 * MS;
 
 /// Interval between convergence checks.
 const CHECK_INTERVAL_NS: u64 = 2_000 * MS;
@@ -36,7 +36,7 @@ impl Tier {
     }
 
     /// Returns the unit of [`Outcome::work`].
-    pub fn work(self) -> &'static str {
+    pub fn work_unit(self) -> &'static str {
         match self {
             Tier::Cores => "launches",
             Tier::Masters => "reads and writes",
@@ -60,7 +60,7 @@ pub struct Outcome {
 
 impl Outcome {
     /// The command that repeats the run.
-    pub fn replay(&self) -> String {
+    pub fn replay_command(&self) -> String {
         let tier = if self.tier == Tier::Masters { "--tier 2 " } else { "" };
         format!("cargo xtask sim {tier}--seed {} --steps {}", self.seed, self.steps)
     }
@@ -78,7 +78,7 @@ impl Outcome {
             self.seed,
             failure.name,
             failure.detail,
-            self.replay()
+            self.replay_command()
         ));
         Some(text)
     }
@@ -116,7 +116,7 @@ pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
 }
 
 fn settle(world: &mut World) {
-    let deadline = world.now_ns + SETTLES_WITHIN_NS;
+    let deadline = world.now_ns + CONVERGENCE_TIMEOUT_NS;
     let mut next_check_ns = world.declines_until + CHECK_INTERVAL_NS;
     while world.step() {
         if world.now_ns < next_check_ns {

@@ -117,14 +117,14 @@ impl Store {
         &self.flushed
     }
 
-    pub(crate) fn pending(&self) -> u64 {
+    pub(crate) fn pending_count(&self) -> u64 {
         self.pending.len() as u64
     }
 
     /// Simulates power loss. The oldest `kept` unflushed batches survive.
     pub(crate) fn lose_power(&mut self, kept: u64) {
-        self.flush(self.count - self.pending() + kept);
-        self.count -= self.pending();
+        self.flush(self.count - self.pending_count() + kept);
+        self.count -= self.pending_count();
         self.pending.clear();
         self.written = self.flushed.clone();
     }
@@ -163,7 +163,7 @@ mod tests {
         assert_eq!(store.written.last_launch.sequence, 5);
         store.lose_power(1);
         assert_eq!(store.written.last_launch.sequence, 3);
-        assert_eq!((store.pending(), store.written_count()), (0, 3));
+        assert_eq!((store.pending_count(), store.written_count()), (0, 3));
         assert_eq!(store.write(batch(9)), 4);
         assert_eq!(store.load().last_launch.sequence, 9);
     }

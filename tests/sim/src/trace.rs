@@ -15,7 +15,7 @@ pub struct Trace {
     hash: u64,
     lines: u64,
     tail: VecDeque<String>,
-    all: Option<String>,
+    full_text: Option<String>,
 }
 
 /// The offset basis of the 64-bit FNV-1a hash.
@@ -24,12 +24,12 @@ const FNV_PRIME: u64 = 0x0100_0000_01b3;
 
 impl Trace {
     pub(crate) fn new(keep_all: bool) -> Self {
-        let all = keep_all.then(String::new);
-        Trace { hash: FNV_OFFSET, lines: 0, tail: VecDeque::with_capacity(TAIL), all }
+        let full_text = keep_all.then(String::new);
+        Trace { hash: FNV_OFFSET, lines: 0, tail: VecDeque::with_capacity(TAIL), full_text }
     }
 
     /// Adds a line: virtual time in seconds, then `message`.
-    pub(crate) fn line(&mut self, now_ns: u64, message: Arguments<'_>) {
+    pub(crate) fn push_line(&mut self, now_ns: u64, message: Arguments<'_>) {
         let mut line =
             if self.tail.len() == TAIL { self.tail.pop_front() } else { None }.unwrap_or_default();
         line.clear();
@@ -40,9 +40,9 @@ impl Trace {
             self.hash = (self.hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
         }
         self.lines += 1;
-        if let Some(all) = &mut self.all {
-            all.push_str(&line);
-            all.push('\n');
+        if let Some(full_text) = &mut self.full_text {
+            full_text.push_str(&line);
+            full_text.push('\n');
         }
         self.tail.push_back(line);
     }
@@ -63,7 +63,7 @@ impl Trace {
     }
 
     /// Returns the full trace, or `None` if the run did not keep it.
-    pub fn all(&self) -> Option<&str> {
-        self.all.as_deref()
+    pub fn full_text(&self) -> Option<&str> {
+        self.full_text.as_deref()
     }
 }

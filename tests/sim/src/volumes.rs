@@ -28,8 +28,8 @@ impl World {
             }
         }
         let (starts, delay) = (agent.starts, agent.rng.skewed(MS / 10, 50 * MS));
-        let made = SimEvent::VolumesMade { agent: number, starts, operation, outcome };
-        self.queue.push(self.now_ns + delay, made);
+        let event = SimEvent::VolumesMade { agent: number, starts, operation, outcome };
+        self.queue.push(self.now_ns + delay, event);
     }
 
     pub(crate) fn volumes_made(
@@ -61,12 +61,12 @@ impl World {
             if !is_made_by_operation(volume) {
                 continue;
             }
-            let found = self.agents[number].host.volumes.get_mut(&volume_key(volume));
-            let found = found.map(|writes| {
+            let writes = self.agents[number].host.volumes.get_mut(&volume_key(volume));
+            let write_count = writes.map(|writes| {
                 *writes += 1;
                 *writes
             });
-            self.monitor.observe(&Fact::WritesVolume { agent: number, volume, found });
+            self.monitor.observe(&Fact::WritesVolume { agent: number, volume, write_count });
         }
     }
 }

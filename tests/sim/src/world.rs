@@ -128,7 +128,7 @@ pub(crate) enum SimEvent {
     Framework {
         framework: usize,
         incarnation: u64,
-        act: FrameworkAction,
+        action: FrameworkAction,
     },
     TearDown {
         framework: usize,
@@ -198,22 +198,22 @@ impl World {
         }
         for framework in 0..world.frameworks.len() {
             let at = rng.skewed(MS, 3_000 * MS);
-            let act = FrameworkAction::Subscribe;
-            world.queue.push(at, SimEvent::Framework { framework, incarnation: 0, act });
+            let action = FrameworkAction::Subscribe;
+            world.queue.push(at, SimEvent::Framework { framework, incarnation: 0, action });
         }
         world.queue.push(rng.skewed(MS, 1_000 * MS), SimEvent::Fault);
         world
     }
 
     pub(crate) fn note(&mut self, message: Arguments<'_>) {
-        self.trace.line(self.now_ns, message);
+        self.trace.push_line(self.now_ns, message);
     }
 
     /// Handles the next event. Returns false if the queue is empty or an invariant has failed.
     pub(crate) fn step(&mut self) -> bool {
         let Some((at, sim_event)) = self.queue.pop() else { return false };
         self.now_ns = at;
-        self.monitor.observe(&Fact::Step { now_ns: at, waiting: self.queue.len() });
+        self.monitor.observe(&Fact::Step { now_ns: at, queued_events: self.queue.len() });
         self.handle(sim_event);
         self.monitor.failure().is_none()
     }
@@ -306,20 +306,20 @@ impl World {
             SimEvent::VolumesMade { agent, starts, operation, outcome } => {
                 self.volumes_made(agent, starts, operation, outcome);
             }
-            SimEvent::Framework { framework, incarnation, act } => {
+            SimEvent::Framework { framework, incarnation, action } => {
                 if self.frameworks[framework].incarnation == incarnation {
-                    self.framework_acts(framework, act);
+                    self.run_framework_action(framework, action);
                 }
             }
             SimEvent::TearDown { framework } => self.tear_down(framework),
             SimEvent::AgentDiskFreed { agent } => self.free_agent_disk(agent),
             SimEvent::MasterDiskFreed => self.free_master_disk(),
-            SimEvent::Fault => self.fault(),
+            SimEvent::Fault => self.inject_fault(),
         }
     }
 
     fn reaches(&self, conn: ConnId, end: End) -> bool {
-        self.network.arrives(conn, end)
+        self.network.can_deliver(conn, end)
     }
 
     fn master_receives(&mut self, conn: ConnId, message: Box<AgentToMaster>) {
@@ -360,8 +360,8 @@ impl World {
         if !self.network.is_open(conn, end) {
             return;
         }
-        let Some(found) = self.network.get(conn) else { return };
-        let (client, master) = (found.client, found.master);
+        let Some(connection) = self.network.get(conn) else { return };
+        let (client, master) = (connection.client, connection.master);
         self.note(format_args!(
             "{end:?} notices that connection {conn} between {client:?} and master {master} is closed"
         ));

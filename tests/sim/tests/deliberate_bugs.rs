@@ -11,14 +11,14 @@ const SEEDS: u64 = 200;
 fn check(tier: Tier, bug: Bug) {
     switch(Some(bug));
     let mut runs = (0..SEEDS).map(|seed| tier.run(seed, STEPS, false));
-    let found = runs.find(|run| run.failure.is_some());
+    let failed_run = runs.find(|run| run.failure.is_some());
     switch(None);
-    let found = found.unwrap_or_else(|| {
+    let failed_run = failed_run.unwrap_or_else(|| {
         panic!("the simulation did not find the bug {bug:?} within {SEEDS} seeds")
     });
-    let failure = found.failure.as_ref().expect("the run should have failed");
-    println!("{bug:?}: seed {}, `{}`: {}", found.seed, failure.name, failure.detail);
-    let without_bug = tier.run(found.seed, STEPS, false);
+    let failure = failed_run.failure.as_ref().expect("the run should have failed");
+    println!("{bug:?}: seed {}, `{}`: {}", failed_run.seed, failure.name, failure.detail);
+    let without_bug = tier.run(failed_run.seed, STEPS, false);
     assert_eq!(without_bug.failure, None, "{}", without_bug.report().unwrap_or_default());
 }
 
@@ -38,15 +38,15 @@ found! {
     allocator_ignores_reservations: AllocatorIgnoresReservations,
     master_launches_early: MasterLaunchesEarly,
     master_acknowledges_early: MasterAcknowledgesEarly,
-    master_acknowledges_unread: MasterAcknowledgesUnread,
-    master_misses_no_launch: MasterMissesNoLaunch,
+    master_acknowledges_unread: MasterAcknowledgesOnForward,
+    master_misses_no_launch: MasterIgnoresLostLaunch,
     master_admits_later_terms: MasterAdmitsLaterTerms,
     master_forgets_kills: MasterForgetsKills,
     master_leaves_orphans: MasterLeavesOrphans,
     master_subscribes_early: MasterSubscribesEarly,
     agent_forgets_updates: AgentForgetsUpdates,
-    agent_destroys_orphans: AgentDestroysOrphans,
-    agent_launches_unwritten: AgentLaunchesUnwritten,
+    agent_destroys_orphans: AgentOrphansRunningContainers,
+    agent_launches_unwritten: AgentLaunchesBeforeCheckpoint,
     agent_removes_early: AgentRemovesEarly,
     agent_ignores_reboots: AgentIgnoresReboots,
     updates_out_of_order: UpdatesOutOfOrder,
@@ -58,7 +58,7 @@ found! {
     log_forgets_votes: LogForgetsVotes,
     log_confirms_unsynced: LogConfirmsUnsynced,
     log_votes_twice: LogVotesTwice,
-    log_installs_in_two: LogInstallsInTwo,
+    log_installs_in_two: LogInstallsInTwoWrites,
     log_forgets_members: LogForgetsMembers,
-    log_reads_alone: LogReadsAlone,
+    log_reads_alone: LogReadsWithoutQuorum,
 }

@@ -58,7 +58,7 @@ fn simulated_disks_and_rocksdb_give_same_trace() {
 #[test]
 fn runs_cover_expected_faults_and_outcomes() {
     let runs = Vec::from_iter((0..40).map(|seed| run(seed, STEPS, true, Disks::Faulty)));
-    let traces = runs.iter().filter_map(|run| run.trace.all()).collect::<String>();
+    let traces = runs.iter().filter_map(|run| run.trace.full_text()).collect::<String>();
     let expected = [
         "loses its power, 0 unsynced",
         "crashes during an operation",
@@ -70,7 +70,7 @@ fn runs_cover_expected_faults_and_outcomes() {
         "fault: AllLosePower",
         "fault: DiskFull",
     ];
-    for word in expected {
-        assert!(traces.contains(word), "no trace contains `{word}`");
+    for fragment in expected {
+        assert!(traces.contains(fragment), "no trace contains `{fragment}`");
     }
 }

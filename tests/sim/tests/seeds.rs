@@ -41,7 +41,7 @@ fn runs_cover_expected_faults_and_outcomes() {
     let runs = Vec::from_iter((0..60).map(|seed| run(seed, STEPS, true)));
     let launches = runs.iter().map(|run| run.work).sum::<u64>();
     assert!(launches > 200, "only {launches} launches in {} runs", runs.len());
-    let traces = runs.iter().filter_map(|run| run.trace.all()).collect::<String>();
+    let traces = runs.iter().filter_map(|run| run.trace.full_text()).collect::<String>();
     let expected = [
         "FINISHED",
         "KILLED",
@@ -62,7 +62,7 @@ fn runs_cover_expected_faults_and_outcomes() {
         "fault: AgentDiskFull",
         "fault: MasterDiskFull",
     ];
-    for word in expected {
-        assert!(traces.contains(word), "no trace contains `{word}`");
+    for fragment in expected {
+        assert!(traces.contains(fragment), "no trace contains `{fragment}`");
     }
 }

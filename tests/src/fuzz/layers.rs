@@ -29,18 +29,25 @@ pub(super) fn archive(data: &[u8]) {
     }
     let secret = outside.join("secret");
     fs::write(&secret, "secret").expect("the file should be written");
-    let host = || [root.path(), &outside, &secret].map(state);
-    let before = host();
+    let host_state = || [root.path(), &outside, &secret].map(state);
+    let before = host_state();
     let _ = unpack(&archive[..], &lower, &[], LIMITS);
     let lower_before = state(&lower);
     let _ = unpack(&archive[..], &upper, std::slice::from_ref(&lower), LIMITS);
-    assert_eq!((host(), state(&lower)), (before, lower_before));
+    assert_eq!((host_state(), state(&lower)), (before, lower_before));
 }
 
 /// Returns the attributes of a file that show whether it was changed or linked.
 fn state(path: &Path) -> (i64, i64, u64, u64, u32, u32) {
-    let file = fs::symlink_metadata(path).expect("the file should still exist");
-    (file.ctime(), file.ctime_nsec(), file.nlink(), file.size(), file.uid(), file.mode())
+    let metadata = fs::symlink_metadata(path).expect("the file should still exist");
+    (
+        metadata.ctime(),
+        metadata.ctime_nsec(),
+        metadata.nlink(),
+        metadata.size(),
+        metadata.uid(),
+        metadata.mode(),
+    )
 }
 
 /// Corrects the header checksums, so that the unpacker does not reject every mutated header.

@@ -46,22 +46,24 @@ pub(super) fn inputs(data: &[u8]) {
     let mut master = self::master(&registry);
     let mut now = NOW;
     // Start with one registered agent and one subscribed framework.
-    let registered =
+    let registration =
         AgentToMaster::decode(seeds::register().as_slice()).expect("the seed input should decode");
     let (link, stream) = (LinkId(1), StreamId(2));
-    master
-        .handle(now, Input::AgentMessage { link, principal: None, message: Box::new(registered) });
+    master.handle(
+        now,
+        Input::AgentMessage { link, principal: None, message: Box::new(registration) },
+    );
     let subscribe =
         Call::decode(seeds::subscribe().as_slice()).expect("the seed input should decode");
     let call = Box::new(subscribe);
     master.handle(now, Input::Subscribe { stream, call, principal: None });
     let mut framework = None;
-    let mut honest = true;
+    let mut checks_invariants = true;
     settle(&mut master, &mut registry);
-    let mut next = 10;
+    let mut next_id = 10;
     for (kind, piece) in pieces(data).take(PIECES_MAX) {
         framework = framework.or_else(|| registry.frameworks.keys().next().cloned());
-        next += 1;
+        next_id += 1;
         match kind % 4 {
             0 => {
                 now = now.advanced(Duration::from_millis(u64::from(kind) * 100));
@@ -71,7 +73,7 @@ pub(super) fn inputs(data: &[u8]) {
                 let Ok(message) = decode_checked::<AgentToMaster>(piece) else { continue };
                 // Stop checking the invariants once a fuzzed registration is sent, because it can legitimately break
                 // them. The master trusts a registration, even if its tasks use more resources than the agent has.
-                honest &= !matches!(&message.message, Some(ToMaster::Register(_)));
+                checks_invariants &= !matches!(&message.message, Some(ToMaster::Register(_)));
                 let link = LinkId(1 + u64::from(kind / 4 % 2) * 100);
                 master.handle(
                     now,
@@ -83,7 +85,7 @@ pub(super) fn inputs(data: &[u8]) {
                 if call.r#type == Some(call::Type::Subscribe as i32) {
                     let valid = mezzo_master_core::validation::scheduler_call(&call).is_ok();
                     if valid {
-                        let (stream, call) = (StreamId(next), Box::new(call));
+                        let (stream, call) = (StreamId(next_id), Box::new(call));
                         master.handle(now, Input::Subscribe { stream, call, principal: None });
                     }
                 } else {
@@ -95,13 +97,13 @@ pub(super) fn inputs(data: &[u8]) {
                     }
                     let bytes = bytes::Bytes::copy_from_slice(piece);
                     let task_infos = raw::task_infos(&bytes).unwrap_or_default();
-                    let (request, call) = (RequestId(next), Box::new(call));
+                    let (request, call) = (RequestId(next_id), Box::new(call));
                     let stream = Some(stream);
                     master.handle(now, Input::Call { request, stream, call, task_infos });
                 }
             }
         }
-        match honest {
+        match checks_invariants {
             true => settle(&mut master, &mut registry),
             false => drain(&mut master, &mut registry),
         }

@@ -66,11 +66,11 @@ struct World {
     term: u64,
     now: Now,
     registry: Registry,
-    next: u64,
+    last_id: u64,
     frameworks: Vec<Framework>,
     agents: Vec<Agent>,
     /// Requests without an answer yet.
-    waiting: BTreeSet<RequestId>,
+    pending_requests: BTreeSet<RequestId>,
     /// Framework subscriptions on which the master has not sent an event yet.
     unanswered_streams: BTreeSet<StreamId>,
     dictionary: Dictionary,
@@ -136,10 +136,10 @@ impl World {
             term: 1,
             now: START,
             registry,
-            next: 1000,
+            last_id: 1000,
             frameworks: Vec::new(),
             agents: Vec::new(),
-            waiting: BTreeSet::new(),
+            pending_requests: BTreeSet::new(),
             unanswered_streams: BTreeSet::new(),
             dictionary,
             past_statistics: Vec::new(),
@@ -149,11 +149,11 @@ impl World {
     }
 
     fn next_id(&mut self) -> u64 {
-        self.next += 1;
-        self.next
+        self.last_id += 1;
+        self.last_id
     }
 
-    fn input(&mut self, input: Input) {
+    fn handle_input(&mut self, input: Input) {
         self.master.handle(self.now, input);
         self.settle();
     }
@@ -177,7 +177,7 @@ impl World {
             Effect::Persist(command) => self.registry.apply(&command),
             Effect::Reply { request, .. } => {
                 assert!(
-                    self.waiting.remove(&request),
+                    self.pending_requests.remove(&request),
                     "{request:?} was answered twice, or was never sent"
                 );
             }
@@ -263,14 +263,14 @@ impl World {
                 framework.stream = None;
                 framework.offers.clear();
             }
-            self.input(Input::StreamClosed { stream: *stream });
+            self.handle_input(Input::StreamClosed { stream: *stream });
         } else {
             let links: Vec<LinkId> = self.agents.iter().filter_map(|agent| agent.link).collect();
             let Some(link) = links.get(usize::from(choice) % links.len().max(1)) else { return };
             for agent in self.agents.iter_mut().filter(|agent| agent.link == Some(*link)) {
                 agent.link = None;
             }
-            self.input(Input::LinkClosed { link: *link });
+            self.handle_input(Input::LinkClosed { link: *link });
         }
     }
 
@@ -279,7 +279,7 @@ impl World {
         let framework = self.frameworks.get(tape.below(self.frameworks.len()));
         let framework = framework.and_then(|f| f.id.as_ref()).map(Into::into);
         let input = match tape.below(12) {
-            8.. => return self.operate(request, tape),
+            8.. => return self.send_operator_operation(request, tape),
             0 => Input::Teardown {
                 request,
                 principal: None,
@@ -296,25 +296,30 @@ impl World {
                 Input::KillTask { request, principal: None, framework, task, policy: None }
             }
         };
-        self.waiting.insert(request);
-        self.input(input);
+        self.pending_requests.insert(request);
+        self.handle_input(input);
     }
 
     /// Sends an operator request to reserve or unreserve resources, or to create or destroy a volume.
-    fn operate(&mut self, request: RequestId, tape: &mut Tape<'_>) {
+    fn send_operator_operation(&mut self, request: RequestId, tape: &mut Tape<'_>) {
         let bytes = message(".mezzo.v1.Offer.Operation", &self.dictionary, tape);
         let Ok(operation) = decode_checked::<v1::offer::Operation>(&bytes) else { return };
         let agent = self.agents.get(tape.below(self.agents.len()));
         let agent = agent.and_then(|agent| agent.id.clone()).unwrap_or_default().into();
-        self.waiting.insert(request);
+        self.pending_requests.insert(request);
         let principal = None;
-        self.input(Input::Operate { request, agent, operation: Box::new(operation), principal });
+        self.handle_input(Input::Operate {
+            request,
+            agent,
+            operation: Box::new(operation),
+            principal,
+        });
     }
 
     /// Replaces the master with a new leader that recovers from the log. Pending requests are never answered.
     fn fail_over(&mut self) {
         self.term += 1;
-        self.waiting.clear();
+        self.pending_requests.clear();
         self.past_statistics.push(self.master.statistics());
         self.master =
             Master::recover(self.config.clone(), self.term, &self.registry, allocator(), self.now);
@@ -329,7 +334,11 @@ impl World {
     /// Checks that all pending requests are answered in time and that a new leader can recover.
     fn finish(&mut self) {
         self.advance(Duration::from_secs(60));
-        assert!(self.waiting.is_empty(), "these requests were never answered: {:?}", self.waiting);
+        assert!(
+            self.pending_requests.is_empty(),
+            "these requests were never answered: {:?}",
+            self.pending_requests
+        );
         self.fail_over();
         self.advance(Duration::from_secs(10_000));
     }

@@ -61,9 +61,9 @@ pub fn mutate(input: &mut Vec<u8>, others: &[Vec<u8>], rng: &mut Rng) {
             0 if start < input.len() => input[start] = rng.next_u64() as u8,
             1 if start < input.len() => input[start] ^= 1 << rng.below(8),
             2 => {
-                let new = rng.below(16);
-                let new = rng.bytes(new);
-                input.splice(start..start, new);
+                let length = rng.below(16);
+                let inserted = rng.bytes(length);
+                input.splice(start..start, inserted);
             }
             3 if start < end => drop(input.drain(start..end)),
             4 if start < end => {

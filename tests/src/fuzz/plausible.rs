@@ -34,10 +34,11 @@ impl<'a> Tape<'a> {
         usize::from(self.byte()) % end.max(1)
     }
 
-    /// Returns true with a probability of `of_256` / 256. Always returns false once the fuzzer's input is used up.
-    fn chance(&mut self, of_256: u16) -> bool {
+    /// Returns true with a probability of `threshold` / 256. Always returns false once the fuzzer's input is
+    /// used up.
+    fn chance(&mut self, threshold: u16) -> bool {
         let byte = u16::from(self.byte());
-        byte != 0 && byte <= of_256
+        byte != 0 && byte <= threshold
     }
 
     fn number(&mut self) -> u64 {
@@ -68,15 +69,15 @@ struct Descriptors {
 
 static DESCRIPTORS: LazyLock<Descriptors> = LazyLock::new(|| {
     let set = FileDescriptorSet::decode(mezzo_proto::FILE_DESCRIPTOR_SET);
-    let mut all = Descriptors { messages: BTreeMap::new(), enums: BTreeMap::new() };
+    let mut descriptors = Descriptors { messages: BTreeMap::new(), enums: BTreeMap::new() };
     for file in set.expect("the descriptors should decode").file {
         let scope = format!(".{}", file.package());
-        file.message_type.iter().for_each(|message| all.add(message, &scope));
+        file.message_type.iter().for_each(|message| descriptors.add(message, &scope));
         for value in file.enum_type {
-            all.enums.insert(format!("{scope}.{}", value.name()), value);
+            descriptors.enums.insert(format!("{scope}.{}", value.name()), value);
         }
     }
-    all
+    descriptors
 });
 
 impl Descriptors {
@@ -91,15 +92,15 @@ impl Descriptors {
 }
 
 /// Generates an encoded message of the type `name`, such as `.mezzo.v1.scheduler.Call`.
-pub(super) fn message(name: &str, known: &Dictionary, tape: &mut Tape<'_>) -> Vec<u8> {
+pub(super) fn message(name: &str, dictionary: &Dictionary, tape: &mut Tape<'_>) -> Vec<u8> {
     let optional_probability = [0, 24, 128][tape.below(3)];
     let mut out = Vec::new();
-    Generator { known, optional_probability }.message(name, 0, tape, &mut out);
+    Generator { dictionary, optional_probability }.message(name, 0, tape, &mut out);
     out
 }
 
 struct Generator<'a> {
-    known: &'a Dictionary,
+    dictionary: &'a Dictionary,
     /// Probability, out of 256, that an optional field is set.
     optional_probability: u16,
 }
@@ -107,7 +108,7 @@ struct Generator<'a> {
 impl Generator<'_> {
     fn message(&self, name: &str, depth: usize, tape: &mut Tape<'_>, out: &mut Vec<u8>) {
         let message = &DESCRIPTORS.messages[name];
-        let kind = self.kind(message, tape);
+        let kind = self.pick_type(message, tape);
         let mut oneofs = Vec::new();
         for field in &message.field {
             if let Some(index) = field.oneof_index {
@@ -139,7 +140,7 @@ impl Generator<'_> {
 
     /// Picks a value for the message's `type` field, if it has that field. Returns the enum number and the name of the
     /// field that holds the data for this type, such as `accept` for `ACCEPT`.
-    fn kind(&self, message: &DescriptorProto, tape: &mut Tape<'_>) -> Option<(i32, String)> {
+    fn pick_type(&self, message: &DescriptorProto, tape: &mut Tape<'_>) -> Option<(i32, String)> {
         let field = message.field.iter().find(|field| field.name() == "type")?;
         let values = &DESCRIPTORS.enums.get(field.type_name())?.value;
         let value = &values[tape.below(values.len())];
@@ -192,9 +193,9 @@ impl Generator<'_> {
         };
         match field.r#type() {
             Type::Message => {
-                let inner = match self.known.messages.get(field.type_name()) {
-                    Some(known) if !known.is_empty() && tape.chance(KNOWN_VALUE_PROBABILITY) => {
-                        known[tape.below(known.len())].clone()
+                let inner = match self.dictionary.messages.get(field.type_name()) {
+                    Some(values) if !values.is_empty() && tape.chance(KNOWN_VALUE_PROBABILITY) => {
+                        values[tape.below(values.len())].clone()
                     }
                     _ => {
                         let mut inner = Vec::new();
@@ -227,11 +228,11 @@ impl Generator<'_> {
     }
 
     fn text(&self, field: &FieldDescriptorProto, tape: &mut Tape<'_>) -> Vec<u8> {
-        if let Some(known) = self.known.texts.get(field.name())
-            && !known.is_empty()
+        if let Some(values) = self.dictionary.texts.get(field.name())
+            && !values.is_empty()
             && tape.chance(KNOWN_VALUE_PROBABILITY)
         {
-            return known[tape.below(known.len())].clone();
+            return values[tape.below(values.len())].clone();
         }
         const TEXTS: [&str; 16] = [
             "", "a", "web", "web/x", "*", "..", ".", "/", "a b", "\n", "\0", "ß", "😀", "root",

@@ -20,11 +20,11 @@ use prost::Message;
 use super::{Rng, join};
 
 pub(super) fn records() -> Vec<Vec<u8>> {
-    let one = encode(b"hello").to_vec();
+    let single = encode(b"hello").to_vec();
     let several = [&encode(b"")[..], &encode(&[7; 300]), &encode(b"\n1\n"), &encode(b"x")].concat();
     let with_chunk_size = |chunk_size: u8, stream: &[u8]| [&[chunk_size], stream].concat();
     vec![
-        with_chunk_size(0, &one),
+        with_chunk_size(0, &single),
         with_chunk_size(3, &several),
         with_chunk_size(255, &several),
         with_chunk_size(1, b"12"),
@@ -161,7 +161,7 @@ macro_rules! vectors {
 /// Sample messages from the conformance tests. Each sample has three lines: its name, its JSON, and its protobuf
 /// encoding in hexadecimal.
 const CALLS: [&str; 4] = vectors!["scheduler.Call", "executor.Call", "master.Call", "agent.Call"];
-const ANSWERS: [&str; 6] = vectors![
+const EVENTS_AND_RESPONSES: [&str; 6] = vectors![
     "scheduler.Event",
     "executor.Event",
     "master.Event",
@@ -170,12 +170,12 @@ const ANSWERS: [&str; 6] = vectors![
     "agent.ProcessIO"
 ];
 
-fn texts_of(vectors: &[&str]) -> Vec<Vec<u8>> {
+fn json_samples(vectors: &[&str]) -> Vec<Vec<u8>> {
     let lines = vectors.iter().flat_map(|vectors| vectors.lines());
     lines.filter(|line| line.starts_with('{')).map(|line| line.as_bytes().to_vec()).collect()
 }
 
-fn bytes_of(vectors: &[&str]) -> Vec<Vec<u8>> {
+fn protobuf_samples(vectors: &[&str]) -> Vec<Vec<u8>> {
     let cases = vectors.iter().flat_map(|vectors| vectors.split("\n\n"));
     let hex = cases.filter_map(|case| case.trim().lines().nth(2));
     let digits = hex.map(|hex| hex.chars().filter_map(|c| c.to_digit(16)).collect::<Vec<u32>>());
@@ -185,16 +185,16 @@ fn bytes_of(vectors: &[&str]) -> Vec<Vec<u8>> {
 }
 
 pub(super) fn json_answers() -> Vec<Vec<u8>> {
-    texts_of(&ANSWERS)
+    json_samples(&EVENTS_AND_RESPONSES)
 }
 
 pub(super) fn protobuf_answers() -> Vec<Vec<u8>> {
-    bytes_of(&ANSWERS)
+    protobuf_samples(&EVENTS_AND_RESPONSES)
 }
 
 pub(super) fn json() -> Vec<Vec<u8>> {
     let mut texts: Vec<Vec<u8>> = calls().iter().map(json::to_vec).collect();
-    texts.extend(texts_of(&CALLS));
+    texts.extend(json_samples(&CALLS));
     texts.push(br#"{"type":"GET_HEALTH"}"#.to_vec());
     texts.push(br#"{"type":"TEARDOWN","teardown":{"framework_id":{"value":"f"}}}"#.to_vec());
     texts.push(br#"{"type":"DECLINE","decline":{"offer_ids":{"value":"o"},"filters":{"refuse_seconds":"Infinity"}},"x":[1,{}]}"#.to_vec());
@@ -203,12 +203,12 @@ pub(super) fn json() -> Vec<Vec<u8>> {
 
 pub(super) fn protobuf() -> Vec<Vec<u8>> {
     let mut seeds: Vec<Vec<u8>> = calls().iter().map(Message::encode_to_vec).collect();
-    seeds.extend(bytes_of(&CALLS));
+    seeds.extend(protobuf_samples(&CALLS));
     seeds
 }
 
 pub(super) fn resources() -> Vec<Vec<u8>> {
-    let json = json_of(
+    let json = json_array(
         &resources_of("cpus(web):2;ports:[1-9]").iter().map(json::to_string).collect::<Vec<_>>(),
     );
     let texts = [
@@ -224,12 +224,13 @@ pub(super) fn resources() -> Vec<Vec<u8>> {
 
 pub(super) fn attributes() -> Vec<Vec<u8>> {
     let parsed = Attributes::parse("rack:a1;ssd:1").map(|attributes| attributes.to_proto());
-    let json = json_of(&parsed.unwrap_or_default().iter().map(json::to_string).collect::<Vec<_>>());
+    let json =
+        json_array(&parsed.unwrap_or_default().iter().map(json::to_string).collect::<Vec<_>>());
     let texts = ["rack:a1;ssd:1", "ports:[1-9,20-30]\nzone:west", "a: b c ;d:1e3;e:x:y", &json];
     texts.iter().map(|text| text.as_bytes().to_vec()).collect()
 }
 
-fn json_of(elements: &[String]) -> String {
+fn json_array(elements: &[String]) -> String {
     format!("[{}]", elements.join(","))
 }
 
@@ -294,19 +295,19 @@ pub(super) fn agent_messages() -> Vec<Vec<u8>> {
         launch_executor: false,
         role: String::new(),
     };
-    let mut checked = task("t");
-    checked.health_check = Some(v1::HealthCheck {
+    let mut task_with_checks = task("t");
+    task_with_checks.health_check = Some(v1::HealthCheck {
         r#type: Some(v1::health_check::Type::Tcp as i32),
         tcp: Some(v1::health_check::TcpCheckInfo { port: 80, ..Default::default() }),
         ..Default::default()
     });
     let command = v1::CommandInfo { value: Some("true".to_owned()), ..Default::default() };
-    checked.check = Some(v1::CheckInfo {
+    task_with_checks.check = Some(v1::CheckInfo {
         r#type: Some(v1::check_info::Type::Command as i32),
         command: Some(v1::check_info::Command { command }),
         ..Default::default()
     });
-    let run_checked = RunTask { task_info: checked.encode_to_vec().into(), ..run(1) };
+    let run_with_checks = RunTask { task_info: task_with_checks.encode_to_vec().into(), ..run(1) };
     let (framework_id, task_id) = ("f".to_owned(), "t".to_owned());
     let kill = KillTask {
         framework_id: framework_id.clone(),
@@ -337,7 +338,7 @@ pub(super) fn agent_messages() -> Vec<Vec<u8>> {
         ]),
         join(&[
             from_master(Kind::Registered(registered)),
-            from_master(Kind::RunTask(Box::new(run_checked))),
+            from_master(Kind::RunTask(Box::new(run_with_checks))),
             (1, vec![]),
             (0x78, vec![]),
             (0x86, vec![]),

@@ -63,7 +63,7 @@ impl Cluster {
 
     /// # Errors
     /// After SIGINT, SIGTERM or SIGHUP.
-    pub fn interrupted(&self) -> Result<()> {
+    pub fn check_interrupted(&self) -> Result<()> {
         if self.interrupted.load(Ordering::Relaxed) {
             bail!("interrupted");
         }
@@ -72,7 +72,7 @@ impl Cluster {
 
     pub fn start_master(&mut self) -> Result<()> {
         let port = self.master_port.to_string();
-        let work = self.path("master");
+        let work_dir = self.path("master");
         let arguments = [
             "master",
             "--ip",
@@ -80,7 +80,7 @@ impl Cluster {
             "--port",
             &port,
             "--work-dir",
-            &work,
+            &work_dir,
             "--root-submissions",
         ];
         self.start("master", &arguments)
@@ -89,7 +89,7 @@ impl Cluster {
     pub fn start_agent(&mut self) -> Result<()> {
         let master = self.address();
         let port = self.agent_port.to_string();
-        let (work, runtime) = (self.path("agent"), self.path("run"));
+        let (work_dir, runtime_dir) = (self.path("agent"), self.path("run"));
         let cgroup = self.cgroup.clone();
         let arguments = [
             "agent",
@@ -100,9 +100,9 @@ impl Cluster {
             "--port",
             &port,
             "--work-dir",
-            &work,
+            &work_dir,
             "--runtime-dir",
-            &runtime,
+            &runtime_dir,
             "--cgroups-root",
             &cgroup,
         ];
@@ -141,13 +141,13 @@ impl Cluster {
     pub fn output(&mut self, mut command: Command, limit: Duration) -> Result<Output> {
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().context("cannot start mezzo")?;
-        let ended = self.wait_child(&mut child, limit);
-        if ended.is_err() {
+        let wait_result = self.wait_child(&mut child, limit);
+        if wait_result.is_err() {
             // Kill the child first. Otherwise reading its output could block forever.
             let _ = child.kill();
         }
         let output = child.wait_with_output().context("cannot read the output of mezzo")?;
-        ended.map(|_| output)
+        wait_result.map(|_| output)
     }
 
     pub fn wait_child(&mut self, child: &mut Child, limit: Duration) -> Result<ExitStatus> {
@@ -202,7 +202,7 @@ impl Cluster {
 
     pub fn print_logs(&self) {
         for name in ["master", "agent"] {
-            let log = std::fs::read_to_string(self.log(name)).unwrap_or_default();
+            let log = std::fs::read_to_string(self.log_path(name)).unwrap_or_default();
             let lines = Vec::from_iter(log.lines());
             eprintln!("-- the end of the {name}'s log:");
             for line in &lines[lines.len().saturating_sub(LOG_LINES)..] {
@@ -216,13 +216,13 @@ impl Cluster {
     /// # Errors
     /// When a process, mount, cgroup or file cannot be removed.
     pub fn clean_up(mut self) -> Result<()> {
-        let stopped = self.stop_all();
+        let stop_result = self.stop_all();
         let directory = self.directory.path().display().to_string();
         // Remove the directory explicitly, because `Drop` would ignore errors.
         let empty = TempDir::new().context("cannot create a temporary directory")?;
         let temp_dir = std::mem::replace(&mut self.directory, empty);
         temp_dir.close().with_context(|| format!("cannot remove {directory}"))?;
-        stopped
+        stop_result
     }
 
     fn stop_all(&mut self) -> Result<()> {
@@ -299,7 +299,7 @@ impl Cluster {
 
     /// Starts a daemon and sends its output to a log file. Cleaning up the cluster stops the daemon.
     pub fn spawn(&mut self, name: &'static str, mut command: Command) -> Result<()> {
-        let log = self.log(name);
+        let log = self.log_path(name);
         let log = File::options()
             .create(true)
             .append(true)
@@ -315,7 +315,7 @@ impl Cluster {
     /// # Errors
     /// When a daemon has exited, or the demo was interrupted.
     fn check_alive(&mut self) -> Result<()> {
-        self.interrupted()?;
+        self.check_interrupted()?;
         for (name, daemon) in &mut self.daemons {
             if let Some(status) = daemon.try_wait().context("cannot wait for a daemon")? {
                 bail!("the {name} ended with {status}");
@@ -324,7 +324,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn log(&self, name: &str) -> PathBuf {
+    fn log_path(&self, name: &str) -> PathBuf {
         self.directory.path().join(format!("{name}.log"))
     }
 
@@ -347,11 +347,11 @@ impl Drop for Cluster {
 }
 
 /// Reads a child's output to the end.
-pub fn read_all(from: &mut Option<impl Read>) -> String {
+pub fn read_all(pipe: &mut Option<impl Read>) -> String {
     let mut text = String::new();
-    if let Some(from) = from {
+    if let Some(reader) = pipe {
         // Output that is not UTF-8 is ignored.
-        let _ = from.read_to_string(&mut text);
+        let _ = reader.read_to_string(&mut text);
     }
     text
 }

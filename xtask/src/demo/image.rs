@@ -15,7 +15,7 @@ pub fn run(cluster: &mut Cluster) -> Result<String> {
     registry::push_busybox(cluster.directory(), &image)?;
     let mut run = || {
         let script = "echo $(cat /greeting) $(id -un) $(cat /proc/self/uid_map)";
-        let (run, begin) =
+        let (run, start) =
             (cluster.mezzo(["run", "--image", &image, "--", "sh", "-c", script]), Instant::now());
         let output = cluster.output(run, TIMEOUT)?;
         ensure!(
@@ -23,13 +23,13 @@ pub fn run(cluster: &mut Cluster) -> Result<String> {
             "the task failed: {}",
             String::from_utf8_lossy(&output.stderr).trim()
         );
-        Ok((String::from_utf8_lossy(&output.stdout).into_owned(), begin.elapsed().as_secs_f64()))
+        Ok((String::from_utf8_lossy(&output.stdout).into_owned(), start.elapsed().as_secs_f64()))
     };
-    let ((stdout, first), (_, second)) = (run()?, run()?);
+    let ((stdout, first_run_s), (_, second_run_s)) = (run()?, run()?);
     let host_id = stdout.strip_prefix("hello root 0 ").and_then(|rest| rest.split(' ').next());
     let host_id =
         host_id.filter(|id| *id != "0").with_context(|| format!("unexpected output: {stdout}"))?;
     Ok(format!(
-        "{first:.2} s with the pull, then {second:.2} s; its root is user {host_id} of the host"
+        "{first_run_s:.2} s with the pull, then {second_run_s:.2} s; its root is user {host_id} of the host"
     ))
 }

@@ -8,27 +8,27 @@ use std::time::Duration;
 pub struct Process {
     pub pid: i32,
     /// Start time, in clock ticks since boot.
-    pub started: u64,
+    pub start_time_ticks: u64,
     /// CPU time so far, in clock ticks.
     cpu_ticks: u64,
 }
 
 impl Process {
     /// Returns `None` if the process does not exist or is a zombie.
-    pub fn of(pid: i32) -> Option<Process> {
+    pub fn from_pid(pid: i32) -> Option<Process> {
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
         // The name, in parentheses, may itself contain spaces and parentheses.
-        let (_, after) = stat.rsplit_once(") ")?;
-        let fields = Vec::from_iter(after.split(' '));
+        let (_, after_name) = stat.rsplit_once(") ")?;
+        let fields = Vec::from_iter(after_name.split(' '));
         let field = |number: usize| fields.get(number - 3)?.parse::<u64>().ok();
         if matches!(fields.first(), Some(&"Z" | &"X")) {
             return None;
         }
-        Some(Process { pid, started: field(22)?, cpu_ticks: field(14)? + field(15)? })
+        Some(Process { pid, start_time_ticks: field(22)?, cpu_ticks: field(14)? + field(15)? })
     }
 
     pub fn is_same(&self, other: &Process) -> bool {
-        (self.pid, self.started) == (other.pid, other.started)
+        (self.pid, self.start_time_ticks) == (other.pid, other.start_time_ticks)
     }
 
     pub fn cpu_time(&self) -> Duration {
@@ -42,10 +42,10 @@ pub fn shells_with_argument(argument: &str) -> Vec<Process> {
     let is_match = |pid: i32| {
         let command = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         let mut parts = command.split(|byte| *byte == 0);
-        let shell = parts.next().is_some_and(|program| program.ends_with(b"sh"));
-        shell && parts.any(|part| part == argument.as_bytes())
+        let is_shell = parts.next().is_some_and(|program| program.ends_with(b"sh"));
+        is_shell && parts.any(|part| part == argument.as_bytes())
     };
-    pids().into_iter().filter(|pid| is_match(*pid)).filter_map(Process::of).collect()
+    pids().into_iter().filter(|pid| is_match(*pid)).filter_map(Process::from_pid).collect()
 }
 
 /// Returns the pids in the cgroups called `name` and in their descendants.
@@ -53,11 +53,11 @@ pub fn in_cgroup(name: &str) -> Vec<i32> {
     let has_component = |line: &str| {
         line.splitn(3, ':').nth(2).is_some_and(|path| path.split('/').any(|part| part == name))
     };
-    let is_in = |pid: &i32| {
+    let is_in_cgroup = |pid: &i32| {
         let groups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
         groups.lines().any(has_component)
     };
-    pids().into_iter().filter(is_in).collect()
+    pids().into_iter().filter(is_in_cgroup).collect()
 }
 
 /// Returns the pids of the processes that have a path below `directory` among their arguments.
@@ -83,11 +83,11 @@ mod tests {
     #[test]
     fn finds_own_process() {
         let pid = i32::try_from(std::process::id()).unwrap();
-        let process = Process::of(pid).unwrap();
-        assert!(process.is_same(&Process::of(pid).unwrap()));
-        assert!(process.started > 0);
+        let process = Process::from_pid(pid).unwrap();
+        assert!(process.is_same(&Process::from_pid(pid).unwrap()));
+        assert!(process.start_time_ticks > 0);
         assert!(pids().contains(&pid));
-        assert_eq!(Process::of(-1), None);
+        assert_eq!(Process::from_pid(-1), None);
         assert!(in_cgroup("no-such-group").is_empty());
     }
 }

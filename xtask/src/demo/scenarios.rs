@@ -23,28 +23,30 @@ pub fn burner(cluster: &mut Cluster) -> Result<String> {
         "run", "--detach", "--name", "burner", "--cpus", &share, "--mem", "32", "--", "sh", "-c",
         script, argument,
     ]);
-    succeed(cluster, run)?;
+    run_checked(cluster, run)?;
     let before = wait_for_shell(cluster, argument)?;
-    let begin = Instant::now();
+    let start = Instant::now();
     cluster.sleep(MEASURE_TIME)?;
-    let after = Process::of(before.pid).filter(|after| after.is_same(&before));
-    let wall = begin.elapsed();
+    let after = Process::from_pid(before.pid).filter(|after| after.is_same(&before));
+    let wall_time = start.elapsed();
     let after = after.context("the CPU burner task exited unexpectedly")?;
-    let used = after.cpu_time().saturating_sub(before.cpu_time()).as_secs_f64();
-    let used_cpus = used / wall.as_secs_f64();
+    let cpu_seconds = after.cpu_time().saturating_sub(before.cpu_time()).as_secs_f64();
+    let used_cpus = cpu_seconds / wall_time.as_secs_f64();
     let kill = cluster.mezzo(["kill", "burner"]);
-    succeed(cluster, kill)?;
+    run_checked(cluster, kill)?;
     cluster.wait("the burner to be gone", |_| {
-        Ok(Process::of(before.pid).is_none_or(|now| !now.is_same(&before)).then_some(()))
+        Ok(Process::from_pid(before.pid)
+            .is_none_or(|current| !current.is_same(&before))
+            .then_some(()))
     })?;
     // Allow a wide margin below the requested CPUs, because a busy machine may give the task less. Allow only a small
     // margin above.
     ensure!(
         (SHARE * 0.25..=SHARE * 1.15).contains(&used_cpus),
         "the task requested {SHARE} CPUs, but used {used_cpus:.3} over {:.1} s",
-        wall.as_secs_f64()
+        wall_time.as_secs_f64()
     );
-    Ok(format!("asked for {SHARE} CPUs, used {used_cpus:.3} over {:.1} s", wall.as_secs_f64()))
+    Ok(format!("asked for {SHARE} CPUs, used {used_cpus:.3} over {:.1} s", wall_time.as_secs_f64()))
 }
 
 /// Checks that a task that exceeds its memory limit is killed, and that the reason is reported.
@@ -75,8 +77,8 @@ pub fn hog(cluster: &mut Cluster) -> Result<String> {
 /// Checks that a task survives an agent crash, and that its exit is still reported.
 pub fn survivor(cluster: &mut Cluster) -> Result<String> {
     let argument = "mezzo-demo-survivor";
-    let finish = cluster.directory().join("finish");
-    let script = format!("while [ ! -e {} ]; do sleep 0.05; done", finish.display());
+    let finish_file = cluster.directory().join("finish");
+    let script = format!("while [ ! -e {} ]; do sleep 0.05; done", finish_file.display());
     let mut run = cluster.mezzo([
         "run", "--name", "survivor", "--cpus", "0.1", "--mem", "32", "--", "sh", "-c", &script,
         argument,
@@ -91,21 +93,21 @@ pub fn survivor(cluster: &mut Cluster) -> Result<String> {
         Ok(cluster.list("agents").iter().all(|agent| agent["state"] != "active").then_some(()))
     })?;
     cluster.start_agent()?;
-    let begin = Instant::now();
+    let start = Instant::now();
     cluster.wait("the task to be running on the restarted agent", |cluster| {
         let agents = cluster.list("agents");
         let active = agents.iter().any(|agent| agent["state"] == "active");
         let tasks = cluster.list("ps");
-        let runs = tasks
+        let is_running = tasks
             .iter()
             .any(|task| task["task_id"] == "survivor" && task["state"] == "TASK_RUNNING");
-        Ok((active && runs).then_some(()))
+        Ok((active && is_running).then_some(()))
     })?;
-    let recovery_s = begin.elapsed().as_secs_f64();
-    let now = Process::of(before.pid).filter(|now| now.is_same(&before));
-    ensure!(now.is_some(), "process {} did not survive", before.pid);
+    let recovery_s = start.elapsed().as_secs_f64();
+    let after = Process::from_pid(before.pid).filter(|current| current.is_same(&before));
+    ensure!(after.is_some(), "process {} did not survive", before.pid);
 
-    std::fs::write(&finish, "").context("cannot ask the demo task to finish")?;
+    std::fs::write(&finish_file, "").context("cannot ask the demo task to finish")?;
     let status = cluster.wait_child(&mut run, TIMEOUT)?;
     if !status.success() {
         bail!("`mezzo run` ended with {status}: {}", read_all(&mut run.stderr).trim());
@@ -149,7 +151,7 @@ pub fn batch(cluster: &mut Cluster) -> Result<String> {
     Ok(format!("{BATCH} finished in {seconds:.2} s, {rate:.0} tasks a second"))
 }
 
-fn succeed(cluster: &mut Cluster, command: std::process::Command) -> Result<()> {
+fn run_checked(cluster: &mut Cluster, command: std::process::Command) -> Result<()> {
     let output = cluster.output(command, TIMEOUT)?;
     if !output.status.success() {
         let stderr = String::from_utf8_lossy(&output.stderr);

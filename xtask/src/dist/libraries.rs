@@ -30,20 +30,20 @@ pub fn bundle(tree: &Tree, binary: &Path) -> Result<()> {
         tree.write_file(&format!("{DIRECTORY}/{}", name(library)), false, &content)?;
     }
     // Patch only the binary's reference to RocksDB. RocksDB finds the other bundled libraries in its own directory.
-    let installed = rocksdb
+    let prefix = rocksdb
         .parent()
         .and_then(Path::parent)
         .context("cannot determine the directory of the RocksDB library")?;
-    let mut patch = std::process::Command::new(installed.join("bin/patchelf"));
+    let mut patch = std::process::Command::new(prefix.join("bin/patchelf"));
     patch.arg("--replace-needed").arg(rocksdb).arg(format!("/{DIRECTORY}/{}", name(rocksdb)));
     patch.arg(binary);
     cargo::run(patch)
 }
 
 /// Returns the paths in the output of `ldd` that are below this checkout's `target`.
-fn in_target(printed: &str) -> Vec<PathBuf> {
+fn in_target(ldd_output: &str) -> Vec<PathBuf> {
     let target = cargo::root().join("target");
-    let paths = printed.split_whitespace().map(PathBuf::from);
+    let paths = ldd_output.split_whitespace().map(PathBuf::from);
     paths.filter(|path| path.starts_with(&target)).collect()
 }
 
@@ -73,8 +73,8 @@ pub fn dependencies(staging: &Path, tree: &Tree, binaries: &[PathBuf]) -> Result
         shlibdeps.arg(format!("-l{}", tree.root().display())).arg("--ignore-missing-info");
     }
     shlibdeps.args(binaries).current_dir(staging);
-    let printed = cargo::read(shlibdeps)?;
-    let depends = printed.trim().strip_prefix("shlibs:Depends=").map(str::to_owned);
+    let output = cargo::read(shlibdeps)?;
+    let depends = output.trim().strip_prefix("shlibs:Depends=").map(str::to_owned);
     let depends = depends.context("dpkg-shlibdeps did not say what the binaries depend on")?;
     ensure!(
         !depends.is_empty(),
@@ -91,13 +91,13 @@ mod tests {
     fn finds_the_libraries_below_target() {
         let target = cargo::root().join("target");
         let library_path = |name: &str| target.join("rocksdb/lib").join(name);
-        let printed = format!(
+        let ldd_output = format!(
             "\tlibc.so.6 => /lib/libc.so.6 (0x1)\n\t{} (0x2)\n\tlibz.so.1 => {} (0x3)\n",
             library_path("librocksdb.so.11").display(),
             library_path("libz.so.1").display(),
         );
         assert_eq!(
-            in_target(&printed),
+            in_target(&ldd_output),
             [library_path("librocksdb.so.11"), library_path("libz.so.1")]
         );
     }

@@ -73,7 +73,7 @@ const SECTIONS: &[Section] = &[
 ];
 
 /// Directory in which the guides keep their files. A temporary directory replaces it.
-const SETTINGS: &str = "/etc/mezzo";
+const CONFIG_DIR: &str = "/etc/mezzo";
 
 /// Shell code that precedes each command. It makes `curl` fail on an HTTP error. It also replaces `sudo` with a
 /// function that just runs its arguments, because the samples already run as root and `sudo` may not be installed.
@@ -103,7 +103,7 @@ fn run_section(binaries: &Path, section: &Section, directory: &str) -> Result<()
     for line in lines.into_iter().filter(|line| !line.contains('…')) {
         let replacements = section.replacements.iter();
         let line = replacements.fold(line, |line, (from, to)| line.replace(from, to));
-        let line = line.replace(SETTINGS, directory);
+        let line = line.replace(CONFIG_DIR, directory);
         if is_assignment(&line) {
             // Each command runs in a new shell, so repeat the assignment before the following commands.
             setup += &format!("{line}\n");
@@ -123,9 +123,9 @@ fn is_assignment(line: &str) -> bool {
 pub(super) fn rate_limits(binaries: &Path) -> Result<()> {
     let lines = commands(&read_source("docs/rate-limits.md")?, "# Rate limits")?;
     let (start, json) = lines.split_first().context("the page has no commands")?;
-    let settings = tempfile::tempdir()?;
-    std::fs::write(settings.path().join("rate-limits.json"), json.concat())?;
-    let start = start.replace(SETTINGS, &settings.path().to_string_lossy());
+    let config_dir = tempfile::tempdir()?;
+    std::fs::write(config_dir.path().join("rate-limits.json"), json.concat())?;
+    let start = start.replace(CONFIG_DIR, &config_dir.path().to_string_lossy());
     let _master = Cluster::start(|directory| {
         let mut shell = command(binaries, "sh");
         shell.arg("-c").arg(format!("exec {start}")).env("MEZZO_MASTER_WORK_DIR", directory);

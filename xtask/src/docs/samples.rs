@@ -72,8 +72,8 @@ fn with_mirror(binaries: &Path, commands: &[String]) -> Result<()> {
 fn on_dev_cluster(binaries: &Path, commands: &[String], variables: &[(&str, &Path)]) -> Result<()> {
     let _cluster =
         Cluster::dev(binaries, &Step { command: "mezzo dev", expected: "ready …" }, variables)?;
-    let is_run = |command: &&String| !SKIPPED.iter().any(|prefix| command.starts_with(prefix));
-    let mut commands = commands.iter().filter(is_run);
+    let should_run = |command: &&String| !SKIPPED.iter().any(|prefix| command.starts_with(prefix));
+    let mut commands = commands.iter().filter(should_run);
     commands.try_for_each(|command| Step { command, expected: "" }.run(binaries, ""))
 }
 

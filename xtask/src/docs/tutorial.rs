@@ -166,8 +166,9 @@ pub(super) fn command(binaries: &Path, program: &str) -> Command {
 fn shell(binaries: &Path, line: &str) -> Result<String> {
     let mut shell = command(binaries, "timeout");
     shell.args(["--signal=KILL", &TIMEOUT.as_secs().to_string(), "sh", "-c", line]);
-    let output =
-        shell.output().with_context(|| format!("cannot start `{}`", cargo::show(&shell)))?;
+    let output = shell
+        .output()
+        .with_context(|| format!("cannot start `{}`", cargo::format_command(&shell)))?;
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     ensure!(output.status.success(), "`{line}` ended with {}:\n{text}", output.status);
     Ok(text)

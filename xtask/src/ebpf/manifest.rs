@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::toolchain::{LINKER, Toolchain};
+use super::toolchain::{LINKER_VERSION, Toolchain};
 use crate::cargo;
 
 const MANIFEST: &str = "agent-ebpf/object/manifest.json";
@@ -27,7 +27,7 @@ impl Manifest {
             sources: sources.to_owned(),
             rustc: toolchain.release.clone(),
             llvm: toolchain.llvm.clone(),
-            bpf_linker: LINKER.to_owned(),
+            bpf_linker: LINKER_VERSION.to_owned(),
         }
     }
 

@@ -9,9 +9,9 @@ use anyhow::{Context, Result, bail};
 use crate::{cargo, host};
 
 /// Version of rustc that built the committed object. Preferred if several compilers are installed.
-const RUSTC: &str = "1.96.0";
+const RUSTC_VERSION: &str = "1.96.0";
 /// Version of bpf-linker. Changing it changes the object.
-pub const LINKER: &str = "0.13.0";
+pub const LINKER_VERSION: &str = "0.13.0";
 /// LLVM version of Debian's `rustc-web`.
 const PACKAGED_LLVM: &str = "22";
 
@@ -36,31 +36,32 @@ impl Toolchain {
         if find().is_none() {
             host::prepare_rustc_with_sources()?;
         }
-        let found = find().context(
+        let toolchain = find().context(
             "found no rustc with the standard library's sources; install Debian's rustc-web \
              and rust-web-src, run `rustup component add rust-src`, or set EBPF_RUSTC to a \
              suitable compiler",
         )?;
-        let major = found.llvm_major();
-        if !found.llvm_prefix().join("bin/llvm-config").exists() {
+        let major = toolchain.llvm_major();
+        if !toolchain.llvm_prefix().join("bin/llvm-config").exists() {
             if major != PACKAGED_LLVM {
-                bail!("{:?} is built with LLVM {major}; install llvm-{major}-dev", found.rustc);
+                bail!("{:?} is built with LLVM {major}; install llvm-{major}-dev", toolchain.rustc);
             }
             host::prepare_llvm()?;
         }
-        found.prepare_linker()?;
-        Ok(found)
+        toolchain.prepare_linker()?;
+        Ok(toolchain)
     }
 
     /// Returns `PATH` with the linker's directory prepended.
     pub fn path(&self) -> Result<OsString> {
-        let old = std::env::var_os("PATH").unwrap_or_default();
-        let first = std::iter::once(self.linker_directory()?.join("bin"));
-        std::env::join_paths(first.chain(std::env::split_paths(&old))).context("invalid PATH")
+        let old_path = std::env::var_os("PATH").unwrap_or_default();
+        let linker_bin = std::iter::once(self.linker_directory()?.join("bin"));
+        std::env::join_paths(linker_bin.chain(std::env::split_paths(&old_path)))
+            .context("invalid PATH")
     }
 
     /// Returns the program that strips objects, from the same LLVM version as the compiler.
-    pub fn strip(&self) -> PathBuf {
+    pub fn strip_program(&self) -> PathBuf {
         self.llvm_prefix().join("bin/llvm-strip")
     }
 
@@ -74,7 +75,7 @@ impl Toolchain {
         let mut install =
             cargo::command(["install", "bpf-linker", "--locked", "--no-default-features"]);
         install
-            .args(["--version", LINKER, "--features"])
+            .args(["--version", LINKER_VERSION, "--features"])
             .arg(format!("llvm-{}", self.llvm_major()));
         install.arg("--root").arg(&linker_directory);
         install.arg("--target-dir").arg(cargo::target()?.join("ebpf/linker"));
@@ -84,7 +85,7 @@ impl Toolchain {
 
     /// Returns the linker's directory, which is specific to the linker and LLVM versions.
     fn linker_directory(&self) -> Result<PathBuf> {
-        let name = format!("ebpf/bpf-linker-{LINKER}-llvm-{}", self.llvm_major());
+        let name = format!("ebpf/bpf-linker-{LINKER_VERSION}-llvm-{}", self.llvm_major());
         Ok(cargo::target()?.join(name))
     }
 
@@ -97,7 +98,7 @@ impl Toolchain {
     }
 
     /// Inspects a compiler. Returns `None` if it fails to run or lacks the library sources.
-    fn of(rustc: PathBuf) -> Option<Self> {
+    fn inspect(rustc: PathBuf) -> Option<Self> {
         let run = |arguments: &[&str]| {
             let output = Command::new(&rustc).args(arguments).output().ok()?;
             output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
@@ -118,11 +119,11 @@ impl Toolchain {
 
 fn find() -> Option<Toolchain> {
     if let Some(rustc) = std::env::var_os("EBPF_RUSTC") {
-        return Toolchain::of(rustc.into());
+        return Toolchain::inspect(rustc.into());
     }
-    let found = Vec::from_iter(compilers().into_iter().filter_map(Toolchain::of));
-    let pinned = found.iter().position(|toolchain| toolchain.release == RUSTC);
-    found.into_iter().nth(pinned.unwrap_or(0))
+    let toolchains = Vec::from_iter(compilers().into_iter().filter_map(Toolchain::inspect));
+    let pinned = toolchains.iter().position(|toolchain| toolchain.release == RUSTC_VERSION);
+    toolchains.into_iter().nth(pinned.unwrap_or(0))
 }
 
 /// Returns the installed compilers of rustup and the system.
@@ -131,9 +132,9 @@ fn compilers() -> Vec<PathBuf> {
     let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".rustup"));
     let toolchains = rustup.or_else(home).map(|rustup| rustup.join("toolchains"));
     let entries = toolchains.and_then(|path| std::fs::read_dir(path).ok()).into_iter().flatten();
-    let mut found = Vec::from_iter(entries.flatten().map(|entry| entry.path().join("bin/rustc")));
-    found.sort();
-    found.push("/usr/bin/rustc".into());
-    found.retain(|rustc| rustc.exists());
-    found
+    let mut paths = Vec::from_iter(entries.flatten().map(|entry| entry.path().join("bin/rustc")));
+    paths.sort();
+    paths.push("/usr/bin/rustc".into());
+    paths.retain(|rustc| rustc.exists());
+    paths
 }

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail};
 use crate::cargo;
 
 /// Metapackage that depends on the newest kernel for virtual machines.
-const NEWEST: &str = "linux-image-cloud-amd64";
+const KERNEL_METAPACKAGE: &str = "linux-image-cloud-amd64";
 /// Drivers that are needed before the root file system is mounted. Each may be a module or built in.
 const DRIVERS: [&str; 5] = ["virtio_pci", "virtio_console", "virtio_blk", "virtiofs", "overlay"];
 
@@ -60,11 +60,11 @@ fn unpack(root: &Path) -> Result<()> {
     }
     std::fs::create_dir_all(root).with_context(|| format!("cannot create {root:?}"))?;
     let mut depends = Command::new("apt-cache");
-    depends.args(["depends", NEWEST]);
+    depends.args(["depends", KERNEL_METAPACKAGE]);
     let depends = cargo::read(depends)?;
     let package = depends.lines().find_map(|line| line.trim().strip_prefix("Depends: "));
     let package = package.with_context(|| {
-        format!("the package lists have no {NEWEST}; run `apt-get update`, and check that apt uses Debian's \
+        format!("the package lists have no {KERNEL_METAPACKAGE}; run `apt-get update`, and check that apt uses Debian's \
              repositories")
     })?;
     let mut download = Command::new("apt-get");

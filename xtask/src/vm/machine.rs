@@ -26,7 +26,7 @@ const DISK_BYTES: u64 = 8 << 30;
 /// Paths of virtiofsd in the QEMU package and in the `virtiofsd` package.
 const FILE_SERVERS: [&str; 2] = ["/usr/lib/qemu/virtiofsd", "/usr/libexec/virtiofsd"];
 /// Time limit for virtiofsd to create its socket.
-const SERVER_START: Duration = Duration::from_secs(20);
+const SERVER_START_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Environment variables that are passed to the guest.
 const PASSED_VARIABLES: [&str; 7] =
@@ -54,14 +54,15 @@ impl Machine {
             signal_hook::flag::register(signal, Arc::clone(&interrupted))
                 .context("cannot watch for signals")?;
         }
-        let work = cargo::root().join("target/vm");
-        std::fs::create_dir_all(&work).with_context(|| format!("cannot create {work:?}"))?;
-        let work = tempfile::Builder::new().prefix("run-").tempdir_in(&work);
-        let work = work.context("cannot create a directory below target/vm")?;
-        let path = work.path();
-        let boot = path.join("boot.cpio");
-        std::fs::write(&boot, archive::build(&self.kernel, &script(line)?)?)
-            .with_context(|| format!("cannot write {boot:?}"))?;
+        let parent_dir = cargo::root().join("target/vm");
+        std::fs::create_dir_all(&parent_dir)
+            .with_context(|| format!("cannot create {parent_dir:?}"))?;
+        let work_dir = tempfile::Builder::new().prefix("run-").tempdir_in(&parent_dir);
+        let work_dir = work_dir.context("cannot create a directory below target/vm")?;
+        let path = work_dir.path();
+        let initramfs = path.join("boot.cpio");
+        std::fs::write(&initramfs, archive::build(&self.kernel, &script(line)?)?)
+            .with_context(|| format!("cannot write {initramfs:?}"))?;
         create_disk(&path.join("disk"))?;
         let _server = serve_files(path)?;
         let accelerator = Accelerator::probe();
@@ -71,15 +72,15 @@ impl Machine {
             accelerator.description()
         );
         let mut qemu =
-            KillOnDrop(self.qemu(&work, &accelerator).spawn().context("cannot start QEMU")?);
+            KillOnDrop(self.qemu(&work_dir, &accelerator).spawn().context("cannot start QEMU")?);
         let stdout = qemu.0.stdout.take().context("QEMU's stdout is not piped")?;
         let copier = std::thread::spawn(move || copy(stdout));
-        let ended = until_ended(&mut qemu.0, limit, &interrupted);
+        let wait_result = wait_for_exit(&mut qemu.0, limit, &interrupted);
         drop(qemu);
         // The thread ends when QEMU's pipe closes.
         let _ = copier.join();
-        let status =
-            ended.with_context(|| format!("the virtual machine was stopped{}", console(path)))?;
+        let status = wait_result
+            .with_context(|| format!("the virtual machine was stopped{}", console_tail(path)))?;
         let code = std::fs::read_to_string(path.join("code")).unwrap_or_default();
         match code.trim().parse() {
             Ok(code) => Ok(code),
@@ -88,13 +89,13 @@ impl Machine {
                     Some(signal) => format!("QEMU was ended by signal {signal}"),
                     None => "the virtual machine shut down".to_owned(),
                 };
-                bail!("{cause} before the command finished{}", console(path))
+                bail!("{cause} before the command finished{}", console_tail(path))
             }
         }
     }
 
-    fn qemu(&self, work: &TempDir, accelerator: &Accelerator) -> Command {
-        let path = |name: &str| work.path().join(name).display().to_string();
+    fn qemu(&self, work_dir: &TempDir, accelerator: &Accelerator) -> Command {
+        let path = |name: &str| work_dir.path().join(name).display().to_string();
         let mut qemu = Command::new("qemu-system-x86_64");
         qemu.args(["-machine", "q35", "-m", MEMORY, "-smp", PROCESSORS]);
         qemu.args(accelerator.arguments());
@@ -143,31 +144,31 @@ enum Accelerator {
     /// Hardware virtualization.
     Kvm,
     /// Emulation (TCG), ten to fifty times slower.
-    Translation,
+    Emulation,
 }
 
 impl Accelerator {
     /// Selects KVM only if `/dev/kvm` opens and `kvm_intel` or `kvm_amd` is loaded. Opening `/dev/kvm` is not enough:
     /// if this host is itself a virtual machine, the device may open, but a stock guest kernel may hang under it.
     fn probe() -> Self {
-        let driver = ["kvm_intel", "kvm_amd"]
+        let has_driver = ["kvm_intel", "kvm_amd"]
             .iter()
             .any(|name| Path::new("/sys/module").join(name).exists());
         let opens = || File::options().read(true).write(true).open("/dev/kvm").is_ok();
-        if driver && opens() { Accelerator::Kvm } else { Accelerator::Translation }
+        if has_driver && opens() { Accelerator::Kvm } else { Accelerator::Emulation }
     }
 
     fn description(&self) -> &'static str {
         match self {
             Accelerator::Kvm => "KVM",
-            Accelerator::Translation => "emulated, because KVM is not usable",
+            Accelerator::Emulation => "emulated, because KVM is not usable",
         }
     }
 
     fn arguments(&self) -> [&'static str; 4] {
         match self {
             Accelerator::Kvm => ["-accel", "kvm", "-cpu", "host"],
-            Accelerator::Translation => {
+            Accelerator::Emulation => {
                 ["-accel", "tcg,thread=multi,tb-size=512", "-cpu", "max,la57=off"]
             }
         }
@@ -175,8 +176,12 @@ impl Accelerator {
 }
 
 /// Waits for QEMU to end by itself.
-fn until_ended(qemu: &mut Child, limit: Duration, interrupted: &AtomicBool) -> Result<ExitStatus> {
-    let begin = Instant::now();
+fn wait_for_exit(
+    qemu: &mut Child,
+    limit: Duration,
+    interrupted: &AtomicBool,
+) -> Result<ExitStatus> {
+    let start = Instant::now();
     loop {
         if let Some(status) = qemu.try_wait().context("cannot wait for QEMU")? {
             return Ok(status);
@@ -184,7 +189,7 @@ fn until_ended(qemu: &mut Child, limit: Duration, interrupted: &AtomicBool) -> R
         if interrupted.load(Ordering::Relaxed) {
             bail!("interrupted");
         }
-        if begin.elapsed() > limit {
+        if start.elapsed() > limit {
             bail!("timed out after {} s", limit.as_secs());
         }
         std::thread::sleep(POLL_INTERVAL);
@@ -247,10 +252,10 @@ pub fn file_server() -> Option<&'static str> {
 }
 
 /// Starts virtiofsd, which shares the host's `/` with the guest through a socket.
-fn serve_files(work: &Path) -> Result<KillOnDrop> {
+fn serve_files(work_dir: &Path) -> Result<KillOnDrop> {
     let program =
         file_server().context("virtiofsd not found; install Debian's qemu-system-common")?;
-    let (socket, log) = (work.join("files.socket"), work.join("files.log"));
+    let (socket, log) = (work_dir.join("files.socket"), work_dir.join("files.log"));
     let output = File::create(&log).with_context(|| format!("cannot create {log:?}"))?;
     let mut server = Command::new(program);
     server.arg(format!("--socket-path={}", socket.display()));
@@ -259,10 +264,10 @@ fn serve_files(work: &Path) -> Result<KillOnDrop> {
     }
     server.stdin(Stdio::null()).stdout(Stdio::null()).stderr(output);
     let mut server = KillOnDrop(server.spawn().with_context(|| format!("cannot start {program}"))?);
-    let begin = Instant::now();
+    let start = Instant::now();
     while !socket.exists() {
-        let ended = server.0.try_wait().context("cannot wait for virtiofsd")?;
-        if ended.is_some() || begin.elapsed() > SERVER_START {
+        let exit_status = server.0.try_wait().context("cannot wait for virtiofsd")?;
+        if exit_status.is_some() || start.elapsed() > SERVER_START_TIMEOUT {
             let log_text = std::fs::read_to_string(&log).unwrap_or_default();
             bail!("virtiofsd did not start: {}", log_text.trim());
         }
@@ -272,8 +277,8 @@ fn serve_files(work: &Path) -> Result<KillOnDrop> {
 }
 
 /// Returns the last lines of the guest's console, for an error message.
-fn console(work: &Path) -> String {
-    let bytes = std::fs::read(work.join("console")).unwrap_or_default();
+fn console_tail(work_dir: &Path) -> String {
+    let bytes = std::fs::read(work_dir.join("console")).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
     let lines = Vec::from_iter(text.lines());
     let mut message = String::from("; its console ends with:");

@@ -17,7 +17,7 @@ fn processor_time_agrees_with_the_controller() {
     let mut ratios = Vec::new();
     for attempt in 0..ATTEMPTS {
         let task = rig.unrestricted_task(&accounting, &format!("task{attempt}"));
-        let stolen = stolen_ns();
+        let stolen_before_ns = stolen_ns();
         task.python("import time\nwhile time.process_time() < 0.3: pass\n");
         // Poll until the CPU time stops changing. eBPF counts a process's last time slice only when the process leaves
         // the CPU, which can be after its parent has seen the exit.
@@ -30,7 +30,8 @@ fn processor_time_agrees_with_the_controller() {
             let controller_ns = usage.expect("usage").parse::<f64>().expect("a number") * 1e3;
             // Subtract the steal time (time that the hypervisor took from this virtual machine). The CPU time from eBPF
             // includes it, but the CPU time from the cgroup controller does not.
-            let steal_ns = (stolen_ns() - stolen).min(before as f64 - controller_ns).max(0.0);
+            let steal_ns =
+                (stolen_ns() - stolen_before_ns).min(before as f64 - controller_ns).max(0.0);
             (before > 0 && before == ebpf_cpu_ns(()))
                 .then(|| (before as f64 - steal_ns) / controller_ns)
         });
@@ -93,7 +94,7 @@ fn direct_io_is_counted_to_the_byte() {
 
     // Retry until the counts are exact. If the `dd` binary or the file's metadata is not in the page cache, reading
     // them from disk adds to the task's counts. By the next attempt they are cached.
-    let mut seen = Vec::new();
+    let mut read_counts = Vec::new();
     let exact = (0..ATTEMPTS).any(|attempt| {
         let reader = rig.unrestricted_task(&accounting, &format!("reader{attempt}"));
         let mut dd = reader.command("", &["dd", &input, "of=/dev/null", "bs=256k", "iflag=direct"]);
@@ -101,10 +102,10 @@ fn direct_io_is_counted_to_the_byte() {
         let counters = reader.usage(&accounting).counters;
         assert!(counters.read_bytes >= BYTES && counters.read_operations >= 32, "{counters:?}");
         assert_eq!(counters.written_bytes, 0);
-        seen.push((counters.read_bytes, counters.read_operations));
-        seen.ends_with(&[(BYTES, 32)])
+        read_counts.push((counters.read_bytes, counters.read_operations));
+        read_counts.ends_with(&[(BYTES, 32)])
     });
-    assert!(exact, "{seen:?}");
+    assert!(exact, "{read_counts:?}");
 }
 
 /// Runs 10,000 tasks in batches. Each sends one datagram, and the totals must add up.
@@ -235,10 +236,10 @@ fn a_grant_is_changed_in_place() {
     let task = rig.unrestricted_task(&accounting, "task");
     task.run(&["true"]);
     let device = |minor| Device::character(1, minor, Access::READ);
-    let only =
+    let grant_only =
         |devices: &[Device]| Grant { devices: Devices::Only(devices.to_vec()), ..Grant::default() };
-    accounting.admit(task.id, &only(&[device(1), device(2)])).expect("changes");
-    accounting.admit(task.id, &only(&[device(2)])).expect("changes");
+    accounting.admit(task.id, &grant_only(&[device(1), device(2)])).expect("changes");
+    accounting.admit(task.id, &grant_only(&[device(2)])).expect("changes");
     assert_eq!(task.usage(&accounting).counters.execs, 1, "the counters must survive the change");
     accounting.remove(task.id).expect("removes");
     assert_eq!(accounting.tasks().expect("reads"), []);

@@ -32,8 +32,8 @@ fn allows_only_granted_devices_under_any_name() {
     let granted = Device::character(1, 11, Access::READ);
     let grant =
         |devices: &[Device]| Grant { devices: Devices::Only(devices.to_vec()), ..Grant::default() };
-    let none = rig.task_with_grant(&accounting, "none", &grant(&[]));
-    let some = rig.task_with_grant(&accounting, "some", &grant(&[granted]));
+    let without_devices = rig.task_with_grant(&accounting, "none", &grant(&[]));
+    let with_device = rig.task_with_grant(&accounting, "some", &grant(&[granted]));
     let unrestricted = rig.unrestricted_task(&accounting, "free");
     let program = format!(
         "{ATTEMPT}print(attempt(d + '/safe', os.O_RDWR), attempt(d + '/messages', os.O_RDONLY), \
@@ -47,18 +47,18 @@ fn allows_only_granted_devices_under_any_name() {
         let mut command = task.command("x/y", &[python(), "-c", &program, &path, name]);
         crate::rig::expect_success(command.output().expect("runs"))
     };
-    assert_eq!(attempt(&none, "none"), "ok EPERM EPERM EPERM\nrefused");
-    assert_eq!(attempt(&some, "some"), "ok ok EPERM EPERM\nrefused");
+    assert_eq!(attempt(&without_devices, "none"), "ok EPERM EPERM EPERM\nrefused");
+    assert_eq!(attempt(&with_device, "some"), "ok ok EPERM EPERM\nrefused");
     let unguarded = attempt(&unrestricted, "free");
     assert!(unguarded.starts_with("ok ok ok ") && unguarded.ends_with("made"), "{unguarded}");
     assert!(!unguarded.contains("EPERM"), "{unguarded}");
 
-    assert_eq!(none.usage(&accounting).counters.device_denials, 4);
-    assert_eq!(some.usage(&accounting).counters.device_denials, 3);
+    assert_eq!(without_devices.usage(&accounting).counters.device_denials, 4);
+    assert_eq!(with_device.usage(&accounting).counters.device_denials, 3);
     let event = eventually("an event", || {
         events.take().filter(|event| matches!(event.kind, EventKind::DeviceDenied(_)))
     });
-    assert_eq!(event.task, none.id);
+    assert_eq!(event.task, without_devices.id);
     assert_eq!(event.kind, EventKind::DeviceDenied(granted));
     let disk = eventually("the disk's", || match events.take()?.kind {
         EventKind::DeviceDenied(device) if device.kind == DeviceKind::Block => Some(device),
@@ -67,6 +67,6 @@ fn allows_only_granted_devices_under_any_name() {
     assert_eq!((disk.major, disk.minor), (7, Some(0)));
 
     // Revoke the task's access to the device. The task's next attempt to open the device must fail.
-    accounting.admit(some.id, &grant(&[])).expect("changes");
-    assert_eq!(attempt(&some, "later"), "ok EPERM EPERM EPERM\nrefused");
+    accounting.admit(with_device.id, &grant(&[])).expect("changes");
+    assert_eq!(attempt(&with_device, "later"), "ok EPERM EPERM EPERM\nrefused");
 }

@@ -72,9 +72,10 @@ fn full_map_rejects_task_without_leaving_entries() {
     let error = accounting.admit(tasks[2].id, &Grant::default()).expect_err("must not fit");
     assert!(matches!(error, AdmitError::Full { capacity: 2, .. }), "{error}");
     assert_eq!(accounting.tasks().expect("reads").len(), 2);
-    let again = Accounting::open(&rig.options(), &[]).expect("the pinned maps should be adopted");
+    let reopened =
+        Accounting::open(&rig.options(), &[]).expect("the pinned maps should be adopted");
     assert_eq!(
-        again.capacity(),
+        reopened.capacity(),
         2,
         "the adopted maps must keep their capacity instead of taking the requested capacity"
     );

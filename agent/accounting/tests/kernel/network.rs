@@ -77,9 +77,9 @@ impl Namespace {
         self.run(["ip"].into_iter().chain(arguments.split(' ')));
     }
 
-    fn run<'a>(&self, line: impl IntoIterator<Item = &'a str>) {
+    fn run<'a>(&self, command_line: impl IntoIterator<Item = &'a str>) {
         let mut command = Command::new("nsenter");
-        command.arg(self.target()).arg("--net").args(line);
+        command.arg(self.target()).arg("--net").args(command_line);
         expect_success(command.output().expect("runs"));
     }
 }

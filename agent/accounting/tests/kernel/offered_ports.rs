@@ -38,10 +38,11 @@ fn port_grant(ranges: &[(u16, u16)]) -> Grant {
     ports(PortPolicy::Enforce, true, ranges)
 }
 
-/// Runs the Python code `before` in the task `maker`, then moves the process to the task `holder`. The move simulates
-/// passing the process's sockets to `holder`. Then calls `change`, runs the code `after`, and returns its output.
+/// Runs the Python code `before` in the task `creator`, then moves the process to the task `holder`. The move
+/// simulates passing the process's sockets to `holder`. Then calls `change`, runs the code `after`, and returns
+/// its output.
 fn run_and_hand_over(
-    maker: &Task,
+    creator: &Task,
     before: &str,
     holder: &Task,
     change: impl FnOnce(),
@@ -52,7 +53,7 @@ fn run_and_hand_over(
          with open(sys.argv[1] + '/cgroup.procs', 'w') as procs: procs.write('0')\n\
          print('ready'); input()\n{after}\n"
     );
-    let mut command = maker.command("", &[python(), "-uc", &program]);
+    let mut command = creator.command("", &[python(), "-uc", &program]);
     command.arg(&holder.cgroup).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = command.spawn().expect("starts");
     let mut output = BufReader::new(child.stdout.take().expect("a pipe"));
@@ -76,7 +77,7 @@ fn end_task(accounting: &Accounting, task: &Task) {
 fn sockets_of_an_ended_task_receive_nothing_new() {
     let rig = Rig::new("ended");
     let accounting = open(&rig, 31900..=31901);
-    let maker = rig.task_with_grant(&accounting, "maker", &port_grant(&[(31900, 31901)]));
+    let creator = rig.task_with_grant(&accounting, "maker", &port_grant(&[(31900, 31901)]));
     let holder = rig.task_with_grant(&accounting, "holder", &port_grant(&[]));
     let before = "tcp, udp, idle = listener(31900), bound(UDP, 31900), bound(TCP, 31901)";
     // The task `holder` also tries to open a connection from port 31901, which belonged to the ended task.
@@ -84,7 +85,7 @@ fn sockets_of_an_ended_task_receive_nothing_new() {
         peer = listener(0); idle.setblocking(False); idle.connect_ex(peer.getsockname())\n\
         print(fate(idle, ready=peer))";
     let stdout =
-        run_and_hand_over(&maker, before, &holder, || end_task(&accounting, &maker), after);
+        run_and_hand_over(&creator, before, &holder, || end_task(&accounting, &creator), after);
     assert_eq!(stdout, "dropped dropped\ndropped");
 }
 

@@ -13,8 +13,8 @@ const BIND: &str = "import errno, socket, sys\n\
     4; F = (socket.AF_INET, socket.AF_INET6); K = (socket.SOCK_STREAM, socket.SOCK_DGRAM)\n\
     for port in map(int, sys.argv[1:]): print(*[attempt(f, k, port) for f in F for k in K])\n";
 
-fn bind(task: &crate::rig::Task, wanted: &[&str]) -> Vec<String> {
-    let arguments = [&[python(), "-c", BIND], wanted].concat();
+fn bind(task: &crate::rig::Task, port_numbers: &[&str]) -> Vec<String> {
+    let arguments = [&[python(), "-c", BIND], port_numbers].concat();
     let mut command = task.command("deep/deeper", &arguments);
     let stdout = crate::rig::expect_success(command.output().expect("runs"));
     stdout.lines().map(str::to_owned).collect()
@@ -28,34 +28,40 @@ fn only_owner_can_bind_port() {
     let rig = Rig::new("owner");
     let accounting = rig.open();
     let mut events = accounting.events().expect("a stream");
-    let one = rig.task_with_grant(
+    let first_task = rig.task_with_grant(
         &accounting,
         "one",
         &ports(PortPolicy::Enforce, false, &[(31800, 31809)]),
     );
-    let two = rig.task_with_grant(
+    let second_task = rig.task_with_grant(
         &accounting,
         "two",
         &ports(PortPolicy::Enforce, false, &[(31810, 31819)]),
     );
-    assert_eq!(bind(&one, &["31800", "31809", "31810"]), [ALL_ALLOWED, ALL_ALLOWED, ALL_REFUSED]);
-    assert_eq!(bind(&two, &["31800", "31809", "31810"]), [ALL_REFUSED, ALL_REFUSED, ALL_ALLOWED]);
-    assert_eq!(one.usage(&accounting).counters.port_denials, 4);
-    assert_eq!(two.usage(&accounting).counters.port_denials, 8);
+    assert_eq!(
+        bind(&first_task, &["31800", "31809", "31810"]),
+        [ALL_ALLOWED, ALL_ALLOWED, ALL_REFUSED]
+    );
+    assert_eq!(
+        bind(&second_task, &["31800", "31809", "31810"]),
+        [ALL_REFUSED, ALL_REFUSED, ALL_ALLOWED]
+    );
+    assert_eq!(first_task.usage(&accounting).counters.port_denials, 4);
+    assert_eq!(second_task.usage(&accounting).counters.port_denials, 8);
 
     let denied = std::iter::from_fn(|| events.take())
         .filter(|event| matches!(event.kind, EventKind::PortDenied { .. }));
     let denied = Vec::from_iter(denied);
     assert_eq!(denied.len(), 12);
     assert!(denied.iter().all(|event| event.process != 0 && python().ends_with(&event.command)));
-    let first = EventKind::PortDenied {
+    let first_denial = EventKind::PortDenied {
         denial: Denial::Bind,
         transport: Transport::Tcp,
         ipv6: false,
         port: 31810,
         enforced: true,
     };
-    assert_eq!((denied[0].task, denied[0].kind), (one.id, first));
+    assert_eq!((denied[0].task, denied[0].kind), (first_task.id, first_denial));
     let udp6 = denied.iter().filter(|event| {
         matches!(event.kind, EventKind::PortDenied { transport: Transport::Udp, ipv6: true, .. })
     });
@@ -212,9 +218,9 @@ fn nothing_arrives_at_a_listener_that_never_called_bind() {
     assert_eq!((event.task, denial, port), (strict.id, Denial::Listen, 0));
     // The socket option `IP_BIND_ADDRESS_NO_PORT` (24) delays the choice of a port until `listen`. That port must be
     // counted as denied too.
-    let late = "import socket\ns = socket.socket()\n\
+    let late_bind_script = "import socket\ns = socket.socket()\n\
         s.setsockopt(socket.IPPROTO_IP, 24, 1); s.bind(('127.0.0.1', 0)); s.listen(); print('listens')\n";
-    assert_eq!(strict.python(late), "listens");
+    assert_eq!(strict.python(late_bind_script), "listens");
     assert_eq!(strict.usage(&accounting).counters.port_denials, 2);
 }
 
@@ -244,34 +250,35 @@ fn datagrams_to_sockets_that_the_kernel_bound_are_counted() {
 fn passed_listener_stays_attributed_to_its_creator() {
     let rig = Rig::new("handed");
     let accounting = rig.open();
-    let maker = rig.task_with_grant(
+    let creator = rig.task_with_grant(
         &accounting,
         "maker",
         &ports(PortPolicy::Enforce, false, &[(31860, 31860)]),
     );
-    let taker = rig.task_with_grant(&accounting, "taker", &ports(PortPolicy::Enforce, false, &[]));
+    let receiver =
+        rig.task_with_grant(&accounting, "taker", &ports(PortPolicy::Enforce, false, &[]));
     let path = rig.directory.path().join("socket");
-    let give = format!(
+    let sender_script = format!(
         "import socket\nl = socket.socket(); l.bind(('127.0.0.1', 31860)); l.listen()\n\
          u = socket.socket(socket.AF_UNIX); u.bind('{path}'); u.listen(); print('up')\n\
          c, _ = u.accept(); socket.send_fds(c, [b'x'], [l.fileno()]); c.recv(1)\n",
         path = path.display()
     );
-    let take = format!(
+    let receiver_script = format!(
         "import socket\nu = socket.socket(socket.AF_UNIX); u.connect('{path}')\n\
          _, fds, _, _ = socket.recv_fds(u, 1, 1)\n\
          l = socket.socket(fileno=fds[0]); print('up')\n\
          c, _ = l.accept(); c.sendall(b'y' * 1000); c.recv(1)\n",
         path = path.display()
     );
-    let _giving = maker.serve(&give);
-    let _taking = taker.serve(&take);
+    let _sender_process = creator.serve(&sender_script);
+    let _receiver_process = receiver.serve(&receiver_script);
     let client = rig.unrestricted_task(&accounting, "client");
-    let read = "import socket\ns = socket.create_connection(('127.0.0.1', 31860)); s.settimeout(60)\n\
+    let client_script = "import socket\ns = socket.create_connection(('127.0.0.1', 31860)); s.settimeout(60)\n\
         n = 0\nwhile n < 1000: n += len(s.recv(4096))\nprint(n)\n";
-    assert_eq!(client.python(read), "1000");
+    assert_eq!(client.python(client_script), "1000");
     // Port and traffic belong to the task that created the socket.
-    assert!(maker.usage(&accounting).counters.ipv4.tcp_out.bytes > 1000);
-    assert_eq!(taker.usage(&accounting).counters.ipv4.tcp_out.bytes, 0);
-    assert_eq!(taker.usage(&accounting).counters.port_denials, 0);
+    assert!(creator.usage(&accounting).counters.ipv4.tcp_out.bytes > 1000);
+    assert_eq!(receiver.usage(&accounting).counters.ipv4.tcp_out.bytes, 0);
+    assert_eq!(receiver.usage(&accounting).counters.port_denials, 0);
 }

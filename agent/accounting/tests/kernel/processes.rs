@@ -49,7 +49,7 @@ fn counts_forks_execs_and_exits_and_reports_first_process_exit() {
     sleeping.child.kill().expect("kills");
     let event = next_event(&mut events);
     assert_eq!((event.task, event.kind), (task.id, EventKind::FirstExit { status: 9 }));
-    assert_eq!(accounting.lost().expect("reads"), Default::default());
+    assert_eq!(accounting.lost_events().expect("reads"), Default::default());
 }
 
 /// Limits a task's memory with the v1 or v2 controller.
@@ -111,10 +111,10 @@ fn an_out_of_memory_kill_names_its_victim_and_its_size() {
     let accounting = rig.open();
     let mut events = accounting.events().expect("a stream");
     let task = rig.unrestricted_task(&accounting, "task");
-    let limited = MemoryCgroup::new(&rig, &task, LIMIT);
+    let memory_cgroup = MemoryCgroup::new(&rig, &task, LIMIT);
     let script = format!(
         "echo $$ > {}; exec {} -c 'x = b\"x\" * (256 << 20)'",
-        limited.procs_path(),
+        memory_cgroup.procs_path(),
         python()
     );
     let child = task.command("", &["sh", "-c", &script]).spawn().expect("starts");
@@ -125,6 +125,6 @@ fn an_out_of_memory_kill_names_its_victim_and_its_size() {
     let EventKind::OomKill { anonymous, total, .. } = event.kind else { panic!("{event:?}") };
     assert!((LIMIT / 2..=LIMIT).contains(&(anonymous * 4096)), "{anonymous} pages");
     assert!(total * 4096 > 256 << 20, "{total} pages");
-    assert_eq!((task.usage(&accounting).counters.oom_kills, limited.kills(&task)), (1, 1));
+    assert_eq!((task.usage(&accounting).counters.oom_kills, memory_cgroup.kills(&task)), (1, 1));
     assert_eq!(next_event(&mut events).kind, EventKind::FirstExit { status: 9 });
 }

@@ -34,8 +34,9 @@ impl<'a> Prober<'a> {
         eventually("a hundred refusals", || {
             (denial_count(self.task) >= before + 100).then_some(())
         });
-        let ended = self.process.child.try_wait().expect("the process status should be readable");
-        assert!(ended.is_none(), "a forbidden port was bound");
+        let exit_status =
+            self.process.child.try_wait().expect("the process status should be readable");
+        assert!(exit_status.is_none(), "a forbidden port was bound");
     }
 }
 

@@ -32,6 +32,6 @@ impl DeniedAccess {
 
 /// Converts the event's monotonic timestamp to wall-clock time.
 fn time_of(event: &Event) -> SystemTime {
-    let ago = mezzo_agent_sys::monotonic().saturating_sub(Duration::from_nanos(event.time_ns));
-    SystemTime::now().checked_sub(ago).unwrap_or(SystemTime::UNIX_EPOCH)
+    let age = mezzo_agent_sys::monotonic().saturating_sub(Duration::from_nanos(event.time_ns));
+    SystemTime::now().checked_sub(age).unwrap_or(SystemTime::UNIX_EPOCH)
 }

@@ -35,9 +35,9 @@ impl std::fmt::Debug for EventStream {
 
 impl ThreadControl {
     pub(super) fn signal(&self) {
-        if let Some(wake) = self.stop_fd.get() {
+        if let Some(stop_fd) = self.stop_fd.get() {
             // The write fails only if the eventfd's counter is full, in which case the thread wakes anyway.
-            let _ = wake.write(1);
+            let _ = stop_fd.write(1);
         }
     }
 }
@@ -64,7 +64,7 @@ pub(super) fn start(shared: Arc<Shared>, running: RunningContainers) {
 fn run(shared: &Shared, running: &RunningContainers) {
     let start = Instant::now();
     let accounting = match open(shared, running) {
-        Ok(opened) => opened,
+        Ok(accounting) => accounting,
         Err(reason) => return mark_unavailable(shared, reason),
     };
     let state = accounting.state();
@@ -135,9 +135,9 @@ fn read_events(shared: &Shared) {
     };
     loop {
         shared.drain();
-        let mut polled = [endings.as_fd(), denials.as_fd(), stop_fd.as_fd()]
+        let mut poll_fds = [endings.as_fd(), denials.as_fd(), stop_fd.as_fd()]
             .map(|fd| PollFd::new(fd, PollFlags::POLLIN));
-        match poll(&mut polled, PollTimeout::NONE) {
+        match poll(&mut poll_fds, PollTimeout::NONE) {
             Ok(_) | Err(Errno::EINTR) => {}
             Err(errno) => {
                 tracing::warn!(
@@ -148,7 +148,7 @@ fn read_events(shared: &Shared) {
                 return;
             }
         }
-        if polled[2].any() == Some(true) {
+        if poll_fds[2].any() == Some(true) {
             return;
         }
     }

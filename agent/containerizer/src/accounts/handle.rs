@@ -114,7 +114,7 @@ impl Accounts {
     /// Starts initializing eBPF accounting in the background, and adopts the programs and maps of the agent's
     /// previous run, if any. `existing` lists the existing containers. Returns immediately; methods that need
     /// the outcome wait for it.
-    pub(crate) fn begin(&self, existing: Vec<(AccountOwner, ContainerCgroup, Grant)>) {
+    pub(crate) fn start_init(&self, existing: Vec<(AccountOwner, ContainerCgroup, Grant)>) {
         let mut stage = self.shared.stage();
         match &*stage {
             Stage::Idle => *stage = Stage::Opening,
@@ -153,7 +153,7 @@ impl Accounts {
     }
 
     /// Waits until the initialization of eBPF accounting has finished. Returns `None` if accounting is unavailable.
-    fn wait(&self) -> Option<Arc<Accounting>> {
+    fn wait_for_init(&self) -> Option<Arc<Accounting>> {
         let stage = self.shared.stage();
         let opening = |stage: &mut Stage| matches!(stage, Stage::Opening);
         let stage = self.shared.initialized.wait_while(stage, opening);
@@ -187,7 +187,7 @@ impl Accounts {
         cgroup: &ContainerCgroup,
         grant: &Grant,
     ) -> Result<(), AdmitFailed> {
-        let accounting = self.wait();
+        let accounting = self.wait_for_init();
         if grant.ports.policy == PortPolicy::Enforce
             && let Some(Status::Off(reason)) = self.features().remove(&Feature::Ports)
         {
@@ -262,8 +262,8 @@ impl Accounts {
     }
 
     /// Hides the run-queue delays if their measurement is disabled: the maps may hold stale values from an earlier run.
-    fn delays(&self, counted: Delays) -> Delays {
-        if self.shared.options.delays { counted } else { Delays::default() }
+    fn delays(&self, measured: Delays) -> Delays {
+        if self.shared.options.delays { measured } else { Delays::default() }
     }
 
     /// Returns the port and device accesses that the kernel recently denied to a container, oldest first.
@@ -275,27 +275,27 @@ impl Accounts {
     /// Returns the wait status that eBPF reported for a container's first process (its init). This is the fallback if
     /// init did not save the command's exit status.
     pub(crate) fn exit_status(&self, container: &ContainerId) -> Option<i32> {
-        self.wait()?;
+        self.wait_for_init()?;
         self.shared.drain();
         self.shared.table().exit_status(container)
     }
 
     /// Returns the status of each eBPF feature on this machine, with the reason if it is off.
     pub fn features(&self) -> BTreeMap<Feature, Status> {
-        let off = |reason: &str| {
-            let off = |feature| (feature, Status::Off(reason.to_owned()));
-            Feature::ALL.into_iter().map(off).collect()
+        let all_off = |reason: &str| {
+            let off_entry = |feature| (feature, Status::Off(reason.to_owned()));
+            Feature::ALL.into_iter().map(off_entry).collect()
         };
         match &*self.shared.stage() {
-            Stage::Idle | Stage::Opening => off("eBPF is still being set up"),
+            Stage::Idle | Stage::Opening => all_off("eBPF is still being set up"),
             Stage::Open(accounting) => accounting.state().features.clone(),
-            Stage::Unavailable(reason) => off(reason),
+            Stage::Unavailable(reason) => all_off(reason),
         }
     }
 
     /// Returns whether eBPF enforces device access. Waits until the initialization of eBPF accounting has finished.
     pub(crate) fn guards_devices(&self) -> bool {
-        self.wait();
+        self.wait_for_init();
         self.features().get(&Feature::Devices) == Some(&Status::On)
     }
 
@@ -315,7 +315,7 @@ impl Accounts {
         }
         if let Some(accounting) = self.if_open() {
             totals.capacity = u64::from(accounting.capacity());
-            totals.lost = accounting.lost().unwrap_or_default();
+            totals.lost = accounting.lost_events().unwrap_or_default();
         }
         let mut table = self.shared.table();
         totals.entries = table.len() as u64;
@@ -338,7 +338,7 @@ impl Accounts {
     /// Detaches all programs. Call it when the agent has left the cluster, or when eBPF was disabled.
     pub(crate) fn discard(&self) {
         let Some(settings) = &self.shared.settings else { return };
-        if self.wait().is_some() {
+        if self.wait_for_init().is_some() {
             self.shared.finish_init(Err(
                 "the agent has left the cluster and detached its eBPF programs".to_owned(),
             ));
@@ -404,11 +404,11 @@ impl Shared {
                 let accounting = Arc::new(accounting);
                 reserve_daemon_ports(&accounting, &std::mem::take(&mut *self.daemon_ports()));
                 let table = self.table();
-                let unknown = accounting.tasks().map(|mut cgroup_ids| {
+                let stale_ids = accounting.tasks().map(|mut cgroup_ids| {
                     cgroup_ids.retain(|cgroup_id| !table.contains(*cgroup_id));
                     cgroup_ids
                 });
-                stale = Some((Arc::clone(&accounting), unknown));
+                stale = Some((Arc::clone(&accounting), stale_ids));
                 Stage::Open(accounting)
             }
             Err(reason) => Stage::Unavailable(reason),
@@ -419,9 +419,9 @@ impl Shared {
         // Delete the eBPF map entries of ended containers only after waking the waiting launches, because there may be
         // many entries. A new container cannot collide with such an entry: the key is the cgroup id, which the kernel
         // never reuses.
-        if let Some((accounting, unknown)) = stale
+        if let Some((accounting, stale_ids)) = stale
             && let Err(error) =
-                unknown.and_then(|cgroup_ids| self.remove_stale(&accounting, &cgroup_ids))
+                stale_ids.and_then(|cgroup_ids| self.remove_stale(&accounting, &cgroup_ids))
         {
             let error = mezzo_telemetry::chain(&error).to_string();
             tracing::warn!(error, "could not remove ended containers from eBPF accounting");

@@ -21,9 +21,9 @@ const STICKY: u32 = 0o1000;
 
 /// Returns whether the directory exists, and no other user can change or replace it.
 pub(super) fn is_protected(options: &AccountsOptions) -> bool {
-    let keeps_entries = |mode: u32| mode & SHARED_WRITE == 0 || mode & STICKY != 0;
+    let protects_entries = |mode: u32| mode & SHARED_WRITE == 0 || mode & STICKY != 0;
     check_bpffs(&options.bpffs, |_| Ok(())).is_ok()
-        && fs::metadata(&options.bpffs).is_ok_and(|bpffs| keeps_entries(bpffs.mode()))
+        && fs::metadata(&options.bpffs).is_ok_and(|bpffs| protects_entries(bpffs.mode()))
         && is_own_directory(&options.agents_dir())
 }
 
@@ -71,7 +71,7 @@ pub(super) fn check_bpffs(
 ) -> Result<(), DirectoryError> {
     match create_and_check(bpffs, create) {
         Err(DirectoryError::WorldWritable(path)) if path == bpffs => Ok(()),
-        checked => checked.map(drop),
+        result => result.map(drop),
     }
 }
 
@@ -85,7 +85,7 @@ fn is_own_directory(path: &Path) -> bool {
 fn create_if_missing(path: &Path) -> io::Result<()> {
     match DirBuilder::new().mode(0o700).create(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        created => created,
+        result => result,
     }
 }
 

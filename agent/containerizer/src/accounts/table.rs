@@ -202,9 +202,9 @@ mod tests {
             let kind = EventKind::PortDenied { denial, transport, ipv6, port, enforced };
             table.record(&event(1, kind)).is_some()
         };
-        for (how, enforced) in [(Denial::BindEphemeral, true), (Denial::Bind, false)] {
-            assert!(is_logged(&mut table, how, 40001, enforced));
-            assert!(!is_logged(&mut table, how, 40002, enforced));
+        for (denial, enforced) in [(Denial::BindEphemeral, true), (Denial::Bind, false)] {
+            assert!(is_logged(&mut table, denial, 40001, enforced));
+            assert!(!is_logged(&mut table, denial, 40002, enforced));
         }
         assert!(is_logged(&mut table, Denial::Bind, 80, true));
         assert!(is_logged(&mut table, Denial::Bind, 81, true));

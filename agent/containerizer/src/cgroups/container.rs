@@ -181,44 +181,46 @@ impl ContainerCgroup {
 
     /// Reads the usage from all controllers.
     pub fn usage(&self) -> Result<Usage, CgroupError> {
-        let mut reading = Usage::default();
+        let mut cgroup_usage = Usage::default();
         for cgroup_dir in &*self.cgroup_dirs {
             for controller in &cgroup_dir.controllers {
                 match controller {
                     Controller::Cpu => {
-                        usage::read_cpu(&cgroup_dir.dir, cgroup_dir.version, &mut reading)?
+                        usage::read_cpu(&cgroup_dir.dir, cgroup_dir.version, &mut cgroup_usage)?
                     }
-                    Controller::Cpuacct => usage::read_cpuacct(&cgroup_dir.dir, &mut reading)?,
+                    Controller::Cpuacct => usage::read_cpuacct(&cgroup_dir.dir, &mut cgroup_usage)?,
                     Controller::Memory => {
-                        usage::read_memory(&cgroup_dir.dir, cgroup_dir.version, &mut reading)?;
+                        usage::read_memory(&cgroup_dir.dir, cgroup_dir.version, &mut cgroup_usage)?;
                     }
-                    Controller::Pids => usage::read_pids(&cgroup_dir.dir, &mut reading)?,
+                    Controller::Pids => usage::read_pids(&cgroup_dir.dir, &mut cgroup_usage)?,
                     Controller::Devices => {}
                 }
             }
         }
-        Ok(reading)
+        Ok(cgroup_usage)
     }
 
     /// Fills in the CPU usage.
-    pub fn read_cpu(&self, reading: &mut Usage) -> Result<(), CgroupError> {
+    pub fn read_cpu(&self, cgroup_usage: &mut Usage) -> Result<(), CgroupError> {
         let cgroup_dir = self.cgroup_dir(Controller::Cpu)?;
-        usage::read_cpu(&cgroup_dir.dir, cgroup_dir.version, reading)?;
+        usage::read_cpu(&cgroup_dir.dir, cgroup_dir.version, cgroup_usage)?;
         match cgroup_dir.version {
-            Version::V1 => usage::read_cpuacct(&self.cgroup_dir(Controller::Cpuacct)?.dir, reading),
+            Version::V1 => {
+                usage::read_cpuacct(&self.cgroup_dir(Controller::Cpuacct)?.dir, cgroup_usage)
+            }
             Version::V2 => Ok(()),
         }
     }
 
     /// Fills in the memory usage.
-    pub fn read_memory(&self, reading: &mut Usage) -> Result<(), CgroupError> {
+    pub fn read_memory(&self, cgroup_usage: &mut Usage) -> Result<(), CgroupError> {
         let cgroup_dir = self.cgroup_dir(Controller::Memory)?;
-        usage::read_memory(&cgroup_dir.dir, cgroup_dir.version, reading)
+        usage::read_memory(&cgroup_dir.dir, cgroup_dir.version, cgroup_usage)
     }
 
     /// Fills in the number of processes and threads.
-    pub fn read_pids(&self, reading: &mut Usage) -> Result<(), CgroupError> {
-        usage::read_pids(&self.cgroup_dir(Controller::Pids)?.dir, reading)
+    pub fn read_pids(&self, cgroup_usage: &mut Usage) -> Result<(), CgroupError> {
+        usage::read_pids(&self.cgroup_dir(Controller::Pids)?.dir, cgroup_usage)
     }
 
     /// Starts watching for out-of-memory kills. Needs a tokio runtime.
@@ -312,22 +314,22 @@ impl ContainerCgroup {
     async fn until_empty(&self) -> Result<(), CgroupError> {
         if let Some(cgroup_dir) = self.unified_dir() {
             let path = cgroup_dir.dir.join("cgroup.events");
-            let failed = |source: io::Error| CgroupError::Watch { path: path.clone(), source };
+            let watch_error = |source: io::Error| CgroupError::Watch { path: path.clone(), source };
             match File::open(&path) {
                 Ok(file) => {
-                    let mut events = files::watch(file, Interest::PRIORITY).map_err(failed)?;
+                    let mut events = files::watch(file, Interest::PRIORITY).map_err(watch_error)?;
                     loop {
                         match files::reread(events.get_mut()) {
                             Ok(text) if files::keyed_value(&text, "populated") == 0 => break,
                             Ok(_) => {}
                             Err(e) if is_removed(&e) => break,
-                            Err(e) => return Err(failed(e)),
+                            Err(e) => return Err(watch_error(e)),
                         }
-                        events.ready(Interest::PRIORITY).await.map_err(failed)?.clear_ready();
+                        events.ready(Interest::PRIORITY).await.map_err(watch_error)?.clear_ready();
                     }
                 }
                 Err(e) if is_removed(&e) => {}
-                Err(e) => return Err(failed(e)),
+                Err(e) => return Err(watch_error(e)),
             }
         }
         // Wait for the remaining processes one at a time, by pidfd. `cgroup.events` exists only on cgroup v2, so it
@@ -428,12 +430,12 @@ pub(super) fn open_members(
     // Keep one file descriptor in reserve while the pidfds are opened. The pidfds may use up all other descriptors, and
     // `members` needs a descriptor to read the cgroup's process list.
     let reserved = File::open("/dev/null");
-    let opened =
+    let pidfds =
         Vec::from_iter(pids.iter().filter_map(|pid| Some((*pid, PidFd::open(*pid).ok()?))));
     drop(reserved);
     let members = members()?;
     let is_member = |(pid, pidfd): (i32, PidFd)| members.binary_search(&pid).ok().map(|_| pidfd);
-    Ok(opened.into_iter().filter_map(is_member).collect())
+    Ok(pidfds.into_iter().filter_map(is_member).collect())
 }
 
 /// Returns whether the error means that the cgroup was removed, before the call (ENOENT) or during it (ENODEV).
@@ -482,12 +484,12 @@ fn children(dir: &Path) -> io::Result<Vec<PathBuf>> {
         Err(e) if is_removed(&e) => return Ok(Vec::new()),
         Err(e) => return Err(e),
     };
-    let mut found = Vec::new();
+    let mut subdirs = Vec::new();
     for entry in entries {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
-            found.push(entry.path());
+            subdirs.push(entry.path());
         }
     }
-    Ok(found)
+    Ok(subdirs)
 }

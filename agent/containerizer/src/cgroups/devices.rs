@@ -13,19 +13,19 @@ pub(super) fn set(dir: &Path, devices: &[Device]) -> Result<(), CgroupError> {
     let mut wanted = rules(devices);
     wanted.sort_unstable();
     let path = dir.join("devices.list");
-    let listed = || {
+    let read_rules = || {
         let mut found: Vec<String> = files::read(&path)?.lines().map(str::to_owned).collect();
         found.sort_unstable();
         Ok::<_, CgroupError>(found)
     };
-    if listed()? == wanted {
+    if read_rules()? == wanted {
         return Ok(());
     }
     files::write(&dir.join("devices.deny"), "a")?;
     let allow = dir.join("devices.allow");
     // The kernel accepts only one rule per write.
     wanted.iter().try_for_each(|rule| files::write(&allow, rule))?;
-    let found = listed()?;
+    let found = read_rules()?;
     if found == wanted {
         return Ok(());
     }
@@ -52,7 +52,7 @@ fn rule(((kind, major, minor), access): ((DeviceKind, u32, Option<u32>), Access)
     let minor = minor.map_or("*".to_owned(), |minor| minor.to_string());
     let letters = [(access.read, 'r'), (access.write, 'w'), (access.mknod, 'm')];
     let access: String =
-        letters.iter().filter(|(has, _)| *has).map(|(_, letter)| *letter).collect();
+        letters.iter().filter(|(allowed, _)| *allowed).map(|(_, letter)| *letter).collect();
     format!("{kind} {major}:{minor} {access}")
 }
 

@@ -122,11 +122,11 @@ impl CgroupMounts {
         for mount in mounts(mountinfo) {
             match mount.kind {
                 "cgroup2" if unified.is_none() => {
-                    let listed = read(&mount.mount_point.join("cgroup.controllers"))?;
+                    let controller_names = read(&mount.mount_point.join("cgroup.controllers"))?;
                     unified = Some(Hierarchy {
                         version: Version::V2,
                         mount_point: mount.mount_point,
-                        controllers: listed
+                        controllers: controller_names
                             .split_whitespace()
                             .filter_map(Controller::from_name)
                             .collect(),
@@ -163,8 +163,8 @@ impl CgroupMounts {
     }
 
     pub fn layout(&self) -> Layout {
-        let legacy = self.hierarchies.iter().any(|h| h.version == Version::V1);
-        match (legacy, self.unified().is_some()) {
+        let has_v1 = self.hierarchies.iter().any(|h| h.version == Version::V1);
+        match (has_v1, self.unified().is_some()) {
             (false, _) => Layout::Unified,
             (true, true) => Layout::Hybrid,
             (true, false) => Layout::Legacy,

@@ -21,7 +21,7 @@ pub const MIN_MEMORY_BYTES: u64 = 32 * 1024 * 1024;
 
 /// A limit at or above this value counts as "unlimited". Cgroup v1 reports "unlimited" as a number: the largest
 /// possible multiple of the page size.
-const UNLIMITED_FROM: u64 = 1 << 62;
+const UNLIMITED_THRESHOLD: u64 = 1 << 62;
 /// Largest page size of any supported machine, used as the tolerance when a memory limit is read back. The kernel
 /// rounds limits down to whole pages.
 const LARGEST_PAGE: u64 = 64 * 1024;
@@ -137,8 +137,8 @@ pub(super) fn set_memory(
     limits: &MemoryLimits,
 ) -> Result<(), CgroupError> {
     let memory = MemController::new(dir.to_owned(), dir.to_owned(), version == Version::V2);
-    let soft = signed(Some(limits.soft_bytes));
-    let hard = signed(limits.hard_bytes);
+    let soft = to_signed_limit(Some(limits.soft_bytes));
+    let hard = to_signed_limit(limits.hard_bytes);
     let (soft_file, hard_file) = match version {
         Version::V1 => ("memory.soft_limit_in_bytes", "memory.limit_in_bytes"),
         Version::V2 => ("memory.low", "memory.max"),
@@ -160,8 +160,9 @@ pub(super) fn set_memory(
                 memory.set_memswap_limit(hard).map_err(|e| write_error(&memsw_path, hard, e))?;
                 check_bytes(&memsw_path, limits.hard_bytes)
             };
-            let raised = limits.hard_bytes.unwrap_or(u64::MAX) > files::read_number(&hard_path)?;
-            if raised {
+            let is_raising =
+                limits.hard_bytes.unwrap_or(u64::MAX) > files::read_number(&hard_path)?;
+            if is_raising {
                 set_memsw()?;
                 set_hard()?;
             } else {
@@ -185,7 +186,7 @@ pub(super) fn set_memory(
     memory.set_soft_limit(soft).map_err(|e| write_error(&soft_path, soft, e))?;
     // Newer kernels accept the v1 soft limit but ignore it, and still report "unlimited" (seen on Linux 7.3). Skip the
     // verification then.
-    if version == Version::V1 && files::read_number(&soft_path)? >= UNLIMITED_FROM {
+    if version == Version::V1 && files::read_number(&soft_path)? >= UNLIMITED_THRESHOLD {
         return Ok(());
     }
     check_bytes(&soft_path, Some(limits.soft_bytes))
@@ -235,7 +236,7 @@ pub(super) fn total_pids_limit(pid_max: u64, threads_max: u64) -> u64 {
     (pid_max.min(threads_max) / 8 * TASKS_EIGHTHS).max(1)
 }
 
-fn signed(bytes: Option<u64>) -> i64 {
+fn to_signed_limit(bytes: Option<u64>) -> i64 {
     bytes.map_or(-1, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX))
 }
 
@@ -254,7 +255,7 @@ fn value_or_error<T: ToString, E: ToString>(found: Result<T, E>) -> String {
 fn check_bytes(path: &Path, wanted: Option<u64>) -> Result<(), CgroupError> {
     match wanted {
         Some(bytes) => check(path, bytes, |found| found <= bytes && bytes - found < LARGEST_PAGE),
-        None => check(path, u64::MAX, |found| found >= UNLIMITED_FROM),
+        None => check(path, u64::MAX, |found| found >= UNLIMITED_THRESHOLD),
     }
 }
 

@@ -41,24 +41,25 @@ impl OomWatch {
         let source = match version {
             Version::V1 => {
                 let control = dir.join("memory.oom_control");
-                let failed =
+                let watch_error =
                     |source: io::Error| CgroupError::Watch { path: control.clone(), source };
-                let file = File::open(&control).map_err(failed)?;
+                let file = File::open(&control).map_err(watch_error)?;
                 let event = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)
-                    .map_err(|e| failed(e.into()))?;
+                    .map_err(|e| watch_error(e.into()))?;
                 files::write_io(
                     &dir.join("cgroup.event_control"),
                     &format!("{} {}", event.as_raw_fd(), file.as_raw_fd()),
                 )
-                .map_err(failed)?;
-                let event = files::watch(event, Interest::READABLE).map_err(failed)?;
+                .map_err(watch_error)?;
+                let event = files::watch(event, Interest::READABLE).map_err(watch_error)?;
                 Source::V1 { event, control }
             }
             Version::V2 => {
                 let path = dir.join("memory.events");
-                let failed = |source: io::Error| CgroupError::Watch { path: path.clone(), source };
-                let file = File::open(&path).map_err(failed)?;
-                let events = files::watch(file, Interest::PRIORITY).map_err(failed)?;
+                let watch_error =
+                    |source: io::Error| CgroupError::Watch { path: path.clone(), source };
+                let file = File::open(&path).map_err(watch_error)?;
+                let events = files::watch(file, Interest::PRIORITY).map_err(watch_error)?;
                 Source::V2 { events, path }
             }
         };
@@ -94,15 +95,15 @@ impl OomWatch {
                     ready.clear_ready();
                 }
                 Source::V2 { events, path } => {
-                    let failed =
+                    let watch_error =
                         |source: io::Error| CgroupError::Watch { path: path.clone(), source };
-                    let text = files::reread(events.get_mut()).map_err(failed)?;
+                    let text = files::reread(events.get_mut()).map_err(watch_error)?;
                     let kills = files::keyed_value(&text, "oom_kill");
                     if kills > self.seen_kills {
                         self.seen_kills = kills;
                         return Ok(kills);
                     }
-                    let mut ready = events.ready(Interest::PRIORITY).await.map_err(failed)?;
+                    let mut ready = events.ready(Interest::PRIORITY).await.map_err(watch_error)?;
                     ready.clear_ready();
                 }
             }

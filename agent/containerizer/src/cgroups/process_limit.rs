@@ -125,8 +125,8 @@ mod tests {
 
     #[test]
     fn ignores_refusals_by_limits_of_containers() {
-        let own = [("c/pids.events", "max 1"), ("c/pids.peak", "100")];
-        assert_eq!(readings(&own), [false, false]);
+        let own_limit_hit = [("c/pids.events", "max 1"), ("c/pids.peak", "100")];
+        assert_eq!(readings(&own_limit_hit), [false, false]);
         // A peak of 0 stands for a kernel without `pids.peak`.
         assert_eq!(readings(&[("c/pids.events", "max 1"), ("c/pids.peak", "0")]), [false, false]);
         // The root's `pids.events` is ignored, because it also counts forks refused by other containers' own limits.

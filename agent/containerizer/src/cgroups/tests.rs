@@ -57,9 +57,9 @@ fn detects_unified_layout_and_missing_cgroups() {
     assert_eq!(cgroup_mounts.layout(), Layout::Unified);
     let v2 = cgroup_mounts.hierarchy_of(Controller::Pids).expect("pids");
     assert_eq!((v2.version, v2.own_path.as_str()), (Version::V2, "/user.slice"));
-    let none =
+    let without_cgroups =
         CgroupMounts::parse(b"23 1 254:0 / / rw - ext4 /dev/root rw\n", "", |_| Ok(String::new()));
-    assert!(matches!(none, Err(DetectError::NoneMounted)));
+    assert!(matches!(without_cgroups, Err(DetectError::NoneMounted)));
 }
 
 #[test]
@@ -105,9 +105,9 @@ fn writes_v2_limits_to_control_files() {
 #[test]
 fn one_listing_verifies_a_batch_of_processes() {
     let own_pid = i32::try_from(std::process::id()).expect("pid");
-    let opened =
+    let pidfds =
         super::container::open_members(&[1, own_pid], || Ok(vec![own_pid])).expect("listed");
-    assert_eq!(opened.len(), 1, "process 1 is not in the cgroup");
+    assert_eq!(pidfds.len(), 1, "process 1 is not in the cgroup");
 }
 
 #[test]
@@ -202,13 +202,13 @@ impl Drop for Script {
 
 /// Starts a shell script that joins the cgroup before it runs `script`.
 fn spawn_in_cgroup(group: &ContainerCgroup, script: &str) -> Script {
-    let entries: String = group
+    let join_commands: String = group
         .directories()
         .map(|dir| format!("echo 0 > {}/cgroup.procs || exit 99\n", dir.display()))
         .collect();
     Command::new("/bin/sh")
         .arg("-c")
-        .arg(format!("{entries}{script}"))
+        .arg(format!("{join_commands}{script}"))
         .stdout(Stdio::piped())
         .process_group(0)
         .spawn()
@@ -294,10 +294,10 @@ async fn enforces_cpu_quota() {
     };
     group.destroy().await.expect("destroy");
     child.wait().expect("reap");
-    let windows = end.periods - begin.periods;
-    assert!(windows >= 15, "the window count did not move: {begin:?} {end:?}");
+    let periods = end.periods - begin.periods;
+    assert!(periods >= 15, "the window count did not move: {begin:?} {end:?}");
     assert!(end.throttled_periods > begin.throttled_periods, "{end:?}");
-    let share = (end.total_ns - begin.total_ns) as f64 / (windows as f64 * 100e6);
+    let share = (end.total_ns - begin.total_ns) as f64 / (periods as f64 * 100e6);
     assert!(share < 0.26, "20 % allowed, {share:.3} used");
 }
 
@@ -358,12 +358,12 @@ fn total_pids_limit_is_below_the_kernel_limit() {
     let pids = root.cgroup_mounts.hierarchy_of(Controller::Pids).expect("a pids hierarchy");
     let limit = fs::read_to_string(pids.mount_point.join(&root.name).join("pids.max"));
     let limit: u64 = limit.expect("reads").trim().parse().expect("a number");
-    let kernel = fs::read_to_string("/proc/sys/kernel/pid_max").expect("reads");
-    assert!(limit < kernel.trim().parse().expect("a number"), "{limit} of {kernel}");
+    let pid_max = fs::read_to_string("/proc/sys/kernel/pid_max").expect("reads");
+    assert!(limit < pid_max.trim().parse().expect("a number"), "{limit} of {pid_max}");
 }
 
 /// A Python program that connects to itself and sends up to 400 MB without ever reading the data.
-const UNREAD: &str = "
+const FILL_TCP_BUFFERS: &str = "
 import socket
 listener = socket.create_server(('127.0.0.1', 0))
 kept = []
@@ -384,8 +384,10 @@ input()
 async fn limits_the_buffers_of_tcp_sockets() {
     let root = Root::new();
     let group = root.create_limited("tcp");
-    let mut child =
-        spawn_in_cgroup(&group, &format!("exec 2>&1; sleep 1000 | python3 -c \"{UNREAD}\""));
+    let mut child = spawn_in_cgroup(
+        &group,
+        &format!("exec 2>&1; sleep 1000 | python3 -c \"{FILL_TCP_BUFFERS}\""),
+    );
     assert_eq!(first_line(&mut child), "sent\n");
     let used = group.usage().expect("usage").memory.expect("usage should be counted").tcp_bytes;
     group.destroy().await.expect("destroy");
@@ -399,14 +401,20 @@ async fn v1_controller_restricts_devices() {
     use mezzo_agent_accounting::{Access, Device};
     use nix::sys::stat::{Mode, SFlag, makedev, mknod};
     let root = Root::new();
-    let v1 = Path::new("/sys/fs/cgroup/devices/devices.allow").exists();
+    let has_v1_devices = Path::new("/sys/fs/cgroup/devices/devices.allow").exists();
     let group = root.cgroups.create("before").expect("create");
-    assert_eq!(root.cgroups.guard_devices().expect("the first call should succeed"), v1);
-    assert_eq!(root.cgroups.guard_devices().expect("the second call should succeed"), v1);
+    assert_eq!(
+        root.cgroups.guard_devices().expect("the first call should succeed"),
+        has_v1_devices
+    );
+    assert_eq!(
+        root.cgroups.guard_devices().expect("the second call should succeed"),
+        has_v1_devices
+    );
     group.destroy().await.expect("destroy");
     let group = root.cgroups.create("guarded").expect("create");
     let allowed = Device::character(195, 240, Access::READ_WRITE);
-    if !v1 {
+    if !has_v1_devices {
         let error = group.set_devices(&[allowed]).expect_err("no devices controller");
         assert!(matches!(error, CgroupError::MissingController { .. }), "{error}");
         return group.destroy().await.expect("destroy");

@@ -120,8 +120,9 @@ impl Cgroups {
         {
             limit_all_pids(cgroup_dir)?;
         }
-        let mut rest = mounts.hierarchies.iter().filter(|hierarchy| has_devices(hierarchy));
-        let devices = rest.find(|_| {
+        let mut devices_hierarchies =
+            mounts.hierarchies.iter().filter(|hierarchy| has_devices(hierarchy));
+        let devices = devices_hierarchies.find(|_| {
             !cgroup_dirs
                 .iter()
                 .any(|cgroup_dir| cgroup_dir.controllers.contains(&Controller::Devices))
@@ -129,7 +130,8 @@ impl Cgroups {
         let root = parts.join("/");
         // If the root cgroup exists in the v1 devices hierarchy, a previous run of the agent may have left container
         // cgroups there. Keep using that hierarchy, so that those cgroups are found and removed.
-        let used = devices.is_some_and(|devices| devices.mount_point.join(&root).is_dir());
+        let has_devices_root =
+            devices.is_some_and(|devices| devices.mount_point.join(&root).is_dir());
         let inner = Inner {
             root,
             cgroup_dirs,
@@ -138,7 +140,7 @@ impl Cgroups {
             _lock: lock,
         };
         let cgroups = Cgroups { inner: Arc::new(inner) };
-        if used {
+        if has_devices_root {
             cgroups.guard_devices()?;
         }
         Ok(cgroups)
@@ -198,10 +200,10 @@ impl Cgroups {
     pub fn list(&self) -> Result<Vec<String>, CgroupError> {
         let mut ids = BTreeSet::new();
         for cgroup_dir in self.inner.cgroup_dirs() {
-            let failed = |source| CgroupError::Read { path: cgroup_dir.dir.clone(), source };
-            for entry in fs::read_dir(&cgroup_dir.dir).map_err(failed)? {
-                let entry = entry.map_err(failed)?;
-                if !entry.file_type().map_err(failed)?.is_dir() {
+            let read_error = |source| CgroupError::Read { path: cgroup_dir.dir.clone(), source };
+            for entry in fs::read_dir(&cgroup_dir.dir).map_err(read_error)? {
+                let entry = entry.map_err(read_error)?;
+                if !entry.file_type().map_err(read_error)?.is_dir() {
                     continue;
                 }
                 // Skip names that are not valid container ids: the agent did not create those cgroups.
@@ -323,12 +325,12 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Takes an exclusive lock on the agent's root cgroup directory `dir`, so that no other agent uses that cgroup.
 fn lock(dir: &Path) -> Result<Flock<File>, CgroupError> {
-    let failed = |source| CgroupError::Read { path: dir.to_owned(), source };
+    let read_error = |source| CgroupError::Read { path: dir.to_owned(), source };
     // Any process that can open the directory can lock it, so a task could block a restart of the agent. Mode 0711
     // prevents that and still lets tasks read their own limits. Set the mode here, because an existing root cgroup may
     // have another mode.
-    fs::set_permissions(dir, Permissions::from_mode(0o711)).map_err(failed)?;
-    let lock = lock_directory(dir, LOCK_TIMEOUT).map_err(failed)?;
+    fs::set_permissions(dir, Permissions::from_mode(0o711)).map_err(read_error)?;
+    let lock = lock_directory(dir, LOCK_TIMEOUT).map_err(read_error)?;
     lock.ok_or_else(|| CgroupError::RootInUse { path: dir.to_owned() })
 }
 

@@ -47,7 +47,7 @@ pub(super) async fn run_probe(
     permits: Permits,
     launcher: impl FnOnce() -> Option<Arc<LauncherClient>> + Send + 'static,
 ) -> CheckOutcome {
-    let entered = {
+    let start_result = {
         let shared = Arc::clone(&checks);
         let framework_permit =
             shared.framework_starts.acquire(&target.framework, &target.principal).await;
@@ -58,7 +58,7 @@ pub(super) async fn run_probe(
         };
         task::spawn_blocking(move || enter(&checks, &target, &command, permits, launcher)).await
     };
-    let socket = match entered {
+    let socket = match start_result {
         Ok(Ok(socket)) => socket,
         Ok(Err(StartError::Check(reason))) => return CheckOutcome::Failed(reason),
         Ok(Err(StartError::Agent(reason))) => return CheckOutcome::Unavailable(reason),
@@ -66,8 +66,8 @@ pub(super) async fn run_probe(
     };
     // On a timeout the socket is dropped, which kills the command.
     let outcome = match timeout {
-        None => outcome(socket).await,
-        Some(timeout) => match tokio::time::timeout(timeout, outcome(socket)).await {
+        None => wait_for_outcome(socket).await,
+        Some(timeout) => match tokio::time::timeout(timeout, wait_for_outcome(socket)).await {
             Ok(outcome) => outcome,
             Err(_) => return timed_out(timeout),
         },
@@ -84,13 +84,13 @@ fn enter(
     permits: Permits,
     launcher: impl FnOnce() -> Option<Arc<LauncherClient>>,
 ) -> Result<ReportSocket, StartError> {
-    let failed = |error: &dyn std::error::Error| StartError::Agent(chain(error));
-    let line = CommandLine::from_command_info(Some(command))
+    let agent_error = |error: &dyn std::error::Error| StartError::Agent(chain(error));
+    let command_line = CommandLine::from_command_info(Some(command))
         .map_err(|error| StartError::Check(chain(&error)))?;
     let pidfd = process::open(target.process)?;
     let check_variables = variables(command)?;
     let procs = match &target.cgroup {
-        Some(cgroup) => cgroup.procs_files().map_err(|error| failed(&error))?,
+        Some(cgroup) => cgroup.procs_files().map_err(|error| agent_error(&error))?,
         None => {
             return Err(StartError::Agent(
                 "could not run the check in the task's cgroups: the agent did not find them"
@@ -102,9 +102,9 @@ fn enter(
         .ok_or_else(|| StartError::Agent("could not start or reach mezzo-launcher".to_owned()))?;
     let (socket, report) = check_socket()?;
     let socket = ReportSocket::new(socket, permits);
-    let mut enter = EnterSpec {
-        program: line.program,
-        arguments: line.arguments,
+    let mut enter_spec = EnterSpec {
+        program: command_line.program,
+        arguments: command_line.arguments,
         environment: check_variables.clone(),
         run_as: RunAs::Container(target.container.to_string()),
         directory: if target.has_image { SANDBOX_IN_IMAGE.into() } else { target.sandbox.clone() },
@@ -114,30 +114,32 @@ fn enter(
         report: report.as_fd(),
         cgroup_procs: procs.iter().map(AsFd::as_fd).collect(),
     };
-    let entered = match client.enter(&enter) {
+    let result = match client.enter(&enter_spec) {
         Err(ClientError::Refused { code: RefusalCode::Unknown, .. }) => {
-            enter.run_as = context::run_as(target)?;
-            enter.environment = [context::environment(target, &pidfd)?, check_variables].concat();
-            client.enter(&enter)
+            enter_spec.run_as = context::run_as(target)?;
+            enter_spec.environment =
+                [context::environment(target, &pidfd)?, check_variables].concat();
+            client.enter(&enter_spec)
         }
-        entered => entered,
+        result => result,
     };
-    entered.map_err(|error| failed(&error))?;
+    result.map_err(|error| agent_error(&error))?;
     Ok(socket)
 }
 
 /// Returns the environment variables that the check's definition sets, as `NAME=value`.
 fn variables(command: &v1::CommandInfo) -> Result<Vec<OsString>, StartError> {
-    let own = command.environment.iter().flat_map(|own| &own.variables);
-    own.map(|variable| {
-        let value = plain_value(variable).map_err(|error| StartError::Check(chain(&error)))?;
-        Ok(OsString::from(format!("{}={value}", variable.name)))
-    })
-    .collect()
+    let variables = command.environment.iter().flat_map(|own| &own.variables);
+    variables
+        .map(|variable| {
+            let value = plain_value(variable).map_err(|error| StartError::Check(chain(&error)))?;
+            Ok(OsString::from(format!("{}={value}", variable.name)))
+        })
+        .collect()
 }
 
 /// Waits for the command's result.
-async fn outcome(socket: ReportSocket) -> io::Result<CheckOutcome> {
+async fn wait_for_outcome(socket: ReportSocket) -> io::Result<CheckOutcome> {
     #[expect(deprecated, reason = "the replacement is unsafe; the socket owns its descriptor")]
     let socket = AsyncFd::with_interest(socket, Interest::READABLE)?;
     let mut reports = 0;
@@ -197,7 +199,7 @@ mod tests {
         }
         drop(peer);
 
-        let result = outcome(ReportSocket::new(socket, permits)).await.unwrap();
+        let result = wait_for_outcome(ReportSocket::new(socket, permits)).await.unwrap();
         assert!(
             matches!(result, CheckOutcome::Failed(reason) if reason.ends_with("but no exit status"))
         );

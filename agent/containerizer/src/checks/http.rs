@@ -52,7 +52,7 @@ pub(super) async fn run_probe(
         let next = response
             .location
             .filter(|_| is_redirect(response.status))
-            .and_then(|location| url.redirected(&location));
+            .and_then(|location| url.resolve_redirect(&location));
         match next {
             Some(next) => url = next,
             None => return CheckOutcome::HttpStatus(response.status.as_u16()),
@@ -110,7 +110,7 @@ async fn get(
         response = &mut response => response?,
         // The connection ended first. A response that has already arrived is still used, even if the connection ended
         // with a protocol error.
-        ended = connection => match (response.await, ended) {
+        connection_result = connection => match (response.await, connection_result) {
             (Ok(response), _) => response,
             (Err(_), Err(error)) | (Err(error), Ok(())) => return Err(error.into()),
         },
@@ -124,7 +124,7 @@ async fn get(
 
 impl LocalUrl {
     /// Resolves the `Location` of a redirect. Returns `None` if the location is not on the task itself.
-    fn redirected(&self, location: &str) -> Option<LocalUrl> {
+    fn resolve_redirect(&self, location: &str) -> Option<LocalUrl> {
         let location = location.split('#').next().unwrap_or_default();
         let absolute = if let Some(rest) = location.strip_prefix("//") {
             let scheme = if self.https { "https" } else { "http" };
@@ -164,8 +164,10 @@ impl LocalUrl {
 
 /// Returns the index of an absolute URL's path, or of its query if it has no path.
 fn path_start(absolute: &str) -> usize {
-    let authority = absolute.find("://").map_or(0, |index| index + 3);
-    absolute[authority..].find(['/', '?']).map_or(absolute.len(), |index| authority + index)
+    let authority_start = absolute.find("://").map_or(0, |index| index + 3);
+    absolute[authority_start..]
+        .find(['/', '?'])
+        .map_or(absolute.len(), |index| authority_start + index)
 }
 
 fn without_query(path: &str) -> &str {
@@ -204,20 +206,20 @@ mod tests {
         for (location, path) in
             [("/x", "/x"), ("c", "/a/c"), ("?r=2", "/a/b?r=2"), ("/x y#z", "/x%20y"), ("", "/a/")]
         {
-            assert_eq!(base.redirected(location), Some(url(path)), "{location}");
+            assert_eq!(base.resolve_redirect(location), Some(url(path)), "{location}");
         }
         let secure = LocalUrl { https: true, port: 443, ..url("/l?x") };
-        assert_eq!(base.redirected("https://localhost/l?x"), Some(secure.clone()));
+        assert_eq!(base.resolve_redirect("https://localhost/l?x"), Some(secure.clone()));
         assert_eq!(
-            secure.redirected("//127.0.0.1:8080"),
+            secure.resolve_redirect("//127.0.0.1:8080"),
             Some(LocalUrl { https: true, ..url("/") })
         );
         let ipv6 = LocalUrl { ipv6: true, port: 1, ..url("/?q") };
-        assert_eq!(base.redirected("http://[::1]:1?q"), Some(ipv6));
+        assert_eq!(base.resolve_redirect("http://[::1]:1?q"), Some(ipv6));
         for remote in
             ["http://example.com/", "ftp://127.0.0.1/", "http://10.0.0.1:8080/", "https://"]
         {
-            assert_eq!(base.redirected(remote), None, "{remote}");
+            assert_eq!(base.resolve_redirect(remote), None, "{remote}");
         }
     }
 

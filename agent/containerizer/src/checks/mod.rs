@@ -45,7 +45,7 @@ use crate::framework_permits::FrameworkPermits;
 
 /// Maximum number of check commands that one framework may run at the same time. Each command needs a process in the
 /// task's cgroups and a socket in the agent. Further commands wait, and the wait does not count towards their timeout.
-const COMMANDS_AT_ONCE: usize = 512;
+const COMMANDS_PER_FRAMEWORK: usize = 512;
 /// Maximum number of commands being started concurrently. Each start opens a dozen cgroup files.
 const STARTS_AT_ONCE: usize = 8;
 /// Maximum number of commands that one framework may be starting concurrently. Without this limit, the checks of other
@@ -53,7 +53,7 @@ const STARTS_AT_ONCE: usize = 8;
 const STARTS_PER_FRAMEWORK: usize = 2;
 /// Maximum number of TCP and HTTP checks that one framework may run at the same time. Each check uses one file
 /// descriptor of the agent.
-const CONNECTIONS_AT_ONCE: usize = 1024;
+const CONNECTIONS_PER_FRAMEWORK: usize = 1024;
 
 /// State shared by all checks.
 #[derive(Debug)]
@@ -92,10 +92,10 @@ impl Checks {
     pub(crate) fn new() -> io::Result<Checks> {
         let null = OpenOptions::new().read(true).write(true).open("/dev/null")?;
         Ok(Checks {
-            commands: FrameworkPermits::new(COMMANDS_AT_ONCE),
+            commands: FrameworkPermits::new(COMMANDS_PER_FRAMEWORK),
             starts: Semaphore::new(STARTS_AT_ONCE),
             framework_starts: FrameworkPermits::new(STARTS_PER_FRAMEWORK),
-            connections: FrameworkPermits::new(CONNECTIONS_AT_ONCE),
+            connections: FrameworkPermits::new(CONNECTIONS_PER_FRAMEWORK),
             null: null.into(),
         })
     }
@@ -122,9 +122,9 @@ impl Checks {
                     .await
             }
             Probe::Tcp { ipv6, port } => {
-                let connected = network::connect(&target, ipv6, port);
+                let connect = network::connect(&target, ipv6, port);
                 with_timeout(timeout, async {
-                    match connected.await {
+                    match connect.await {
                         Ok(_) => CheckOutcome::Connected(true),
                         Err(network::ConnectFailure::Unavailable(reason)) => {
                             CheckOutcome::Unavailable(reason)

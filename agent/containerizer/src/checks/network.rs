@@ -68,9 +68,10 @@ fn is_out_of_shared_ports(error: &io::Error, target: &Target, ipv6: bool) -> boo
 /// Returns whether the task is in the agent's network namespace.
 fn shares_network(target: &Target, pidfd: &PidFd) -> io::Result<bool> {
     let (pid, _) = target.process;
-    let network =
+    let netns_inode =
         |process_name: &str| fs::metadata(format!("/proc/{process_name}/ns/net")).map(|n| n.ino());
-    Ok(process::read_if_alive(pidfd, || network(&pid.to_string()))? == network("thread-self")?)
+    Ok(process::read_if_alive(pidfd, || netns_inode(&pid.to_string()))?
+        == netns_inode("thread-self")?)
 }
 
 async fn socket(target: &Target, ipv6: bool) -> io::Result<TcpSocket> {
@@ -78,7 +79,7 @@ async fn socket(target: &Target, ipv6: bool) -> io::Result<TcpSocket> {
     if shares_network(target, &pidfd)? {
         return if ipv6 { TcpSocket::new_v6() } else { TcpSocket::new_v4() };
     }
-    let entered = task::spawn_blocking(move || tcp_socket_in_namespace(pidfd.as_fd(), ipv6));
-    let socket = entered.await.map_err(io::Error::other)??;
+    let socket_task = task::spawn_blocking(move || tcp_socket_in_namespace(pidfd.as_fd(), ipv6));
+    let socket = socket_task.await.map_err(io::Error::other)??;
     Ok(TcpSocket::from_std_stream(socket.into()))
 }

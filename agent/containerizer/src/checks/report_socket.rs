@@ -37,8 +37,9 @@ impl ReportSocket {
     pub(super) fn receive(&self, packet: &mut [u8]) -> io::Result<usize> {
         let flags = MsgFlags::MSG_DONTWAIT;
         let mut parts = [IoSliceMut::new(packet)];
-        let peeked = recvmsg::<()>(self.fd, &mut parts, None, flags | MsgFlags::MSG_PEEK)?.flags;
-        if peeked.contains(MsgFlags::MSG_CTRUNC) {
+        let peeked_flags =
+            recvmsg::<()>(self.fd, &mut parts, None, flags | MsgFlags::MSG_PEEK)?.flags;
+        if peeked_flags.contains(MsgFlags::MSG_CTRUNC) {
             return Err(io::ErrorKind::InvalidData.into());
         }
         Ok(recv(self.fd, packet, flags)?)

@@ -132,7 +132,8 @@ async fn reports_status_and_follows_only_local_redirects() {
             "/unmodified" => ("304 Not Modified", Some("/bad")),
             _ => ("404 Not Found", None),
         };
-        let location = location.map(|to| format!("Location: {to}\r\n")).unwrap_or_default();
+        let location =
+            location.map(|location| format!("Location: {location}\r\n")).unwrap_or_default();
         format!(
             "HTTP/1.1 {status}\r\n{location}Content-Length: 1000\r\n\r\nthe rest is not waited for"
         )
@@ -163,23 +164,24 @@ async fn reports_status_and_follows_only_local_redirects() {
 async fn fails_without_valid_http_response() {
     let task = Task::in_host_network();
     let port = server(|_| "220 smtp ready\r\n".to_owned()).await;
-    let failed = |outcome| match outcome {
+    let failure_reason = |outcome| match outcome {
         CheckOutcome::Failed(reason) => reason,
         other => panic!("{other:?}"),
     };
-    let reason = failed(run_probe(&task, http(port, "/")).await);
+    let reason = failure_reason(run_probe(&task, http(port, "/")).await);
     assert!(reason.starts_with("no valid HTTP response: "), "{reason}");
     let port = server(|_| "HTTP/1.1 200 OK\r\n".to_owned() + &"X: y\r\n".repeat(100_000)).await;
-    let reason = failed(run_probe(&task, http(port, "/")).await);
+    let reason = failure_reason(run_probe(&task, http(port, "/")).await);
     assert!(reason.starts_with("no valid HTTP response: "), "{reason}");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let port = listener.local_addr().expect("address").port();
     // The kernel accepts the connection, but no response follows.
-    let reason =
-        failed(run_probe_with_timeout(&task, http(port, "/"), Duration::from_millis(200)).await);
+    let reason = failure_reason(
+        run_probe_with_timeout(&task, http(port, "/"), Duration::from_millis(200)).await,
+    );
     assert_eq!(reason, "timed out after 0.2 s (timeout_seconds)");
     drop(listener);
-    let reason = failed(run_probe(&task, http(port, "/")).await);
+    let reason = failure_reason(run_probe(&task, http(port, "/")).await);
     assert!(reason.starts_with(&format!("could not connect to port {port}: ")), "{reason}");
 }
 
@@ -218,29 +220,32 @@ async fn connects_in_network_namespace_of_task() {
         s = h.HTTPServer(('127.0.0.1', 0), h.SimpleHTTPRequestHandler)\n\
         print(s.server_address[1], flush=True)\n\
         s.serve_forever()";
-    let mut inside = Task::new(
+    let mut isolated_task = Task::new(
         Command::new("unshare")
             .args(["--net", "sh", "-c", "ip link set lo up && exec python3 -c \"$0\"", SERVER])
             .current_dir("/proc/self")
             .stderr(Stdio::null()),
     );
     let mut line = String::new();
-    let output = inside.0.stdout.take().expect("piped");
+    let output = isolated_task.0.stdout.take().expect("piped");
     BufReader::new(output).read_line(&mut line).expect("the server should print a line");
     let port: u16 = line.trim().parse().expect("a port");
     assert_eq!(
-        run_probe(&inside, Probe::Tcp { ipv6: false, port }).await,
+        run_probe(&isolated_task, Probe::Tcp { ipv6: false, port }).await,
         CheckOutcome::Connected(true)
     );
-    assert_eq!(run_probe(&inside, http(port, "/status")).await, CheckOutcome::HttpStatus(200));
     assert_eq!(
-        run_probe(&inside, http(port, "/no-such-file")).await,
+        run_probe(&isolated_task, http(port, "/status")).await,
+        CheckOutcome::HttpStatus(200)
+    );
+    assert_eq!(
+        run_probe(&isolated_task, http(port, "/no-such-file")).await,
         CheckOutcome::HttpStatus(404)
     );
     let host_listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let port = host_listener.local_addr().expect("address").port();
     assert_eq!(
-        run_probe(&inside, Probe::Tcp { ipv6: false, port }).await,
+        run_probe(&isolated_task, Probe::Tcp { ipv6: false, port }).await,
         CheckOutcome::Connected(false),
         "a host port must not be reachable from the task's namespace"
     );
@@ -279,8 +284,8 @@ async fn slow_starts_of_one_framework_do_not_delay_other_frameworks() {
     };
     // Simulate probes that start slowly: poll each probe only once, so that it keeps any permits that it got.
     let mut slow = Vec::from_iter((0..4 * STARTS_AT_ONCE).map(|_| probe("slow")));
-    for waiting in &mut slow {
-        let _ = waiting.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+    for slow_probe in &mut slow {
+        let _ = slow_probe.as_mut().poll(&mut Context::from_waker(Waker::noop()));
     }
     let outcome = tokio::time::timeout(Duration::from_secs(10), probe("other")).await;
     assert!(matches!(outcome, Ok(CheckOutcome::Failed(_))), "{outcome:?}");
@@ -302,14 +307,14 @@ async fn http_check_stops_reading_a_flood_of_interim_responses() {
 fn check_is_unavailable_without_ephemeral_ports() {
     let checks = async {
         let task = Task::in_host_network();
-        let excused = || async {
+        let excuse_exit = || async {
             excuse_failure(CheckOutcome::Exited(1), &task.target(), Arc::default()).await
         };
-        assert_eq!(excused().await, CheckOutcome::Exited(1));
+        assert_eq!(excuse_exit().await, CheckOutcome::Exited(1));
         std::fs::write("/proc/sys/net/ipv4/ip_local_port_range", "40000 40000").expect("range");
         let _last_port = TcpListener::bind("127.0.0.1:40000").await.expect("bind");
         let tcp = run_probe(&task, Probe::Tcp { ipv6: false, port: 1 }).await;
-        for outcome in [tcp, run_probe(&task, http(1, "/")).await, excused().await] {
+        for outcome in [tcp, run_probe(&task, http(1, "/")).await, excuse_exit().await] {
             assert!(matches!(outcome, CheckOutcome::Unavailable(_)), "{outcome:?}");
         }
     };

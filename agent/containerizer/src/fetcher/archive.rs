@@ -15,7 +15,7 @@ use super::input::Input;
 use super::page_cache::Evictor;
 use super::sparse::SparseWriter;
 use super::tar_reader::{EntryKind, TarReader};
-use super::tree::{Tree, confined};
+use super::tree::{Tree, confined_path};
 use super::zip_list;
 
 /// Maximum length in bytes of the target of a symbolic link.
@@ -69,7 +69,7 @@ pub(super) fn unpack(
 ) -> Result<(), FetchFault> {
     file.rewind().map_err(|error| FetchFault::BadArchive(error.to_string()))?;
     let input = Input::new(file, context.cancel);
-    let unpacked = match kind {
+    let result = match kind {
         Kind::Zip => unpack_zip(&input, tree, evictor, context),
         Kind::Gzip => {
             let content = LimitedDecoder::new(MultiGzDecoder::new(input), context);
@@ -80,7 +80,7 @@ pub(super) fn unpack(
         }),
     };
     // Check for cancellation first, because the decoders report a cancelled read as a damaged archive.
-    context.check_cancelled().and(unpacked)
+    context.check_cancelled().and(result)
 }
 
 /// Decompresses `x.gz` to `x` in the same directory.
@@ -144,15 +144,15 @@ fn unpack_zip(
 ) -> Result<(), FetchFault> {
     let bad_archive = |error: zip::result::ZipError| FetchFault::BadArchive(error.to_string());
     // The buffer is small because every seek discards it.
-    let open = |input, memory: DecoderLimits| {
-        Ok(zip_list::open(BufReader::new(input), memory.zip_list_bytes)?)
+    let open = |input, limits: DecoderLimits| {
+        Ok(zip_list::open(BufReader::new(input), limits.zip_list_bytes)?)
     };
-    let mut opened = decoder::with_memory(input, context, open)?;
+    let mut opened = decoder::open_with_limits(input, context, open)?;
     let archive = &mut opened.inner;
     if archive.len() as u64 > context.limits.entries {
         return Err(FetchFault::TooManyEntries { limit: context.limits.entries });
     }
-    let mut unpacked = 0;
+    let mut unpacked_bytes = 0;
     for index in 0..archive.len() {
         context.check_cancelled()?;
         let entry = archive.by_index(index).map_err(bad_archive)?;
@@ -180,7 +180,7 @@ fn unpack_zip(
         // Start the byte counter at the total size of the earlier entries, because the size limit applies to the whole
         // archive.
         let mut content =
-            LimitedDecoder { total_bytes: unpacked, ..LimitedDecoder::new(entry, context) };
+            LimitedDecoder { total_bytes: unpacked_bytes, ..LimitedDecoder::new(entry, context) };
         if is_symlink {
             let mut target = Vec::new();
             (&mut content).take(TARGET_MAX + 1).read_to_end(&mut target).map_err(read_fault)?;
@@ -191,7 +191,7 @@ fn unpack_zip(
             tree.finish_file(&file, &path, mode.unwrap_or(0o644), None)?;
             evictor.add(file, &path)?;
         }
-        unpacked = content.total_bytes;
+        unpacked_bytes = content.total_bytes;
     }
     Ok(())
 }
@@ -205,7 +205,7 @@ fn count_entry(entries: &mut u64, context: &Context<'_>) -> Result<(), FetchFaul
 }
 
 fn entry_path(raw: &[u8]) -> Result<PathBuf, FetchFault> {
-    confined(raw)
+    confined_path(raw)
         .map_err(|rule| FetchFault::Entry { path: String::from_utf8_lossy(raw).into_owned(), rule })
 }
 
@@ -228,18 +228,18 @@ fn is_storable(time: &SystemTime) -> bool {
 }
 
 fn copy(from: &mut impl Read, to: &File, path: &Path) -> Result<(), FetchFault> {
-    let failed =
+    let write_fault =
         |source| FetchFault::Sandbox { step: "write", path: path.display().to_string(), source };
     let mut to = SparseWriter::new(to);
     let mut chunk = vec![0; BUFFER];
     loop {
         let length = match from.read(&mut chunk) {
-            Ok(0) => return to.finish().map_err(failed),
+            Ok(0) => return to.finish().map_err(write_fault),
             Ok(length) => length,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             Err(error) => return Err(read_fault(error)),
         };
-        to.write(&chunk[..length]).map_err(failed)?;
+        to.write(&chunk[..length]).map_err(write_fault)?;
     }
 }
 

@@ -57,10 +57,10 @@ pub(super) struct DecoderLimits {
 }
 
 /// Default limits: enough for levels up to `xz -6` and `zstd -19`, and for about 20,000 zip entries.
-const USUAL: DecoderLimits =
+const DEFAULT_LIMITS: DecoderLimits =
     DecoderLimits { xz_bytes: 16 << 20, zstd_window_log: 23, zip_list_bytes: 2 << 20 };
 /// Large limits: enough for every preset of xz and zstd, and for about 150,000 zip entries.
-const LARGE: DecoderLimits =
+const LARGE_LIMITS: DecoderLimits =
     DecoderLimits { xz_bytes: 256 << 20, zstd_window_log: 27, zip_list_bytes: 16 << 20 };
 
 /// Opens a tar archive and decompresses it if necessary.
@@ -76,38 +76,38 @@ pub(super) fn open(input: Input, context: &Context<'_>) -> Result<Box<dyn Read>,
         Compression::None => Box::new(input),
         Compression::Gzip => Box::new(MultiGzDecoder::new(input)),
         Compression::Bzip2 => Box::new(MultiBzDecoder::new(input)),
-        Compression::Xz => Box::new(with_memory(input.get_ref(), context, xz)?),
-        Compression::Zstd => Box::new(with_memory(input.get_ref(), context, zstd)?),
+        Compression::Xz => Box::new(open_with_limits(input.get_ref(), context, xz)?),
+        Compression::Zstd => Box::new(open_with_limits(input.get_ref(), context, zstd)?),
     })
 }
 
-/// Opens an archive by calling `open` with the default memory limits ([`USUAL`]). If that fails, retries with the
-/// higher limits ([`LARGE`]). The retry waits until the framework's principal has no other archive open with the higher
-/// limits.
+/// Opens an archive by calling `open` with the default memory limits ([`DEFAULT_LIMITS`]). If that fails, retries
+/// with the higher limits ([`LARGE_LIMITS`]). The retry waits until the framework's principal has no other archive
+/// open with the higher limits.
 ///
 /// # Errors
 /// The same as for [`open`].
-pub(super) fn with_memory<T>(
+pub(super) fn open_with_limits<T>(
     input: &Input,
     context: &Context<'_>,
     open: fn(Input, DecoderLimits) -> io::Result<T>,
 ) -> Result<OpenArchive<T>, FetchFault> {
-    let attempt = |memory| open(input.reopen()?, memory);
-    if let Ok(inner) = attempt(USUAL) {
+    let attempt = |limits| open(input.reopen()?, limits);
+    if let Ok(inner) = attempt(DEFAULT_LIMITS) {
         return Ok(OpenArchive { inner, _permit: None });
     }
     let permit = context.large_archives.acquire(context)?;
-    Ok(OpenArchive { inner: attempt(LARGE).map_err(bad_archive)?, _permit: Some(permit) })
+    Ok(OpenArchive { inner: attempt(LARGE_LIMITS).map_err(bad_archive)?, _permit: Some(permit) })
 }
 
-fn xz(input: Input, memory: DecoderLimits) -> io::Result<impl Read + use<>> {
-    let stream = Stream::new_stream_decoder(memory.xz_bytes, CONCATENATED)?;
+fn xz(input: Input, limits: DecoderLimits) -> io::Result<impl Read + use<>> {
+    let stream = Stream::new_stream_decoder(limits.xz_bytes, CONCATENATED)?;
     read_first_block(XzDecoder::new_stream(input, stream))
 }
 
-fn zstd(input: Input, memory: DecoderLimits) -> io::Result<impl Read + use<>> {
+fn zstd(input: Input, limits: DecoderLimits) -> io::Result<impl Read + use<>> {
     let mut decoder = zstd::Decoder::new(input)?;
-    decoder.window_log_max(memory.zstd_window_log)?;
+    decoder.window_log_max(limits.zstd_window_log)?;
     read_first_block(decoder)
 }
 
@@ -123,8 +123,8 @@ fn bad_archive(error: io::Error) -> FetchFault {
     FetchFault::BadArchive(error.to_string())
 }
 
-/// An open archive. If the archive needed the higher memory limits ([`LARGE`]), this value also holds the [`Permit`]
-/// for those limits.
+/// An open archive. If the archive needed the higher memory limits ([`LARGE_LIMITS`]), this value also holds the
+/// [`Permit`] for those limits.
 pub(super) struct OpenArchive<T> {
     pub(super) inner: T,
     _permit: Option<Permit>,
@@ -161,15 +161,15 @@ impl LargeArchives {
         let mut principals = self.0.principals();
         while !principals.insert(principal.clone()) {
             context.check_cancelled()?;
-            let waited = self.0.released.wait_timeout(principals, CANCEL_POLL_INTERVAL);
-            principals = waited.unwrap_or_else(PoisonError::into_inner).0;
+            let wait_result = self.0.released.wait_timeout(principals, CANCEL_POLL_INTERVAL);
+            principals = wait_result.unwrap_or_else(PoisonError::into_inner).0;
         }
         Ok(Permit { archives: self.clone(), principal })
     }
 }
 
-/// Permission to unpack one archive with the higher memory limits ([`LARGE`]). Each principal can hold one permit at a
-/// time. Dropping the permit releases it.
+/// Permission to unpack one archive with the higher memory limits ([`LARGE_LIMITS`]). Each principal can hold one
+/// permit at a time. Dropping the permit releases it.
 struct Permit {
     archives: LargeArchives,
     principal: Option<String>,
@@ -198,7 +198,7 @@ mod tests {
         let file = tempfile::tempfile().expect("a file");
         let mut encoder = zstd::Encoder::new(file, 1).expect("an encoder");
         if is_large {
-            encoder.window_log(LARGE.zstd_window_log).expect("a window");
+            encoder.window_log(LARGE_LIMITS.zstd_window_log).expect("a window");
         }
         encoder.write_all(content).expect("writes");
         let mut file = encoder.finish().expect("writes");
@@ -225,27 +225,27 @@ mod tests {
             let context =
                 Context { limits, hidden, cancel, principal: Some(principal), large_archives };
             let mut content = Vec::new();
-            let mut opened = open(Input::new(file, &CancellationToken::new()), &context)?;
-            opened.read_to_end(&mut content).expect("decompresses");
+            let mut archive = open(Input::new(file, &CancellationToken::new()), &context)?;
+            archive.read_to_end(&mut content).expect("decompresses");
             assert_eq!(content, b"content");
-            Ok::<_, FetchFault>(opened)
+            Ok::<_, FetchFault>(archive)
         };
         let first = open("one", zstd_file(b"content", true)).expect("opens");
         open("other", xz_file(b"content", 9)).expect("another principal does not wait");
         open("one", zstd_file(b"content", false)).expect("usual archives do not wait");
         open("one", xz_file(b"content", 6)).expect("usual archives do not wait");
         std::thread::scope(|scope| {
-            let (opened, second) = mpsc::channel();
+            let (opened_sender, opened_receiver) = mpsc::channel();
             let open = &open;
             scope.spawn(move || {
                 open("one", xz_file(b"content", 9)).expect("opens");
-                opened.send(()).expect("the receiver should exist");
+                opened_sender.send(()).expect("the receiver should exist");
             });
-            second
+            opened_receiver
                 .recv_timeout(Duration::from_millis(100))
                 .expect_err("the second decoder should wait");
             drop(first);
-            second.recv().expect("the second decoder should open after the first closes");
+            opened_receiver.recv().expect("the second decoder should open after the first closes");
         });
         let _first = open("one", zstd_file(b"content", true)).expect("opens");
         cancel.cancel();

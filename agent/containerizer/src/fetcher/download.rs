@@ -99,14 +99,14 @@ fn copy(
     context: &Context<'_>,
     fault: impl Fn(u64, io::Error) -> FetchFault,
 ) -> Result<(), FetchFault> {
-    let failed = move |source: io::Error| to.write_fault(source);
+    let write_fault = move |source: io::Error| to.write_fault(source);
     let mut writer = SparseWriter::new(to.file());
     let mut chunk = vec![0; CHUNK];
     let mut copied = 0u64;
     loop {
         context.check_cancelled()?;
         let length = match from.read(&mut chunk) {
-            Ok(0) => return writer.finish().map_err(failed),
+            Ok(0) => return writer.finish().map_err(write_fault),
             Ok(length) => length,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             Err(error) => return Err(fault(copied, error)),
@@ -117,7 +117,7 @@ fn copy(
             return Err(FetchFault::TooLarge { limit });
         }
         hasher.update(&chunk[..length]);
-        writer.write(&chunk[..length]).map_err(failed)?;
+        writer.write(&chunk[..length]).map_err(write_fault)?;
     }
 }
 

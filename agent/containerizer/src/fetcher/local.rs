@@ -54,13 +54,15 @@ pub(super) fn open(
     };
     // A non-root agent cannot switch users, and its tasks run as the agent's user.
     let Some(user) = user.filter(|_| geteuid().is_root()) else { return open() };
-    let (user, denied) = match id_in_container(user.uid) {
+    let (user, denied_fault) = match id_in_container(user.uid) {
         Some(_) => (ANY_USER, FetchFault::NotWorldReadable),
         None => (user, FetchFault::NotReadable { uid: user.uid }),
     };
     let opened = with_file_access(user, open).map_err(FetchFault::OpenSource)?;
     opened.map_err(|fault| match fault {
-        FetchFault::OpenSource(error) if error.kind() == io::ErrorKind::PermissionDenied => denied,
+        FetchFault::OpenSource(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            denied_fault
+        }
         fault => fault,
     })
 }
@@ -71,19 +73,19 @@ fn open_regular(path: &str) -> Result<File, FetchFault> {
     let how = OpenHow::new()
         .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_NO_MAGICLINKS);
-    let found = openat2(AT_FDCWD, path, how).map_err(|errno| match errno {
+    let path_fd = openat2(AT_FDCWD, path, how).map_err(|errno| match errno {
         Errno::ELOOP => FetchFault::Links,
         errno => FetchFault::OpenSource(errno.into()),
     })?;
-    let file_system = fstatfs(&found).map_err(|errno| FetchFault::OpenSource(errno.into()))?;
+    let file_system = fstatfs(&path_fd).map_err(|errno| FetchFault::OpenSource(errno.into()))?;
     if file_system.filesystem_type() == PROC_SUPER_MAGIC {
         return Err(FetchFault::Procfs);
     }
     if file_system.filesystem_type() == BPF_FS_MAGIC {
         return Err(FetchFault::Hidden);
     }
-    let found = File::from(found);
-    if !found.metadata().map_err(FetchFault::OpenSource)?.is_file() {
+    let path_file = File::from(path_fd);
+    if !path_file.metadata().map_err(FetchFault::OpenSource)?.is_file() {
         return Err(FetchFault::NotAFile);
     }
     // Reopen the checked file for reading through `/proc/self/fd`, because its path may lead to another file by now.
@@ -91,7 +93,7 @@ fn open_regular(path: &str) -> Result<File, FetchFault> {
     File::options()
         .read(true)
         .custom_flags(nix::libc::O_NONBLOCK | nix::libc::O_NOCTTY)
-        .open(format!("/proc/self/fd/{}", found.as_raw_fd()))
+        .open(format!("/proc/self/fd/{}", path_file.as_raw_fd()))
         .map_err(FetchFault::OpenSource)
 }
 

@@ -70,8 +70,8 @@ pub struct Limits {
     /// Maximum number of files, directories and links in an archive.
     pub entries: u64,
     /// Maximum time that a server may send nothing.
-    pub stall: Duration,
-    /// Minimum speed of a download in bytes per second, on average over each period of `stall`.
+    pub stall_timeout: Duration,
+    /// Minimum speed of a download in bytes per second, on average over each period of `stall_timeout`.
     pub minimum_speed: u64,
 }
 
@@ -86,7 +86,7 @@ impl Default for Limits {
             fetched_bytes: 64 << 30,
             unpacked_bytes: 64 << 30,
             entries: 1_000_000,
-            stall: Duration::from_secs(60),
+            stall_timeout: Duration::from_secs(60),
             minimum_speed: MINIMUM_SPEED,
         }
     }
@@ -196,7 +196,7 @@ fn fetch_one(
 ) -> Result<PathBuf, FetchFault> {
     let source = Source::parse(&uri.value)?;
     let name = match uri.output_file.as_deref() {
-        Some(name) => tree::confined(name.as_bytes())
+        Some(name) => tree::confined_path(name.as_bytes())
             .map_err(|rule| FetchFault::OutputFile { name: name.to_owned(), rule })?,
         None => PathBuf::from(source.file_name()?),
     };

@@ -119,7 +119,7 @@ pub(super) fn redacted(uri: &str) -> String {
         None => uri.to_owned(),
         Some((scheme, rest)) => {
             let authority_end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
-            let host_start = rest[..authority_end].rfind('@').map_or(0, |at| at + 1);
+            let host_start = rest[..authority_end].rfind('@').map_or(0, |index| index + 1);
             format!("{scheme}://{}", rest[host_start..].split('?').next().unwrap_or_default())
         }
     };

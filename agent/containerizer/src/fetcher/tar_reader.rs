@@ -140,7 +140,7 @@ impl<R: Read> TarReader<R> {
         let mut block = [0; BLOCK];
         let mut filled = 0;
         while filled < BLOCK {
-            match self.reader.read(&mut block[filled..]).map_err(unreadable)? {
+            match self.reader.read(&mut block[filled..]).map_err(read_fault)? {
                 0 if filled == 0 => return Ok(None),
                 0 => {
                     return Err(FetchFault::BadArchive(
@@ -170,7 +170,7 @@ impl<R: Read> TarReader<R> {
         check_metadata(size)?;
         self.set_content(size)?;
         let mut bytes = Vec::with_capacity(size as usize);
-        self.read_to_end(&mut bytes).map_err(unreadable)?;
+        self.read_to_end(&mut bytes).map_err(read_fault)?;
         while bytes.last() == Some(&0) {
             bytes.pop();
         }
@@ -191,7 +191,7 @@ impl<R: Read> TarReader<R> {
     fn skip_rest(&mut self) -> Result<(), FetchFault> {
         let rest = self.content_left + self.padding_left;
         let skipped =
-            io::copy(&mut (&mut self.reader).take(rest), &mut io::sink()).map_err(unreadable)?;
+            io::copy(&mut (&mut self.reader).take(rest), &mut io::sink()).map_err(read_fault)?;
         if skipped < rest {
             return Err(FetchFault::BadArchive("the archive ends in the middle of a file".into()));
         }
@@ -216,15 +216,15 @@ impl<R: Read> Read for TarReader<R> {
         if length == 0 {
             return Ok(0);
         }
-        let read = self.reader.read(&mut buffer[..length])?;
-        if read == 0 {
+        let bytes_read = self.reader.read(&mut buffer[..length])?;
+        if bytes_read == 0 {
             return Err(io::Error::new(
                 io::ErrorKind::UnexpectedEof,
                 "the archive ends in the middle of a file",
             ));
         }
-        self.content_left -= read as u64;
-        Ok(read)
+        self.content_left -= bytes_read as u64;
+        Ok(bytes_read)
     }
 }
 
@@ -248,9 +248,10 @@ impl Extensions {
                 }
                 b"mtime" => {
                     // Ignore fractions of a second, and times before 1970.
-                    let whole = value.split(|byte| *byte == b'.').next().unwrap_or_default();
+                    let whole_seconds =
+                        value.split(|byte| *byte == b'.').next().unwrap_or_default();
                     self.modified =
-                        std::str::from_utf8(whole).ok().and_then(|text| text.parse().ok());
+                        std::str::from_utf8(whole_seconds).ok().and_then(|text| text.parse().ok());
                 }
                 key if key.starts_with(b"GNU.sparse.") => {
                     let rule = "is a sparse file; pack it without --sparse";
@@ -268,6 +269,6 @@ fn bad_archive(error: io::Error) -> FetchFault {
 }
 
 /// Converts an error of the underlying reader: a decompression failure or an exceeded limit.
-fn unreadable(error: io::Error) -> FetchFault {
+fn read_fault(error: io::Error) -> FetchFault {
     super::archive::read_fault(error)
 }

@@ -163,8 +163,11 @@ fn counts_only_non_empty_fetches() {
     let fixture = Fixture::new();
     let file = fixture.source("x", b"x");
     fixture.fetcher.fetch(&[], &fixture.sandbox(), None, None, &CancellationToken::new()).unwrap();
-    let two = [uri(&file), Uri { output_file: Some("y".into()), ..uri(&file) }];
-    fixture.fetcher.fetch(&two, &fixture.sandbox(), None, None, &CancellationToken::new()).unwrap();
+    let uris = [uri(&file), Uri { output_file: Some("y".into()), ..uri(&file) }];
+    fixture
+        .fetcher
+        .fetch(&uris, &fixture.sandbox(), None, None, &CancellationToken::new())
+        .unwrap();
     fixture.fetch_error(uri("/nonexistent/x"));
     let fetches = fixture.fetcher.fetches();
     assert_eq!((fetches.succeeded.get(), fetches.failed.get()), (1, 1));
@@ -179,16 +182,20 @@ fn explains_why_local_file_cannot_be_fetched() {
     );
     assert_eq!(fixture.fetch_error(uri("/dev/null")), "the path is not a regular file");
     assert_eq!(fixture.fetch_error(uri("/etc")), "the path is not a regular file");
-    let small = Fixture::with_limits(Limits { fetched_bytes: 4, ..Limits::default() });
-    let five = small.source("five", b"12345");
-    assert_eq!(small.fetch_error(uri(&five)), "the file is larger than the limit of 4 bytes");
+    let small_limit_fixture =
+        Fixture::with_limits(Limits { fetched_bytes: 4, ..Limits::default() });
+    let five_byte_file = small_limit_fixture.source("five", b"12345");
+    assert_eq!(
+        small_limit_fixture.fetch_error(uri(&five_byte_file)),
+        "the file is larger than the limit of 4 bytes"
+    );
 }
 
 #[test]
 fn output_files_stay_in_the_sandbox() {
     let fixture = Fixture::new();
     let file = fixture.source("x", b"x");
-    let to = |name: &str| Uri { output_file: Some(name.into()), ..uri(&file) };
+    let uri_with_output = |name: &str| Uri { output_file: Some(name.into()), ..uri(&file) };
     for (name, rule) in [
         ("/etc/x", "is an absolute path"),
         ("a/../../x", "has `..` in it"),
@@ -198,20 +205,20 @@ fn output_files_stay_in_the_sandbox() {
         let expected = format!(
             "`output_file` is `{name}`, which {rule}; give a relative path inside the sandbox"
         );
-        assert_eq!(fixture.fetch_error(to(name)), expected);
+        assert_eq!(fixture.fetch_error(uri_with_output(name)), expected);
     }
     let outside = fixture.directory.path().join("outside");
     fs::create_dir(&outside).unwrap();
     symlink(&outside, fixture.sandbox().join("link")).unwrap();
     assert_eq!(
-        fixture.fetch_error(to("link/x")),
+        fixture.fetch_error(uri_with_output("link/x")),
         "`link` leads out of the sandbox through a symbolic link"
     );
     assert!(fs::read_dir(&outside).unwrap().next().is_none());
     // A symbolic link at the destination is replaced, not followed.
     let target = fixture.source("target", b"keep");
     symlink(&target, fixture.sandbox().join("y")).unwrap();
-    fixture.fetch(to("y")).unwrap();
+    fixture.fetch(uri_with_output("y")).unwrap();
     assert_eq!(
         (fixture.read("y").as_str(), fs::read(&target).unwrap().as_slice()),
         ("x", &b"keep"[..])
@@ -266,8 +273,8 @@ fn fetches_over_http_and_follows_redirects() {
         fixture.fetch_error(uri(&format!("{server}/round"))),
         "the server redirected more than 10 times"
     );
-    let secret = server.replace("http://", "http://user:secret@");
-    let error = fixture.fetch(uri(&format!("{secret}/none"))).unwrap_err().to_string();
+    let url_with_password = server.replace("http://", "http://user:secret@");
+    let error = fixture.fetch(uri(&format!("{url_with_password}/none"))).unwrap_err().to_string();
     assert!(!error.contains("secret"), "{error}");
 }
 
@@ -308,12 +315,12 @@ fn asks_proxies_for_whole_urls() {
     let (proxy, request) = listen_once();
     let proxy = proxy.replace("http://", "http://me:secret@");
     let name = "fetcher::tests::asks_proxies_for_whole_urls";
-    let fetched = std::process::Command::new(std::env::current_exe().unwrap())
+    let output = std::process::Command::new(std::env::current_exe().unwrap())
         .args([name, "--exact"])
         .envs([(FETCH, "http://files.invalid/x?y"), ("http_proxy", proxy.as_str())])
         .output()
         .unwrap();
-    assert!(fetched.status.success(), "{fetched:?}");
+    assert!(output.status.success(), "{output:?}");
     let request = request.join().unwrap();
     assert!(request.starts_with("get http://files.invalid/x?y http/1.1"), "{request}");
     assert!(request.contains("proxy-authorization: basic"), "{request}");
@@ -321,7 +328,7 @@ fn asks_proxies_for_whole_urls() {
 
 #[test]
 fn reports_stalled_interrupted_and_refused_downloads() {
-    let limits = Limits { stall: Duration::from_millis(300), ..Limits::default() };
+    let limits = Limits { stall_timeout: Duration::from_millis(300), ..Limits::default() };
     let fixture = Fixture::with_limits(limits);
     let (release_tx, release_rx) = mpsc::channel::<()>();
     let release_rx = std::sync::Mutex::new(release_rx);
@@ -338,10 +345,13 @@ fn reports_stalled_interrupted_and_refused_downloads() {
         "the server sent nothing for 0 seconds"
     );
     drop(release_tx);
-    let broken = fixture.fetch_error(uri(&format!("{server}/short")));
-    assert!(broken.starts_with("the download was interrupted after 5 bytes: "), "{broken}");
-    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let message = fixture.fetch_error(uri(&format!("http://{closed}/x")));
+    let interrupted_error = fixture.fetch_error(uri(&format!("{server}/short")));
+    assert!(
+        interrupted_error.starts_with("the download was interrupted after 5 bytes: "),
+        "{interrupted_error}"
+    );
+    let closed_address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let message = fixture.fetch_error(uri(&format!("http://{closed_address}/x")));
     assert!(
         message.starts_with("the HTTP request failed: ") && message.contains("refused"),
         "{message}"
@@ -375,7 +385,7 @@ fn a_cancelled_fetch_ends_though_the_server_is_silent() {
         cancel.cancel();
         let error = fetch.join().unwrap().unwrap_err();
         assert!(matches!(error.fault, FetchFault::Cancelled), "{error}");
-        assert!(start.elapsed() < Limits::default().stall / 2);
+        assert!(start.elapsed() < Limits::default().stall_timeout / 2);
     });
     drop(release_tx);
     assert!(
@@ -395,18 +405,18 @@ fn files_belong_to_the_task_and_are_read_with_its_permissions() {
     let private = fixture.source("closed", b"secret");
     fs::set_permissions(&readable, PermissionsExt::from_mode(0o644)).unwrap();
     fs::set_permissions(&private, PermissionsExt::from_mode(0o640)).unwrap();
-    fixture.fetch_as(&readable, TASK).unwrap();
+    fixture.fetch_as(&readable, TASK_USER).unwrap();
     for name in ["open.tar", "dir", "dir/run", "made", "made/on/the/way", "link", "away"] {
         let metadata = fs::symlink_metadata(fixture.sandbox().join(name)).unwrap();
-        assert_eq!((metadata.uid(), metadata.gid()), (TASK.uid, TASK.gid), "{name}");
+        assert_eq!((metadata.uid(), metadata.gid()), (TASK_USER.uid, TASK_USER.gid), "{name}");
     }
     fixture.fetch_as(&private, FileAccess { uid: 0, gid: 0, groups: &[] }).unwrap();
     let expected = format!(
         "failed to fetch `{private}`: the task's user (uid 12345) has no permission to read the file"
     );
-    assert_eq!(fixture.fetch_as(&private, TASK).unwrap_err().to_string(), expected);
+    assert_eq!(fixture.fetch_as(&private, TASK_USER).unwrap_err().to_string(), expected);
     std::os::unix::fs::chown(&private, None, Some(12_347)).unwrap();
-    fixture.fetch_as(&private, FileAccess { groups: &[12_347], ..TASK }).unwrap();
+    fixture.fetch_as(&private, FileAccess { groups: &[12_347], ..TASK_USER }).unwrap();
     // Only a temporary thread assumed the user's permissions; this thread is still root.
     fs::read(&private).unwrap();
 }
@@ -430,7 +440,7 @@ fn task_with_image_fetches_only_world_readable_files() {
     assert!(matches!(fault, FetchFault::NotWorldReadable), "{fault}");
 }
 
-const TASK: FileAccess<'_> = FileAccess { uid: 12_345, gid: 12_346, groups: &[] };
+const TASK_USER: FileAccess<'_> = FileAccess { uid: 12_345, gid: 12_346, groups: &[] };
 
 /// Regression test: a task fetched the environment and the secrets of another task of the same user.
 #[test]
@@ -440,16 +450,16 @@ fn refuses_files_on_procfs_and_links_of_procfs() {
     let mut victim = std::process::Command::new("/bin/sleep")
         .arg("1000")
         .env("PASSWORD", "secret")
-        .uid(TASK.uid)
-        .gid(TASK.gid)
+        .uid(TASK_USER.uid)
+        .gid(TASK_USER.gid)
         .spawn()
         .unwrap();
     let process = format!("/proc/{}", victim.id());
     let link = fixture.directory.path().join("link");
     symlink(&process, &link).unwrap();
-    let elsewhere = fixture.directory.path().join("elsewhere");
-    fs::create_dir(&elsewhere).unwrap();
-    mount(Some("/proc"), &elsewhere, None::<&str>, MsFlags::MS_BIND, None::<&str>).unwrap();
+    let procfs_mount = fixture.directory.path().join("elsewhere");
+    fs::create_dir(&procfs_mount).unwrap();
+    mount(Some("/proc"), &procfs_mount, None::<&str>, MsFlags::MS_BIND, None::<&str>).unwrap();
     let paths = [
         format!("{process}/environ"),
         format!("{process}/maps"),
@@ -457,7 +467,7 @@ fn refuses_files_on_procfs_and_links_of_procfs() {
         "/proc/version".to_owned(),
         "/proc/self".to_owned(),
         format!("{}/environ", link.display()),
-        format!("{}/{}/environ", elsewhere.display(), victim.id()),
+        format!("{}/{}/environ", procfs_mount.display(), victim.id()),
         format!("{process}/root/etc/hosts"),
         format!("{process}/cwd/etc/hosts"),
         "/dev/fd/0".to_owned(),
@@ -468,7 +478,7 @@ fn refuses_files_on_procfs_and_links_of_procfs() {
     let root = FileAccess { uid: 0, gid: 0, groups: &[] };
     let outcomes: Vec<_> = paths
         .iter()
-        .flat_map(|path| [Some(TASK), Some(root), None].map(|user| (path, user)))
+        .flat_map(|path| [Some(TASK_USER), Some(root), None].map(|user| (path, user)))
         .map(|(path, user)| {
             let uris = [Uri { output_file: Some("x".into()), ..uri(path) }];
             (
@@ -483,7 +493,7 @@ fn refuses_files_on_procfs_and_links_of_procfs() {
             )
         })
         .collect();
-    umount(&elsewhere).unwrap();
+    umount(&procfs_mount).unwrap();
     victim.kill().unwrap();
     victim.wait().unwrap();
     for (path, outcome) in outcomes {
@@ -517,10 +527,10 @@ fn refuses_files_of_the_agent_by_every_path() {
     let fetch = |path: &str| {
         let uris = [uri(path_of(path).to_str().unwrap())];
         fetcher
-            .fetch(&uris, &path_of("sandbox"), Some(TASK), None, &CancellationToken::new())
+            .fetch(&uris, &path_of("sandbox"), Some(TASK_USER), None, &CancellationToken::new())
             .map_err(|e| e.fault)
     };
-    let bind = |from: &str, path: &str| {
+    let fetch_via_bind_mount = |from: &str, path: &str| {
         mount(
             Some(&path_of(from)),
             &path_of("bound"),
@@ -539,8 +549,8 @@ fn refuses_files_of_the_agent_by_every_path() {
         fetch("public/directory/other/stdout"),
         fetch("public/link"),
         fetch("key"),
-        bind("work", "bound/slaves/other/stdout"),
-        bind("work/slaves", "bound/other/stdout"),
+        fetch_via_bind_mount("work", "bound/slaves/other/stdout"),
+        fetch_via_bind_mount("work/slaves", "bound/other/stdout"),
     ];
     for (number, fetched) in refused.into_iter().enumerate() {
         assert!(matches!(fetched, Err(FetchFault::Hidden)), "{number}: {fetched:?}");
@@ -580,18 +590,18 @@ fn copies_zeros_as_sparse_holes() {
     let source = fixture.source("zeros", b"begin");
     File::options().append(true).open(&source).unwrap().set_len(256 << 20).unwrap();
     fixture.fetch(uri(&source)).unwrap();
-    let fetched = fs::metadata(fixture.sandbox().join("zeros")).unwrap();
-    assert_eq!(fetched.len(), 256 << 20);
-    assert!(fetched.blocks() * 512 < 1 << 20, "{} blocks", fetched.blocks());
-    let mut begin = [0; 6];
-    File::open(fixture.sandbox().join("zeros")).unwrap().read_exact(&mut begin).unwrap();
-    assert_eq!(&begin, b"begin\0");
+    let metadata = fs::metadata(fixture.sandbox().join("zeros")).unwrap();
+    assert_eq!(metadata.len(), 256 << 20);
+    assert!(metadata.blocks() * 512 < 1 << 20, "{} blocks", metadata.blocks());
+    let mut prefix = [0; 6];
+    File::open(fixture.sandbox().join("zeros")).unwrap().read_exact(&mut prefix).unwrap();
+    assert_eq!(&prefix, b"begin\0");
 }
 
 /// Regression test: a server that sent an occasional byte could occupy the fetcher indefinitely.
 #[test]
 fn ends_a_download_that_is_slower_than_the_minimum_speed() {
-    let limits = Limits { stall: Duration::from_secs(1), ..Limits::default() };
+    let limits = Limits { stall_timeout: Duration::from_secs(1), ..Limits::default() };
     let fixture = Fixture::with_limits(limits);
     let server = serve(|path, stream| {
         let head = b"HTTP/1.1 200 OK\r\nContent-Length: 1000\r\n\r\n";
@@ -616,7 +626,7 @@ fn ends_a_download_that_is_slower_than_the_minimum_speed() {
 #[test]
 fn ends_a_download_that_gets_only_interim_responses() {
     let fixture =
-        Fixture::with_limits(Limits { stall: Duration::from_secs(1), ..Limits::default() });
+        Fixture::with_limits(Limits { stall_timeout: Duration::from_secs(1), ..Limits::default() });
     let server =
         serve(|_, stream| while stream.write_all(b"HTTP/1.1 100 Continue\r\n\r\n").is_ok() {});
     let message = fixture.fetch_error(uri(&format!("{server}/x")));

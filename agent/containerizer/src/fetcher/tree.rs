@@ -163,10 +163,10 @@ impl Tree {
         name: &OsStr,
         path: &Path,
     ) -> Result<OwnedFd, FetchFault> {
-        let failed = |errno| fault("create the directory", path, errno);
-        mkdirat(parent, name, Mode::from_bits_truncate(0o755)).map_err(failed)?;
+        let create_fault = |errno| fault("create the directory", path, errno);
+        mkdirat(parent, name, Mode::from_bits_truncate(0o755)).map_err(create_fault)?;
         self.set_owner(parent, name, path)?;
-        self.open_directory(parent, Path::new(name)).map_err(failed)
+        self.open_directory(parent, Path::new(name)).map_err(create_fault)
     }
 
     /// Changes the owner of an entry, without following links.
@@ -205,7 +205,7 @@ fn fault(step: &'static str, path: &Path, errno: Errno) -> FetchFault {
 
 /// Checks that a path is relative and has no `..`, and removes `.` components; `.` itself becomes empty. The error is a
 /// phrase, such as "is empty", that follows the path in a message.
-pub(super) fn confined(path: &[u8]) -> Result<PathBuf, &'static str> {
+pub(super) fn confined_path(path: &[u8]) -> Result<PathBuf, &'static str> {
     if path.is_empty() {
         return Err("is empty");
     }

@@ -45,7 +45,7 @@ impl<'a> WebResponse<'a> {
     pub(super) fn get(url: &str, context: &'a Context<'a>) -> Result<WebResponse<'a>, FetchFault> {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| FetchFault::Request(error.to_string()))?;
-        let request = async { client()?.get(url).send().await.map_err(fault) };
+        let request = async { client()?.get(url).send().await.map_err(request_fault) };
         let request = LOOKUPS.run(context.principal, request);
         let response = match runtime.block_on(with_stall_timeout(context, request)) {
             Ok(response) if response.status().is_success() => Ok(response),
@@ -60,7 +60,8 @@ impl<'a> WebResponse<'a> {
                 return Err(fault);
             }
         };
-        let speed_check = SpeedCheck::new(context.limits.stall, context.limits.minimum_speed);
+        let speed_check =
+            SpeedCheck::new(context.limits.stall_timeout, context.limits.minimum_speed);
         Ok(WebResponse {
             context,
             runtime: Some(runtime),
@@ -74,7 +75,7 @@ impl<'a> WebResponse<'a> {
     fn next(&mut self) -> Result<Option<Bytes>, FetchFault> {
         let Some(runtime) = &self.runtime else { return Ok(None) };
         let start = Instant::now();
-        let chunk = async { self.response.chunk().await.map_err(fault) };
+        let chunk = async { self.response.chunk().await.map_err(request_fault) };
         let chunk = runtime.block_on(with_stall_timeout(self.context, chunk))?;
         if let Some(bytes) = &chunk {
             self.speed_check.record(start.elapsed(), bytes.len() as u64)?;
@@ -131,15 +132,15 @@ async fn with_stall_timeout<T>(
     context: &Context<'_>,
     work: impl Future<Output = Result<T, FetchFault>>,
 ) -> Result<T, FetchFault> {
-    let stall = context.limits.stall;
+    let stall = context.limits.stall_timeout;
     let deadline = Instant::now() + stall;
     let mut work = pin!(work);
     loop {
-        let left = deadline.saturating_duration_since(Instant::now());
+        let remaining = deadline.saturating_duration_since(Instant::now());
         tokio::select! {
             // Cancel-safe: `work` is pinned outside the loop, so it keeps its progress if the `sleep` finishes first.
             result = &mut work => return result,
-            () = sleep(left.min(CANCEL_POLL_INTERVAL)) => context.check_cancelled()?,
+            () = sleep(remaining.min(CANCEL_POLL_INTERVAL)) => context.check_cancelled()?,
         }
         if Instant::now() >= deadline {
             return Err(FetchFault::Stalled { seconds: stall.as_secs() });
@@ -148,7 +149,7 @@ async fn with_stall_timeout<T>(
 }
 
 /// Converts an error of the HTTP client to a `FetchFault`, whose message is meant for the task's owner.
-fn fault(error: reqwest::Error) -> FetchFault {
+fn request_fault(error: reqwest::Error) -> FetchFault {
     if error.is_redirect() {
         return FetchFault::Redirects { limit: REDIRECTS_MAX };
     }

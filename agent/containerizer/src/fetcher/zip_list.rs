@@ -32,9 +32,10 @@ pub(super) fn open<R: Read + Seek>(
     input: R,
     bytes_max: u64,
 ) -> Result<ZipArchive<LimitedReader<R>>, ZipError> {
-    let left = Rc::new(Cell::new(Some(bytes_max)));
-    let archive = ZipArchive::new(LimitedReader { input, bytes_max, left: Rc::clone(&left) })?;
-    left.set(None);
+    let bytes_left = Rc::new(Cell::new(Some(bytes_max)));
+    let archive =
+        ZipArchive::new(LimitedReader { input, bytes_max, bytes_left: Rc::clone(&bytes_left) })?;
+    bytes_left.set(None);
     Ok(archive)
 }
 
@@ -44,17 +45,17 @@ pub(super) struct LimitedReader<R> {
     bytes_max: u64,
     /// Number of bytes that may still be read. `None` means no limit, and is set once the archive's list of entries has
     /// been read.
-    left: Rc<Cell<Option<u64>>>,
+    bytes_left: Rc<Cell<Option<u64>>>,
 }
 
 impl<R> LimitedReader<R> {
     /// Counts `bytes` towards the limit, and fails if they exceed it.
     fn charge(&self, bytes: u64) -> io::Result<()> {
-        let Some(left) = self.left.get() else {
+        let Some(bytes_left) = self.bytes_left.get() else {
             return Ok(());
         };
-        self.left.set(Some(left.saturating_sub(bytes)));
-        if bytes > left {
+        self.bytes_left.set(Some(bytes_left.saturating_sub(bytes)));
+        if bytes > bytes_left {
             return Err(io::Error::other(format!(
                 "the zip archive is damaged, or its list of entries takes more than {} MiB",
                 self.bytes_max >> 20
@@ -66,9 +67,9 @@ impl<R> LimitedReader<R> {
 
 impl<R: Read> Read for LimitedReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = self.input.read(buffer)?;
-        self.charge(read as u64)?;
-        Ok(read)
+        let bytes_read = self.input.read(buffer)?;
+        self.charge(bytes_read as u64)?;
+        Ok(bytes_read)
     }
 }
 
@@ -79,11 +80,11 @@ impl<R: Read + Seek> Seek for LimitedReader<R> {
     fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
         self.charge(SEEK_BYTES)?;
         let offset = self.input.seek(position)?;
-        if self.left.get().is_some() && matches!(position, SeekFrom::Start(_)) {
+        if self.bytes_left.get().is_some() && matches!(position, SeekFrom::Start(_)) {
             let mut record = [0; END_ENTRIES_OFFSET + 8];
             let is_complete = self.input.read_exact(&mut record).is_ok();
             if is_complete && announced_bytes(&record) > self.bytes_max {
-                self.left.set(Some(0));
+                self.bytes_left.set(Some(0));
             }
             self.input.seek(position)?;
         }
@@ -121,9 +122,9 @@ mod tests {
             }
             zip.finish().unwrap()
         };
-        let mut short = open(archive(10), 16 << 20).unwrap();
+        let mut short_archive = open(archive(10), 16 << 20).unwrap();
         let mut content = String::new();
-        short.by_index(9).unwrap().read_to_string(&mut content).unwrap();
+        short_archive.by_index(9).unwrap().read_to_string(&mut content).unwrap();
         assert_eq!(content, "content");
         let error = open(archive(300), 16 << 20).err().expect("18 MB of names");
         assert!(error.to_string().contains("more than 16 MiB"), "{error}");

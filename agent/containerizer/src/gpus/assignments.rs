@@ -90,8 +90,8 @@ impl Assignments {
         // for a GPU to be released.
         let missing = wanted - held.len();
         let all = self.slots.iter().filter(|slot| slot.assignable).count();
-        let empty = |slot: &&mut Slot| slot.assignable && slot.containers.is_empty();
-        let mut free: Vec<&mut Slot> = self.slots.iter_mut().filter(empty).collect();
+        let is_unassigned = |slot: &&mut Slot| slot.assignable && slot.containers.is_empty();
+        let mut free: Vec<&mut Slot> = self.slots.iter_mut().filter(is_unassigned).collect();
         if free.len() < missing {
             return Err(NotEnoughGpus { wanted: missing, free: free.len(), all });
         }

@@ -90,7 +90,7 @@ fn gpu(library: &Nvml, index: u32, nodes: &Path) -> Result<Option<Gpu>, NvmlErro
 
 /// Returns whether the library is missing. Only the loader's message distinguishes that from a corrupt file.
 fn is_absent(error: &NvmlError, path: &OsStr) -> bool {
-    let absent =
+    let missing_message =
         format!("{}: cannot open shared object file: No such file", path.to_string_lossy());
-    matches!(error, NvmlError::LibloadingError(error) if error.to_string().starts_with(&absent))
+    matches!(error, NvmlError::LibloadingError(error) if error.to_string().starts_with(&missing_message))
 }

@@ -20,12 +20,12 @@ const NVIDIA: u32 = 195;
 fn build_stub_library(directory: &Path, variant: &str) -> PathBuf {
     let path = directory.join(format!("libnvidia-ml-{variant}.so"));
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/gpus/stub_nvml.c");
-    let built = Command::new("cc")
+    let status = Command::new("cc")
         .args(["-shared", "-fPIC", &format!("-D{variant}"), "-o"])
         .args([&path, &source])
         .status()
         .expect("the C compiler should run");
-    assert!(built.success());
+    assert!(status.success());
     path
 }
 
@@ -51,7 +51,7 @@ fn detects_only_gpus_with_device_nodes() {
     let working_library = build_stub_library(nodes, "WHOLE");
     assert!(query_inventory(&working_library, nodes).is_empty(), "GPUs without nodes are unusable");
     let paths = [create_node(nodes, "nvidia0", 0), create_node(nodes, "nvidia1", 1)];
-    let found = query_inventory(&working_library, nodes);
+    let inventory = query_inventory(&working_library, nodes);
     let gpu = |id: &str, minor: u32| Gpu {
         id: id.to_owned(),
         path: paths[minor as usize].clone(),
@@ -59,7 +59,10 @@ fn detects_only_gpus_with_device_nodes() {
         vendor: Vendor::Nvidia,
     };
     let first = gpu("GPU-8932f937-d72c-4106-c12f-20bd9faed9f6", 0);
-    assert_eq!(found.gpus(), [first.clone(), gpu("GPU-02c7b2e0-3d4a-4f0b-9b67-5c2f6e1a7d11", 1)]);
+    assert_eq!(
+        inventory.gpus(),
+        [first.clone(), gpu("GPU-02c7b2e0-3d4a-4f0b-9b67-5c2f6e1a7d11", 1)]
+    );
     assert_eq!(query_inventory(build_stub_library(nodes, "HALF"), nodes).gpus(), [first]);
 }
 
@@ -71,10 +74,10 @@ fn distinguishes_failing_library_from_missing_library() {
         nvml::query(Some(broken.as_os_str()), directory.path()),
         NvmlOutcome::Failed(_)
     ));
-    let no_library = directory.path().join("empty.so");
-    std::fs::write(&no_library, "").expect("writes");
+    let empty_library = directory.path().join("empty.so");
+    std::fs::write(&empty_library, "").expect("writes");
     assert!(matches!(
-        nvml::query(Some(no_library.as_os_str()), directory.path()),
+        nvml::query(Some(empty_library.as_os_str()), directory.path()),
         NvmlOutcome::Failed(_)
     ));
     // Use a library that does not exist, to simulate a machine without `libnvidia-ml.so.1`.
@@ -97,17 +100,17 @@ fn builds_inventory_from_gpu_devices_flag() {
         let options = GpuOptions { devices: paths.to_vec(), ..GpuOptions::default() };
         discover(&options).map_err(|error| crate::chain(&error))
     };
-    let found = discover_devices(&paths).expect("the devices should exist");
-    let ids: Vec<&str> = found.gpus().iter().map(|gpu| gpu.id.as_str()).collect();
+    let inventory = discover_devices(&paths).expect("the devices should exist");
+    let ids: Vec<&str> = inventory.gpus().iter().map(|gpu| gpu.id.as_str()).collect();
     assert_eq!(ids, [paths[0].to_str().unwrap(), paths[1].to_str().unwrap()]);
-    assert_eq!(found.gpus()[1].device, Device::character(NVIDIA, 241, Access::READ_WRITE));
+    assert_eq!(inventory.gpus()[1].device, Device::character(NVIDIA, 241, Access::READ_WRITE));
 
     // A symbolic link to the device finds the same GPU. So a GPU id that the agent has stored stays valid if the
     // operator later configures another path to that device.
     let link = directory.path().join("link");
     std::os::unix::fs::symlink(&paths[1], &link).expect("links");
-    assert_eq!(found.find(link.to_str().unwrap()), Some(&found.gpus()[1]));
-    assert_eq!(found.find("/dev/null"), None);
+    assert_eq!(inventory.find(link.to_str().unwrap()), Some(&inventory.gpus()[1]));
+    assert_eq!(inventory.find("/dev/null"), None);
 
     let duplicate = create_node(directory.path(), "again", 240);
     let file = directory.path().join("file");
@@ -213,23 +216,23 @@ proptest! {
             let held_before = gpus.gpus_of(&ids[n]).len();
             match step {
                 0 if !ending[n] => match gpus.assign(&ids[n], wanted) {
-                    Ok(given) => prop_assert_eq!(given.len(), if held_before > 0 { held_before } else { wanted }),
+                    Ok(assigned) => prop_assert_eq!(assigned.len(), if held_before > 0 { held_before } else { wanted }),
                     Err(error) => prop_assert!(error.free < wanted && gpus.gpus_of(&ids[n]).is_empty()),
                 },
                 1 => { gpus.mark_ending(&ids[n]); ending[n] = held_before > 0; }
                 2 => { gpus.release(&ids[n]); ending[n] = false; }
                 _ => {}
             }
-            for (n, one) in ids.iter().enumerate() {
+            for (n, container) in ids.iter().enumerate() {
                 for (m, other) in ids.iter().enumerate().skip(n + 1) {
-                    let held = gpus.gpus_of(one);
+                    let held = gpus.gpus_of(container);
                     let shared = gpus.gpus_of(other).iter().any(|id| held.contains(id));
                     prop_assert!(!shared || ending[n] || ending[m]);
-                    prop_assert!(!shared || !gpus.is_ready(one) || !gpus.is_ready(other));
+                    prop_assert!(!shared || !gpus.is_ready(container) || !gpus.is_ready(other));
                 }
             }
         }
         ids.iter().for_each(|id| { gpus.release(id); });
-        prop_assert_eq!(gpus.assign(&ids[0], 4).map(|given| given.len()), Ok(4));
+        prop_assert_eq!(gpus.assign(&ids[0], 4).map(|assigned| assigned.len()), Ok(4));
     }
 }

@@ -40,20 +40,21 @@ pub(crate) fn open_path(
     let mut components = Components::default();
     components.prepend(path)?;
     // The file that the lookup has reached, and its path without links.
-    let (mut current, mut reached) = (None::<OwnedFd>, PathBuf::from("."));
+    let (mut current, mut current_path) = (None::<OwnedFd>, PathBuf::from("."));
     while let Some(name) = components.remaining.pop() {
         if links != Links::Anywhere && name == ".." {
             // Do not follow `..`, because the task may have moved the current directory meanwhile. Open the parent by
             // its path from `directory` instead.
-            if reached == Path::new(".") {
+            if current_path == Path::new(".") {
                 return Err(Errno::EXDEV);
             }
-            reached.pop();
+            current_path.pop();
             if components.remaining.last().is_some_and(|next| next == "..") {
                 continue;
             }
-            components.count(reached.iter().count())?;
-            current = Some(open_without_links(directory, &reached, OFlag::O_DIRECTORY, links)?);
+            components.count(current_path.iter().count())?;
+            current =
+                Some(open_without_links(directory, &current_path, OFlag::O_DIRECTORY, links)?);
             continue;
         }
         let parent = current.as_ref().map_or(directory, AsFd::as_fd);
@@ -63,7 +64,7 @@ pub(crate) fn open_path(
         match open_without_links(parent, Path::new(&name), flags, links) {
             Ok(opened) => {
                 current = Some(opened);
-                reached.push(name);
+                current_path.push(name);
             }
             Err(Errno::ELOOP) if links != Links::Never && !is_procfs(parent) => {
                 // If the task has just replaced the link with a file, look the name up again.

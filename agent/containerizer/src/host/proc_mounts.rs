@@ -31,8 +31,8 @@ impl ProcMounts {
     pub(crate) fn mount_points(&self) -> io::Result<Vec<PathBuf>> {
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
         // The kernel reports `POLLPRI` once after each change of the table.
-        let mut change = [PollFd::new(self.table.as_fd(), PollFlags::POLLPRI)];
-        let is_unchanged = poll(&mut change, PollTimeout::ZERO) == Ok(0);
+        let mut poll_fds = [PollFd::new(self.table.as_fd(), PollFlags::POLLPRI)];
+        let is_unchanged = poll(&mut poll_fds, PollTimeout::ZERO) == Ok(0);
         let mount_points = match cache.take() {
             Some(mount_points) if is_unchanged => mount_points,
             _ => self.read()?,

@@ -40,13 +40,13 @@ pub enum AllowedDevicesError {
 pub fn allowed_devices(text: &str) -> Result<Vec<Device>, AllowedDevicesError> {
     let text = text.trim();
     if text.starts_with('{') {
-        return json(text);
+        return parse_json(text);
     }
     let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
-    entries.map(entry).collect()
+    entries.map(parse_list_entry).collect()
 }
 
-fn entry(text: &str) -> Result<Device, AllowedDevicesError> {
+fn parse_list_entry(text: &str) -> Result<Device, AllowedDevicesError> {
     let (path, access) = text.rsplit_once(':').unwrap_or((text, "rw"));
     if !path.starts_with('/') {
         return Err(AllowedDevicesError::Entry { text: text.to_owned() });
@@ -59,7 +59,7 @@ fn entry(text: &str) -> Result<Device, AllowedDevicesError> {
 }
 
 /// Parses the JSON form of Mesos' `DeviceWhitelist`.
-fn json(text: &str) -> Result<Vec<Device>, AllowedDevicesError> {
+fn parse_json(text: &str) -> Result<Vec<Device>, AllowedDevicesError> {
     let invalid_json = || AllowedDevicesError::Json { json: text.to_owned() };
     let value: Value = serde_json::from_str(text).map_err(|_| invalid_json())?;
     let list = value["allowed_devices"].as_array().ok_or_else(invalid_json)?;

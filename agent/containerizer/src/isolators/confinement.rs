@@ -28,9 +28,9 @@ pub fn parse_capabilities(text: &str) -> Result<u64, String> {
         None => text.split(',').map(|name| name.trim().to_owned()).collect(),
     };
     names.iter().filter(|name| !name.is_empty()).try_fold(0, |set, name| {
-        let unknown =
+        let unknown_error =
             || format!("unknown capability `{name}`; use a name such as NET_ADMIN, or ALL");
-        capability_bit(name).map(|bit| set | bit).ok_or_else(unknown)
+        capability_bit(name).map(|bit| set | bit).ok_or_else(unknown_error)
     })
 }
 

@@ -8,21 +8,21 @@ use crate::Container;
 use crate::cgroups::{Controller, CpuLimits, Usage};
 
 /// Sets the CPU weight from the requested `cpus`. Sets the quota from the task's CPU limit. If the task specifies no
-/// limit and `hard` is set, the quota equals the requested `cpus`.
+/// limit and `hard_limit` is set, the quota equals the requested `cpus`.
 #[derive(Debug)]
 pub struct CpuIsolator {
-    hard: bool,
+    hard_limit: bool,
 }
 
 impl CpuIsolator {
-    /// Creates the isolator. Without `hard`, only tasks with an explicit CPU limit get a quota.
-    pub fn new(hard: bool) -> Self {
-        CpuIsolator { hard }
+    /// Creates the isolator. Without `hard_limit`, only tasks with an explicit CPU limit get a quota.
+    pub fn new(hard_limit: bool) -> Self {
+        CpuIsolator { hard_limit }
     }
 
     fn limits(&self, demand: &ContainerDemand) -> CpuLimits {
         let limit = match demand.cpus {
-            super::Limit::Request if !self.hard => None,
+            super::Limit::Request if !self.hard_limit => None,
             _ => demand.cpu_limit_millis(),
         };
         CpuLimits::from_millis(demand.cpu_millis(), limit)

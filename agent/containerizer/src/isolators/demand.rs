@@ -63,10 +63,10 @@ impl ContainerDemand {
     /// Adds the assigned GPUs. Fails unless their number matches the request.
     pub fn with_gpus(self, gpu_ids: Vec<String>) -> Result<Self, DemandError> {
         let requested = self.resources.gpus();
-        let fraction = || DemandError::FractionOfGpu(requested);
-        let thousandths = usize::try_from(requested.thousandths()).map_err(|_| fraction())?;
+        let fraction_error = || DemandError::FractionOfGpu(requested);
+        let thousandths = usize::try_from(requested.thousandths()).map_err(|_| fraction_error())?;
         if thousandths % 1000 != 0 {
-            return Err(fraction());
+            return Err(fraction_error());
         }
         let (wanted, assigned) = (thousandths / 1000, gpu_ids.len());
         if assigned != wanted {
@@ -113,11 +113,11 @@ fn limit(
     if limit.value == f64::INFINITY {
         return Ok(Limit::Infinite);
     }
-    let invalid =
+    let invalid_limit_error =
         || DemandError::BadLimit { name: name.to_owned(), value: limit.value.to_string() };
-    let value = Scalar::from_f64(limit.value).map_err(|_| invalid())?;
+    let value = Scalar::from_f64(limit.value).map_err(|_| invalid_limit_error())?;
     if value <= Scalar::ZERO {
-        return Err(invalid());
+        return Err(invalid_limit_error());
     }
     if value < request {
         return Err(DemandError::BelowRequest {

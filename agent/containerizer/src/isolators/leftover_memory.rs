@@ -38,8 +38,9 @@ impl<C> Default for LeftoverMemory<C> {
 
 impl<C> LeftoverMemory<C> {
     pub(super) fn add(&mut self, principal: &str, id: &ContainerId, handle: C) {
-        let empty = || Account { containers: HashSet::new(), unmarked: HashMap::new(), bytes: 0 };
-        let account = self.by_principal.entry(principal.to_owned()).or_insert_with(empty);
+        let empty_account =
+            || Account { containers: HashSet::new(), unmarked: HashMap::new(), bytes: 0 };
+        let account = self.by_principal.entry(principal.to_owned()).or_insert_with(empty_account);
         account.containers.insert(id.clone());
         account.unmarked.insert(id.clone(), handle);
     }

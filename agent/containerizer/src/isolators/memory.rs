@@ -21,7 +21,7 @@ pub struct MemoryIsolator {
 }
 
 /// The highest OOM score adjustment. The kernel kills processes with this score before all other processes.
-const KILL_FIRST: u32 = 1000;
+const OOM_SCORE_ADJ_MAX: u32 = 1000;
 
 /// Margin in bytes: a hard memory limit is never lowered below the container's current usage plus this margin.
 const SPARE_BYTES: u64 = 16 << 20;
@@ -81,16 +81,16 @@ impl Isolator for MemoryIsolator {
     ) -> Result<(), BoxError> {
         self.add(container);
         if self.may_hold_leftovers(container) {
-            plan.process.oom_score_adj = KILL_FIRST;
+            plan.process.oom_score_adj = OOM_SCORE_ADJ_MAX;
         }
         Ok(container.cgroup.set_memory(&Self::limits(&container.demand))?)
     }
 
     fn watch(&self, container: &Container) -> Result<Option<Breach>, BoxError> {
-        let mut kills = container.cgroup.watch_oom()?;
+        let mut oom_watch = container.cgroup.watch_oom()?;
         let cgroup = container.cgroup.clone();
         Ok(Some(Box::pin(async move {
-            kills.next().await?;
+            oom_watch.next().await?;
             // This may block briefly to read the statistics and the kernel's log, which is acceptable because OOM kills
             // are rare.
             let report = cgroup.oom_report()?;
@@ -133,9 +133,9 @@ impl Isolator for MemoryIsolator {
             result?;
         }
         let requested = demand.memory_bytes().max(MIN_MEMORY_BYTES);
-        let exceeds = limits.hard_bytes.is_none_or(|limit| limit > requested);
-        let score = match (self.may_hold_leftovers(container), exceeds) {
-            (true, _) => KILL_FIRST,
+        let exceeds_request = limits.hard_bytes.is_none_or(|limit| limit > requested);
+        let score = match (self.may_hold_leftovers(container), exceeds_request) {
+            (true, _) => OOM_SCORE_ADJ_MAX,
             (false, true) => oom_score_adj(requested, machine_bytes()),
             (false, false) => 0,
         };
@@ -171,7 +171,7 @@ impl Isolator for MemoryIsolator {
                  will be killed first if the machine runs out of memory"
             );
         }
-        suspects.iter().for_each(|cgroup| set_oom_score(cgroup, KILL_FIRST));
+        suspects.iter().for_each(|cgroup| set_oom_score(cgroup, OOM_SCORE_ADJ_MAX));
         Ok(())
     }
 }
@@ -186,8 +186,8 @@ fn set_oom_score(cgroup: &ContainerCgroup, score: u32) {
 /// Returns the machine's memory in bytes, or 0 if unknown.
 fn machine_bytes() -> u64 {
     static BYTES: LazyLock<u64> = LazyLock::new(|| {
-        let mb = std::fs::read_to_string("/proc/meminfo").ok();
-        mb.and_then(|meminfo| memory_mb(&meminfo)).unwrap_or(0) << 20
+        let meminfo = std::fs::read_to_string("/proc/meminfo").ok();
+        meminfo.and_then(|meminfo| memory_mb(&meminfo)).unwrap_or(0) << 20
     });
     *BYTES
 }

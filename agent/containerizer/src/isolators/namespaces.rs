@@ -7,12 +7,14 @@ use super::{BoxError, ContainerDemand, IsolationPlan, Isolator};
 /// Requests namespaces from the launcher. A pid namespace implies a mount namespace, for its `/proc`.
 #[derive(Debug)]
 pub struct NamespacesIsolator {
-    set: Namespaces,
+    namespaces: Namespaces,
 }
 
 impl NamespacesIsolator {
-    pub fn new(set: Namespaces) -> Self {
-        NamespacesIsolator { set: Namespaces { mount: set.mount || set.pid, ..set } }
+    pub fn new(namespaces: Namespaces) -> Self {
+        NamespacesIsolator {
+            namespaces: Namespaces { mount: namespaces.mount || namespaces.pid, ..namespaces },
+        }
     }
 }
 
@@ -22,7 +24,7 @@ impl Isolator for NamespacesIsolator {
     }
 
     fn prepare(&self, _demand: &ContainerDemand, plan: &mut IsolationPlan) -> Result<(), BoxError> {
-        plan.process.set_namespaces(self.set);
+        plan.process.set_namespaces(self.namespaces);
         Ok(())
     }
 }

@@ -74,8 +74,8 @@ pub struct SeccompIsolator {
     profiles: Profiles,
     capabilities: u64,
     default_filter: Filter,
-    root: Filter,
-    minimal: Filter,
+    root_filter: Filter,
+    minimal_filter: Filter,
 }
 
 impl SeccompIsolator {
@@ -83,15 +83,15 @@ impl SeccompIsolator {
     pub fn new(profiles: Profiles, capabilities: u64) -> Result<SeccompIsolator, SeccompError> {
         let default_filter = match &profiles.default {
             Some(name) => profiles.filter(name, capabilities)?,
-            None => Filter::of_tasks(capabilities)?,
+            None => Filter::for_tasks(capabilities)?,
         };
-        let root = Filter::of_root(capabilities)?;
+        let root_filter = Filter::for_root(capabilities)?;
         Ok(SeccompIsolator {
             profiles,
             capabilities,
             default_filter,
-            root,
-            minimal: Filter::minimal()?,
+            root_filter,
+            minimal_filter: Filter::minimal()?,
         })
     }
 }
@@ -105,8 +105,8 @@ impl Isolator for SeccompIsolator {
         let filter = match &demand.system_calls {
             SystemCalls::All => return Ok(()),
             SystemCalls::Default => &self.default_filter,
-            SystemCalls::AllButTakingDescriptors => &self.minimal,
-            SystemCalls::AllButUserNamespaces => &self.root,
+            SystemCalls::AllButTakingDescriptors => &self.minimal_filter,
+            SystemCalls::AllButUserNamespaces => &self.root_filter,
             SystemCalls::Profile(name) => &self.profiles.filter(name, self.capabilities)?,
         };
         plan.process.system_calls = filter.program().to_vec();
@@ -136,7 +136,7 @@ mod tests {
         let profile_named = |name: &str| SystemCalls::Profile(name.to_owned());
         assert_eq!(
             plan_filter(SystemCalls::Default).expect("the default profile"),
-            (Filter::of_tasks(0).expect("valid").program().to_vec(), true)
+            (Filter::for_tasks(0).expect("valid").program().to_vec(), true)
         );
         assert_eq!(plan_filter(SystemCalls::All).expect("none"), (Vec::new(), false));
         let custom_filter = Filter::new(profile, 0).expect("valid");

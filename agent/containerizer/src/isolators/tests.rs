@@ -28,10 +28,13 @@ fn a_demand_has_the_limits_of_its_task() {
     let plain = demand(0.5, 64.0, &[]).expect("demand");
     assert_eq!((plain.cpu_millis(), plain.cpu_limit_millis()), (500, Some(500)));
     assert_eq!((plain.memory_bytes(), plain.memory_limit_bytes()), (64 << 20, Some(64 << 20)));
-    let burst = demand(0.5, 64.0, &[("cpus", f64::INFINITY), ("mem", 128.0)]).expect("demand");
-    assert_eq!((burst.cpu_limit_millis(), burst.memory_limit_bytes()), (None, Some(128 << 20)));
-    let half = demand(0.1, 32.5, &[]).expect("demand");
-    assert_eq!(half.memory_bytes(), 65 << 19);
+    let burstable = demand(0.5, 64.0, &[("cpus", f64::INFINITY), ("mem", 128.0)]).expect("demand");
+    assert_eq!(
+        (burstable.cpu_limit_millis(), burstable.memory_limit_bytes()),
+        (None, Some(128 << 20))
+    );
+    let fractional = demand(0.1, 32.5, &[]).expect("demand");
+    assert_eq!(fractional.memory_bytes(), 65 << 19);
     for (name, value) in [("cpus", -1.0), ("cpus", f64::NAN), ("mem", 0.0)] {
         let error = demand(0.5, 64.0, &[(name, value)]).expect_err("must be refused");
         assert!(matches!(error, DemandError::BadLimit { .. }), "{name}={value}: {error}");
@@ -86,18 +89,18 @@ fn plans_only_assigned_gpus() {
         let demand = ContainerDemand { gpu_ids, ..ContainerDemand::default() };
         Isolators::parse(list, &options).expect("list").prepare(&demand).expect("plan")
     };
-    let none = plan("devices,gpus", &[]);
-    assert_eq!(none.grant.devices, Devices::Only(options.allowed_devices.clone()));
-    assert_eq!(none.environment, []);
-    let one = plan("devices,gpus", &["GPU-2"]);
-    let Devices::Only(devices) = &one.grant.devices else { panic!("unguarded") };
+    let without_gpus = plan("devices,gpus", &[]);
+    assert_eq!(without_gpus.grant.devices, Devices::Only(options.allowed_devices.clone()));
+    assert_eq!(without_gpus.environment, []);
+    let with_gpu = plan("devices,gpus", &["GPU-2"]);
+    let Devices::Only(devices) = &with_gpu.grant.devices else { panic!("unguarded") };
     // Both `allowed_devices` and the GPU isolator allow device 240:1, so it is listed once, with the combined access.
     // NVIDIA's control devices follow in the list, if this machine has any.
     assert_eq!(devices[0], Device::character(240, 1, Access::ALL));
     assert_eq!(devices[1..], crate::gpus::control_devices());
     let variable = |name: &str, value: &str| (name.to_owned(), value.to_owned());
     assert_eq!(
-        one.environment,
+        with_gpu.environment,
         [
             variable("MEZZO_GPUS", "GPU-2"),
             variable("MEZZO_GPU_DEVICES", "/dev/of-GPU-2"),

@@ -2,9 +2,9 @@
 
 use super::*;
 
-pub(super) fn check(line: &str, timeout: Option<Duration>) -> Check {
+pub(super) fn check(shell_command: &str, timeout: Option<Duration>) -> Check {
     let command = v1::CommandInfo {
-        value: Some(line.to_owned()),
+        value: Some(shell_command.to_owned()),
         environment: Some(v1::Environment {
             variables: vec![v1::environment::Variable {
                 name: "B".to_owned(),
@@ -30,8 +30,8 @@ pub(super) fn with_command_check(spec: ContainerSpec) -> ContainerSpec {
 }
 
 impl Fixture {
-    pub(super) async fn checked(&mut self, id: &str) -> CheckOutcome {
-        match self.event().await {
+    pub(super) async fn expect_checked(&mut self, id: &str) -> CheckOutcome {
+        match self.next_event().await {
             ContainerEvent::Checked { container, kind: CheckKind::Health, outcome } => {
                 assert_eq!(container.as_str(), id);
                 outcome
@@ -40,9 +40,9 @@ impl Fixture {
         }
     }
 
-    pub(super) async fn check(&mut self, id: &str, line: &str) -> CheckOutcome {
-        assert!(self.containers.check(&id.into(), check(line, Some(WAIT_TIMEOUT))));
-        self.checked(id).await
+    pub(super) async fn check(&mut self, id: &str, shell_command: &str) -> CheckOutcome {
+        assert!(self.containers.check(&id.into(), check(shell_command, Some(WAIT_TIMEOUT))));
+        self.expect_checked(id).await
     }
 }
 
@@ -62,7 +62,7 @@ async fn check_runs_in_context_of_command() {
     });
     task.user = "nobody".to_owned();
     f.containers.launch(task);
-    let (pid, ticks) = f.started().await;
+    let (pid, ticks) = f.expect_started().await;
     let script = "until pgrep sleep >/dev/null; do :; done; \
                  whoami; pwd; echo $A; echo $B; cat /proc/1/comm; pgrep -c sleep; \
                  cat /proc/self/cgroup > mine; cat /proc/2/cgroup > its; cmp mine its; exit 3";
@@ -87,8 +87,8 @@ async fn check_runs_in_context_of_command() {
     );
 
     f.containers.destroy(&"c1".into());
-    f.exited().await;
-    f.destroyed("c1").await;
+    f.expect_exited().await;
+    f.expect_destroyed("c1").await;
     assert!(!f.containers.check(&"c1".into(), check("true", None)), "the container should be gone");
     f.finish().await;
 }
@@ -126,12 +126,12 @@ async fn check_runs_as_the_task_even_if_its_init_was_attacked() {
     });
     task.user = "nobody".to_owned();
     f.containers.launch(task);
-    f.started().await;
+    f.expect_started().await;
     f.wait_until("the attack is over", |f| f.sandbox("c1").join("tried").exists()).await;
     assert_eq!(f.check("c1", "exit $(id -u | grep -cx 0)").await, CheckOutcome::Exited(0));
     f.containers.destroy(&"c1".into());
-    f.exited().await;
-    f.destroyed("c1").await;
+    f.expect_exited().await;
+    f.expect_destroyed("c1").await;
     f.finish().await;
 }
 
@@ -157,11 +157,11 @@ async fn check_ignores_path_that_the_task_planted() {
     // Let user `nobody` traverse the test's directory, because the planted `PATH` names the sandbox by its absolute
     // path.
     let traversable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-    fs::set_permissions(f.home.path(), traversable).expect("mode");
+    fs::set_permissions(f.temp_dir.path(), traversable).expect("mode");
     let mut task = spec("c1", &format!("exec python3 - <<'END'{REPLACE_PATH}END"));
     task.user = "nobody".to_owned();
     f.containers.launch(with_command_check(task));
-    f.started().await;
+    f.expect_started().await;
     f.wait_until("the attack is over", |f| f.output("c1", "stdout").ends_with('\n')).await;
     assert_eq!(f.output("c1", "stdout"), "True\n", "the task changed its own environment");
     assert_eq!(f.check("c1", "id").await, CheckOutcome::Exited(0));
@@ -170,8 +170,8 @@ async fn check_ignores_path_that_the_task_planted() {
     f.kill_launcher().await;
     assert_eq!(f.check("c1", "id").await, CheckOutcome::Exited(0));
     f.containers.destroy(&"c1".into());
-    f.exited().await;
-    f.destroyed("c1").await;
+    f.expect_exited().await;
+    f.expect_destroyed("c1").await;
     f.finish().await;
 }
 
@@ -181,13 +181,13 @@ async fn checks_go_on_after_the_launcher_was_killed() {
     let mut task = spec("c1", "exec sleep 1000");
     task.user = "nobody".to_owned();
     f.containers.launch(with_command_check(task));
-    f.started().await;
+    f.expect_started().await;
     f.kill_launcher().await;
     let line = "test \"$(whoami) $MESOS_TASK_ID $B\" = 'nobody c1 of the check'";
     assert_eq!(f.check("c1", line).await, CheckOutcome::Exited(0));
     f.containers.destroy(&"c1".into());
-    f.exited().await;
-    f.destroyed("c1").await;
+    f.expect_exited().await;
+    f.expect_destroyed("c1").await;
     f.finish().await;
 }
 
@@ -196,14 +196,14 @@ async fn check_ignores_sandbox_owner_that_the_task_chose() {
     let mut f = Fixture::new().await;
     let task = spec("c1", "chown nobody . && touch tried; exec sleep 1000");
     f.containers.launch(with_command_check(task));
-    f.started().await;
+    f.expect_started().await;
     f.wait_until("the attack is over", |f| f.sandbox("c1").join("tried").exists()).await;
     f.kill_launcher().await;
     assert_eq!(f.check("c1", "test $(whoami) = root").await, CheckOutcome::Exited(0));
     f.containers.destroy(&"c1".into());
-    f.exited().await;
-    f.destroyed("c1").await;
-    let file = f.home.path().join("work/slaves/.contexts/c1");
+    f.expect_exited().await;
+    f.expect_destroyed("c1").await;
+    let file = f.temp_dir.path().join("work/slaves/.contexts/c1");
     f.wait_until("the context file is removed", |_| !file.exists()).await;
     f.finish().await;
 }
@@ -212,15 +212,15 @@ async fn check_ignores_sandbox_owner_that_the_task_chose() {
 async fn context_file_is_outside_the_runtime_directory_and_hidden_from_tasks() {
     let mut f = Fixture::new().await;
     f.containers.launch(with_command_check(spec("c1", "exec sleep 1000")));
-    f.started().await;
-    let file = f.home.path().join("work/slaves/.contexts/c1");
+    f.expect_started().await;
+    let file = f.temp_dir.path().join("work/slaves/.contexts/c1");
     assert!(file.exists());
-    assert!(!f.home.path().join("run/contexts").exists());
+    assert!(!f.temp_dir.path().join("run/contexts").exists());
     let line = format!("test ! -e {}", file.display());
     assert_eq!(f.check("c1", &line).await, CheckOutcome::Exited(0));
     f.containers.destroy(&"c1".into());
-    f.exited().await;
-    f.destroyed("c1").await;
+    f.expect_exited().await;
+    f.expect_destroyed("c1").await;
     f.finish().await;
 }
 
@@ -228,16 +228,16 @@ async fn context_file_is_outside_the_runtime_directory_and_hidden_from_tasks() {
 async fn check_uses_context_file_of_the_previous_release() {
     let mut f = Fixture::new().await;
     f.containers.launch(with_command_check(spec("c1", "exec sleep 1000")));
-    f.started().await;
-    let old = f.home.path().join("run/contexts");
-    fs::rename(f.home.path().join("work/slaves/.contexts"), &old).expect("rename");
+    f.expect_started().await;
+    let old_contexts_dir = f.temp_dir.path().join("run/contexts");
+    fs::rename(f.temp_dir.path().join("work/slaves/.contexts"), &old_contexts_dir).expect("rename");
     f.kill_launcher().await;
     assert_eq!(f.check("c1", "true").await, CheckOutcome::Exited(0));
     f.containers.destroy(&"c1".into());
-    f.exited().await;
-    f.destroyed("c1").await;
+    f.expect_exited().await;
+    f.expect_destroyed("c1").await;
     let (f, _) = f.restart(Vec::new()).await;
-    assert!(!old.join("c1").exists());
+    assert!(!old_contexts_dir.join("c1").exists());
     f.finish().await;
 }
 
@@ -246,7 +246,7 @@ async fn check_uses_context_file_of_the_previous_release() {
 async fn check_without_context_file_runs_only_until_the_launcher_is_killed() {
     let mut f = Fixture::new().await;
     f.containers.launch(spec("c1", "exec sleep 1000"));
-    f.started().await;
+    f.expect_started().await;
     assert_eq!(f.check("c1", "true").await, CheckOutcome::Exited(0));
     f.kill_launcher().await;
     let outcome = f.check("c1", "true").await;
@@ -256,8 +256,8 @@ async fn check_without_context_file_runs_only_until_the_launcher_is_killed() {
         "{outcome:?}"
     );
     f.containers.destroy(&"c1".into());
-    f.exited().await;
-    f.destroyed("c1").await;
+    f.expect_exited().await;
+    f.expect_destroyed("c1").await;
     f.finish().await;
 }
 
@@ -265,25 +265,25 @@ async fn check_without_context_file_runs_only_until_the_launcher_is_killed() {
 async fn timeout_kills_check_and_descendants() {
     let mut f = Fixture::new().await;
     f.containers.launch(spec("c1", "exec sleep 1000"));
-    f.started().await;
-    let processes = |f: &Fixture| {
+    f.expect_started().await;
+    let process_count = |f: &Fixture| {
         let dirs = hierarchies().map(|dir| dir.join(&*f.root).join("c1"));
         dirs.map(|dir| pids_in(&dir).len()).max().unwrap_or(0)
     };
-    let before = processes(&f);
+    let before = process_count(&f);
     let line = "setsid sh -c 'sleep 1000 & exec sleep 1000' & sleep 1000 & wait";
     assert!(f.containers.check(&"c1".into(), check(line, Some(Duration::from_millis(500)))));
-    let outcome = f.checked("c1").await;
+    let outcome = f.expect_checked("c1").await;
     let reason = "timed out after 0.5 s (timeout_seconds)";
     assert_eq!(outcome, CheckOutcome::Failed(reason.to_owned()));
-    f.wait_until("all of it ends", |f| processes(f) == before).await;
+    f.wait_until("all of it ends", |f| process_count(f) == before).await;
 
     // Destroying the container cancels its running checks, which report no result.
     assert!(f.containers.check(&"c1".into(), check("touch here; exec sleep 1000", None)));
     f.wait_until("it runs", |f| f.sandbox("c1").join("here").exists()).await;
     f.containers.destroy(&"c1".into());
-    assert_eq!(f.exited().await, CommandExit::Status(nix::libc::SIGKILL));
-    f.destroyed("c1").await;
+    assert_eq!(f.expect_exited().await, CommandExit::Status(nix::libc::SIGKILL));
+    f.expect_destroyed("c1").await;
     f.finish().await;
 }
 
@@ -291,16 +291,16 @@ async fn timeout_kills_check_and_descendants() {
 async fn a_check_that_cannot_be_run_says_why() {
     let mut f = Fixture::new().await;
     f.containers.launch(spec("c1", "exec sleep 1000"));
-    f.started().await;
-    let mut program = check("/no/such/program", Some(WAIT_TIMEOUT));
-    if let Probe::Command(command) = &mut program.probe {
+    f.expect_started().await;
+    let mut missing_program_check = check("/no/such/program", Some(WAIT_TIMEOUT));
+    if let Probe::Command(command) = &mut missing_program_check.probe {
         command.shell = Some(false);
     }
-    assert!(f.containers.check(&"c1".into(), program));
+    assert!(f.containers.check(&"c1".into(), missing_program_check));
     let reason = "cannot execute the command: No such file or directory";
-    assert_eq!(f.checked("c1").await, CheckOutcome::Failed(reason.to_owned()));
+    assert_eq!(f.expect_checked("c1").await, CheckOutcome::Failed(reason.to_owned()));
     f.containers.destroy(&"c1".into());
-    f.exited().await;
-    f.destroyed("c1").await;
+    f.expect_exited().await;
+    f.expect_destroyed("c1").await;
     f.finish().await;
 }

@@ -9,8 +9,13 @@ use super::*;
 
 impl Fixture {
     /// Runs a shell command as user `nobody` and returns its output.
-    async fn run_as_nobody(&mut self, id: &str, line: &str, resources: &[v1::Resource]) -> String {
-        let mut task = as_nobody(spec(id, line));
+    async fn run_as_nobody(
+        &mut self,
+        id: &str,
+        shell_command: &str,
+        resources: &[v1::Resource],
+    ) -> String {
+        let mut task = as_nobody(spec(id, shell_command));
         task.resources += Resources::from_proto(resources).expect("resources");
         self.run_for_output(id, task).await
     }
@@ -18,10 +23,10 @@ impl Fixture {
     /// Runs the container `id` until it ends, and returns its output.
     async fn run_for_output(&mut self, id: &str, task: ContainerSpec) -> String {
         self.containers.launch(task);
-        self.started().await;
-        self.exited().await;
+        self.expect_started().await;
+        self.expect_exited().await;
         self.containers.destroy(&id.into());
-        self.destroyed(id).await;
+        self.expect_destroyed(id).await;
         self.output(id, "stdout")
     }
 
@@ -29,8 +34,8 @@ impl Fixture {
     fn make_volume(&self, role: &str) -> PathBuf {
         // Tasks must be able to traverse the directories that lead to the volume.
         let traversable = PermissionsExt::from_mode(0o755);
-        fs::set_permissions(self.home.path(), traversable).expect("mode");
-        let volume = self.home.path().join("work/volumes/roles").join(role).join("v");
+        fs::set_permissions(self.temp_dir.path(), traversable).expect("mode");
+        let volume = self.temp_dir.path().join("work/volumes/roles").join(role).join("v");
         fs::create_dir_all(&volume).expect("directory");
         let file = volume.join("file");
         fs::write(&file, format!("of {role}\n")).expect("written");
@@ -74,7 +79,7 @@ async fn task_sees_no_volumes_but_its_own() {
     let line = format!(
         "cat {web}; (echo taken >{web}); ls {roles}; cat data/file; echo more >>data/file",
         web = web.display(),
-        roles = f.home.path().join("work/volumes/roles").display(),
+        roles = f.temp_dir.path().join("work/volumes/roles").display(),
     );
     let stdout = f.run_as_nobody("c1", &line, &[volume("batch")]).await;
     assert_eq!(stdout, "batch\nof batch\n");
@@ -89,7 +94,7 @@ async fn task_sees_no_volumes_but_its_own() {
 async fn executor_sees_volumes_when_it_gets_them() {
     let mut f = Fixture::new().await;
     let (web, batch) = (f.make_volume("web"), f.make_volume("batch"));
-    let roles = f.home.path().join("work/volumes/roles").display().to_string();
+    let roles = f.temp_dir.path().join("work/volumes/roles").display().to_string();
     let line = format!(
         "ls {roles}; touch ready; while ! [ -e go ]; do sleep 0.05; done; \
          ls {roles}; cat data/file; echo more >>data/file"
@@ -99,19 +104,19 @@ async fn executor_sees_volumes_when_it_gets_them() {
     let resources =
         Resources::from_proto(&[volume("batch")]).expect("valid") + spec.resources.clone();
     f.containers.launch(spec);
-    f.started().await;
+    f.expect_started().await;
     f.wait_until("it looks", |f| f.sandbox("e1").join("ready").exists()).await;
     // The first update adds the volume. The second update has the same resources, and must leave the volume mounted.
     for resize_seq in [1, 2] {
         f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources.clone(), resize_seq);
         let updated =
             ContainerEvent::Updated { container: "e1".into(), resize_seq, result: Ok(()) };
-        assert_eq!(f.event().await, updated);
+        assert_eq!(f.next_event().await, updated);
     }
     fs::write(f.sandbox("e1").join("go"), "").expect("go");
-    f.exited().await;
+    f.expect_exited().await;
     f.containers.destroy(&"e1".into());
-    f.destroyed("e1").await;
+    f.expect_destroyed("e1").await;
     assert_eq!(f.output("e1", "stdout"), "batch\nof batch\n", "{}", f.output("e1", "stderr"));
     assert_eq!(fs::read_to_string(&batch).expect("file"), "of batch\nmore\n");
     assert_eq!(fs::read_to_string(&web).expect("file"), "of web\n");
@@ -125,10 +130,10 @@ async fn root_cannot_lift_its_limits_without_a_filter() {
     let mut f = Fixture::new().await;
     let line = "unshare --user --cgroup --mount true; test $? = 1 && unshare --help >/dev/null";
     f.containers.launch(unconfined(spec("c1", line)));
-    f.started().await;
-    assert_eq!(f.exited().await, CommandExit::Status(0), "{}", f.output("c1", "stderr"));
+    f.expect_started().await;
+    assert_eq!(f.expect_exited().await, CommandExit::Status(0), "{}", f.output("c1", "stderr"));
     f.containers.destroy(&"c1".into());
-    f.destroyed("c1").await;
+    f.expect_destroyed("c1").await;
     f.finish().await;
 }
 
@@ -154,7 +159,7 @@ listener = socket.socket(socket.AF_UNIX); listener.bind("\0{name}"); listener.li
 print("listening", flush=True); signal.pause()'"#
     );
     f.containers.launch(as_nobody(spec("victim", &listen)));
-    f.started().await;
+    f.expect_started().await;
     f.wait_until("the victim listens", |f| f.output("victim", "stdout") == "listening\n").await;
     let take = format!("/usr/bin/python3 -c '{TAKE_DESCRIPTOR}' {name}");
     for (id, task) in [("c1", spec("c1", &take)), ("c2", unconfined(spec("c2", &take)))] {
@@ -162,16 +167,16 @@ print("listening", flush=True); signal.pause()'"#
         assert_eq!(output, "Operation not permitted\n", "{id}: {}", f.output(id, "stderr"));
     }
     f.containers.destroy(&"victim".into());
-    f.exited().await;
-    f.destroyed("victim").await;
+    f.expect_exited().await;
+    f.expect_destroyed("victim").await;
     f.finish().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn second_mount_of_procfs_is_hidden() {
     let mut f = Fixture::new().await;
-    fs::set_permissions(f.home.path(), PermissionsExt::from_mode(0o755)).expect("mode");
-    let chroot_proc = f.home.path().join("chroot proc");
+    fs::set_permissions(f.temp_dir.path(), PermissionsExt::from_mode(0o755)).expect("mode");
+    let chroot_proc = f.temp_dir.path().join("chroot proc");
     fs::create_dir(&chroot_proc).expect("directory");
     fs::write(chroot_proc.join("file"), "").expect("written");
     let line = format!("cd '{}' && ls", chroot_proc.display());
@@ -211,20 +216,20 @@ async fn dev_shm_is_private_and_removed_with_its_task() {
 #[tokio::test(flavor = "multi_thread")]
 async fn task_sees_only_its_own_terminals() {
     let mut f = Fixture::new().await;
-    let open_terminal = |then: &str| {
+    let open_terminal = |last_statement: &str| {
         format!(
             r#"/usr/bin/python3 -u -c 'import os, signal
-print(os.ttyname(os.openpty()[1]), *sorted(os.listdir("/dev/pts"))); {then}'"#
+print(os.ttyname(os.openpty()[1]), *sorted(os.listdir("/dev/pts"))); {last_statement}'"#
         )
     };
     f.containers.launch(as_nobody(spec("victim", &open_terminal("signal.pause()"))));
-    f.started().await;
+    f.expect_started().await;
     f.wait_until("the victim has a terminal", |f| f.output("victim", "stdout").ends_with('\n'))
         .await;
     assert_eq!(f.run_as_nobody("c1", &open_terminal("pass"), &[]).await, "/dev/pts/0 0 ptmx\n");
     f.containers.destroy(&"victim".into());
-    f.exited().await;
-    f.destroyed("victim").await;
+    f.expect_exited().await;
+    f.expect_destroyed("victim").await;
     f.finish().await;
 }
 
@@ -236,25 +241,25 @@ async fn set_uid_program_runs_as_the_task() {
         let options = IsolationOptions { allow_privilege_escalation, ..Default::default() };
         let mut f = Fixture::with_options(options).await;
         let mode = PermissionsExt::from_mode;
-        fs::set_permissions(f.home.path(), mode(0o755)).expect("mode");
-        let program = f.home.path().join("id-as-root");
+        fs::set_permissions(f.temp_dir.path(), mode(0o755)).expect("mode");
+        let program = f.temp_dir.path().join("id-as-root");
         fs::copy("/usr/bin/id", &program).expect("copied");
         fs::set_permissions(&program, mode(0o4755)).expect("mode");
-        let id = format!("{} -u", program.display());
-        let mut task = spec("c1", &format!("{id}; exec sleep 1000"));
+        let id_command = format!("{} -u", program.display());
+        let mut task = spec("c1", &format!("{id_command}; exec sleep 1000"));
         task.user = "nobody".to_owned();
         f.containers.launch(super::checks::with_command_check(task));
-        f.started().await;
+        f.expect_started().await;
         f.wait_until("it has tried", |f| f.output("c1", "stdout").ends_with('\n')).await;
         assert_eq!(f.output("c1", "stdout").trim(), uid);
-        let check = format!("test $({id}) = {uid}");
+        let check = format!("test $({id_command}) = {uid}");
         assert_eq!(f.check("c1", &check).await, CheckOutcome::Exited(0));
         // Kill the launcher, so that the check runs through a new launcher that does not know how the task was started.
         f.kill_launcher().await;
         assert_eq!(f.check("c1", &check).await, CheckOutcome::Exited(0));
         f.containers.destroy(&"c1".into());
-        f.exited().await;
-        f.destroyed("c1").await;
+        f.expect_exited().await;
+        f.expect_destroyed("c1").await;
         f.finish().await;
     }
 }

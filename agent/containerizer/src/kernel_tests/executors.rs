@@ -5,10 +5,13 @@ use async_trait::async_trait;
 use super::*;
 use crate::isolators::BoxError;
 
-pub(super) fn executor(id: &str, line: &str) -> ContainerSpec {
+pub(super) fn executor(id: &str, shell_command: &str) -> ContainerSpec {
     let mut info = v1::ExecutorInfo {
         executor_id: v1::ExecutorId { value: id.to_owned() },
-        command: Some(v1::CommandInfo { value: Some(line.to_owned()), ..Default::default() }),
+        command: Some(v1::CommandInfo {
+            value: Some(shell_command.to_owned()),
+            ..Default::default()
+        }),
         ..Default::default()
     };
     info.resources = vec![scalar("cpus", 0.5), scalar("mem", 32.0)];
@@ -30,7 +33,7 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
     f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources(1.0, 64.0), 1);
     let (mut started, mut updated) = (false, false);
     while !(started && updated) {
-        match f.event().await {
+        match f.next_event().await {
             ContainerEvent::Started { .. } => started = true,
             ContainerEvent::Updated { resize_seq: 1, result: Ok(()), .. } => updated = true,
             other => panic!("expected a start and a change: {other:?}"),
@@ -49,13 +52,13 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
     assert_eq!((soft, hard), (has_soft.then_some(64), 64));
     f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources(2.0, 128.0), 2);
     assert!(matches!(
-        f.event().await,
+        f.next_event().await,
         ContainerEvent::Updated { resize_seq: 2, result: Ok(()), .. }
     ));
     assert_eq!(limits(&f), (has_soft.then_some(128), 128));
     f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources(0.5, 32.0), 3);
     assert!(matches!(
-        f.event().await,
+        f.next_event().await,
         ContainerEvent::Updated { resize_seq: 3, result: Ok(()), .. }
     ));
     assert_eq!(limits(&f), (has_soft.then_some(32), 32));
@@ -79,9 +82,9 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
     }
     assert!(!environment.contains("MESOS_TASK_ID"), "an executor should have no task id");
     f.containers.signal(&"e1".into(), nix::libc::SIGTERM);
-    assert_eq!(f.exited().await, CommandExit::Status(3 << 8));
+    assert_eq!(f.expect_exited().await, CommandExit::Status(3 << 8));
     f.containers.destroy(&"e1".into());
-    f.destroyed("e1").await;
+    f.expect_destroyed("e1").await;
     f.finish().await;
 }
 
@@ -94,10 +97,16 @@ async fn raises_oom_score_of_executor_that_keeps_memory() {
         held=$(head -c 60000000 /dev/zero | tr '\\0' x); \
         trap 'held=; echo given back' TERM; echo held; while :; do sleep 0.05; done";
     f.containers.launch(executor("e1", line));
-    let (pid, _) = f.started().await;
-    let change = async |f: &mut Fixture, mem, grant| {
-        f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources(0.5, mem), grant);
-        let ContainerEvent::Updated { result: Ok(()), .. } = f.event().await else {
+    let (pid, _) = f.expect_started().await;
+    let resize = async |f: &mut Fixture, mem, resize_seq| {
+        f.containers.update(
+            &"e1".into(),
+            &"f".into(),
+            &"e1".into(),
+            resources(0.5, mem),
+            resize_seq,
+        );
+        let ContainerEvent::Updated { result: Ok(()), .. } = f.next_event().await else {
             panic!("the change fails")
         };
         let usage = f.containers.usage(&"e1".into()).and_then(|usage| usage.memory);
@@ -105,17 +114,17 @@ async fn raises_oom_score_of_executor_that_keeps_memory() {
         let score: i32 = score.trim().parse().expect("a number");
         (usage.expect("memory is counted").limit_bytes >> 20, score)
     };
-    assert_eq!(change(&mut f, 512.0, 1).await, (512, 0));
+    assert_eq!(resize(&mut f, 512.0, 1).await, (512, 0));
     std::fs::write(f.sandbox("e1").join("go"), "").expect("writes");
     f.wait_until("the memory is held", |f| f.output("e1", "stdout").contains("held")).await;
-    let (limit, score) = change(&mut f, 32.0, 2).await;
+    let (limit, score) = resize(&mut f, 32.0, 2).await;
     assert!((57..512).contains(&limit) && score > 0, "{limit} MB, {score}");
     f.containers.signal(&"e1".into(), nix::libc::SIGTERM);
     f.wait_until("the memory is given back", |f| f.output("e1", "stdout").contains("back")).await;
-    assert_eq!(change(&mut f, 32.0, 3).await, (32, 0));
+    assert_eq!(resize(&mut f, 32.0, 3).await, (32, 0));
     f.containers.destroy(&"e1".into());
-    f.exited().await;
-    f.destroyed("e1").await;
+    f.expect_exited().await;
+    f.expect_destroyed("e1").await;
     f.finish().await;
 }
 
@@ -123,19 +132,19 @@ async fn raises_oom_score_of_executor_that_keeps_memory() {
 async fn reports_failed_update() {
     let mut f = Fixture::new().await;
     f.containers.launch(executor("e1", "sleep 1000"));
-    f.started().await;
+    f.expect_started().await;
     let gpus =
         Resources::from_proto(&[scalar("cpus", 1.0), scalar("mem", 32.0), scalar("gpus", 1.0)]);
     let gpus = gpus.expect("resources");
     f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), gpus, 7);
-    let ContainerEvent::Updated { resize_seq: 7, result: Err(message), .. } = f.event().await
+    let ContainerEvent::Updated { resize_seq: 7, result: Err(message), .. } = f.next_event().await
     else {
         panic!("there is no GPU")
     };
     assert!(message.contains("asks for 1 GPUs but was assigned 0"), "{message}");
     f.containers.destroy(&"e1".into());
-    assert_eq!(f.exited().await, CommandExit::Status(9));
-    f.destroyed("e1").await;
+    assert_eq!(f.expect_exited().await, CommandExit::Status(9));
+    f.expect_destroyed("e1").await;
     f.finish().await;
 }
 
@@ -160,11 +169,11 @@ async fn destroy_kills_executor_that_blocks_its_update() {
     let additional: Vec<Arc<dyn Isolator>> = vec![Arc::new(BlockedUpdates)];
     let mut f = Fixture::with_options(IsolationOptions { additional, ..Default::default() }).await;
     f.containers.launch(executor("e1", "sleep 1000"));
-    f.started().await;
+    f.expect_started().await;
     f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources(1.0, 64.0), 1);
     f.containers.destroy(&"e1".into());
-    assert!(matches!(f.event().await, ContainerEvent::Updated { resize_seq: 1, .. }));
-    assert_eq!(f.exited().await, CommandExit::Status(9));
-    f.destroyed("e1").await;
+    assert!(matches!(f.next_event().await, ContainerEvent::Updated { resize_seq: 1, .. }));
+    assert_eq!(f.expect_exited().await, CommandExit::Status(9));
+    f.expect_destroyed("e1").await;
     f.finish().await;
 }

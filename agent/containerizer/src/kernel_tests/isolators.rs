@@ -18,7 +18,7 @@ struct FaultyIsolator {
     failures_left: AtomicU32,
     hanging: AtomicU32,
     recovered: Mutex<Vec<Arc<Container>>>,
-    cleaned: AtomicU32,
+    cleanups: AtomicU32,
 }
 
 impl FaultyIsolator {
@@ -65,7 +65,7 @@ impl Isolator for FaultyIsolator {
     async fn cleanup(&self, container: &Container) -> Result<(), BoxError> {
         self.attempt()?;
         assert!(!container.cgroup.populated()?, "cleanup runs after all processes have ended");
-        self.cleaned.fetch_add(1, Ordering::SeqCst);
+        self.cleanups.fetch_add(1, Ordering::SeqCst);
         Ok(())
     }
 }
@@ -81,18 +81,18 @@ impl Fixture {
         (Self::with_isolator(faulty.clone()).await, faulty)
     }
 
-    async fn run_to_end(&mut self, id: &str, line: &str) {
-        self.containers.launch(spec(id, line));
-        self.started().await;
-        assert_eq!(self.exited().await, CommandExit::Status(0));
+    async fn run_to_end(&mut self, id: &str, shell_command: &str) {
+        self.containers.launch(spec(id, shell_command));
+        self.expect_started().await;
+        assert_eq!(self.expect_exited().await, CommandExit::Status(0));
     }
 
     async fn destroy(&mut self, id: &str) {
         self.containers.destroy(&id.into());
-        self.destroyed(id).await;
+        self.expect_destroyed(id).await;
     }
 
-    async fn until_empty(&self, id: &str) {
+    async fn wait_until_empty(&self, id: &str) {
         let is_empty =
             |f: &Self| hierarchies().all(|dir| pids_in(&dir.join(&*f.root).join(id)).is_empty());
         self.wait_until("all processes end", is_empty).await;
@@ -135,7 +135,7 @@ async fn waiting_isolator_delays_no_other_launch_and_can_be_cancelled() {
         f.destroy(id).await;
         assert_eq!(f.output(id, "stdout"), "");
     }
-    assert_eq!(faulty.cleaned.load(Ordering::SeqCst), 13);
+    assert_eq!(faulty.cleanups.load(Ordering::SeqCst), 13);
     f.finish().await;
 }
 
@@ -148,11 +148,11 @@ async fn command_does_not_start_if_attach_fails() {
         stage: LaunchStage::Isolate,
         message: "isolator 'faulty' could not attach to the container: no address is free".into(),
     };
-    assert_eq!(f.event().await, failed);
-    f.until_empty("fails").await;
+    assert_eq!(f.next_event().await, failed);
+    f.wait_until_empty("fails").await;
     assert_eq!(f.output("fails", "stdout"), "");
     f.destroy("fails").await;
-    assert_eq!(faulty.cleaned.load(Ordering::SeqCst), 1);
+    assert_eq!(faulty.cleanups.load(Ordering::SeqCst), 1);
     f.finish().await;
 }
 
@@ -164,13 +164,13 @@ async fn command_does_not_start_if_the_agent_stops_during_attach() {
     let (mut f, observed) = f.restart(Vec::new()).await;
     match &observed[&ContainerId::from("hangs")] {
         ObservedState::Launching => {
-            assert!(matches!(f.event().await, ContainerEvent::LaunchFailed { .. }))
+            assert!(matches!(f.next_event().await, ContainerEvent::LaunchFailed { .. }))
         }
         other => assert!(matches!(other, ObservedState::Failed { .. }), "{other:?}"),
     }
     assert_eq!(f.output("hangs", "stdout"), "");
     f.destroy("hangs").await;
-    assert_eq!(faulty.cleaned.load(Ordering::SeqCst), 1);
+    assert_eq!(faulty.cleanups.load(Ordering::SeqCst), 1);
     f.finish().await;
 }
 
@@ -178,7 +178,7 @@ async fn command_does_not_start_if_the_agent_stops_during_attach() {
 async fn recover_and_cleanup_are_retried() {
     let (mut f, faulty) = Fixture::with_faulty().await;
     f.containers.launch(spec("c", "sleep 1000"));
-    let (pid, start_time_ticks) = f.started().await;
+    let (pid, start_time_ticks) = f.expect_started().await;
     let records = vec![f.record("c", pid, start_time_ticks)];
     faulty.fail_next(2);
     let (mut f, _) = f.restart(records).await;
@@ -189,9 +189,9 @@ async fn recover_and_cleanup_are_retried() {
 
     faulty.fail_next(2);
     f.containers.destroy(&"c".into());
-    f.exited().await;
-    f.destroyed("c").await;
-    assert_eq!(faulty.cleaned.load(Ordering::SeqCst), 1);
+    f.expect_exited().await;
+    f.expect_destroyed("c").await;
+    assert_eq!(faulty.cleanups.load(Ordering::SeqCst), 1);
     f.finish().await;
 }
 
@@ -201,7 +201,7 @@ async fn cleanup_that_keeps_failing_is_repeated_after_a_restart() {
     f.run_to_end("c", "true").await;
     faulty.fail_next(u32::MAX);
     f.containers.destroy(&"c".into());
-    assert_eq!(f.event().await, ContainerEvent::Destroyed { container: "c".into() });
+    assert_eq!(f.next_event().await, ContainerEvent::Destroyed { container: "c".into() });
     assert_eq!(f.containers.destroy_errors().get(), 1);
     assert_eq!(
         container_cgroups(&f.root),
@@ -212,7 +212,7 @@ async fn cleanup_that_keeps_failing_is_repeated_after_a_restart() {
     faulty.fail_next(0);
     let (mut f, _) = f.restart(Vec::new()).await;
     f.destroy("c").await;
-    assert_eq!(faulty.cleaned.load(Ordering::SeqCst), 1);
+    assert_eq!(faulty.cleanups.load(Ordering::SeqCst), 1);
     f.finish().await;
 }
 
@@ -247,8 +247,8 @@ async fn launch_survives_a_launcher_that_dies_before_the_request() {
     launcher.and_then(|launcher| launcher.signal(nix::libc::SIGKILL)).expect("killed");
     f.wait_until("the loss is noticed", |f| !f.containers.has_launcher()).await;
     slow.0.notify_one();
-    f.started().await;
-    assert_eq!(f.exited().await, CommandExit::Status(0));
+    f.expect_started().await;
+    assert_eq!(f.expect_exited().await, CommandExit::Status(0));
     f.destroy("c").await;
     f.finish().await;
 }

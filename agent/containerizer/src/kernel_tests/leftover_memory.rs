@@ -56,7 +56,7 @@ async fn oom_killer_takes_the_task_that_holds_memory_of_ended_tasks() {
     let mut f = Fixture::new().await;
     limit_machine(&f, 320 << 20);
     f.containers.launch(python(&f, "holder", "eve", 32.0, HOLDER));
-    let (pid, start_time_ticks) = f.started().await;
+    let (pid, start_time_ticks) = f.expect_started().await;
     f.wait_until("the holder listens", |f| f.output("holder", "stdout").contains("ready")).await;
     let record = ContainerRecord {
         principal: "eve".to_owned(),
@@ -65,15 +65,15 @@ async fn oom_killer_takes_the_task_that_holds_memory_of_ended_tasks() {
     let (mut f, _) = f.restart(vec![record]).await;
 
     f.containers.launch(python(&f, "donor", "eve", 256.0, DONOR));
-    f.started().await;
-    assert_eq!(f.exited().await, CommandExit::Status(0), "{}", f.output("donor", "stderr"));
+    f.expect_started().await;
+    assert_eq!(f.expect_exited().await, CommandExit::Status(0), "{}", f.output("donor", "stderr"));
     f.containers.destroy(&"donor".into());
-    f.destroyed("donor").await;
+    f.expect_destroyed("donor").await;
 
     f.containers.launch(python(&f, "bystander", "ann", 256.0, BYSTANDER));
     let mut exits = BTreeMap::new();
     while exits.len() < 2 {
-        if let ContainerEvent::Exited { container, exit } = f.event().await {
+        if let ContainerEvent::Exited { container, exit } = f.next_event().await {
             // The holder ends only if it is killed. The bystander may die too: the kernel can choose a second victim
             // before the holder has closed its files.
             assert!(container.as_str() != "holder" || exit != CommandExit::Status(0), "{exit:?}");
@@ -82,7 +82,7 @@ async fn oom_killer_takes_the_task_that_holds_memory_of_ended_tasks() {
     }
     for id in exits.keys() {
         f.containers.destroy(id);
-        f.destroyed(id.as_str()).await;
+        f.expect_destroyed(id.as_str()).await;
     }
     f.finish().await;
 }

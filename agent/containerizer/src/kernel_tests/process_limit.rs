@@ -48,21 +48,21 @@ impl Fixture {
         fs::write(files.find(|file| file.exists()).expect("pids.max"), limit).expect("limit");
     }
 
-    async fn file_created(&self, id: &str, name: &str) {
+    async fn wait_for_file(&self, id: &str, name: &str) {
         self.wait_until(name, |f| f.sandbox(id).join(name).exists()).await;
     }
 
     async fn use_up_processes(&mut self) {
         self.limit_processes("", "64");
         self.containers.launch(spec("attacker", &python(ATTACK)));
-        self.started().await;
-        self.file_created("attacker", "full").await;
+        self.expect_started().await;
+        self.wait_for_file("attacker", "full").await;
     }
 
     async fn remove_task(&mut self, id: &str) {
         self.containers.destroy(&id.into());
-        self.exited().await;
-        self.destroyed(id).await;
+        self.expect_exited().await;
+        self.expect_destroyed(id).await;
     }
 }
 
@@ -70,7 +70,7 @@ impl Fixture {
 async fn health_check_is_unavailable_while_another_task_holds_all_process_ids() {
     let mut f = Fixture::new().await;
     f.containers.launch(spec("victim", &python(SERVER)));
-    f.started().await;
+    f.expect_started().await;
     f.wait_until("the port", |f| f.output("victim", "stdout").ends_with('\n')).await;
     let port = f.output("victim", "stdout").trim().parse().expect("a port");
     let http = || Check {
@@ -80,7 +80,7 @@ async fn health_check_is_unavailable_while_another_task_holds_all_process_ids() 
     f.use_up_processes().await;
 
     assert!(f.containers.check(&"victim".into(), http()));
-    let outcome = f.checked("victim").await;
+    let outcome = f.expect_checked("victim").await;
     assert!(matches!(outcome, CheckOutcome::Unavailable(_)), "{outcome:?}");
     let outcome = f.check("victim", "true | true").await;
     assert!(matches!(outcome, CheckOutcome::Unavailable(_)), "{outcome:?}");
@@ -88,7 +88,7 @@ async fn health_check_is_unavailable_while_another_task_holds_all_process_ids() 
     // If the task has also reached its own process limit, the check is `Failed` instead of `Unavailable`.
     f.limit_processes("victim", "1");
     assert!(f.containers.check(&"victim".into(), http()));
-    let outcome = f.checked("victim").await;
+    let outcome = f.expect_checked("victim").await;
     assert!(matches!(outcome, CheckOutcome::Failed(_)), "{outcome:?}");
 
     f.remove_task("attacker").await;
@@ -100,16 +100,16 @@ async fn health_check_is_unavailable_while_another_task_holds_all_process_ids() 
 async fn health_check_is_unavailable_if_process_ids_ran_out_briefly() {
     let mut f = Fixture::new().await;
     f.containers.launch(spec("victim", "exec sleep 1000"));
-    f.started().await;
+    f.expect_started().await;
     assert!(f.containers.check(&"victim".into(), check(&python(SLOW_CHECK), None)));
-    f.file_created("victim", "ready").await;
+    f.wait_for_file("victim", "ready").await;
     f.use_up_processes().await;
     fs::write(f.sandbox("victim").join("attacked"), "").expect("file");
-    f.file_created("victim", "refused").await;
+    f.wait_for_file("victim", "refused").await;
     f.remove_task("attacker").await;
     fs::write(f.sandbox("victim").join("over"), "").expect("file");
 
-    let outcome = f.checked("victim").await;
+    let outcome = f.expect_checked("victim").await;
     assert!(matches!(outcome, CheckOutcome::Unavailable(_)), "{outcome:?}");
     assert_eq!(f.check("victim", "exit 1").await, CheckOutcome::Exited(1));
     f.remove_task("victim").await;
@@ -126,7 +126,7 @@ async fn health_check_fails_if_process_ids_ran_out_before_task_started() {
     f.remove_task("attacker").await;
 
     f.containers.launch(spec("later", "exec sleep 1000"));
-    f.started().await;
+    f.expect_started().await;
     assert_eq!(f.check("later", "exit 1").await, CheckOutcome::Exited(1));
     f.remove_task("later").await;
     f.finish().await;

@@ -8,7 +8,7 @@ async fn containers_outlive_the_agent() {
     let mut processes = BTreeMap::new();
     for id in ["stays", "ends", "orphan"] {
         f.containers.launch(spec(id, "while ! [ -e go ]; do sleep 0.05; done; exit 3"));
-        processes.insert(id, f.started().await);
+        processes.insert(id, f.expect_started().await);
     }
     let record = |f: &Fixture, id: &str| f.record(id, processes[id].0, processes[id].1);
     let mut records = vec![record(&f, "stays"), record(&f, "ends"), f.record("prepared", 0, 0)];
@@ -38,15 +38,15 @@ async fn containers_outlive_the_agent() {
     assert_eq!(observed.len(), 4);
     for id in ["ends", "prepared"] {
         f.containers.destroy(&id.into());
-        f.destroyed(id).await;
+        f.expect_destroyed(id).await;
     }
     f.containers.destroy(&"orphan".into());
-    assert_eq!(f.exited().await, CommandExit::Status(nix::libc::SIGKILL));
-    f.destroyed("orphan").await;
+    assert_eq!(f.expect_exited().await, CommandExit::Status(nix::libc::SIGKILL));
+    f.expect_destroyed("orphan").await;
     fs::write(f.sandbox("stays").join("go"), "").expect("go");
-    assert_eq!(f.exited().await, CommandExit::Status(3 << 8));
+    assert_eq!(f.expect_exited().await, CommandExit::Status(3 << 8));
     f.containers.destroy(&"stays".into());
-    f.destroyed("stays").await;
+    f.expect_destroyed("stays").await;
     f.finish().await;
 }
 
@@ -80,23 +80,23 @@ impl Fixture {
 async fn containers_outlive_the_launcher() {
     let mut f = Fixture::new().await;
     f.containers.launch(spec("old", "while ! [ -e go ]; do sleep 0.05; done; exit 4"));
-    f.started().await;
-    let first = f.kill_launcher().await;
+    f.expect_started().await;
+    let old_launcher_pid = f.kill_launcher().await;
 
     // The agent starts a new launcher for the container "new". That launcher does not know the container "old", so the
     // agent detects the exit of "old" through a pidfd and reads the status from its exit status file.
     f.containers.launch(spec("new", "exit 5"));
     let mut exits = BTreeMap::new();
-    f.started().await;
-    exits.insert("new", f.exited().await);
-    assert_ne!(launcher_pids(&f.root), [first]);
+    f.expect_started().await;
+    exits.insert("new", f.expect_exited().await);
+    assert_ne!(launcher_pids(&f.root), [old_launcher_pid]);
     fs::write(f.sandbox("old").join("go"), "").expect("go");
-    exits.insert("old", f.exited().await);
+    exits.insert("old", f.expect_exited().await);
     assert_eq!(exits["new"], CommandExit::Status(5 << 8));
     assert_eq!(exits["old"], CommandExit::Status(4 << 8));
     for id in ["old", "new"] {
         f.containers.destroy(&id.into());
-        f.destroyed(id).await;
+        f.expect_destroyed(id).await;
     }
     f.finish().await;
 }
@@ -107,40 +107,42 @@ async fn new_agent_upgrades_the_running_launcher() {
     let mut records = Vec::new();
     for id in ["stays", "ends"] {
         f.containers.launch(spec(id, "while ! [ -e go ]; do sleep 0.05; done; exit 8"));
-        let (pid, ticks) = f.started().await;
+        let (pid, ticks) = f.expect_started().await;
         records.push(f.record(id, pid, ticks));
     }
     let pids = launcher_pids(&f.root);
     let [pid] = pids.as_slice() else { panic!("one launcher: {pids:?}") };
     // Make a modified copy of the launcher binary, and let a subprocess write it. If this process wrote the copy, a
     // child that another test forks could inherit the open file, and executing the copy would fail with `ETXTBSY`.
-    let next = f.home.path().join("mezzo-launcher");
+    let new_launcher = f.temp_dir.path().join("mezzo-launcher");
     let mut shell = Command::new("sh");
     shell.args(["-c", "cp \"$1\" \"$2\" && printf later >>\"$2\"", "sh"]);
-    assert!(shell.arg(launcher()).arg(&next).status().expect("sh").success());
+    assert!(shell.arg(launcher()).arg(&new_launcher).status().expect("sh").success());
 
     f.containers.stop().await;
     fs::write(f.sandbox("ends").join("go"), "").expect("go");
-    let (mut f, observed) = f.restart_with(records, next.clone()).await;
+    let (mut f, observed) = f.restart_with(records, new_launcher.clone()).await;
     assert_eq!(launcher_pids(&f.root), [*pid], "the same process");
     let image = fs::read(format!("/proc/{pid}/exe")).expect("image");
-    assert!(image == fs::read(&next).expect("program"), "another program");
+    assert!(image == fs::read(&new_launcher).expect("program"), "another program");
     assert!(matches!(observed[&ContainerId::from("stays")], ObservedState::Running { .. }));
     match observed[&ContainerId::from("ends")] {
-        ObservedState::Running { .. } => assert_eq!(f.exited().await, CommandExit::Status(8 << 8)),
+        ObservedState::Running { .. } => {
+            assert_eq!(f.expect_exited().await, CommandExit::Status(8 << 8))
+        }
         ObservedState::Ended { exit, .. } => assert_eq!(exit, CommandExit::Status(8 << 8)),
         ObservedState::NotStarted | ObservedState::Launching | ObservedState::Failed { .. } => {
             panic!("the container should have started")
         }
     }
     f.containers.launch(spec("new", "exit 5"));
-    f.started().await;
-    assert_eq!(f.exited().await, CommandExit::Status(5 << 8));
+    f.expect_started().await;
+    assert_eq!(f.expect_exited().await, CommandExit::Status(5 << 8));
     fs::write(f.sandbox("stays").join("go"), "").expect("go");
-    assert_eq!(f.exited().await, CommandExit::Status(8 << 8));
+    assert_eq!(f.expect_exited().await, CommandExit::Status(8 << 8));
     for id in ["stays", "ends", "new"] {
         f.containers.destroy(&id.into());
-        f.destroyed(id).await;
+        f.expect_destroyed(id).await;
     }
     f.finish().await;
 }
@@ -151,7 +153,7 @@ async fn containers_outlive_both_agent_and_launcher() {
     let mut records = Vec::new();
     for id in ["runs", "ended"] {
         f.containers.launch(spec(id, "while ! [ -e go ]; do sleep 0.05; done; exit 6"));
-        let (pid, ticks) = f.started().await;
+        let (pid, ticks) = f.expect_started().await;
         records.push(f.record(id, pid, ticks));
     }
     for pid in launcher_pids(&f.root) {
@@ -173,10 +175,10 @@ async fn containers_outlive_both_agent_and_launcher() {
     );
     assert!(matches!(observed[&ContainerId::from("runs")], ObservedState::Running { .. }));
     fs::write(f.sandbox("runs").join("go"), "").expect("go");
-    assert_eq!(f.exited().await, CommandExit::Status(6 << 8));
+    assert_eq!(f.expect_exited().await, CommandExit::Status(6 << 8));
     for id in ["ended", "runs"] {
         f.containers.destroy(&id.into());
-        f.destroyed(id).await;
+        f.expect_destroyed(id).await;
     }
     f.finish().await;
 }
@@ -197,7 +199,7 @@ async fn a_launch_is_cancelled_while_it_fetches() {
         .expect("the wait should not time out")
         .expect("accepted");
     f.containers.destroy(&"slow".into());
-    f.destroyed("slow").await;
+    f.expect_destroyed("slow").await;
     f.finish().await;
 }
 
@@ -215,9 +217,9 @@ impl Drop for ChildGuard {
 fn detects_reused_pid() {
     let child = ChildGuard(Command::new("sleep").arg("1000").spawn().expect("sleep"));
     let pid = i32::try_from(child.0.id()).expect("pid");
-    let other = super::process::Process { pid, start_time_ticks: 1 };
-    assert!(other.open().expect("open").is_none());
-    other.signal(nix::libc::SIGKILL).expect("nothing to signal");
+    let stale_process = super::process::Process { pid, start_time_ticks: 1 };
+    assert!(stale_process.open().expect("open").is_none());
+    stale_process.signal(nix::libc::SIGKILL).expect("nothing to signal");
     let ticks = mezzo_agent_sys::start_time(pid).expect("start time");
     assert!(
         super::process::Process { pid, start_time_ticks: ticks }.open().expect("open").is_some()

@@ -78,7 +78,7 @@ impl CommandLine {
             return CommandLine::from_command_info(command);
         }
         // Like `docker run --entrypoint`, a new entrypoint also removes the image's Cmd.
-        let (entrypoint, default) = match &request.overrides.entrypoint {
+        let (entrypoint, default_cmd) = match &request.overrides.entrypoint {
             Some(program) if program.is_empty() => (&[][..], &[][..]),
             Some(program) => (std::slice::from_ref(program), &[][..]),
             None => (&image.entrypoint[..], &image.cmd[..]),
@@ -86,16 +86,17 @@ impl CommandLine {
         let task_arguments = Vec::from_iter(value.into_iter().chain(&info.arguments));
         let kept_cmd_words =
             match (task_arguments.is_empty(), entrypoint.is_empty() && !request.is_docker) {
-                (true, _) => default.len(),
+                (true, _) => default_cmd.len(),
                 // The task gives arguments and there is no Entrypoint. As in Mesos, the first word of the image's Cmd stays
                 // the program, and the task's arguments replace the rest. Without a Cmd there is no program.
-                (false, true) if default.is_empty() => {
+                (false, true) if default_cmd.is_empty() => {
                     return Err(CommandError::missing_command(request));
                 }
                 (false, true) => 1,
                 (false, false) => 0,
             };
-        let arguments = entrypoint.iter().chain(&default[..kept_cmd_words]).chain(task_arguments);
+        let arguments =
+            entrypoint.iter().chain(&default_cmd[..kept_cmd_words]).chain(task_arguments);
         let arguments = Vec::from_iter(arguments.map(OsString::from));
         let program =
             arguments.first().cloned().ok_or_else(|| CommandError::missing_command(request))?;

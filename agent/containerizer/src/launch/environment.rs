@@ -139,7 +139,9 @@ pub(super) fn environment(
     }
     let command_environment = spec.command().and_then(|command| command.environment.as_ref());
     let mut secret_bytes = 0;
-    for variable in command_environment.map(|own| own.variables.as_slice()).unwrap_or_default() {
+    for variable in
+        command_environment.map(|environment| environment.variables.as_slice()).unwrap_or_default()
+    {
         let value = match (variable.r#type(), &variable.secret) {
             (Type::Secret, Some(secret)) => {
                 let value = resolve(&variable.name, secret, spec, &config.secrets, cancellation)?;
@@ -196,9 +198,9 @@ fn resolve(
     secrets: &Secrets,
     cancellation: &CancellationToken,
 ) -> Result<OsString, EnvironmentError> {
-    let unresolved = |source| EnvironmentError::Unresolved { name: name.to_owned(), source };
+    let unresolved_error = |source| EnvironmentError::Unresolved { name: name.to_owned(), source };
     let recipient = Recipient { framework: &spec.framework, role: &spec.role() };
-    let value = secrets.resolve(secret, recipient, cancellation).map_err(unresolved)?;
+    let value = secrets.resolve(secret, recipient, cancellation).map_err(unresolved_error)?;
     check_name(name)?;
     match value.contains(&0) {
         true => Err(EnvironmentError::ZeroByte { name: name.to_owned() }),
@@ -282,17 +284,24 @@ mod tests {
             groups: vec![0],
             home: "/root".to_owned(),
         };
-        let operator = [("LANG".to_owned(), "C.UTF-8".to_owned())];
+        let operator_variables = [("LANG".to_owned(), "C.UTF-8".to_owned())];
         let text = |text: OsString| text.into_string().expect("utf-8");
-        let gpus = [("GPU".to_owned(), "g".to_owned()), ("A".to_owned(), "weaker".to_owned())];
+        let added_variables =
+            [("GPU".to_owned(), "g".to_owned()), ("A".to_owned(), "weaker".to_owned())];
         let sandbox = Path::new("/sandbox");
         let config = ContainerizerConfig {
             agent_endpoint: "h:5051".to_owned(),
-            task_environment: operator.to_vec(),
+            task_environment: operator_variables.to_vec(),
             ..ContainerizerConfig::new("/work", "/run", "/launcher")
         };
-        let variables =
-            environment(&spec, &user, sandbox, &config, &gpus, &CancellationToken::new())?;
+        let variables = environment(
+            &spec,
+            &user,
+            sandbox,
+            &config,
+            &added_variables,
+            &CancellationToken::new(),
+        )?;
         Ok(variables.into_iter().map(|(name, value)| (text(name), text(value))).collect())
     }
 
@@ -363,15 +372,15 @@ mod tests {
         );
         assert!(error_message(variable("A=B", None, Some(""))).contains("'A=B'"));
         assert!(error_message(variable("Z", None, Some("\0"))).contains("'Z' holds a zero byte"));
-        let long = error_message(variable("LONG", None, Some(&"x".repeat(131_067))));
-        assert!(long.contains("'LONG' has 131072 bytes"), "{long}");
-        let many = |count: usize| {
+        let long_variable_error = error_message(variable("LONG", None, Some(&"x".repeat(131_067))));
+        assert!(long_variable_error.contains("'LONG' has 131072 bytes"), "{long_variable_error}");
+        let build_with_count = |count: usize| {
             let value = "x".repeat(100_000);
             let variables = (0..count).map(|n| variable(&format!("V{n:02}"), None, Some(&value)));
             build_environment(variables.collect(), &[])
         };
-        many(15).expect("the kernel takes 2 MB");
-        let error = many(70).expect_err("the kernel takes 6 MiB at most").to_string();
+        build_with_count(15).expect("the kernel takes 2 MB");
+        let error = build_with_count(70).expect_err("the kernel takes 6 MiB at most").to_string();
         assert!(error.contains("the longest variable is 'V69' with 100005 bytes"), "{error}");
     }
 }

@@ -49,7 +49,7 @@ impl ExecutorSettings {
     ) -> Vec<(&'static str, String)> {
         let grace_period = executor.shutdown_grace_period.as_ref();
         let grace_period = grace_period
-            .map(|own| Duration::from_nanos(u64::try_from(own.nanoseconds).unwrap_or(0)));
+            .map(|period| Duration::from_nanos(u64::try_from(period.nanoseconds).unwrap_or(0)));
         let mut variables = vec![
             // Always 0: this variable selects Mesos' HTTP command executor, and this agent runs command tasks without
             // an executor.

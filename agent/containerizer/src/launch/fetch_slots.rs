@@ -5,7 +5,7 @@
 //!
 //! - below [`SHARED_SLOTS`], any launch gets a slot; frameworks with the fewest slots go first;
 //! - below [`FRAMEWORK_SLOTS`], a launch gets a slot if its framework has no slot yet;
-//! - below [`SLOTS`], a launch gets a slot if its principal has no slot yet.
+//! - below [`TOTAL_SLOTS`], a launch gets a slot if its principal has no slot yet.
 //!
 //! One principal can register many frameworks. That is the reason for the third threshold, and for [`PRINCIPAL_SLOTS`].
 
@@ -24,7 +24,7 @@ const FRAMEWORK_SLOTS: usize = 64;
 const PRINCIPAL_SLOTS: usize = FRAMEWORK_SLOTS / 2;
 /// Maximum number of download slots; each slot in use occupies a thread. Once `FRAMEWORK_SLOTS` slots are in use
 /// in total, only a principal that has no slot yet gets another.
-const SLOTS: usize = 128;
+const TOTAL_SLOTS: usize = 128;
 
 /// Identifies a launch that has or awaits a download slot. A later launch has a higher number.
 type Ticket = u64;
@@ -76,7 +76,7 @@ impl Queue {
                 }
             }
         } else if launches.waiting.is_empty() {
-            self.order.retain(|waiting| waiting != framework);
+            self.order.retain(|queued| queued != framework);
         }
         if launches.running == 0 && launches.waiting.is_empty() {
             self.frameworks.remove(framework);
@@ -85,20 +85,20 @@ impl Queue {
 
     /// Gives a slot to the next eligible launch. Call it until it returns `None`.
     fn poll_start(&mut self) -> Option<Ticket> {
-        let running = |framework: &FrameworkId| {
+        let priority = |framework: &FrameworkId| {
             let launches = self.frameworks.get(framework)?;
             let principal_slots = self.principals.get(&launches.principal).copied().unwrap_or(0);
             (principal_slots < PRINCIPAL_SLOTS).then_some((principal_slots > 0, launches.running))
         };
         let waiting = self.order.iter().enumerate();
         let ((principal_has_slot, running), index) =
-            waiting.filter_map(|(index, framework)| Some((running(framework)?, index))).min()?;
-        let slots = match (principal_has_slot, running) {
-            (false, _) => SLOTS,
+            waiting.filter_map(|(index, framework)| Some((priority(framework)?, index))).min()?;
+        let slot_limit = match (principal_has_slot, running) {
+            (false, _) => TOTAL_SLOTS,
             (true, 0) => FRAMEWORK_SLOTS,
             (true, _) => SHARED_SLOTS,
         };
-        if self.running >= slots {
+        if self.running >= slot_limit {
             return None;
         }
         let framework = self.order.remove(index)?;
@@ -130,7 +130,7 @@ impl State {
     fn grant_slots(&mut self) {
         while let Some(ticket) = self.queue.poll_start() {
             // The send fails if the launch was cancelled. Dropping that launch's `Slot` then releases the slot.
-            let _ = self.waiting.remove(&ticket).map(|waiting| waiting.send(()));
+            let _ = self.waiting.remove(&ticket).map(|sender| sender.send(()));
         }
     }
 }
@@ -147,18 +147,18 @@ impl FetchSlots {
     /// Waits until a launch of this framework may start a download or call a secret resolver. Dropping the result frees
     /// the slot for another launch. Cancel-safe.
     pub(super) async fn acquire(&self, framework: &FrameworkId, principal: Option<&str>) -> Slot {
-        let (start, started) = oneshot::channel();
+        let (grant_sender, grant_receiver) = oneshot::channel();
         let slot = {
             let mut state = self.state();
             let ticket = state.next_ticket;
             state.next_ticket += 1;
-            state.waiting.insert(ticket, start);
+            state.waiting.insert(ticket, grant_sender);
             state.queue.enqueue(framework, principal, ticket);
             state.grant_slots();
             Slot { slots: self.clone(), framework: framework.clone(), ticket }
         };
         // This cannot fail: the sender is dropped only after it was used, or when `slot` is dropped.
-        let _ = started.await;
+        let _ = grant_receiver.await;
         slot
     }
 
@@ -245,14 +245,14 @@ mod tests {
                 let frameworks = BTreeSet::from_iter(running.iter().copied());
                 let principals = BTreeSet::from_iter(running.iter().copied().map(principal));
                 let running = running.len();
-                prop_assert!(running <= SLOTS);
+                prop_assert!(running <= TOTAL_SLOTS);
                 prop_assert_eq!(running, queue.running);
                 for (_, framework, _) in launches.iter().filter(|(.., runs)| !*runs) {
                     prop_assert!(running >= SHARED_SLOTS, "a slot is free");
                     let has_slot = frameworks.contains(framework);
                     prop_assert!(has_slot || running >= FRAMEWORK_SLOTS, "framework has no slot");
                     let has_slot = principals.contains(&principal(*framework));
-                    prop_assert!(has_slot || running == SLOTS, "principal has no slot");
+                    prop_assert!(has_slot || running == TOTAL_SLOTS, "principal has no slot");
                 }
                 if launches.is_empty() {
                     prop_assert!(queue.frameworks.is_empty() && queue.order.is_empty());

@@ -33,7 +33,7 @@ pub(super) struct Sources<'a> {
     pub(super) request: &'a ContainerRequest,
     /// The images of those volumes whose source is an image, in the order in which the request lists the volumes.
     pub(super) images: &'a [Image],
-    pub(super) persistent: &'a [PersistentVolume],
+    pub(super) persistent_volumes: &'a [PersistentVolume],
     pub(super) devices: &'a Devices,
     /// The container's user.
     pub(super) owner: FileOwner,
@@ -47,7 +47,7 @@ impl Sources<'_> {
         let mut mounts = Vec::new();
         // Mount persistent volumes only in a container with an image. Other containers reach their volumes through
         // symbolic links in the sandbox.
-        for volume in self.persistent.iter().filter(|_| self.request.image.is_some()) {
+        for volume in self.persistent_volumes.iter().filter(|_| self.request.image.is_some()) {
             let source = self.sandbox_path(&volume.container_path);
             mounts.push(mount(&volume.container_path, volume.read_only, source)?);
         }
@@ -60,7 +60,7 @@ impl Sources<'_> {
                     host_path.into_source()
                 }),
                 VolumeSource::SandboxPath(path) => {
-                    read_only |= volume_at(self.persistent, path)
+                    read_only |= volume_at(self.persistent_volumes, path)
                         .is_some_and(|(volume, _)| volume.read_only);
                     self.inode_in_volume(path).and_then(|inode| {
                         source_inode = inode;
@@ -89,9 +89,14 @@ impl Sources<'_> {
 
     fn host_path(&self, path: &str, read_only: bool) -> Result<HostPath, BoxError> {
         let config = &self.shared.config;
-        let private = if self.request.privileged { Vec::new() } else { private_paths(config) };
-        let host_path =
-            config.allowed_host_paths.resolve(Path::new(path), read_only, &private, self.user())?;
+        let forbidden_paths =
+            if self.request.privileged { Vec::new() } else { private_paths(config) };
+        let host_path = config.allowed_host_paths.resolve(
+            Path::new(path),
+            read_only,
+            &forbidden_paths,
+            self.user(),
+        )?;
         // A task with an image cannot read other processes itself, but can pass the directory to a task that can.
         if !self.request.privileged && self.shared.proc_mounts.shows_processes(&host_path.path)? {
             return Err(HostPathError::ShowsProcesses(path.into()).into());
@@ -108,7 +113,7 @@ impl Sources<'_> {
     /// checked file, or 0 if no check is needed.
     fn inode_in_volume(&self, path: &str) -> Result<u64, BoxError> {
         let Some((volume, rest)) =
-            volume_at(self.persistent, path).filter(|_| !self.request.privileged)
+            volume_at(self.persistent_volumes, path).filter(|_| !self.request.privileged)
         else {
             return Ok(0);
         };
@@ -118,7 +123,7 @@ impl Sources<'_> {
     /// Resolves a volume source that is a path in the sandbox. Marathon uses such a path to mount a persistent volume
     /// at a second location.
     fn sandbox_path(&self, path: &str) -> Result<MountSource, BoxError> {
-        let path = match volume_at(self.persistent, path) {
+        let path = match volume_at(self.persistent_volumes, path) {
             // Resolve only the volume's own path. Symbolic links inside the volume are untrusted, because tasks create
             // them.
             Some((volume, rest)) => volume.path.canonicalize()?.join(rest).components().collect(),

@@ -164,7 +164,7 @@ fn add_file_systems(
     let Shared { config, provisioner, .. } = shared;
     let (id, request, (image, images)) =
         (&spec.container_id, &launch.request, launch.split_images());
-    let persistent =
+    let persistent_volumes =
         volumes::claim(&config.work_dir, &spec.resources, owner).map_err(sandbox_error)?;
     match (image, &mut plan.process.confinement) {
         (Some(image), _) => {
@@ -173,14 +173,16 @@ fn add_file_systems(
                 .map_err(LaunchError::at_stage(LaunchStage::Image))?;
         }
         (None, confinement) => {
-            volumes::link(&sandbox.directory, &persistent, owner).map_err(sandbox_error)?;
+            volumes::link(&sandbox.directory, &persistent_volumes, owner).map_err(sandbox_error)?;
             if let Some(confinement) = confinement {
                 visibility::restrict(confinement, shared, &spec.resources, &sandbox.path)?;
             }
         }
     }
-    let (persistent, devices, groups) = (&persistent, &plan.grant.devices, &plan.process.groups);
-    let sources = Sources { shared, spec, request, images, persistent, devices, owner, groups };
+    let (persistent_volumes, devices, groups) =
+        (&persistent_volumes, &plan.grant.devices, &plan.process.groups);
+    let sources =
+        Sources { shared, spec, request, images, persistent_volumes, devices, owner, groups };
     let mounts = sources.mounts().map_err(invalid_task)?;
     plan.process.mounts.extend(mounts);
     Ok(())

@@ -42,16 +42,17 @@ impl ProvisionJob {
         }
         // Create the cgroup in the background only if the agent has already chosen between eBPF and cgroup v1 for
         // device access control. That choice decides whether the container needs a cgroup in the v1 devices hierarchy.
-        let (created, cgroup) = shared.device_guard.get().map(|_| oneshot::channel()).unzip();
-        let (provisioned, user_namespace) = oneshot::channel();
+        let (cgroup_sender, cgroup) = shared.device_guard.get().map(|_| oneshot::channel()).unzip();
+        let (namespace_sender, user_namespace) = oneshot::channel();
         let (shared, id, launch) = (Arc::clone(shared), id.clone(), Arc::clone(launch));
         task::spawn_blocking(move || {
             // Ignore failed sends: if the agent is stopping, the launch no longer waits for the results.
-            if let Some(created) = created {
+            if let Some(cgroup_sender) = cgroup_sender {
                 let cgroup = shared.cgroups.create(id.as_str());
-                let _ = created.send(cgroup.map_err(LaunchError::at_stage(LaunchStage::Isolate)));
+                let _ =
+                    cgroup_sender.send(cgroup.map_err(LaunchError::at_stage(LaunchStage::Isolate)));
             }
-            let _ = provisioned.send(provision(&shared, &id, &launch));
+            let _ = namespace_sender.send(provision(&shared, &id, &launch));
             if launch.request.has_user_namespace() {
                 shared.user_namespaces.refill();
             }
@@ -84,11 +85,13 @@ fn provision(
     id: &ContainerId,
     ValidatedLaunch { request, images }: &ValidatedLaunch,
 ) -> Result<Option<OwnedFd>, LaunchError> {
-    let failed = LaunchError::at_stage(LaunchStage::Image);
-    provisioner.hold(id, images).map_err(&failed)?;
+    let image_error = LaunchError::at_stage(LaunchStage::Image);
+    provisioner.hold(id, images).map_err(&image_error)?;
     if request.image.is_some() {
         let root = if request.has_user_namespace() { HOST_ID_OF_ROOT } else { 0 };
-        provisioner.create_root_layer(id, FileOwner { uid: root, gid: root }).map_err(&failed)?;
+        provisioner
+            .create_root_layer(id, FileOwner { uid: root, gid: root })
+            .map_err(&image_error)?;
     }
     let user_namespace = request.has_user_namespace().then(|| user_namespaces.take());
     user_namespace.transpose().map_err(|error| LaunchError {

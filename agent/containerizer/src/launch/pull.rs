@@ -21,7 +21,7 @@ use crate::shared::Shared;
 
 /// Delay before the first progress report of a pull. An image that is already in the store is ready sooner, and causes
 /// no report.
-const FIRST_REPORT: Duration = Duration::from_millis(100);
+const FIRST_REPORT_DELAY: Duration = Duration::from_millis(100);
 /// Pause after the first progress report. Each report is a status update, so the pause doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -62,7 +62,7 @@ async fn pull(
     let pulled = tokio::select! {
         biased;
         pulled = &mut pull => pulled,
-        () = report(shared, spec, &reference, updates) => pull.await,
+        () = report_progress(shared, spec, &reference, updates) => pull.await,
     };
     pulled.map_err(|error| LaunchError {
         stage: LaunchStage::Image,
@@ -94,14 +94,14 @@ async fn credentials(
 }
 
 /// Emits an event when the pull has begun, and then whenever it has made progress, at growing intervals.
-async fn report(
+async fn report_progress(
     shared: &Shared,
     spec: &ContainerSpec,
     reference: &Reference,
     mut updates: watch::Receiver<Progress>,
 ) {
     let mut pause = PAUSE_MIN;
-    sleep(FIRST_REPORT).await;
+    sleep(FIRST_REPORT_DELAY).await;
     updates.mark_changed();
     while updates.changed().await.is_ok() {
         let progress = describe_pull(reference, &updates.borrow_and_update());

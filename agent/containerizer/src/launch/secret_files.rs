@@ -15,7 +15,7 @@ use crate::secrets::{Recipient, SecretError, Secrets};
 use crate::volumes::put_link;
 
 /// Maximum total size of a container's secret files.
-const ALL_BYTES: usize = 512 << 10;
+const TOTAL_BYTES_MAX: usize = 512 << 10;
 
 /// Failure to provide a container's secret files.
 #[derive(Debug, thiserror::Error)]
@@ -27,7 +27,7 @@ pub(super) enum SecretFileError {
         source: SecretError,
     },
     #[error(
-        "the secret at '{path}' exceeds the total limit of {ALL_BYTES} bytes for a container's \
+        "the secret at '{path}' exceeds the total limit of {TOTAL_BYTES_MAX} bytes for a container's \
          secret files; use fewer or smaller secrets"
     )]
     TooLarge { path: String },
@@ -65,15 +65,15 @@ pub(super) fn set_up(
                 .map_err(|source| SecretFileError::Link { path: path(), source })?;
         }
         contents.push(content);
-        if contents.iter().map(Vec::len).sum::<usize>() > ALL_BYTES {
+        if contents.iter().map(Vec::len).sum::<usize>() > TOTAL_BYTES_MAX {
             return Err(SecretFileError::TooLarge { path: path() });
         }
     }
     if !contents.is_empty() {
         let created = mkdirat(&sandbox.directory, SECRETS, Mode::S_IRWXU);
-        let failed =
+        let link_error =
             |errno: Errno| SecretFileError::Link { path: SECRETS.to_owned(), source: errno.into() };
-        created.map_err(failed)?;
+        created.map_err(link_error)?;
     }
     Ok(contents)
 }

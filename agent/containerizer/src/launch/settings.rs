@@ -106,13 +106,14 @@ fn set_capabilities(
     };
     // When root executes a program, it gains all capabilities of its bounding set. So for root, use the requested
     // effective capabilities as the bounding set.
-    let set = wanted.effective.filter(|_| policy.is_root);
-    let set = set.unwrap_or_else(|| wanted.bounding_set(confinement.capabilities));
-    let ambient = wanted.effective.filter(|_| !policy.is_root).unwrap_or(0) & set;
+    let bounding_set = wanted.effective.filter(|_| policy.is_root);
+    let bounding_set =
+        bounding_set.unwrap_or_else(|| wanted.bounding_set(confinement.capabilities));
+    let ambient = wanted.effective.filter(|_| !policy.is_root).unwrap_or(0) & bounding_set;
     // Restrict the requested capabilities only for a task without an image. A task with an image normally runs in a
     // user namespace, where capabilities give no power over the host.
     if request.image.is_none() {
-        if set & !confinement.capabilities != 0 {
+        if bounding_set & !confinement.capabilities != 0 {
             let rule = "each of them must be in the agent's --bounding-capabilities";
             return Err(ContainerError::new("the capabilities of a task without an image", rule));
         }
@@ -123,8 +124,8 @@ fn set_capabilities(
     }
     // To speed up launches, the launcher forks containers from a prepared process, the zygote. The zygote has the
     // default capabilities, so do not use it for a container that needs other capabilities.
-    process.use_zygote &= set == confinement.capabilities;
-    confinement.capabilities = set;
+    process.use_zygote &= bounding_set == confinement.capabilities;
+    confinement.capabilities = bounding_set;
     confinement.no_new_privileges =
         request.no_new_privileges || (confinement.no_new_privileges && !policy.is_root);
     process.ambient_capabilities = ambient;
@@ -141,10 +142,11 @@ fn resource_limit(limit: Rlimit, policy: Policy) -> Result<ResourceLimit, Contai
     let invalid =
         |rule| ContainerError::new(format!("the resource limit {}", kind.as_str_name()), rule);
     let resource = kernel_number(kind).ok_or_else(|| invalid("it is unknown".to_owned()))?;
-    let highest = hard_resource_limit(resource).map_err(|error| invalid(error.to_string()))?;
-    if hard > highest && kind != Type::RlmtMemlock && !policy.allow_privileged {
+    let agent_hard_limit =
+        hard_resource_limit(resource).map_err(|error| invalid(error.to_string()))?;
+    if hard > agent_hard_limit && kind != Type::RlmtMemlock && !policy.allow_privileged {
         return Err(invalid(format!(
-            "it is above the agent's hard limit of {highest}; {NEEDS_PRIVILEGED}"
+            "it is above the agent's hard limit of {agent_hard_limit}; {NEEDS_PRIVILEGED}"
         )));
     }
     Ok(ResourceLimit { resource, soft, hard })
@@ -208,17 +210,20 @@ mod tests {
 
     #[test]
     fn access_to_the_host_needs_allow_privileged() {
-        let none = ContainerRequest::default;
+        let default_request = ContainerRequest::default;
         let real_time = Rlimit { kind: Type::RlmtRtprio, soft: u64::MAX, hard: u64::MAX };
         for request in [
-            ContainerRequest { host_pid_namespace: true, ..none() },
-            ContainerRequest { host_ipc_namespace: true, ..none() },
-            ContainerRequest { rlimits: vec![real_time], ..none() },
+            ContainerRequest { host_pid_namespace: true, ..default_request() },
+            ContainerRequest { host_ipc_namespace: true, ..default_request() },
+            ContainerRequest { rlimits: vec![real_time], ..default_request() },
             with_capabilities(CapabilityRequest { effective: Some(1), ..Default::default() }),
         ] {
             let error = plan(&request, STRICT).unwrap_err();
             assert!(error.contains("--allow-privileged"), "{error}");
-            assert_ne!(plan(&request, PERMISSIVE).unwrap(), plan(&none(), PERMISSIVE).unwrap());
+            assert_ne!(
+                plan(&request, PERMISSIVE).unwrap(),
+                plan(&default_request(), PERMISSIVE).unwrap()
+            );
         }
     }
 
@@ -244,12 +249,18 @@ mod tests {
 
     #[test]
     fn settings_are_refused_without_their_isolator() {
-        let none = ContainerRequest::default;
+        let default_request = ContainerRequest::default;
         for (request, isolator) in [
-            (ContainerRequest { hostname: Some("h".into()), ..none() }, "`namespaces/uts`"),
-            (ContainerRequest { shm_bytes: Some(1), ..none() }, "`namespaces`"),
             (
-                ContainerRequest { seccomp: SeccompRequest::Profile("p".into()), ..none() },
+                ContainerRequest { hostname: Some("h".into()), ..default_request() },
+                "`namespaces/uts`",
+            ),
+            (ContainerRequest { shm_bytes: Some(1), ..default_request() }, "`namespaces`"),
+            (
+                ContainerRequest {
+                    seccomp: SeccompRequest::Profile("p".into()),
+                    ..default_request()
+                },
                 "`seccomp`",
             ),
             (

@@ -45,9 +45,17 @@ pub(super) async fn start(
     let sockets = plan.process.pause.then(UnixStream::pair).transpose();
     let (agent_end, container_end) = sockets.map_err(isolation_error)?.unzip();
     let client = shared.link.client().map_err(LaunchError::at_stage(LaunchStage::Launch))?;
-    let pid = request(shared, &client, &container, plan, &sandbox, container_end, user_namespace)?;
+    let pid_receiver = send_launch_request(
+        shared,
+        &client,
+        &container,
+        plan,
+        &sandbox,
+        container_end,
+        user_namespace,
+    )?;
     if let Some(socket) = agent_end {
-        attach(shared, &container, pid, socket).await?;
+        attach(shared, &container, pid_receiver, socket).await?;
     }
     Ok(Arc::downgrade(&client))
 }
@@ -108,13 +116,13 @@ pub(super) async fn isolate(
 }
 
 /// Sends the launch request to the launcher. The returned channel gets the pid if the launcher creates the process.
-fn request(
+fn send_launch_request(
     shared: &Shared,
     client: &LauncherClient,
     container: &Container,
     plan: IsolationPlan,
     sandbox: &Sandbox,
-    pause: Option<UnixStream>,
+    pause_socket: Option<UnixStream>,
     user_namespace: Option<OwnedFd>,
 ) -> Result<oneshot::Receiver<i32>, LaunchError> {
     let cgroup_procs = container.cgroup.procs_files().map_err(isolation_error)?;
@@ -133,7 +141,7 @@ fn request(
         exit_file: exit_file.as_fd(),
         cgroup_procs: cgroup_procs.iter().map(AsFd::as_fd).collect(),
         late_limit: plan.late_limit_file.as_ref().map(AsFd::as_fd),
-        pause: pause.as_ref().map(AsFd::as_fd),
+        pause: pause_socket.as_ref().map(AsFd::as_fd),
         user_namespace: user_namespace.as_ref().map(AsFd::as_fd),
     };
     let (mailboxes, id) = (shared.mailboxes.clone(), container.id.clone());

@@ -75,7 +75,7 @@ impl User {
                 Err(images::UserError::Unknown { .. }) => {
                     User { home: "/".to_owned(), ..User::find(&spec.user)? }
                 }
-                found => User::from(found?),
+                result => User::from(result?),
             },
         };
         user.groups.extend(image.resolve_groups(&request.overrides.groups)?);
@@ -112,16 +112,17 @@ impl User {
         if name.is_empty() {
             return Err(UserError::Empty);
         }
-        let unknown = || UserError::Unknown { name: name.to_owned() };
-        let failed = |source| UserError::Lookup { name: name.to_owned(), source };
-        let c_name = CString::new(name).map_err(|_| unknown())?;
-        let found = nix::unistd::User::from_name(name).map_err(failed)?.ok_or_else(unknown)?;
-        let groups = getgrouplist(&c_name, found.gid).map_err(failed)?;
-        let home = found.dir.to_str().filter(|home| !home.is_empty()).unwrap_or("/");
+        let unknown_error = || UserError::Unknown { name: name.to_owned() };
+        let lookup_error = |source| UserError::Lookup { name: name.to_owned(), source };
+        let c_name = CString::new(name).map_err(|_| unknown_error())?;
+        let passwd_entry =
+            nix::unistd::User::from_name(name).map_err(lookup_error)?.ok_or_else(unknown_error)?;
+        let groups = getgrouplist(&c_name, passwd_entry.gid).map_err(lookup_error)?;
+        let home = passwd_entry.dir.to_str().filter(|home| !home.is_empty()).unwrap_or("/");
         Ok(User {
             name: name.to_owned(),
-            uid: Uid::as_raw(found.uid),
-            gid: Gid::as_raw(found.gid),
+            uid: Uid::as_raw(passwd_entry.uid),
+            gid: Gid::as_raw(passwd_entry.gid),
             groups: groups.into_iter().map(Gid::as_raw).collect(),
             home: home.to_owned(),
         })

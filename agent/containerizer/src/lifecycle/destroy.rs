@@ -23,7 +23,7 @@ pub(super) async fn destroy(shared: &Arc<Shared>, id: &ContainerId) {
         );
     }
     shared.containers.remove(id);
-    if shared.provisioner.knows(id) {
+    if shared.provisioner.needs_release(id) {
         shared.release_images(id.clone());
     }
 }

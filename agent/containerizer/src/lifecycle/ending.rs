@@ -19,17 +19,17 @@ impl ContainerTask {
     /// Watches the process through a pidfd, because its launcher has died.
     pub(super) async fn watch_exit(&mut self, process: Process) {
         match ExitWatch::start(process) {
-            Ok(Some(watch)) => self.exit = watch,
-            Ok(None) => self.exited(self.recorded_exit()).await,
+            Ok(Some(watch)) => self.exit_watch = watch,
+            Ok(None) => self.handle_exit(self.recorded_exit()).await,
             Err(error) => {
                 tracing::error!(container = %self.id, %error, "could not watch for the exit of a container");
-                self.exited(CommandExit::Unknown).await;
+                self.handle_exit(CommandExit::Unknown).await;
             }
         }
     }
 
     /// Reports the exit of the command. A limitation that caused the exit is reported first.
-    pub(super) async fn exited(&mut self, exit: CommandExit) {
+    pub(super) async fn handle_exit(&mut self, exit: CommandExit) {
         let exit = match exit {
             CommandExit::Unknown => self.exit_seen_by_ebpf().await,
             exit => exit,
@@ -43,7 +43,7 @@ impl ContainerTask {
             );
         }
         self.set_state(State::Ended);
-        self.exit = ExitWatch::none();
+        self.exit_watch = ExitWatch::none();
         if !self.limitation_reported
             && let Some(container) = self.container()
             && let Some(limitation) = self.shared.isolators.breached(&container)
@@ -67,7 +67,7 @@ impl ContainerTask {
         self.checks.shutdown().await;
         self.kill().await;
         destroy::destroy(&self.shared, &self.id).await;
-        self.shared.sandboxes.ended(&self.id).await;
+        self.shared.sandboxes.mark_ended(&self.id).await;
         // Remove the container's mailbox before emitting `Destroyed`, so that the receiver of the event can launch a
         // container with the same id.
         self.shared.mailboxes.remove(&self.id);
@@ -99,9 +99,9 @@ impl ContainerTask {
                     Some(Message::Signal(_) | Message::Update(_) | Message::Destroy) => {}
                     Some(message) => self.handle(message).await,
                 },
-                () = self.exit.ended() => match self.recorded_exit() {
-                    CommandExit::Unknown => self.exited(CommandExit::Status(SIGKILL)).await,
-                    exit => self.exited(exit).await,
+                () = self.exit_watch.wait_for_exit() => match self.recorded_exit() {
+                    CommandExit::Unknown => self.handle_exit(CommandExit::Status(SIGKILL)).await,
+                    exit => self.handle_exit(exit).await,
                 },
             }
         }
@@ -109,7 +109,7 @@ impl ContainerTask {
 
     async fn kill_through_launcher(&mut self) {
         let (shared, id) = (Arc::clone(&self.shared), self.id.clone());
-        let kill = move || shared.link.existing().map(|client| client.kill(id.as_str()));
+        let kill = move || shared.link.existing_client().map(|client| client.kill(id.as_str()));
         if let Ok(Some(Err(error))) = task::spawn_blocking(kill).await {
             // The process may have exited meanwhile; in that case the launcher reports the exit next.
             tracing::debug!(

@@ -20,17 +20,17 @@ impl ContainerTask {
     pub(crate) async fn launch(mut self, spec: ContainerSpec) {
         let cancellation = CancellationToken::new();
         match self.run_pipeline(spec, &cancellation).await {
-            Ok(reports) => {
+            Ok(launcher_events) => {
                 self.set_state(State::Requested);
-                for report in reports {
-                    self.handle(report).await;
+                for event in launcher_events {
+                    self.handle(event).await;
                 }
                 for update in take(&mut self.deferred_updates) {
                     self.handle(Message::Update(Box::new(update))).await;
                 }
             }
             Err(_) if cancellation.is_cancelled() => {}
-            Err(error) => self.failed(error).await,
+            Err(error) => self.handle_launch_failure(error).await,
         }
         if cancellation.is_cancelled() {
             // The launch was cancelled by a destroy request. Put that request back into the mailbox, so that it is
@@ -48,19 +48,19 @@ impl ContainerTask {
         cancellation: &CancellationToken,
     ) -> Result<Vec<Message>, LaunchError> {
         let mut pipeline = pin!(launch(Arc::clone(&self.shared), spec, cancellation.clone()));
-        let mut reports = Vec::new();
+        let mut launcher_events = Vec::new();
         loop {
             // Both branches are cancel-safe.
             tokio::select! {
                 result = &mut pipeline => {
                     self.launcher = result?;
-                    return Ok(reports);
+                    return Ok(launcher_events);
                 }
                 Some(message) = self.mailbox.recv() => match message {
                     Message::Signal(signal) => self.defer_signal(signal),
                     Message::Update(update) => self.defer_update(*update),
                     Message::Destroy => cancellation.cancel(),
-                    report => reports.push(report),
+                    event => launcher_events.push(event),
                 },
             }
         }
@@ -81,7 +81,7 @@ impl ContainerTask {
         self.deferred_updates.push(update);
     }
 
-    pub(super) async fn started(&mut self, process: Process) {
+    pub(super) async fn handle_start(&mut self, process: Process) {
         self.set_state(State::Running(process));
         let (container, Process { pid, start_time_ticks }) = (self.id.clone(), process);
         self.shared.emit(ContainerEvent::Started { container, pid, start_time_ticks }).await;
@@ -93,7 +93,10 @@ impl ContainerTask {
         }
     }
 
-    pub(super) async fn failed(&mut self, LaunchError { stage, message }: LaunchError) {
+    pub(super) async fn handle_launch_failure(
+        &mut self,
+        LaunchError { stage, message }: LaunchError,
+    ) {
         self.set_state(State::NotStarted);
         let message = shortened(message);
         self.shared
@@ -110,7 +113,7 @@ impl ContainerTask {
         if let Some(process) =
             self.container().and_then(|container| Process::find_init(&container.cgroup))
         {
-            self.started(process).await;
+            self.handle_start(process).await;
             return self.watch_exit(process).await;
         }
         match self.recorded_exit() {
@@ -119,9 +122,10 @@ impl ContainerTask {
                     "mezzo-launcher was killed while it was starting the container; launch the \
                      task again"
                         .to_owned();
-                self.failed(LaunchError { stage: LaunchStage::Launch, message }).await;
+                self.handle_launch_failure(LaunchError { stage: LaunchStage::Launch, message })
+                    .await;
             }
-            exit => self.exited(exit).await,
+            exit => self.handle_exit(exit).await,
         }
     }
 }
@@ -132,8 +136,13 @@ fn shortened(message: String) -> String {
     if length <= MESSAGE_CHARS_MAX {
         return message;
     }
-    let kept = MESSAGE_CHARS_MAX / 2 - 1;
-    message.chars().take(kept).chain(['…']).chain(message.chars().skip(length - kept)).collect()
+    let kept_chars = MESSAGE_CHARS_MAX / 2 - 1;
+    message
+        .chars()
+        .take(kept_chars)
+        .chain(['…'])
+        .chain(message.chars().skip(length - kept_chars))
+        .collect()
 }
 
 #[cfg(test)]

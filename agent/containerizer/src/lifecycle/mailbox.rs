@@ -44,7 +44,7 @@ struct Table {
     /// Each container's mailbox, and the token that a destroy request cancels.
     by_container: HashMap<ContainerId, (mpsc::Sender<Message>, CancellationToken)>,
     /// Launcher events that arrived during recovery, for containers that have no mailbox yet.
-    early: HashMap<ContainerId, Vec<Message>>,
+    early_events: HashMap<ContainerId, Vec<Message>>,
     /// True if the connection to the launcher was lost during recovery. Containers that are registered later must be
     /// notified too.
     launcher_lost: bool,
@@ -64,7 +64,7 @@ impl Mailboxes {
             return None;
         }
         let (mailbox, receiver) = mpsc::channel(MAILBOX_SIZE);
-        for message in table.early.remove(&id).unwrap_or_default() {
+        for message in table.early_events.remove(&id).unwrap_or_default() {
             push(&mailbox, message);
         }
         if table.launcher_lost && !table.recovery_ended {
@@ -78,7 +78,7 @@ impl Mailboxes {
     pub(crate) fn end_recovery(&self) {
         let mut table = self.lock();
         table.recovery_ended = true;
-        table.early = HashMap::new();
+        table.early_events = HashMap::new();
     }
 
     pub(crate) fn remove(&self, id: &ContainerId) {
@@ -106,7 +106,7 @@ impl Mailboxes {
                 push(mailbox, message);
             }
             None if table.recovery_ended => {}
-            None => table.early.entry(id.into()).or_default().push(message),
+            None => table.early_events.entry(id.into()).or_default().push(message),
         }
     }
 

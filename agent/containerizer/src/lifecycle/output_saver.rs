@@ -17,30 +17,30 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Handle to the thread that holds a container's output pipes and log files open.
 pub(super) struct OutputSaver {
-    exited: oneshot::Sender<()>,
-    saved: oneshot::Receiver<io::Result<()>>,
+    exit_sender: oneshot::Sender<()>,
+    saved_receiver: oneshot::Receiver<io::Result<()>>,
 }
 
 impl OutputSaver {
     /// Starts the thread, and waits at most [`OPEN_TIMEOUT`] until it has opened the pipes of `process`.
     pub(super) async fn start(process: Process) -> io::Result<Self> {
-        let (report_opened, opened) = oneshot::channel();
-        let (exited, exit) = oneshot::channel();
-        let (report_saved, saved) = oneshot::channel();
+        let (opened_sender, opened_receiver) = oneshot::channel();
+        let (exit_sender, exit_receiver) = oneshot::channel();
+        let (saved_sender, saved_receiver) = oneshot::channel();
         thread::Builder::new().name("last-output".to_owned()).spawn(move || {
             let output = process.last_output().ok().flatten();
             // The sends fail only if the container's supervisor no longer waits.
-            let _ = report_opened.send(());
+            let _ = opened_sender.send(());
             if let Some(output) = output
-                && exit.blocking_recv().is_ok()
+                && exit_receiver.blocking_recv().is_ok()
             {
-                let _ = report_saved.send(output.flush_to_logs());
+                let _ = saved_sender.send(output.flush_to_logs());
             }
         })?;
         // If the thread does not open the pipes in time, let the kill proceed anyway. The output that is left in the
         // pipes may then be lost.
-        let _ = tokio::time::timeout(OPEN_TIMEOUT, opened).await;
-        Ok(OutputSaver { exited, saved })
+        let _ = tokio::time::timeout(OPEN_TIMEOUT, opened_receiver).await;
+        Ok(OutputSaver { exit_sender, saved_receiver })
     }
 
     /// Writes the remaining output to the log files. Call it after the container's processes have exited.
@@ -49,7 +49,7 @@ impl OutputSaver {
     /// so blocked threads cannot pile up.
     pub(super) async fn finish(self) -> io::Result<()> {
         // The thread has already ended if it found no pipes to open.
-        let _ = self.exited.send(());
-        self.saved.await.unwrap_or(Ok(()))
+        let _ = self.exit_sender.send(());
+        self.saved_receiver.await.unwrap_or(Ok(()))
     }
 }

@@ -48,7 +48,7 @@ impl Update {
         } else if self.has_volumes() {
             let sandbox = container.sandbox.as_ref().ok_or("the container has no sandbox")?;
             link_volumes(&shared, sandbox, &self.resources)?;
-            show_volumes(&shared, container.process, &self.resources)?;
+            mount_volumes(&shared, container.process, &self.resources)?;
         }
         let demand = ContainerDemand::new(self.resources, &BTreeMap::new())?
             .with_gpus(shared.gpus().gpus_of(&id))?;
@@ -71,10 +71,11 @@ impl Update {
 /// Links a new task's volumes into the sandbox on behalf of the sandbox's owner, the executor's user. Keeps existing
 /// links.
 fn link_volumes(shared: &Shared, sandbox: &Path, resources: &Resources) -> Result<(), String> {
-    let failed = |e: &dyn std::error::Error| format!("could not open {}: {e}", sandbox.display());
+    let open_error =
+        |e: &dyn std::error::Error| format!("could not open {}: {e}", sandbox.display());
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-    let directory = File::from(open(sandbox, flags, Mode::empty()).map_err(|e| failed(&e))?);
-    let metadata = directory.metadata().map_err(|e| failed(&e))?;
+    let directory = File::from(open(sandbox, flags, Mode::empty()).map_err(|e| open_error(&e))?);
+    let metadata = directory.metadata().map_err(|e| open_error(&e))?;
     let owner = FileOwner { uid: metadata.uid(), gid: metadata.gid() };
     volumes::claim(&shared.config.work_dir, resources, owner)
         .and_then(|claimed| volumes::link(&directory, &claimed, owner))
@@ -83,20 +84,22 @@ fn link_volumes(shared: &Shared, sandbox: &Path, resources: &Resources) -> Resul
 
 /// Mounts the persistent volumes of a new task into the running container of its executor. Without these mounts, the
 /// container sees only the volumes that it was launched with.
-fn show_volumes(
+fn mount_volumes(
     shared: &Shared,
     process: Option<Process>,
     resources: &Resources,
 ) -> Result<(), String> {
-    let failed = |error: std::io::Error| format!("could not mount a persistent volume: {error}");
+    let mount_error =
+        |error: std::io::Error| format!("could not mount a persistent volume: {error}");
     // If the container has no process, there is nothing to mount. Its exit is reported separately.
-    let Some(process) = process.map(Process::open).transpose().map_err(failed)?.flatten() else {
+    let Some(process) = process.map(Process::open).transpose().map_err(mount_error)?.flatten()
+    else {
         return Ok(());
     };
     for volume in resources.persistent_volumes().iter() {
         let location = volumes::locate(&shared.config.work_dir, volume).map_err(|e| chain(&e))?;
         volumes::mount_into_container(&location.path, &shared.config.volume_roots, &process)
-            .map_err(failed)?;
+            .map_err(mount_error)?;
     }
     Ok(())
 }

@@ -78,8 +78,8 @@ pub(crate) enum OpenEntry {
 
 /// Returns whether a path is relative and has no `..`. Does not consider symbolic links.
 pub fn is_beneath(path: &str) -> bool {
-    let inside = |component| matches!(component, Component::Normal(_) | Component::CurDir);
-    Path::new(path).components().all(inside)
+    let stays_inside = |component| matches!(component, Component::Normal(_) | Component::CurDir);
+    Path::new(path).components().all(stays_inside)
 }
 
 /// Opens a regular file below `directory`.
@@ -105,8 +105,8 @@ pub(crate) fn find_beneath(
     path: &str,
     links: Links,
 ) -> Result<OpenEntry, SandboxPathError> {
-    let found = File::from(open_path(directory.as_fd(), Path::new(path), links)?);
-    let metadata = found.metadata()?;
+    let path_file = File::from(open_path(directory.as_fd(), Path::new(path), links)?);
+    let metadata = path_file.metadata()?;
     let kind = SFlag::from_bits_truncate(metadata.mode() & SFlag::S_IFMT.bits());
     let directory_flag = match kind {
         SFlag::S_IFREG => OFlag::empty(),
@@ -122,7 +122,7 @@ pub(crate) fn find_beneath(
         }
     }
     // Reopen the same file, even if the path has changed.
-    let proc_path = format!("/proc/self/fd/{}", found.as_raw_fd());
+    let proc_path = format!("/proc/self/fd/{}", path_file.as_raw_fd());
     let flags = OFlag::O_RDONLY | OFlag::O_NONBLOCK | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
     let opened = open(proc_path.as_str(), flags | directory_flag, Mode::empty())?;
     Ok(if kind == SFlag::S_IFDIR {
@@ -143,18 +143,19 @@ fn list(
     path: &str,
     links_deadline: Instant,
 ) -> Result<Vec<Entry>, SandboxPathError> {
-    let OpenEntry::Directory(found) = find_beneath(&directory, path, Links::Beneath)? else {
+    let OpenEntry::Directory(listed_directory) = find_beneath(&directory, path, Links::Beneath)?
+    else {
         return Err(SandboxPathError::NotADirectory);
     };
     let mut entries = Vec::new();
-    for entry in std::fs::read_dir(format!("/proc/self/fd/{}", found.as_raw_fd()))? {
+    for entry in std::fs::read_dir(format!("/proc/self/fd/{}", listed_directory.as_raw_fd()))? {
         let name = entry?.file_name();
         if entries.len() == ENTRIES_MAX {
             return Err(SandboxPathError::TooMany);
         }
         // The entry may have been removed meanwhile.
         let flags = AtFlags::AT_SYMLINK_NOFOLLOW;
-        let Ok(mut stat) = fstatat(&found, name.as_os_str(), flags) else { continue };
+        let Ok(mut stat) = fstatat(&listed_directory, name.as_os_str(), flags) else { continue };
         if stat.st_mode & SFlag::S_IFMT.bits() == SFlag::S_IFLNK.bits()
             && Instant::now() < links_deadline
         {

@@ -136,11 +136,11 @@ impl Broadcaster {
         for event in events {
             if event.mask.contains(AddWatchFlags::IN_Q_OVERFLOW) {
                 // Events were lost, so wake all followers.
-                for file in followed.values() {
-                    file.send_replace(());
+                for sender in followed.values() {
+                    sender.send_replace(());
                 }
-            } else if let Some(file) = followed.get(&event.wd) {
-                file.send_replace(());
+            } else if let Some(sender) = followed.get(&event.wd) {
+                sender.send_replace(());
             }
         }
     }
@@ -165,7 +165,7 @@ impl Drop for FileSubscription {
     fn drop(&mut self) {
         let mut followed = self.broadcaster.followed.lock().unwrap_or_else(PoisonError::into_inner);
         self.changed = None;
-        if followed.get(&self.watch).is_some_and(|file| file.receiver_count() == 0) {
+        if followed.get(&self.watch).is_some_and(|sender| sender.receiver_count() == 0) {
             followed.remove(&self.watch);
             self.broadcaster.inotify.remove(self.watch);
         }
@@ -182,15 +182,15 @@ mod tests {
     async fn notifies_all_followers_and_removes_unused_watch() {
         let changes = Changes::start().expect("inotify");
         let mut file = tempfile::tempfile().expect("a file");
-        let mut one = changes.follow(&file).expect("follows");
-        let mut two = changes.follow(&file).expect("follows");
+        let mut first = changes.follow(&file).expect("follows");
+        let mut second = changes.follow(&file).expect("follows");
         file.write_all(b"x").expect("writes");
-        one.changed().await;
-        two.changed().await;
-        drop(one);
+        first.changed().await;
+        second.changed().await;
+        drop(first);
         file.write_all(b"y").expect("writes");
-        two.changed().await;
-        drop(two);
+        second.changed().await;
+        drop(second);
         assert!(changes.0.broadcaster.followed.lock().expect("lock").is_empty());
     }
 }

@@ -58,14 +58,14 @@ pub(super) struct Collector {
     state: Mutex<State>,
     /// Keeps the removal of empty parent directories (write lock) from racing with the creation of a new sandbox in
     /// those directories (read lock).
-    pub(super) layout: RwLock<()>,
+    pub(super) layout_lock: RwLock<()>,
     /// Allows one move of a sandbox at a time. While a task delays a move, the kernel keeps the sandbox's parent
-    /// directory locked. A second move could then block on that directory while it holds `layout`, which all launches
-    /// need.
-    moving: Mutex<()>,
+    /// directory locked. A second move could then block on that directory while it holds `layout_lock`, which all
+    /// launches need.
+    move_lock: Mutex<()>,
     changed: Notify,
     removal_permits: Arc<Semaphore>,
-    removing: AtomicU64,
+    active_removals: AtomicU64,
     succeeded: AtomicU64,
     failed: AtomicU64,
     stop: AtomicBool,
@@ -91,7 +91,7 @@ impl Collector {
         let removing_dir = removing_dir(work_dir);
         // Create the directory for removals now, because that could fail later on a full disk and block all removals.
         // If it fails here, the first removal tries again and reports the error.
-        let _ = make_private(&removing_dir);
+        let _ = create_private_dir(&removing_dir);
         Arc::new(Collector {
             work_dir: work_dir.to_owned(),
             removing_dir,
@@ -99,11 +99,11 @@ impl Collector {
             retention,
             interval,
             state: Mutex::default(),
-            layout: RwLock::default(),
-            moving: Mutex::default(),
+            layout_lock: RwLock::default(),
+            move_lock: Mutex::default(),
             changed: Notify::new(),
             removal_permits: Arc::new(Semaphore::new(REMOVALS_AT_ONCE)),
-            removing: AtomicU64::new(0),
+            active_removals: AtomicU64::new(0),
             succeeded: AtomicU64::new(0),
             failed: AtomicU64::new(0),
             stop: AtomicBool::new(false),
@@ -112,14 +112,14 @@ impl Collector {
 
     /// Protects a sandbox from garbage collection. Called for a container that is about to run, or that was still
     /// running when the agent restarted.
-    pub(super) fn begin(&self, container: &ContainerId, sandbox: Option<SandboxId>) {
+    pub(super) fn mark_live(&self, container: &ContainerId, sandbox: Option<SandboxId>) {
         self.state().live.insert(container.clone(), sandbox);
     }
 
     /// Starts the retention period of an ended container's sandbox. Blocks for as long as the sandbox is locked in the
     /// kernel. A task that still runs can keep it locked, if the container passed the sandbox's descriptor to that
     /// task.
-    pub(super) fn ended(&self, container: &ContainerId) {
+    pub(super) fn mark_ended(&self, container: &ContainerId) {
         let sandbox = self.state().live.remove(container);
         // A recovered container may have no known sandbox path yet. In that case `scan` finds the sandbox on disk and
         // schedules its removal.
@@ -182,7 +182,7 @@ impl Collector {
         let state = self.state();
         let waiting = state.ended.len() + state.unmoved.len() + state.stuck.len();
         Removals {
-            pending: waiting as u64 + self.removing.load(Ordering::Relaxed),
+            pending: waiting as u64 + self.active_removals.load(Ordering::Relaxed),
             succeeded: self.succeeded.load(Ordering::Relaxed),
             failed: self.failed.load(Ordering::Relaxed),
         }
@@ -201,11 +201,11 @@ impl Collector {
     /// Runs the collector forever. Sets no timer while no sandbox awaits removal.
     pub(super) async fn collect(self: Arc<Self>) {
         let mut allowed_age = self.allowed_age();
-        let mut measured = self.clock.now();
+        let mut last_disk_check = self.clock.now();
         loop {
-            if self.clock.now().since(measured.mono_ns) >= self.interval {
+            if self.clock.now().since(last_disk_check.mono_ns) >= self.interval {
                 allowed_age = self.allowed_age();
-                measured = self.clock.now();
+                last_disk_check = self.clock.now();
                 self.retry_unmoved();
                 self.retry_stuck();
             } else if allowed_age.is_zero() {
@@ -213,19 +213,19 @@ impl Collector {
                 allowed_age = self.allowed_age();
             }
             self.remove_older(allowed_age);
-            let next = {
+            let wake_time = {
                 let state = self.state();
                 let due = state.ended.poll_timeout(allowed_age);
                 let has_retries = !state.unmoved.is_empty() || !state.stuck.is_empty();
-                let waiting = due.is_some() || has_retries;
-                let next_disk_check = waiting.then(|| measured.plus(self.interval));
+                let has_work = due.is_some() || has_retries;
+                let next_disk_check = has_work.then(|| last_disk_check.plus(self.interval));
                 // Set no timer for the next expiry while the maximum number of removals is running. Each removal wakes
                 // this loop when it finishes.
                 let due = due.filter(|_| self.removal_permits.available_permits() > 0);
                 next_disk_check.into_iter().chain(due).min()
             };
             let sleep = async {
-                match next {
+                match wake_time {
                     Some(deadline) => tokio::time::sleep_until(self.clock.instant(deadline)).await,
                     None => std::future::pending().await,
                 }
@@ -250,7 +250,7 @@ impl Collector {
                 state.next_number += 1;
                 (sandbox, name)
             };
-            self.removing.fetch_add(1, Ordering::Relaxed);
+            self.active_removals.fetch_add(1, Ordering::Relaxed);
             let this = Arc::clone(self);
             tokio::task::spawn_blocking(move || {
                 match this.move_to_trash(&sandbox, &name) {
@@ -267,7 +267,7 @@ impl Collector {
                         this.state().unmoved.push(sandbox);
                     }
                 }
-                this.removing.fetch_sub(1, Ordering::Relaxed);
+                this.active_removals.fetch_sub(1, Ordering::Relaxed);
                 drop(permit);
                 this.changed.notify_one();
             });
@@ -287,11 +287,11 @@ impl Collector {
     fn retry_stuck(self: &Arc<Self>) {
         while let Ok(permit) = Arc::clone(&self.removal_permits).try_acquire_owned() {
             let Some(name) = self.state().stuck.pop_first() else { return };
-            self.removing.fetch_add(1, Ordering::Relaxed);
+            self.active_removals.fetch_add(1, Ordering::Relaxed);
             let this = Arc::clone(self);
             tokio::task::spawn_blocking(move || {
                 this.remove(name, true);
-                this.removing.fetch_sub(1, Ordering::Relaxed);
+                this.active_removals.fetch_sub(1, Ordering::Relaxed);
                 drop(permit);
                 this.changed.notify_one();
             });
@@ -319,9 +319,9 @@ impl Collector {
     /// Moves a sandbox to `removing/` and deletes its empty parents. Returns whether the sandbox existed.
     fn move_to_trash(&self, sandbox: &SandboxId, name: &str) -> io::Result<bool> {
         let path = sandbox_path(&self.work_dir, sandbox).map_err(io::Error::other)?;
-        make_private(&self.removing_dir)?;
+        create_private_dir(&self.removing_dir)?;
         let to = self.removing_dir.join(name);
-        let _moving = self.moving.lock().unwrap_or_else(PoisonError::into_inner);
+        let _moving = self.move_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let moved = match fs::rename(&path, &to) {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                 // The agent is root, so only the immutable or append-only flag (`chattr`) can cause this error.
@@ -329,7 +329,7 @@ impl Collector {
                 clear_protection(&directory)?;
                 fs::rename(&path, &to)
             }
-            moved => moved,
+            result => result,
         };
         match moved {
             Ok(()) => {}
@@ -339,7 +339,7 @@ impl Collector {
         let Some(runs) = path.parent() else { return Ok(true) };
         // Take this lock only after the rename, because all launches need the lock and any task can delay the rename
         // for hours.
-        let _guard = self.layout.write().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.layout_lock.write().unwrap_or_else(PoisonError::into_inner);
         let latest = runs.join("latest");
         if fs::read_link(&latest)
             .is_ok_and(|target| target == Path::new(sandbox.container.as_str()))
@@ -360,7 +360,7 @@ impl Collector {
     }
 }
 
-fn make_private(directory: &Path) -> io::Result<()> {
+fn create_private_dir(directory: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
 
@@ -371,9 +371,9 @@ fn disk_of_sandboxes(work_dir: &Path) -> PathBuf {
 }
 
 fn removing_dir(work_dir: &Path) -> PathBuf {
-    let disk = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.dev());
+    let device_of = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.dev());
     let sandboxes = disk_of_sandboxes(work_dir);
-    match disk(&sandboxes) == disk(work_dir) {
+    match device_of(&sandboxes) == device_of(work_dir) {
         true => work_dir.join(REMOVING),
         false => sandboxes.join(REMOVING_ON_SEPARATE_DISK),
     }
@@ -441,7 +441,7 @@ mod tests {
     use super::*;
     use crate::sandbox::Sandbox;
 
-    const AT_ONCE: Retention = Retention { delay: Duration::ZERO, headroom: 0.0 };
+    const IMMEDIATELY: Retention = Retention { delay: Duration::ZERO, headroom: 0.0 };
     const NEVER: Retention = Retention { delay: Duration::from_secs(1 << 32), headroom: 0.0 };
 
     fn sandbox_id(agent: &str, executor: &str, container: &str) -> SandboxId {
@@ -454,53 +454,51 @@ mod tests {
     }
 
     struct Fixture {
-        work: tempfile::TempDir,
+        work_dir: tempfile::TempDir,
         collector: Arc<Collector>,
     }
 
     impl Fixture {
         fn new(retention: Retention) -> Fixture {
-            let work = tempfile::tempdir().expect("tempdir");
-            let collector = Collector::new(work.path(), retention, Duration::from_millis(100));
-            Fixture { work, collector }
+            let work_dir = tempfile::tempdir().expect("tempdir");
+            let collector = Collector::new(work_dir.path(), retention, Duration::from_millis(100));
+            Fixture { work_dir, collector }
         }
 
         /// Simulates an agent restart.
         fn restart(&mut self, retention: Retention) {
             self.collector.stop();
             self.collector =
-                Collector::new(self.work.path(), retention, Duration::from_millis(100));
+                Collector::new(self.work_dir.path(), retention, Duration::from_millis(100));
         }
 
         fn create(&self, ids: &SandboxId) -> PathBuf {
-            Sandbox::create(self.work.path(), ids, None).expect("creates").path
+            Sandbox::create(self.work_dir.path(), ids, None).expect("creates").path
         }
 
         async fn collect_until(&self, description: &str, done: impl Fn(&Fixture) -> bool) {
             let collecting = tokio::spawn(Arc::clone(&self.collector).collect());
-            let waited = tokio::time::timeout(Duration::from_secs(30), async {
+            let wait = tokio::time::timeout(Duration::from_secs(30), async {
                 while !done(self) {
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 }
             });
-            waited
-                .await
-                .unwrap_or_else(|_| panic!("waited for {description}: {:?}", self.collector));
+            wait.await.unwrap_or_else(|_| panic!("waited for {description}: {:?}", self.collector));
             collecting.abort();
         }
     }
 
     #[tokio::test]
     async fn retries_failed_move_at_next_disk_check() {
-        let mut fixture = Fixture::new(AT_ONCE);
+        let mut fixture = Fixture::new(IMMEDIATELY);
         let ids = sandbox_id("a", "e", "c");
         let path = fixture.create(&ids);
-        let removing = fixture.work.path().join(REMOVING);
+        let removing = fixture.work_dir.path().join(REMOVING);
         fs::remove_dir(&removing).expect("the directory should exist from the start");
         fs::write(&removing, "in the way").expect("writes");
-        fixture.restart(AT_ONCE);
-        fixture.collector.begin(&ids.container, Some(ids.clone()));
-        fixture.collector.ended(&ids.container);
+        fixture.restart(IMMEDIATELY);
+        fixture.collector.mark_live(&ids.container, Some(ids.clone()));
+        fixture.collector.mark_ended(&ids.container);
         let start = std::time::Instant::now();
         let failed = |fixture: &Fixture| fixture.collector.removals().failed >= 3;
         fixture.collect_until("three attempts", failed).await;
@@ -512,33 +510,33 @@ mod tests {
 
     #[tokio::test]
     async fn removes_ended_runs_with_empty_parents_and_keeps_live_runs() {
-        let fixture = Fixture::new(AT_ONCE);
+        let fixture = Fixture::new(IMMEDIATELY);
         let (ended, live) = (sandbox_id("a", "e1", "c1"), sandbox_id("a", "e2", "c2"));
         for ids in [&ended, &live] {
-            fixture.collector.begin(&ids.container, Some(ids.clone()));
+            fixture.collector.mark_live(&ids.container, Some(ids.clone()));
             fixture.create(ids);
         }
         // The scan for old sandboxes may run after new containers have started. It must not schedule their sandboxes
         // for removal.
         fixture.collector.scan(&BTreeSet::new());
         assert_eq!(fixture.collector.removals().pending, 0);
-        fixture.collector.ended(&ended.container);
+        fixture.collector.mark_ended(&ended.container);
         fixture.collect_until("one removal", |f| f.collector.removals().succeeded == 1).await;
-        let executors = fixture.work.path().join("slaves/a/frameworks/f/executors");
+        let executors = fixture.work_dir.path().join("slaves/a/frameworks/f/executors");
         assert!(!executors.join("e1").exists() && executors.join("e2/runs/c2/stdout").exists());
-        fixture.collector.ended(&live.container);
+        fixture.collector.mark_ended(&live.container);
         fixture.collect_until("the other", |f| f.collector.removals().succeeded == 2).await;
-        assert!(!fixture.work.path().join("slaves/a").exists(), "all parents were empty");
+        assert!(!fixture.work_dir.path().join("slaves/a").exists(), "all parents were empty");
         assert_eq!(fixture.collector.removals().failed, 0);
     }
 
     #[test]
     fn moves_sandbox_without_the_lock_that_launches_need() {
-        let fixture = Fixture::new(AT_ONCE);
+        let fixture = Fixture::new(IMMEDIATELY);
         let ids = sandbox_id("a", "e", "c");
         let path = fixture.create(&ids);
         std::thread::scope(|scope| {
-            let _launch = fixture.collector.layout.read().unwrap();
+            let _launch = fixture.collector.layout_lock.read().unwrap();
             scope.spawn(|| fixture.collector.move_to_trash(&ids, "1.0").unwrap());
             let start = std::time::Instant::now();
             while path.exists() {
@@ -555,7 +553,7 @@ mod tests {
         let sandboxes = super::super::Sandboxes::start(work.path(), options).unwrap();
         // This lock stands in for the kernel's lock of the sandbox.
         let _locked = sandboxes.collector.state();
-        assert!(sandboxes.ended(&"c".into()).now_or_never().is_none());
+        assert!(sandboxes.mark_ended(&"c".into()).now_or_never().is_none());
     }
 
     /// A 64 MiB tmpfs.
@@ -584,16 +582,16 @@ mod tests {
         let week = Duration::from_secs(7 * 24 * 3600);
         let retention = Retention { delay: week, headroom: 0.1 };
         let collector = Collector::new(work.path(), retention, Duration::from_millis(100));
-        let fixture = Fixture { work, collector };
+        let fixture = Fixture { work_dir: work, collector };
         let ids = sandbox_id("a", "e", "c");
-        fixture.collector.begin(&ids.container, Some(ids.clone()));
+        fixture.collector.mark_live(&ids.container, Some(ids.clone()));
         let sandbox = fixture.create(&ids);
         fs::write(sandbox.join("file"), vec![1; 5 << 20]).expect("writes");
-        fixture.collector.ended(&ids.container);
+        fixture.collector.mark_ended(&ids.container);
         let before = fixture.collector.allowed_age();
-        let filler = fixture.work.path().join("filler");
+        let filler = fixture.work_dir.path().join("filler");
         fs::write(filler, vec![1; 51 << 20]).expect("writes");
-        let usage = disk_usage(fixture.work.path());
+        let usage = disk_usage(fixture.work_dir.path());
         fixture.collect_until("the sandbox to go", |f| f.collector.removals().succeeded == 1).await;
         let after = fixture.collector.allowed_age();
         assert!((0.86..0.89).contains(&usage), "{usage}");
@@ -612,8 +610,8 @@ mod tests {
             directory.set_modified(hour_ago).expect("sets");
         }
         // The run `new` ends before the restart, and the agent records the end time.
-        fixture.collector.begin(&new.container, Some(new.clone()));
-        fixture.collector.ended(&new.container);
+        fixture.collector.mark_live(&new.container, Some(new.clone()));
+        fixture.collector.mark_ended(&new.container);
         // The allowed age of a sandbox is the retention delay times a factor that depends on disk usage. Measure that
         // factor, and choose the delay so that the allowed age is half an hour.
         let factor = fixture.collector.allowed_age().as_secs_f64() / NEVER.delay.as_secs_f64();
@@ -626,7 +624,7 @@ mod tests {
         fixture.collect_until("the old one", |f| f.collector.removals().succeeded == 1).await;
         let runs = |agent: &str| {
             let path = format!("slaves/{agent}/frameworks/f/executors/e/runs");
-            subdirectories(fixture.work.path().join(path))
+            subdirectories(fixture.work_dir.path().join(path))
                 .map(|(name, _)| name)
                 .collect::<BTreeSet<_>>()
         };
@@ -643,40 +641,40 @@ mod tests {
         let path = fixture.create(&gone);
         symlink(outside.path(), path.join("link")).expect("links");
         assert!(fixture.collector.move_to_trash(&gone, "1.0").expect("moves"));
-        assert!(!path.exists() && fixture.work.path().join("removing/1.0/stdout").exists());
+        assert!(!path.exists() && fixture.work_dir.path().join("removing/1.0/stdout").exists());
         fixture.restart(NEVER);
         fixture.collector.scan(&BTreeSet::new());
         fixture.collect_until("the rest", |f| f.collector.removals().succeeded == 1).await;
-        assert!(!fixture.work.path().join("removing/1.0").exists());
+        assert!(!fixture.work_dir.path().join("removing/1.0").exists());
         assert!(outside.path().join("data").exists());
     }
 
     #[tokio::test]
     async fn directories_are_made_while_empty_ones_are_removed() {
         let work = tempfile::tempdir().expect("tempdir");
-        let options = super::super::SandboxOptions { retention: AT_ONCE, ..Default::default() };
+        let options = super::super::SandboxOptions { retention: IMMEDIATELY, ..Default::default() };
         let sandboxes = super::super::Sandboxes::start(work.path(), options).expect("starts");
-        let makers = (0..4).map(|maker| {
+        let creators = (0..4).map(|creator| {
             let sandboxes = sandboxes.clone();
             tokio::task::spawn_blocking(move || {
                 for run in 0..200 {
-                    let ids = sandbox_id("a", "e", &format!("c{maker}-{run}"));
+                    let ids = sandbox_id("a", "e", &format!("c{creator}-{run}"));
                     sandboxes
                         .create(&ids, String::new(), None)
                         .expect("creation should succeed during removals");
-                    Handle::current().block_on(sandboxes.ended(&ids.container));
+                    Handle::current().block_on(sandboxes.mark_ended(&ids.container));
                 }
             })
         });
-        for maker in makers.collect::<Vec<_>>() {
-            maker.await.expect("the task should not panic");
+        for creator in creators.collect::<Vec<_>>() {
+            creator.await.expect("the task should not panic");
         }
-        let waited = tokio::time::timeout(Duration::from_secs(60), async {
+        let wait = tokio::time::timeout(Duration::from_secs(60), async {
             while sandboxes.removals().succeeded < 800 {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         });
-        waited.await.unwrap_or_else(|_| panic!("{:?}", sandboxes.removals()));
+        wait.await.unwrap_or_else(|_| panic!("{:?}", sandboxes.removals()));
         assert!(!work.path().join("slaves/a").exists());
     }
 }

@@ -83,7 +83,7 @@ impl Method {
                 let directory = File::from(directory.as_fd().try_clone_to_owned()?);
                 Ok(Some(Method { collapse: false, align: block_size(&directory)? }))
             }
-            probed => probed,
+            result => result,
         }
     }
 
@@ -174,7 +174,7 @@ struct ByteLocation {
     /// Offset of the byte within the file that contains it.
     offset: u64,
     /// Number of bytes from this byte to the end of its rotated file; `u64::MAX` in the current output file.
-    left: u64,
+    bytes_left: u64,
 }
 
 impl ByteLocation {
@@ -210,8 +210,8 @@ impl Log {
         // Check the file before opening it. Opening a named pipe waits for the pipe's lock even with `O_NONBLOCK`, and a
         // task can hold that lock forever.
         let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-        let found = File::from(openat(&directory, name, flags, Mode::empty())?);
-        let metadata = found.metadata()?;
+        let path_file = File::from(openat(&directory, name, flags, Mode::empty())?);
+        let metadata = path_file.metadata()?;
         // The task may have replaced the file with a hard link to another user's file.
         let is_original = match inode {
             Some(inode) => metadata.ino() == inode,
@@ -226,7 +226,7 @@ impl Log {
             )));
         }
         // Reopen the same file, even if the path has changed.
-        let proc_path = format!("/proc/self/fd/{}", found.as_raw_fd());
+        let proc_path = format!("/proc/self/fd/{}", path_file.as_raw_fd());
         let flags = OFlag::O_RDWR | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
         let file = File::from(open(proc_path.as_str(), flags, Mode::empty())?);
         Ok(Log { directory, file, name: name.to_owned(), lock: locks.for_inode(metadata.ino()) })
@@ -248,7 +248,7 @@ impl Log {
         // The rotated files need repair only if a crash left the draft behind. The draft is the temporary file that a
         // rotation renames to `.1`.
         if self.exists(&self.draft_name())? {
-            if let Some(draft) = self.piece_named(&self.draft_name())?
+            if let Some(draft) = self.open_piece(&self.draft_name())?
                 && first_data(&self.file, draft.offset())?
                     >= draft.offset().saturating_add(draft.length)
             {
@@ -334,7 +334,7 @@ impl Log {
             || total_length(&data_ranges(&self.file, head.offset..end)?) < copied
         {
             self.remove(&draft)?;
-            return Err(data_removed());
+            return Err(data_removed_error());
         }
         self.shift_pieces()?;
         punch(&self.file, head.offset, length)?;
@@ -362,14 +362,14 @@ impl Log {
             Mode::from_bits_truncate(0o644),
         )?;
         let draft = File::from(draft);
-        let copied = self.fill(&draft, head, length, original);
+        let copied = self.fill_draft(&draft, head, length, original);
         if copied.is_err() {
             self.remove(&self.draft_name())?;
         }
         copied
     }
 
-    fn fill(
+    fn fill_draft(
         &self,
         mut draft: &File,
         head: Head,
@@ -387,7 +387,7 @@ impl Log {
             // `io::copy` copies inside the kernel, and shares blocks if the file system supports that.
             let copied = io::copy(&mut (&self.file).take(to - from), &mut draft)?;
             if copied < to - from {
-                return Err(data_removed());
+                return Err(data_removed_error());
             }
         }
         draft.set_len(length)?;
@@ -399,12 +399,12 @@ impl Log {
     /// Frees the suffix `.1` for a new rotated file, by renaming `.1` to `.2`, `.2` to `.3` and so on, up to the first
     /// unused suffix.
     fn shift_pieces(&self) -> io::Result<()> {
-        let mut free = 1;
-        while free < PIECES_MAX && self.exists(&self.piece_name(free))? {
-            free += 1;
+        let mut free_suffix = 1;
+        while free_suffix < PIECES_MAX && self.exists(&self.piece_name(free_suffix))? {
+            free_suffix += 1;
         }
-        self.remove(&self.piece_name(free))?;
-        for number in (1..free).rev() {
+        self.remove(&self.piece_name(free_suffix))?;
+        for number in (1..free_suffix).rev() {
             self.rename(&self.piece_name(number), &self.piece_name(number + 1))?;
         }
         Ok(())
@@ -444,8 +444,8 @@ impl Log {
             Ok(()) | Err(Errno::ENOENT) => Ok(()),
             Err(Errno::EISDIR) => {
                 let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-                let aside = format!("{name}.{}", now.unwrap_or_default().as_nanos());
-                self.rename(name, &aside)
+                let new_name = format!("{name}.{}", now.unwrap_or_default().as_nanos());
+                self.rename(name, &new_name)
             }
             Err(errno) => Err(errno.into()),
         }
@@ -470,27 +470,29 @@ impl Log {
     pub fn read(&self, position: u64, max: usize) -> io::Result<(u64, Bytes)> {
         let _guard = self.lock().read().unwrap_or_else(PoisonError::into_inner);
         let head = self.head()?;
-        let found = self.find(head, position)?;
-        let mut buffer = vec![0; max.min(usize::try_from(found.left).unwrap_or(usize::MAX))];
-        let length = found.file(self).read_at(&mut buffer, found.offset)?;
+        let location = self.find(head, position)?;
+        let mut buffer =
+            vec![0; max.min(usize::try_from(location.bytes_left).unwrap_or(usize::MAX))];
+        let length = location.file(self).read_at(&mut buffer, location.offset)?;
         buffer.truncate(length);
-        if length == 0 && found.piece.is_none() {
+        if length == 0 && location.piece.is_none() {
             // Limit the returned position to the end of the output. A reader can be beyond the end if the task has
             // truncated its file.
             let unrotated_bytes = self.file.metadata()?.len().saturating_sub(head.offset);
             let end = head.position.saturating_add(unrotated_bytes);
-            return Ok((found.position.min(end), Bytes::new()));
+            return Ok((location.position.min(end), Bytes::new()));
         }
-        Ok((found.position, Bytes::from(buffer)))
+        Ok((location.position, Bytes::from(buffer)))
     }
 
     /// Returns the position of the first written byte at or after `position` in the task's output. Skips the holes of a
     /// sparse file, because a task can make its file terabytes long without writing anything.
     pub fn next_written(&self, position: u64) -> io::Result<u64> {
         let _guard = self.lock().read().unwrap_or_else(PoisonError::into_inner);
-        let found = self.find(self.head()?, position)?;
-        let hole = first_data(found.file(self), found.offset)?.saturating_sub(found.offset);
-        Ok(found.position.saturating_add(hole))
+        let location = self.find(self.head()?, position)?;
+        let hole_bytes =
+            first_data(location.file(self), location.offset)?.saturating_sub(location.offset);
+        Ok(location.position.saturating_add(hole_bytes))
     }
 
     /// Finds the file and the offset of the byte at `position` in the task's whole output. If rotation has deleted that
@@ -505,13 +507,13 @@ impl Log {
         Ok(match piece {
             Some(piece) => {
                 let position = position.max(piece.start);
-                let (offset, left) = (position - piece.start, piece.end() - position);
-                ByteLocation { piece: Some(piece), position, offset, left }
+                let (offset, bytes_left) = (position - piece.start, piece.end() - position);
+                ByteLocation { piece: Some(piece), position, offset, bytes_left }
             }
             None => {
                 let position = position.max(head.position);
                 let offset = head.offset.saturating_add(position - head.position);
-                ByteLocation { piece: None, position, offset, left: u64::MAX }
+                ByteLocation { piece: None, position, offset, bytes_left: u64::MAX }
             }
         })
     }
@@ -519,29 +521,29 @@ impl Log {
     fn head(&self) -> io::Result<Head> {
         let Some(newest) = self.newest()? else { return Ok(Head { position: 0, offset: 0 }) };
         let offset = newest.offset();
-        let after = offset.saturating_add(newest.length);
+        let rotated_end = offset.saturating_add(newest.length);
         // Check whether the range that was rotated last is still a hole in the output file. That is the case if the
         // file system cannot collapse (cut out) the range, or has not done so yet.
-        let punched = first_data(&self.file, offset)? >= after;
-        Ok(Head { position: newest.end(), offset: if punched { after } else { offset } })
+        let punched = first_data(&self.file, offset)? >= rotated_end;
+        Ok(Head { position: newest.end(), offset: if punched { rotated_end } else { offset } })
     }
 
     fn newest(&self) -> io::Result<Option<RotatedFile>> {
-        self.piece_named(&self.piece_name(1))
+        self.open_piece(&self.piece_name(1))
     }
 
     /// Returns the rotated files, newest first.
     fn pieces(&self) -> io::Result<Vec<RotatedFile>> {
         let mut pieces = Vec::new();
         for number in 1..=PIECES_MAX {
-            let Some(piece) = self.piece_named(&self.piece_name(number))? else { break };
+            let Some(piece) = self.open_piece(&self.piece_name(number))? else { break };
             pieces.push(piece);
         }
         Ok(pieces)
     }
 
     /// Opens a rotated file. Returns `None` if the file is missing or was not created by rotation.
-    fn piece_named(&self, name: &str) -> io::Result<Option<RotatedFile>> {
+    fn open_piece(&self, name: &str) -> io::Result<Option<RotatedFile>> {
         let Ok(file) = open_file(&self.directory, name, Links::Never) else { return Ok(None) };
         let Some(value) = get_xattr(&file, ATTRIBUTE)? else { return Ok(None) };
         let Some((start, collapsed)) = parse_attribute(&value) else { return Ok(None) };
@@ -579,7 +581,7 @@ fn data_ranges(file: &File, range: Range<u64>) -> io::Result<Vec<Range<u64>>> {
     while from < range.end {
         let to = first_hole(file, from)?.min(range.end);
         if to <= from {
-            return Err(data_removed());
+            return Err(data_removed_error());
         }
         ranges.push(from..to);
         from = first_data(file, to)?;
@@ -591,7 +593,7 @@ fn total_length(ranges: &[Range<u64>]) -> u64 {
     ranges.iter().map(|range| range.end - range.start).sum()
 }
 
-fn data_removed() -> io::Error {
+fn data_removed_error() -> io::Error {
     let message = "the task removed data from the log file while it was being rotated";
     io::Error::new(io::ErrorKind::UnexpectedEof, message)
 }

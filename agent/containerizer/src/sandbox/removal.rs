@@ -45,10 +45,11 @@ pub(crate) fn remove_tree(
     stop: &AtomicBool,
 ) -> Result<(), RemovalError> {
     let path = parent.join(name);
-    let failed = |errno: Errno| RemovalError::Remove { path: path.clone(), source: errno.into() };
+    let remove_error =
+        |errno: Errno| RemovalError::Remove { path: path.clone(), source: errno.into() };
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-    let parent = open(parent, flags, Mode::empty()).map_err(failed)?;
-    let root = openat(&parent, name, flags, Mode::empty()).map_err(failed)?;
+    let parent = open(parent, flags, Mode::empty()).map_err(remove_error)?;
+    let root = openat(&parent, name, flags, Mode::empty()).map_err(remove_error)?;
     let mut removal = Removal { root: &root, stop, moved: 0, first_error: None };
     removal.remove_contents(&root, &path, 0)?;
     // Directories that were nested too deeply have been moved to the tree's root under numbered names. Remove them by
@@ -62,7 +63,7 @@ pub(crate) fn remove_tree(
     if let Some(error) = removal.first_error {
         return Err(error);
     }
-    unlink(&parent, OsStr::new(name), UnlinkatFlags::RemoveDir).map_err(failed)
+    unlink(&parent, OsStr::new(name), UnlinkatFlags::RemoveDir).map_err(remove_error)
 }
 
 struct Removal<'a> {
@@ -116,7 +117,7 @@ impl Removal<'_> {
         let path = || parent.join(name);
         let unlinked = match unlink(directory, name, UnlinkatFlags::NoRemoveDir) {
             Err(Errno::EISDIR) => unlink(directory, name, UnlinkatFlags::RemoveDir),
-            unlinked => unlinked,
+            result => result,
         };
         let opened = match unlinked {
             Ok(()) | Err(Errno::ENOENT) => return Ok(()),
@@ -126,8 +127,8 @@ impl Removal<'_> {
         match opened {
             Err(errno) => self.record_error(&path(), errno),
             Ok(_) if depth >= DEPTH_MAX => self.move_up(directory, name, &path()),
-            Ok(inner) => {
-                self.remove_contents(&inner, &path(), depth + 1)?;
+            Ok(subdirectory) => {
+                self.remove_contents(&subdirectory, &path(), depth + 1)?;
                 match unlink(directory, name, UnlinkatFlags::RemoveDir) {
                     // Ignore "directory not empty": the failure to remove an entry was already recorded.
                     Ok(()) | Err(Errno::ENOENT | Errno::ENOTEMPTY | Errno::EEXIST) => {}
@@ -140,9 +141,9 @@ impl Removal<'_> {
 
     fn move_up(&mut self, directory: &OwnedFd, name: &OsStr, path: &Path) {
         loop {
-            let to = moved_name(self.moved);
+            let new_name = moved_name(self.moved);
             self.moved += 1;
-            match renameat(directory, name, self.root, to.as_str()) {
+            match renameat(directory, name, self.root, new_name.as_str()) {
                 Ok(()) => return,
                 // The name is taken, by a directory that an earlier removal attempt has moved here or by a file of the
                 // task. Try the next number.
@@ -340,10 +341,10 @@ mod tests {
         remove_tree(parent.path(), "tree", &AtomicBool::new(false)).expect("removes");
         assert!(!root.exists());
         let events = std::iter::from_fn(|| inotify.read_events().ok()).flatten();
-        let opened = events
+        let open_events = events
             .filter(|event| event.mask.contains(AddWatchFlags::IN_OPEN) && event.name.is_none());
         // The removal may open the tree's root directory only twice: once to get a descriptor, and once to list its
         // entries.
-        assert!(opened.count() <= 2);
+        assert!(open_events.count() <= 2);
     }
 }

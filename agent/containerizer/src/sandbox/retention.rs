@@ -65,10 +65,10 @@ impl<K: Ord + Clone> Collection<K> {
         self.ended.is_empty()
     }
 
-    /// Removes and returns the oldest run if it is older than `allowed`.
-    pub fn take_older(&mut self, now: Now, allowed: Duration) -> Option<K> {
-        let (ended, _) = self.by_time.first()?;
-        if monotonic(now) < ended.saturating_add(nanos(allowed)) {
+    /// Removes and returns the oldest run if it is older than `allowed_age`.
+    pub fn take_older(&mut self, now: Now, allowed_age: Duration) -> Option<K> {
+        let (end_time, _) = self.by_time.first()?;
+        if monotonic(now) < end_time.saturating_add(nanos(allowed_age)) {
             return None;
         }
         let (_, run) = self.by_time.pop_first()?;
@@ -77,9 +77,9 @@ impl<K: Ord + Clone> Collection<K> {
     }
 
     /// Returns the monotonic time, in nanoseconds, at which [`Self::take_older`] next returns a run.
-    pub fn poll_timeout(&self, allowed: Duration) -> Option<u64> {
-        let (ended, _) = self.by_time.first()?;
-        Some(u64::try_from(ended.saturating_add(nanos(allowed))).unwrap_or(0))
+    pub fn poll_timeout(&self, allowed_age: Duration) -> Option<u64> {
+        let (end_time, _) = self.by_time.first()?;
+        Some(u64::try_from(end_time.saturating_add(nanos(allowed_age))).unwrap_or(0))
     }
 }
 
@@ -124,19 +124,23 @@ mod tests {
         runs.add(at(10, 1010), "new", 1_005_000_000_000);
         runs.add(at(10, 1010), "old", 400_000_000_000);
         runs.add(at(10, 1010), "future", 9_999_000_000_000);
-        let allowed = Duration::from_secs(100);
-        assert_eq!(runs.poll_timeout(allowed), Some(0), "the oldest run should be overdue");
-        assert_eq!(runs.take_older(at(10, 1010), allowed), Some("old"));
-        assert_eq!(runs.take_older(at(104, 0), allowed), None, "the wall clock does not matter");
-        assert_eq!(runs.poll_timeout(allowed), Some(105_000_000_000));
-        assert_eq!(runs.take_older(at(105, 0), allowed), Some("new"));
-        assert_eq!(runs.take_older(at(105, 0), allowed), None);
+        let allowed_age = Duration::from_secs(100);
+        assert_eq!(runs.poll_timeout(allowed_age), Some(0), "the oldest run should be overdue");
+        assert_eq!(runs.take_older(at(10, 1010), allowed_age), Some("old"));
         assert_eq!(
-            runs.take_older(at(110, 0), allowed),
+            runs.take_older(at(104, 0), allowed_age),
+            None,
+            "the wall clock does not matter"
+        );
+        assert_eq!(runs.poll_timeout(allowed_age), Some(105_000_000_000));
+        assert_eq!(runs.take_older(at(105, 0), allowed_age), Some("new"));
+        assert_eq!(runs.take_older(at(105, 0), allowed_age), None);
+        assert_eq!(
+            runs.take_older(at(110, 0), allowed_age),
             Some("future"),
             "the age should count from the time the run was added"
         );
-        assert!(runs.is_empty() && runs.poll_timeout(allowed).is_none());
+        assert!(runs.is_empty() && runs.poll_timeout(allowed_age).is_none());
     }
 
     #[test]
@@ -156,15 +160,15 @@ mod tests {
             delay_s in 0u64..100_000_000,
             headroom in 0.0f64..=1.0,
             usage in 0.0f64..=1.0,
-            more in 0.0f64..=1.0,
+            other_fraction in 0.0f64..=1.0,
         ) {
             let delay = Duration::from_secs(delay_s);
             let age = Retention { delay, headroom }.allowed_age(usage);
             let expected = delay_s as f64 * (1.0 - headroom - usage).max(0.0);
             prop_assert!((age.as_secs_f64() - expected).abs() <= 1e-6 + expected * 1e-9);
             prop_assert!(age <= delay);
-            let fuller = Retention { delay, headroom }.allowed_age(usage.max(more));
-            let more_headroom = Retention { delay, headroom: headroom.max(more) }.allowed_age(usage);
+            let fuller = Retention { delay, headroom }.allowed_age(usage.max(other_fraction));
+            let more_headroom = Retention { delay, headroom: headroom.max(other_fraction) }.allowed_age(usage);
             prop_assert!(fuller <= age && more_headroom <= age);
         }
 
@@ -172,20 +176,20 @@ mod tests {
         #[test]
         fn takes_exactly_the_expired_runs(
             ends in proptest::collection::vec(0i64..1000, 0..40),
-            later in 0u64..2000,
+            elapsed_s in 0u64..2000,
             allowed_s in 0u64..1500,
         ) {
             let mut runs = Collection::default();
             for (run, end) in ends.iter().enumerate() {
                 runs.add(at(0, 1000), run, end * 1_000_000_000);
             }
-            let now = at(later, -5);
+            let now = at(elapsed_s, -5);
             let mut taken = Vec::new();
             while let Some(run) = runs.take_older(now, Duration::from_secs(allowed_s)) {
                 taken.push(run);
             }
-            let old = |end: &i64| 1000 + later as i64 - end >= allowed_s as i64;
-            let mut expected: Vec<usize> = (0..ends.len()).filter(|run| old(&ends[*run])).collect();
+            let is_expired = |end: &i64| 1000 + elapsed_s as i64 - end >= allowed_s as i64;
+            let mut expected: Vec<usize> = (0..ends.len()).filter(|run| is_expired(&ends[*run])).collect();
             expected.sort_by_key(|run| (ends[*run], *run));
             prop_assert_eq!(&taken, &expected);
             prop_assert_eq!(runs.len(), ends.len() - taken.len());

@@ -81,7 +81,7 @@ struct State {
     /// One entry per output file of a running container.
     logs: BTreeMap<u64, Arc<WatchedFile>>,
     keys_by_container: BTreeMap<ContainerId, Vec<u64>>,
-    armed: BTreeMap<WatchDescriptor, u64>,
+    keys_by_watch: BTreeMap<WatchDescriptor, u64>,
     watches: BTreeMap<u64, WatchDescriptor>,
     due: BTreeSet<u64>,
     /// Files that the current round of size checks has not reached yet.
@@ -198,7 +198,7 @@ impl Rotation {
             state.logs.remove(&key);
             state.due.remove(&key);
             if let Some(watch) = state.watches.remove(&key) {
-                state.armed.remove(&watch);
+                state.keys_by_watch.remove(&watch);
                 self.0.rotator.inotify.remove(watch);
             }
         }
@@ -207,8 +207,8 @@ impl Rotation {
 
 impl Drop for Shared {
     fn drop(&mut self) {
-        if let Some(pump) = &self.loop_task {
-            pump.abort();
+        if let Some(loop_task) = &self.loop_task {
+            loop_task.abort();
         }
     }
 }
@@ -320,10 +320,10 @@ impl Rotator {
         let mut state = self.state();
         for event in events {
             if event.mask.contains(AddWatchFlags::IN_Q_OVERFLOW) {
-                let all: Vec<u64> = state.logs.keys().copied().collect();
-                state.due.extend(all);
+                let keys: Vec<u64> = state.logs.keys().copied().collect();
+                state.due.extend(keys);
             } else if event.mask.contains(AddWatchFlags::IN_MODIFY)
-                && let Some(key) = state.armed.remove(&event.wd)
+                && let Some(key) = state.keys_by_watch.remove(&event.wd)
             {
                 state.watches.remove(&key);
                 state.due.insert(key);
@@ -354,7 +354,7 @@ impl Rotator {
                 Ok(watch) => {
                     let mut state = self.state();
                     if state.logs.contains_key(&key) {
-                        state.armed.insert(watch, key);
+                        state.keys_by_watch.insert(watch, key);
                         state.watches.insert(key, watch);
                     } else {
                         self.inotify.remove(watch);

@@ -41,7 +41,7 @@ impl Default for SandboxOptions {
 pub struct Sandboxes {
     work_dir: PathBuf,
     pub(super) collector: Arc<Collector>,
-    collecting: Arc<CollectorGuard>,
+    collector_task: Arc<CollectorGuard>,
     rotation: Rotation,
     locks: LogLocks,
 }
@@ -60,26 +60,26 @@ impl Sandboxes {
     pub(crate) fn start(work_dir: &Path, options: SandboxOptions) -> io::Result<Sandboxes> {
         let locks = LogLocks::default();
         let collector = Collector::new(work_dir, options.retention, options.disk_watch_interval);
-        let collecting = tokio::spawn(Arc::clone(&collector).collect()).abort_handle();
+        let collector_task = tokio::spawn(Arc::clone(&collector).collect()).abort_handle();
         Ok(Sandboxes {
             work_dir: work_dir.to_owned(),
             rotation: Rotation::start(work_dir, options.logs, locks.clone())?,
             collector,
-            collecting: Arc::new(CollectorGuard(collecting)),
+            collector_task: Arc::new(CollectorGuard(collector_task)),
             locks,
         })
     }
 
-    /// Creates the sandbox of a new run. Its retention period starts when the run has [`ended`](Self::ended).
+    /// Creates the sandbox of a new run. Its retention period starts with [`mark_ended`](Self::mark_ended).
     pub(crate) fn create(
         &self,
         ids: &SandboxId,
         principal: String,
         owner: Option<FileOwner>,
     ) -> Result<Sandbox, SandboxError> {
-        self.collector.begin(&ids.container, Some(ids.clone()));
+        self.collector.mark_live(&ids.container, Some(ids.clone()));
         let sandbox = {
-            let _guard = self.collector.layout.read().unwrap_or_else(PoisonError::into_inner);
+            let _guard = self.collector.layout_lock.read().unwrap_or_else(PoisonError::into_inner);
             Sandbox::create(&self.work_dir, ids, owner)?
         };
         let log_owner = LogOwner { framework: ids.framework.clone(), principal };
@@ -96,7 +96,7 @@ impl Sandboxes {
             let owner = LogOwner { framework: ids.framework.clone(), principal };
             self.rotation.resume(container, owner, sandbox);
         }
-        self.collector.begin(container, ids);
+        self.collector.mark_live(container, ids);
     }
 
     /// Schedules garbage collection for all sandboxes on disk that belong to no live container. Call
@@ -107,10 +107,10 @@ impl Sandboxes {
     }
 
     /// Stops rotation and starts the retention period, once the container has no processes left.
-    pub(crate) async fn ended(&self, container: &ContainerId) {
+    pub(crate) async fn mark_ended(&self, container: &ContainerId) {
         self.rotation.forget(container);
         let (collector, container) = (Arc::clone(&self.collector), container.clone());
-        run_delayable(move || collector.ended(&container)).await;
+        run_delayable(move || collector.mark_ended(&container)).await;
     }
 
     pub fn removals(&self) -> Removals {
@@ -129,7 +129,7 @@ impl Sandboxes {
     /// Stops garbage collection and aborts the removals in progress. The agent finishes those removals at its next
     /// start.
     pub(crate) fn stop(&self) {
-        self.collecting.0.abort();
+        self.collector_task.0.abort();
         self.collector.stop();
     }
 }

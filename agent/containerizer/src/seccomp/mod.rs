@@ -16,14 +16,14 @@ use nix::sys::memfd::{MFdFlags, memfd_create};
 use profile::Profile;
 
 /// Default profile of tasks.
-const TASKS: &str = include_str!("tasks.json");
+const TASK_PROFILE: &str = include_str!("tasks.json");
 /// Minimal profile that a root task gets if it asks to run without seccomp. It only blocks the creation of user
 /// namespaces.
-const ROOT: &str = include_str!("root.json");
+const ROOT_PROFILE: &str = include_str!("root.json");
 /// Profile that allows every system call.
-const EMPTY: &str = include_str!("empty.json");
+const EMPTY_PROFILE: &str = include_str!("empty.json");
 /// Profile of the agent, inherited by all its children.
-const AGENT: &str = include_str!("agent.json");
+const AGENT_PROFILE: &str = include_str!("agent.json");
 
 /// A compiled classic BPF program, in the kernel's memory layout. Cheap to clone.
 #[derive(Clone, PartialEq, Eq)]
@@ -72,8 +72,8 @@ impl Filter {
 
     fn compile(profile: &Profile, capabilities: u64) -> Result<Filter, ProfileError> {
         let filter = profile.filter(capabilities)?;
-        let memory = memfd_create(c"seccomp", MFdFlags::MFD_CLOEXEC).map_err(io::Error::from)?;
-        let mut file = File::from(memory);
+        let memfd = memfd_create(c"seccomp", MFdFlags::MFD_CLOEXEC).map_err(io::Error::from)?;
+        let mut file = File::from(memfd);
         filter.export_bpf(&file)?;
         let mut program = Vec::new();
         file.rewind()?;
@@ -82,24 +82,24 @@ impl Filter {
     }
 
     /// Compiles the default filter for tasks that may have these capabilities.
-    pub fn of_tasks(capabilities: u64) -> Result<Filter, ProfileError> {
-        Ok(Filter { is_default: true, ..Filter::new(TASKS, capabilities)? })
+    pub fn for_tasks(capabilities: u64) -> Result<Filter, ProfileError> {
+        Ok(Filter { is_default: true, ..Filter::new(TASK_PROFILE, capabilities)? })
     }
 
     /// Compiles the minimal filter that a root task gets if it asks to run without seccomp. The filter blocks the
     /// creation of user namespaces, in which the task could lift its own cgroup limits.
-    pub fn of_root(capabilities: u64) -> Result<Filter, ProfileError> {
-        Filter::new(ROOT, capabilities)
+    pub fn for_root(capabilities: u64) -> Result<Filter, ProfileError> {
+        Filter::new(ROOT_PROFILE, capabilities)
     }
 
     /// Compiles a filter that denies only what [`Filter::new`] always denies.
     pub fn minimal() -> Result<Filter, ProfileError> {
-        Filter::new(EMPTY, 0)
+        Filter::new(EMPTY_PROFILE, 0)
     }
 
     /// Compiles the filter for the agent and its children.
-    pub fn of_agent() -> Result<Filter, ProfileError> {
-        Filter::compile(&serde_json::from_str(AGENT)?, 0)
+    pub fn for_agent() -> Result<Filter, ProfileError> {
+        Filter::compile(&serde_json::from_str(AGENT_PROFILE)?, 0)
     }
 
     pub fn program(&self) -> &[u8] {

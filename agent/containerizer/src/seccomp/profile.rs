@@ -91,12 +91,12 @@ impl Profile {
         let native = ScmpArch::native();
         let parse_all =
             |names: &[String]| names.iter().map(|name| name.parse()).collect::<Vec<_>>();
-        let map = self.arch_map.iter();
+        let arch_entries = self.arch_map.iter();
         let is_native = |name: &str| name.parse().is_ok_and(|arch: ScmpArch| arch == native);
-        let native_entries = map.filter(|entry| is_native(&entry.architecture));
-        let subs = native_entries
+        let native_entries = arch_entries.filter(|entry| is_native(&entry.architecture));
+        let sub_architectures = native_entries
             .flat_map(|entry| parse_all(entry.sub_architectures.as_deref().unwrap_or_default()));
-        for architecture in subs.chain(parse_all(&self.architectures)) {
+        for architecture in sub_architectures.chain(parse_all(&self.architectures)) {
             filter.add_arch(architecture?)?;
         }
         let applies = |rule: &&Rule| {
@@ -122,7 +122,7 @@ impl Rule {
         let arguments = arguments.iter().map(Argument::compare).collect::<Result<Vec<_>, _>>()?;
         for name in self.names.iter().chain(&self.name) {
             let Ok(call) = ScmpSyscall::from_name(name) else { continue };
-            if self.is_alternatives() {
+            if self.has_alternative_conditions() {
                 for argument in &arguments {
                     filter.add_rule_conditional(action, call, &[*argument])?;
                 }
@@ -135,7 +135,7 @@ impl Rule {
 
     /// Returns whether the rule has several conditions on the same system call argument. As in runc, such a rule
     /// matches if any one of its conditions holds, instead of all conditions.
-    fn is_alternatives(&self) -> bool {
+    fn has_alternative_conditions(&self) -> bool {
         let arguments = self.args.as_deref().unwrap_or_default();
         let indices = arguments.iter().map(|argument| argument.index);
         indices.collect::<std::collections::BTreeSet<_>>().len() < arguments.len()
@@ -211,12 +211,16 @@ mod tests {
         let filter = |text: &str, capabilities| Filter::new(&rule(text), capabilities);
         let size =
             |text: &str, capabilities| filter(text, capabilities).expect(text).program().len();
-        let nothing = size("", 0);
-        assert!(size(r#"{"names": ["read", "write"], "action": "SCMP_ACT_ALLOW"}"#, 0) > nothing);
-        assert!(size(r#"{"name": "read", "action": "SCMP_ACT_ALLOW", "args": null}"#, 0) > nothing);
-        let some = r#"{"names": ["mount"], "action": "SCMP_ACT_ALLOW", "args": [], "includes": {"caps": ["CAP_SYS_ADMIN"]}}"#;
-        assert_eq!(size(some, 0), nothing);
-        assert!(size(some, 1 << 21) > nothing);
+        let empty_size = size("", 0);
+        assert!(
+            size(r#"{"names": ["read", "write"], "action": "SCMP_ACT_ALLOW"}"#, 0) > empty_size
+        );
+        assert!(
+            size(r#"{"name": "read", "action": "SCMP_ACT_ALLOW", "args": null}"#, 0) > empty_size
+        );
+        let admin_only_rule = r#"{"names": ["mount"], "action": "SCMP_ACT_ALLOW", "args": [], "includes": {"caps": ["CAP_SYS_ADMIN"]}}"#;
+        assert_eq!(size(admin_only_rule, 0), empty_size);
+        assert!(size(admin_only_rule, 1 << 21) > empty_size);
         for ignored in [
             r#"{"names": ["of_next_year"], "action": "SCMP_ACT_ALLOW"}"#,
             r#"{"names": ["read"], "action": "SCMP_ACT_ERRNO"}"#,
@@ -226,7 +230,7 @@ mod tests {
             r#"{"names": ["read"], "action": "SCMP_ACT_ALLOW", "excludes": {"minKernel": "3.0"}}"#,
             r#"{"names": ["read"], "action": "SCMP_ACT_ALLOW", "includes": {"arches": ["s390x"]}}"#,
         ] {
-            assert_eq!(size(ignored, 0), nothing, "{ignored}");
+            assert_eq!(size(ignored, 0), empty_size, "{ignored}");
         }
         filter(r#"{"names": ["read"], "action": "SCMP_ACT_WISH"}"#, 0).expect_err("no action");
         Filter::new("{}", 0).expect_err("no default action");
@@ -235,9 +239,9 @@ mod tests {
     /// The effect of the filters is tested with real tasks in `tests/e2e/escapes.rs`.
     #[test]
     fn built_in_profiles_are_valid() {
-        let few = Filter::of_tasks(0).expect("valid");
-        let with_admin = Filter::of_tasks(u64::MAX).expect("valid");
-        assert!(with_admin.program().len() < few.program().len());
-        Filter::of_agent().expect("valid");
+        let unprivileged = Filter::for_tasks(0).expect("valid");
+        let with_admin = Filter::for_tasks(u64::MAX).expect("valid");
+        assert!(with_admin.program().len() < unprivileged.program().len());
+        Filter::for_agent().expect("valid");
     }
 }

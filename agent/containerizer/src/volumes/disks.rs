@@ -76,13 +76,13 @@ fn check_tree(root: &Path) -> Result<(), DiskError> {
     check_entry(&volumes.join(REMOVED))?;
     for parent in [volumes.join("roles"), volumes.join("named")] {
         check_entry(&parent)?;
-        let failed = |source| DiskError::Inspect { path: parent.clone(), source };
+        let inspect_error = |source| DiskError::Inspect { path: parent.clone(), source };
         let roles = match fs::read_dir(&parent) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            roles => roles.map_err(failed)?,
+            roles => roles.map_err(inspect_error)?,
         };
         for role in roles {
-            check_entry(&role.map_err(failed)?.path())?;
+            check_entry(&role.map_err(inspect_error)?.path())?;
         }
     }
     Ok(())

@@ -70,13 +70,13 @@ pub(crate) enum HostPathError {
 impl AllowedHostPaths {
     /// Checks that a task may mount the absolute host path `path`, and resolves its symbolic links.
     ///
-    /// `private` lists paths that tasks must not see. `path` must be neither above nor below any of them. `user` needs
-    /// search permission for each directory between the `--allowed-host-paths` entry and `path`.
+    /// `private_paths` lists paths that tasks must not see. `path` must be neither above nor below any of them. `user`
+    /// needs search permission for each directory between the `--allowed-host-paths` entry and `path`.
     pub(crate) fn resolve(
         &self,
         path: &Path,
         read_only: bool,
-        private: &[PathBuf],
+        private_paths: &[PathBuf],
         user: FileAccess<'_>,
     ) -> Result<HostPath, HostPathError> {
         // Compare the path with `--allowed-host-paths` before resolving symbolic links. Otherwise the error would
@@ -85,31 +85,36 @@ impl AllowedHostPaths {
         let Some(matching) = matching.max_by_key(|entry| entry.path.as_os_str().len()) else {
             return Err(HostPathError::NotAllowed(path.to_owned()));
         };
-        let failed = |source| HostPathError::Open { path: path.to_owned(), source };
+        let open_error = |source| HostPathError::Open { path: path.to_owned(), source };
         // Look the path up with the task user's permissions before resolving it as root, so that errors do not reveal
         // files that the user cannot see.
-        matching.look_up(&matching.path, path, user, Links::Anywhere).map_err(failed)?;
-        let real = real_path(path).map_err(failed)?;
+        matching.look_up(&matching.path, path, user, Links::Anywhere).map_err(open_error)?;
+        let resolved_path = real_path(path).map_err(open_error)?;
         let entries =
             self.0.iter().filter_map(|entry| Some((entry.path.canonicalize().ok()?, entry)));
-        let (entries, contained): (Vec<_>, Vec<_>) =
-            entries.partition(|(allowed, _)| real.starts_with(allowed));
+        let (entries, other_entries): (Vec<_>, Vec<_>) =
+            entries.partition(|(allowed, _)| resolved_path.starts_with(allowed));
         let Some((allowed_path, closest)) =
             entries.iter().max_by_key(|(allowed, _)| allowed.as_os_str().len())
         else {
             return Err(HostPathError::NotAllowed(path.to_owned()));
         };
-        let contains_read_only =
-            contained.iter().any(|(allowed, entry)| entry.read_only && allowed.starts_with(&real));
+        let contains_read_only = other_entries
+            .iter()
+            .any(|(allowed, entry)| entry.read_only && allowed.starts_with(&resolved_path));
         if !read_only && (closest.read_only || contains_read_only) {
             return Err(HostPathError::ReadOnly(path.to_owned()));
         }
-        let mut private = private.iter().filter_map(|private| private.canonicalize().ok());
-        if private.any(|private| real.starts_with(&private) || private.starts_with(&real)) {
+        let mut private = private_paths.iter().filter_map(|private| private.canonicalize().ok());
+        if private.any(|private| {
+            resolved_path.starts_with(&private) || private.starts_with(&resolved_path)
+        }) {
             return Err(HostPathError::Private(path.to_owned()));
         }
-        let inode = closest.look_up(allowed_path, &real, user, Links::Never).map_err(failed)?;
-        Ok(HostPath { path: real, maps_ids: closest.maps_ids, inode })
+        let inode = closest
+            .look_up(allowed_path, &resolved_path, user, Links::Never)
+            .map_err(open_error)?;
+        Ok(HostPath { path: resolved_path, maps_ids: closest.maps_ids, inode })
     }
 }
 
@@ -130,9 +135,10 @@ impl Entry {
         if rest.as_os_str().is_empty() {
             return Ok(fstat(&allowed_fd)?.st_ino);
         }
-        let on_mount = |id: u32| id_in_container(id).filter(|_| self.maps_ids).unwrap_or(id);
-        let groups = Vec::from_iter(user.groups.iter().copied().map(on_mount));
-        let user = FileAccess { uid: on_mount(user.uid), gid: on_mount(user.gid), groups: &groups };
+        let id_on_mount = |id: u32| id_in_container(id).filter(|_| self.maps_ids).unwrap_or(id);
+        let groups = Vec::from_iter(user.groups.iter().copied().map(id_on_mount));
+        let user =
+            FileAccess { uid: id_on_mount(user.uid), gid: id_on_mount(user.gid), groups: &groups };
         let opened = with_file_access(user, || open_path(allowed_fd.as_fd(), rest, links))??;
         Ok(fstat(&opened)?.st_ino)
     }

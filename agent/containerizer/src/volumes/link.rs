@@ -142,11 +142,11 @@ pub(crate) fn put_link(
     let Some(name) = parts.pop() else { return Err(Errno::EINVAL.into()) };
     let mut directory: Option<OwnedFd> = None;
     for part in parts {
-        let inner = match &directory {
+        let subdirectory = match &directory {
             Some(directory) => open_or_create_directory(directory, part, owner)?,
             None => open_or_create_directory(&sandbox, part, owner)?,
         };
-        directory = Some(inner);
+        directory = Some(subdirectory);
     }
     let directory = directory.as_ref().map_or(sandbox.as_fd(), AsFd::as_fd);
     match symlinkat(target, directory, name) {
@@ -170,11 +170,11 @@ fn open_or_create_directory(
     let how = OpenHow::new()
         .flags(OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
-    let inner = openat2(&directory, name, how)?;
+    let subdirectory = openat2(&directory, name, how)?;
     if created {
-        fchown(&inner, Some(owner.uid), Some(owner.gid))?;
+        fchown(&subdirectory, Some(owner.uid), Some(owner.gid))?;
     }
-    Ok(inner)
+    Ok(subdirectory)
 }
 
 #[cfg(test)]

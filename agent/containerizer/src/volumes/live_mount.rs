@@ -28,13 +28,13 @@ pub(crate) fn mount_into_container(
         return Ok(());
     };
     let directory = open_directory(path)?;
-    let volume = fstat(&directory)?;
+    let volume_stat = fstat(&directory)?;
     let mount = copy_mount(directory.as_fd())?;
     let target = CString::new(path.as_os_str().as_bytes())?;
     in_mount_namespace(process.as_fd(), || {
-        if stat(path)
-            .is_ok_and(|current| (current.st_dev, current.st_ino) == (volume.st_dev, volume.st_ino))
-        {
+        if stat(path).is_ok_and(|current| {
+            (current.st_dev, current.st_ino) == (volume_stat.st_dev, volume_stat.st_ino)
+        }) {
             return Ok(());
         }
         make_mount_point(root, path)?;
@@ -51,12 +51,12 @@ pub(crate) fn mount_into_container(
 /// appear there too.
 fn make_mount_point(root: &Path, path: &Path) -> io::Result<()> {
     let relative = path.strip_prefix(root).map_err(io::Error::other)?;
-    let cover = copy_mount(open_directory(root)?.as_fd())?;
-    allow_writing(cover.as_fd())?;
+    let writable_mount = copy_mount(open_directory(root)?.as_fd())?;
+    allow_writing(writable_mount.as_fd())?;
     let mut directory = PathBuf::new();
     for name in relative {
         directory.push(name);
-        match mkdirat(&cover, &directory, READABLE) {
+        match mkdirat(&writable_mount, &directory, READABLE) {
             Ok(()) | Err(Errno::EEXIST) => {}
             Err(errno) => return Err(errno.into()),
         }

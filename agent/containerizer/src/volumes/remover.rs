@@ -18,16 +18,16 @@ pub(super) struct Remover {
 
 impl Remover {
     pub(super) fn start() -> Self {
-        let (queue, received) = mpsc::channel::<PathBuf>();
+        let (queue, receiver) = mpsc::channel::<PathBuf>();
         let stop = Arc::new(AtomicBool::new(false));
-        let stopped = Arc::clone(&stop);
+        let stop_flag = Arc::clone(&stop);
         // A single thread leaves disk bandwidth to tasks. The queue stays short: one entry per destroyed volume.
         let work = move || {
-            for directory in received {
-                if stopped.load(Ordering::Relaxed) {
+            for directory in receiver {
+                if stop_flag.load(Ordering::Relaxed) {
                     return;
                 }
-                remove_contents(&directory, &stopped);
+                remove_contents(&directory, &stop_flag);
             }
         };
         if let Err(error) = std::thread::Builder::new().name("volumes".to_owned()).spawn(work) {

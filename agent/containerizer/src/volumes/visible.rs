@@ -24,7 +24,7 @@ impl VolumeRoot {
 
     /// Returns the directories that hold volumes, for all disks in the agent's resources.
     pub fn all(work_dir: &Path, resources: &Resources) -> Vec<VolumeRoot> {
-        let mut all = vec![VolumeRoot::in_work_dir(work_dir)];
+        let mut roots = vec![VolumeRoot::in_work_dir(work_dir)];
         for resource in resources.iter() {
             let root = match disk_root(work_dir, resource) {
                 Ok(Some((path, DiskKind::Mount))) => VolumeRoot { path, is_whole_disk: true },
@@ -35,11 +35,11 @@ impl VolumeRoot {
             };
             // Skip a disk's directory if it contains the work directory. Hiding it from containers would hide their
             // sandboxes too.
-            if !all.contains(&root) && !work_dir.starts_with(&root.path) {
-                all.push(root);
+            if !roots.contains(&root) && !work_dir.starts_with(&root.path) {
+                roots.push(root);
             }
         }
-        all
+        roots
     }
 
     pub(crate) fn path(&self) -> &Path {

@@ -9,7 +9,7 @@ use super::CommandStart;
 #[derive(Debug)]
 pub(crate) struct Health {
     /// True once the check has passed. From then on, failures count even during the grace period.
-    passed: bool,
+    has_passed: bool,
     failures: u32,
     /// Number of consecutive failures that kills the task; at least 1.
     limit: u32,
@@ -33,7 +33,7 @@ impl Health {
     /// Creates the health state of a task. After an agent restart, `reported` is the health in the task's latest status
     /// update, and `failures` is the number of consecutive failures so far.
     pub(super) fn new(
-        started: CommandStart,
+        command_start: CommandStart,
         check: &v1::HealthCheck,
         reported: Option<bool>,
         failures: u32,
@@ -43,10 +43,10 @@ impl Health {
             // `reported` is the health that was reported before the agent restarted. If it is set, failures count at
             // once: the task either has passed a check, or was reported unhealthy and so is past its grace period. An
             // unhealthy task starts with at least one failure, so that its next success is reported as a change.
-            passed: reported.is_some(),
+            has_passed: reported.is_some(),
             failures: if reported == Some(false) { failures.max(1) } else { 0 },
             limit: check.consecutive_failures().max(1),
-            grace_end_ns: (grace > 0.0).then(|| started.plus(grace)),
+            grace_end_ns: (grace > 0.0).then(|| command_start.plus(grace)),
         }
     }
 
@@ -56,13 +56,13 @@ impl Health {
 
     pub(super) fn evaluate(&mut self, now: Now, passed: bool) -> HealthAction {
         if passed {
-            let reported = self.passed && self.failures == 0;
-            self.passed = true;
+            let already_reported = self.has_passed && self.failures == 0;
+            self.has_passed = true;
             self.failures = 0;
-            return if reported { HealthAction::Nothing } else { HealthAction::Healthy };
+            return if already_reported { HealthAction::Nothing } else { HealthAction::Healthy };
         }
         let in_grace = self.grace_end_ns.is_some_and(|end| now.mono_ns <= end);
-        if !self.passed && in_grace {
+        if !self.has_passed && in_grace {
             return HealthAction::Nothing;
         }
         self.failures = self.failures.saturating_add(1);

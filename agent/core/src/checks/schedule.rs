@@ -29,12 +29,17 @@ enum Phase {
 }
 
 impl Schedule {
-    pub(super) fn new(started: CommandStart, delay: f64, interval: f64, timeout: f64) -> Schedule {
+    pub(super) fn new(
+        command_start: CommandStart,
+        delay: f64,
+        interval: f64,
+        timeout: f64,
+    ) -> Schedule {
         let timeout = duration_from_secs(timeout);
         Schedule {
             interval: duration_from_secs(interval).max(INTERVAL_MIN),
             timeout: (!timeout.is_zero()).then_some(timeout),
-            phase: Phase::Due(started.plus(delay)),
+            phase: Phase::Due(command_start.plus(delay)),
         }
     }
 

@@ -141,7 +141,7 @@ impl Containers {
     ) {
         let unused = self.by_id.iter().filter(|(id, container)| {
             container.owner.current_container(tasks, executors) != Some(id)
-                || is_on(Bug::AgentDestroysOrphans)
+                || is_on(Bug::AgentOrphansRunningContainers)
         });
         let unused: Vec<ContainerId> = unused.map(|(id, _)| id.clone()).collect();
         for id in unused {

@@ -84,16 +84,16 @@ impl Executor {
         }
     }
 
-    /// Creates an executor and queues its initial tasks, `first`. The container is launched with the resources of these
+    /// Creates an executor and queues its initial tasks. The container is launched with the resources of these
     /// tasks, so the tasks need not wait for a resize of the container. The caller must still add each task with
     /// [`Self::adopt`].
     pub(super) fn with_tasks(
         info: Arc<v1::ExecutorInfo>,
         role: String,
         container: ContainerId,
-        first: Batch,
+        initial_batch: Batch,
     ) -> Self {
-        Executor { queue: Queue::with_first(first), ..Self::new(info, role, container) }
+        Executor { queue: Queue::with_first(initial_batch), ..Self::new(info, role, container) }
     }
 
     /// Restores an executor from its checkpoint record, without its tasks. Returns `None` if the record has no

@@ -18,16 +18,16 @@ pub(crate) struct Batch {
 pub(super) struct Queue {
     /// Batches in the order of their arrival. Each has the number of the container resize that it must wait for.
     batches: VecDeque<(Batch, u64)>,
-    requested: u64,
-    confirmed: u64,
+    requested_seq: u64,
+    confirmed_seq: u64,
     resizing: bool,
 }
 
 impl Queue {
     /// Creates a queue with the executor's first batch of tasks. The container starts with the resources of these
     /// tasks, so they need not wait until it is resized.
-    pub(super) fn with_first(first: Batch) -> Self {
-        Queue { batches: [(first, 0)].into(), ..Queue::default() }
+    pub(super) fn with_first(initial_batch: Batch) -> Self {
+        Queue { batches: [(initial_batch, 0)].into(), ..Queue::default() }
     }
 
     pub(super) fn batches(&self) -> impl Iterator<Item = &Batch> {
@@ -36,12 +36,14 @@ impl Queue {
 
     /// Queues a batch for delivery after the container's next resize.
     pub(super) fn push(&mut self, batch: Batch) {
-        self.batches.push_back((batch, self.requested + 1));
+        self.batches.push_back((batch, self.requested_seq + 1));
     }
 
     /// Removes and returns the first batch once the container has been resized to include the batch's resources.
     pub(super) fn pop_ready(&mut self) -> Option<Batch> {
-        self.batches.pop_front_if(|(_, resize)| *resize <= self.confirmed).map(|(batch, _)| batch)
+        self.batches
+            .pop_front_if(|(_, resize)| *resize <= self.confirmed_seq)
+            .map(|(batch, _)| batch)
     }
 
     pub(super) fn remove(&mut self, task: &TaskId) {
@@ -56,21 +58,21 @@ impl Queue {
     }
 
     pub(super) fn request_resize(&mut self) {
-        self.requested += 1;
+        self.requested_seq += 1;
     }
 
     /// Starts the requested resize of the container and returns its sequence number. Returns `None` if a resize is in
     /// progress or none was requested. Requests that arrive during a resize are merged into the next resize.
     pub(super) fn begin_resize(&mut self) -> Option<u64> {
-        if self.resizing || self.confirmed >= self.requested {
+        if self.resizing || self.confirmed_seq >= self.requested_seq {
             return None;
         }
         self.resizing = true;
-        Some(self.requested)
+        Some(self.requested_seq)
     }
 
-    pub(super) fn confirm_resize(&mut self, number: u64) {
-        self.confirmed = self.confirmed.max(number);
+    pub(super) fn confirm_resize(&mut self, resize_seq: u64) {
+        self.confirmed_seq = self.confirmed_seq.max(resize_seq);
         self.resizing = false;
     }
 }

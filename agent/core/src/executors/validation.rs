@@ -17,7 +17,7 @@ pub fn validate_call(call: &Call) -> Result<(), String> {
     let Some(number) = call.r#type else {
         return Err("Expecting 'type' to be present".to_owned());
     };
-    let missing_field = |part: &str| Err(format!("Expecting '{part}' to be present"));
+    let missing_field = |field: &str| Err(format!("Expecting '{field}' to be present"));
     match call::Type::try_from(number).unwrap_or(call::Type::Unknown) {
         call::Type::Subscribe if call.subscribe.is_none() => missing_field("subscribe"),
         call::Type::Message if call.message.is_none() => missing_field("message"),

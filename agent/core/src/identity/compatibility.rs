@@ -80,27 +80,17 @@ pub(crate) fn check(
                 Err(_) => "",
             };
             check_equal(before, after).map_err(|error| match error {
-                RecoverError::Incompatible {
-                    field, old_value: before, new_value: after, ..
-                } => RecoverError::Incompatible {
-                    field,
-                    old_value: before,
-                    new_value: after,
-                    other_fix,
-                },
+                RecoverError::Incompatible { field, old_value, new_value, .. } => {
+                    RecoverError::Incompatible { field, old_value, new_value, other_fix }
+                }
                 other => other,
             })
         }
     }
 }
 
-fn incompatible(field: impl Into<String>, before: String, after: String) -> RecoverError {
-    RecoverError::Incompatible {
-        field: field.into(),
-        old_value: before,
-        new_value: after,
-        other_fix: "",
-    }
+fn incompatible(field: impl Into<String>, old_value: String, new_value: String) -> RecoverError {
+    RecoverError::Incompatible { field: field.into(), old_value, new_value, other_fix: "" }
 }
 
 /// Checks the hostname and the port, which no policy allows to change.
@@ -135,11 +125,11 @@ fn check_additive(before: &v1::AgentInfo, after: &v1::AgentInfo) -> Result<(), R
     let (old, new) = (resources(before), resources(after));
     for resource in old.iter() {
         if !new.contains(&old.filter(|other| other == resource)) {
-            let alike = |other: &Resource| {
+            let is_same_kind = |other: &Resource| {
                 other.name == resource.name && other.reservations == resource.reservations
             };
             let field = format!("resource {}", resource.name.as_str());
-            let current = new.filter(alike);
+            let current = new.filter(is_same_kind);
             return Err(incompatible(
                 field,
                 Resources::from(resource.clone()).to_string(),
@@ -154,8 +144,8 @@ fn check_additive(before: &v1::AgentInfo, after: &v1::AgentInfo) -> Result<(), R
             .any(|other| other.name == attribute.name && is_same_or_larger(attribute, other))
         {
             let field = format!("attribute {}", attribute.name);
-            let alike = new.iter().filter(|other| other.name == attribute.name);
-            let current: Vec<String> = alike.map(|other| other.value.to_string()).collect();
+            let same_name = new.iter().filter(|other| other.name == attribute.name);
+            let current: Vec<String> = same_name.map(|other| other.value.to_string()).collect();
             return Err(incompatible(
                 field,
                 attribute.value.to_string(),

@@ -76,17 +76,17 @@ impl DeferredMessages {
     /// returns the plain resources of live tasks and executors.
     pub(super) fn try_overtake(
         &mut self,
-        message: &Dependencies,
+        dependencies: &Dependencies,
         used: impl FnOnce() -> Resources,
     ) -> bool {
-        if message.framework.is_none()
+        if dependencies.framework.is_none()
             || self.frameworks.contains_key(&None)
-            || self.frameworks.contains_key(&message.framework)
-            || message.roles.iter().any(|role| self.roles.contains_key(role))
+            || self.frameworks.contains_key(&dependencies.framework)
+            || dependencies.roles.iter().any(|role| self.roles.contains_key(role))
         {
             return false;
         }
-        match &message.usage {
+        match &dependencies.usage {
             ResourceUse::None => true,
             ResourceUse::Launch(resources) => self.headroom.try_take(resources, used),
             ResourceUse::Operation { .. } => false,
@@ -165,9 +165,9 @@ fn task_to_kill(message: &MasterToAgent) -> Option<TaskKey> {
 }
 
 /// Returns the roles whose reservations or volumes a message changes.
-fn changed_roles(message: &Dependencies) -> impl Iterator<Item = &String> {
-    let is_operation = matches!(message.usage, ResourceUse::Operation { .. });
-    message.roles.iter().filter(move |_| is_operation)
+fn changed_roles(dependencies: &Dependencies) -> impl Iterator<Item = &String> {
+    let is_operation = matches!(dependencies.usage, ResourceUse::Operation { .. });
+    dependencies.roles.iter().filter(move |_| is_operation)
 }
 
 fn decrement<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K) {

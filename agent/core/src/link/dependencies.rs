@@ -37,7 +37,8 @@ impl Dependencies {
                 Self::of_launch(id_in(run.framework_info.as_ref()), &task_resources(&run.task_info))
             }
             Some(Message::RunTaskGroup(run)) => {
-                let executor = run.executor_info.iter().map(|info| parse(&info.resources));
+                let executor =
+                    run.executor_info.iter().map(|info| parse_unallocated(&info.resources));
                 let resources: Resources =
                     run.task_infos.iter().map(task_resources).chain(executor).sum();
                 Self::of_launch(id_in(run.framework_info.as_ref()), &resources)
@@ -62,7 +63,7 @@ impl Dependencies {
 
     fn of_launch(framework: Option<FrameworkId>, resources: &Resources) -> Self {
         let roles = roles_of(resources).collect();
-        Dependencies { framework, roles, usage: ResourceUse::Launch(plain(resources)) }
+        Dependencies { framework, roles, usage: ResourceUse::Launch(filter_plain(resources)) }
     }
 
     fn of_operation(framework: Option<FrameworkId>, info: Option<&v1::offer::Operation>) -> Self {
@@ -71,8 +72,8 @@ impl Dependencies {
             operation.map(|operation| operation.unallocated().conversions()).unwrap_or_default();
         let sides = conversions.iter().flat_map(|step| [&step.consumed, &step.converted]);
         let usage = ResourceUse::Operation {
-            consumed: conversions.iter().map(|step| plain(&step.consumed)).sum(),
-            converted: conversions.iter().map(|step| plain(&step.converted)).sum(),
+            consumed: conversions.iter().map(|step| filter_plain(&step.consumed)).sum(),
+            converted: conversions.iter().map(|step| filter_plain(&step.converted)).sum(),
         };
         Dependencies { framework, roles: sides.flat_map(roles_of).collect(), usage }
     }
@@ -80,21 +81,21 @@ impl Dependencies {
 
 /// Returns the plain resources in a list from a task or an executor.
 pub(super) fn plain_resources(resources: &[v1::Resource]) -> Resources {
-    plain(&parse(resources))
+    filter_plain(&parse_unallocated(resources))
 }
 
 /// Returns the resources of an encoded task and of its executor.
 fn task_resources(encoded: &Bytes) -> Resources {
     let info = v1::TaskInfo::decode(encoded.clone()).unwrap_or_default();
-    let executor = info.executor.as_ref().map(|executor| parse(&executor.resources));
-    parse(&info.resources) + executor.unwrap_or_default()
+    let executor = info.executor.as_ref().map(|executor| parse_unallocated(&executor.resources));
+    parse_unallocated(&info.resources) + executor.unwrap_or_default()
 }
 
-fn parse(resources: &[v1::Resource]) -> Resources {
+fn parse_unallocated(resources: &[v1::Resource]) -> Resources {
     Resources::from_proto(resources).unwrap_or_default().unallocated()
 }
 
-fn plain(resources: &Resources) -> Resources {
+fn filter_plain(resources: &Resources) -> Resources {
     resources.filter(|resource| !resource.is_made_by_operation())
 }
 

@@ -26,7 +26,7 @@ const FULL_BYTES_MAX: usize = 16 << 20;
 
 /// Returns a `Register` message in which only the lists of tasks, executors, operations and frameworks are filled in.
 /// Shortens `entries` as needed to stay within the master's limits.
-pub(super) fn lists(entries: &[Entry<'_>]) -> Register {
+pub(super) fn build_lists(entries: &[Entry<'_>]) -> Register {
     let (full, size) = build_and_measure(entries, Detail::Full, FULL_BYTES_MAX);
     if size.is_some_and(|size| size.dominant_share(FULL_BYTES_MAX) <= 1.0) {
         return full;

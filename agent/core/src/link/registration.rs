@@ -49,7 +49,7 @@ impl Core {
         entries.extend(self.executors.iter().map(|(_, executor)| Entry::Executor(executor.info())));
         entries.extend(all_operations.iter().map(Entry::Operation));
         let Register { tasks, ending_tasks, frameworks, executors, operations, .. } =
-            listing::lists(&entries);
+            listing::build_lists(&entries);
         let register = Register {
             version: self.config.version.clone(),
             ip: self.config.ip.clone(),
@@ -72,7 +72,7 @@ impl Core {
         if self.link.registered_id().is_some() {
             let tasks = self.tasks.iter().filter(|(_, task)| !task.is_abandoned());
             let entries: Vec<_> = tasks.map(|(key, task)| Entry::Task(key, task)).collect();
-            let tasks = listing::lists(&entries).tasks;
+            let tasks = listing::build_lists(&entries).tasks;
             self.output.send(id, agent_to_master::Message::TaskList(TaskList { tasks }));
         } else if self.link.has_sent_register() {
             self.send_register(id, None);

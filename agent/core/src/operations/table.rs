@@ -121,8 +121,8 @@ impl Operations {
         self.creating.as_ref().map(|(request, _)| request.uuid)
     }
 
-    pub(super) fn begin_creating(&mut self, request: Request, plan: ValidatedOperation) {
-        self.creating = Some((request, plan));
+    pub(super) fn begin_creating(&mut self, request: Request, validated: ValidatedOperation) {
+        self.creating = Some((request, validated));
     }
 
     pub(super) fn finish_creating(
@@ -132,19 +132,20 @@ impl Operations {
         self.creating.take_if(|(request, _)| request.uuid == uuid)
     }
 
-    /// Checkpoints the result of an operation and queues its update. A successful operation has a `plan`, which is applied.
+    /// Checkpoints the result of an operation and queues its update. For a successful operation, `validated` is
+    /// set, and its total replaces the agent's resources.
     pub(super) fn complete(
         &mut self,
         now: Now,
         request: Request,
         status: v1::OperationStatus,
-        plan: Option<ValidatedOperation>,
+        validated: Option<ValidatedOperation>,
         identity: &IdentityState,
         output: &mut Output,
     ) {
         let mut changes = Vec::new();
-        if let Some(plan) = &plan {
-            self.total.clone_from(&plan.total);
+        if let Some(validated) = &validated {
+            self.total.clone_from(&validated.total);
             changes.push(self.resources_record());
         }
         let queued = self.enqueue(now, &request, status.clone(), output.position().next());
@@ -153,15 +154,15 @@ impl Operations {
         changes.extend([identity.last_launch_record(), operation.record()]);
         output.persist_synced(changes);
         self.insert(operation, identity, output);
-        let Some(plan) = plan else { return };
-        if let ResourceOperation::Destroy { volumes } = plan.operation
+        let Some(validated) = validated else { return };
+        if let ResourceOperation::Destroy { volumes } = validated.operation
             && !volumes.is_empty()
         {
             let after =
                 if is_on(Bug::AgentRemovesEarly) { Position::NONE } else { output.position() };
             output.push(Effect::RemoveVolumes { volumes, after });
         }
-        output.view(ViewChange::Total(Box::new(plan.total)));
+        output.view(ViewChange::Total(Box::new(validated.total)));
     }
 
     fn insert(&mut self, operation: Operation, identity: &IdentityState, output: &mut Output) {
@@ -199,8 +200,8 @@ impl Operations {
         output: &mut Output,
     ) -> Option<AcknowledgeOutcome> {
         let uuid = Uuid16::from_slice(&message.operation_uuid)?;
-        let status = Uuid16::from_slice(&message.status_uuid)?;
-        let outcome = self.updates.acknowledge(now, &uuid, status).ok()?;
+        let status_uuid = Uuid16::from_slice(&message.status_uuid)?;
+        let outcome = self.updates.acknowledge(now, &uuid, status_uuid).ok()?;
         if outcome == AcknowledgeOutcome::Closed {
             self.by_uuid.remove(&uuid);
             output.persist(vec![Change::DeleteOperation(uuid)]);

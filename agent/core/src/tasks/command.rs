@@ -82,7 +82,7 @@ impl Core {
 
     fn report_check(&mut self, now: Now, key: &TaskKey, kind: CheckKind, message: Option<String>) {
         let pending = self.updates.pending(key).count();
-        let status = self.update_task(key, |task| task.check_update(now, kind, pending));
+        let status = self.update_task(key, |task| task.check_status_update(now, kind, pending));
         if let Some(status) = status.flatten() {
             self.report(now, key, v1::TaskStatus { message, ..status }, Vec::new());
         }

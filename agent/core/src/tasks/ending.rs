@@ -49,9 +49,9 @@ impl Core {
         &self,
         now: Now,
         key: &TaskKey,
-        ending: CommandExit,
+        command_exit: CommandExit,
     ) -> v1::TaskStatus {
-        let exit = match ending {
+        let exit = match command_exit {
             CommandExit::Status(status) => Some(Exit::from_wait_status(status)),
             CommandExit::Unknown => None,
         };

@@ -73,7 +73,7 @@ impl Core {
         let container = self.add_container(ContainerOwner::Task(key.clone()));
         task.place_in(container.clone(), None);
         self.insert_task(key.clone(), task, framework);
-        if !is_on(Bug::AgentLaunchesUnwritten) {
+        if !is_on(Bug::AgentLaunchesBeforeCheckpoint) {
             changes.extend(self.container_record(&container));
         }
         // As in Mesos, the task stays in TASK_STAGING until its process starts, also while its URIs are being fetched.

@@ -88,8 +88,8 @@ impl TaskSpec {
 
     /// Returns the task as the framework sent it, including `data` and secrets. Then drops both from this `TaskSpec`.
     pub(super) fn take_original(&mut self) -> TaskForExecutor {
-        let plain = || TaskForExecutor { raw: self.raw.clone(), info: self.info.clone() };
-        let original = self.with_secrets.clone().unwrap_or_else(plain);
+        let without_secrets = || TaskForExecutor { raw: self.raw.clone(), info: self.info.clone() };
+        let original = self.with_secrets.clone().unwrap_or_else(without_secrets);
         self.drop_data_and_secrets();
         original
     }

@@ -35,7 +35,7 @@ fn quick_health() -> v1::HealthCheck {
     }
 }
 
-fn readiness() -> v1::CheckInfo {
+fn readiness_check() -> v1::CheckInfo {
     let command = v1::CommandInfo { value: Some("ready".into()), ..Default::default() };
     v1::CheckInfo {
         r#type: Some(v1::check_info::Type::Command as i32),
@@ -51,7 +51,7 @@ fn checked_task(health: Option<v1::HealthCheck>, check: Option<v1::CheckInfo>) -
 }
 
 /// Returns a world in which the task runs and all its updates are acknowledged.
-fn running(info: &v1::TaskInfo) -> (World, ContainerId) {
+fn world_with_running_task(info: &v1::TaskInfo) -> (World, ContainerId) {
     let mut world = World::registered();
     world.run(info, framework(&[]));
     let container = world.container_of("t");
@@ -115,7 +115,7 @@ const CHECK: Option<Reason> = Some(Reason::TaskCheckStatusUpdated);
 
 #[test]
 fn check_runs_after_delay_and_then_at_intervals() {
-    let (mut world, container) = running(&checked_task(Some(health()), None));
+    let (mut world, container) = world_with_running_task(&checked_task(Some(health()), None));
     world.advance(14.9);
     assert_eq!(requested_checks(&mut world), []);
     world.advance(0.1);
@@ -146,7 +146,7 @@ fn zero_interval_is_clamped_and_zero_timeout_is_unlimited() {
         timeout_seconds: Some(0.0),
         ..quick_health()
     };
-    let (mut world, container) = running(&checked_task(Some(check), None));
+    let (mut world, container) = world_with_running_task(&checked_task(Some(check), None));
     world.advance(0.0);
     assert!(world.transcript().contains("check Health for None"));
     finish_check(&mut world, &container, CheckKind::Health, PASS);
@@ -158,7 +158,7 @@ fn zero_interval_is_clamped_and_zero_timeout_is_unlimited() {
 
 #[test]
 fn reports_health_like_mesos() {
-    let (mut world, container) = running(&checked_task(Some(quick_health()), None));
+    let (mut world, container) = world_with_running_task(&checked_task(Some(quick_health()), None));
     run_health_check(&mut world, &container, PASS);
     assert_eq!(take_updates(&mut world), [(TaskRunning, Some(true), HEALTH)]);
     run_health_check(&mut world, &container, PASS);
@@ -189,7 +189,7 @@ fn reports_health_like_mesos() {
 
 #[test]
 fn consecutive_failures_kill_task() {
-    let (mut world, container) = running(&checked_task(Some(quick_health()), None));
+    let (mut world, container) = world_with_running_task(&checked_task(Some(quick_health()), None));
     for _ in 0..2 {
         run_health_check(&mut world, &container, FAIL);
         run_health_check(&mut world, &container, PASS);
@@ -214,7 +214,7 @@ fn consecutive_failures_kill_task() {
 fn unhealthy_task_is_killed_gracefully() {
     let mut world = World::registered();
     let check = v1::HealthCheck { consecutive_failures: Some(0), ..quick_health() };
-    let mut info = checked_task(Some(check), Some(readiness()));
+    let mut info = checked_task(Some(check), Some(readiness_check()));
     info.kill_policy = Some(grace(7.0));
     world.run(&info, framework(&[capability::Type::TaskKillingState]));
     let container = world.container_of("t");
@@ -240,7 +240,7 @@ fn unhealthy_task_is_killed_gracefully() {
 #[test]
 fn failures_do_not_count_in_the_grace_period_before_the_first_success() {
     let check = v1::HealthCheck { grace_period_seconds: Some(3.5), ..quick_health() };
-    let (mut world, container) = running(&checked_task(Some(check.clone()), None));
+    let (mut world, container) = world_with_running_task(&checked_task(Some(check.clone()), None));
     for _ in 0..3 {
         run_health_check(&mut world, &container, FAIL);
         assert_eq!(take_updates(&mut world), []);
@@ -248,7 +248,7 @@ fn failures_do_not_count_in_the_grace_period_before_the_first_success() {
     run_health_check(&mut world, &container, FAIL);
     assert_eq!(take_updates(&mut world), [(TaskRunning, Some(false), HEALTH)]);
 
-    let (mut world, container) = running(&checked_task(Some(check), None));
+    let (mut world, container) = world_with_running_task(&checked_task(Some(check), None));
     run_health_check(&mut world, &container, FAIL);
     run_health_check(&mut world, &container, PASS);
     run_health_check(&mut world, &container, FAIL);
@@ -258,7 +258,8 @@ fn failures_do_not_count_in_the_grace_period_before_the_first_success() {
 
 #[test]
 fn reports_check_result_when_it_changes() {
-    let (mut world, container) = running(&checked_task(None, Some(readiness())));
+    let (mut world, container) =
+        world_with_running_task(&checked_task(None, Some(readiness_check())));
     let code = |world: &World| {
         let status =
             world.latest("t").check_status.expect("a task with a check has a check status");
@@ -286,7 +287,8 @@ fn reports_check_result_when_it_changes() {
 
 #[test]
 fn update_carries_results_of_both_checks() {
-    let (mut world, container) = running(&checked_task(Some(quick_health()), Some(readiness())));
+    let (mut world, container) =
+        world_with_running_task(&checked_task(Some(quick_health()), Some(readiness_check())));
     world.advance(0.0);
     assert_eq!(requested_checks(&mut world), [CheckKind::Health, CheckKind::Check]);
     finish_check(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(4));
@@ -305,7 +307,8 @@ fn update_carries_results_of_both_checks() {
 
 #[test]
 fn kill_stops_checks() {
-    let (mut world, container) = running(&checked_task(Some(quick_health()), Some(readiness())));
+    let (mut world, container) =
+        world_with_running_task(&checked_task(Some(quick_health()), Some(readiness_check())));
     world.advance(0.0);
     finish_check(&mut world, &container, CheckKind::Health, PASS);
     acknowledge_all(&mut world);
@@ -321,7 +324,8 @@ fn kill_stops_checks() {
 #[test]
 fn health_state_survives_restart() {
     let check = v1::HealthCheck { consecutive_failures: Some(4), ..quick_health() };
-    let (mut world, container) = running(&checked_task(Some(check), Some(readiness())));
+    let (mut world, container) =
+        world_with_running_task(&checked_task(Some(check), Some(readiness_check())));
     world.advance(0.0);
     finish_check(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(7));
     finish_check(&mut world, &container, CheckKind::Health, PASS);
@@ -358,7 +362,7 @@ fn health_state_survives_restart() {
 
 #[test]
 fn restart_does_not_reset_delay() {
-    let (mut world, container) = running(&checked_task(Some(health()), None));
+    let (mut world, container) = world_with_running_task(&checked_task(Some(health()), None));
     world.advance(10.0);
     let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(&container, alive)]);
@@ -371,7 +375,7 @@ fn restart_does_not_reset_delay() {
 #[test]
 fn slow_framework_eventually_gets_latest_result() {
     let check = v1::HealthCheck { consecutive_failures: Some(u32::MAX), ..quick_health() };
-    let (mut world, container) = running(&checked_task(Some(check), None));
+    let (mut world, container) = world_with_running_task(&checked_task(Some(check), None));
     for _ in 0..15 {
         run_health_check(&mut world, &container, FAIL);
         run_health_check(&mut world, &container, PASS);
@@ -390,7 +394,7 @@ fn slow_framework_eventually_gets_latest_result() {
 fn completion_time_counts_from_the_start_also_after_a_restart() {
     let mut info = checked_task(Some(quick_health()), None);
     info.max_completion_time = Some(v1::DurationInfo { nanoseconds: 10_000_000_000 });
-    let (mut world, container) = running(&info);
+    let (mut world, container) = world_with_running_task(&info);
     for _ in 0..4 {
         run_health_check(&mut world, &container, FAIL);
         run_health_check(&mut world, &container, PASS);
@@ -446,8 +450,8 @@ proptest! {
             grace_period_seconds: Some(grace_s),
             ..quick_health()
         };
-        let (mut world, container) = running(&checked_task(Some(check), None));
-        let began = world.now;
+        let (mut world, container) = world_with_running_task(&checked_task(Some(check), None));
+        let started_at = world.now;
         let mut reference =
             MesosHealthChecker { initializing: true, consecutive_failures: 0, limit, grace_s };
         for (choice, duration_s) in steps {
@@ -464,10 +468,10 @@ proptest! {
             }
             let passes = choice > 4;
             finish_check(&mut world, &container, CheckKind::Health, if passes { PASS } else { FAIL });
-            let elapsed_s = world.now.since(began.mono_ns).as_secs_f64();
+            let elapsed_s = world.now.since(started_at.mono_ns).as_secs_f64();
             let (expected, killed) = reference.result(elapsed_s, passes);
-            let got: Vec<Option<bool>> = take_updates(&mut world).iter().map(|status| status.1).collect();
-            prop_assert_eq!(got, expected.map(Some).into_iter().collect::<Vec<_>>());
+            let reported_health: Vec<Option<bool>> = take_updates(&mut world).iter().map(|status| status.1).collect();
+            prop_assert_eq!(reported_health, expected.map(Some).into_iter().collect::<Vec<_>>());
             prop_assert_eq!(world.transcript().contains("signal 15"), killed);
             if killed {
                 world.exited(&container, 15);

@@ -22,7 +22,7 @@ pub(super) fn drain(world: &mut World, max_grace: Option<f64>, mark_gone: bool) 
 #[test]
 fn drain_kills_every_task_with_draining_reason() {
     let mut world = World::registered();
-    let (running, launched) = (world.running("t"), world.launched("u"));
+    let (running, launching) = (world.running("t"), world.launched("u"));
     world.transcript();
     drain(&mut world, None, false);
     let lines = world.transcript();
@@ -32,7 +32,7 @@ fn drain_kills_every_task_with_draining_reason() {
          persist u KILLING []\ndestroy after 7"
     );
     world.exited(&running, 15);
-    world.destroyed(&launched);
+    world.destroyed(&launching);
     for id in ["t", "u"] {
         let status = world.latest(id);
         assert_eq!(

@@ -112,23 +112,28 @@ pub(super) fn update_call(status: v1::TaskStatus) -> Call {
 }
 
 impl World {
-    fn run_with(&mut self, info: &v1::TaskInfo, launch_executor: bool, owner: v1::FrameworkInfo) {
+    fn run_with(
+        &mut self,
+        info: &v1::TaskInfo,
+        launch_executor: bool,
+        framework_info: v1::FrameworkInfo,
+    ) {
         self.sequence += 1;
         self.send_as_master(master_to_agent::Message::RunTask(Box::new(RunTask {
             position: Some(LaunchPosition { term: TERM, sequence: self.sequence }),
-            framework_info: Some(owner),
+            framework_info: Some(framework_info),
             task_info: info.encode_to_vec().into(),
             launch_executor,
             role: String::new(),
         })));
     }
 
-    fn run_first(&mut self, id: &str) -> ContainerId {
+    fn run_in_new_executor(&mut self, id: &str) -> ContainerId {
         self.run_with(&executor_task(id), true, framework(&[]));
         self.container_of(id)
     }
 
-    fn run_next(&mut self, id: &str) {
+    fn run_in_existing_executor(&mut self, id: &str) {
         self.run_with(&executor_task(id), false, framework(&[]));
     }
 
@@ -161,7 +166,7 @@ impl World {
     /// Returns a world whose executor `e` has subscribed and received task `t`.
     fn with_executor() -> (World, ContainerId) {
         let mut world = World::registered();
-        let container = world.run_first("t");
+        let container = world.run_in_new_executor("t");
         world.started(&container);
         world.subscribe(STREAM);
         world.effects.clear();
@@ -188,7 +193,7 @@ impl World {
         }));
     }
 
-    fn exits(&mut self) -> Vec<i32> {
+    fn executor_exit_statuses(&mut self) -> Vec<i32> {
         let exit = |effect: &Effect| match effect {
             Effect::Send { message, .. } => match &message.message {
                 Some(agent_to_master::Message::ExecutorExited(exited)) => Some(exited.wait_status),

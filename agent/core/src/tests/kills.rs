@@ -104,8 +104,8 @@ fn kill_racing_with_start_ends_task_as_killed() {
     world.kill("t", None);
     world.started(&container);
     world.exited(&container, 9);
-    let states = &world.records.tasks[&("f".to_owned(), "t".to_owned())].updates;
-    let states: Vec<_> = states.iter().map(|status| status.state().as_str_name()).collect();
+    let updates = &world.records.tasks[&("f".to_owned(), "t".to_owned())].updates;
+    let states: Vec<_> = updates.iter().map(|status| status.state().as_str_name()).collect();
     assert_eq!(states, ["TASK_KILLED"]);
 }
 

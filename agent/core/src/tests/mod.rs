@@ -216,11 +216,11 @@ impl World {
         self.handle(Input::Master { link, message });
     }
 
-    pub fn run(&mut self, info: &v1::TaskInfo, owner: v1::FrameworkInfo) {
+    pub fn run(&mut self, info: &v1::TaskInfo, framework_info: v1::FrameworkInfo) {
         self.sequence += 1;
         self.send_as_master(master_to_agent::Message::RunTask(Box::new(RunTask {
             position: Some(LaunchPosition { term: TERM, sequence: self.sequence }),
-            framework_info: Some(owner),
+            framework_info: Some(framework_info),
             task_info: info.encode_to_vec().into(),
             launch_executor: false,
             role: String::new(),
@@ -434,7 +434,7 @@ fn change_text(change: &Change) -> String {
     }
 }
 
-fn states(tasks: &[AgentTask]) -> String {
+fn format_states(tasks: &[AgentTask]) -> String {
     let state =
         |task: &AgentTask| short_state_name(task.latest.clone().unwrap_or_default().state());
     let states: Vec<String> = tasks.iter().map(state).collect();
@@ -455,12 +455,14 @@ fn sent_line(message: &AgentToMaster) -> String {
         }
         Some(agent_to_master::Message::Register(register)) => {
             let tasks = match register.task_digest.is_empty() {
-                true => states(&register.tasks),
+                true => format_states(&register.tasks),
                 false => "by digest".to_owned(),
             };
             format!("register of term {} {tasks}", register.highest_term)
         }
-        Some(agent_to_master::Message::TaskList(list)) => format!("tasks {}", states(&list.tasks)),
+        Some(agent_to_master::Message::TaskList(list)) => {
+            format!("tasks {}", format_states(&list.tasks))
+        }
         Some(agent_to_master::Message::Pong(_)) => "pong".to_owned(),
         Some(agent_to_master::Message::Unregister(_)) => "unregister".to_owned(),
         Some(agent_to_master::Message::OperationUpdate(update)) => {

@@ -9,18 +9,19 @@ use mezzo_proto::v1::offer::operation::{self, Type};
 
 use super::*;
 
-const WITH_DISK: &str = "cpus:4;disk:1000";
+const RESOURCES_WITH_DISK: &str = "cpus:4;disk:1000";
 
-fn with_disk() -> Config {
+fn config_with_disk() -> Config {
     let mut config = config();
-    config.info.resources = Resources::parse(WITH_DISK, "*").unwrap().to_proto();
+    config.info.resources = Resources::parse(RESOURCES_WITH_DISK, "*").unwrap().to_proto();
     config
 }
 
 fn world() -> World {
     let now = Now { mono_ns: 1_000_000_000, unix_ns: 1_700_000_000_000_000_000 };
     let core =
-        Core::recover(now, with_disk(), Checkpoint::default(), &BTreeMap::new(), [1, 2]).unwrap();
+        Core::recover(now, config_with_disk(), Checkpoint::default(), &BTreeMap::new(), [1, 2])
+            .unwrap();
     let mut world = World {
         core,
         now,
@@ -114,17 +115,17 @@ impl World {
 
     fn acknowledge_operation(&mut self, number: u8) {
         let record = self.records.operations[&uuid(number)].clone();
-        let status =
+        let status_uuid =
             record.updates[0].uuid.clone().expect("an operation update from an agent has a uuid");
         self.send_as_master(master_to_agent::Message::AcknowledgeOperation(AcknowledgeOperation {
             framework_id: "f".into(),
             operation_uuid: uuid(number).as_bytes().to_vec().into(),
-            status_uuid: status.value,
+            status_uuid: status_uuid.value,
         }));
     }
 
     /// Reserves disk space, creates the volume `v`, and acknowledges both operations.
-    fn with_volume(&mut self) {
+    fn set_up_volume(&mut self) {
         self.apply(1, reserve("disk:300"));
         self.apply(2, create("v"));
         self.volumes_made(2, Ok(()));
@@ -199,7 +200,7 @@ fn failed_volume_creation_changes_nothing() {
 #[test]
 fn refuses_to_create_existing_volume() {
     let mut world = world();
-    world.with_volume();
+    world.set_up_volume();
     world.apply(3, create("v"));
     assert_eq!(world.operation_state(3), Some(OperationState::OperationFailed));
     assert!(!world.transcript().contains("make volumes"));
@@ -218,7 +219,7 @@ fn drops_requests_for_missing_resources() {
 #[test]
 fn removes_volume_data_between_sync_and_update() {
     let mut world = world();
-    world.with_volume();
+    world.set_up_volume();
     world.apply(3, destroy("v"));
     let lines = world.transcript();
     let kinds: Vec<&str> = lines.lines().map(|line| line.split(' ').next().unwrap()).collect();
@@ -229,7 +230,7 @@ fn removes_volume_data_between_sync_and_update() {
 #[test]
 fn refuses_to_destroy_volume_in_use() {
     let mut world = world();
-    world.with_volume();
+    world.set_up_volume();
     let mut info = task("t");
     info.resources = vec![volume("v")];
     world.run(&info, framework(&[]));
@@ -245,10 +246,10 @@ fn refuses_to_destroy_volume_in_use() {
 #[test]
 fn restart_recovers_total_and_resends_updates() {
     let mut world = world();
-    world.with_volume();
+    world.set_up_volume();
     world.apply(3, reserve("cpus:1"));
     let total = world.total();
-    world.restart(with_disk(), &[]);
+    world.restart(config_with_disk(), &[]);
     assert_eq!(world.total(), total);
     world.register(LinkId(2), TERM);
     let register = world.effects.iter().find_map(|effect| match effect {
@@ -264,7 +265,7 @@ fn restart_recovers_total_and_resends_updates() {
     assert_eq!(register.operations[0].operation_uuid, uuid(3).as_bytes().to_vec());
     assert!(world.transcript().contains("send OPERATION_FINISHED"));
     // The total resources and the unacknowledged operation also survive a reboot.
-    let mut rebooted = with_disk();
+    let mut rebooted = config_with_disk();
     rebooted.boot_id = "boot-2".into();
     world.restart(rebooted, &[]);
     assert_eq!(world.total(), total);
@@ -274,16 +275,16 @@ fn restart_recovers_total_and_resends_updates() {
 #[test]
 fn restart_completes_interrupted_volume_removal() {
     let mut world = world();
-    world.with_volume();
+    world.set_up_volume();
     world.apply(3, destroy("v"));
-    world.restart(with_disk(), &[]);
+    world.restart(config_with_disk(), &[]);
     assert!(
         world.transcript().contains("remove volumes"),
         "the removal must be repeated while the operation is unacknowledged"
     );
     // After a restart the agent syncs its records before it removes the volume, because the previous agent process may
     // have died before its own sync.
-    world.restart(with_disk(), &[]);
+    world.restart(config_with_disk(), &[]);
     let lines = world.transcript();
     assert!(lines.starts_with("persist synced total"), "{lines}");
     assert!(lines.contains("remove volumes disk(dynamic web)[volume v]:100 after 1"), "{lines}");
@@ -291,7 +292,7 @@ fn restart_completes_interrupted_volume_removal() {
     world.register(LINK, TERM);
     world.apply(4, create("v"));
     world.volumes_made(4, Ok(()));
-    world.restart(with_disk(), &[]);
+    world.restart(config_with_disk(), &[]);
     assert!(!world.transcript().contains("remove volumes"));
 }
 
@@ -315,8 +316,8 @@ fn registration_waits_for_volume_creation() {
 #[test]
 fn new_configuration_must_cover_reservations() {
     let mut world = world();
-    world.with_volume();
-    let mut larger = with_disk();
+    world.set_up_volume();
+    let mut larger = config_with_disk();
     larger.info.resources = Resources::parse("cpus:8;disk:2000", "*").unwrap().to_proto();
     larger.reconfiguration_policy = crate::ReconfigurationPolicy::Additive;
     world.restart(larger, &[]);
@@ -325,7 +326,7 @@ fn new_configuration_must_cover_reservations() {
         "cpus:8; disk:1700; disk(dynamic web):200; disk(dynamic web)[volume v]:100"
     );
     assert!(world.transcript().contains("persist synced total cpus:8"));
-    let mut smaller = with_disk();
+    let mut smaller = config_with_disk();
     smaller.info.resources = Resources::parse("cpus:4;disk:250", "*").unwrap().to_proto();
     let checkpoint = world.records.checkpoint();
     let result = Core::recover(world.now, smaller, checkpoint, &BTreeMap::new(), [9, 9]);
@@ -337,12 +338,12 @@ fn new_configuration_must_cover_reservations() {
 #[test]
 fn volumes_outlive_the_agents_membership() {
     let mut world = world();
-    world.with_volume();
+    world.set_up_volume();
     world.apply(3, reserve("cpus:1"));
     let total = world.total();
     world.handle(Input::Leave);
     world.records.identity = None;
-    world.restart(with_disk(), &[]);
+    world.restart(config_with_disk(), &[]);
     assert_eq!(world.total(), total);
     assert!(world.records.operations.is_empty(), "a new agent has no pending operations");
 }

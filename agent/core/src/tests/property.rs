@@ -29,7 +29,7 @@ struct Scenario {
     connected: bool,
     host: BTreeMap<ContainerId, HostState>,
     destroying: BTreeSet<ContainerId>,
-    launched: u64,
+    launch_count: u64,
     /// Ids of all tasks that were launched.
     task_ids: Vec<String>,
     executors: ExecutorModel,
@@ -47,7 +47,7 @@ impl Scenario {
             connected: false,
             host: BTreeMap::new(),
             destroying: BTreeSet::new(),
-            launched: 0,
+            launch_count: 0,
             task_ids: Vec::new(),
             executors: ExecutorModel::default(),
             received: BTreeMap::new(),
@@ -133,10 +133,10 @@ impl Scenario {
     fn step(&mut self) {
         match self.random_below(18) {
             0 | 1 if self.connected => {
-                self.launched += 1;
-                self.task_ids.push(format!("t{}", self.launched));
+                self.launch_count += 1;
+                self.task_ids.push(format!("t{}", self.launch_count));
                 self.world.sequence += 1;
-                let info = task(&format!("t{}", self.launched));
+                let info = task(&format!("t{}", self.launch_count));
                 let run = mezzo_proto::internal::v1::RunTask {
                     position: Some(mezzo_proto::internal::v1::LaunchPosition {
                         term: super::TERM,
@@ -151,7 +151,7 @@ impl Scenario {
                     mezzo_proto::internal::v1::master_to_agent::Message::RunTask(Box::new(run));
                 self.world.send_as_master_on(self.link, message);
             }
-            2 | 3 => self.progress(),
+            2 | 3 => self.advance_container(),
             4 => {
                 if let Some(id) = self.random_container(|host| *host == HostState::Running) {
                     let status = self.random_below(3) as i32 * 256;
@@ -175,7 +175,7 @@ impl Scenario {
             }
             7 => self.reconnect(),
             8 => self.crash(),
-            9 => self.clean_up(),
+            9 => self.finish_one_destroy(),
             10 => self.world.advance(0.7),
             12 | 13 if self.connected => self.launch_in_executor(),
             14 => self.subscribe(),
@@ -187,7 +187,7 @@ impl Scenario {
     }
 
     /// Advances a random container by one step of its lifecycle, and sends the resulting event to the core.
-    fn progress(&mut self) {
+    fn advance_container(&mut self) {
         let Some(id) = self.random_container(|_| true) else { return };
         match self.host[&id].clone() {
             HostState::Launching if self.random_below(5) == 0 => {
@@ -216,7 +216,7 @@ impl Scenario {
         }
     }
 
-    fn clean_up(&mut self) {
+    fn finish_one_destroy(&mut self) {
         let index = self.random_below(self.destroying.len());
         let Some(id) = self.destroying.iter().nth(index).cloned() else { return };
         self.destroying.remove(&id);
@@ -285,7 +285,7 @@ impl Scenario {
         self.reconnect();
         for _ in 0..10_000 {
             while !self.destroying.is_empty() {
-                self.clean_up();
+                self.finish_one_destroy();
                 self.apply_effects();
             }
             for id in self.host.keys().cloned().collect::<Vec<_>>() {
@@ -316,10 +316,11 @@ impl Scenario {
     }
 
     fn check_settled(&self) {
-        for name in &self.task_ids {
-            let received = &self.received[name];
-            let endings = received.iter().filter(|(_, state)| mezzo_types::is_terminal(*state));
-            assert_eq!(endings.count(), 1, "task {name}: {received:?}");
+        for task_id in &self.task_ids {
+            let received = &self.received[task_id];
+            let terminal_updates =
+                received.iter().filter(|(_, state)| mezzo_types::is_terminal(*state));
+            assert_eq!(terminal_updates.count(), 1, "task {task_id}: {received:?}");
         }
     }
 }

@@ -138,18 +138,18 @@ fn list_members(archive: &File) -> Result<HashMap<Digest, Member>, UnpackError> 
         let member = match entry.kind {
             Kind::File { .. } => Member::File(archive.locate_content()?),
             Kind::Symlink { target } => {
-                Member::Link(key(&entry.path.with_file_name("").join(target)))
+                Member::Link(member_key(&entry.path.with_file_name("").join(target)))
             }
-            Kind::HardLink { target } => Member::Link(key(&target)),
+            Kind::HardLink { target } => Member::Link(member_key(&target)),
             Kind::Directory | Kind::Special { .. } => continue,
         };
-        members.insert(key(&entry.path), member);
+        members.insert(member_key(&entry.path), member);
     }
     Err(UnpackError::Damaged("it has more than 100,000 entries"))
 }
 
 fn find_member(members: &HashMap<Digest, Member>, name: &Path) -> Option<Range<u64>> {
-    let mut key = key(name);
+    let mut key = member_key(name);
     for _ in 0..=LINKS_MAX {
         match members.get(&key)? {
             Member::File(range) => return Some(range.clone()),
@@ -159,6 +159,6 @@ fn find_member(members: &HashMap<Digest, Member>, name: &Path) -> Option<Range<u
     None
 }
 
-fn key(name: &Path) -> Digest {
+fn member_key(name: &Path) -> Digest {
     Digest::of(clean(name).as_os_str().as_encoded_bytes())
 }

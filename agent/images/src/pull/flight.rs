@@ -64,9 +64,9 @@ impl Flights {
         let mut updates = flight.reporter.subscribe();
         let result = tokio::select! {
             result = flight.result(pull, permits) => result,
-            never = forward(&mut updates, &progress) => match never {},
+            never = forward_progress(&mut updates, &progress) => match never {},
         };
-        report(&mut updates, &progress);
+        report_progress(&mut updates, &progress);
         result
     }
 }
@@ -102,12 +102,12 @@ impl Flight {
     }
 }
 
-async fn forward(
+async fn forward_progress(
     updates: &mut watch::Receiver<Progress>,
     progress: &watch::Sender<Progress>,
 ) -> Infallible {
     loop {
-        report(updates, progress);
+        report_progress(updates, progress);
         sleep(REPORT_INTERVAL).await;
         if updates.changed().await.is_err() {
             return pending().await;
@@ -115,7 +115,7 @@ async fn forward(
     }
 }
 
-fn report(updates: &mut watch::Receiver<Progress>, progress: &watch::Sender<Progress>) {
+fn report_progress(updates: &mut watch::Receiver<Progress>, progress: &watch::Sender<Progress>) {
     let update = updates.borrow_and_update().clone();
     progress.send_if_modified(|current| std::mem::replace(current, update) != *current);
 }

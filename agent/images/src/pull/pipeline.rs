@@ -182,12 +182,13 @@ impl UnpackJob {
         let UnpackJob { store, ids, lower, limits, cancellation } = self;
         let expected =
             LayerExpectations { blob: digest, diff_id: ids.diff_id, bytes_max: limits.bytes_max };
-        let failed = |error| PullError::Layer { number: lower.len() + 1, source: Arc::new(error) };
+        let layer_error =
+            |error| PullError::Layer { number: lower.len() + 1, source: Arc::new(error) };
         if let Some(layer) = store.layer(ids.chain_id) {
             // The layer is already stored, but came from another registry or archive. Read the blob anyway and verify
             // its digests, to prove that this source really has the content. Otherwise a requester could obtain another
             // tenant's private layer just by knowing its digest.
-            return read_layer(blob, &expected, cancellation, |_| Ok(layer)).map_err(failed);
+            return read_layer(blob, &expected, cancellation, |_| Ok(layer)).map_err(layer_error);
         }
         let lower = store.layer_paths(lower);
         store.create_layer(ids.chain_id, |target| {
@@ -199,7 +200,7 @@ impl UnpackJob {
             let unpack = |archive: &mut dyn BufRead| {
                 unpack_guarded(archive, target, &lower, *limits, &mut reserve)
             };
-            read_layer(blob, &expected, cancellation, unpack).map_err(failed)
+            read_layer(blob, &expected, cancellation, unpack).map_err(layer_error)
         })
     }
 }

@@ -17,10 +17,10 @@ pub(super) struct Attempts<'a> {
     repository: &'a Repository,
     capability: Capability,
     /// The endpoints that this round has not tried yet.
-    round: VecDeque<&'a Endpoint>,
+    untried: VecDeque<&'a Endpoint>,
     retries: u32,
     last_error: RegistryError,
-    has_reported: bool,
+    has_reported_retry: bool,
 }
 
 impl<'a> Attempts<'a> {
@@ -29,36 +29,36 @@ impl<'a> Attempts<'a> {
         let mut attempts = Attempts {
             repository,
             capability,
-            round: VecDeque::new(),
+            untried: VecDeque::new(),
             retries: 0,
             last_error: RegistryError { host, fault: RegistryFault::NoCapableHost },
-            has_reported: false,
+            has_reported_retry: false,
         };
         attempts.start_round();
         // Skip mirrors that were unreachable earlier in this pull, so that they do not delay every request. Always
         // keep the last endpoint, which is normally the registry itself.
-        let last = attempts.round.pop_back();
-        attempts.round.retain(|mirror| !mirror.is_unreachable());
-        attempts.round.extend(last);
+        let last = attempts.untried.pop_back();
+        attempts.untried.retain(|mirror| !mirror.is_unreachable());
+        attempts.untried.extend(last);
         attempts
     }
 
     /// Returns the next endpoint, after a delay if it starts a new round. Fails if no attempt is left.
     pub(super) async fn next(&mut self) -> Result<&'a Endpoint, RegistryError> {
-        if self.round.is_empty()
+        if self.untried.is_empty()
             && self.last_error.fault.is_transient()
             && self.retries < RETRIES_MAX
         {
             self.repository.reporter.set_retrying(Some(self.last_error.to_string()));
-            self.has_reported = true;
+            self.has_reported_retry = true;
             sleep(self.repository.config.retry_delay.saturating_mul(1 << self.retries)).await;
             self.retries += 1;
             self.start_round();
         }
-        self.round.pop_front().ok_or_else(|| self.last_error.clone())
+        self.untried.pop_front().ok_or_else(|| self.last_error.clone())
     }
 
-    pub(super) fn failed(&mut self, endpoint: &Endpoint, fault: RegistryFault) {
+    pub(super) fn record_failure(&mut self, endpoint: &Endpoint, fault: RegistryFault) {
         if matches!(fault, RegistryFault::Network(_) | RegistryFault::Stalled(_)) {
             endpoint.set_unreachable();
         }
@@ -74,14 +74,14 @@ impl<'a> Attempts<'a> {
 
     fn start_round(&mut self) {
         let endpoints = self.repository.endpoints.iter();
-        self.round =
+        self.untried =
             endpoints.filter(|endpoint| endpoint.has_capability(self.capability)).collect();
     }
 }
 
 impl Drop for Attempts<'_> {
     fn drop(&mut self) {
-        if self.has_reported {
+        if self.has_reported_retry {
             self.repository.reporter.set_retrying(None);
         }
     }

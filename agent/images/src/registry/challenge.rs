@@ -23,7 +23,7 @@ impl Challenge {
         match scheme.to_ascii_lowercase().as_str() {
             "basic" => Some(Challenge::Basic),
             "bearer" => {
-                let mut parameters = parameters(rest);
+                let mut parameters = parse_parameters(rest);
                 Some(Challenge::Bearer {
                     realm: parameters.remove("realm")?,
                     service: parameters.remove("service"),
@@ -36,7 +36,7 @@ impl Challenge {
 }
 
 /// Parses `name=token` and `name="text"`, separated by commas.
-fn parameters(mut text: &str) -> BTreeMap<String, String> {
+fn parse_parameters(mut text: &str) -> BTreeMap<String, String> {
     let mut parameters = BTreeMap::new();
     while let Some((name, rest)) = text.split_once('=') {
         let rest = rest.trim_start();

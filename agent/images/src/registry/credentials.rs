@@ -23,8 +23,8 @@ pub(super) enum Credentials {
 
 /// The sources of credentials for one pull.
 pub(super) struct Keychain {
-    task: Option<Vec<u8>>,
-    agent: Option<PathBuf>,
+    task_config: Option<Vec<u8>>,
+    agent_config_path: Option<PathBuf>,
 }
 
 #[derive(Default, Deserialize)]
@@ -49,8 +49,11 @@ struct AuthEntry {
 struct InvalidEntry;
 
 impl Keychain {
-    pub(super) fn new(task: Option<Vec<u8>>, agent: Option<PathBuf>) -> Keychain {
-        Keychain { task, agent }
+    pub(super) fn new(
+        task_config: Option<Vec<u8>>,
+        agent_config_path: Option<PathBuf>,
+    ) -> Keychain {
+        Keychain { task_config, agent_config_path }
     }
 
     /// Returns the task's credentials for a repository, or else the agent's.
@@ -59,16 +62,17 @@ impl Keychain {
         host: &str,
         repository: &str,
     ) -> Result<Option<Credentials>, CredentialsError> {
-        if let Some(task) = &self.task {
+        if let Some(task_config) = &self.task_config {
             // Ignore credential helpers in a task's configuration: they would run as root and could read the
             // agent's credentials.
-            let config = serde_json::from_slice::<DockerConfig>(task).map_err(|_| InvalidEntry);
-            let found = config.and_then(|config| config.stored(host, repository));
+            let config =
+                serde_json::from_slice::<DockerConfig>(task_config).map_err(|_| InvalidEntry);
+            let found = config.and_then(|config| config.stored_credentials(host, repository));
             if let Some(credentials) = found.map_err(|_| CredentialsError::Task)? {
                 return Ok(Some(credentials));
             }
         }
-        match &self.agent {
+        match &self.agent_config_path {
             Some(path) => find_in_agent_file(path, host, repository).await,
             None => Ok(None),
         }
@@ -92,7 +96,9 @@ async fn find_in_agent_file(
     {
         return Ok(Some(credentials));
     }
-    config.stored(host, repository).map_err(|_| failed(format!("has an invalid entry for {host}")))
+    config
+        .stored_credentials(host, repository)
+        .map_err(|_| failed(format!("has an invalid entry for {host}")))
 }
 
 impl DockerConfig {
@@ -104,7 +110,11 @@ impl DockerConfig {
 
     /// Returns the credentials that the file's `auths` section has for this host and repository. If several entries
     /// match, uses the entry with the longest repository prefix.
-    fn stored(&self, host: &str, repository: &str) -> Result<Option<Credentials>, InvalidEntry> {
+    fn stored_credentials(
+        &self,
+        host: &str,
+        repository: &str,
+    ) -> Result<Option<Credentials>, InvalidEntry> {
         let matching = self.auths.iter().filter_map(|(key, entry)| {
             let (key_host, path) = split_key(key);
             let is_match = key_host == host && Path::new(repository).starts_with(path);
@@ -115,8 +125,8 @@ impl DockerConfig {
     }
 }
 
-/// Splits a key of `auths` into its host and its repository prefix. A key that is a URL has no prefix, because its
-/// path names an API version, such as `/v1/`.
+/// Splits a key of `auths` into its host and its repository prefix. If the key is a URL whose path is an API
+/// version (`/v1/` or `/v2/`), it has no prefix.
 fn split_key(key: &str) -> (String, &str) {
     let url = key.split_once("://").map(|(_, address)| address);
     let address = url.unwrap_or(key).trim_end_matches('/');
@@ -160,7 +170,7 @@ mod tests {
             }}"#,
         )
         .unwrap();
-        let user = |host, repository| match config.stored(host, repository) {
+        let user = |host, repository| match config.stored_credentials(host, repository) {
             Ok(Some(Credentials::Password { user, .. })) => user,
             _ => String::new(),
         };

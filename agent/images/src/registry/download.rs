@@ -58,7 +58,7 @@ impl Repository {
             match (Download { endpoint, descriptor, store, meter }).attempt(file).await {
                 Ok(()) => return Ok(()),
                 Err(Failure::Store(error)) => return Err(error.into()),
-                Err(Failure::Registry(fault)) => attempts.failed(endpoint, fault),
+                Err(Failure::Registry(fault)) => attempts.record_failure(endpoint, fault),
             }
             if meter.position() > position {
                 attempts.made_progress();
@@ -77,7 +77,7 @@ struct Download<'a, 'm> {
 impl Download<'_, '_> {
     async fn attempt(mut self, file: LockedFile) -> Result<(), Failure> {
         let path = blob_path(self.descriptor);
-        let (mut file, (mut offset, _)) = with_file(file, BlobFile::content).await?;
+        let (mut file, (mut offset, _)) = with_file(file, BlobFile::length_and_digest).await?;
         if offset >= self.descriptor.size {
             self.endpoint.request(Method::HEAD, &path, HeaderMap::new()).await?;
         } else {
@@ -88,7 +88,7 @@ impl Download<'_, '_> {
             }
             file = self.receive(response, file, offset).await?;
         }
-        let (file, content) = with_file(file, BlobFile::content).await?;
+        let (file, content) = with_file(file, BlobFile::length_and_digest).await?;
         if content == (self.descriptor.size, self.descriptor.digest) {
             self.meter.advance_to(self.descriptor.size);
             return Ok(());

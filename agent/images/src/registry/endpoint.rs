@@ -143,20 +143,20 @@ impl Endpoint {
         response.chunk().await.map_err(|error| RegistryFault::transport(&error, self.stall_timeout))
     }
 
-    /// Sends a request and follows its redirects. The `secret` headers go only to the origin of `url`.
-    pub(super) async fn follow(
+    /// Sends a request and follows its redirects. The `secret_headers` go only to the origin of `url`.
+    pub(super) async fn send_following_redirects(
         &self,
         method: &Method,
         mut url: Url,
         headers: &HeaderMap,
-        secret: &HeaderMap,
+        secret_headers: &HeaderMap,
     ) -> Result<Response, RegistryFault> {
         let origin = url.origin();
         for _ in 0..=REDIRECTS_MAX {
             let mut request =
                 self.client.request(method.clone(), url.clone()).headers(headers.clone());
             if url.origin() == origin {
-                request = request.headers(secret.clone());
+                request = request.headers(secret_headers.clone());
             }
             let response = self.execute(request).await?;
             let location = response.headers().get(LOCATION);
@@ -182,11 +182,11 @@ impl Endpoint {
         headers: &HeaderMap,
         session: &Session,
     ) -> Result<Response, RegistryFault> {
-        let mut secret = self.settings.headers.clone();
+        let mut secret_headers = self.settings.headers.clone();
         if let Some(authorization) = &session.authorization {
-            secret.insert(AUTHORIZATION, authorization.clone());
+            secret_headers.insert(AUTHORIZATION, authorization.clone());
         }
-        self.follow(method, self.url(path), headers, &secret).await
+        self.send_following_redirects(method, self.url(path), headers, &secret_headers).await
     }
 
     fn url(&self, path: &str) -> Url {

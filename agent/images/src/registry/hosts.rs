@@ -91,7 +91,7 @@ impl<T> List<T> {
 
 /// Returns the mirrors of `host` in order, and then the registry itself.
 pub(super) fn load(config: &ImagesConfig, host: &str) -> Result<Vec<HostSettings>, HostsError> {
-    let settings = || {
+    let load_settings = || {
         let (directory, file) = read_file(config.hosts_dir.as_deref(), host)?;
         let mut hosts = Vec::new();
         for (address, section) in file.host {
@@ -103,7 +103,7 @@ pub(super) fn load(config: &ImagesConfig, host: &str) -> Result<Vec<HostSettings
         hosts.push(file.settings.resolve(&server, host, &directory)?);
         Ok(hosts)
     };
-    settings().map_err(|problem| HostsError { host: host.to_owned(), problem })
+    load_settings().map_err(|problem| HostsError { host: host.to_owned(), problem })
 }
 
 fn default_server(config: &ImagesConfig, host: &str) -> String {
@@ -120,8 +120,8 @@ fn default_server(config: &ImagesConfig, host: &str) -> String {
 fn read_file(hosts_dir: Option<&Path>, host: &str) -> Result<(PathBuf, HostsFile), String> {
     // Like containerd, also accept a directory named `HOST_PORT_` instead of `HOST:PORT`, for file systems that do not
     // allow colons in names.
-    let portable = host.rsplit_once(':').map(|(name, port)| format!("{name}_{port}_"));
-    let names = portable.as_deref().into_iter().chain([host, "_default"]);
+    let portable_name = host.rsplit_once(':').map(|(name, port)| format!("{name}_{port}_"));
+    let names = portable_name.as_deref().into_iter().chain([host, "_default"]);
     for directory in names.filter_map(|name| Some(hosts_dir?.join(name))) {
         let path = directory.join("hosts.toml");
         match fs::read_to_string(&path) {

@@ -63,7 +63,7 @@ impl Endpoint {
             let Some(Credentials::Password { user, password }) = credentials else {
                 return Err(RegistryFault::LoginRequired);
             };
-            let authorization = Some(basic(&user, &password)?);
+            let authorization = Some(basic_auth_header(&user, &password)?);
             return Ok(Session { authorization, login_state: LoginState::Authenticated });
         };
         let realm = Url::parse(&realm).ok().filter(|realm| is_as_secure(realm, unauthorized.url()));
@@ -114,32 +114,33 @@ impl Endpoint {
         scope: &str,
         credentials: Option<Credentials>,
     ) -> Result<Response, RegistryFault> {
-        let mut query = realm.clone();
-        query.query_pairs_mut().extend_pairs(service.map(|service| ("service", service)));
-        query.query_pairs_mut().append_pair("scope", scope);
-        let mut secret = HeaderMap::new();
+        let mut request_url = realm.clone();
+        request_url.query_pairs_mut().extend_pairs(service.map(|service| ("service", service)));
+        request_url.query_pairs_mut().append_pair("scope", scope);
+        let mut secret_headers = HeaderMap::new();
         match credentials {
             None => {}
             Some(Credentials::Password { user, password }) => {
-                secret.insert(AUTHORIZATION, basic(&user, &password)?);
+                secret_headers.insert(AUTHORIZATION, basic_auth_header(&user, &password)?);
             }
             // For a refresh token, OAuth 2 expects the parameters in a POST form. Do not follow redirects, which
             // would send the token to their target.
             Some(Credentials::RefreshToken(token)) => {
-                query.query_pairs_mut().extend_pairs([
+                request_url.query_pairs_mut().extend_pairs([
                     ("grant_type", "refresh_token"),
                     ("client_id", "mezzo"),
                     ("refresh_token", &token),
                 ]);
                 realm.set_query(None);
-                let form = query.query().unwrap_or_default().to_owned();
+                let form = request_url.query().unwrap_or_default().to_owned();
                 let request = self.client.post(realm).body(form);
                 return self
                     .execute(request.header(CONTENT_TYPE, "application/x-www-form-urlencoded"))
                     .await;
             }
         }
-        self.follow(&Method::GET, query, &HeaderMap::new(), &secret).await
+        self.send_following_redirects(&Method::GET, request_url, &HeaderMap::new(), &secret_headers)
+            .await
     }
 
     async fn read_token(&self, response: Response) -> Result<HeaderValue, RegistryFault> {
@@ -148,15 +149,15 @@ impl Endpoint {
             response.token.filter(|token| !token.is_empty()).or(response.access_token)
         });
         let token = token.ok_or(RegistryFault::Protocol("its token service sent no token"))?;
-        sensitive(format!("Bearer {token}"))
+        sensitive_header(format!("Bearer {token}"))
     }
 }
 
-fn basic(user: &str, password: &str) -> Result<HeaderValue, RegistryFault> {
-    sensitive(format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}"))))
+fn basic_auth_header(user: &str, password: &str) -> Result<HeaderValue, RegistryFault> {
+    sensitive_header(format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}"))))
 }
 
-fn sensitive(value: String) -> Result<HeaderValue, RegistryFault> {
+fn sensitive_header(value: String) -> Result<HeaderValue, RegistryFault> {
     let mut value = HeaderValue::try_from(value)
         .map_err(|_| RegistryFault::Protocol("its token contains invalid characters"))?;
     value.set_sensitive(true);

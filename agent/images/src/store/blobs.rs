@@ -40,7 +40,7 @@ pub(crate) struct BlobFile {
 }
 
 impl BlobFile {
-    pub(super) fn at(path: PathBuf) -> Blob {
+    pub(super) fn new_shared(path: PathBuf) -> Blob {
         Arc::new(Mutex::new(BlobFile { path, hasher: None }))
     }
 
@@ -56,7 +56,7 @@ impl BlobFile {
     }
 
     /// Returns the length and the digest of the content so far. The first call reads the whole file.
-    pub(crate) fn content(&mut self) -> Result<(u64, Digest), StoreError> {
+    pub(crate) fn length_and_digest(&mut self) -> Result<(u64, Digest), StoreError> {
         let hasher = self.take_hasher()?;
         let hasher = self.hasher.insert(hasher);
         Ok((hasher.length(), hasher.digest()))
@@ -118,7 +118,10 @@ impl ImageStore {
         let mut index = self.index();
         let entry = index.blobs.entry(origin).or_insert_with(|| {
             let name = format!("{}.{}", origin.0.hex(), self.file_numbers.next());
-            BlobEntry { blob: BlobFile::at(self.paths.blobs.join(name)), last_used_micros: 0 }
+            BlobEntry {
+                blob: BlobFile::new_shared(self.paths.blobs.join(name)),
+                last_used_micros: 0,
+            }
         });
         entry.last_used_micros = now_micros();
         entry.blob.clone()

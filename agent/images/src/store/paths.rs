@@ -72,22 +72,22 @@ pub(super) struct TemporaryPath {
 }
 
 impl TemporaryPath {
-    /// Returns the temporary path (`*.partial`) for the file or layer whose final path is `complete`.
-    pub(super) fn of(complete: &Path) -> TemporaryPath {
-        TemporaryPath { path: complete.with_extension("partial") }
+    /// Returns the temporary path (`*.partial`) for the file or layer at `final_path`.
+    pub(super) fn of(final_path: &Path) -> TemporaryPath {
+        TemporaryPath { path: final_path.with_extension("partial") }
     }
 
-    /// Renames the file or layer at `complete` to its temporary name, in preparation for deleting it.
-    pub(super) fn retire(complete: &Path) -> Result<TemporaryPath, StoreError> {
-        let partial = TemporaryPath::of(complete);
-        match fs::rename(complete, &partial.path) {
+    /// Renames the file or layer at `final_path` to its temporary name, in preparation for deleting it.
+    pub(super) fn retire(final_path: &Path) -> Result<TemporaryPath, StoreError> {
+        let partial = TemporaryPath::of(final_path);
+        match fs::rename(final_path, &partial.path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(partial),
-            moved => moved.map(|()| partial).map_err(StoreError::io("rename", complete)),
+            moved => moved.map(|()| partial).map_err(StoreError::io("rename", final_path)),
         }
     }
 
-    pub(super) fn publish(self, complete: &Path) -> Result<(), StoreError> {
-        fs::rename(&self.path, complete).map_err(StoreError::io("rename", &self.path))
+    pub(super) fn publish(self, final_path: &Path) -> Result<(), StoreError> {
+        fs::rename(&self.path, final_path).map_err(StoreError::io("rename", &self.path))
     }
 }
 

@@ -99,8 +99,8 @@ impl Recovery<'_> {
     fn restore_layer(&mut self, key: &str, record: LayerRecord) -> Option<()> {
         let LayerRecord { number, size_bytes, origins } = record;
         let chain_id = key.parse().ok()?;
-        self.layer_numbers.skip(number);
-        require(&self.paths.layer(number))?;
+        self.layer_numbers.advance_past(number);
+        require_exists(&self.paths.layer(number))?;
         let layer = Arc::new(Layer { chain_id, number, size_bytes });
         let entry = LayerEntry { layer, origins, is_durable: true, last_used_micros: 0 };
         self.index.layers.insert(chain_id, entry);
@@ -140,8 +140,8 @@ impl Recovery<'_> {
     fn restore_file(&mut self, key: &str, record: FileRecord) -> Option<()> {
         let FileRecord { number, size_bytes, last_used_micros } = record;
         let (key, path) = (key.parse().ok()?, self.paths.file(number));
-        self.file_numbers.skip(number);
-        require(&path)?;
+        self.file_numbers.advance_past(number);
+        require_exists(&path)?;
         let file = CachedFile::new(number, path, size_bytes);
         self.index.files.insert(key, FileEntry { file, last_used_micros });
         Some(())
@@ -162,9 +162,11 @@ impl Recovery<'_> {
         for path in list(&self.paths.blobs)? {
             match BlobFile::parse_name(&path) {
                 Some((origin, number)) if !self.index.blobs.contains_key(&origin) => {
-                    self.file_numbers.skip(number);
-                    let entry =
-                        BlobEntry { blob: BlobFile::at(path), last_used_micros: now_micros() };
+                    self.file_numbers.advance_past(number);
+                    let entry = BlobEntry {
+                        blob: BlobFile::new_shared(path),
+                        last_used_micros: now_micros(),
+                    };
                     self.index.blobs.insert(origin, entry);
                 }
                 _ => delete(&path),
@@ -176,7 +178,7 @@ impl Recovery<'_> {
 
 /// Returns `Some` if `path` exists. An I/O error counts as "exists", so that a failing disk does not cause records to
 /// be deleted.
-fn require(path: &Path) -> Option<()> {
+fn require_exists(path: &Path) -> Option<()> {
     path.try_exists().unwrap_or(true).then_some(())
 }
 

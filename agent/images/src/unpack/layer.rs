@@ -204,7 +204,7 @@ impl<'a> LayerWriter<'a> {
         let file = File::from(self.root.replace(parent, name, create)?);
         for extent in extents {
             self.count_bytes(extent.length)?;
-            copy(content, &file, *extent, &mut *self.reserve)?;
+            copy_extent(content, &file, *extent, &mut *self.reserve)?;
         }
         // A sparse file may end with a hole.
         if extents.iter().rfind(|extent| extent.length > 0).map_or(0, |last| last.end()) < size {
@@ -288,7 +288,7 @@ fn inherited_attributes(view: &MergedView, directory: &Path) -> io::Result<Attri
 }
 
 /// Copies one extent (a range of a file that contains data) from the archive to `file`, without an extra buffer.
-fn copy(
+fn copy_extent(
     content: &mut impl BufRead,
     file: &File,
     extent: Extent,

@@ -27,7 +27,7 @@ impl Overrides {
     pub(super) fn parse(&mut self, mut records: &[u8]) -> Result<(), UnpackError> {
         while !records.is_empty() {
             let (digits, _) = split_once(records, b' ').ok_or(BAD_RECORD)?;
-            let length = usize::try_from(decimal(digits)?).map_err(|_| BAD_RECORD)?;
+            let length = usize::try_from(parse_decimal(digits)?).map_err(|_| BAD_RECORD)?;
             let (record, rest) = records.split_at_checked(length).ok_or(BAD_RECORD)?;
             let body = record.get(digits.len() + 1..).and_then(|body| body.strip_suffix(b"\n"));
             let (key, value) = body.and_then(|body| split_once(body, b'=')).ok_or(BAD_RECORD)?;
@@ -50,10 +50,10 @@ impl Overrides {
             _ if value.is_empty() => {}
             b"path" => self.path = Some(value.to_vec()),
             b"linkpath" => self.link = Some(value.to_vec()),
-            b"size" => self.size = Some(decimal(value)?),
-            b"uid" => self.uid = Some(decimal(value)?),
-            b"gid" => self.gid = Some(decimal(value)?),
-            b"mtime" => self.modified = Some(time(value)?),
+            b"size" => self.size = Some(parse_decimal(value)?),
+            b"uid" => self.uid = Some(parse_decimal(value)?),
+            b"gid" => self.gid = Some(parse_decimal(value)?),
+            b"mtime" => self.modified = Some(parse_time(value)?),
             _ => {}
         }
         Ok(())
@@ -65,18 +65,18 @@ fn split_once(bytes: &[u8], separator: u8) -> Option<(&[u8], &[u8])> {
     Some((&bytes[..position], &bytes[position + 1..]))
 }
 
-pub(super) fn decimal(digits: &[u8]) -> Result<u64, UnpackError> {
+pub(super) fn parse_decimal(digits: &[u8]) -> Result<u64, UnpackError> {
     str::from_utf8(digits).ok().and_then(|text| text.parse().ok()).ok_or(BAD_NUMBER)
 }
 
 /// Parses seconds since 1970, with an optional sign and fraction.
-fn time(value: &[u8]) -> Result<Timespec, UnpackError> {
+fn parse_time(value: &[u8]) -> Result<Timespec, UnpackError> {
     let magnitude = value.strip_prefix(b"-").unwrap_or(value);
     let (seconds, fraction) = split_once(magnitude, b'.').unwrap_or((magnitude, b""));
     let nanoseconds = Vec::from_iter(fraction.iter().copied().chain([b'0'; 9]).take(9));
     let time = Timespec {
-        tv_sec: decimal(seconds)?.try_into().map_err(|_| BAD_NUMBER)?,
-        tv_nsec: decimal(&nanoseconds)?.cast_signed(),
+        tv_sec: parse_decimal(seconds)?.try_into().map_err(|_| BAD_NUMBER)?,
+        tv_nsec: parse_decimal(&nanoseconds)?.cast_signed(),
     };
     if value.starts_with(b"-") {
         return Timespec::default().checked_sub(time).ok_or(BAD_NUMBER);

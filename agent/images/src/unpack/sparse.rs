@@ -5,8 +5,8 @@ use std::io::{BufRead, Read, Take};
 use tar::{GnuExtSparseHeader, GnuSparseHeader, Header};
 
 use super::error::UnpackError;
-use super::pax::decimal;
-use super::tar_reader::{BLOCK_BYTES, read_exact, skip};
+use super::pax::parse_decimal;
+use super::tar_reader::{BLOCK_BYTES, read_exact, skip_to_end};
 
 /// Maximum number of extents per file. Their map takes 4 MiB of memory.
 const EXTENTS_MAX: usize = 1 << 18;
@@ -53,11 +53,11 @@ impl PaxSparse {
     pub(super) fn set(&mut self, key: &[u8], value: &[u8]) -> Result<(), UnpackError> {
         match key {
             b"name" => self.name = Some(value.to_vec()),
-            b"size" | b"realsize" => self.size = Some(decimal(value)?),
-            b"major" => self.has_inline_map = decimal(value)? == 1,
+            b"size" | b"realsize" => self.size = Some(parse_decimal(value)?),
+            b"major" => self.has_inline_map = parse_decimal(value)? == 1,
             b"offset" | b"numbytes" | b"map" if !value.is_empty() => {
                 for number in value.split(|byte| *byte == b',') {
-                    self.numbers.push(decimal(number)?);
+                    self.numbers.push(parse_decimal(number)?);
                 }
             }
             _ => {}
@@ -82,19 +82,19 @@ impl PaxSparse {
 /// the offset and length of each extent. Padding follows the map, up to the end of the tar block.
 fn read_inline_map(content: &mut Take<impl BufRead>) -> Result<Vec<u64>, UnpackError> {
     let start = content.limit();
-    let mut number = || {
+    let mut read_number = || {
         let mut line = Vec::new();
         let mut limited = content.by_ref().take(LINE_BYTES_MAX);
         limited.read_until(b'\n', &mut line).map_err(UnpackError::Read)?;
-        decimal(line.strip_suffix(b"\n").ok_or(BAD_MAP)?)
+        parse_decimal(line.strip_suffix(b"\n").ok_or(BAD_MAP)?)
     };
-    let extents = number()?;
-    if extents > EXTENTS_MAX as u64 {
+    let extent_count = read_number()?;
+    if extent_count > EXTENTS_MAX as u64 {
         return Err(BAD_MAP);
     }
-    let numbers = (0..2 * extents).map(|_| number()).collect::<Result<_, _>>()?;
+    let numbers = (0..2 * extent_count).map(|_| read_number()).collect::<Result<_, _>>()?;
     let padding = (start - content.limit()).wrapping_neg() % BLOCK_BYTES;
-    skip(&mut content.take(padding))?;
+    skip_to_end(&mut content.take(padding))?;
     Ok(numbers)
 }
 
@@ -125,7 +125,11 @@ pub(super) fn read_gnu_map(header: &Header, input: &mut impl Read) -> Result<Map
 }
 
 /// Checks that the extents are in order, lie within the file, and contain exactly `stored_bytes` bytes.
-pub(super) fn check(size: u64, extents: &[Extent], stored_bytes: u64) -> Result<(), UnpackError> {
+pub(super) fn check_extents(
+    size: u64,
+    extents: &[Extent],
+    stored_bytes: u64,
+) -> Result<(), UnpackError> {
     let (mut end, mut total) = (0, 0);
     for extent in extents {
         if extent.offset < end || extent.offset > size || extent.length > size - extent.offset {

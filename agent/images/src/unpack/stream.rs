@@ -8,7 +8,7 @@ use flate2::bufread::MultiGzDecoder;
 use tokio_util::sync::CancellationToken;
 
 use super::error::UnpackError;
-use super::tar_reader::skip;
+use super::tar_reader::skip_to_end;
 use crate::digest::{Digest, Hasher};
 
 /// Size of the chunks that the decompression thread sends to the unpacker. A chunk fits into the CPU cache.
@@ -44,7 +44,8 @@ pub(crate) fn read_layer<T>(
         let mut archive = Archive { chunks, chunk: Vec::new(), position: 0, hasher, cancellation };
         // Read to the end, because the diff ID (the digest of the uncompressed archive) also covers the bytes after
         // the last entry.
-        let consumed = consume(&mut archive).and_then(|value| skip(&mut archive).map(|()| value));
+        let consumed =
+            consume(&mut archive).and_then(|value| skip_to_end(&mut archive).map(|()| value));
         let diff_id = archive.hasher.digest();
         drop(archive);
         // Report an error of the decompression thread first, because `consume` sees that error only as a truncated

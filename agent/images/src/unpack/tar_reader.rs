@@ -74,20 +74,24 @@ impl<R: BufRead> TarReader<R> {
         let mut overrides = Overrides::default();
         for _ in 0..=EXTENSIONS_MAX {
             self.skip_rest()?;
-            let Some(header) = self.header()? else { return Ok(None) };
+            let Some(header) = self.read_header()? else { return Ok(None) };
             match header.entry_type() {
-                EntryType::GNULongName => overrides.path = Some(self.long_name(&header)?),
-                EntryType::GNULongLink => overrides.link = Some(self.long_name(&header)?),
-                EntryType::XHeader => overrides.parse(&self.extension(&header)?)?,
+                EntryType::GNULongName => overrides.path = Some(self.read_long_name(&header)?),
+                EntryType::GNULongLink => overrides.link = Some(self.read_long_name(&header)?),
+                EntryType::XHeader => overrides.parse(&self.read_extension(&header)?)?,
                 // Skip global PAX headers, as other container runtimes do.
-                EntryType::XGlobalHeader => _ = self.extension(&header)?,
-                _ => return self.entry(&header, overrides).map(Some),
+                EntryType::XGlobalHeader => _ = self.read_extension(&header)?,
+                _ => return self.read_entry(&header, overrides).map(Some),
             }
         }
         Err(UnpackError::Damaged("an entry has too many PAX or GNU extension headers"))
     }
 
-    fn entry(&mut self, header: &Header, mut overrides: Overrides) -> Result<Entry, UnpackError> {
+    fn read_entry(
+        &mut self,
+        header: &Header,
+        mut overrides: Overrides,
+    ) -> Result<Entry, UnpackError> {
         let path = overrides.sparse.name.take().or(overrides.path.take());
         let path = path.unwrap_or_else(|| header.path_bytes().into_owned());
         let has_slash = path.ends_with(b"/");
@@ -107,7 +111,7 @@ impl<R: BufRead> TarReader<R> {
             // The oldest tar format stores a directory as a regular file whose name ends with a slash.
             EntryType::Regular if has_slash => Kind::Directory,
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-                self.file(header, &mut overrides)?
+                self.read_file_kind(header, &mut overrides)?
             }
             EntryType::Directory => Kind::Directory,
             EntryType::Symlink => Kind::Symlink { target: target()? },
@@ -119,7 +123,7 @@ impl<R: BufRead> TarReader<R> {
         };
         let fields = header.as_old();
         let id = |id: Option<u64>, field: &[u8], value: io::Result<u64>| {
-            let id = id.map_or_else(|| number(field, value), Ok)?;
+            let id = id.map_or_else(|| number_or_zero(field, value), Ok)?;
             // Refuse `u32::MAX`, which chown(2) interprets as "leave the owner unchanged".
             let id = u32::try_from(id).ok().filter(|id| *id != u32::MAX);
             id.ok_or_else(|| {
@@ -130,14 +134,18 @@ impl<R: BufRead> TarReader<R> {
         let attributes = Attributes {
             uid: id(overrides.uid, &fields.uid, header.uid())?,
             gid: id(overrides.gid, &fields.gid, header.gid())?,
-            mode: number(&fields.mode, header.mode())?,
+            mode: number_or_zero(&fields.mode, header.mode())?,
             modified: overrides.modified.unwrap_or(Timespec { tv_sec: seconds, tv_nsec: 0 }),
             xattrs: overrides.xattrs,
         };
         Ok(Entry { path, kind, attributes })
     }
 
-    fn file(&mut self, header: &Header, overrides: &mut Overrides) -> Result<Kind, UnpackError> {
+    fn read_file_kind(
+        &mut self,
+        header: &Header,
+        overrides: &mut Overrides,
+    ) -> Result<Kind, UnpackError> {
         let stored_bytes = overrides.size.map_or_else(|| stored_size(header), Ok)?;
         let map = if header.entry_type() == EntryType::GNUSparse {
             let map = sparse::read_gnu_map(header, self.content.get_mut())?;
@@ -153,12 +161,12 @@ impl<R: BufRead> TarReader<R> {
                 extents: vec![Extent::whole(stored_bytes)],
             });
         };
-        sparse::check(size, &extents, self.content.limit())?;
+        sparse::check_extents(size, &extents, self.content.limit())?;
         Ok(Kind::File { size, extents })
     }
 
     /// Reads the next header. Returns `None` at the end of the archive.
-    fn header(&mut self) -> Result<Option<Header>, UnpackError> {
+    fn read_header(&mut self) -> Result<Option<Header>, UnpackError> {
         let input = self.content.get_mut();
         if input.fill_buf().map_err(UnpackError::Read)?.is_empty() {
             return Ok(None);
@@ -178,7 +186,7 @@ impl<R: BufRead> TarReader<R> {
         Ok(Some(header))
     }
 
-    fn extension(&mut self, header: &Header) -> Result<Vec<u8>, UnpackError> {
+    fn read_extension(&mut self, header: &Header) -> Result<Vec<u8>, UnpackError> {
         let size = stored_size(header)?;
         if size > EXTENSION_BYTES_MAX {
             return Err(UnpackError::Damaged("a PAX or GNU extension header is larger than 1 MiB"));
@@ -189,8 +197,8 @@ impl<R: BufRead> TarReader<R> {
         Ok(bytes)
     }
 
-    fn long_name(&mut self, header: &Header) -> Result<Vec<u8>, UnpackError> {
-        let mut name = self.extension(header)?;
+    fn read_long_name(&mut self, header: &Header) -> Result<Vec<u8>, UnpackError> {
+        let mut name = self.read_extension(header)?;
         name.truncate(name.iter().position(|byte| *byte == 0).unwrap_or(name.len()));
         Ok(name)
     }
@@ -201,12 +209,12 @@ impl<R: BufRead> TarReader<R> {
     }
 
     fn skip_rest(&mut self) -> Result<(), UnpackError> {
-        skip(&mut self.content)?;
+        skip_to_end(&mut self.content)?;
         if self.content.limit() > 0 {
             return Err(TRUNCATED);
         }
         // Some tools omit the padding of the last entry.
-        skip(&mut self.content.get_mut().take(std::mem::take(&mut self.padding)))
+        skip_to_end(&mut self.content.get_mut().take(std::mem::take(&mut self.padding)))
     }
 }
 
@@ -243,12 +251,12 @@ fn to_path(bytes: Vec<u8>) -> PathBuf {
 }
 
 fn stored_size(header: &Header) -> Result<u64, UnpackError> {
-    number(&header.as_old().size, header.entry_size())
+    number_or_zero(&header.as_old().size, header.entry_size())
 }
 
 /// Returns `value`, the result of parsing the numeric header field `field`. Treats a blank field as zero, because some
 /// tools leave a field blank instead of writing zero.
-fn number<T: Default>(field: &[u8], value: io::Result<T>) -> Result<T, UnpackError> {
+fn number_or_zero<T: Default>(field: &[u8], value: io::Result<T>) -> Result<T, UnpackError> {
     let is_blank = || field.iter().all(|byte| matches!(byte, 0 | b' '));
     value.or_else(|_| if is_blank() { Ok(T::default()) } else { Err(BAD_NUMBER) })
 }
@@ -261,7 +269,7 @@ pub(super) fn read_exact(input: &mut impl Read, buffer: &mut [u8]) -> Result<(),
 }
 
 /// Discards all remaining input.
-pub(super) fn skip(input: &mut impl BufRead) -> Result<(), UnpackError> {
+pub(super) fn skip_to_end(input: &mut impl BufRead) -> Result<(), UnpackError> {
     loop {
         match input.fill_buf().map_err(UnpackError::Read)?.len() {
             0 => return Ok(()),

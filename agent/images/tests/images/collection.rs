@@ -15,7 +15,7 @@ use crate::support::{Agent, assert_fails, wait_until};
 const MIB: usize = 1 << 20;
 
 /// Returns an image that is tiny when compressed.
-fn zeros(name: &str, mebibytes: usize) -> TestImage {
+fn zero_filled_image(name: &str, mebibytes: usize) -> TestImage {
     TestImage::new(&[archive([file(name, vec![0; mebibytes * MIB])])], Compression::Zstd)
 }
 
@@ -50,7 +50,7 @@ async fn prune_keeps_the_layers_and_blobs_of_a_running_pull() {
     let image = image.unwrap();
     for (layer, (path, content)) in files.into_iter().enumerate() {
         assert_eq!(agent.read(&image, path), content);
-        assert_eq!(registry.get_count(&source.layer_digest(layer)), 1);
+        assert_eq!(registry.count_gets(&source.layer_digest(layer)), 1);
     }
 }
 
@@ -142,9 +142,9 @@ async fn collects_the_least_recently_used_images_until_the_headroom_is_met() {
     let disk = Mount::ext4(64);
     let mut agent = on_small_disk(&disk);
     for name in ["a", "b", "c"] {
-        agent.load(name, &zeros(name, 8)).await.unwrap();
+        agent.load(name, &zero_filled_image(name, 8)).await.unwrap();
     }
-    let used = agent.load("a", &zeros("a", 8)).await.unwrap();
+    let used = agent.load("a", &zero_filled_image("a", 8)).await.unwrap();
     agent.images.hold("container", &[used]).unwrap();
     agent.images.release("container");
 
@@ -159,7 +159,7 @@ async fn collects_the_least_recently_used_images_until_the_headroom_is_met() {
     assert_eq!(repositories(&agent), ["a", "b", "c"]);
     agent.images.collect();
     assert_eq!(repositories(&agent), ["a", "c"]);
-    agent.load("d", &zeros("d", 8)).await.unwrap();
+    agent.load("d", &zero_filled_image("d", 8)).await.unwrap();
     assert_eq!(repositories(&agent), ["a", "d"]);
 }
 
@@ -175,7 +175,7 @@ async fn full_disk_fails_the_pull_and_leaves_nothing_behind() {
         assert_fails(agent.pull(&registry.push("app", &image)).await, "not enough disk space");
         agent.assert_empty();
     }
-    agent.load("fitting", &zeros("a", 30)).await.unwrap();
+    agent.load("fitting", &zero_filled_image("a", 30)).await.unwrap();
 }
 
 /// Bug 8 in `main.rs`: a full disk must not leave partial layers.
@@ -183,20 +183,20 @@ async fn full_disk_fails_the_pull_and_leaves_nothing_behind() {
 async fn full_disk_removes_unused_images_and_tries_again() {
     let disk = Mount::ext4(64);
     let agent = on_small_disk(&disk);
-    let _used = agent.load("used", &zeros("a", 1)).await.unwrap();
-    agent.load("old", &zeros("b", 28)).await.unwrap();
-    agent.load("new", &zeros("c", 28)).await.unwrap();
+    let _used = agent.load("used", &zero_filled_image("a", 1)).await.unwrap();
+    agent.load("old", &zero_filled_image("b", 28)).await.unwrap();
+    agent.load("new", &zero_filled_image("c", 28)).await.unwrap();
     assert_eq!(repositories(&agent), ["new", "used"]);
 }
 
 #[tokio::test]
 async fn image_larger_than_the_disk_is_refused_before_any_download_or_eviction() {
     let (agent, registry) = (Agent::new(), Registry::start());
-    agent.load("cached", &zeros("a", 0)).await.unwrap();
-    let mut image = zeros("b", 0);
+    agent.load("cached", &zero_filled_image("a", 0)).await.unwrap();
+    let mut image = zero_filled_image("b", 0);
     image.manifest["layers"][0]["size"] = (1_u64 << 60).into();
     assert_fails(agent.pull(&registry.push("app", &image)).await, "needs 1099511627776 MiB");
-    assert_eq!(registry.get_count(&image.layer_digest(0)), 0);
+    assert_eq!(registry.count_gets(&image.layer_digest(0)), 0);
     assert_eq!(repositories(&agent), ["cached"]);
 }
 
@@ -206,9 +206,9 @@ async fn image_larger_than_the_disk_is_refused_before_any_download_or_eviction()
 async fn sizes_that_an_image_only_claims_evict_nothing() {
     let (disk, registry) = (Mount::ext4(64), Registry::start());
     let agent = on_small_disk(&disk);
-    agent.load("cached", &zeros("a", 16)).await.unwrap();
+    agent.load("cached", &zero_filled_image("a", 16)).await.unwrap();
 
-    let mut in_manifest = zeros("b", 0);
+    let mut in_manifest = zero_filled_image("b", 0);
     in_manifest.manifest["layers"][0]["size"] = (40 * MIB).into();
     let mut in_header = archive([file("c", vec![0; 40 * MIB])]);
     in_header.truncate(4096);
@@ -226,7 +226,7 @@ async fn sizes_that_an_image_only_claims_evict_nothing() {
 #[tokio::test]
 async fn inflated_images_take_limited_memory_and_displace_only_each_other() {
     let agent = Agent::new();
-    agent.load("typical", &zeros("a", 0)).await.unwrap();
+    agent.load("typical", &zero_filled_image("a", 0)).await.unwrap();
     let padding = "x".repeat(250_000);
     let inflated = TestImage::of_files(&[
         ("etc/passwd", padding.as_bytes()),

@@ -35,7 +35,7 @@ async fn images_with_repeated_and_shared_layers_download_each_blob_once() {
     let images = try_join_all(references.iter().map(|name| agent.pull(name))).await.unwrap();
     assert_eq!(images[0].layers(), &images[1].layers()[..8]);
     assert_eq!((agent.list_store_dir("layers").len(), agent.list_store_dir("blobs").len()), (9, 0));
-    assert_eq!([0, 1].map(|layer| registry.get_count(&repeated.layer_digest(layer))), [1, 1]);
+    assert_eq!([0, 1].map(|layer| registry.count_gets(&repeated.layer_digest(layer))), [1, 1]);
 }
 
 #[tokio::test]
@@ -56,13 +56,13 @@ async fn pull_continues_after_its_first_request_is_cancelled() {
     let (mut first, mut second) = (agent.pull(&reference).boxed(), agent.pull(&reference).boxed());
     tokio::select! {
         _ = &mut first => unreachable!(),
-        () = wait_until(|| registry.get_count("/manifests/") == 1) => {}
+        () = wait_until(|| registry.count_gets("/manifests/") == 1) => {}
     }
     assert!((&mut second).now_or_never().is_none());
     drop(first);
     gate.call_once(|| ());
     second.await.unwrap();
-    assert_eq!(registry.get_count("/manifests/"), 1);
+    assert_eq!(registry.count_gets("/manifests/"), 1);
 }
 
 #[tokio::test]
@@ -79,7 +79,7 @@ async fn stalled_pulls_of_one_owner_do_not_block_another_owner() {
         |owner: &str, name| agent.send(PullRequest { owner: owner.into(), ..request(name) });
     let greedy = join_all(stalled.iter().map(|name| pull_as("greedy", name)));
     let modest = async {
-        wait_until(|| registry.get_count("stalled") == 4).await;
+        wait_until(|| registry.count_gets("stalled") == 4).await;
         // The tenant "greedy" asks for the image first, but cannot start the pull, because it has reached its limit of
         // concurrent pulls. The request of "modest" must start the pull for both.
         let (first, second) =
@@ -88,7 +88,7 @@ async fn stalled_pulls_of_one_owner_do_not_block_another_owner() {
     };
     tokio::select! {
         _ = greedy => unreachable!(),
-        () = modest => assert_eq!(registry.get_count("stalled"), 4),
+        () = modest => assert_eq!(registry.count_gets("stalled"), 4),
     }
 }
 
@@ -125,7 +125,7 @@ async fn forced_pull_follows_the_tag_and_downloads_only_new_layers() {
     registry.push("app", &new);
     assert_eq!(agent.pull(&reference).await.unwrap().digest(), old.digest());
     assert_eq!(agent.send(always_pull_request(&reference)).await.unwrap().digest(), new.digest());
-    assert_eq!(registry.get_count(&old.layer_digest(0)), 1);
+    assert_eq!(registry.count_gets(&old.layer_digest(0)), 1);
 
     drop(registry);
     assert_eq!(agent.pull(&reference).await.unwrap().digest(), new.digest());

@@ -71,7 +71,7 @@ async fn crash_at_every_step(directory: &Path, after_kill: impl Fn()) -> usize {
     let contents = [1, 2].map(|seed| Random(seed).bytes(100_000));
     let files = [("a", &contents[0][..]), ("b", &contents[1][..])];
     let reference = registry.push("app", &TestImage::of_files(&files));
-    let (mut complete, mut leases) = (0, 0);
+    let (mut complete_images, mut leases) = (0, 0);
     for step in 0.. {
         let store = directory.join(step.to_string());
         let mut child = Command::new(env::current_exe().unwrap());
@@ -79,7 +79,10 @@ async fn crash_at_every_step(directory: &Path, after_kill: impl Fn()) -> usize {
         child.env(CHILD, format!("{step}\n{}\n{reference}", store.display()));
         let status = child.stdout(Stdio::null()).status().unwrap();
         if status.success() {
-            assert!(step > 10 && complete > 0, "{complete} of {step} steps left an image");
+            assert!(
+                step > 10 && complete_images > 0,
+                "{complete_images} of {step} steps left an image"
+            );
             break;
         }
         assert_eq!(status.signal(), Some(Signal::KILL.as_raw()));
@@ -89,7 +92,7 @@ async fn crash_at_every_step(directory: &Path, after_kill: impl Fn()) -> usize {
         leases += agent.images.recover(&["container".to_owned()].into()).unwrap().len();
         let images = agent.image_names().len();
         assert_eq!(agent.list_store_dir("layers").len(), images * files.len(), "step {step}");
-        complete += images;
+        complete_images += images;
         let image = agent.pull(&reference).await.unwrap();
         for (path, content) in files {
             assert!(agent.read(&image, path) == content, "step {step} damaged {path}");

@@ -30,7 +30,10 @@ impl RegistryFixture {
     }
 
     /// Changes the responses for the layer. `change` also receives the number of earlier responses.
-    fn on_layer(&self, change: impl Fn(usize, Response) -> Response + Send + Sync + 'static) {
+    fn filter_layer_responses(
+        &self,
+        change: impl Fn(usize, Response) -> Response + Send + Sync + 'static,
+    ) {
         let (layer, count) = (self.image.layer_digest(0), AtomicUsize::new(0));
         self.registry.filter(move |request, response| match request.is_get_of(&layer) {
             true => change(count.fetch_add(1, Ordering::SeqCst), response),
@@ -38,7 +41,7 @@ impl RegistryFixture {
         });
     }
 
-    fn ranges(&self) -> Vec<String> {
+    fn requested_ranges(&self) -> Vec<String> {
         let requests = self.registry.requests();
         requests.iter().filter_map(|request| request.header("range")).map(str::to_owned).collect()
     }
@@ -51,7 +54,7 @@ impl RegistryFixture {
 
     /// Starts a pull, and cancels it after 30,000 bytes of the layer.
     async fn abandon_pull(&self, agent: &Agent) {
-        self.on_layer(|_, response| response.deliver(Delivery::Stall(30_000)));
+        self.filter_layer_responses(|_, response| response.deliver(Delivery::Stall(30_000)));
         let (sender, mut progress) = watch::channel(Progress::default());
         tokio::select! {
             result = agent.send(PullRequest { progress: Some(sender), ..request(&self.reference) }) => {
@@ -76,7 +79,7 @@ async fn cancelled_pull_stops_and_resumes_after_a_restart() {
     fixture.abandon_pull(&agent).await;
     agent.restart();
     fixture.assert_pulls(&agent).await;
-    assert_eq!(fixture.ranges(), ["bytes=30000-"]);
+    assert_eq!(fixture.requested_ranges(), ["bytes=30000-"]);
 }
 
 #[tokio::test]
@@ -94,7 +97,7 @@ async fn download_starts_again_if_the_registry_cannot_resume() {
         let (agent, fixture) = (Agent::new(), RegistryFixture::new());
         fixture.abandon_pull(&agent).await;
         let blob = fixture.image.blobs[&fixture.image.layer_digest(0)].clone();
-        fixture.on_layer(move |count, response| match count {
+        fixture.filter_layer_responses(move |count, response| match count {
             0 => Response::new(status, &blob[..]).header("content-range", "bytes 0-1/2"),
             _ => response,
         });
@@ -113,26 +116,30 @@ async fn prune_reclaims_an_abandoned_download() {
 #[tokio::test]
 async fn download_survives_more_interruptions_than_it_has_retries() {
     let (agent, fixture) = (Agent::new(), RegistryFixture::new());
-    fixture.on_layer(|_, response| response.deliver(Delivery::Cut(10_000)));
+    fixture.filter_layer_responses(|_, response| response.deliver(Delivery::Cut(10_000)));
     fixture.assert_pulls(&agent).await;
-    assert_eq!(fixture.ranges(), Vec::from_iter((1..=10).map(|n| format!("bytes={n}0000-"))));
+    assert_eq!(
+        fixture.requested_ranges(),
+        Vec::from_iter((1..=10).map(|n| format!("bytes={n}0000-")))
+    );
 }
 
 #[tokio::test]
 async fn slow_download_may_outlast_the_stall_timeout() {
     let agent = Agent::with_config(|config| config.stall_timeout = Duration::from_secs(2));
     let fixture = RegistryFixture::new();
-    fixture
-        .on_layer(|_, response| response.deliver(Delivery::Slow(30, Duration::from_millis(100))));
+    fixture.filter_layer_responses(|_, response| {
+        response.deliver(Delivery::Slow(30, Duration::from_millis(100)))
+    });
     fixture.assert_pulls(&agent).await;
-    assert_eq!(fixture.ranges(), [""; 0]);
+    assert_eq!(fixture.requested_ranges(), [""; 0]);
 }
 
 #[tokio::test]
 async fn stalled_download_reports_its_retries_and_then_fails() {
     let agent = Agent::with_config(|config| config.stall_timeout = Duration::from_millis(300));
     let fixture = RegistryFixture::new();
-    fixture.on_layer(|_, response| response.deliver(Delivery::Stall(0)));
+    fixture.filter_layer_responses(|_, response| response.deliver(Delivery::Stall(0)));
     let (sender, mut progress) = watch::channel(Progress::default());
     let pull = agent.send(PullRequest { progress: Some(sender), ..request(&fixture.reference) });
     let (result, reported) = tokio::join!(pull, async {
@@ -146,7 +153,7 @@ async fn stalled_download_reports_its_retries_and_then_fails() {
 #[tokio::test]
 async fn retries_while_the_registry_is_overloaded() {
     let (agent, fixture) = (Agent::new(), RegistryFixture::new());
-    fixture.on_layer(|count, response| match count {
+    fixture.filter_layer_responses(|count, response| match count {
         0 => Response::new(503, ""),
         1 => Response::new(429, ""),
         _ => response,
@@ -171,7 +178,7 @@ async fn refuses_wrong_layers_and_keeps_nothing() {
         [|body| body[5000] ^= 1, |body| body.truncate(5000), |body| body.resize(1 << 20, 0)];
     for change in changes {
         let (agent, fixture) = (Agent::new(), RegistryFixture::new());
-        fixture.on_layer(move |_, mut response| {
+        fixture.filter_layer_responses(move |_, mut response| {
             change(&mut response.body);
             response
         });
@@ -205,7 +212,9 @@ async fn refuses_endless_and_invalid_redirects() {
     for (location, expected) in
         [("?again", "more than 10 times"), ("file:///etc/passwd", "invalid")]
     {
-        fixture.on_layer(move |_, _| Response::new(302, "").header("location", location));
+        fixture.filter_layer_responses(move |_, _| {
+            Response::new(302, "").header("location", location)
+        });
         assert_fails(agent.pull(&fixture.reference).await, expected);
         agent.assert_empty();
     }

@@ -47,9 +47,9 @@ async fn logs_in_at_the_token_service_of_a_real_registry() {
     let private = registry.push("team/private", &TestImage::index(&[&sample()]), "v2s2");
     let public = registry.push("public", &sample(), "oci");
 
-    let tokens = service.get_count("/token");
+    let tokens = service.count_gets("/token");
     agent.pull(&public).await.unwrap();
-    assert_eq!(service.get_count("/token"), tokens + 1, "a pull needs one token");
+    assert_eq!(service.count_gets("/token"), tokens + 1, "a pull needs one token");
     assert_fails(agent.pull(&private).await, "denied access without credentials");
     let wrong = docker_config(&registry.host, "alice", "wrong");
     assert_fails(agent.send(with_secret(&private, wrong)).await, "with the given credentials");
@@ -96,7 +96,7 @@ async fn sends_no_credentials_to_a_redirect_or_to_a_url_in_the_manifest() {
     });
     agent.write("config.json", docker_config(&registry.host(), "alice", "secret"));
     agent.pull(&reference).await.unwrap();
-    assert_eq!(storage.get_count("/foreign"), 0);
+    assert_eq!(storage.count_gets("/foreign"), 0);
 
     // Now the host that the registry redirects to sends its own authentication challenge. The agent must not answer it,
     // because that would reveal the credentials.
@@ -104,7 +104,7 @@ async fn sends_no_credentials_to_a_redirect_or_to_a_url_in_the_manifest() {
     let realm = format!("Bearer realm=\"http://{}/token\"", storage.host());
     storage.filter(move |_, _| challenge(&realm));
     assert_fails(agent.pull(&reference).await, "denied access");
-    assert_eq!(storage.get_count("/token"), 0);
+    assert_eq!(storage.count_gets("/token"), 0);
     assert_asked_without_credentials(&storage);
 }
 

@@ -48,7 +48,7 @@ async fn falls_back_to_the_registry_and_keeps_its_credentials_from_mirrors() {
     agent.write("config.json", docker_config(&registry.host(), "alice", "secret"));
 
     assert_eq!(agent.read(&agent.pull(&reference).await.unwrap(), "a"), b"content");
-    assert_eq!((lying.get_count("/manifests/"), lying.get_count("/blobs/")), (0, 2));
+    assert_eq!((lying.count_gets("/manifests/"), lying.count_gets("/blobs/")), (0, 2));
     assert!(locked.requests().iter().all(|request| request.header("authorization").is_none()));
 }
 

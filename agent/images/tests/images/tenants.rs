@@ -71,7 +71,7 @@ async fn cache_serves_a_private_image_only_for_the_same_credentials() {
         fixture.agent.restart();
     }
     fixture.pull_as("alice").await.unwrap();
-    assert_eq!(fixture.registry.get_count(&fixture.private.layer_digest(0)), 1);
+    assert_eq!(fixture.registry.count_gets(&fixture.private.layer_digest(0)), 1);
 }
 
 #[tokio::test]

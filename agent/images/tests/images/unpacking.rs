@@ -35,12 +35,12 @@ impl Stack {
         Stack::unpack(archives, UnpackLimits::default()).unwrap()
     }
 
-    fn top(&self, path: &str) -> PathBuf {
+    fn in_top_layer(&self, path: &str) -> PathBuf {
         self.layers.last().unwrap().join(path)
     }
 
     /// Lists the paths that an overlay shows.
-    fn paths(&self) -> Vec<String> {
+    fn visible_paths(&self) -> Vec<String> {
         let layers = Vec::from_iter(0..self.layers.len() as u64);
         let overlay = Mount::overlay(self.directory.path(), &layers);
         snapshot(&overlay.path()).into_keys().map(|path| path.display().to_string()).collect()
@@ -70,7 +70,11 @@ fn whiteouts_hide_only_files_of_lower_layers() {
         (vec![marker("d/.wh.."), marker("d/.wh..."), marker(".wh.")], &["d", "d/old", "f"]),
     ] {
         let lower = archive([file("d/old", ""), file("f", "")]);
-        assert_eq!(Stack::of(&[lower, archive(upper.clone())]).paths(), expected, "{upper:?}");
+        assert_eq!(
+            Stack::of(&[lower, archive(upper.clone())]).visible_paths(),
+            expected,
+            "{upper:?}"
+        );
     }
 }
 
@@ -83,11 +87,11 @@ fn omitted_parents_keep_the_attributes_of_lower_layers() {
         archive([file("other", "")]),
         archive([file("tmp/b/c", ""), file("tmp/d", "")]),
     ]);
-    let tmp = metadata(stack.top("tmp"));
+    let tmp = metadata(stack.in_top_layer("tmp"));
     assert_eq!((tmp.mode(), tmp.uid(), tmp.gid(), tmp.mtime()), (0o41777, 5, 6, MODIFIED));
-    assert_eq!(xattrs(&stack.top("tmp"))["user.a"], b"b");
-    assert_eq!(metadata(stack.top("tmp/b")).mode(), 0o40755);
-    assert_eq!(metadata(stack.top("")).mode(), 0o40711);
+    assert_eq!(xattrs(&stack.in_top_layer("tmp"))["user.a"], b"b");
+    assert_eq!(metadata(stack.in_top_layer("tmp/b")).mode(), 0o40755);
+    assert_eq!(metadata(stack.in_top_layer("")).mode(), 0o40711);
 }
 
 /// Bug 10 in `main.rs`: hard links must be unpacked correctly.
@@ -96,10 +100,10 @@ fn hard_link_to_a_lower_layer_copies_its_target() {
     let program = file("bin/a", "code").mode(0o4755).owner(5, 6);
     let lower = archive([program.xattr("security.capability", CAPABILITY)]);
     let stack = Stack::of(&[lower.clone(), archive([hard_link("b", "bin/a")])]);
-    let link = metadata(stack.top("b"));
-    assert_eq!((link.ino(), link.mode()), (metadata(stack.top("bin/a")).ino(), 0o104755));
-    assert_eq!(xattrs(&stack.top("b"))["security.capability"], CAPABILITY);
-    assert_eq!(fs::read(stack.top("b")).unwrap(), b"code");
+    let link = metadata(stack.in_top_layer("b"));
+    assert_eq!((link.ino(), link.mode()), (metadata(stack.in_top_layer("bin/a")).ino(), 0o104755));
+    assert_eq!(xattrs(&stack.in_top_layer("b"))["security.capability"], CAPABILITY);
+    assert_eq!(fs::read(stack.in_top_layer("b")).unwrap(), b"code");
     assert_eq!(metadata(stack.layers[0].join("bin/a")).nlink(), 1);
 
     let deleted = [lower, archive([file(".wh.bin", "")]), archive([hard_link("b", "bin/a")])];
@@ -110,7 +114,7 @@ fn hard_link_to_a_lower_layer_copies_its_target() {
 fn follows_links_of_the_same_layer_but_hides_those_of_lower_layers() {
     let lower = archive([symlink("lib", "/usr/lib"), file("lib/a", "")]);
     let stack = Stack::of(&[lower, archive([file("lib/b", "")])]);
-    assert_eq!(stack.paths(), ["lib", "lib/b", "usr", "usr/lib", "usr/lib/a"]);
+    assert_eq!(stack.visible_paths(), ["lib", "lib/b", "usr", "usr/lib", "usr/lib/a"]);
 }
 
 #[test]
@@ -123,9 +127,12 @@ fn last_entry_of_a_path_wins() {
         directory("d").xattr("user.old", "1"),
         directory("d").mode(0o700),
     ])]);
-    assert_eq!(fs::read(stack.top("a")).unwrap(), b"second");
-    assert_eq!(fs::read(stack.top("link")).unwrap(), b"first");
-    assert_eq!((metadata(stack.top("d")).mode(), xattrs(&stack.top("d")).len()), (0o40700, 0));
+    assert_eq!(fs::read(stack.in_top_layer("a")).unwrap(), b"second");
+    assert_eq!(fs::read(stack.in_top_layer("link")).unwrap(), b"first");
+    assert_eq!(
+        (metadata(stack.in_top_layer("d")).mode(), xattrs(&stack.in_top_layer("d")).len()),
+        (0o40700, 0)
+    );
 }
 
 #[test]
@@ -135,7 +142,10 @@ fn files_do_not_inherit_the_default_acl_of_their_directory() {
     let acl = [vec![2, 0, 0, 0], entries.concat()].concat();
     let shared = directory("d").xattr("system.posix_acl_default", acl);
     let stack = Stack::of(&[archive([shared, file("d/f", "")])]);
-    assert_eq!((xattrs(&stack.top("d")).len(), xattrs(&stack.top("d/f")).len()), (1, 0));
+    assert_eq!(
+        (xattrs(&stack.in_top_layer("d")).len(), xattrs(&stack.in_top_layer("d/f")).len()),
+        (1, 0)
+    );
 }
 
 /// Bug 9 in `main.rs`: a layer must not affect anything outside its root.
@@ -150,18 +160,18 @@ fn drops_xattrs_that_affect_the_host() {
     let stack =
         Stack::of(&[archive([directory("d"), file("f", ""), symlink("l", "f")].map(hostile))]);
     for path in ["d", "f", "l"] {
-        assert_eq!(xattrs(&stack.top(path)).len(), 0, "{path}");
+        assert_eq!(xattrs(&stack.in_top_layer(path)).len(), 0, "{path}");
     }
 }
 
 #[test]
 fn creates_devices_only_if_allowed() {
     let layers = [archive([device("null", 1, 3), device("whiteout", 0, 0)])];
-    assert_eq!(Stack::of(&layers).paths(), [""; 0]);
+    assert_eq!(Stack::of(&layers).visible_paths(), [""; 0]);
     let limits = UnpackLimits { allow_devices: true, ..UnpackLimits::default() };
     let stack = Stack::unpack(&layers, limits).unwrap();
-    assert!(metadata(stack.top("null")).file_type().is_char_device());
-    assert!(!stack.top("whiteout").exists());
+    assert!(metadata(stack.in_top_layer("null")).file_type().is_char_device());
+    assert!(!stack.in_top_layer("whiteout").exists());
 }
 
 #[test]
@@ -181,11 +191,11 @@ fn unpacks_sparse_files_in_all_formats_of_gnu_tar() {
         let mut tar = Command::new("tar");
         tar.current_dir(&source).args(format).args(["--sparse", "-cf", "-", &name, "next"]);
         let stack = Stack::of(&[run(&mut tar)]);
-        let is_equal =
-            fs::read(stack.top(&name)).unwrap() == fs::read(source.path().join(&name)).unwrap();
+        let is_equal = fs::read(stack.in_top_layer(&name)).unwrap()
+            == fs::read(source.path().join(&name)).unwrap();
         assert!(is_equal, "{format:?}");
-        assert!(metadata(stack.top(&name)).blocks() < 1024, "{format:?} lost the holes");
-        assert_eq!(fs::read(stack.top("next")).unwrap(), b"next");
+        assert!(metadata(stack.in_top_layer(&name)).blocks() < 1024, "{format:?} lost the holes");
+        assert_eq!(fs::read(stack.in_top_layer("next")).unwrap(), b"next");
     }
 }
 

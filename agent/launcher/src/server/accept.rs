@@ -9,7 +9,7 @@ use nix::sys::epoll::{EpollEvent, EpollFlags, EpollTimeout};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use nix::unistd::geteuid;
 
-use super::{LISTENER, Server, Source};
+use super::{LISTENER_TOKEN, Server, Source};
 use crate::connection::Connection;
 
 /// Maximum open connections: enough for an agent, its replacement and diagnostics.
@@ -62,8 +62,8 @@ impl Server {
             );
             return self.log_limited(refused);
         }
-        let connection = |source: &&Source| matches!(source, Source::Connection(_));
-        let connections = self.sources.values().filter(connection).count();
+        let is_connection = |source: &&Source| matches!(source, Source::Connection(_));
+        let connections = self.sources.values().filter(is_connection).count();
         if connections >= MAX_CONNECTIONS {
             if !self.evict_idle() {
                 let refused = format_args!(
@@ -76,7 +76,7 @@ impl Server {
             ));
         }
         let token = self.next_token();
-        match self.watch.epoll.add(&socket, EpollEvent::new(EpollFlags::EPOLLIN, token)) {
+        match self.poller.epoll.add(&socket, EpollEvent::new(EpollFlags::EPOLLIN, token)) {
             Ok(()) => {
                 self.sources.insert(token, Source::Connection(Connection::new(socket)));
             }
@@ -107,10 +107,10 @@ impl Server {
     /// Handles the pending requests of existing connections. A new client may be a restarted agent, which must see the
     /// effects of its predecessor's last requests.
     fn drain_requests(&mut self) {
-        let connection = |(token, source): (&u64, &Source)| {
+        let connection_token = |(token, source): (&u64, &Source)| {
             matches!(source, Source::Connection(_)).then_some(*token)
         };
-        let tokens: Vec<u64> = self.sources.iter().filter_map(connection).collect();
+        let tokens: Vec<u64> = self.sources.iter().filter_map(connection_token).collect();
         for token in tokens {
             self.read_requests(token, PENDING_REQUESTS_MAX);
         }
@@ -135,6 +135,8 @@ impl Server {
     }
 
     fn listen_for(&self, events: EpollFlags) -> Result<(), Errno> {
-        self.watch.epoll.modify(&self.endpoint.listener, &mut EpollEvent::new(events, LISTENER))
+        self.poller
+            .epoll
+            .modify(&self.endpoint.listener, &mut EpollEvent::new(events, LISTENER_TOKEN))
     }
 }

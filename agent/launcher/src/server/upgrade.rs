@@ -20,7 +20,9 @@ use nix::sys::epoll::{EpollEvent, EpollFlags};
 use nix::unistd::execveat;
 use prost::Message;
 
-use super::{CallReply, ChildContext, Endpoint, FIRST_SOURCE, Server, Source, Watch, failed};
+use super::{
+    CallReply, ChildContext, Endpoint, FIRST_SOURCE_TOKEN, Poller, Server, Source, syscall_refusal,
+};
 use crate::channel::PACKET_BUFFER;
 use crate::connection::Connection;
 use crate::container::{Container, ContainerState, container_of, failure_of};
@@ -65,7 +67,7 @@ impl Server {
             .raw_os_error()
             .map_or(nix::errno::Errno::UnknownErrno, nix::errno::Errno::from_raw);
         log_line(format_args!("upgrade failed: {error}"));
-        failed(errno, "execute the new launcher".to_owned())
+        syscall_refusal(errno, "execute the new launcher".to_owned())
     }
 
     fn exec_new_binary(
@@ -77,10 +79,10 @@ impl Server {
         // Open the running binary, so that the new binary can roll back to it. `/proc/self/exe` works even if the file
         // was replaced on disk.
         let current_binary = File::open("/proc/self/exe")?;
-        let (state, mut kept) = self.state(requester, sequence, current_binary.as_fd());
+        let (state, mut kept) = self.save_state(requester, sequence, current_binary.as_fd());
         let memfd = sealed_memfd(c"mezzo-launcher-state", &state.encode_to_vec())?;
         kept.extend([current_binary.as_fd(), memfd.as_fd()]);
-        let arguments = arguments(&self.endpoint.socket, memfd.as_fd(), None)?;
+        let arguments = resume_arguments(&self.endpoint.socket, memfd.as_fd(), None)?;
         let outcome = execute_keeping(program, &arguments, &kept);
         // The exec failed. Restore close-on-exec, so that no descriptor leaks into a container.
         for descriptor in kept {
@@ -90,7 +92,7 @@ impl Server {
     }
 
     /// Returns the state to pass to the next binary, together with the descriptors that this state refers to.
-    fn state<'a>(
+    fn save_state<'a>(
         &'a self,
         requester: u64,
         sequence: u64,
@@ -99,7 +101,7 @@ impl Server {
         let listener = self.endpoint.listener.as_fd();
         let lock = self.endpoint.lock.as_fd();
         let mut kept = vec![listener, lock];
-        kept.extend(self.port.as_ref().map(AsFd::as_fd));
+        kept.extend(self.held_port.as_ref().map(AsFd::as_fd));
         let mut state = State {
             format: FORMAT,
             program: program.as_raw_fd(),
@@ -108,7 +110,7 @@ impl Server {
             soft_files: self.child_context.open_files.0,
             hard_files: self.child_context.open_files.1,
             sequence,
-            port: self.port.as_ref().map(AsRawFd::as_raw_fd),
+            port: self.held_port.as_ref().map(AsRawFd::as_raw_fd),
             ..State::default()
         };
         for (token, source) in &self.sources {
@@ -164,7 +166,7 @@ impl Server {
             ));
         }
         let state = State::decode(state).map_err(|error| error.to_string())?;
-        let token = FIRST_SOURCE + u64::from(state.requester);
+        let token = FIRST_SOURCE_TOKEN + u64::from(state.requester);
         let requester = Requester { token, sequence: state.sequence };
         Ok((Server::restore(socket, init, state, inherited)?, requester))
     }
@@ -234,12 +236,12 @@ impl Server {
         let cannot_watch = |error: io::Error| {
             format!("cannot add the inherited file descriptors to epoll: {error}")
         };
-        let watch = Watch::new(inherited[&state.listener].as_fd()).map_err(cannot_watch)?;
-        for (token, number) in (FIRST_SOURCE..).zip(&watched) {
+        let poller = Poller::new(inherited[&state.listener].as_fd()).map_err(cannot_watch)?;
+        for (token, number) in (FIRST_SOURCE_TOKEN..).zip(&watched) {
             // Register for input only. If a connection has queued packets, the first attempt to send them adds
             // `EPOLLOUT`.
             let interest = EpollEvent::new(EpollFlags::EPOLLIN, token);
-            let added = watch.epoll.add(&inherited[number], interest);
+            let added = poller.epoll.add(&inherited[number], interest);
             added.map_err(|errno| cannot_watch(errno.into()))?;
         }
 
@@ -256,7 +258,7 @@ impl Server {
             listener: UnixListener::from(take(state.listener)?),
         };
         let mut sources = BTreeMap::new();
-        let mut tokens = FIRST_SOURCE..;
+        let mut tokens = FIRST_SOURCE_TOKEN..;
         for Peer { socket, waiting } in state.connections {
             let connection = Connection::restore(take(socket)?, waiting);
             sources.extend(tokens.next().zip(Some(Source::Connection(connection))));
@@ -281,14 +283,14 @@ impl Server {
         let open_files = (state.soft_files, state.hard_files);
         let mut server = Server {
             endpoint,
-            watch,
+            poller,
             child_context: ChildContext { init, open_files, oom_protected: is_oom_protected() },
             zygote: None,
             devices: Devices::default(),
             sources,
             launching,
             next_source: tokens.start,
-            port: state.port.map(&mut take).transpose()?,
+            held_port: state.port.map(&mut take).transpose()?,
             table,
             buffer: vec![0; PACKET_BUFFER],
             request_length: 0,
@@ -296,7 +298,7 @@ impl Server {
             accept_paused: false,
             shutting_down: false,
         };
-        for token in FIRST_SOURCE..server.next_source {
+        for token in FIRST_SOURCE_TOKEN..server.next_source {
             server.flush(token);
         }
         Ok(server)
@@ -318,7 +320,7 @@ pub(crate) fn roll_back(
             "cannot roll back: the file descriptor of the previous launcher binary is not open",
         )
     })?;
-    let arguments = arguments(socket, memfd.as_fd(), Some(reason))?;
+    let arguments = resume_arguments(socket, memfd.as_fd(), Some(reason))?;
     let kept: Vec<BorrowedFd<'_>> =
         inherited.values().map(AsFd::as_fd).chain([memfd.as_fd()]).collect();
     execute_keeping(program.as_fd(), &arguments, &kept)
@@ -338,7 +340,7 @@ fn execute_keeping(
 
 /// Returns the command line for the binary that an upgrade or a rollback executes. It includes the socket path, so that
 /// `ps` shows which launcher this is.
-fn arguments(
+fn resume_arguments(
     socket: &Path,
     memfd: BorrowedFd<'_>,
     rollback_reason: Option<&str>,

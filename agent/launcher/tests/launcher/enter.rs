@@ -141,12 +141,12 @@ fn runs_in_namespaces_of_container() {
     );
     // The command shares every namespace with the container.
     for kind in ["pid", "mnt", "ipc", "uts", "net", "cgroup"] {
-        let status = EnteredCommand::run(
+        let command = EnteredCommand::run(
             &fixture,
             pid,
             &format!("test $(readlink /proc/self/ns/{kind}) = $(readlink /proc/2/ns/{kind})"),
         );
-        assert_eq!(status.expect_ended(), 0, "{kind}");
+        assert_eq!(command.expect_ended(), 0, "{kind}");
     }
 }
 
@@ -218,14 +218,15 @@ fn reports_command_that_cannot_run() {
         Some(CheckReport::Failed(failure)) => assert_eq!(failure.step, Step::Exec),
         other => panic!("{other:?}"),
     }
-    let nowhere =
+    let missing_directory =
         EnteredCommand::try_run(&fixture, pid, |enter| enter.directory = "/no/such/place".into());
-    match nowhere.expect("entered").next() {
+    match missing_directory.expect("entered").next() {
         Some(CheckReport::Failed(failure)) => assert_eq!(failure.step, Step::Directory),
         other => panic!("{other:?}"),
     }
-    let bad = EnteredCommand::try_run(&fixture, pid, |enter| enter.directory = "x".into());
-    match bad.map(|_| ()) {
+    let relative_directory =
+        EnteredCommand::try_run(&fixture, pid, |enter| enter.directory = "x".into());
+    match relative_directory.map(|_| ()) {
         Err(ClientError::Refused { code, .. }) => assert_eq!(code, RefusalCode::Invalid),
         other => panic!("{other:?}"),
     }
@@ -233,10 +234,10 @@ fn reports_command_that_cannot_run() {
     let pidfd = PidFd::open(pid).expect("the process should be running");
     fixture.client().kill("c").expect("kill");
     fixture.next_event();
-    let late = EnteredCommand::try_run_with_pidfd(&fixture, pidfd.as_fd(), &[], |enter| {
+    let after_exit = EnteredCommand::try_run_with_pidfd(&fixture, pidfd.as_fd(), &[], |enter| {
         enter.arguments.push("true".into());
     });
-    match late.expect("the request should be sent").next() {
+    match after_exit.expect("the request should be sent").next() {
         Some(CheckReport::Failed(failure)) => assert_eq!(failure.step, Step::Enter),
         other => panic!("{other:?}"),
     }
@@ -249,14 +250,16 @@ const STRAY: &str = "setsid sh -c 'sleep 1000 & exec sleep 1000' </dev/null >/de
 /// Returns the container's processes other than its init and its command.
 fn extra_processes(pid: i32) -> Vec<i32> {
     let namespace = fs::read_link(format!("/proc/{pid}/ns/pid")).expect("namespace");
-    let inside = |entry: fs::DirEntry| {
-        let other: i32 = entry.file_name().to_str()?.parse().ok()?;
-        (fs::read_link(entry.path().join("ns/pid")).ok()? == namespace).then_some(other)
+    let pid_if_in_namespace = |entry: fs::DirEntry| {
+        let entry_pid: i32 = entry.file_name().to_str()?.parse().ok()?;
+        (fs::read_link(entry.path().join("ns/pid")).ok()? == namespace).then_some(entry_pid)
     };
     let init_children = children(pid);
-    let all = fs::read_dir("/proc").expect("/proc").filter_map(|e| inside(e.expect("entry")));
+    let namespace_pids = fs::read_dir("/proc")
+        .expect("/proc")
+        .filter_map(|e| pid_if_in_namespace(e.expect("entry")));
     // Exclude init (`pid`) and its only child, the container's command.
-    all.filter(|other| *other != pid && !init_children.contains(other)).collect()
+    namespace_pids.filter(|other| *other != pid && !init_children.contains(other)).collect()
 }
 
 /// Polls until no extra process is left. One snapshot is not enough, because the processes may fork.

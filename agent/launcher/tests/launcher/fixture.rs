@@ -230,10 +230,10 @@ pub fn filter_denying(x86_64: u32, aarch64: u32) -> Vec<u8> {
     let instruction = |code: u16, jt: u8, jf: u8, k: u32| {
         [&code.to_ne_bytes()[..], &[jt, jf], &k.to_ne_bytes()].concat()
     };
-    let refused = if cfg!(target_arch = "x86_64") { x86_64 } else { aarch64 };
+    let denied_syscall = if cfg!(target_arch = "x86_64") { x86_64 } else { aarch64 };
     let filter = [
         instruction(0x20, 0, 0, 0),
-        instruction(0x15, 0, 1, refused),
+        instruction(0x15, 0, 1, denied_syscall),
         instruction(0x06, 0, 0, 0x0005_0000 | 1),
         instruction(0x06, 0, 0, 0x7fff_0000),
     ];

@@ -98,14 +98,20 @@ fn check_unharmed(fixture: &Fixture, launcher: i32, before: &[i32]) {
     assert_eq!(fixture.state("c"), Some(ContainerState::Running));
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while descriptors(launcher) != before {
-        let now = descriptors(launcher);
-        assert!(Instant::now() < deadline, "descriptors are left: {now:?}, before {before:?}");
+        let open_descriptors = descriptors(launcher);
+        assert!(
+            Instant::now() < deadline,
+            "descriptors are left: {open_descriptors:?}, before {before:?}"
+        );
         std::thread::yield_now();
     }
     let status = PathBuf::from(format!("/proc/{launcher}/status"));
-    let (now, peak) = (kilobytes(&status, "VmRSS"), kilobytes(&status, "VmHWM"));
-    println!("launcher: {now} kB resident, {peak} kB at most");
-    assert!(now <= MAX_RETAINED_KB && peak <= MAX_PEAK_KB, "{now} kB resident, {peak} kB at most");
+    let (resident, peak) = (kilobytes(&status, "VmRSS"), kilobytes(&status, "VmHWM"));
+    println!("launcher: {resident} kB resident, {peak} kB at most");
+    assert!(
+        resident <= MAX_RETAINED_KB && peak <= MAX_PEAK_KB,
+        "{resident} kB resident, {peak} kB at most"
+    );
 }
 
 fn with_a_container() -> (Fixture, i32, Vec<i32>) {
@@ -148,11 +154,11 @@ fn oversized_or_truncated_packet_closes_connection() {
     let (fixture, launcher, before) = with_a_container();
     let null = File::open("/dev/null").expect("/dev/null");
     let socket = &fixture.launcher.socket;
-    let whole = packet(&field(4, &field(1, b"someone")));
-    let mut rounds: Vec<(&str, Vec<u8>, Vec<OwnedFd>)> = vec![
+    let valid_packet = packet(&field(4, &field(1, b"someone")));
+    let mut cases: Vec<(&str, Vec<u8>, Vec<OwnedFd>)> = vec![
         ("larger than a packet may be", vec![0; 40_000], vec![]),
         ("much larger", vec![0; 150_000], vec![]),
-        ("cut off", whole[..whole.len() - 3].to_vec(), vec![]),
+        ("cut off", valid_packet[..valid_packet.len() - 3].to_vec(), vec![]),
         ("an announced memfd that does not come", vec![1], vec![]),
         ("a memfd and a body", vec![1, 0], vec![sealed_memfd(c"t", b"x").expect("memfd")]),
     ];
@@ -160,12 +166,12 @@ fn oversized_or_truncated_packet_closes_connection() {
     file.set_len(100).expect("length");
     let (reader, _writer) = std::io::pipe().expect("pipe");
     let directory = File::open("/proc/self").expect("directory");
-    for other in [file.into(), reader.into(), directory.into()] {
-        rounds.push(("a message in what is no sealed memfd", vec![1], vec![other]));
+    for descriptor in [file.into(), reader.into(), directory.into()] {
+        cases.push(("a message in what is no sealed memfd", vec![1], vec![descriptor]));
     }
     let large = sealed_memfd(c"large", &vec![0; 2 << 20]).expect("memfd");
-    rounds.push(("a message that is too large", vec![1], vec![large]));
-    for (description, bytes, files) in rounds {
+    cases.push(("a message that is too large", vec![1], vec![large]));
+    for (description, bytes, files) in cases {
         let peer = raw_connection(socket);
         let files: Vec<_> = files.iter().map(AsFd::as_fd).collect();
         send_packet(peer.as_fd(), &bytes, &files, true).expect("sent");
@@ -189,14 +195,14 @@ fn oversized_or_truncated_packet_closes_connection() {
         let peer = raw_connection(socket);
         let memfd = sealed_memfd(c"crowd", &message).expect("memfd");
         send_packet(peer.as_fd(), &[1], &[memfd.as_fd()], true).expect("sent");
-        let refused = receive_reply(&peer).expect("an answer");
-        assert!(String::from_utf8_lossy(&refused).contains("the launch request has"));
+        let reply = receive_reply(&peer).expect("an answer");
+        assert!(String::from_utf8_lossy(&reply).contains("the launch request has"));
     }
     // The error message does not quote a huge request in full.
     let peer = raw_connection(socket);
-    let refused = round_trip(&peer, &field(4, &field(1, &[b'\n'; 30_000])));
-    assert!(refused.len() < 1200, "{} bytes", refused.len());
-    assert!(String::from_utf8_lossy(&refused).contains("unknown container"));
+    let reply = round_trip(&peer, &field(4, &field(1, &[b'\n'; 30_000])));
+    assert!(reply.len() < 1200, "{} bytes", reply.len());
+    assert!(String::from_utf8_lossy(&reply).contains("unknown container"));
     round_trip(&peer, &LIST);
     drop(peer);
     check_unharmed(&fixture, launcher, &before);
@@ -222,17 +228,17 @@ fn a_client_that_reads_nothing_is_dropped() {
 fn evicts_connections_without_requests() {
     let (fixture, launcher, before) = with_a_container();
     let socket = &fixture.launcher.socket;
-    let silent: Vec<OwnedFd> = (0..100).map(|_| raw_connection(socket)).collect();
+    let idle_peers: Vec<OwnedFd> = (0..100).map(|_| raw_connection(socket)).collect();
     let other = LauncherClient::connect(socket, |_| {}).expect("connect");
     assert_eq!(other.list().expect("the new client should be served").len(), 1);
-    assert_eq!(receive_reply(&silent[0]), None, "the oldest connection should be closed");
+    assert_eq!(receive_reply(&idle_peers[0]), None, "the oldest connection should be closed");
     assert_eq!(
         fixture.state("c"),
         Some(ContainerState::Running),
         "the agent should stay connected"
     );
     assert!(descriptors(launcher).len() <= before.len() + 16);
-    drop((silent, other));
+    drop((idle_peers, other));
 
     // These 15 connections and the agent's reach the limit of 16. All have sent a request, so the launcher evicts none
     // of them and refuses further connections.
@@ -240,8 +246,8 @@ fn evicts_connections_without_requests() {
     for peer in &busy {
         round_trip(peer, &HELLO);
     }
-    let more: Vec<OwnedFd> = (0..100).map(|_| raw_connection(socket)).collect();
-    assert!(more.iter().all(|peer| receive_reply(peer).is_none()));
+    let excess_peers: Vec<OwnedFd> = (0..100).map(|_| raw_connection(socket)).collect();
+    assert!(excess_peers.iter().all(|peer| receive_reply(peer).is_none()));
     for peer in &busy {
         round_trip(peer, &LIST);
     }
@@ -254,7 +260,7 @@ fn evicts_connections_without_requests() {
 fn rejects_other_users() {
     let (fixture, launcher, before) = with_a_container();
     let socket = &fixture.launcher.socket;
-    let mode = |path: &Path, mode| {
+    let set_mode = |path: &Path, mode| {
         fs::set_permissions(path, Permissions::from_mode(mode)).expect("mode");
     };
     let try_connect = || {
@@ -274,19 +280,19 @@ for _ in range(300):
         let output = command.output().expect("python3 runs");
         (output.status.success(), String::from_utf8_lossy(&output.stderr).trim().to_owned())
     };
-    mode(fixture.directory.path(), 0o755);
+    set_mode(fixture.directory.path(), 0o755);
     assert_eq!(
         try_connect(),
         (false, "kept out".to_owned()),
         "the directory's mode should deny access"
     );
-    mode(socket.parent().expect("directory"), 0o755);
+    set_mode(socket.parent().expect("directory"), 0o755);
     assert_eq!(
         try_connect(),
         (false, "kept out".to_owned()),
         "the socket's mode should deny access"
     );
-    mode(socket, 0o666);
+    set_mode(socket, 0o666);
     assert_eq!(try_connect(), (true, String::new()), "another user should not be served");
     assert_eq!(count_log_lines(&fixture, "refused a connection of user Ok(65534)"), 1);
     check_unharmed(&fixture, launcher, &before);
@@ -297,9 +303,9 @@ fn without_descriptors_connections_wait_and_are_served_later() {
     let (fixture, launcher, before) = with_a_container();
     let socket = &fixture.launcher.socket;
     // Lower the launcher's open file limit so that it can open exactly three more descriptors.
-    let last =
+    let last_allowed_fd =
         (0..).filter(|number| !before.contains(number)).nth(2).expect("a free descriptor number");
-    limit_files(launcher, last + 1);
+    limit_files(launcher, last_allowed_fd + 1);
     let mut busy: Vec<OwnedFd> = (0..3).map(|_| raw_connection(socket)).collect();
     for peer in &busy {
         round_trip(peer, &HELLO);
@@ -313,11 +319,11 @@ fn without_descriptors_connections_wait_and_are_served_later() {
     assert_eq!(count_log_lines(&fixture, "cannot accept a connection, will retry"), 1);
     // Send a request with a descriptor, which the launcher cannot receive at its open file limit. The launcher closes
     // that connection, and can then accept the waiting connection.
-    let unlucky = busy.pop().expect("a connection");
-    send_packet(unlucky.as_fd(), &packet(&LIST), &[null_file().as_fd()], true).expect("sent");
-    assert_eq!(receive_reply(&unlucky), None);
+    let closed_peer = busy.pop().expect("a connection");
+    send_packet(closed_peer.as_fd(), &packet(&LIST), &[null_file().as_fd()], true).expect("sent");
+    assert_eq!(receive_reply(&closed_peer), None);
     receive_reply(&waiting).expect("the waiting client should be served");
-    limit_files(launcher, last + 20);
+    limit_files(launcher, last_allowed_fd + 20);
     drop((busy, waiting));
     fixture.shell("d", "exit 3").launch();
     fixture.expect_started("d");
@@ -333,7 +339,7 @@ fn null_file() -> File {
 fn refuses_launch_beyond_open_file_limit() {
     let fixture = Fixture::with_open_files(100);
     let mut number = 0;
-    let refused = loop {
+    let error = loop {
         let (_reader, writer) = std::io::pipe().expect("pipe");
         let id = format!("c{number}");
         match fixture.shell(&id, "sleep 1000").try_launch_to(writer.as_fd()) {
@@ -344,7 +350,7 @@ fn refuses_launch_beyond_open_file_limit() {
         assert!(number < 100, "the launcher should run out of descriptors");
     };
     assert!(number >= 4, "{number}");
-    match refused {
+    match error {
         ClientError::Refused { code: RefusalCode::Full, message, .. } => {
             assert!(message.contains("limit of 100 open files"), "{message}");
         }
@@ -364,9 +370,9 @@ fn refuses_launch_with_unknown_feature() {
     // Field 17 (`features`) of this launch requires feature 63, which no launcher supports.
     let mut features = Vec::new();
     prost::encoding::uint64::encode(17, &(1 << 63), &mut features);
-    let refused = round_trip(&peer, &field(14, &[field(1, b"new"), features].concat()));
-    let refused = String::from_utf8_lossy(&refused).into_owned();
-    assert!(refused.contains("this launcher does not support feature 63"), "{refused}");
+    let reply = round_trip(&peer, &field(14, &[field(1, b"new"), features].concat()));
+    let reply = String::from_utf8_lossy(&reply).into_owned();
+    assert!(reply.contains("this launcher does not support feature 63"), "{reply}");
     drop(peer);
     check_unharmed(&fixture, launcher, &before);
 }

@@ -12,7 +12,7 @@ use crate::fixture::{Fixture, descriptors, filter_denying, next_line};
 
 const KINDS: [&str; 4] = ["pid", "mnt", "ipc", "uts"];
 
-fn own_namespaces() -> Vec<String> {
+fn host_namespaces() -> Vec<String> {
     let link = |kind| fs::read_link(format!("/proc/self/ns/{kind}")).expect("link");
     KINDS.map(|kind| link(kind).display().to_string()).to_vec()
 }
@@ -25,8 +25,12 @@ fn namespaces_are_the_containers_own_unless_shared() {
         let mut setup = fixture.shell(id, script);
         setup.spec.set_namespaces(namespaces);
         let (_, mut output) = setup.launch();
-        for host in own_namespaces() {
-            assert_eq!(next_line(&mut output) == host, id == "shared", "{host}");
+        for host_namespace in host_namespaces() {
+            assert_eq!(
+                next_line(&mut output) == host_namespace,
+                id == "shared",
+                "{host_namespace}"
+            );
         }
         fixture.expect_started(id);
         assert_eq!(fixture.expect_exited(id), 0);
@@ -121,8 +125,8 @@ fn no_descriptor_signal_or_limit_leaks_in() {
                   ulimit -Sn; echo ready; read line; sleep 1000";
     let (pid, mut output) = fixture.shell("c", script).launch();
     fixture.expect_started("c");
-    for number in ["0", "1", "2", "/dev/null"] {
-        assert_eq!(next_line(&mut output), number);
+    for expected in ["0", "1", "2", "/dev/null"] {
+        assert_eq!(next_line(&mut output), expected);
     }
     assert_eq!(next_line(&mut output), "SigBlk: 0000000000000000 SigIgn: 0000000000000000");
     let (soft, _) =
@@ -282,8 +286,8 @@ fn volumes_are_seen_in_hidden_directories() {
         sandbox: path_bytes(path("all/own")),
     });
     let (_, mut output) = setup.launch();
-    let seen = "disk hidden volumes volumes/a volumes/a/1 volumes/b volumes/b/3";
-    assert_eq!(next_line(&mut output), seen);
+    let expected = "disk hidden volumes volumes/a volumes/a/1 volumes/b volumes/b/3";
+    assert_eq!(next_line(&mut output), expected);
     assert_eq!(next_line(&mut output), "refused");
     fixture.expect_started("c");
     assert_eq!(fixture.expect_exited("c"), 0);

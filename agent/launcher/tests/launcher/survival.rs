@@ -15,13 +15,14 @@ use crate::fixture::{Fixture, Setup, WAIT_TIMEOUT, next_line, wait_gone};
 #[test]
 fn reconnected_agent_sees_missed_changes() {
     let mut fixture = Fixture::new();
-    let (live, _) = fixture.shell("live", "sleep 1000").launch();
-    let start_ticks = start_time(live).expect("start time");
+    let (live_pid, _) = fixture.shell("live", "sleep 1000").launch();
+    let start_ticks = start_time(live_pid).expect("start time");
     fixture.expect_started("live");
-    let (quick, mut output) = fixture.shell("quick", "echo ready; read line; sleep 1000").launch();
+    let (quick_pid, mut output) =
+        fixture.shell("quick", "echo ready; read line; sleep 1000").launch();
     fixture.expect_started("quick");
     assert_eq!(next_line(&mut output), "ready");
-    let pidfd = PidFd::open(quick).expect("pidfd");
+    let pidfd = PidFd::open(quick_pid).expect("pidfd");
     fixture.client = None;
     pidfd.signal(SIGTERM).expect("signal");
     assert!(
@@ -32,7 +33,7 @@ fn reconnected_agent_sees_missed_changes() {
     let list = fixture.client().list().expect("list");
     let states: Vec<_> = list.iter().map(|c| (c.id.as_str(), c.pid, c.state)).collect();
     let exited = ContainerState::Exited { status: SIGTERM, recorded: true };
-    assert_eq!(states, [("live", live, ContainerState::Running), ("quick", quick, exited)]);
+    assert_eq!(states, [("live", live_pid, ContainerState::Running), ("quick", quick_pid, exited)]);
     assert_eq!(list[0].start_time_ticks, start_ticks);
     // After the reconnect, the client receives the launcher's events again.
     fixture.client().signal("live", SIGTERM).expect("signal");
@@ -46,19 +47,20 @@ fn broadcasts_events_but_not_replies() {
     let on_event = move |event| {
         let _ = sender.send(event);
     };
-    let second = LauncherClient::connect(&fixture.launcher.socket, on_event).expect("connect");
-    assert_eq!(second.list().expect("list"), []);
+    let second_client =
+        LauncherClient::connect(&fixture.launcher.socket, on_event).expect("connect");
+    assert_eq!(second_client.list().expect("list"), []);
     fixture.shell("c", "exit 4").launch();
     fixture.expect_started("c");
     assert_eq!(fixture.expect_exited("c"), 4 << 8);
-    let first = events.recv_timeout(WAIT_TIMEOUT).expect("event");
-    assert!(matches!(first, Event::Started { .. }), "{first:?}");
+    let first_event = events.recv_timeout(WAIT_TIMEOUT).expect("event");
+    assert!(matches!(first_event, Event::Started { .. }), "{first_event:?}");
     let second_event = events.recv_timeout(WAIT_TIMEOUT).expect("event");
     assert_eq!(
         second_event,
         Event::Exited { container: "c".into(), status: 4 << 8, recorded: true }
     );
-    drop(second);
+    drop(second_client);
     assert_eq!(events.recv_timeout(WAIT_TIMEOUT).expect("event"), Event::Disconnected);
     events.recv_timeout(WAIT_TIMEOUT).expect_err("no event should follow the disconnect");
 }

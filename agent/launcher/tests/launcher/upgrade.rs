@@ -17,7 +17,7 @@ use crate::fixture::{Fixture, Setup, WAIT_TIMEOUT, children, descriptors, next_l
 
 /// Creates a modified launcher binary in a subprocess. If this process wrote the file, a concurrent test's fork could
 /// inherit the descriptor and make exec fail with ETXTBSY.
-fn build(fixture: &Fixture, name: &str, change: &str) -> PathBuf {
+fn modified_binary(fixture: &Fixture, name: &str, change: &str) -> PathBuf {
     let path = fixture.path(name);
     let script = format!("cp \"$1\" \"$2\" && {change}");
     let mut shell = Command::new("sh");
@@ -27,13 +27,13 @@ fn build(fixture: &Fixture, name: &str, change: &str) -> PathBuf {
 }
 
 /// Creates a compatible binary with different content.
-pub fn successor(fixture: &Fixture, name: &str) -> PathBuf {
-    build(fixture, name, "printf later >>\"$2\"")
+pub fn compatible_binary(fixture: &Fixture, name: &str) -> PathBuf {
+    modified_binary(fixture, name, "printf later >>\"$2\"")
 }
 
 /// Creates a launcher binary that reads only state format 2, so it cannot take over from the current launcher.
-fn incompatible(fixture: &Fixture) -> PathBuf {
-    build(fixture, "stranger", "sed -i 's/formats 1\\.\\.1/formats 2..2/' \"$2\"")
+fn incompatible_binary(fixture: &Fixture) -> PathBuf {
+    modified_binary(fixture, "stranger", "sed -i 's/formats 1\\.\\.1/formats 2..2/' \"$2\"")
 }
 
 fn launcher(fixture: &Fixture, program: &Path) -> Launcher {
@@ -45,7 +45,7 @@ pub fn upgrade(fixture: &Fixture, program: &Path) -> Result<Upgrade, UpgradeErro
 }
 
 #[track_caller]
-fn expect_image(pid: i32, program: &Path) {
+fn expect_running_binary(pid: i32, program: &Path) {
     let image = fs::read(format!("/proc/{pid}/exe")).expect("image");
     assert!(image == fs::read(program).expect("program"), "{program:?} runs as {pid}");
     let name = fs::read_to_string(format!("/proc/{pid}/comm")).expect("name");
@@ -63,11 +63,11 @@ impl FrozenCgroup {
         let path = root.expect("a v2 hierarchy").join(name);
         fs::create_dir(&path).expect("create a cgroup: root is needed");
         let frozen = FrozenCgroup(path);
-        frozen.freeze("1");
+        frozen.write_freeze_state("1");
         frozen
     }
 
-    fn freeze(&self, state: &str) {
+    fn write_freeze_state(&self, state: &str) {
         fs::write(self.0.join("cgroup.freeze"), state).expect("freeze");
     }
 }
@@ -86,11 +86,11 @@ impl Drop for FrozenCgroup {
 fn upgrade_preserves_state() {
     let frozen = FrozenCgroup::new("upgrade");
     let fixture = Fixture::new();
-    let (original, next) = (fixture.launcher.program.clone(), successor(&fixture, "next"));
+    let (original, next) = (fixture.launcher.program.clone(), compatible_binary(&fixture, "next"));
     let pid = fixture.launcher_pid();
     let ticks = start_time(pid).expect("start time");
 
-    let (live, mut output) = fixture
+    let (live_pid, mut output) = fixture
         .shell("live", "trap 'exit 9' TERM; echo ready; while :; do sleep 0.01; done")
         .launch();
     fixture.expect_started("live");
@@ -110,10 +110,10 @@ fn upgrade_preserves_state() {
     let limits = fs::read_to_string(format!("/proc/{pid}/limits")).expect("limits");
 
     assert_eq!(upgrade(&fixture, &original).expect("the upgrade should succeed"), Upgrade::Current);
-    expect_image(pid, &original);
+    expect_running_binary(pid, &original);
     for program in [&next, &original, &next] {
         assert_eq!(upgrade(&fixture, program).expect("upgrade"), Upgrade::Done);
-        expect_image(pid, program);
+        expect_running_binary(pid, program);
         assert_eq!(fixture.client().list().expect("list"), list);
         assert_eq!(descriptors(pid).len(), open_count, "no descriptor is left");
         assert_eq!(children(pid).len(), 2);
@@ -122,12 +122,12 @@ fn upgrade_preserves_state() {
     assert_eq!(fs::read_to_string(format!("/proc/{pid}/limits")).expect("limits"), limits);
 
     // The pending launch completes and is reported on the original connection.
-    frozen.freeze("0");
+    frozen.write_freeze_state("0");
     fixture.expect_started("launching");
     assert_eq!(fixture.expect_exited("launching"), 5 << 8);
     fixture.client().signal("live", SIGTERM).expect("signal");
     assert_eq!(fixture.expect_exited("live"), 9 << 8);
-    assert_eq!(children(pid), [0; 0], "no zombie is left, and {live} is gone");
+    assert_eq!(children(pid), [0; 0], "no zombie is left, and {live_pid} is gone");
     for id in ["live", "ended", "failed", "launching"] {
         fixture.client().forget(id).expect("forget");
     }
@@ -149,7 +149,7 @@ fn events_during_upgrades_are_delivered_once() {
     const ROUNDS: usize = 20;
     const PER_ROUND: usize = 10;
     let fixture = Fixture::new();
-    let programs = [successor(&fixture, "next"), fixture.launcher.program.clone()];
+    let programs = [compatible_binary(&fixture, "next"), fixture.launcher.program.clone()];
     let pid = fixture.launcher_pid();
     let null = File::options().write(true).open("/dev/null").expect("/dev/null");
     for round in 0..ROUNDS {
@@ -162,19 +162,23 @@ fn events_during_upgrades_are_delivered_once() {
         let upgraded = upgrade(&fixture, &programs[round % 2]).expect("upgrade");
         assert_eq!(upgraded, Upgrade::Done);
     }
-    let mut seen: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-    while seen.values().flatten().filter(|status| **status >= 0).count() < ROUNDS * PER_ROUND {
+    let mut statuses_by_container: BTreeMap<String, Vec<i32>> = BTreeMap::new();
+    while statuses_by_container.values().flatten().filter(|status| **status >= 0).count()
+        < ROUNDS * PER_ROUND
+    {
         match fixture.next_event() {
-            Event::Started { container, .. } => seen.entry(container).or_default().push(-1),
+            Event::Started { container, .. } => {
+                statuses_by_container.entry(container).or_default().push(-1)
+            }
             Event::Exited { container, status, recorded: true } => {
-                seen.entry(container).or_default().push(status);
+                statuses_by_container.entry(container).or_default().push(status);
             }
             other => panic!("unexpected: {other:?}"),
         }
     }
-    for (id, seen) in seen {
+    for (id, statuses) in statuses_by_container {
         let number: i32 = id[1..].parse().expect("number");
-        assert_eq!(seen, [-1, (number % 100) << 8], "{id}");
+        assert_eq!(statuses, [-1, (number % 100) << 8], "{id}");
     }
     assert_eq!(fixture.launcher_pid(), pid);
     assert_eq!(children(pid), [0; 0], "no zombie is left");
@@ -184,7 +188,7 @@ fn events_during_upgrades_are_delivered_once() {
 fn upgrade_preserves_connections_and_queued_packets() {
     const LISTS: usize = 400;
     let fixture = Fixture::new();
-    let second = LauncherClient::connect(&fixture.launcher.socket, |_| {}).expect("connect");
+    let second_client = LauncherClient::connect(&fixture.launcher.socket, |_| {}).expect("connect");
     let null = File::options().write(true).open("/dev/null").expect("/dev/null");
     for number in 0..40 {
         let id = format!("{number:02}-{}", "x".repeat(200));
@@ -197,22 +201,22 @@ fn upgrade_preserves_connections_and_queued_packets() {
     // Send so many concurrent `List` requests that the replies do not fit into the socket's buffer. The replies that
     // the launcher has queued must survive the upgrade.
     let succeeded = std::thread::scope(|scope| {
-        let request_list = || assert_eq!(second.list().expect("list"), list);
+        let request_list = || assert_eq!(second_client.list().expect("list"), list);
         let threads: Vec<_> = (0..LISTS).map(|_| scope.spawn(request_list)).collect();
         assert_eq!(
-            upgrade(&fixture, &successor(&fixture, "next")).expect("upgrade"),
+            upgrade(&fixture, &compatible_binary(&fixture, "next")).expect("upgrade"),
             Upgrade::Done
         );
         threads.into_iter().map(|handle| handle.join()).filter(Result::is_ok).count()
     });
     assert_eq!(succeeded, LISTS);
-    assert_eq!(second.hello().expect("hello"), fixture.client().hello().expect("hello"));
+    assert_eq!(second_client.hello().expect("hello"), fixture.client().hello().expect("hello"));
 }
 
 #[test]
 fn incompatible_binary_rolls_back() {
     let fixture = Fixture::new();
-    let incompatible = incompatible(&fixture);
+    let incompatible = incompatible_binary(&fixture);
     let pid = fixture.launcher_pid();
     fixture.shell("live", "sleep 1000").launch();
     fixture.expect_started("live");
@@ -234,7 +238,7 @@ fn incompatible_binary_rolls_back() {
             }
             other => panic!("the upgrade should fail: {other:?}"),
         }
-        expect_image(pid, &fixture.launcher.program);
+        expect_running_binary(pid, &fixture.launcher.program);
         assert_eq!(descriptors(pid).len(), open_descriptors.len(), "no descriptor is left");
     }
     assert_eq!(fixture.state("live"), Some(ContainerState::Running));
@@ -249,24 +253,24 @@ fn unexecutable_binary_changes_nothing() {
     fixture.shell("live", "sleep 1000").launch();
     fixture.expect_started("live");
     let open_descriptors = descriptors(pid);
-    let text = build(&fixture, "text", "echo nonsense >\"$2\"");
-    assert!(matches!(upgrade(&fixture, &text), Err(UpgradeError::Run { .. })));
+    let text_file = modified_binary(&fixture, "text", "echo nonsense >\"$2\"");
+    assert!(matches!(upgrade(&fixture, &text_file), Err(UpgradeError::Run { .. })));
     let missing = Path::new("/no/such/launcher");
     assert!(matches!(upgrade(&fixture, missing), Err(UpgradeError::Compare { .. })));
-    for other in ["/bin/true", "/bin/false"] {
-        match upgrade(&fixture, Path::new(other)) {
+    for program in ["/bin/true", "/bin/false"] {
+        match upgrade(&fixture, Path::new(program)) {
             Err(UpgradeError::NoFormats { .. }) => {}
-            outcome => panic!("{other} should be refused as unfit: {outcome:?}"),
+            outcome => panic!("{program} should be refused as unfit: {outcome:?}"),
         }
     }
-    let program = File::open(&text).expect("open");
+    let program = File::open(&text_file).expect("open");
     match fixture.client().upgrade(program.as_fd()) {
         Err(ClientError::Refused { code: RefusalCode::Failed, errno: ENOEXEC, message }) => {
             assert!(message.contains("execute the new launcher"), "{message}");
         }
         other => panic!("a text file should be refused: {other:?}"),
     }
-    expect_image(pid, &fixture.launcher.program);
+    expect_running_binary(pid, &fixture.launcher.program);
     assert_eq!(descriptors(pid), open_descriptors);
     let (_, mut output) = fixture.shell("after", "ls /proc/self/fd | wc -l").launch();
     assert_eq!(next_line(&mut output), "4", "descriptors kept for the upgrade should not leak");
@@ -278,7 +282,7 @@ fn unexecutable_binary_changes_nothing() {
 #[test]
 fn kill_during_upgrade_acts_like_a_crash() {
     let mut fixture = Fixture::new();
-    let next = successor(&fixture, "next");
+    let next = compatible_binary(&fixture, "next");
     for round in 0..10 {
         let id = format!("c{round}");
         let (pid, mut output) = fixture
@@ -321,7 +325,7 @@ fn holds_the_port_of_the_agent_across_an_upgrade() {
     };
     let address = hold(&fixture);
     fixture.reconnect();
-    upgrade(&fixture, &successor(&fixture, "later")).expect("upgraded");
+    upgrade(&fixture, &compatible_binary(&fixture, "later")).expect("upgraded");
     std::net::TcpListener::bind(address).expect_err("the launcher holds the port");
 
     let open_files = || crate::fixture::descriptors(fixture.launcher_pid()).len();

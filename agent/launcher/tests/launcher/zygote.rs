@@ -8,7 +8,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::fixture::{Fixture, Setup, children, descriptors, filter_denying, next_line, wait_gone};
-use crate::upgrade::{successor, upgrade};
+use crate::upgrade::{compatible_binary, upgrade};
 
 /// Bit mask of the capabilities `CAP_CHOWN` and `CAP_KILL`.
 const CAPABILITIES: u64 = 1 | 1 << 5;
@@ -49,10 +49,11 @@ fn launch_and_check(fixture: &Fixture, id: &str, capabilities: u64) {
 
 /// Returns the pid of the zygote, which is the launcher's only child besides containers.
 #[track_caller]
-fn zygote(fixture: &Fixture) -> i32 {
+fn zygote_pid(fixture: &Fixture) -> i32 {
     let name = |pid: &i32| fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-    let all = children(fixture.launcher_pid());
-    let zygotes: Vec<i32> = all.into_iter().filter(|pid| name(pid) == "mezzo-zygote\n").collect();
+    let child_pids = children(fixture.launcher_pid());
+    let zygotes: Vec<i32> =
+        child_pids.into_iter().filter(|pid| name(pid) == "mezzo-zygote\n").collect();
     assert_eq!(zygotes.len(), 1, "{zygotes:?}");
     zygotes[0]
 }
@@ -61,9 +62,9 @@ fn zygote(fixture: &Fixture) -> i32 {
 fn default_containers_inherit_restrictions_from_zygote() {
     let fixture = Fixture::new();
     launch_and_check(&fixture, "a", CAPABILITIES);
-    let first = zygote(&fixture);
+    let first = zygote_pid(&fixture);
     launch_and_check(&fixture, "b", CAPABILITIES);
-    assert_eq!(zygote(&fixture), first, "the zygote should be reused");
+    assert_eq!(zygote_pid(&fixture), first, "the zygote should be reused");
     // The restrictions apply only to the zygote, not to the launcher. So the launcher can still start a container with
     // other capabilities ("c") or without a seccomp filter ("d"). For "c", the launcher starts a new zygote.
     launch_and_check(&fixture, "c", 1);
@@ -78,12 +79,12 @@ fn default_containers_inherit_restrictions_from_zygote() {
 fn containers_are_made_also_when_the_zygote_was_killed() {
     let fixture = Fixture::new();
     launch_and_check(&fixture, "a", CAPABILITIES);
-    let first = zygote(&fixture);
+    let first = zygote_pid(&fixture);
     kill(Pid::from_raw(first), Signal::SIGKILL).expect("kill");
     wait_gone(first);
     launch_and_check(&fixture, "b", CAPABILITIES);
     launch_and_check(&fixture, "c", CAPABILITIES);
-    assert_ne!(zygote(&fixture), first);
+    assert_ne!(zygote_pid(&fixture), first);
 }
 
 /// If the zygote dies during a launch, the launcher cannot tell whether the container was created, and must report the
@@ -93,9 +94,9 @@ fn launch_is_uncertain_if_zygote_is_killed() {
     let scripts = tempfile::tempdir().expect("directory");
     let fixture = Fixture::dying_at("launcher.zygote.made", scripts.path());
     let (reader, writer) = std::io::pipe().expect("pipe");
-    let launched =
+    let result =
         zygote_setup(&fixture, "a", "echo made", CAPABILITIES).try_launch_to(writer.as_fd());
-    let error = launched.expect_err("the launch should fail when the zygote dies");
+    let error = result.expect_err("the launch should fail when the zygote dies");
     assert!(error.is_uncertain(), "{error}");
     drop(writer);
     assert_eq!(std::io::read_to_string(reader).expect("output"), "made\n");
@@ -111,12 +112,12 @@ fn launch_is_uncertain_if_zygote_is_killed() {
 fn a_zygote_that_hangs_is_killed() {
     let fixture = Fixture::new();
     launch_and_check(&fixture, "a", CAPABILITIES);
-    let first = zygote(&fixture);
+    let first = zygote_pid(&fixture);
     kill(Pid::from_raw(first), Signal::SIGSTOP).expect("stop");
     let (reader, writer) = std::io::pipe().expect("pipe");
-    let launched =
+    let result =
         zygote_setup(&fixture, "b", "echo made", CAPABILITIES).try_launch_to(writer.as_fd());
-    assert!(launched.expect_err("the launch should time out").is_uncertain());
+    assert!(result.expect_err("the launch should time out").is_uncertain());
     wait_gone(first);
     drop(writer);
     assert_eq!(std::io::read_to_string(reader).expect("output"), "");
@@ -127,18 +128,18 @@ fn a_zygote_that_hangs_is_killed() {
 fn another_build_of_the_launcher_has_a_zygote_of_its_own() {
     let fixture = Fixture::new();
     launch_and_check(&fixture, "a", CAPABILITIES);
-    let first = zygote(&fixture);
-    upgrade(&fixture, &successor(&fixture, "next")).expect("upgrades");
+    let first = zygote_pid(&fixture);
+    upgrade(&fixture, &compatible_binary(&fixture, "next")).expect("upgrades");
     wait_gone(first);
     launch_and_check(&fixture, "b", CAPABILITIES);
-    assert_ne!(zygote(&fixture), first);
+    assert_ne!(zygote_pid(&fixture), first);
 }
 
 #[test]
 fn many_launches_through_zygote_leak_nothing() {
     let fixture = Fixture::new();
     launch_and_check(&fixture, "first", CAPABILITIES);
-    let pids = [fixture.launcher_pid(), zygote(&fixture)];
+    let pids = [fixture.launcher_pid(), zygote_pid(&fixture)];
     let before = pids.map(descriptors);
     for number in 0..50 {
         launch_and_check(&fixture, &format!("c{number}"), CAPABILITIES);

@@ -26,22 +26,22 @@ impl Address {
     /// # Errors
     /// The host is missing, the port is invalid, or the text has other parts.
     pub fn parse(text: &str, default_port: u16) -> Result<Self, BadAddress> {
-        let bare = text.trim();
-        let bare = bare.strip_prefix("http://").unwrap_or(bare);
-        if bare.contains("://") {
+        let authority = text.trim();
+        let authority = authority.strip_prefix("http://").unwrap_or(authority);
+        if authority.contains("://") {
             return Err(BadAddress("only http:// is supported"));
         }
-        let bare = bare.strip_suffix('/').unwrap_or(bare);
-        if bare.is_empty() {
+        let authority = authority.strip_suffix('/').unwrap_or(authority);
+        if authority.is_empty() {
             return Err(BadAddress("it is empty"));
         }
-        if bare.contains(|c: char| {
+        if authority.contains(|c: char| {
             c.is_whitespace() || c.is_control() || matches!(c, '/' | '@' | '?' | '#')
         }) {
             return Err(BadAddress("it must contain only a host and a port"));
         }
-        let (host, port) =
-            split(bare).ok_or(BadAddress("an IPv6 address goes in brackets, as in [::1]:5050"))?;
+        let (host, port) = split(authority)
+            .ok_or(BadAddress("an IPv6 address goes in brackets, as in [::1]:5050"))?;
         if host.is_empty() || host == "[]" {
             return Err(BadAddress("the host is missing"));
         }
@@ -55,7 +55,7 @@ impl Address {
                 _ => return Err(BadAddress("the port is not a number from 1 to 65535")),
             },
         };
-        Ok(Self::of(host, port))
+        Ok(Self::new_unchecked(host, port))
     }
 
     /// Parses a `Location` header: `//host:port/…` as Mesos masters send it, or a full URL.
@@ -66,7 +66,7 @@ impl Address {
     }
 
     /// Creates an address without validation.
-    pub(crate) fn of(host: &str, port: u16) -> Self {
+    pub(crate) fn new_unchecked(host: &str, port: u16) -> Self {
         Address { text: format!("{host}:{port}"), host_bytes: host.len() }
     }
 
@@ -88,17 +88,17 @@ impl fmt::Display for Address {
 }
 
 /// Splits an address into host (with brackets) and port. Returns `None` if IPv6 brackets are missing or malformed.
-fn split(bare: &str) -> Option<(&str, Option<&str>)> {
-    if bare.starts_with('[') {
-        let end = bare.find(']')?;
-        let (host, rest) = bare.split_at(end + 1);
+fn split(authority: &str) -> Option<(&str, Option<&str>)> {
+    if authority.starts_with('[') {
+        let end = authority.find(']')?;
+        let (host, rest) = authority.split_at(end + 1);
         return match rest {
             "" => Some((host, None)),
             _ => rest.strip_prefix(':').map(|port| (host, Some(port))),
         };
     }
-    match bare.split_once(':') {
-        None => Some((bare, None)),
+    match authority.split_once(':') {
+        None => Some((authority, None)),
         Some((_, port)) if port.contains(':') => None,
         Some((host, port)) => Some((host, Some(port))),
     }
@@ -116,11 +116,11 @@ mod tests {
     use super::*;
 
     fn check(text: &str, expected: Result<&str, &str>) {
-        let got = Address::parse(text, MASTER_PORT);
+        let result = Address::parse(text, MASTER_PORT);
         match expected {
-            Ok(address) => assert_eq!(got.expect(text).as_str(), address),
+            Ok(address) => assert_eq!(result.expect(text).as_str(), address),
             Err(part) => {
-                let message = got.expect_err(text).to_string();
+                let message = result.expect_err(text).to_string();
                 assert!(message.contains(part), "{text}: {message}");
             }
         }

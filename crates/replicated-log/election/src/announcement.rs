@@ -42,14 +42,14 @@ impl NodeName {
     }
 
     /// Returns the masters' znodes among `names`, with the leader first.
-    pub fn in_order<'n>(names: impl IntoIterator<Item = &'n String>) -> Vec<Self> {
+    pub fn parse_sorted<'n>(names: impl IntoIterator<Item = &'n String>) -> Vec<Self> {
         let mut nodes = Vec::from_iter(names.into_iter().filter_map(|name| Self::parse(name)));
         nodes.sort();
         nodes
     }
 
     /// Decodes the znode's content. Returns `None` if it is malformed.
-    pub fn read(&self, content: &[u8]) -> Option<MasterInfo> {
+    pub fn decode_content(&self, content: &[u8]) -> Option<MasterInfo> {
         match self.name.starts_with(PREFIX) {
             true => json::from_slice(content).ok(),
             false => MasterInfo::decode(content).ok(),
@@ -58,18 +58,18 @@ impl NodeName {
 }
 
 /// Encodes the content of a master's znode.
-pub(crate) fn content(info: &MasterInfo) -> Vec<u8> {
+pub(crate) fn encode_content(info: &MasterInfo) -> Vec<u8> {
     json::to_vec(info)
 }
 
 /// Returns the master's IP address and port. The host name is ignored, because the client may be unable to
 /// resolve it.
 pub(crate) fn address(info: &MasterInfo) -> Option<Address> {
-    let given = info.address.as_ref().and_then(|address| {
+    let from_address_field = info.address.as_ref().and_then(|address| {
         let ip = address.ip.as_deref()?.parse().ok()?;
         Some((ip, u16::try_from(address.port).ok()?))
     });
-    let (ip, port) = given.or_else(|| {
+    let (ip, port) = from_address_field.or_else(|| {
         // `info.ip` holds the address bytes in network order, read as a little-endian integer.
         let ip = Ipv4Addr::from(info.ip.to_le_bytes());
         Some((std::net::IpAddr::V4(ip), u16::try_from(info.port).ok()?))
@@ -115,14 +115,14 @@ mod tests {
             "json.info_9999999999",
         ]
         .map(str::to_owned);
-        let order = NodeName::in_order(&names);
+        let order = NodeName::parse_sorted(&names);
         let order = Vec::from_iter(order.iter().map(NodeName::as_str));
         assert_eq!(order, ["info_0000000007", "json.info_0000000009", "json.info_0000000012"]);
     }
 
     #[test]
     fn writes_content_in_mesos_format() {
-        let text = String::from_utf8(content(&info())).expect("text");
+        let text = String::from_utf8(encode_content(&info())).expect("text");
         for part in [
             r#""address":{"hostname":"m1","ip":"10.0.0.1","port":5050}"#,
             r#""id":"0b8b7a0e""#,
@@ -134,7 +134,7 @@ mod tests {
             assert!(text.contains(part), "{part} in {text}");
         }
         let node = NodeName::parse("json.info_0000000001").expect("a name");
-        assert_eq!(node.read(text.as_bytes()), Some(info()));
+        assert_eq!(node.decode_content(text.as_bytes()), Some(info()));
     }
 
     #[test]
@@ -143,16 +143,16 @@ mod tests {
         let text = br#"{"address":{"hostname":"m1","ip":"10.0.0.1","port":5050},"capabilities":[{"type":"AGENT_UPDATE"}],
             "hostname":"m1","id":"a","ip":16777226,"pid":"master@10.0.0.1:5050","port":5050,"version":"1.11.0","x":[1]}"#;
         let node = NodeName::parse("json.info_0000000001").expect("a name");
-        let info = node.read(text).expect("a master");
+        let info = node.decode_content(text).expect("a master");
         assert_eq!(address(&info).expect("an address").as_str(), "10.0.0.1:5050");
-        assert_eq!(node.read(b"{"), None);
+        assert_eq!(node.decode_content(b"{"), None);
     }
 
     #[test]
     fn reads_old_protobuf_content() {
         let old = MasterInfo { address: None, ..info() };
         let node = NodeName::parse("info_0000000001").expect("a name");
-        let decoded = node.read(&old.encode_to_vec()).expect("a master");
+        let decoded = node.decode_content(&old.encode_to_vec()).expect("a master");
         assert_eq!(address(&decoded).expect("an address").as_str(), "10.0.0.1:5050");
     }
 

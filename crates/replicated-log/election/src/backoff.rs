@@ -25,7 +25,7 @@ impl Backoff {
     }
 
     /// Returns the next delay, randomly reduced by up to half.
-    pub fn pause(&mut self) -> Duration {
+    pub fn next_delay(&mut self) -> Duration {
         let pause = self.next;
         self.next = pause.saturating_mul(2).min(self.pauses.longest);
         let half = u64::try_from(pause.as_nanos() / 2).unwrap_or(u64::MAX);
@@ -50,17 +50,17 @@ mod tests {
     fn delay_doubles_up_to_maximum_with_jitter() {
         let ms = Duration::from_millis;
         let mut backoff = Backoff::new(Pauses { first: ms(4), longest: ms(14) }, [1, 2]);
-        for full in [4, 8, 14, 14].map(ms) {
-            let pause = backoff.pause();
-            assert!(pause <= full && pause >= full / 2, "{pause:?} of {full:?}");
+        for max_delay in [4, 8, 14, 14].map(ms) {
+            let pause = backoff.next_delay();
+            assert!(pause <= max_delay && pause >= max_delay / 2, "{pause:?} of {max_delay:?}");
         }
         backoff.reset();
-        assert!(backoff.pause() <= ms(4));
+        assert!(backoff.next_delay() <= ms(4));
     }
 
     #[test]
     fn zero_delay_stays_zero() {
-        let nothing = Pauses { first: Duration::ZERO, longest: Duration::ZERO };
-        assert_eq!(Backoff::new(nothing, [0, 0]).pause(), Duration::ZERO);
+        let zero_pauses = Pauses { first: Duration::ZERO, longest: Duration::ZERO };
+        assert_eq!(Backoff::new(zero_pauses, [0, 0]).next_delay(), Duration::ZERO);
     }
 }

@@ -74,7 +74,7 @@ struct Inner {
     resolver: crate::dns::Resolver,
     /// The watch on the most recently used ZooKeeper URL. An address file may name a different URL at any time.
     #[cfg(feature = "zookeeper")]
-    watched: Mutex<Option<(ZooKeeperUrl, MasterListWatcher)>>,
+    zookeeper_watch: Mutex<Option<(ZooKeeperUrl, MasterListWatcher)>>,
     /// The result of the last successful DNS SRV lookup. It is the fallback if a later lookup fails, because the DNS
     /// server may be down at the same time as the leading master.
     #[cfg(feature = "dns")]
@@ -102,7 +102,7 @@ impl Detector {
                 #[cfg(feature = "dns")]
                 resolver: crate::dns::Resolver::new(settings.name_servers.clone()),
                 #[cfg(feature = "zookeeper")]
-                watched: Mutex::new(None),
+                zookeeper_watch: Mutex::new(None),
                 #[cfg(feature = "dns")]
                 last_srv: Mutex::new(Vec::new()),
                 settings,
@@ -122,8 +122,8 @@ impl Detector {
     /// The file, DNS or ZooKeeper provides no address.
     pub async fn candidates(&self) -> Result<Vec<Address>, DetectError> {
         match &self.inner.locator {
-            Locator::File(path) => match self.inner.read(path).await? {
-                Locator::File(_) => Err(DetectError::FileOfFile { path: path.clone() }),
+            Locator::File(path) => match self.inner.read_locator_file(path).await? {
+                Locator::File(_) => Err(DetectError::NestedFile { path: path.clone() }),
                 locator => self.inner.resolve(&locator).await,
             },
             locator => self.inner.resolve(locator).await,
@@ -140,8 +140,8 @@ impl Detector {
             }
             // An address file may contain a ZooKeeper URL. In that case the ZooKeeper watch exists only after
             // `candidates` has read the file for the first time.
-            let watched = self.inner.watched.lock().await.clone();
-            if let Some((_, mut master_lists)) = watched {
+            let zookeeper_watch = self.inner.zookeeper_watch.lock().await.clone();
+            if let Some((_, mut master_lists)) = zookeeper_watch {
                 return master_lists.leader_other_than(known).await;
             }
         }
@@ -155,7 +155,11 @@ impl Detector {
     ///
     /// Never returns `non_leader`, a master that has told this client that it is not the leader. ZooKeeper may
     /// still name that master if ZooKeeper's data is stale, or if the real leader cannot reach ZooKeeper.
-    pub async fn moved(&self, current: Option<&Address>, non_leader: Option<&Address>) -> Address {
+    pub async fn wait_for_leader_change(
+        &self,
+        current: Option<&Address>,
+        non_leader: Option<&Address>,
+    ) -> Address {
         loop {
             let leader = self.leader_other_than(current).await;
             if non_leader == Some(&leader) {
@@ -187,7 +191,7 @@ impl Detector {
 }
 
 impl Inner {
-    async fn read(&self, path: &Path) -> Result<Locator, DetectError> {
+    async fn read_locator_file(&self, path: &Path) -> Result<Locator, DetectError> {
         let text = read_bounded(path)
             .await
             .map_err(|source| DetectError::File { path: path.to_owned(), source })?;
@@ -200,12 +204,12 @@ impl Inner {
             Locator::List(addresses) => Ok(addresses.clone()),
             Locator::Srv(name) => self.look_up(name).await,
             #[cfg(feature = "zookeeper")]
-            Locator::ZooKeeper(url) => self.announced(url).await,
+            Locator::ZooKeeper(url) => self.announced_masters(url).await,
             #[cfg(not(feature = "zookeeper"))]
             Locator::ZooKeeper(_) => Err(DetectError::NotBuilt { feature: "ZooKeeper" }),
             // The caller has already replaced a `file://` locator with the file's content. Another `file://` locator
             // here means that the file points to a second file.
-            Locator::File(path) => Err(DetectError::FileOfFile { path: path.clone() }),
+            Locator::File(path) => Err(DetectError::NestedFile { path: path.clone() }),
         }
     }
 
@@ -228,14 +232,14 @@ impl Inner {
     }
 
     #[cfg(feature = "zookeeper")]
-    async fn announced(&self, url: &ZooKeeperUrl) -> Result<Vec<Address>, DetectError> {
+    async fn announced_masters(&self, url: &ZooKeeperUrl) -> Result<Vec<Address>, DetectError> {
         let zookeeper_error = |problem: &str| DetectError::ZooKeeper {
             servers: url.servers_text(),
             problem: problem.to_owned(),
         };
         let mut master_lists = self.master_lists(url).await;
         let Ok(master_list) =
-            tokio::time::timeout(FIRST_RESPONSE_TIMEOUT, master_lists.first()).await
+            tokio::time::timeout(FIRST_RESPONSE_TIMEOUT, master_lists.wait_for_first_read()).await
         else {
             return Err(zookeeper_error("no server answers"));
         };
@@ -251,13 +255,13 @@ impl Inner {
 
     #[cfg(feature = "zookeeper")]
     async fn master_lists(&self, url: &ZooKeeperUrl) -> MasterListWatcher {
-        let mut watched = self.watched.lock().await;
-        match &*watched {
+        let mut zookeeper_watch = self.zookeeper_watch.lock().await;
+        match &*zookeeper_watch {
             Some((watched_url, master_lists)) if watched_url == url => master_lists.clone(),
             _ => {
                 let settings = self.settings.clone();
                 let master_lists = MasterListWatcher::start(url.clone(), settings, entropy());
-                *watched = Some((url.clone(), master_lists.clone()));
+                *zookeeper_watch = Some((url.clone(), master_lists.clone()));
                 master_lists
             }
         }
@@ -323,18 +327,19 @@ impl LeaderSearch {
         self.search.refused(leader.and_then(|text| Address::parse(text, MASTER_PORT).ok()));
     }
 
-    /// Records that the leader disconnected or stepped down. If the connection had been healthy (`was_good`), the next
-    /// attempt starts at once. Otherwise the backoff applies, so that a server that accepts clients and drops them
-    /// immediately cannot cause a busy loop.
-    pub fn lost(&mut self, was_good: bool) {
-        self.search.lost(was_good);
+    /// Records that the leader disconnected or stepped down. If the connection had been healthy (`was_healthy`),
+    /// the next attempt starts at once. Otherwise the backoff applies, so that a server that accepts clients and
+    /// drops them immediately cannot cause a busy loop.
+    pub fn lost(&mut self, was_healthy: bool) {
+        self.search.lost(was_healthy);
     }
 
-    /// Waits until ZooKeeper names a leader other than the master that the client is connected to, and returns the new
-    /// leader. See [`Detector::moved`]. The caller should then close its connection, call [`lost`](Self::lost), and
-    /// pass the returned leader to [`refused`](Self::refused), so that this leader is tried next. Cancel-safe.
-    pub async fn moved(&self) -> Address {
-        self.detector.moved(self.current.as_ref(), self.non_leader.as_ref()).await
+    /// Waits until ZooKeeper names a leader other than the master that the client is connected to, and returns
+    /// the new leader. See [`Detector::wait_for_leader_change`]. The caller should then close its connection, call
+    /// [`lost`](Self::lost), and pass the returned leader to [`refused`](Self::refused), so that this leader is
+    /// tried next. Cancel-safe.
+    pub async fn wait_for_leader_change(&self) -> Address {
+        self.detector.wait_for_leader_change(self.current.as_ref(), self.non_leader.as_ref()).await
     }
 }
 
@@ -366,21 +371,21 @@ mod tests {
         std::fs::write(file.path(), "a:1\n").expect("written");
         let text = format!("file://{}", file.path().display());
         let detector = Detector::parse(&text).expect("a file");
-        let found = async || {
+        let query = async || {
             detector
                 .candidates()
                 .await
                 .map(|found| Vec::from_iter(found.iter().map(Address::to_string)))
         };
-        assert_eq!(found().await.expect("a list"), ["a:1"]);
+        assert_eq!(query().await.expect("a list"), ["a:1"]);
         std::fs::write(file.path(), "b:2,c:3\n").expect("written");
-        assert_eq!(found().await.expect("a list"), ["b:2", "c:3"]);
+        assert_eq!(query().await.expect("a list"), ["b:2", "c:3"]);
         std::fs::write(file.path(), "file:///x").expect("written");
-        assert!(matches!(found().await, Err(DetectError::FileOfFile { .. })));
+        assert!(matches!(query().await, Err(DetectError::NestedFile { .. })));
         std::fs::write(file.path(), "zk://a").expect("written");
-        assert!(matches!(found().await, Err(DetectError::FileContent { .. })));
+        assert!(matches!(query().await, Err(DetectError::FileContent { .. })));
         drop(file);
-        let error = found().await.expect_err("a missing file should be an error");
+        let error = query().await.expect_err("a missing file should be an error");
         assert!(matches!(error, DetectError::File { .. }) && !error.is_temporary(), "{error}");
     }
 

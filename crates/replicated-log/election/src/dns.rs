@@ -31,16 +31,16 @@ impl Resolver {
 
     /// Returns the SRV targets of `name`, sorted by ascending priority, then by descending weight.
     pub async fn targets(&self, name: &str) -> Result<Vec<Address>, DetectError> {
-        let failed =
+        let srv_error =
             |source: NetError| DetectError::Srv { name: name.to_owned(), source: Box::new(source) };
         let resolver =
-            self.resolver.get_or_try_init(|| async { self.build() }).await.map_err(failed)?;
+            self.resolver.get_or_try_init(|| async { self.build() }).await.map_err(srv_error)?;
         let found = match resolver.srv_lookup(absolute(name)).await {
             Ok(found) => found,
             Err(error) if error.is_no_records_found() || error.is_nx_domain() => {
                 return Err(DetectError::NoSrv { name: name.to_owned() });
             }
-            Err(error) => return Err(failed(error)),
+            Err(error) => return Err(srv_error(error)),
         };
         let mut records =
             Vec::from_iter(found.answers().iter().filter_map(|record| match &record.data {
@@ -65,7 +65,7 @@ impl Resolver {
         if self.name_servers.is_empty() {
             return TokioResolver::builder_tokio()?.build();
         }
-        let server = |address: &SocketAddr| {
+        let to_config = |address: &SocketAddr| {
             let connections = [ConnectionConfig::udp(), ConnectionConfig::tcp()];
             let connections = connections.map(|mut connection| {
                 connection.port = address.port();
@@ -73,7 +73,7 @@ impl Resolver {
             });
             NameServerConfig::new(address.ip(), true, connections.into())
         };
-        let servers = self.name_servers.iter().map(server).collect();
+        let servers = self.name_servers.iter().map(to_config).collect();
         let config = ResolverConfig::from_name_servers(servers);
         TokioResolver::builder_with_config(config, TokioRuntimeProvider::default()).build()
     }
@@ -104,17 +104,21 @@ mod tests {
         tokio::spawn(async move {
             let mut buffer = [0; 4096];
             while let Ok((count, client)) = socket.recv_from(&mut buffer).await {
-                let question = Message::from_vec(&buffer[..count]).expect("a question");
-                let queried_name = question.queries[0].name().clone();
-                let mut answer = question.into_response();
+                let query = Message::from_vec(&buffer[..count]).expect("a question");
+                let queried_name = query.queries[0].name().clone();
+                let mut response = query.into_response();
                 for (priority, weight, port, target) in &records {
                     let srv = SRV::new(*priority, *weight, *port, name(target));
-                    answer.add_answer(Record::from_rdata(queried_name.clone(), 1, RData::SRV(srv)));
+                    response.add_answer(Record::from_rdata(
+                        queried_name.clone(),
+                        1,
+                        RData::SRV(srv),
+                    ));
                 }
                 if records.is_empty() {
-                    answer.metadata.response_code = ResponseCode::NXDomain;
+                    response.metadata.response_code = ResponseCode::NXDomain;
                 }
-                let bytes = answer.to_vec().expect("an answer");
+                let bytes = response.to_vec().expect("an answer");
                 socket.send_to(&bytes, client).await.expect("sent");
             }
         });

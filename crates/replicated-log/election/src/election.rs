@@ -82,7 +82,7 @@ pub(crate) enum Input {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Effect {
     Campaign,
-    GiveUpPlace,
+    MoveToEnd,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,8 +92,8 @@ enum State {
     Idle,
     /// This master's znode is first, and the master will campaign at the given time.
     Waiting { until_mono_ns: u64 },
-    /// A campaign was requested. `is_under_way` is set once raft has started it.
-    Campaigning { until_mono_ns: u64, is_under_way: bool },
+    /// A campaign was requested. `has_started` is set once raft has started it.
+    Campaigning { until_mono_ns: u64, has_started: bool },
     /// This master is recreating its znode at the end of the masters' list, so that the next master campaigns. If its
     /// znode is still first at the given time, this master prepares to campaign again.
     Leaving { until_mono_ns: u64 },
@@ -135,7 +135,7 @@ impl Election {
                 });
             }
             Input::Raft(view) => {
-                self.note_campaign(now, view);
+                self.update_campaign(now, view);
                 self.raft = view;
             }
         }
@@ -162,13 +162,13 @@ impl Election {
 
     /// Updates the state of the campaign (raft election) that this master has requested, from raft's latest `view` of
     /// the leadership. If the campaign was lost, lets the next master campaign.
-    fn note_campaign(&mut self, now: Now, view: RaftView) {
-        let State::Campaigning { is_under_way, .. } = &mut self.state else { return };
+    fn update_campaign(&mut self, now: Now, view: RaftView) {
+        let State::Campaigning { has_started, .. } = &mut self.state else { return };
         match view {
-            RaftView::Campaigning => *is_under_way = true,
+            RaftView::Campaigning => *has_started = true,
             RaftView::Leading => {}
             // The campaign has ended without a win: a majority rejected this node, or another node won.
-            RaftView::Leaderless | RaftView::Following if *is_under_way => self.give_up_place(now),
+            RaftView::Leaderless | RaftView::Following if *has_started => self.move_to_end(now),
             // Another node won before this node's campaign started.
             RaftView::Following if self.raft != view => self.state = State::Idle,
             RaftView::Leaderless | RaftView::Following => {}
@@ -188,7 +188,7 @@ impl Election {
             return;
         }
         match self.state {
-            State::Idle => self.wait(now),
+            State::Idle => self.schedule_campaign(now),
             State::Waiting { until_mono_ns }
                 if now.reached(until_mono_ns) || self.raft == RaftView::Leaderless =>
             {
@@ -198,33 +198,35 @@ impl Election {
                 self.unanswered += 1;
                 match self.unanswered < UNANSWERED_MAX {
                     true => self.campaign(now),
-                    false => self.give_up_place(now),
+                    false => self.move_to_end(now),
                 }
             }
-            State::Leaving { until_mono_ns } if now.reached(until_mono_ns) => self.wait(now),
+            State::Leaving { until_mono_ns } if now.reached(until_mono_ns) => {
+                self.schedule_campaign(now)
+            }
             State::Waiting { .. } | State::Campaigning { .. } | State::Leaving { .. } => {}
         }
     }
 
     /// Schedules a campaign: immediately if there is no leader, otherwise after a backoff.
-    fn wait(&mut self, now: Now) {
+    fn schedule_campaign(&mut self, now: Now) {
         if self.raft == RaftView::Leaderless {
             return self.campaign(now);
         }
-        self.state = State::Waiting { until_mono_ns: now.plus(self.backoff.pause()) };
+        self.state = State::Waiting { until_mono_ns: now.plus(self.backoff.next_delay()) };
     }
 
     fn campaign(&mut self, now: Now) {
         self.effect = Some(Effect::Campaign);
         let until_mono_ns = now.plus(self.settings.campaign);
-        self.state = State::Campaigning { until_mono_ns, is_under_way: false };
+        self.state = State::Campaigning { until_mono_ns, has_started: false };
     }
 
-    fn give_up_place(&mut self, now: Now) {
+    fn move_to_end(&mut self, now: Now) {
         self.unanswered = 0;
         // If this master has the only znode, moving the znode to the end would change nothing.
         if self.position.is_some_and(|(_, count)| count > 1) {
-            self.effect = Some(Effect::GiveUpPlace);
+            self.effect = Some(Effect::MoveToEnd);
         }
         self.state = State::Leaving { until_mono_ns: now.plus(self.settings.campaign) };
     }
@@ -272,7 +274,7 @@ mod tests {
         effect_after(&mut election, 0, order(0, 3));
         effect_after(&mut election, 1, Input::Raft(RaftView::Campaigning));
         let effect = effect_after(&mut election, 2, Input::Raft(RaftView::Leaderless));
-        assert_eq!(effect, Some(Effect::GiveUpPlace));
+        assert_eq!(effect, Some(Effect::MoveToEnd));
         assert_eq!(effect_after(&mut election, 3, order(2, 3)), None);
         assert_eq!(
             effect_after(&mut election, 4, order(0, 3)),
@@ -290,7 +292,7 @@ mod tests {
         election.handle_timeout(at_ms(2000));
         assert_eq!(election.poll_effect(), Some(Effect::Campaign));
         election.handle_timeout(at_ms(4000));
-        assert_eq!(election.poll_effect(), Some(Effect::GiveUpPlace));
+        assert_eq!(election.poll_effect(), Some(Effect::MoveToEnd));
     }
 
     #[test]
@@ -318,7 +320,7 @@ mod tests {
             assert_eq!(election.poll_effect(), Some(Effect::Campaign));
             election.handle(Now { mono_ns: due, unix_ns: 0 }, Input::Raft(RaftView::Campaigning));
             election.handle(Now { mono_ns: due, unix_ns: 0 }, Input::Raft(RaftView::Following));
-            assert_eq!(election.poll_effect(), Some(Effect::GiveUpPlace));
+            assert_eq!(election.poll_effect(), Some(Effect::MoveToEnd));
             election.handle(Now { mono_ns: due, unix_ns: 0 }, order(2, 3));
         }
         assert!(waits.is_sorted() && waits[3] > 2 * waits[0], "{waits:?}");

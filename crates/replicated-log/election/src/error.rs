@@ -25,7 +25,7 @@ pub enum DetectError {
          addresses, a srv:// name or a zk:// URL",
         .path.display()
     )]
-    FileOfFile { path: PathBuf },
+    NestedFile { path: PathBuf },
     #[error("could not look up the SRV records of {name}")]
     Srv {
         name: String,
@@ -65,7 +65,7 @@ impl DetectError {
             | DetectError::Unverified { .. } => true,
             DetectError::File { .. }
             | DetectError::FileContent { .. }
-            | DetectError::FileOfFile { .. }
+            | DetectError::NestedFile { .. }
             | DetectError::NoSrv { .. }
             | DetectError::NotBuilt { .. } => false,
         }

@@ -34,13 +34,13 @@ pub struct Search {
     skips_backoff: bool,
     hint: Option<Address>,
     /// Masters that were not tried yet in the current pass over the candidates.
-    waiting: VecDeque<Address>,
+    untried: VecDeque<Address>,
     /// Masters that were already tried in the current pass over the candidates, in the order of the attempts.
     tried: Vec<Address>,
     hints_followed: usize,
     /// The last known leader. After the connection to it is lost, the search tries all other masters first.
-    established: Option<Address>,
-    lost: Option<Address>,
+    connected_leader: Option<Address>,
+    lost_leader: Option<Address>,
 }
 
 impl Search {
@@ -50,11 +50,11 @@ impl Search {
             backoff: Backoff::new(pauses, seed),
             skips_backoff: true,
             hint: None,
-            waiting: VecDeque::new(),
+            untried: VecDeque::new(),
             tried: Vec::new(),
             hints_followed: 0,
-            established: None,
-            lost: None,
+            connected_leader: None,
+            lost_leader: None,
         }
     }
 
@@ -64,18 +64,18 @@ impl Search {
     pub fn step(&mut self) -> SearchStep {
         let next = match self.hint.take() {
             Some(hint) => Some(hint),
-            None => self.waiting.pop_front(),
+            None => self.untried.pop_front(),
         };
         match next {
             Some(address) => {
-                self.waiting.retain(|other| *other != address);
+                self.untried.retain(|other| *other != address);
                 self.tried.push(address.clone());
                 SearchStep::Try(address)
             }
             None if std::mem::take(&mut self.skips_backoff) => {
                 SearchStep::FetchCandidates { after: Duration::ZERO }
             }
-            None => SearchStep::FetchCandidates { after: self.backoff.pause() },
+            None => SearchStep::FetchCandidates { after: self.backoff.next_delay() },
         }
     }
 
@@ -87,36 +87,36 @@ impl Search {
         self.tried.clear();
         self.hints_followed = 0;
         self.skips_backoff = false;
-        self.waiting = candidates.into();
-        if let Some(lost) = self.lost.take() {
-            self.waiting.retain(|address| *address != lost);
+        self.untried = candidates.into();
+        if let Some(lost_leader) = self.lost_leader.take() {
+            self.untried.retain(|address| *address != lost_leader);
             self.shuffle();
-            self.waiting.push_back(lost);
+            self.untried.push_back(lost_leader);
         }
     }
 
     fn shuffle(&mut self) {
-        for last in (1..self.waiting.len()).rev() {
+        for last in (1..self.untried.len()).rev() {
             let chosen = self.backoff.random_below(last as u64 + 1) as usize;
-            self.waiting.swap(last, chosen);
+            self.untried.swap(last, chosen);
         }
     }
 
     /// Records that the most recently tried master has accepted the client, and is therefore the leader.
     pub fn established(&mut self) {
-        self.established = self.tried.last().cloned();
+        self.connected_leader = self.tried.last().cloned();
         self.hint = None;
     }
 
-    /// Records that the leader stepped down or disconnected. If the connection was healthy (`was_good`), the search
-    /// starts over without a backoff delay. Otherwise it continues as if that leader had never responded.
-    pub fn lost(&mut self, was_good: bool) {
-        let lost = self.established.take();
-        if was_good {
-            self.lost = lost;
+    /// Records that the leader stepped down or disconnected. If the connection was healthy (`was_healthy`), the
+    /// search starts over without a backoff delay. Otherwise it continues as if that leader had never responded.
+    pub fn lost(&mut self, was_healthy: bool) {
+        let lost_leader = self.connected_leader.take();
+        if was_healthy {
+            self.lost_leader = lost_leader;
             self.tried.clear();
             self.hints_followed = 0;
-            self.waiting.clear();
+            self.untried.clear();
             self.skips_backoff = true;
             self.backoff.reset();
         }
@@ -137,7 +137,7 @@ impl Search {
     /// Records that the list of candidate masters has changed. The search drops the untried candidates and asks for the
     /// new list without a backoff delay.
     pub fn candidates_changed(&mut self) {
-        self.waiting.clear();
+        self.untried.clear();
         self.hint = None;
         self.skips_backoff = true;
         self.backoff.reset();
@@ -294,14 +294,14 @@ mod tests {
             let names = ["a", "b", "c", "d", "e", "f"].map(address);
             let mut search = search();
             let mut this_round = Vec::new();
-            for (kind, which) in steps {
+            for (kind, index) in steps {
                 match search.step() {
                     SearchStep::Try(address) => {
                         prop_assert!(!this_round.contains(&address), "{address} twice");
                         this_round.push(address);
                         match kind {
                             0 => search.refused(None),
-                            1 => search.refused(Some(names[which].clone())),
+                            1 => search.refused(Some(names[index].clone())),
                             2 => { search.established(); search.lost(true); this_round.clear(); }
                             3 => { search.candidates_changed(); this_round.clear(); }
                             _ => {}
@@ -309,7 +309,7 @@ mod tests {
                     }
                     SearchStep::FetchCandidates { .. } => {
                         this_round.clear();
-                        search.begin_round(names[..=which].to_vec());
+                        search.begin_round(names[..=index].to_vec());
                     }
                 }
                 prop_assert!(this_round.len() <= names.len());

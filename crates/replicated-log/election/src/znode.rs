@@ -19,9 +19,9 @@ use crate::announcement::NodeName;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ZnodeOwner {
     /// The znode was created by this master in its current ZooKeeper session.
-    Us,
+    CurrentSession,
     /// The znode contains this master's address, so this master is assumed to have created it in an earlier session.
-    FormerUs,
+    EarlierSession,
     Other,
 }
 
@@ -63,7 +63,7 @@ const DISPUTE_DELAY: Duration = Duration::from_secs(1);
 pub(crate) struct Announcement {
     /// True while this master still has to delete and recreate its znode after a failed campaign. The new znode gets
     /// the highest sequence number, so another master becomes first in the list and campaigns.
-    steps_back: bool,
+    must_step_back: bool,
     /// Monotonic time until which this leader deletes no znodes of other masters. It is set to
     /// [`DISPUTE_DELAY`] from now when a rival leader has deleted this master's znode, so that the two do not
     /// delete each other's znodes in a loop.
@@ -76,7 +76,7 @@ pub(crate) struct Announcement {
 impl Announcement {
     /// Requests that this master's znode is deleted and recreated, which moves it to the end of the list of masters.
     pub fn step_back(&mut self) {
-        self.steps_back = true;
+        self.must_step_back = true;
     }
 
     /// Records that this master became the leader. Clients assume that the znode with the lowest sequence number
@@ -96,17 +96,17 @@ impl Announcement {
     /// Returns the next action that brings this master's znode closer to the `desired` state. `nodes` are the znodes of
     /// all masters, sorted by sequence number.
     pub fn step(&mut self, now: Now, desired: DesiredState, nodes: &[Node]) -> Step {
-        let is_ours = |node: &&Node| node.owner == ZnodeOwner::Us;
-        let position = nodes.iter().position(|node| node.owner == ZnodeOwner::Us);
+        let is_ours = |node: &&Node| node.owner == ZnodeOwner::CurrentSession;
+        let position = nodes.iter().position(|node| node.owner == ZnodeOwner::CurrentSession);
         // If the response to a create request was lost, the retry may have created a second znode for this master.
-        if let Some(second) = nodes.iter().filter(is_ours).nth(1) {
-            return Step::Delete(second.name.clone());
+        if let Some(duplicate) = nodes.iter().filter(is_ours).nth(1) {
+            return Step::Delete(duplicate.name.clone());
         }
-        if let Some(former) = nodes.iter().find(|node| node.owner == ZnodeOwner::FormerUs) {
+        if let Some(former) = nodes.iter().find(|node| node.owner == ZnodeOwner::EarlierSession) {
             return Step::Delete(former.name.clone());
         }
         let Some(position) = position else {
-            self.steps_back = false;
+            self.must_step_back = false;
             return match desired {
                 DesiredState::Absent => Step::Wait { until_mono_ns: None },
                 DesiredState::Listed => Step::Create,
@@ -122,7 +122,9 @@ impl Announcement {
         let wait = Step::Wait { until_mono_ns: None };
         match desired {
             DesiredState::Absent => Step::Delete(nodes[position].name.clone()),
-            DesiredState::Listed if self.steps_back => Step::Delete(nodes[position].name.clone()),
+            DesiredState::Listed if self.must_step_back => {
+                Step::Delete(nodes[position].name.clone())
+            }
             DesiredState::Listed => wait,
             DesiredState::First if position == 0 => {
                 self.was_first = true;
@@ -168,9 +170,9 @@ mod tests {
         assert_eq!(announcement.step(at(0), DesiredState::Absent, &others(&[1])), WAIT);
         assert_eq!(announcement.step(at(0), DesiredState::Listed, &others(&[1])), Step::Create);
         let mut nodes = others(&[1]);
-        nodes.push(node(2, ZnodeOwner::Us));
+        nodes.push(node(2, ZnodeOwner::CurrentSession));
         assert_eq!(announcement.step(at(0), DesiredState::Listed, &nodes), WAIT);
-        nodes.push(node(3, ZnodeOwner::Us));
+        nodes.push(node(3, ZnodeOwner::CurrentSession));
         assert!(
             deletes(&announcement.step(at(0), DesiredState::Listed, &nodes), 3),
             "our duplicate znode should be deleted"
@@ -184,7 +186,7 @@ mod tests {
         let mut announcement = Announcement::default();
         announcement.begin_to_lead();
         let mut nodes = others(&[1, 2]);
-        nodes.push(node(3, ZnodeOwner::Us));
+        nodes.push(node(3, ZnodeOwner::CurrentSession));
         assert!(deletes(&announcement.step(at(0), DesiredState::First, &nodes), 1));
         nodes.remove(0);
         assert!(deletes(&announcement.step(at(0), DesiredState::First, &nodes), 2));
@@ -196,11 +198,14 @@ mod tests {
     fn displaced_leader_waits_before_deleting_nodes() {
         let mut announcement = Announcement::default();
         announcement.begin_to_lead();
-        assert_eq!(announcement.step(at(0), DesiredState::First, &[node(1, ZnodeOwner::Us)]), WAIT);
+        assert_eq!(
+            announcement.step(at(0), DesiredState::First, &[node(1, ZnodeOwner::CurrentSession)]),
+            WAIT
+        );
         // A rival leader has deleted our znode.
         assert_eq!(announcement.step(at(5), DesiredState::First, &others(&[2])), Step::Create);
         let mut nodes = others(&[2]);
-        nodes.push(node(3, ZnodeOwner::Us));
+        nodes.push(node(3, ZnodeOwner::CurrentSession));
         let until = at(5).plus(DISPUTE_DELAY);
         assert_eq!(
             announcement.step(at(6), DesiredState::First, &nodes),
@@ -221,10 +226,13 @@ mod tests {
     fn leader_does_not_wait_after_session_loss() {
         let mut announcement = Announcement::default();
         announcement.begin_to_lead();
-        assert_eq!(announcement.step(at(0), DesiredState::First, &[node(1, ZnodeOwner::Us)]), WAIT);
+        assert_eq!(
+            announcement.step(at(0), DesiredState::First, &[node(1, ZnodeOwner::CurrentSession)]),
+            WAIT
+        );
         announcement.begin_session();
         assert_eq!(announcement.step(at(5), DesiredState::First, &others(&[2])), Step::Create);
-        let nodes = [node(2, ZnodeOwner::Other), node(3, ZnodeOwner::Us)];
+        let nodes = [node(2, ZnodeOwner::Other), node(3, ZnodeOwner::CurrentSession)];
         assert!(deletes(&announcement.step(at(6), DesiredState::First, &nodes), 2));
     }
 
@@ -232,17 +240,17 @@ mod tests {
     fn step_back_moves_node_once() {
         let mut announcement = Announcement::default();
         announcement.step_back();
-        let nodes = [node(1, ZnodeOwner::Us), node(2, ZnodeOwner::Other)];
+        let nodes = [node(1, ZnodeOwner::CurrentSession), node(2, ZnodeOwner::Other)];
         assert!(deletes(&announcement.step(at(0), DesiredState::Listed, &nodes), 1));
         assert_eq!(announcement.step(at(0), DesiredState::Listed, &nodes[1..]), Step::Create);
-        let nodes = [node(2, ZnodeOwner::Other), node(3, ZnodeOwner::Us)];
+        let nodes = [node(2, ZnodeOwner::Other), node(3, ZnodeOwner::CurrentSession)];
         assert_eq!(announcement.step(at(0), DesiredState::Listed, &nodes), WAIT);
     }
 
     #[test]
     fn deletes_own_node_from_earlier_session() {
         let mut announcement = Announcement::default();
-        let nodes = [node(1, ZnodeOwner::FormerUs), node(2, ZnodeOwner::Us)];
+        let nodes = [node(1, ZnodeOwner::EarlierSession), node(2, ZnodeOwner::CurrentSession)];
         assert!(deletes(&announcement.step(at(0), DesiredState::Listed, &nodes), 1));
     }
 
@@ -255,15 +263,16 @@ mod tests {
     }
 
     impl Ensemble {
-        fn step(&mut self, now: Now, who: usize, desired: DesiredState) -> Step {
-            let owner =
-                |index: usize| if index == who { ZnodeOwner::Us } else { ZnodeOwner::Other };
+        fn step(&mut self, now: Now, master: usize, desired: DesiredState) -> Step {
+            let owner = |index: usize| {
+                if index == master { ZnodeOwner::CurrentSession } else { ZnodeOwner::Other }
+            };
             let nodes =
                 Vec::from_iter(self.nodes.iter().map(|(seq, index)| node(*seq, owner(*index))));
-            let step = self.announcements[who].step(now, desired, &nodes);
+            let step = self.announcements[master].step(now, desired, &nodes);
             match &step {
                 Step::Create => {
-                    self.nodes.push((self.next, who));
+                    self.nodes.push((self.next, master));
                     self.next += 1;
                 }
                 Step::Delete(name) => {
@@ -284,34 +293,34 @@ mod tests {
         /// every other master has a znode after it.
         #[test]
         fn the_leader_ends_up_first(
-            acts in prop::collection::vec((0usize..4, 0u8..3, any::<bool>()), 0..60),
+            actions in prop::collection::vec((0usize..4, 0u8..3, any::<bool>()), 0..60),
             leader in 0usize..4,
         ) {
             let mut ensemble =
                 Ensemble { nodes: Vec::new(), next: 0, announcements: vec![Announcement::default(); 4] };
             let mut now = at(0);
-            for (who, desired, expires) in acts {
+            for (master, desired, expires) in actions {
                 now = now.advanced(Duration::from_millis(10));
                 if expires {
-                    ensemble.nodes.retain(|(_, of)| *of != who);
+                    ensemble.nodes.retain(|(_, owner)| *owner != master);
                 }
                 let desired = [DesiredState::Absent, DesiredState::Listed, DesiredState::First][usize::from(desired)];
-                ensemble.step(now, who, desired);
+                ensemble.step(now, master, desired);
             }
             ensemble.announcements[leader].begin_to_lead();
             for _ in 0..20 {
                 now = now.advanced(Duration::from_millis(200));
-                for who in 0..4 {
-                    let desired = if who == leader { DesiredState::First } else { DesiredState::Listed };
-                    ensemble.step(now, who, desired);
+                for master in 0..4 {
+                    let desired = if master == leader { DesiredState::First } else { DesiredState::Listed };
+                    ensemble.step(now, master, desired);
                 }
             }
             prop_assert_eq!(ensemble.nodes.len(), 4);
             prop_assert_eq!(ensemble.nodes[0].1, leader);
             let before = ensemble.nodes.clone();
-            for who in 0..4 {
-                let desired = if who == leader { DesiredState::First } else { DesiredState::Listed };
-                prop_assert_eq!(ensemble.step(now, who, desired), WAIT);
+            for master in 0..4 {
+                let desired = if master == leader { DesiredState::First } else { DesiredState::Listed };
+                prop_assert_eq!(ensemble.step(now, master, desired), WAIT);
             }
             prop_assert_eq!(ensemble.nodes, before);
         }

@@ -107,13 +107,13 @@ impl ZooKeeperUrl {
         if servers.len() > MAX_SERVERS {
             return Err(BadZooKeeperUrl("the URL lists more than 32 servers"));
         }
-        let server = |text: &&str| {
+        let parse_server = |text: &&str| {
             Address::parse(text, CLIENT_PORT).map_err(|_| {
                 BadZooKeeperUrl("the servers are not of the form host:port,host:port,…")
             })
         };
         Ok(ZooKeeperUrl {
-            servers: servers.iter().map(server).collect::<Result<_, _>>()?,
+            servers: servers.iter().map(parse_server).collect::<Result<_, _>>()?,
             path: check_path(path)?,
             credentials,
         })
@@ -187,11 +187,11 @@ mod tests {
     use super::*;
 
     fn check(text: &str, expected: Result<&str, &str>) {
-        let got = ZooKeeperUrl::parse(text);
+        let result = ZooKeeperUrl::parse(text);
         match expected {
-            Ok(shown) => assert_eq!(got.expect(text).to_string(), shown),
+            Ok(display) => assert_eq!(result.expect(text).to_string(), display),
             Err(part) => {
-                let message = got.expect_err(text).to_string();
+                let message = result.expect_err(text).to_string();
                 assert!(message.contains(part), "{text}: {message}");
             }
         }
@@ -216,8 +216,8 @@ mod tests {
         assert_eq!(url.to_string(), "zk://me:***@a:2181/m");
         assert_eq!(ZooKeeperUrl::from_flag("zk://me:pw@a/m").expect("a url"), url);
         drop(file);
-        let gone = ZooKeeperUrl::from_flag(&text);
-        assert!(matches!(gone, Err(ZooKeeperFlagError::File { .. })), "{gone:?}");
+        let result = ZooKeeperUrl::from_flag(&text);
+        assert!(matches!(result, Err(ZooKeeperFlagError::File { .. })), "{result:?}");
         assert!(matches!(ZooKeeperUrl::from_flag("a:5050"), Err(ZooKeeperFlagError::Url(_))));
     }
 

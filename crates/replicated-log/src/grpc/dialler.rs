@@ -12,7 +12,7 @@ use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Status, Streaming};
 
-use super::hello::{hello, receive};
+use super::hello::{hello, receive_hello};
 use super::peers::Connector;
 use super::proto::replicated_log_client::ReplicatedLogClient;
 use super::proto::{Hello, Message, message};
@@ -25,7 +25,7 @@ const SEND_BUFFER_MESSAGES: usize = 16;
 /// Initial and maximum reconnect delay. The delay doubles after each failed attempt. The initial delay is short, so
 /// that a dead peer is detected early. Only a refused connection shows that the peer's process is gone. A dying process
 /// may still accept the first attempt, so the second attempt must follow soon.
-const RETRY_FIRST: Duration = Duration::from_millis(2);
+const RETRY_INITIAL: Duration = Duration::from_millis(2);
 const RETRY_MAX: Duration = Duration::from_millis(128);
 /// Reconnect delay after a rejected handshake.
 const REFUSED_RETRY: Duration = Duration::from_secs(2);
@@ -68,12 +68,12 @@ impl From<Status> for DialOutcome {
 impl Dialler {
     pub async fn run(mut self) {
         let mut was_up = false;
-        let mut retry = RETRY_MAX;
-        let mut flap_delay = RETRY_FIRST;
+        let mut retry_delay = RETRY_MAX;
+        let mut flap_delay = RETRY_INITIAL;
         let mut logged_reason = String::new();
         loop {
-            let begin = Instant::now();
-            match self.attempt().await {
+            let started_at = Instant::now();
+            match self.connect_and_send().await {
                 DialOutcome::Closed => return,
                 DialOutcome::Broken => {
                     was_up = true;
@@ -81,24 +81,24 @@ impl Dialler {
                     self.inbox.unreachable(self.node_id);
                     // Reconnect immediately: if the new connection is refused, the peer's process is gone, and the
                     // log learns that early. Wait first only if the broken connection was short-lived.
-                    retry = RETRY_FIRST;
-                    if begin.elapsed() < RETRY_MAX {
+                    retry_delay = RETRY_INITIAL;
+                    if started_at.elapsed() < RETRY_MAX {
                         self.wait(flap_delay).await;
                         flap_delay = RETRY_MAX.min(2 * flap_delay);
                     } else {
-                        flap_delay = RETRY_FIRST;
+                        flap_delay = RETRY_INITIAL;
                     }
                 }
                 DialOutcome::Down => {
                     if std::mem::take(&mut was_up) {
                         self.inbox.lost(self.node_id);
                     }
-                    self.wait(retry).await;
-                    retry = RETRY_MAX.min(2 * retry);
+                    self.wait(retry_delay).await;
+                    retry_delay = RETRY_MAX.min(2 * retry_delay);
                 }
                 DialOutcome::Unresponsive => {
-                    self.wait(retry).await;
-                    retry = RETRY_MAX.min(2 * retry);
+                    self.wait(retry_delay).await;
+                    retry_delay = RETRY_MAX.min(2 * retry_delay);
                 }
                 DialOutcome::Refused(reason) => {
                     if reason != logged_reason {
@@ -138,10 +138,10 @@ impl Dialler {
         self.queued_bytes.fetch_sub(message.len(), Ordering::Relaxed);
     }
 
-    async fn attempt(&mut self) -> DialOutcome {
+    async fn connect_and_send(&mut self) -> DialOutcome {
         let channel = match tokio::time::timeout(HANDSHAKE_TIMEOUT, (self.connector)()).await {
             Err(_) => return DialOutcome::Unresponsive,
-            Ok(Err(error)) => return connect_error(&error),
+            Ok(Err(error)) => return classify_connect_error(&error),
             Ok(Ok(channel)) => channel,
         };
         let (sender, receiver) = mpsc::channel(SEND_BUFFER_MESSAGES);
@@ -159,7 +159,7 @@ impl Dialler {
             Ok(Err(status)) => return status.into(),
             Ok(Ok((responses, Some(peer_hello)))) => (responses, peer_hello),
         };
-        if let Err(reason) = receive(&self.inbox, &peer_hello) {
+        if let Err(reason) = receive_hello(&self.inbox, &peer_hello) {
             return DialOutcome::Refused(reason);
         }
         self.send_queued(has_sent_group, peer_hello, responses, sender).await
@@ -175,8 +175,8 @@ impl Dialler {
         sender: mpsc::Sender<Message>,
     ) -> DialOutcome {
         let inbox = self.inbox.clone();
-        let founded = inbox.founded();
-        tokio::pin!(founded);
+        let group_known = inbox.founded();
+        tokio::pin!(group_known);
         let mut next = None;
         loop {
             tokio::select! {
@@ -184,7 +184,7 @@ impl Dialler {
                 // this node's removal. If the peer ends its response stream, the connection counts as broken.
                 response = responses.message() => match response {
                     Ok(Some(hello)) => {
-                        if let Err(reason) = receive(&self.inbox, &hello) {
+                        if let Err(reason) = receive_hello(&self.inbox, &hello) {
                             return DialOutcome::Refused(reason);
                         }
                         peer_hello = hello;
@@ -194,9 +194,9 @@ impl Dialler {
                 },
                 // This node has just learned its group id, so check the peer's handshake again against that id.
                 // Cancel-safe: the same pinned future is polled in each iteration.
-                () = &mut founded, if !has_sent_group && next.is_none() => {
+                () = &mut group_known, if !has_sent_group && next.is_none() => {
                     has_sent_group = true;
-                    if let Err(reason) = receive(&self.inbox, &peer_hello) {
+                    if let Err(reason) = receive_hello(&self.inbox, &peer_hello) {
                         return DialOutcome::Refused(reason);
                     }
                     next = Some(hello_message(&self.inbox, self.node_id));
@@ -232,7 +232,7 @@ fn hello_message(inbox: &Inbox, to: u64) -> Message {
 }
 
 /// Classifies a connection error.
-fn connect_error(error: &(dyn std::error::Error + 'static)) -> DialOutcome {
+fn classify_connect_error(error: &(dyn std::error::Error + 'static)) -> DialOutcome {
     let mut cause = Some(error);
     while let Some(error) = cause {
         if let Some(error) = error.downcast_ref::<std::io::Error>() {

@@ -11,7 +11,7 @@ const PROTOCOL: u32 = 2;
 
 /// Returns this node's handshake message for node `to`.
 pub(super) fn hello(inbox: &Inbox, to: u64) -> Hello {
-    let LocalIdentity { node_id, group, founding } = LocalIdentity::of(inbox);
+    let LocalIdentity { node_id, group, founding } = LocalIdentity::from_inbox(inbox);
     Hello {
         protocol: PROTOCOL,
         group: group.map(|group| Bytes::copy_from_slice(&group.0)).unwrap_or_default(),
@@ -33,8 +33,8 @@ struct LocalIdentity {
 }
 
 impl LocalIdentity {
-    fn of(inbox: &Inbox) -> Self {
-        Self { node_id: inbox.node_id(), group: inbox.group(), founding: inbox.founding }
+    fn from_inbox(inbox: &Inbox) -> Self {
+        Self { node_id: inbox.node_id(), group: inbox.group(), founding: inbox.founding_tag }
     }
 
     /// Checks that the sender of `hello` is a compatible peer. The error gives the reason and the remedy.
@@ -65,16 +65,16 @@ impl LocalIdentity {
             )
         })?;
         match (group.map(GroupId), self.group) {
-            (Some(theirs), Some(ours)) if theirs != ours => Err(format!(
-                "node {from} belongs to raft group {theirs}, but node {own_id} belongs to group \
-                 {ours}: one of the two nodes has another cluster's data; restart that node with \
+            (Some(peer_group), Some(own_group)) if peer_group != own_group => Err(format!(
+                "node {from} belongs to raft group {peer_group}, but node {own_id} belongs to group \
+                 {own_group}: one of the two nodes has another cluster's data; restart that node with \
                  this cluster's data or with an empty directory"
             )),
             (Some(_), Some(_)) => Ok(()),
             // If either node does not know its group id yet, compare the hashes of their initial members instead. A
             // joining node has no such hash and is accepted, because it has no data that could come from another group.
             _ => match (founding.map(FoundingTag), self.founding) {
-                (Some(theirs), Some(ours)) if theirs != ours => Err(format!(
+                (Some(peer_tag), Some(own_tag)) if peer_tag != own_tag => Err(format!(
                     "node {from} and node {own_id} were started with different lists of initial members: use the \
                      same list on both; if a node has another cluster's data, start it with its \
                      own data or an empty directory"
@@ -87,8 +87,8 @@ impl LocalIdentity {
 
 /// Checks a peer's handshake, and rejects a known member that has lost its log. The error gives the reason and the
 /// remedy. If the peer reports that this node is not a member of the group, passes that report to the log.
-pub(super) fn receive(inbox: &Inbox, hello: &Hello) -> Result<(), String> {
-    LocalIdentity::of(inbox).check(hello)?;
+pub(super) fn receive_hello(inbox: &Inbox, hello: &Hello) -> Result<(), String> {
+    LocalIdentity::from_inbox(inbox).check(hello)?;
     let from = hello.from;
     let Some(group) = inbox.group() else { return Ok(()) };
     // Log indexes are comparable only within one group.

@@ -124,8 +124,8 @@ mod tests {
             incarnations.admit(&hello(2, 1)).expect("the original process should reconnect");
         copy.replaced().await;
         drop(copy);
-        let refused = incarnations.admit(&hello(2, 2)).expect_err("a copy");
-        assert!(refused.contains("two processes run as node 2"), "{refused}");
+        let error = incarnations.admit(&hello(2, 2)).expect_err("a copy");
+        assert!(error.contains("two processes run as node 2"), "{error}");
         // While the copy of node 2 is rejected, node 3 can still connect. The copy is accepted once the original
         // process of node 2 has disconnected.
         incarnations.admit(&hello(3, 2)).expect("another node should be admitted");

@@ -65,16 +65,16 @@ struct Peer {
     connector: Connector,
     queue: mpsc::Sender<Vec<u8>>,
     queued_bytes: Arc<AtomicUsize>,
-    dialling: JoinHandle<()>,
+    dialler_task: JoinHandle<()>,
     /// The snapshot transfer in progress.
-    sending: Option<JoinHandle<()>>,
+    snapshot_task: Option<JoinHandle<()>>,
 }
 
 impl Drop for Peer {
     fn drop(&mut self) {
-        self.dialling.abort();
-        if let Some(sending) = &self.sending {
-            sending.abort();
+        self.dialler_task.abort();
+        if let Some(snapshot_task) = &self.snapshot_task {
+            snapshot_task.abort();
         }
     }
 }
@@ -125,9 +125,11 @@ impl Peers {
             messages,
             queued_bytes: Arc::clone(&queued_bytes),
         };
-        let dialling = self.shared.runtime.spawn(dialler.run());
-        self.peers()
-            .insert(node_id, Peer { connector, queue, queued_bytes, dialling, sending: None });
+        let dialler_task = self.shared.runtime.spawn(dialler.run());
+        self.peers().insert(
+            node_id,
+            Peer { connector, queue, queued_bytes, dialler_task, snapshot_task: None },
+        );
     }
 
     /// Disconnects from node `node_id` and forgets it.
@@ -159,15 +161,15 @@ impl Transport for Peers {
         let (frames, receiver) = mpsc::channel(QUEUED_FRAMES_MAX);
         let (outcome_sender, outcome) = oneshot::channel();
         let inbox = self.shared.inbox.clone();
-        let sending = self.shared.runtime.spawn(async move {
+        let snapshot_task = self.shared.runtime.spawn(async move {
             // Ignore the error: it only means that the `Sink` returned below was dropped and no longer needs the
             // transfer's outcome.
             let _ = outcome_sender.send(send_state(connecting, &inbox, to, receiver).await);
         });
         // Abort the previous snapshot transfer to this peer. Within a term raft requests one transfer at a time, so a
         // transfer that still runs belongs to an earlier term.
-        if let Some(older) = peer.sending.replace(sending) {
-            older.abort();
+        if let Some(previous_task) = peer.snapshot_task.replace(snapshot_task) {
+            previous_task.abort();
         }
         Some(Box::new(Sink { frames: Some(frames), outcome }))
     }
@@ -180,7 +182,7 @@ async fn send_state(
     to: u64,
     frames: mpsc::Receiver<StateFrame>,
 ) -> Result<(), StateError> {
-    let sending = async {
+    let transfer = async {
         let connecting = tokio::time::timeout(HANDSHAKE_TIMEOUT, connecting);
         let Ok(Ok(channel)) = connecting.await else { return Err(StateError::Ended) };
         let mut client = ReplicatedLogClient::new(channel);
@@ -192,8 +194,8 @@ async fn send_state(
         }
     };
     tokio::select! {
-        // Cancel-safe: this `select!` is not in a loop, and cancelling `sending` just aborts the transfer.
-        sent = sending => sent,
+        // Cancel-safe: this `select!` is not in a loop, and cancelling `transfer` just aborts the transfer.
+        sent = transfer => sent,
         // Abort the transfer when the log stops. The log's shutdown joins the thread that feeds this transfer, so a
         // stalled transfer would block the shutdown.
         () = inbox.ended() => Err(StateError::Ended),
@@ -209,7 +211,7 @@ impl StateSink for Sink {
     fn send(&mut self, frame: Vec<u8>) -> Result<(), StateError> {
         let frame = StateFrame { part: Some(state_frame::Part::Frame(Bytes::from(frame))) };
         let sent = self.frames.as_ref().map(|frames| frames.blocking_send(frame).is_ok());
-        if sent == Some(true) { Ok(()) } else { self.outcome() }
+        if sent == Some(true) { Ok(()) } else { self.failure() }
     }
 
     fn finish(mut self: Box<Self>) -> Result<(), StateError> {
@@ -221,7 +223,7 @@ impl StateSink for Sink {
 impl Sink {
     /// Returns the error that ended the snapshot transfer, or [`StateError::Ended`] if the sending task reported no
     /// error.
-    fn outcome(&mut self) -> Result<(), StateError> {
+    fn failure(&mut self) -> Result<(), StateError> {
         match self.outcome.try_recv() {
             Ok(Err(error)) => Err(error),
             _ => Err(StateError::Ended),

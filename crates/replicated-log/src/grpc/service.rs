@@ -9,7 +9,7 @@ use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::hello::{hello, receive};
+use super::hello::{hello, receive_hello};
 use super::incarnations::{Incarnations, StreamPermit};
 use super::proto::replicated_log_server::{ReplicatedLog, ReplicatedLogServer};
 use super::proto::{Hello, Message, StateFrame, StateTaken, message, state_frame};
@@ -70,17 +70,17 @@ impl Service {
 }
 
 fn check(inbox: &Inbox, peer_hello: &Hello) -> Result<(), Status> {
-    receive(inbox, peer_hello).map_err(|reason| refused(peer_hello.from, reason))
+    receive_hello(inbox, peer_hello).map_err(|reason| refuse_connection(peer_hello.from, reason))
 }
 
-fn refused(from: u64, reason: String) -> Status {
+fn refuse_connection(from: u64, reason: String) -> Status {
     tracing::warn!(from, reason, "refused a connection from another node of the replicated log");
     Status::failed_precondition(reason)
 }
 
 /// Passes the caller's messages to the log until the stream ends, the log stops, or another process takes over
 /// the node id. A returned error is sent to the caller.
-async fn listen(
+async fn forward_messages(
     inbox: &Inbox,
     mut peer_hello: Hello,
     own_hello: Hello,
@@ -89,12 +89,12 @@ async fn listen(
     responses: &mpsc::Sender<Result<Hello, Status>>,
 ) -> Result<(), Status> {
     let mut has_sent_group = !own_hello.group.is_empty();
-    let mut reported_at = own_hello.absent_at;
+    let mut reported_absent_at = own_hello.absent_at;
     let mut membership = inbox.membership.subscribe();
     // This send cannot fail for lack of space: the channel is empty.
     let _ = responses.try_send(Ok(own_hello));
-    let (ended, founded) = (inbox.ended(), inbox.founded());
-    tokio::pin!(ended, founded);
+    let (ended, group_known) = (inbox.ended(), inbox.founded());
+    tokio::pin!(ended, group_known);
     loop {
         let absent_at = membership.borrow_and_update().absent_at(peer_hello.from);
         let next = tokio::select! {
@@ -102,7 +102,7 @@ async fn listen(
             next = incoming.next() => next,
             // This node has just learned its group id, so check the calling node's handshake again against that id.
             // Cancel-safe: the same pinned future is polled in each iteration.
-            () = &mut founded, if !has_sent_group => {
+            () = &mut group_known, if !has_sent_group => {
                 has_sent_group = true;
                 check(inbox, &peer_hello)?;
                 let _ = responses.try_send(Ok(hello(inbox, peer_hello.from)));
@@ -111,10 +111,10 @@ async fn listen(
             // Cancel-safe: a cancelled `changed` does not mark the membership as seen.
             Ok(()) = membership.changed() => continue,
             // Tell the calling node that it is not a member. Use the stream that the calling node opened, because this
-            // node may no longer have its own connection to a removed node. Cancel-safe: `reported_at` changes only
-            // when the report is sent.
-            Ok(slot) = responses.reserve(), if absent_at > reported_at => {
-                reported_at = absent_at;
+            // node may no longer have its own connection to a removed node. Cancel-safe: `reported_absent_at` changes
+            // only when the report is sent.
+            Ok(slot) = responses.reserve(), if absent_at > reported_absent_at => {
+                reported_absent_at = absent_at;
                 slot.send(Ok(hello(inbox, peer_hello.from)));
                 continue;
             }
@@ -163,13 +163,14 @@ impl ReplicatedLog for Service {
         let permit = self
             .incarnations
             .admit(&peer_hello)
-            .map_err(|reason| refused(peer_hello.from, reason))?;
+            .map_err(|reason| refuse_connection(peer_hello.from, reason))?;
         let (responses, receiver) = mpsc::channel(RESPONSE_CAPACITY);
         let inbox = self.inbox.clone();
         tokio::spawn(async move {
             // When this task ends, it drops `responses`. That closes the response stream, which tells the calling node
             // that this node has stopped reading its messages.
-            let listening = listen(&inbox, peer_hello, own_hello, permit, incoming, &responses);
+            let listening =
+                forward_messages(&inbox, peer_hello, own_hello, permit, incoming, &responses);
             if let Err(status) = listening.await {
                 let _ = responses.try_send(Err(status));
             }
@@ -187,7 +188,7 @@ impl ReplicatedLog for Service {
             _ => None,
         });
         handshake.await?;
-        let mut state = None;
+        let mut snapshot = None;
         loop {
             // Use a timeout, so that a hung sender cannot block snapshot transfers from other nodes.
             let next =
@@ -200,29 +201,29 @@ impl ReplicatedLog for Service {
             let Some(state_frame::Part::Frame(frame)) = next.part else { break };
             let inbox = self.inbox.clone();
             // Use a blocking thread, because frames are written to a file.
-            let added = tokio::task::spawn_blocking(move || match state {
+            let added = tokio::task::spawn_blocking(move || match snapshot {
                 None => inbox.begin_state(&frame).map(|state| (state, false)),
-                Some(state) => add(state, &frame),
+                Some(state) => add_frame(state, &frame),
             });
             let (state_inbox, is_complete) = added
                 .await
                 .map_err(|error| Status::internal(error.to_string()))?
-                .map_err(|error| refusal(&error))?;
+                .map_err(|error| refuse_snapshot(&error))?;
             if is_complete {
                 return Ok(Response::new(StateTaken {}));
             }
-            state = Some(state_inbox);
+            snapshot = Some(state_inbox);
         }
         Err(Status::invalid_argument("the stream ended before the snapshot was complete"))
     }
 }
 
-fn add(mut state: StateInbox, frame: &[u8]) -> Result<(StateInbox, bool), StateError> {
-    let is_complete = state.add(frame)?;
-    Ok((state, is_complete))
+fn add_frame(mut snapshot: StateInbox, frame: &[u8]) -> Result<(StateInbox, bool), StateError> {
+    let is_complete = snapshot.add(frame)?;
+    Ok((snapshot, is_complete))
 }
 
-fn refusal(error: &StateError) -> Status {
+fn refuse_snapshot(error: &StateError) -> Status {
     tracing::warn!(
         error = %error,
         source = ?std::error::Error::source(error),
@@ -281,8 +282,8 @@ mod tests {
             let (sender, receiver) = mpsc::channel(8);
             let first = Message { part: Some(message::Part::Hello(hello)) };
             sender.try_send(first).expect("the queue should have room");
-            let answers = self.client.messages(ReceiverStream::new(receiver)).await?;
-            Ok((sender, answers.into_inner()))
+            let responses = self.client.messages(ReceiverStream::new(receiver)).await?;
+            Ok((sender, responses.into_inner()))
         }
 
         fn set_group(&self, group: u8) {
@@ -298,36 +299,38 @@ mod tests {
     #[tokio::test]
     async fn repeats_handshake_once_group_is_known() {
         let mut fixture = Fixture::new().await;
-        let (_fresh, mut to_fresh) = fixture
+        let (_new_node, mut new_node_responses) = fixture
             .open_stream(Hello { from: 3, ..hello_with_group(&[]) })
             .await
             .expect("the peer should be admitted");
-        let (same, mut to_same) = fixture
+        let (same_group, mut same_group_responses) = fixture
             .open_stream(hello_with_group(&[7; 16]))
             .await
             .expect("the peer should be admitted");
-        let (_other, mut to_other) = fixture
+        let (_other_group, mut other_group_responses) = fixture
             .open_stream(hello_with_group(&[8; 16]))
             .await
             .expect("the peer should be admitted");
-        for responses in [&mut to_fresh, &mut to_same, &mut to_other] {
+        for responses in
+            [&mut new_node_responses, &mut same_group_responses, &mut other_group_responses]
+        {
             assert_eq!(responses.message().await.expect("a welcome").expect("one").group, "");
         }
         fixture.set_group(7);
-        for responses in [&mut to_fresh, &mut to_same] {
+        for responses in [&mut new_node_responses, &mut same_group_responses] {
             let second_hello = responses.message().await.expect("a greeting").expect("one");
             assert_eq!(second_hello.group, Bytes::from_static(&[7; 16]));
         }
-        let refused = to_other.message().await.expect_err("refused");
-        assert_eq!(refused.code(), Code::FailedPrecondition);
-        assert!(refused.message().contains("another cluster's data"), "{refused}");
+        let status = other_group_responses.message().await.expect_err("refused");
+        assert_eq!(status.code(), Code::FailedPrecondition);
+        assert!(status.message().contains("another cluster's data"), "{status}");
         // Let the calling node send a second handshake, with a group id that differs from this node's group id. This
         // node must then reject the stream.
         let second_handshake =
             Message { part: Some(message::Part::Hello(hello_with_group(&[9; 16]))) };
-        same.send(second_handshake).await.expect("open");
-        let refused = to_same.message().await.expect_err("refused");
-        assert!(refused.message().contains("another cluster's data"), "{refused}");
+        same_group.send(second_handshake).await.expect("open");
+        let status = same_group_responses.message().await.expect_err("refused");
+        assert!(status.message().contains("another cluster's data"), "{status}");
     }
 
     /// A peer that once sent the group id, and later connects without it, has lost its log and must be rejected. The
@@ -346,21 +349,23 @@ mod tests {
         while !fixture.log.inbox().is_known_member(2) {
             tokio::task::yield_now().await;
         }
-        let refused = fixture.open_stream(hello_with_group(&[])).await.expect_err("refused");
-        assert!(refused.message().contains("has lost its log"), "{refused}");
+        let status = fixture.open_stream(hello_with_group(&[])).await.expect_err("refused");
+        assert!(status.message().contains("has lost its log"), "{status}");
         // A member's process may send one `Hello` before it learns its group id and another `Hello` afterwards. The
         // first message can arrive last, and must still be accepted.
-        let life = Bytes::from_static(&[1; 16]);
-        let with_incarnation =
-            |group: &[u8], life: &Bytes| Hello { life: life.clone(), ..hello_with_group(group) };
-        fixture.open_stream(with_incarnation(&[7; 16], &life)).await.expect("a member");
+        let incarnation = Bytes::from_static(&[1; 16]);
+        let with_incarnation = |group: &[u8], incarnation: &Bytes| Hello {
+            life: incarnation.clone(),
+            ..hello_with_group(group)
+        };
+        fixture.open_stream(with_incarnation(&[7; 16], &incarnation)).await.expect("a member");
         fixture
-            .open_stream(with_incarnation(&[], &life))
+            .open_stream(with_incarnation(&[], &incarnation))
             .await
             .expect("the same process should be admitted");
-        let another = Bytes::from_static(&[2; 16]);
+        let other_incarnation = Bytes::from_static(&[2; 16]);
         fixture
-            .open_stream(with_incarnation(&[], &another))
+            .open_stream(with_incarnation(&[], &other_incarnation))
             .await
             .expect_err("another process should be refused");
         assert!(!fixture.log.inbox().is_known_member(3));
@@ -370,14 +375,20 @@ mod tests {
     async fn stores_peer_metadata_within_limits() {
         let mut fixture = Fixture::new().await;
         let peer_metadata = fixture.log.peer_metadata();
-        let with_metadata =
-            |about: &[u8]| Hello { about: Bytes::copy_from_slice(about), ..hello_with_group(&[]) };
-        for (about, expected) in [(&b"v1"[..], &b"v1"[..]), (b"v2", b"v2"), (&[0; 1025], b"v2")] {
+        let with_metadata = |metadata: &[u8]| Hello {
+            about: Bytes::copy_from_slice(metadata),
+            ..hello_with_group(&[])
+        };
+        for (metadata, expected) in [(&b"v1"[..], &b"v1"[..]), (b"v2", b"v2"), (&[0; 1025], b"v2")]
+        {
             let _stream = fixture
-                .open_stream(with_metadata(about))
+                .open_stream(with_metadata(metadata))
                 .await
                 .expect("the peer should be admitted");
-            assert_eq!(peer_metadata.borrow().get(&2).map(|about| &about[..]), Some(expected));
+            assert_eq!(
+                peer_metadata.borrow().get(&2).map(|metadata| &metadata[..]),
+                Some(expected)
+            );
         }
         for node_id in 3..100 {
             fixture.log.inbox().record_metadata(node_id, Bytes::new());
@@ -390,10 +401,10 @@ mod tests {
     async fn silent_caller_times_out() {
         let mut fixture = Fixture::new().await;
         let (_silent, receiver) = mpsc::channel(1);
-        let refused = fixture.client.messages(ReceiverStream::new(receiver)).await;
-        assert_eq!(refused.expect_err("refused").code(), Code::DeadlineExceeded);
+        let result = fixture.client.messages(ReceiverStream::new(receiver)).await;
+        assert_eq!(result.expect_err("refused").code(), Code::DeadlineExceeded);
         let (_silent, receiver) = mpsc::channel(1);
-        let refused = fixture.client.state(ReceiverStream::new(receiver)).await;
-        assert_eq!(refused.expect_err("refused").code(), Code::DeadlineExceeded);
+        let result = fixture.client.state(ReceiverStream::new(receiver)).await;
+        assert_eq!(result.expect_err("refused").code(), Code::DeadlineExceeded);
     }
 }

@@ -17,7 +17,7 @@ impl Node {
     /// Call [`Node::drive`] first to deliver all committed entries, because raft loads the undelivered entries into
     /// memory when it starts an election.
     pub fn campaign(&mut self) -> Result<(), LogError> {
-        self.settle_writes()?;
+        self.finish_writes_if_deposed()?;
         if self.raw.raft.promotable() && !self.is_removed() {
             self.raw.campaign().map_err(raft_failed)?;
         }
@@ -48,7 +48,7 @@ impl Node {
         let ignored = self.ignored_pre_vote.take();
         let delay =
             ignored.as_ref().map_or(0, |_| self.config.election_ticks / CAMPAIGN_DELAY_DIVISOR);
-        self.election.campaign_early(ticks + delay);
+        self.election.schedule_early_campaign(ticks + delay);
         if let Some(request) = ignored {
             let from = request.from;
             // Pass the saved pre-vote request to raft again, now that this node has no leader. If raft rejects the
@@ -61,7 +61,7 @@ impl Node {
     /// Saves `message` if it is a pre-vote request that raft will ignore because this node has a leader. If the leader
     /// is lost, [`Node::forget_leader`] processes the saved request. The next append or heartbeat from the leader
     /// discards the saved request.
-    pub(super) fn note_ignored(&mut self, message: &Message) {
+    pub(super) fn save_ignored_pre_vote(&mut self, message: &Message) {
         match MessageType::from_i32(message.msg_type) {
             Some(MessageType::MsgRequestPreVote) if self.leader().is_some() => {
                 self.ignored_pre_vote = Some(message.clone());
@@ -88,8 +88,8 @@ impl Node {
     }
 
     /// Returns whether an election is scheduled to start before the election timeout; see [`Node::forget_leader`].
-    pub fn campaigns_early(&self) -> bool {
-        self.election.campaigns_early()
+    pub fn has_early_campaign(&self) -> bool {
+        self.election.has_early_campaign()
     }
 
     /// Returns a seeded random number of ticks from 1 to `limit`.
@@ -128,7 +128,7 @@ impl Node {
             return Some(raft.heartbeat_timeout().saturating_sub(raft.heartbeat_elapsed()).max(1));
         }
         if raft.promotable() {
-            return Some(self.election.due_ticks(raft.election_elapsed));
+            return Some(self.election.ticks_until_campaign(raft.election_elapsed));
         }
         // A learner never campaigns, but it still needs ticks until the leader's lease expires. The lease lasts one
         // election timeout from the leader's last message, and raft ignores vote requests during that time. The learner

@@ -12,13 +12,13 @@ use crate::records;
 impl Node {
     pub(super) fn notify_leader(&mut self, emit: Emit<'_>) {
         let raft = &self.raw.raft;
-        let leads = raft.state == StateRole::Leader;
-        if leads && self.leading.is_none_or(|term| term == raft.term) {
+        let is_leader = raft.state == StateRole::Leader;
+        if is_leader && self.leading.is_none_or(|term| term == raft.term) {
             return;
         }
-        let leader = (!leads && raft.leader_id != raft::INVALID_ID).then_some(raft.leader_id);
-        let is_lost = self.leading.take().is_some();
-        if is_lost || self.reported_leader != leader {
+        let leader = (!is_leader && raft.leader_id != raft::INVALID_ID).then_some(raft.leader_id);
+        let lost_leadership = self.leading.take().is_some();
+        if lost_leadership || self.reported_leader != leader {
             self.reported_leader = leader;
             emit(Effect::Event(LogEvent::NotLeader { leader }));
         }

@@ -34,7 +34,7 @@ impl Node {
     }
 
     fn change_refusal(&self, change: MembershipChange) -> Option<DropReason> {
-        if let Some(reason) = self.refusal() {
+        if let Some(reason) = self.proposal_refusal() {
             return Some(reason);
         }
         // Reject the change while another change is pending, because raft would silently replace it with an empty
@@ -96,14 +96,14 @@ impl Node {
         let undecodable = |error: prost_raft::DecodeError| LogError::Raft {
             reason: format!("entry {} is not a valid membership change: {error}", entry.index),
         };
-        let applied = if entry.entry_type() == EntryType::EntryConfChange {
+        let result = if entry.entry_type() == EntryType::EntryConfChange {
             let change = ConfChange::decode(entry.data.as_slice()).map_err(undecodable)?;
             self.raw.apply_conf_change(&change)
         } else {
             let change = ConfChangeV2::decode(entry.data.as_slice()).map_err(undecodable)?;
             self.raw.apply_conf_change(&change)
         };
-        let members = sorted(applied.map_err(raft_failed)?);
+        let members = sorted(result.map_err(raft_failed)?);
         step("members.changing");
         self.raw.mut_store().set_members(members, entry.index).map_err(LogError::Write)?;
         step("members.changed");

@@ -73,10 +73,10 @@ impl Node {
         {
             self.raw.raft.vote = raft::INVALID_ID;
         }
-        self.note_ignored(&message);
-        let stepped = self.raw.step(message);
+        self.save_ignored_pre_vote(&message);
+        let result = self.raw.step(message);
         self.after_step(from);
-        match stepped {
+        match result {
             Err(raft::Error::StepPeerNotFound) => Err(MessageError::NotMember { from }),
             // Ignore all other errors from raft: they need no action, so the message counts as handled.
             _ => Ok(()),

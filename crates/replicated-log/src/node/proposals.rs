@@ -37,7 +37,7 @@ impl Node {
         }
         // Check that this node is the leader before passing the proposals to raft. On a follower, raft would forward
         // them to the leader, and this node could not track their outcome.
-        let refusal = self.refusal().or_else(|| {
+        let refusal = self.proposal_refusal().or_else(|| {
             let fits = self.pending.len() + tokens.len() <= UNCOMMITTED_PROPOSALS;
             (!fits || self.raw.raft.step(message).is_err()).then_some(DropReason::Full)
         });
@@ -65,14 +65,14 @@ impl Node {
         if self.has_reported_removal
             || self.election.timeouts_without_leader() >= ABANDON_AFTER_TIMEOUTS
         {
-            for token in self.pending.forget_to(u64::MAX) {
+            for token in self.pending.remove_up_to(u64::MAX) {
                 emit(Effect::Event(LogEvent::Uncertain { token }));
             }
         }
     }
 
     /// Returns the reason why this node cannot accept proposals now, if any.
-    pub(super) fn refusal(&self) -> Option<DropReason> {
+    pub(super) fn proposal_refusal(&self) -> Option<DropReason> {
         if !self.is_leader() {
             Some(DropReason::NotLeader)
         } else if self.raw.raft.lead_transferee.is_some() {
@@ -85,7 +85,7 @@ impl Node {
     /// Transfers leadership to the voter `node_id`. [`LogEvent::NotLeader`] reports success. The transfer is
     /// aborted after an election timeout; proposals are dropped in the meantime.
     pub fn transfer_leader(&mut self, node_id: u64) -> Result<(), DropReason> {
-        if let Some(reason) = self.refusal() {
+        if let Some(reason) = self.proposal_refusal() {
             return Err(reason);
         }
         let is_voter = self.raw.store().members().voters.contains(&node_id);

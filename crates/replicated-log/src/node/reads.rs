@@ -57,7 +57,7 @@ impl Reads {
     pub fn confirm(&mut self, context: &[u8], index: u64) {
         let matches_context = |sequence: &u64| context == sequence.to_be_bytes();
         let found = self.requested.iter().position(|(sequence, _)| matches_context(sequence));
-        if let Some((_, tokens)) = found.and_then(|found| self.requested.remove(found)) {
+        if let Some((_, tokens)) = found.and_then(|position| self.requested.remove(position)) {
             self.confirmed.push_back((index, tokens));
         }
     }
@@ -117,7 +117,7 @@ impl Node {
             && self.is_leader()
             && let Some(context) = self.reads.begin_request()
         {
-            if deliberate_bug!(LogReadsAlone) {
+            if deliberate_bug!(LogReadsWithoutQuorum) {
                 self.reads.confirm(&context, self.raw.raft.raft_log.committed);
             }
             self.raw.read_index(context);

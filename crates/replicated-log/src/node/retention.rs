@@ -19,20 +19,20 @@ impl Node {
     pub fn applied(&mut self, index: u64) -> Result<(), WriteError> {
         self.applied = self.applied.max(index.min(self.raw.raft.raft_log.applied));
         let storage = self.raw.store();
-        let (bytes, mut retain) = (storage.bytes(), self.config.retain_bytes);
+        let (bytes, mut retain_bytes) = (storage.bytes(), self.config.retain_bytes);
         let is_alone = self.is_alone();
         if is_alone {
-            retain = retain.min(SINGLE_NODE_RETAIN_BYTES);
+            retain_bytes = retain_bytes.min(SINGLE_NODE_RETAIN_BYTES);
         }
-        if bytes <= retain {
+        if bytes <= retain_bytes {
             return Ok(());
         }
         let mut index = self.applied;
         if !is_alone {
-            index = index.min(storage.droppable(retain / 2));
+            index = index.min(storage.compaction_index(retain_bytes / 2));
             self.forget_transfers();
             if let Some(needed) = self.raw.store().transfers.lowest_needed_index()
-                && bytes <= retain.saturating_mul(RETAIN_FOR_TRANSFERS)
+                && bytes <= retain_bytes.saturating_mul(RETAIN_FOR_TRANSFERS)
             {
                 index = index.min(needed);
             }

@@ -14,10 +14,10 @@ use crate::spool::Spool;
 
 impl Node {
     /// Installs a fully received snapshot, if raft still needs it.
-    pub fn restore(&mut self, state: Spool, emit: Emit<'_>) -> Result<(), LogError> {
+    pub fn restore(&mut self, spool: Spool, emit: Emit<'_>) -> Result<(), LogError> {
         // Process all pending work first, because the raft `Ready` that carries the snapshot must not contain entries.
         self.drive(emit)?;
-        let header = state.header().clone();
+        let header = spool.header().clone();
         let Recipient { to, from, term } = header.recipient;
         let snapshot = raft::eraftpb::Snapshot {
             metadata: Some(header.metadata.clone()),
@@ -31,7 +31,7 @@ impl Node {
             && from != to
             && self.group().is_none_or(|group| group == header.group);
         if is_valid {
-            self.received_snapshot = Some(state);
+            self.received_snapshot = Some(spool);
             // If raft rejects the snapshot, treat the snapshot like a lost message.
             let _ = self.raw.step(message);
             self.after_step(from);
@@ -60,7 +60,7 @@ impl Node {
             "raft must not deliver entries and a snapshot in the same round"
         );
         let metadata = ready.snapshot().metadata.clone().unwrap_or_default();
-        let state = self.received_snapshot.take().ok_or_else(|| LogError::Raft {
+        let spool = self.received_snapshot.take().ok_or_else(|| LogError::Raft {
             reason: format!(
                 "raft requested the installation of a snapshot at entry {}, but the snapshot's \
                  data was not received",
@@ -68,29 +68,29 @@ impl Node {
             ),
         })?;
         step("state.restoring");
-        let (hold, wait) = StateHold::new();
+        let (hold, wait_for_release) = StateHold::new();
         emit(Effect::Event(LogEvent::Restoring { hold }));
-        wait().map_err(|()| LogError::StateHeld)?;
+        wait_for_release().map_err(|()| LogError::StateHeld)?;
         let store = self.raw.store().store().clone();
         // Flush the writes that the application has left in the store's buffer. Installing the snapshot deletes the old
         // state by key range, and that deletion must include these writes.
         store.write_and_sync(mezzo_store::Batch::new()).map_err(LogError::Write)?;
         step("state.released");
         step("state.synced");
-        let batch = state.read(&store).map_err(|error| LogError::Restore(error.into()))?;
+        let batch = spool.read(&store).map_err(|error| LogError::Restore(error.into()))?;
         let (conf_index, group, index) =
-            (state.header().conf_index, state.header().group, metadata.index);
+            (spool.header().conf_index, spool.header().group, metadata.index);
         step("state.installing");
         self.raw
             .mut_store()
             .install(metadata, conf_index, group, ready.hs(), batch)
             .map_err(LogError::Write)?;
         step("state.installed");
-        drop(state);
+        drop(spool);
         step("state.let.go");
         self.delivered = index;
         self.applied = index;
-        for token in self.pending.forget_to(index) {
+        for token in self.pending.remove_up_to(index) {
             emit(Effect::Event(LogEvent::Uncertain { token }));
         }
         emit(Effect::Event(LogEvent::Restored { index }));
@@ -101,11 +101,11 @@ impl Node {
 
     /// Forgets transfers to removed nodes, and transfers from a term that this node no longer leads.
     pub(super) fn forget_transfers(&mut self) {
-        let (leads, term) = (self.is_leader(), self.raw.raft.term);
+        let (is_leader, term) = (self.is_leader(), self.raw.raft.term);
         let members = self.raw.store().members().clone();
         self.raw
             .mut_store()
             .transfers
-            .retain(term, |node_id| leads && is_member(&members, node_id));
+            .retain(term, |node_id| is_leader && is_member(&members, node_id));
     }
 }

@@ -77,7 +77,7 @@ impl Node {
 
     /// If this node is not the leader, waits for the writes that it left unsynced while it was the leader. Raft
     /// requires that all entries are durable before the node starts an election.
-    pub(super) fn settle_writes(&mut self) -> Result<(), LogError> {
+    pub(super) fn finish_writes_if_deposed(&mut self) -> Result<(), LogError> {
         if !self.is_leader()
             && let Some(number) = self.await_writes()?
         {

@@ -10,10 +10,11 @@ fn start(
     id: u64,
     dir: &TempDir,
     addresses: &Addresses,
-    founding: &str,
+    bootstrap_data: &str,
     listener: std::net::TcpListener,
 ) -> Node {
-    let wiring = Wiring { founding: founding.as_bytes().to_vec(), ..Wiring::plain(addresses) };
+    let wiring =
+        Wiring { bootstrap_data: bootstrap_data.as_bytes().to_vec(), ..Wiring::plain(addresses) };
     Node::start(id, &FOUNDERS, dir.path(), wiring, listener)
 }
 

@@ -31,7 +31,7 @@ pub struct Node {
 pub struct Wiring {
     pub endpoints: BTreeMap<u64, Endpoint>,
     pub server: Server,
-    pub founding: Vec<u8>,
+    pub bootstrap_data: Vec<u8>,
 }
 
 pub type Addresses = BTreeMap<u64, SocketAddr>;
@@ -42,7 +42,7 @@ impl Wiring {
             (*id, Endpoint::from_shared(format!("http://{address}")).expect("an address"))
         };
         let endpoints = addresses.iter().map(endpoint).collect();
-        Self { endpoints, server: Server::builder(), founding: Vec::new() }
+        Self { endpoints, server: Server::builder(), bootstrap_data: Vec::new() }
     }
 }
 
@@ -73,7 +73,7 @@ impl Node {
         wiring: Wiring,
         listener: TcpListener,
     ) -> Self {
-        let Wiring { endpoints, mut server, founding: bootstrap_data } = wiring;
+        let Wiring { endpoints, mut server, bootstrap_data } = wiring;
         let store = Store::open(dir, &Layout::new("test", 1, FAMILIES.into_iter().chain([STATE])));
         let store = store.expect("opens");
         let applied = store.get(STATE, "").expect("reads");
@@ -199,10 +199,10 @@ pub fn payload(token: u64) -> String {
     format!("payload {token}")
 }
 
-pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
+pub fn wait_until(description: &str, mut done: impl FnMut() -> bool) {
     let deadline = Instant::now() + TEST_TIMEOUT;
     while !done() {
-        assert!(Instant::now() < deadline, "timed out waiting for {what}");
+        assert!(Instant::now() < deadline, "timed out waiting for {description}");
         std::thread::yield_now();
     }
 }

@@ -21,28 +21,28 @@ fn group_fails_over_readmits_old_leader_and_adds_fourth_node() {
         let dir = dirs[&id].path();
         nodes.insert(id, Node::start(id, &founders, dir, wiring(), listener));
     }
-    let first = leader_of(&nodes);
-    (1..20).for_each(|token| nodes[&first].commit(token));
+    let first_leader = leader_of(&nodes);
+    (1..20).for_each(|token| nodes[&first_leader].commit(token));
     wait_until("the last entry", || nodes.values().all(|node| node.has(&payload(19))));
 
     let start = Instant::now();
-    nodes.remove(&first).expect("leads").kill();
-    let second = leader_of(&nodes);
-    nodes[&second].commit(20);
+    nodes.remove(&first_leader).expect("leads").kill();
+    let second_leader = leader_of(&nodes);
+    nodes[&second_leader].commit(20);
     // The election timeout is at least five seconds, so a faster failover shows that the broken connection triggered
     // the election.
-    let took = start.elapsed();
-    assert!(took < Duration::from_secs(4), "{took:?}");
+    let failover_time = start.elapsed();
+    assert!(failover_time < Duration::from_secs(4), "{failover_time:?}");
     // Commit more than the log retains, so that the old leader needs a snapshot.
-    (21..60).for_each(|token| nodes[&second].commit(token));
-    let status = nodes[&second].status();
+    (21..60).for_each(|token| nodes[&second_leader].commit(token));
+    let status = nodes[&second_leader].status();
     assert!(status.first_index > 25, "the log was not compacted: {status:?}");
 
-    let listener = listen(&addresses[&first].to_string());
-    let dir = dirs[&first].path();
-    nodes.insert(first, Node::start(first, &founders, dir, wiring(), listener));
+    let listener = listen(&addresses[&first_leader].to_string());
+    let dir = dirs[&first_leader].path();
+    nodes.insert(first_leader, Node::start(first_leader, &founders, dir, wiring(), listener));
     let has_caught_up = |node: &Node| (1..60).all(|token| node.has(&payload(token)));
-    wait_until("the state", || has_caught_up(&nodes[&first]));
+    wait_until("the state", || has_caught_up(&nodes[&first_leader]));
 
     let listener = listeners.remove(&4).expect("bound");
     nodes.insert(4, Node::start(4, &[], dirs[&4].path(), wiring(), listener));

@@ -28,7 +28,7 @@ impl Authority {
     fn identity(&self, id: u64) -> Identity {
         let key = KeyPair::generate().expect("a key");
         let params =
-            CertificateParams::new(vec![name(id)]).expect("the TLS settings should be valid");
+            CertificateParams::new(vec![dns_name(id)]).expect("the TLS settings should be valid");
         let certificate = params.signed_by(&key, &self.issuer).expect("signs");
         Identity::from_pem(certificate.pem(), key.serialize_pem())
     }
@@ -44,7 +44,7 @@ impl Authority {
             let client_tls = ClientTlsConfig::new()
                 .ca_certificate(self.certificate.clone())
                 .identity(identity.clone())
-                .domain_name(name(*other));
+                .domain_name(dns_name(*other));
             let endpoint = Endpoint::from_shared(format!("https://{address}")).expect("an address");
             (*other, endpoint.tls_config(client_tls).expect("the TLS settings should be valid"))
         };
@@ -53,12 +53,12 @@ impl Authority {
             server: Server::builder()
                 .tls_config(server_tls)
                 .expect("the TLS settings should be valid"),
-            founding: Vec::new(),
+            bootstrap_data: Vec::new(),
         }
     }
 }
 
-fn name(id: u64) -> String {
+fn dns_name(id: u64) -> String {
     format!("node-{id}.test")
 }
 

@@ -24,11 +24,11 @@ impl Tables {
     }
 
     fn table(&self, family: &str) -> &Table {
-        self.tables.get(family).unwrap_or_else(|| unknown(family))
+        self.tables.get(family).unwrap_or_else(|| panic_unknown_family(family))
     }
 
     fn table_mut(&mut self, family: &str) -> &mut Table {
-        self.tables.get_mut(family).unwrap_or_else(|| unknown(family))
+        self.tables.get_mut(family).unwrap_or_else(|| panic_unknown_family(family))
     }
 
     pub fn apply(&mut self, batch: Batch) {
@@ -72,6 +72,6 @@ impl Tables {
     }
 }
 
-fn unknown(family: &str) -> ! {
+fn panic_unknown_family(family: &str) -> ! {
     panic!("column family {family:?} is not in the layout that the store was opened with")
 }

@@ -108,7 +108,7 @@ fn after_power_loss(dir: &Path, lost: u64) -> [Vec<Record>; 2] {
     all_records(&real(copy.path()))
 }
 
-fn numbered(number: u8) -> Batch {
+fn numbered_batch(number: u8) -> Batch {
     Batch::new().put("one", [number], [number; 9]).put("two", "latest", [number + 1])
 }
 
@@ -116,9 +116,9 @@ fn numbered(number: u8) -> Batch {
 fn power_loss_drops_newest_batches_in_both_engines() {
     let dir = TempDir::new().expect("a directory");
     let store = real(dir.path());
-    store.write_and_sync(numbered(0)).expect("writes");
+    store.write_and_sync(numbered_batch(0)).expect("writes");
     let synced = log_length(dir.path());
-    (1..5).for_each(|number| store.write_derived(numbered(number)).expect("writes"));
+    (1..5).for_each(|number| store.write_derived(numbered_batch(number)).expect("writes"));
     let unsynced = log_length(dir.path()) - synced;
     // Truncate the log in steps of 16 bytes. Each batch is larger than one step, so every possible number of surviving
     // batches is tested.
@@ -129,8 +129,8 @@ fn power_loss_drops_newest_batches_in_both_engines() {
     let simulate_loss = |kept| {
         let disk = Disk::new(dir.path());
         let store = simulated(&disk);
-        store.write_and_sync(numbered(0)).expect("writes");
-        (1..5).for_each(|number| store.write_derived(numbered(number)).expect("writes"));
+        store.write_and_sync(numbered_batch(0)).expect("writes");
+        (1..5).for_each(|number| store.write_derived(numbered_batch(number)).expect("writes"));
         assert_eq!(disk.unsynced(), 4);
         disk.lose_power(kept);
         all_records(&store)
@@ -141,13 +141,13 @@ fn power_loss_drops_newest_batches_in_both_engines() {
 #[test]
 fn opening_makes_recovered_data_durable() {
     let dir = TempDir::new().expect("a directory");
-    real(dir.path()).write_derived(numbered(1)).expect("writes");
+    real(dir.path()).write_derived(numbered_batch(1)).expect("writes");
     let store = real(dir.path());
     let present = all_records(&store);
     assert_eq!(after_power_loss(dir.path(), u64::MAX), present);
 
     let disk = Disk::new(dir.path());
-    simulated(&disk).write_derived(numbered(1)).expect("writes");
+    simulated(&disk).write_derived(numbered_batch(1)).expect("writes");
     let store = simulated(&disk);
     disk.lose_power(0);
     assert_eq!(all_records(&store), present);

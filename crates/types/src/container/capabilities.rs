@@ -37,8 +37,9 @@ impl CapabilityRequest {
     pub(super) fn parse(linux: &v1::LinuxInfo) -> Result<Self, ContainerError> {
         #[expect(deprecated, reason = "old frameworks use the old name of the field")]
         let effective = linux.effective_capabilities.as_ref().or(linux.capability_info.as_ref());
-        let effective = effective.map(set_of).transpose()?;
-        let bounding = linux.bounding_capabilities.as_ref().map(set_of).transpose()?;
+        let effective = effective.map(parse_capability_set).transpose()?;
+        let bounding =
+            linux.bounding_capabilities.as_ref().map(parse_capability_set).transpose()?;
         if effective.zip(bounding).is_some_and(|(effective, bounding)| effective & !bounding != 0) {
             let rule = "every effective capability must also be in bounding_capabilities";
             return Err(ContainerError::new("container.linux_info.effective_capabilities", rule));
@@ -56,10 +57,10 @@ fn bit(api_value: i32) -> Option<u64> {
     1_u64.checked_shl(u32::try_from(api_value.checked_sub(API_OFFSET)?).ok()?)
 }
 
-fn set_of(info: &v1::CapabilityInfo) -> Result<u64, ContainerError> {
+fn parse_capability_set(info: &v1::CapabilityInfo) -> Result<u64, ContainerError> {
     info.capabilities.iter().try_fold(0, |set, &value| {
-        let known = Capability::try_from(value).ok().and_then(|_| bit(value));
-        known.map(|bit| set | bit).ok_or_else(|| {
+        let known_bit = Capability::try_from(value).ok().and_then(|_| bit(value));
+        known_bit.map(|bit| set | bit).ok_or_else(|| {
             let setting = format!("capability {value} in container.linux_info");
             ContainerError::new(
                 setting,

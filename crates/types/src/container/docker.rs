@@ -5,13 +5,13 @@ use mezzo_proto::v1::container_info::docker_info::Network;
 
 use super::volumes::{is_local_driver, normalized};
 use super::{
-    ContainerError, ContainerRequest, ImageRequest, NO_NETWORKS, Rlimit, SeccompRequest,
+    ContainerError, ContainerRequest, ImageRequest, NO_NETWORKS_RULE, Rlimit, SeccompRequest,
     VolumeRequest, VolumeSource, capability_bit,
 };
 
 /// Docker parameters that are accepted but ignored. They are either only descriptive, or control something that the
 /// task's resources or its framework already determine. `docs/images.md` gives the reason for each.
-const WITHOUT_EFFECT: [&str; 10] = [
+const IGNORED_PARAMETERS: [&str; 10] = [
     "cpu-shares",
     "gpus",
     "init",
@@ -38,14 +38,14 @@ impl ContainerRequest {
             Network::None => true,
             other @ (Network::Bridge | Network::User) => {
                 let setting = format!("container.docker.network {}", other.as_str_name());
-                return Err(ContainerError::new(setting, NO_NETWORKS));
+                return Err(ContainerError::new(setting, NO_NETWORKS_RULE));
             }
         };
         if !docker.port_mappings.is_empty() {
-            return Err(ContainerError::new("container.docker.port_mappings", NO_NETWORKS));
+            return Err(ContainerError::new("container.docker.port_mappings", NO_NETWORKS_RULE));
         }
         if !is_local_driver(docker.volume_driver()) {
-            return Err(ContainerError::new("container.docker.volume_driver", ONLY_LOCAL));
+            return Err(ContainerError::new("container.docker.volume_driver", LOCAL_DRIVER_RULE));
         }
         docker
             .parameters
@@ -62,7 +62,7 @@ impl ContainerRequest {
         let overrides = &mut self.overrides;
         match (key, value) {
             _ if value.contains('\0') => return refuse("it must not contain a NUL byte"),
-            _ if WITHOUT_EFFECT.contains(&key) => {}
+            _ if IGNORED_PARAMETERS.contains(&key) => {}
             ("env", _) => {
                 let variable = value.split_once('=').filter(|(name, _)| !name.is_empty());
                 let (name, value) = variable.ok_or_else(|| invalid("use NAME=VALUE"))?;
@@ -83,7 +83,7 @@ impl ContainerRequest {
             ("privileged", _) => self.privileged = boolean()?,
             ("tty", _) => self.terminal = boolean()?,
             ("net" | "network", "host" | "none") => self.no_network = value == "none",
-            ("net" | "network", _) => return refuse(NO_NETWORKS),
+            ("net" | "network", _) => return refuse(NO_NETWORKS_RULE),
             ("pid", "host" | "private" | "") => self.host_pid_namespace = value == "host",
             ("ipc", "host" | "private" | "shareable" | "") => {
                 self.host_ipc_namespace = value == "host"
@@ -106,7 +106,7 @@ impl ContainerRequest {
             ("volume", _) => self.add_volume(parse_volume(value, invalid)?)?,
             ("tmpfs", _) => self.add_volume(parse_tmpfs(value, invalid)?)?,
             ("device", _) => self.add_volume(parse_device(value, invalid)?)?,
-            ("volume-driver", _) if !is_local_driver(value) => return refuse(ONLY_LOCAL),
+            ("volume-driver", _) if !is_local_driver(value) => return refuse(LOCAL_DRIVER_RULE),
             ("volume-driver", _) | ("cgroupns", "host") | ("runtime", "runc" | "nvidia") => {}
             ("cgroupns", _) => return refuse("only the value 'host' is supported"),
             ("runtime", _) => {
@@ -139,7 +139,7 @@ impl ContainerRequest {
     }
 }
 
-const ONLY_LOCAL: &str = "only the volume driver 'local' is supported";
+const LOCAL_DRIVER_RULE: &str = "only the volume driver 'local' is supported";
 const SIZE_RULE: &str = "use a positive size in bytes, or with the suffix k, m or g";
 
 /// Parses the value of a boolean option. An empty value means true.

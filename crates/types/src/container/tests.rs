@@ -125,15 +125,17 @@ fn bridge_network_is_refused_with_an_alternative() {
 fn capabilities_follow_docker_and_mesos() {
     let [chown, kill, admin] =
         ["CHOWN", "KILL", "CAP_NET_ADMIN"].map(|n| capability_bit(n).unwrap());
-    let set = |parameters| docker(parameters).capabilities.bounding_set(chown | kill);
-    assert_eq!(set(&[("cap-add", "net_admin"), ("cap-drop", "KILL")]), chown | admin);
-    assert_eq!(set(&[("cap-add", "KILL"), ("cap-drop", "ALL")]), kill);
-    assert_eq!(set(&[("cap-add", "ALL"), ("cap-drop", "KILL")]), !kill);
+    let bounding_set = |parameters| docker(parameters).capabilities.bounding_set(chown | kill);
+    assert_eq!(bounding_set(&[("cap-add", "net_admin"), ("cap-drop", "KILL")]), chown | admin);
+    assert_eq!(bounding_set(&[("cap-add", "KILL"), ("cap-drop", "ALL")]), kill);
+    assert_eq!(bounding_set(&[("cap-add", "ALL"), ("cap-drop", "KILL")]), !kill);
 
-    let only =
+    let capability_info =
         |capability: Capability| Some(v1::CapabilityInfo { capabilities: vec![capability as i32] });
-    let mut linux =
-        v1::LinuxInfo { effective_capabilities: only(Capability::Kill), ..Default::default() };
+    let mut linux = v1::LinuxInfo {
+        effective_capabilities: capability_info(Capability::Kill),
+        ..Default::default()
+    };
     let info = |linux: &v1::LinuxInfo| v1::ContainerInfo {
         linux_info: Some(linux.clone()),
         ..mesos_info()
@@ -141,7 +143,7 @@ fn capabilities_follow_docker_and_mesos() {
     let request = ContainerRequest::parse(Some(&info(&linux))).unwrap();
     assert_eq!(request.capabilities.bounding_set(u64::MAX), kill);
     assert!(request.is_root_equivalent());
-    linux.bounding_capabilities = only(Capability::Chown);
+    linux.bounding_capabilities = capability_info(Capability::Chown);
     assert_refused(&info(&linux), "must also be in bounding_capabilities");
 }
 

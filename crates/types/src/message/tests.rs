@@ -15,8 +15,8 @@ fn error_text(text: &str) -> String {
 }
 
 /// Returns the JSON of a scalar resource with the given name, amount and further fields.
-fn scalar(name: &str, amount: &str, more: &str) -> String {
-    format!(r#"{{"name":"{name}","type":"SCALAR","scalar":{{"value":{amount}}}{more}}}"#)
+fn scalar(name: &str, amount: &str, extra_fields: &str) -> String {
+    format!(r#"{{"name":"{name}","type":"SCALAR","scalar":{{"value":{amount}}}{extra_fields}}}"#)
 }
 
 #[test]

@@ -13,7 +13,7 @@ pub enum OperationFault {
         "the operation's type is {0}; expected an operation on reservations or volumes, such as \
          RESERVE or CREATE"
     )]
-    NoResources(&'static str),
+    NotResourceOperation(&'static str),
     #[error("the operation's type is {kind} but it has no '{field}'")]
     NoBody { kind: &'static str, field: &'static str },
     #[error("'{field}' is invalid: {error}")]
@@ -29,12 +29,12 @@ pub enum OperationFault {
     #[error(
         "'{field}' contains {resource} from the resource provider '{provider}': Mezzo does not support resource providers"
     )]
-    NoProvider { field: &'static str, resource: String, provider: String },
+    UnsupportedProvider { field: &'static str, resource: String, provider: String },
     #[error(
         "{kind} needs a resource provider, which this version of Mezzo does not support: \
          create volumes on the agent's own disk with RESERVE and CREATE"
     )]
-    DiskOfProvider { kind: &'static str },
+    NeedsProvider { kind: &'static str },
     #[error("'{field}' has {resource}, which is not dynamically reserved")]
     NotDynamic { field: &'static str, resource: String },
     #[error(
@@ -110,7 +110,7 @@ pub enum OperationFault {
         "'grow_volume.addition' is {addition}: it must be disk space with the same reservations and source as the \
          volume's disk, {disk}"
     )]
-    OtherDisk { addition: String, disk: String },
+    MismatchedDisk { addition: String, disk: String },
     #[error("'grow_volume.volume' is on a MOUNT disk, which cannot be resized")]
     GrowsMount,
     #[error("'shrink_volume.volume' is on a MOUNT disk, which cannot be resized")]

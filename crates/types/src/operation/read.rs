@@ -18,37 +18,39 @@ pub(super) fn read(operation: &v1::offer::Operation) -> Result<ResourceOperation
     let kind = kind.filter(|kind| *kind != Type::Unknown).ok_or(Fault::NoType)?;
     let no_body = |field| Fault::NoBody { kind: kind.as_str_name(), field };
     match kind {
-        Type::Reserve => reserve(operation.reserve.as_ref().ok_or(no_body("reserve"))?),
+        Type::Reserve => parse_reserve(operation.reserve.as_ref().ok_or(no_body("reserve"))?),
         Type::Unreserve => {
             let body = operation.unreserve.as_ref().ok_or(no_body("unreserve"))?;
-            unreserve(&body.resources)
+            parse_unreserve(&body.resources)
         }
         Type::Create => {
             let body = operation.create.as_ref().ok_or(no_body("create"))?;
-            let volumes = volumes("create.volumes", &body.volumes)?;
+            let volumes = parse_volumes("create.volumes", &body.volumes)?;
             Ok(ResourceOperation::Create { volumes })
         }
         Type::Destroy => {
             let body = operation.destroy.as_ref().ok_or(no_body("destroy"))?;
-            let volumes = volumes("destroy.volumes", &body.volumes)?;
+            let volumes = parse_volumes("destroy.volumes", &body.volumes)?;
             Ok(ResourceOperation::Destroy { volumes })
         }
-        Type::GrowVolume => grow(operation.grow_volume.as_ref().ok_or(no_body("grow_volume"))?),
+        Type::GrowVolume => {
+            parse_grow(operation.grow_volume.as_ref().ok_or(no_body("grow_volume"))?)
+        }
         Type::ShrinkVolume => {
-            shrink(operation.shrink_volume.as_ref().ok_or(no_body("shrink_volume"))?)
+            parse_shrink(operation.shrink_volume.as_ref().ok_or(no_body("shrink_volume"))?)
         }
         Type::CreateDisk | Type::DestroyDisk => {
-            Err(Fault::DiskOfProvider { kind: kind.as_str_name() })
+            Err(Fault::NeedsProvider { kind: kind.as_str_name() })
         }
         Type::Launch | Type::LaunchGroup | Type::Unknown => {
-            Err(Fault::NoResources(kind.as_str_name()))
+            Err(Fault::NotResourceOperation(kind.as_str_name()))
         }
     }
 }
 
-fn reserve(body: &v1::offer::operation::Reserve) -> Result<ResourceOperation, Fault> {
+fn parse_reserve(body: &v1::offer::operation::Reserve) -> Result<ResourceOperation, Fault> {
     let field = "reserve.resources";
-    let resources = list(field, &body.resources)?;
+    let resources = parse_resources(field, &body.resources)?;
     for resource in resources.iter() {
         if !is_dynamic(resource) {
             return Err(Fault::NotDynamic { field, resource: resource.to_string() });
@@ -63,7 +65,7 @@ fn reserve(body: &v1::offer::operation::Reserve) -> Result<ResourceOperation, Fa
         let source = resources.pop_reservation();
         return Ok(ResourceOperation::Reserve { source, resources });
     }
-    let source = list("reserve.source", &body.source)?;
+    let source = parse_resources("reserve.source", &body.source)?;
     check_same_reservations("reserve.source", &source)?;
     check_same_reservations(field, &resources)?;
     // Refuse to change a static reservation, because only the agent's configuration may define it. The agent would
@@ -83,9 +85,9 @@ fn reserve(body: &v1::offer::operation::Reserve) -> Result<ResourceOperation, Fa
     Ok(ResourceOperation::Reserve { source, resources })
 }
 
-fn unreserve(messages: &[v1::Resource]) -> Result<ResourceOperation, Fault> {
+fn parse_unreserve(messages: &[v1::Resource]) -> Result<ResourceOperation, Fault> {
     let field = "unreserve.resources";
-    let resources = list(field, messages)?;
+    let resources = parse_resources(field, messages)?;
     for resource in resources.iter() {
         if !is_dynamic(resource) {
             return Err(Fault::NotDynamic { field, resource: resource.to_string() });
@@ -97,15 +99,16 @@ fn unreserve(messages: &[v1::Resource]) -> Result<ResourceOperation, Fault> {
     Ok(ResourceOperation::Unreserve { resources })
 }
 
-fn grow(body: &v1::offer::operation::GrowVolume) -> Result<ResourceOperation, Fault> {
-    let volume = volume("grow_volume.volume", &body.volume)?;
+fn parse_grow(body: &v1::offer::operation::GrowVolume) -> Result<ResourceOperation, Fault> {
+    let volume = parse_volume("grow_volume.volume", &body.volume)?;
     let field = "grow_volume.addition";
     let amount = body.addition.scalar.as_ref().map_or(0.0, |scalar| scalar.value);
-    let addition =
-        list(field, std::slice::from_ref(&body.addition)).map_err(|fault| match fault {
+    let addition = parse_resources(field, std::slice::from_ref(&body.addition)).map_err(
+        |fault| match fault {
             Fault::Empty(field) => Fault::NotPositive { field, amount },
             fault => fault,
-        })?;
+        },
+    )?;
     if volume.shared {
         return Err(Fault::Shared("grow_volume.volume"));
     }
@@ -117,17 +120,17 @@ fn grow(body: &v1::offer::operation::GrowVolume) -> Result<ResourceOperation, Fa
     };
     // Check that the added space is the same kind of disk as the volume, with the same reservations and source. If so,
     // `insert` merges the two into one resource.
-    let mut both = Resources::from(without_volume(&volume));
-    both.insert(addition.clone());
-    if both.iter().count() != 1 {
+    let mut merged = Resources::from(without_volume(&volume));
+    merged.insert(addition.clone());
+    if merged.iter().count() != 1 {
         let disk = without_volume(&volume).to_string();
-        return Err(Fault::OtherDisk { addition: addition.to_string(), disk });
+        return Err(Fault::MismatchedDisk { addition: addition.to_string(), disk });
     }
     Ok(ResourceOperation::Grow { volume, addition })
 }
 
-fn shrink(body: &v1::offer::operation::ShrinkVolume) -> Result<ResourceOperation, Fault> {
-    let volume = volume("shrink_volume.volume", &body.volume)?;
+fn parse_shrink(body: &v1::offer::operation::ShrinkVolume) -> Result<ResourceOperation, Fault> {
+    let volume = parse_volume("shrink_volume.volume", &body.volume)?;
     let amount = body.subtract.value;
     let subtract = Scalar::from_f64(amount).ok().filter(|subtract| *subtract > Scalar::ZERO);
     let Some(subtract) = subtract else {
@@ -149,13 +152,13 @@ fn shrink(body: &v1::offer::operation::ShrinkVolume) -> Result<ResourceOperation
     Ok(ResourceOperation::Shrink { volume, subtract })
 }
 
-fn volume(field: &'static str, message: &v1::Resource) -> Result<Resource, Fault> {
-    let parsed = volumes(field, std::slice::from_ref(message))?;
+fn parse_volume(field: &'static str, message: &v1::Resource) -> Result<Resource, Fault> {
+    let parsed = parse_volumes(field, std::slice::from_ref(message))?;
     parsed.iter().next().cloned().ok_or(Fault::Empty(field))
 }
 
-fn volumes(field: &'static str, messages: &[v1::Resource]) -> Result<Resources, Fault> {
-    let volumes = list(field, messages)?;
+fn parse_volumes(field: &'static str, messages: &[v1::Resource]) -> Result<Resources, Fault> {
+    let volumes = parse_resources(field, messages)?;
     let mut ids = BTreeSet::new();
     for (volume, copies) in volumes.entries() {
         let resource = || volume.to_string();
@@ -221,7 +224,7 @@ pub fn validate_container_path(path: &str) -> Result<(), &'static str> {
 }
 
 /// Converts a list that must be non-empty and must not come from a resource provider.
-fn list(field: &'static str, messages: &[v1::Resource]) -> Result<Resources, Fault> {
+fn parse_resources(field: &'static str, messages: &[v1::Resource]) -> Result<Resources, Fault> {
     if messages.len() > RESOURCES_MAX {
         return Err(Fault::TooMany { field, count: messages.len() });
     }
@@ -246,7 +249,7 @@ fn list(field: &'static str, messages: &[v1::Resource]) -> Result<Resources, Fau
     let provided = resources.iter().find(|resource| resource.provider_id.is_some());
     if let Some(resource) = provided {
         let provider = resource.provider_id.as_deref().unwrap_or_default().to_owned();
-        return Err(Fault::NoProvider { field, resource: resource.to_string(), provider });
+        return Err(Fault::UnsupportedProvider { field, resource: resource.to_string(), provider });
     }
     if resources.is_empty() {
         return Err(Fault::Empty(field));
@@ -255,9 +258,9 @@ fn list(field: &'static str, messages: &[v1::Resource]) -> Result<Resources, Fau
 }
 
 fn check_same_reservations(field: &'static str, resources: &Resources) -> Result<(), Fault> {
-    let mut all = resources.iter();
-    let Some(first) = all.next() else { return Err(Fault::Empty(field)) };
-    match all.find(|other| other.reservations != first.reservations) {
+    let mut iter = resources.iter();
+    let Some(first) = iter.next() else { return Err(Fault::Empty(field)) };
+    match iter.find(|other| other.reservations != first.reservations) {
         None => Ok(()),
         Some(other) => Err(Fault::MixedReservations {
             field,

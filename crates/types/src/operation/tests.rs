@@ -124,9 +124,9 @@ fn destroys_shared_volume_only_without_other_copies() {
     let mut shared = volume("v", "web", 10);
     shared.shared = true;
     let destroy = ResourceOperation::Destroy { volumes: shared.clone().into() }.conversions();
-    let one = Resources::from(shared.clone());
-    assert_eq!(one.convert(&destroy).unwrap(), reserved("disk:10", "web"));
-    let error = (one.clone() + one).convert(&destroy).unwrap_err().to_string();
+    let one_copy = Resources::from(shared.clone());
+    assert_eq!(one_copy.convert(&destroy).unwrap(), reserved("disk:10", "web"));
+    let error = (one_copy.clone() + one_copy).convert(&destroy).unwrap_err().to_string();
     assert!(error.contains("is in use elsewhere"), "{error}");
 }
 
@@ -177,16 +177,16 @@ fn both_reservation_formats_are_equivalent() {
 #[test]
 fn each_rule_has_its_error_message() {
     let cpus = r#"{"name": "cpus", "type": "SCALAR", "scalar": {"value": 1}}"#;
-    let disk = |more: &str| {
+    let disk = |extra_fields: &str| {
         format!(
             r#"{{"name": "disk", "type": "SCALAR", "scalar": {{"value": 64}},
-                "reservations": [{{"type": "DYNAMIC", "role": "web"}}]{more}}}"#
+                "reservations": [{{"type": "DYNAMIC", "role": "web"}}]{extra_fields}}}"#
         )
     };
-    let volume = |path: &str, more: &str| {
+    let volume = |path: &str, extra_fields: &str| {
         disk(&format!(
             r#", "disk": {{"persistence": {{"id": "v"}},
-                "volume": {{"mode": "RW", "container_path": "{path}"{more}}}}}"#
+                "volume": {{"mode": "RW", "container_path": "{path}"{extra_fields}}}}}"#
         ))
     };
     let create =
@@ -196,9 +196,9 @@ fn each_rule_has_its_error_message() {
             r#"{{"type": "GROW_VOLUME", "grow_volume": {{"volume": {volume}, "addition": {addition}}}}}"#
         )
     };
-    let shrink = |by: &str| {
+    let shrink = |amount: &str| {
         format!(
-            r#"{{"type": "SHRINK_VOLUME", "shrink_volume": {{"volume": {}, "subtract": {{"value": {by}}}}}}}"#,
+            r#"{{"type": "SHRINK_VOLUME", "shrink_volume": {{"volume": {}, "subtract": {{"value": {amount}}}}}}}"#,
             volume("d", "")
         )
     };

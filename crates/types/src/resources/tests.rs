@@ -224,22 +224,23 @@ fn a_million_operations_leave_no_drift() {
 /// set items are drawn from `port`. Two calls with disjoint ranges therefore share no ports or items.
 fn some_resources(port: std::ops::Range<u64>) -> impl Strategy<Value = Resources> {
     let resource_strategy = (0..6usize, 1i64..5_000, port, 0..3usize, 0..3usize, any::<bool>())
-        .prop_map(|(kind, amount, port, reserved, allocated, revocable)| {
+        .prop_map(|(kind, amount, port, reservation_index, allocation_index, revocable)| {
             let mut resource = match kind {
                 0 => Resource::new("cpus", scalar(amount)),
                 1 => Resource::new("mem", scalar(amount)),
                 2 => Resource::new("ports", Value::Ranges(Ranges::single(port))),
                 3 => Resource::new("items", Value::Set(crate::ItemSet::single(&port.to_string()))),
-                4 => return volume(["a", "b", "c"][reserved], revocable),
+                4 => return volume(["a", "b", "c"][reservation_index], revocable),
                 _ => disk_of(DiskKind::Mount, "/m", None),
             };
-            if reserved > 0 {
-                resource.reservations = Reservations::static_for(["", "a", "a/b"][reserved]);
+            if reservation_index > 0 {
+                resource.reservations =
+                    Reservations::static_for(["", "a", "a/b"][reservation_index]);
             }
-            if allocated > 0 {
-                resource.allocation_role = Some(["", "a", "b"][allocated].into());
+            if allocation_index > 0 {
+                resource.allocation_role = Some(["", "a", "b"][allocation_index].into());
             }
-            resource.revocable = revocable && reserved == 0;
+            resource.revocable = revocable && reservation_index == 0;
             resource
         });
     prop::collection::vec(resource_strategy, 0..8).prop_map(Resources::from_iter)

@@ -87,14 +87,14 @@ impl Expression {
         if text.len() > TEXT_BYTES_MAX {
             return Err(ConstraintError::TooLong { bytes: text.len(), max: TEXT_BYTES_MAX });
         }
-        let left = memory.unicode_work.checked_sub(unicode_work(text));
-        memory.unicode_work = left.ok_or(ConstraintError::UnicodeClasses)?;
+        let remaining = memory.unicode_work.checked_sub(unicode_work(text));
+        memory.unicode_work = remaining.ok_or(ConstraintError::UnicodeClasses)?;
         let (automaton, steps) = build(text)
             .map_err(|reason| ConstraintError::Expression { text: text.to_owned(), reason })?;
         let bytes = size_of_val(&automaton) + automaton.memory_usage();
         memory.bytes = memory.bytes.checked_sub(bytes).ok_or(ConstraintError::Memory)?;
-        let left = memory.compile_steps.checked_sub(steps);
-        memory.compile_steps = left.ok_or(ConstraintError::CompileWork)?;
+        let remaining = memory.compile_steps.checked_sub(steps);
+        memory.compile_steps = remaining.ok_or(ConstraintError::CompileWork)?;
         Ok(Expression { text: text.to_owned(), automaton: Arc::new(automaton) })
     }
 

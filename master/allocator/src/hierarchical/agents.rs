@@ -124,14 +124,14 @@ pub(super) struct FreeResources {
     pub(super) open: Amounts,
     /// True if nothing is reserved, revocable or shared, so that every client (a framework in a role) may use all of
     /// these resources.
-    pub(super) plain: bool,
+    pub(super) is_plain: bool,
 }
 
 impl FreeResources {
     fn new(resources: Resources) -> Self {
-        let plain = resources.iter().all(|resource| is_open(resource) && !resource.shared);
+        let is_plain = resources.iter().all(|resource| is_open(resource) && !resource.shared);
         let open = Amounts::of(&resources, is_open);
-        FreeResources { amounts: Amounts::from(&resources), open, plain, resources }
+        FreeResources { amounts: Amounts::from(&resources), open, is_plain, resources }
     }
 }
 
@@ -230,7 +230,7 @@ impl Agent {
 
     /// Like `take`, but the caller must call `recompute` afterwards.
     pub(super) fn claim(&mut self, client: NodeId, resources: &Resources) -> bool {
-        self.has_overlaps |= overlap(resources, &self.allocated);
+        self.has_overlaps |= overlaps(resources, &self.allocated);
         self.hold(client, resources.clone())
     }
 
@@ -239,7 +239,7 @@ impl Agent {
         if !self.has_overlaps
             && let Some(rest) = self.allocated.checked_sub(old)
         {
-            self.has_overlaps = overlap(new, &rest);
+            self.has_overlaps = overlaps(new, &rest);
             self.allocated = rest;
             self.allocated += new;
             return;
@@ -247,7 +247,7 @@ impl Agent {
         self.allocated = Resources::default();
         self.has_overlaps = false;
         for (_, held) in &self.held {
-            self.has_overlaps = self.has_overlaps || overlap(held, &self.allocated);
+            self.has_overlaps = self.has_overlaps || overlaps(held, &self.allocated);
             self.allocated += held;
         }
     }
@@ -271,15 +271,15 @@ impl Agent {
     pub(super) fn release(&mut self, client: NodeId, resources: &Resources) -> Option<bool> {
         let index = self.held.iter().position(|(holder, _)| *holder == client)?;
         let rest = self.held[index].1.checked_sub(resources)?;
-        let last = rest.is_empty();
-        if last {
+        let is_last = rest.is_empty();
+        if is_last {
             self.held.remove(index);
         } else {
             self.held[index].1 = rest;
         }
         self.replace_allocated(resources, &Resources::default());
         self.recompute();
-        Some(last)
+        Some(is_last)
     }
 
     /// Marks the shared volumes in `resources` as offered.
@@ -293,7 +293,7 @@ impl Agent {
 
     /// Marks the shared volumes in `resources` as no longer offered. Returns whether any had been offered.
     pub(super) fn unmark_shared_offered(&mut self, resources: &Resources) -> bool {
-        let offered = self.offered_shared.filter(|lent| !resources.contains_resource(lent));
+        let offered = self.offered_shared.filter(|volume| !resources.contains_resource(volume));
         let changed = offered != self.offered_shared;
         if changed {
             self.offered_shared = offered;
@@ -343,7 +343,7 @@ impl Agent {
 }
 
 /// Returns whether both lists contain the same port or set item.
-fn overlap(resources: &Resources, others: &Resources) -> bool {
+fn overlaps(resources: &Resources, others: &Resources) -> bool {
     let non_scalars = resources.filter(|resource| !matches!(resource.value, Value::Scalar(_)));
     !non_scalars.is_empty() && non_scalars.without(others) != non_scalars
 }

@@ -17,10 +17,10 @@ pub(super) struct Amounts {
 }
 
 impl Amounts {
-    /// Sums the scalar resources for which `counts` returns true.
-    pub(super) fn of(resources: &Resources, counts: impl Fn(&Resource) -> bool) -> Amounts {
+    /// Sums the scalar resources for which `include` returns true.
+    pub(super) fn of(resources: &Resources, include: impl Fn(&Resource) -> bool) -> Amounts {
         let mut amounts = Amounts::default();
-        for resource in resources.iter().filter(|resource| counts(resource)) {
+        for resource in resources.iter().filter(|resource| include(resource)) {
             if let Value::Scalar(scalar) = resource.value {
                 amounts.change(&resource.name, scalar.thousandths());
             }
@@ -29,20 +29,20 @@ impl Amounts {
     }
 
     pub(super) fn add(&mut self, other: &Amounts) {
-        for (amount, more) in self.common.iter_mut().zip(other.common) {
-            *amount = amount.wrapping_add(more);
+        for (amount, added) in self.common.iter_mut().zip(other.common) {
+            *amount = amount.wrapping_add(added);
         }
-        for (name, more) in &other.others {
-            self.change(name, *more);
+        for (name, added) in &other.others {
+            self.change(name, *added);
         }
     }
 
     pub(super) fn subtract(&mut self, other: &Amounts) {
-        for (amount, less) in self.common.iter_mut().zip(other.common) {
-            *amount = amount.wrapping_sub(less);
+        for (amount, removed) in self.common.iter_mut().zip(other.common) {
+            *amount = amount.wrapping_sub(removed);
         }
-        for (name, less) in &other.others {
-            self.change(name, less.wrapping_neg());
+        for (name, removed) in &other.others {
+            self.change(name, removed.wrapping_neg());
         }
     }
 
@@ -223,19 +223,21 @@ impl Cluster {
             let total = self.total.get(&name);
             (total > 0 && amount > 0).then(|| (name, amount as f64 / total as f64))
         });
-        fractions.max_by(|one, other| one.1.total_cmp(&other.1))
+        fractions.max_by(|a, b| a.1.total_cmp(&b.1))
     }
 }
 
 /// Returns whether the two amounts differ only by a constant factor.
-fn are_proportional(one: &Amounts, other: &Amounts) -> bool {
-    if !one.others.is_empty() || !other.others.is_empty() {
-        return one == other;
+fn are_proportional(left: &Amounts, right: &Amounts) -> bool {
+    if !left.others.is_empty() || !right.others.is_empty() {
+        return left == right;
     }
     let pairs =
-        || one.common.iter().zip(other.common).map(|(a, b)| (i128::from(*a), i128::from(b)));
-    let Some((base, times)) = pairs().find(|(a, b)| *a != 0 || *b != 0) else { return true };
-    base != 0 && times != 0 && pairs().all(|(a, b)| a * times == b * base)
+        || left.common.iter().zip(right.common).map(|(a, b)| (i128::from(*a), i128::from(b)));
+    let Some((left_base, right_base)) = pairs().find(|(a, b)| *a != 0 || *b != 0) else {
+        return true;
+    };
+    left_base != 0 && right_base != 0 && pairs().all(|(a, b)| a * right_base == b * left_base)
 }
 
 #[cfg(test)]

@@ -16,10 +16,10 @@ impl HierarchicalAllocator {
         agent: &AgentId,
         steps: &[Conversion],
     ) -> Result<(), ConversionError> {
-        let Some(number) = self.numbers.get(agent).copied() else { return Ok(()) };
+        let Some(number) = self.agent_numbers.get(agent).copied() else { return Ok(()) };
         let role = steps.iter().find_map(|step| {
-            let all = step.consumed.iter().chain(step.converted.iter());
-            all.filter_map(|resource| resource.allocation_role.clone()).next()
+            let resources = step.consumed.iter().chain(step.converted.iter());
+            resources.filter_map(|resource| resource.allocation_role.clone()).next()
         });
         let Some(role) = role else { return Ok(()) };
         let unallocated = Vec::from_iter(steps.iter().map(Conversion::unallocated));
@@ -47,7 +47,7 @@ impl HierarchicalAllocator {
         agent: &AgentId,
         steps: &[Conversion],
     ) -> Result<(), ConversionError> {
-        let Some(number) = self.numbers.get(agent).copied() else { return Ok(()) };
+        let Some(number) = self.agent_numbers.get(agent).copied() else { return Ok(()) };
         let unallocated = Vec::from_iter(steps.iter().map(Conversion::unallocated));
         if let Some(agent_state) = self.agents.get_mut(number) {
             agent_state.convert_free(&unallocated)?;
@@ -63,7 +63,7 @@ impl HierarchicalAllocator {
         agent: &AgentId,
         resources: &Resources,
     ) {
-        let Some(number) = self.numbers.get(agent).copied() else { return };
+        let Some(number) = self.agent_numbers.get(agent).copied() else { return };
         let shared = resources.shared().unallocated();
         if shared.is_empty() {
             return;
@@ -88,6 +88,6 @@ impl HierarchicalAllocator {
     fn requeue_agent(&mut self, now: Now, number: AgentNo) {
         self.reindex(number);
         self.enqueue_agent(now, number);
-        self.wake(now);
+        self.recheck_quotas(now);
     }
 }

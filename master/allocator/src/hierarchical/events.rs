@@ -34,7 +34,7 @@ impl Allocator for HierarchicalAllocator {
         for role in &state.options.roles {
             self.sync_client(framework, role);
         }
-        self.wake(Now::default());
+        self.recheck_quotas(Now::default());
     }
 
     fn activate_framework(&mut self, now: Now, framework: &FrameworkId) {
@@ -52,7 +52,7 @@ impl Allocator for HierarchicalAllocator {
         let roles = state.options.roles.clone();
         self.forget_filters(framework, &roles);
         self.sync_clients(framework);
-        self.wake(Now::default());
+        self.recheck_quotas(Now::default());
     }
 
     fn suppress(&mut self, framework: &FrameworkId, roles: &[String]) {
@@ -60,7 +60,7 @@ impl Allocator for HierarchicalAllocator {
         let roles = state.select_roles(roles);
         state.options.suppressed.extend(roles);
         self.sync_clients(framework);
-        self.wake(Now::default());
+        self.recheck_quotas(Now::default());
     }
 
     fn revive(&mut self, now: Now, framework: &FrameworkId, roles: &[String]) {
@@ -83,7 +83,7 @@ impl Allocator for HierarchicalAllocator {
     ) {
         self.remove_agent(agent);
         let number = self.agents.insert(agent.clone(), total.unallocated(), options);
-        self.numbers.insert(agent.clone(), number);
+        self.agent_numbers.insert(agent.clone(), number);
         if let Some(agent_state) = self.agents.get(number) {
             self.tree.cluster.grow(&agent_state.free().amounts);
             self.quotas.reserve(agent_state.total(), &self.tree);
@@ -97,11 +97,11 @@ impl Allocator for HierarchicalAllocator {
         }
         self.update_free(number);
         self.enqueue_agent(now, number);
-        self.wake(now);
+        self.recheck_quotas(now);
     }
 
     fn update_agent(&mut self, now: Now, agent: &AgentId, total: Resources) {
-        let Some(number) = self.numbers.get(agent).copied() else { return };
+        let Some(number) = self.agent_numbers.get(agent).copied() else { return };
         let total = self.agents.intern_total(total.unallocated());
         let Some(agent_state) = self.agents.get_mut(number) else { return };
         let before = agent_state.total().clone();
@@ -112,12 +112,12 @@ impl Allocator for HierarchicalAllocator {
         self.quotas.reserve(&total.resources, &self.tree);
         self.reindex(number);
         self.enqueue_agent(now, number);
-        self.wake(now);
+        self.recheck_quotas(now);
     }
 
     fn remove_agent(&mut self, agent: &AgentId) {
-        self.quotas.end_wait(agent, &self.tree);
-        if let Some(number) = self.numbers.swap_remove(agent) {
+        self.quotas.end_await(agent, &self.tree);
+        if let Some(number) = self.agent_numbers.swap_remove(agent) {
             self.deactivate(number);
             self.offer_filters.forget_agent(number);
             self.quotas.forget_agent(number);
@@ -126,28 +126,28 @@ impl Allocator for HierarchicalAllocator {
                 self.tree.cluster.shrink(&Amounts::from(removed.total()));
                 self.quotas.unreserve(removed.total(), &self.tree);
                 for (client, resources) in removed.held() {
-                    self.count_returned(*client, resources, &Amounts::from(resources), true);
+                    self.record_release(*client, resources, &Amounts::from(resources), true);
                 }
             }
         }
         // The removed agent's resources no longer count against any quota, so other agents may now be offered. This
         // method is not given the current time, so pass time zero. That schedules the next allocation pass as early as
         // possible.
-        self.wake(Now::default());
+        self.recheck_quotas(Now::default());
     }
 
     fn activate_agent(&mut self, now: Now, agent: &AgentId) {
-        let Some(number) = self.numbers.get(agent).copied() else { return };
+        let Some(number) = self.agent_numbers.get(agent).copied() else { return };
         if let Some(state) = self.agents.get_mut(number) {
             state.active = true;
         }
         self.reindex(number);
         self.enqueue_agent(now, number);
-        self.wake(now);
+        self.recheck_quotas(now);
     }
 
     fn deactivate_agent(&mut self, agent: &AgentId) {
-        if let Some(number) = self.numbers.get(agent).copied() {
+        if let Some(number) = self.agent_numbers.get(agent).copied() {
             self.deactivate(number);
         }
     }
@@ -192,15 +192,15 @@ impl Allocator for HierarchicalAllocator {
     }
 
     fn available(&self, agent: &AgentId) -> Option<Resources> {
-        let agent_state = self.agents.get(*self.numbers.get(agent)?)?;
+        let agent_state = self.agents.get(*self.agent_numbers.get(agent)?)?;
         Some(agent_state.free().resources.clone())
     }
 
     fn await_agent(&mut self, agent: &AgentId, total: Resources) {
-        if self.numbers.contains_key(agent) {
+        if self.agent_numbers.contains_key(agent) {
             return;
         }
-        self.quotas.wait_for(agent.clone(), total.unallocated(), &self.tree);
+        self.quotas.await_agent(agent.clone(), total.unallocated(), &self.tree);
     }
 
     fn charge_awaited(&mut self, agent: &AgentId, role: &str, resources: &Resources) {
@@ -212,7 +212,7 @@ impl Allocator for HierarchicalAllocator {
     }
 
     fn charge(&mut self, framework: &FrameworkId, agent: &AgentId, resources: &Resources) {
-        let Some(number) = self.numbers.get(agent).copied() else { return };
+        let Some(number) = self.agent_numbers.get(agent).copied() else { return };
         for (role, part) in self.offer_cache.by_role(resources) {
             self.hold(framework, &role, number, &part);
         }
@@ -225,14 +225,14 @@ impl Allocator for HierarchicalAllocator {
         framework: &FrameworkId,
         agent: &AgentId,
         resources: &Resources,
-        refuse: Option<Duration>,
+        refuse_for: Option<Duration>,
     ) {
-        let Some(number) = self.numbers.get(agent).copied() else { return };
-        let mut until = refuse.map(|requested| {
+        let Some(number) = self.agent_numbers.get(agent).copied() else { return };
+        let mut until = refuse_for.map(|requested| {
             let longest = self.frameworks.get(framework).map_or(FILTER_DURATION_MAX, |state| {
                 self.filter_budgets.longest_filter(&state.filter_usage)
             });
-            now.plus(requested.max(self.config.pause).min(longest))
+            now.plus(requested.max(self.config.min_filter_duration).min(longest))
         });
         if is_on(Bug::AllocatorKeepsFilters) {
             until = until.map(|_| u64::MAX);
@@ -249,7 +249,7 @@ impl Allocator for HierarchicalAllocator {
             }
         }
         self.enqueue_agent(now, number);
-        self.wake(now);
+        self.recheck_quotas(now);
     }
 
     fn convert_allocated(
@@ -280,8 +280,8 @@ impl Allocator for HierarchicalAllocator {
     }
 
     fn poll_timeout(&self) -> Option<u64> {
-        let ends = [self.due, self.offer_filters.next_expiry(), self.hold_back.next_expiry()];
-        ends.into_iter().flatten().min()
+        let deadlines = [self.due, self.offer_filters.next_expiry(), self.hold_back.next_expiry()];
+        deadlines.into_iter().flatten().min()
     }
 
     fn explain(&self, subject: &Subject) -> Option<Explanation> {

@@ -21,7 +21,7 @@ impl HierarchicalAllocator {
     /// Returns `None` if the framework, role or agent is unknown.
     pub(super) fn explanation(&self, subject: &Subject) -> Option<Explanation> {
         let agent = match subject {
-            Subject::Agent(id) => Some(self.numbers.get(id).copied()?),
+            Subject::Agent(id) => Some(self.agent_numbers.get(id).copied()?),
             _ => None,
         };
         let agents = match agent {
@@ -50,7 +50,7 @@ impl HierarchicalAllocator {
                 explanation.quotas.insert(self.tree.path(client_info.top).into(), usage);
             }
             let before = positions.get(&client).copied().unwrap_or_default();
-            explanation.claims.push(self.claim(client, client_info, before, &agents));
+            explanation.claims.push(self.explain_claim(client, client_info, before, &agents));
         }
         explanation.free = match agent {
             Some(_) => agents.iter().map(|(_, agent)| agent.free().resources.clone()).sum(),
@@ -69,8 +69,8 @@ impl HierarchicalAllocator {
             Subject::Role(role) => {
                 let prefix = format!("{role}/");
                 let is_below = |client: &NodeId| {
-                    let role_of = self.tree.client_of(*client).map(|client| &client.role);
-                    role_of.is_some_and(|other| **other == **role || other.starts_with(&prefix))
+                    let client_role = self.tree.client_of(*client).map(|client| &client.role);
+                    client_role.is_some_and(|other| **other == **role || other.starts_with(&prefix))
                 };
                 self.tree.clients().filter(is_below).collect()
             }
@@ -78,7 +78,7 @@ impl HierarchicalAllocator {
         }
     }
 
-    fn claim(
+    fn explain_claim(
         &self,
         id: NodeId,
         client: &Client,
@@ -130,8 +130,8 @@ impl HierarchicalAllocator {
                 ),
             };
             let has_same_obstacle = |group: &&mut AgentGroup| match (&group.obstacle, &obstacle) {
-                (Some(one), Some(other)) => one.is_same_variant(other),
-                (one, other) => one == other,
+                (Some(left), Some(right)) => left.is_same_variant(right),
+                (left, right) => left == right,
             };
             match groups.iter_mut().find(has_same_obstacle) {
                 Some(group) => {

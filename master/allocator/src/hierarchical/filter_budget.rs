@@ -65,8 +65,8 @@ impl FilterBudgets {
     /// Returns the maximum duration of a new decline filter. The duration is short if the existing filters of the
     /// principal (`usage`) have used up its memory budget.
     pub(super) fn longest_filter(&self, usage: &Usage) -> Duration {
-        let has_room = usage.0.load(Ordering::Relaxed) < self.bytes_max;
-        if has_room { FILTER_DURATION_MAX } else { SHORT_FILTER_DURATION }
+        let is_within_budget = usage.0.load(Ordering::Relaxed) < self.bytes_max;
+        if is_within_budget { FILTER_DURATION_MAX } else { SHORT_FILTER_DURATION }
     }
 }
 

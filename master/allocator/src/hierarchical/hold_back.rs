@@ -48,7 +48,7 @@ impl HoldBack {
         now: Now,
         client: NodeId,
         agent: AgentNo,
-        agents: usize,
+        agent_count: usize,
     ) -> bool {
         let Some(limit) = self.limit else { return false };
         let since = *self.waiting.entry(client).or_insert(now.mono_ns);
@@ -56,7 +56,7 @@ impl HoldBack {
         // is not in its cooldown, and no agent is held back for this framework yet. The last test scans `held_back`
         // and is slow, so it comes last.
         let should_hold_back = now.since(since) >= limit
-            && self.held_back.len() < (agents / AGENTS_PER_HOLD_BACK).max(1)
+            && self.held_back.len() < (agent_count / AGENTS_PER_HOLD_BACK).max(1)
             && self.cooldowns.get(&agent).is_none_or(|until| now.reached(*until))
             && !self.held_back.values().any(|(other, _)| *other == client);
         if should_hold_back {

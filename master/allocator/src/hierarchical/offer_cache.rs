@@ -27,21 +27,21 @@ pub(super) struct OfferCache {
 }
 
 impl OfferCache {
-    /// Returns `bare` with `role` as the allocation role.
-    pub(super) fn allocated(&mut self, role: &Arc<str>, bare: &Resources) -> Resources {
+    /// Returns `unallocated` with `role` as the allocation role.
+    pub(super) fn allocated(&mut self, role: &Arc<str>, unallocated: &Resources) -> Resources {
         if let Some((cached, allocated)) = self.last.get(role)
-            && cached == bare
+            && cached == unallocated
         {
             return allocated.clone();
         }
-        let allocated = bare.allocate(role.clone());
-        if has_uncompared_fields(bare) || list_bytes(bare) > LIST_BYTES_MAX {
+        let allocated = unallocated.allocate(role.clone());
+        if has_uncompared_fields(unallocated) || list_bytes(unallocated) > LIST_BYTES_MAX {
             return allocated;
         }
         if self.last.len() >= ROLES_MAX {
             self.last.clear();
         }
-        self.last.insert(role.clone(), (bare.clone(), allocated.clone()));
+        self.last.insert(role.clone(), (unallocated.clone(), allocated.clone()));
         allocated
     }
 
@@ -49,11 +49,11 @@ impl OfferCache {
     /// allocation role are grouped under `*`.
     pub(super) fn by_role(&self, resources: &Resources) -> SmallVec<[(Arc<str>, Resources); 1]> {
         let first = resources.iter().next().and_then(|first| first.allocation_role.as_ref());
-        if let Some((role, (bare, allocated))) =
+        if let Some((role, (unallocated, allocated))) =
             first.and_then(|role| self.last.get_key_value(role))
             && allocated == resources
         {
-            return smallvec![(role.clone(), bare.clone())];
+            return smallvec![(role.clone(), unallocated.clone())];
         }
         let part_for_role = |role: Option<&str>| {
             resources.filter(|resource| resource.allocation_role.as_deref() == role).unallocated()
@@ -81,15 +81,16 @@ mod tests {
 
     #[test]
     fn by_role_splits_resources_and_strips_role() {
-        let bare = Resources::parse("cpus:2;mem:64", "*").unwrap();
+        let unallocated = Resources::parse("cpus:2;mem:64", "*").unwrap();
         let mut offer_cache = OfferCache::default();
-        let offer = offer_cache.allocated(&"eng".into(), &bare);
-        assert_eq!(offer, bare.allocate("eng"));
-        assert_eq!(*offer_cache.by_role(&offer), [("eng".into(), bare.clone())]);
+        let offer = offer_cache.allocated(&"eng".into(), &unallocated);
+        assert_eq!(offer, unallocated.allocate("eng"));
+        assert_eq!(*offer_cache.by_role(&offer), [("eng".into(), unallocated.clone())]);
         // `by_role` splits resources that have different allocation roles, and puts resources without a role under `*`.
-        let one = Resources::parse("cpus:1", "*").unwrap();
-        let mixed = offer + one.allocate("ops") + one.clone();
-        let parts = [("eng".into(), bare), ("ops".into(), one.clone()), ("*".into(), one)];
+        let one_cpu = Resources::parse("cpus:1", "*").unwrap();
+        let mixed = offer + one_cpu.allocate("ops") + one_cpu.clone();
+        let parts =
+            [("eng".into(), unallocated), ("ops".into(), one_cpu.clone()), ("*".into(), one_cpu)];
         assert_eq!(*offer_cache.by_role(&mixed), parts);
     }
 

@@ -25,7 +25,7 @@ const NEIGHBOURS: usize = 8;
 
 struct OfferFilter {
     client: NodeId,
-    refused: DeclinedResources,
+    declined: DeclinedResources,
     /// Expiry time, in monotonic nanoseconds.
     until: u64,
 }
@@ -46,7 +46,7 @@ impl OfferFilters {
         &mut self,
         client: NodeId,
         agent: AgentNo,
-        refused: Resources,
+        declined: Resources,
         until: u64,
         usage: &Arc<Usage>,
     ) {
@@ -55,17 +55,16 @@ impl OfferFilters {
         }
         self.change(agent, |filters| {
             let range = client_range(filters, client);
-            if filters[range.clone()]
-                .iter()
-                .any(|r| r.until >= until && r.refused.resources().contains(&refused))
-            {
+            if filters[range.clone()].iter().any(|filter| {
+                filter.until >= until && filter.declined.resources().contains(&declined)
+            }) {
                 return;
             }
             let first = range.start;
             let mut end = range.end;
             for index in range.rev() {
                 if filters[index].until <= until
-                    && refused.contains(filters[index].refused.resources())
+                    && declined.contains(filters[index].declined.resources())
                 {
                     filters.remove(index);
                     end -= 1;
@@ -78,9 +77,9 @@ impl OfferFilters {
                 end -= 1;
             }
             let neighbours = filters[end.saturating_sub(NEIGHBOURS)..].iter().take(2 * NEIGHBOURS);
-            let refused =
-                DeclinedResources::new(refused, usage, neighbours.map(|other| &other.refused));
-            filters.insert(end, OfferFilter { client, refused, until });
+            let declined =
+                DeclinedResources::new(declined, usage, neighbours.map(|other| &other.declined));
+            filters.insert(end, OfferFilter { client, declined, until });
         });
         self.agents_by_client.entry(client).or_default().insert(agent);
     }
@@ -97,32 +96,32 @@ impl OfferFilters {
         let filters = self.by_agent.get(agent.index()).filter(|filters| !filters.is_empty())?;
         let client_filters = filters[client_range(filters, client)].iter();
         client_filters
-            .filter(|filter| cache.contains(&filter.refused, offer))
+            .filter(|filter| cache.contains(&filter.declined, offer))
             .map(|filter| filter.until)
             .max()
     }
 
     /// Removes expired decline filters and returns their agents and clients (frameworks in roles).
     pub(super) fn expire(&mut self, now_ns: u64) -> Vec<(AgentNo, NodeId)> {
-        let mut ended = Vec::new();
+        let mut expired = Vec::new();
         while let Some(&(until, agent)) = self.expiries.first()
             && until <= now_ns
         {
-            let from = ended.len();
+            let from = expired.len();
             self.change(agent, |filters| {
                 filters.retain(|filter| {
                     let is_live = filter.until > now_ns;
                     if !is_live {
-                        ended.push((agent, filter.client));
+                        expired.push((agent, filter.client));
                     }
                     is_live
                 });
             });
-            for (_, client) in &ended[from..] {
+            for (_, client) in &expired[from..] {
                 self.prune_client_agent(*client, agent);
             }
         }
-        ended
+        expired
     }
 
     pub(super) fn next_expiry(&self) -> Option<u64> {

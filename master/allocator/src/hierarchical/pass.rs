@@ -79,12 +79,13 @@ impl HierarchicalAllocator {
         }
         self.quotas.reset_recheck_limit();
         self.due = None;
-        // If agents are left in the work queue, the next allocation pass is due immediately. Test this before calling
-        // `wake`: the agents that `wake` adds to the queue should wait for the normal interval between passes.
+        // If agents are left in the work queue, the next allocation pass is due immediately. Test this before
+        // calling `recheck_quotas`: the agents that it adds to the queue should wait for the normal interval
+        // between passes.
         if !self.work_queue.is_empty() {
             self.due = Some(now.mono_ns);
         }
-        self.wake(now);
+        self.recheck_quotas(now);
         offers
     }
 
@@ -103,7 +104,7 @@ impl HierarchicalAllocator {
         }
         let agent = self.agents.get(number)?;
         let held_for = self.hold_back.held_for(number);
-        let (mut withheld, mut limited) = (false, SmallVec::<[NodeId; 4]>::new());
+        let (mut withheld, mut limited_roles) = (false, SmallVec::<[NodeId; 4]>::new());
         let mut starving = SmallVec::<[NodeId; 4]>::new();
         let mut free_scans =
             ScanCache::<EligibleResources>::new(agent.total(), &agent.free().resources);
@@ -111,7 +112,7 @@ impl HierarchicalAllocator {
         let mut filter_cache = FilterCache::default();
         let free = agent.free();
         let scan_checks =
-            if free.plain { 0 } else { scan_length(&free.resources) / RESOURCES_PER_CHECK };
+            if free.is_plain { 0 } else { scan_length(&free.resources) / RESOURCES_PER_CHECK };
         let mut try_client = |id: NodeId, client| {
             *checks += 1;
             if self.can_stop_search(agent, client) {
@@ -124,8 +125,8 @@ impl HierarchicalAllocator {
                 self.eligible(agent, client, preferences)
             });
             withheld |= eligible.by_headroom;
-            if eligible.by_limit && limited.last() != Some(&client.top) {
-                limited.push(client.top);
+            if eligible.by_limit && limited_roles.last() != Some(&client.top) {
+                limited_roles.push(client.top);
             }
             match self.obstacle(number, agent, id, preferences, eligible, &mut filter_cache) {
                 None => {
@@ -133,8 +134,8 @@ impl HierarchicalAllocator {
                     return ControlFlow::Break(Some(Pick { client: id, part }));
                 }
                 Some(obstacle) => {
-                    trace::passed_over(agent, client, obstacle);
-                    if obstacle == Obstacle::TooLittle
+                    trace::skipped(agent, client, obstacle);
+                    if obstacle == Obstacle::BelowMinimum
                         && self.would_suffice(agent, client, preferences, &mut total_scans)
                     {
                         starving.push(id);
@@ -144,10 +145,10 @@ impl HierarchicalAllocator {
             ControlFlow::Continue(())
         };
         self.tree.sort(subtrees);
-        let (all, only) = ([ROOT], held_for.map(|client| [client]));
-        let start_nodes = match &only {
-            Some(only) => &only[..],
-            None if subtrees.is_empty() => &all[..],
+        let (root, held_client) = ([ROOT], held_for.map(|client| [client]));
+        let start_nodes = match &held_client {
+            Some(held_client) => &held_client[..],
+            None if subtrees.is_empty() => &root[..],
             None => subtrees,
         };
         let found = start_nodes.iter().try_for_each(|node| self.tree.visit(*node, &mut try_client));
@@ -155,13 +156,14 @@ impl HierarchicalAllocator {
         if withheld {
             self.quotas.withhold(number, &agent.free().open);
         }
-        limited.into_iter().for_each(|role| self.quotas.mark_limited(role));
+        limited_roles.into_iter().for_each(|role| self.quotas.mark_limited(role));
         // `starving` lists the clients (pairs of a framework and a role) that were skipped because the agent's free
         // resources are below their minimum offer size. If one of these clients has waited long enough, hold the
         // agent back: offer it to no other framework until enough resources are free.
-        let agents = self.numbers.len();
+        let agent_count = self.agent_numbers.len();
         let mut starving = starving.into_iter().filter(|_| held_for.is_none());
-        if starving.any(|client| self.hold_back.record_shortfall(now, client, number, agents)) {
+        if starving.any(|client| self.hold_back.record_shortfall(now, client, number, agent_count))
+        {
             trace::held_back(agent);
             return None;
         }
@@ -198,8 +200,8 @@ impl HierarchicalAllocator {
     /// revocable or shared resources, or some framework sets its own minimum offer size.
     fn can_stop_search(&self, agent: &Agent, client: &Client) -> bool {
         !self.quotas.is_empty()
-            && self.custom_minimums == 0
-            && agent.free().plain
+            && self.custom_minimum_count == 0
+            && agent.free().is_plain
             && self.quotas.quota_priority(client.top) == QuotaPriority::Full
     }
 
@@ -211,19 +213,19 @@ impl HierarchicalAllocator {
         client: &Client,
         preferences: &Preferences,
     ) -> EligibleResources {
-        let all = &agent.free().resources;
+        let free = &agent.free().resources;
         let mut eligible = EligibleResources { part: None, by_limit: false, by_headroom: false };
         let mut part = None;
-        if !agent.free().plain && !is_on(Bug::AllocatorIgnoresReservations) {
-            part = Some(all.filter(|resource| preferences.can_use(&client.role, resource)));
+        if !agent.free().is_plain && !is_on(Bug::AllocatorIgnoresReservations) {
+            part = Some(free.filter(|resource| preferences.can_use(&client.role, resource)));
         }
         if self.quotas.may_restrict(client.top) {
-            let allowance = self.quotas.allowance(client.top, part.as_ref().unwrap_or(all));
+            let allowance = self.quotas.allowance(client.top, part.as_ref().unwrap_or(free));
             eligible.by_limit = allowance.by_limit;
             eligible.by_headroom = allowance.by_headroom;
             part = Some(allowance.resources);
         }
-        if let Some(part) = part.filter(|part| part != all) {
+        if let Some(part) = part.filter(|part| part != free) {
             let amounts = Amounts::from(&part);
             eligible.part = Some((part, amounts));
         }
@@ -255,7 +257,7 @@ impl HierarchicalAllocator {
             return Some(match eligible {
                 EligibleResources { by_limit: true, .. } => Obstacle::Limit,
                 EligibleResources { by_headroom: true, .. } => Obstacle::Headroom,
-                _ => Obstacle::TooLittle,
+                _ => Obstacle::BelowMinimum,
             });
         }
         if !preferences.allows(agent) {
@@ -272,11 +274,11 @@ impl HierarchicalAllocator {
         let (framework, role, top) =
             (client_info.framework.clone(), client_info.role.clone(), client_info.top);
         let resources;
-        if part.is_none() && agent.free().plain {
+        if part.is_none() && agent.free().is_plain {
             resources = self.offer_cache.allocated(&role, &agent.free().resources);
-            let (all, is_first) = agent.take_all(client);
-            self.tree.charge_offer(client, &all, is_first);
-            self.quotas.charge(top, &all);
+            let (amounts, is_first) = agent.take_all(client);
+            self.tree.charge_offer(client, &amounts, is_first);
+            self.quotas.charge(top, &amounts);
         } else {
             let part = part.unwrap_or_else(|| agent.free().resources.clone());
             resources = self.offer_cache.allocated(&role, &part);

@@ -29,7 +29,7 @@ use crate::{Quota, Violation};
 /// Maximum number of agents with withheld resources that one allocation pass checks again. The allocator withholds free
 /// resources to cover quota guarantees. The limit keeps passes short, and there is rarely enough to spare for offers on
 /// more agents.
-const WOKEN_PER_PASS: usize = 64;
+const RECHECKS_PER_PASS: usize = 64;
 
 /// The quota consumption of all roles, and the free resources that must cover their guarantees.
 #[derive(Default)]
@@ -43,7 +43,7 @@ pub(super) struct Quotas {
     unmet: Amounts,
     /// Minimum offer size. A role has the priority `QuotaPriority::Full` if less than this is left of its quota limit.
     minimum: Arc<[Amounts]>,
-    headroom: WithheldAgents,
+    withheld: WithheldAgents,
     /// Roles whose [`QuotaPriority`] changed, and which must therefore be moved in the allocation order.
     priority_changes: Vec<NodeId>,
     /// Roles whose offers were cut by their quota limit and whose consumption has decreased since. They may get offers
@@ -73,7 +73,7 @@ struct RoleQuota {
     unmet: Amounts,
     quota_priority: QuotaPriority,
     /// True if the role's quota limit has made an offer smaller since the role's consumption last decreased.
-    limited: bool,
+    was_limited: bool,
 }
 
 impl RoleQuota {
@@ -100,7 +100,7 @@ impl RoleQuota {
 
     /// Returns whether the role can be allocated the amounts `extra` without exceeding its quota limit.
     fn has_room(&self, extra: &Amounts) -> bool {
-        extra.iter().all(|(name, least)| self.remaining(&name).is_none_or(|left| left >= least))
+        extra.iter().all(|(name, needed)| self.remaining(&name).is_none_or(|left| left >= needed))
     }
 
     /// Returns how much more of the resource the role may consume, or `None` if the resource has no limit.
@@ -129,7 +129,7 @@ struct WithheldAgents {
     /// Number of agents that may still be moved from `to_recheck` back into the work queue. For each of these
     /// agents, the next allocation pass checks whether its free resources are still needed for quota guarantees.
     /// The limit keeps that pass short, and is reset after each pass.
-    allowed: usize,
+    rechecks_left: usize,
     /// Names of the resources, such as `cpus`, that were kept out of offers to cover quota guarantees.
     names: SmallVec<[ResourceName; 2]>,
     /// True if the unmet part of a role's quota guarantee grew. That role may now receive resources that were
@@ -150,16 +150,16 @@ impl WithheldAgents {
         self.checked.insert(agent);
     }
 
-    /// Removes and returns at most `self.allowed` agents for the next allocation pass to check again. Their resources
-    /// were kept free for quota guarantees. Returns an empty list if no agent needs another check.
+    /// Removes and returns at most `self.rechecks_left` agents for the next allocation pass to check again. Their
+    /// resources were kept free for quota guarantees. Returns an empty list if no agent needs another check.
     fn take_batch(&mut self) -> Vec<AgentNo> {
         let round_robin =
             self.to_recheck.range(self.next..).chain(self.to_recheck.range(..self.next));
-        let batch = Vec::from_iter(round_robin.take(self.allowed).copied());
+        let batch = Vec::from_iter(round_robin.take(self.rechecks_left).copied());
         for agent in &batch {
             self.to_recheck.remove(agent);
         }
-        self.allowed -= batch.len();
+        self.rechecks_left -= batch.len();
         self.next = batch.last().map_or(self.next, |last| last.successor());
         self.unmet_grew &= !self.to_recheck.is_empty();
         batch
@@ -221,7 +221,7 @@ impl Quotas {
     /// Removes the role's quota.
     pub(super) fn remove(&mut self, role: NodeId) {
         if self.take_quota(role).is_some() {
-            self.headroom.mark_all_for_recheck();
+            self.withheld.mark_all_for_recheck();
         }
     }
 
@@ -239,7 +239,7 @@ impl Quotas {
         let (unmet, quota_priority) =
             (std::mem::take(&mut role_quota.unmet), role_quota.quota_priority);
         role_quota.recount(&self.minimum);
-        self.headroom.unmet_grew |= !unmet.covers(&role_quota.unmet);
+        self.withheld.unmet_grew |= !unmet.covers(&role_quota.unmet);
         self.unmet.subtract(&unmet);
         self.unmet.add(&role_quota.unmet);
         if quota_priority != role_quota.quota_priority {
@@ -256,7 +256,7 @@ impl Quotas {
     pub(super) fn discharge(&mut self, role: NodeId, open: &Amounts) {
         if self.by_role.contains_key(&role) {
             self.relieve(role, |consumed| consumed.subtract(open));
-            self.headroom.mark_all_for_recheck();
+            self.withheld.mark_all_for_recheck();
         }
     }
 
@@ -266,7 +266,7 @@ impl Quotas {
         let was_full = self.quota_priority(role) == QuotaPriority::Full;
         self.change(role, |role_quota| change(&mut role_quota.consumed));
         let Some(role_quota) = self.by_role.get_mut(&role) else { return };
-        if was_full || std::mem::take(&mut role_quota.limited) {
+        if was_full || std::mem::take(&mut role_quota.was_limited) {
             self.relieved.insert(role);
         }
     }
@@ -278,7 +278,7 @@ impl Quotas {
         }
         // A reservation fulfils part of its role's quota guarantee, so fewer free resources may be needed to cover the
         // guarantees. Check again the agents whose resources were kept out of offers for that purpose.
-        self.headroom.mark_all_for_recheck();
+        self.withheld.mark_all_for_recheck();
     }
 
     /// Stops counting the reserved resources in `total` towards the quotas of their roles.
@@ -286,7 +286,7 @@ impl Quotas {
         for (role, amounts) in self.reserved(total, tree) {
             self.relieve(role, |consumed| consumed.subtract(&amounts));
         }
-        self.headroom.mark_all_for_recheck();
+        self.withheld.mark_all_for_recheck();
     }
 
     /// Returns the top-level role and the amount of each reserved scalar resource in `total`.
@@ -306,8 +306,8 @@ impl Quotas {
 
     /// Records an agent that has not reregistered since the master failover, and counts the reservations in its last
     /// known `total` towards quotas.
-    pub(super) fn wait_for(&mut self, agent: AgentId, total: Resources, tree: &RoleTree) {
-        self.end_wait(&agent, tree);
+    pub(super) fn await_agent(&mut self, agent: AgentId, total: Resources, tree: &RoleTree) {
+        self.end_await(&agent, tree);
         self.reserve(&total, tree);
         self.awaited.insert(agent, AwaitedAgent { total, used: BTreeMap::new() });
     }
@@ -346,9 +346,9 @@ impl Quotas {
         }
     }
 
-    /// Undoes `wait_for` when the agent reregisters or is removed: its reservations and allocations from before the
-    /// master failover stop counting towards quotas.
-    pub(super) fn end_wait(&mut self, agent: &AgentId, tree: &RoleTree) {
+    /// Undoes `await_agent` when the agent reregisters or is removed: its reservations and allocations from
+    /// before the master failover stop counting towards quotas.
+    pub(super) fn end_await(&mut self, agent: &AgentId, tree: &RoleTree) {
         let Some(AwaitedAgent { total, used }) = self.awaited.remove(agent) else { return };
         self.unreserve(&total, tree);
         for (role, resources) in &used {
@@ -375,7 +375,7 @@ impl Quotas {
         self.free.subtract(before);
         self.free.add(after);
         if !self.by_role.is_empty() && !before.covers(after) {
-            self.headroom.mark_all_for_recheck();
+            self.withheld.mark_all_for_recheck();
         }
     }
 
@@ -410,12 +410,12 @@ impl Quotas {
                 continue;
             };
             let name = &resource.name;
-            let already = taken.get(name);
+            let already_taken = taken.get(name);
             let amount = amount.thousandths();
             let by_limit = role_quota
                 .and_then(|role_quota| role_quota.remaining(name))
-                .map(|left| left - already);
-            let by_headroom = self.spare(role_quota, name).map(|spare| spare - already);
+                .map(|left| left - already_taken);
+            let by_headroom = self.spare(role_quota, name).map(|spare| spare - already_taken);
             let allowed = by_limit.unwrap_or(amount).min(by_headroom.unwrap_or(amount)).min(amount);
             allowance.by_limit |= by_limit.is_some_and(|left| left < amount);
             allowance.by_headroom |= by_headroom.is_some_and(|spare| spare < amount);
@@ -434,22 +434,22 @@ impl Quotas {
     /// the free amount beyond all unmet guarantees, plus the unmet part of the role's own guarantee
     /// (`own_quota`). Returns `None` if no guarantee for the resource is unmet.
     fn spare(&self, own_quota: Option<&RoleQuota>, name: &ResourceName) -> Option<i64> {
-        let owed = self.unmet.get(name);
-        if owed == 0 {
+        let total_unmet = self.unmet.get(name);
+        if total_unmet == 0 {
             return None;
         }
         let own_unmet = own_quota.map_or(0, |role_quota| role_quota.unmet.get(name));
-        Some(self.free.get(name).saturating_sub(owed).max(0).saturating_add(own_unmet))
+        Some(self.free.get(name).saturating_sub(total_unmet).max(0).saturating_add(own_unmet))
     }
 
     /// Records that resources of the agent were withheld for quota guarantees. `open` is the agent's free unreserved,
     /// non-revocable resources.
     pub(super) fn withhold(&mut self, agent: AgentNo, open: &Amounts) {
-        self.headroom.add(agent);
-        for (name, left) in open.iter() {
-            let is_held = self.spare(None, &name).is_some_and(|spare| spare < left);
-            if is_held && !self.headroom.names.contains(&name) {
-                self.headroom.names.push(name);
+        self.withheld.add(agent);
+        for (name, free) in open.iter() {
+            let is_held = self.spare(None, &name).is_some_and(|spare| spare < free);
+            if is_held && !self.withheld.names.contains(&name) {
+                self.withheld.names.push(name);
             }
         }
     }
@@ -457,7 +457,7 @@ impl Quotas {
     /// Records that the role's limit reduced an offer.
     pub(super) fn mark_limited(&mut self, role: NodeId) {
         if let Some(role_quota) = self.by_role.get_mut(&role) {
-            role_quota.limited = true;
+            role_quota.was_limited = true;
         }
     }
 
@@ -469,22 +469,22 @@ impl Quotas {
     /// Stops tracking that the agent's resources are kept free for quota guarantees. Call this when the agent is
     /// removed or has nothing left to offer.
     pub(super) fn forget_agent(&mut self, agent: AgentNo) {
-        self.headroom.forget(agent);
+        self.withheld.forget(agent);
     }
 
     /// Returns the agents to put back into the work queue because resources that were withheld for quota guarantees may
     /// now be offered. That is the case if more is free than the guarantees need. It is also the case if a role's unmet
     /// guarantee grew, because that role may take the withheld resources.
     pub(super) fn take_agents_to_recheck(&mut self) -> Vec<AgentNo> {
-        let mut names = self.headroom.names.iter();
+        let mut names = self.withheld.names.iter();
         let has_spare = names.any(|name| self.spare(None, name).is_none_or(|spare| spare > 0));
-        if has_spare || self.headroom.unmet_grew { self.headroom.take_batch() } else { Vec::new() }
+        if has_spare || self.withheld.unmet_grew { self.withheld.take_batch() } else { Vec::new() }
     }
 
-    /// Resets the number of agents that `take_agents_to_recheck` may return to `WOKEN_PER_PASS`. Called after
+    /// Resets the number of agents that `take_agents_to_recheck` may return to `RECHECKS_PER_PASS`. Called after
     /// each allocation pass.
     pub(super) fn reset_recheck_limit(&mut self) {
-        self.headroom.allowed = WOKEN_PER_PASS;
+        self.withheld.rechecks_left = RECHECKS_PER_PASS;
     }
 
     /// Checks the incrementally updated quota sums against values computed from scratch. The caller computes `consumed`
@@ -496,22 +496,22 @@ impl Quotas {
         consumed: impl Fn(&str) -> Amounts,
         free: &Amounts,
     ) -> Result<(), Violation> {
-        let mut owed = Amounts::default();
+        let mut total_unmet = Amounts::default();
         for (node, role_quota) in &self.by_role {
             let role = tree.path(*node);
-            let mut counted = consumed(role);
-            counted.add(&self.awaited(role));
-            require(counted == role_quota.consumed, "quota-consumption-is-the-sum", || {
+            let mut recomputed = consumed(role);
+            recomputed.add(&self.awaited(role));
+            require(recomputed == role_quota.consumed, "quota-consumption-is-the-sum", || {
                 format!(
-                    "role `{role}` consumes {counted:?}, but its quota accounting records {:?}",
+                    "role `{role}` consumes {recomputed:?}, but its quota accounting records {:?}",
                     role_quota.consumed
                 )
             })?;
-            owed.add(&role_quota.unmet);
+            total_unmet.add(&role_quota.unmet);
         }
-        require(self.unmet == owed, "owed-is-the-sum", || {
+        require(self.unmet == total_unmet, "owed-is-the-sum", || {
             format!(
-                "the unmet quota guarantees sum to {owed:?}, but the running total is {:?}",
+                "the unmet quota guarantees sum to {total_unmet:?}, but the running total is {:?}",
                 self.unmet
             )
         })?;

@@ -51,11 +51,11 @@ pub(super) const ROOT: NodeId = NodeId(0);
 /// Name of the `own_node`, which groups the frameworks of a role. It is not a valid role name, so it cannot collide
 /// with a subrole.
 const OWN: &str = ".";
-/// Spacing of `place`, the integer that sorts sibling nodes by name. A new node whose name sorts first or last is put
-/// at most this far from its neighbour, which leaves room for later nodes in between.
+/// Spacing of `name_key`, the integer that sorts sibling nodes by name. A new node whose name sorts first or
+/// last is put at most this far from its neighbour, which leaves room for later nodes in between.
 const STEP: u64 = 1 << 32;
-/// Minimum spacing of the integers that sort sibling nodes by name (`Node::place`). If `make_room` renumbers n
-/// siblings, it leaves a gap of at least n * `GAP` between each two of them.
+/// Minimum spacing of the integers that sort sibling nodes by name (`Node::name_key`). If `make_room`
+/// renumbers n siblings, it leaves a gap of at least n * `GAP` between each two of them.
 const GAP: u64 = 1 << 8;
 
 /// A leaf of the tree: one framework in one role.
@@ -86,7 +86,7 @@ struct Node {
     /// The node's name, which is unique among the children of its parent.
     name: Arc<str>,
     /// Sort key that orders siblings in the same way as their names, but is faster to compare.
-    place: u64,
+    name_key: u64,
     weight: Weight,
     /// Resources allocated to the subtree.
     held: Amounts,
@@ -97,7 +97,7 @@ struct Node {
     turn: f64,
     /// Virtual time of the latest offer to a child of this node. When an idle child wants offers again, its `turn` is
     /// moved past this time.
-    time: f64,
+    last_turn: f64,
     /// The quota's effect on the allocation order; used for top-level roles only.
     quota_priority: QuotaPriority,
     /// True if the node must stay in the tree even when it has no children. Set for top-level roles that have a quota.
@@ -131,8 +131,8 @@ pub(super) struct RoleTree {
     clients: IdMap<FrameworkId, BTreeMap<Arc<str>, NodeId>>,
     weights: BTreeMap<String, Weight>,
     pub(super) cluster: Cluster,
-    roles: Sorter,
-    frameworks: Sorter,
+    role_sorter: Sorter,
+    framework_sorter: Sorter,
     random: IdSource,
     /// Number of nodes whose sort key was reassigned to make room for a new sibling.
     #[cfg(test)]
@@ -140,14 +140,18 @@ pub(super) struct RoleTree {
 }
 
 impl RoleTree {
-    pub(super) fn new(excluded: BTreeSet<String>, roles: Sorter, frameworks: Sorter) -> Self {
+    pub(super) fn new(
+        excluded: BTreeSet<String>,
+        role_sorter: Sorter,
+        framework_sorter: Sorter,
+    ) -> Self {
         let mut tree = RoleTree {
             nodes: Slab::new(),
             clients: IdMap::default(),
             weights: BTreeMap::new(),
             cluster: Cluster::new(excluded),
-            roles,
-            frameworks,
+            role_sorter,
+            framework_sorter,
             random: IdSource::new([0, 0]),
             #[cfg(test)]
             moved: 0,
@@ -289,7 +293,7 @@ impl RoleTree {
     /// the allocations that `allocate` makes.
     pub(super) fn charge_offer(&mut self, client: NodeId, held: &Amounts, is_first: bool) {
         self.change_agent_count(client, |count| count + u32::from(is_first));
-        if self.roles == Sorter::Random || self.frameworks == Sorter::Random {
+        if self.role_sorter == Sorter::Random || self.framework_sorter == Sorter::Random {
             self.advance_turns(client);
         }
         self.walk_up(client, |node| {
@@ -340,18 +344,18 @@ impl RoleTree {
         name: Arc<str>,
         weight: Weight,
     ) -> NodeId {
-        let place = parent.map_or(0, |parent| self.allocate_place(parent, &name));
+        let name_key = parent.map_or(0, |parent| self.allocate_name_key(parent, &name));
         let id = NodeId(self.nodes.vacant_key() as u32);
         self.nodes.insert(Node {
             kind,
             parent: parent.unwrap_or(ROOT),
             name: name.clone(),
-            place,
+            name_key,
             weight,
             held: Amounts::default(),
             offer_count: 0,
             turn: 0.0,
-            time: 0.0,
+            last_turn: 0.0,
             quota_priority: QuotaPriority::Normal,
             is_pinned: false,
             children: BTreeMap::new(),
@@ -364,25 +368,27 @@ impl RoleTree {
         id
     }
 
-    /// Returns an integer sort key (`Node::place`) for a new child `name` of `parent`, such that the children's keys
-    /// are in the same order as their names. Renumbers other children if necessary.
-    fn allocate_place(&mut self, parent: NodeId, name: &str) -> u64 {
-        if let Some(place) = self.free_place(parent, name) {
-            return place;
+    /// Returns an integer sort key (`Node::name_key`) for a new child `name` of `parent`, such that the
+    /// children's keys are in the same order as their names. Renumbers other children if necessary.
+    fn allocate_name_key(&mut self, parent: NodeId, name: &str) -> u64 {
+        if let Some(key) = self.unused_name_key(parent, name) {
+            return key;
         }
         self.make_room(parent, name);
-        self.free_place(parent, name).expect("`make_room` should leave a gap of at least `GAP`")
+        self.unused_name_key(parent, name)
+            .expect("`make_room` should leave a gap of at least `GAP`")
     }
 
-    /// Returns an integer sort key (`Node::place`) for a new child `name` of `parent`, between the keys of its
+    /// Returns an integer sort key (`Node::name_key`) for a new child `name` of `parent`, between the keys of its
     /// alphabetical neighbours. Returns `None` if no integer is free between them.
-    fn free_place(&self, parent: NodeId, name: &str) -> Option<u64> {
+    fn unused_name_key(&self, parent: NodeId, name: &str) -> Option<u64> {
         let children = &self.nodes[parent.index()].children;
-        let place = |child: Option<(&Arc<str>, &NodeId)>| Some(self.nodes[child?.1.index()].place);
+        let key_of =
+            |child: Option<(&Arc<str>, &NodeId)>| Some(self.nodes[child?.1.index()].name_key);
         let before =
-            place(children.range::<str, _>((Bound::Unbounded, Bound::Excluded(name))).next_back());
+            key_of(children.range::<str, _>((Bound::Unbounded, Bound::Excluded(name))).next_back());
         let after =
-            place(children.range::<str, _>((Bound::Excluded(name), Bound::Unbounded)).next());
+            key_of(children.range::<str, _>((Bound::Excluded(name), Bound::Unbounded)).next());
         let (low, high) = (before.unwrap_or(0), after.unwrap_or(u64::MAX));
         let half = (high - low) / 2;
         (half > 0).then(|| match (before, after) {
@@ -392,8 +398,9 @@ impl RoleTree {
         })
     }
 
-    /// Frees an integer sort key (`Node::place`) for a new child `name`, by renumbering as few of its alphabetical
-    /// neighbours as necessary. Renumbering all children would make each insertion linear in the number of roles.
+    /// Frees an integer sort key (`Node::name_key`) for a new child `name`, by renumbering as few of its
+    /// alphabetical neighbours as necessary. Renumbering all children would make each insertion linear in the
+    /// number of roles.
     fn make_room(&mut self, parent: NodeId, name: &str) {
         let mut reach = 4;
         loop {
@@ -404,20 +411,20 @@ impl RoleTree {
             let mut neighbours = Vec::from_iter(before.by_ref().take(reach).map(|(_, id)| *id));
             neighbours.reverse();
             neighbours.extend(after.by_ref().take(reach).map(|(_, id)| *id));
-            let first = before.next().map_or(0, |(_, id)| self.nodes[id.index()].place);
-            let last = after.next().map_or(u64::MAX, |(_, id)| self.nodes[id.index()].place);
+            let first = before.next().map_or(0, |(_, id)| self.nodes[id.index()].name_key);
+            let last = after.next().map_or(u64::MAX, |(_, id)| self.nodes[id.index()].name_key);
             let count = neighbours.len() as u64;
             let gap = (last - first) / (count + 1);
             // The required gap between sort keys grows with the number of renumbered siblings. A large, expensive
             // renumbering then leaves room for many insertions before it is needed again.
             if gap >= count * GAP {
-                return self.move_apart(&neighbours, first, gap);
+                return self.spread_name_keys(&neighbours, first, gap);
             }
             reach *= 2;
         }
     }
 
-    fn move_apart(&mut self, children: &[NodeId], first: u64, gap: u64) {
+    fn spread_name_keys(&mut self, children: &[NodeId], first: u64, gap: u64) {
         let live = children
             .iter()
             .filter(|child| self.nodes[child.index()].stored_rank.is_some())
@@ -426,10 +433,10 @@ impl RoleTree {
         // Take all these nodes out of the parent's sorted list before putting any back. Sort keys must be unique, and a
         // node's new key may equal another node's old key.
         live.iter().for_each(|child| self.remove_from_order(*child));
-        let mut place = first;
+        let mut key = first;
         for child in children {
-            place += gap;
-            self.nodes[child.index()].place = place;
+            key += gap;
+            self.nodes[child.index()].name_key = key;
         }
         live.into_iter().for_each(|child| self.reinsert(child));
         #[cfg(test)]
@@ -473,9 +480,9 @@ mod tests {
             for number in names {
                 tree.get_or_insert_role(&format!("m{number:06}"));
             }
-            let places =
-                tree.nodes[0].children.values().map(|child| tree.nodes[child.index()].place);
-            assert!(places.is_sorted_by(|one, next| one < next));
+            let keys =
+                tree.nodes[0].children.values().map(|child| tree.nodes[child.index()].name_key);
+            assert!(keys.is_sorted_by(|previous, next| previous < next));
             assert!(tree.moved < 20 * ROLES, "{} moves", tree.moved);
         }
     }
@@ -494,8 +501,8 @@ mod tests {
                 tree.get_or_insert_role(&format!("m{number:06}"));
                 let outermost = [tree.get_or_insert_role("a"), tree.get_or_insert_role("z")];
                 let children = tree.nodes[0].children.values();
-                let places = children.map(|child| tree.nodes[child.index()].place);
-                assert!(places.is_sorted_by(|one, next| one < next));
+                let keys = children.map(|child| tree.nodes[child.index()].name_key);
+                assert!(keys.is_sorted_by(|previous, next| previous < next));
                 outermost.into_iter().for_each(|role| tree.prune(role));
             }
         }

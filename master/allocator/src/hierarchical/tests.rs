@@ -91,10 +91,10 @@ fn recover(
     framework: &str,
     agent: &str,
     resources: &Resources,
-    refuse: Option<Duration>,
+    refuse_for: Option<Duration>,
 ) {
     let (framework, agent) = (FrameworkId::from(framework), AgentId::from(agent));
-    allocator.recover(now, &framework, &agent, resources, refuse);
+    allocator.recover(now, &framework, &agent, resources, refuse_for);
 }
 
 fn with_capabilities(options: FrameworkOptions, capabilities: Capabilities) -> FrameworkOptions {

@@ -17,7 +17,7 @@ pub(super) fn offered(allocation: &Allocation) {
 }
 
 /// Logs that an agent was not offered to a framework, and why.
-pub(super) fn passed_over(agent: &Agent, client: &Client, why: Obstacle) {
+pub(super) fn skipped(agent: &Agent, client: &Client, why: Obstacle) {
     let Client { framework, role, .. } = client;
     trace!(target: TARGET, agent = %agent.id, %framework, %role, %why, "the allocator did not offer the agent to a framework");
 }

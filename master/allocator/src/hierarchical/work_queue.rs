@@ -168,22 +168,28 @@ mod tests {
     #[test]
     fn yields_changed_agents_then_expired_filters_then_rounds() {
         let mut work_queue = work_queue(3);
-        let (one, other) = (NodeId::from(1), NodeId::from(2));
+        let (first_node, second_node) = (NodeId::from(1), NodeId::from(2));
         assert!(work_queue.is_empty(), "becoming a candidate does not queue an agent");
-        work_queue.start_round(one);
-        work_queue.add_for_client(agent(1), other);
-        work_queue.add_for_client(agent(2), other);
+        work_queue.start_round(first_node);
+        work_queue.add_for_client(agent(1), second_node);
+        work_queue.add_for_client(agent(2), second_node);
         work_queue.add(agent(2));
         work_queue.add(agent(9));
         assert_eq!(work_queue.next(), Some(Item::AllClients(agent(2))));
-        assert_eq!(work_queue.next(), Some(Item::Subtrees(agent(1), vec![other])));
-        assert_eq!(work_queue.next(), Some(Item::Subtrees(agent(0), vec![one])));
+        assert_eq!(work_queue.next(), Some(Item::Subtrees(agent(1), vec![second_node])));
+        assert_eq!(work_queue.next(), Some(Item::Subtrees(agent(0), vec![first_node])));
         // A second round (scan of all agents) joins the running round at its current agent, and wraps around to visit
         // the agents that it missed.
-        work_queue.start_round(other);
-        assert_eq!(work_queue.next(), Some(Item::Subtrees(agent(1), vec![one, other])));
-        assert_eq!(work_queue.next(), Some(Item::Subtrees(agent(2), vec![one, other])));
-        assert_eq!(work_queue.next(), Some(Item::Subtrees(agent(0), vec![other])));
+        work_queue.start_round(second_node);
+        assert_eq!(
+            work_queue.next(),
+            Some(Item::Subtrees(agent(1), vec![first_node, second_node]))
+        );
+        assert_eq!(
+            work_queue.next(),
+            Some(Item::Subtrees(agent(2), vec![first_node, second_node]))
+        );
+        assert_eq!(work_queue.next(), Some(Item::Subtrees(agent(0), vec![second_node])));
         assert!(work_queue.is_empty());
         assert_eq!(work_queue.next(), None);
     }

@@ -10,7 +10,7 @@ use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{OperationState, TaskState};
 use mezzo_types::{AgentId, FrameworkId, Now, Position, TaskId};
 
-use crate::agents::{Agent, identity};
+use crate::agents::{Agent, identifying_info};
 use crate::effect::{AgentState, Answer, Refusal, ViewChange};
 use crate::input::RequestId;
 use crate::master::Master;
@@ -49,7 +49,7 @@ impl Master {
         let agent = self.take_agent(now, id)?;
         self.statistics.removals += 1;
         self.statistics.removals_gone += 1;
-        let info = identity(&agent.info);
+        let info = identifying_info(&agent.info);
         let record = AgentRecord {
             info: Some(info.clone()),
             state: agent_record::State::Gone as i32,

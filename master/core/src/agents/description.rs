@@ -45,13 +45,14 @@ impl Master {
         if agent.is_unreachable() || agent.boot_id != register.boot_id {
             return false;
         }
-        let last = last_launch(register);
+        let last_received = last_launch(register);
         let mut tasks = agent.tasks().iter().map(|(owner, id)| self.frameworks.task(owner, id));
         // The digest is a hash of the agent's task ids, and frameworks can reuse task ids. If a launch never reached
         // the agent, the same id in the digest could belong to an earlier task. So trust the digest only if the agent
         // has received the launch of every task.
-        let all_launches_arrived =
-            tasks.all(|task| task.is_some_and(|t| t.holds_resources && t.launch <= last));
+        let all_launches_arrived = tasks.all(|task| {
+            task.is_some_and(|task| task.holds_resources && task.launch <= last_received)
+        });
         // The master must already know every executor that the agent reports. The registry does not record executors,
         // so a new leader needs the full report to learn their resources and roles.
         let mut executors = register.executors.iter().map(|executor| {
@@ -71,7 +72,7 @@ impl Master {
     }
 
     /// Queues a request for the agent's task list if the details of any task are missing.
-    pub(super) fn await_descriptions(&mut self, id: &AgentId) {
+    pub(super) fn queue_task_list_request(&mut self, id: &AgentId) {
         let Some(agent) = self.agents.get(id) else { return };
         let task = |(owner, id): &(FrameworkId, TaskId)| self.frameworks.task(owner, id);
         if agent.tasks().iter().filter_map(task).any(|task| !task.described) {
@@ -80,7 +81,7 @@ impl Master {
     }
 
     /// Requests task lists from queued agents, up to the limit on outstanding requests.
-    pub(crate) fn ask_for_descriptions(&mut self) {
+    pub(crate) fn request_task_lists(&mut self) {
         while self.descriptions.requested.len() < REQUESTS_MAX {
             let Some(id) = self.descriptions.queued.pop_first() else { return };
             let Some(link) = self.agents.get(&id).and_then(|agent| agent.link()) else { continue };
@@ -125,11 +126,12 @@ impl Master {
     /// Checks that only connected agents are asked for their tasks, each at most once.
     pub(crate) fn check_descriptions(&self) -> Result<(), Violation> {
         let Descriptions { queued, requested } = &self.descriptions;
-        let linked = |id: &AgentId| self.agents.get(id).is_some_and(|agent| agent.link().is_some());
+        let is_connected =
+            |id: &AgentId| self.agents.get(id).is_some_and(|agent| agent.link().is_some());
         match queued
             .iter()
             .chain(requested)
-            .find(|id| !linked(id) || queued.contains(*id) && requested.contains(*id))
+            .find(|id| !is_connected(id) || queued.contains(*id) && requested.contains(*id))
         {
             Some(id) => Err(Violation {
                 name: "no-task-lost",

@@ -138,7 +138,7 @@ impl Master {
     }
 
     /// Completes the drain of idle agents, and marks them gone if the operator requested that.
-    pub(crate) fn settle_drains(&mut self, now: Now) {
+    pub(crate) fn complete_drains(&mut self, now: Now) {
         while let Some(id) = self.agents.next_maybe_drained() {
             let Some(agent) = self.agents.get(&id) else { continue };
             // The master's records of a disconnected agent may be out of date, so wait until the agent reconnects.
@@ -165,7 +165,7 @@ impl Master {
             task.is_some_and(|task| !mezzo_types::is_terminal(task.state))
         };
         !agent.tasks().iter().any(is_running)
-            && agent.ending.is_empty()
+            && agent.ending_resources.is_empty()
             && self.operations.have_ended(agent.operations.iter())
     }
 }

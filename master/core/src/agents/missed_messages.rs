@@ -40,18 +40,19 @@ impl Master {
         }
         // Send at most one `UpdateFramework` per framework, even if the agent lists a framework many times, because
         // each message copies the `FrameworkInfo`.
-        let mut answered = BTreeSet::new();
+        let mut seen_ids = BTreeSet::new();
         for info in register
             .frameworks
             .iter()
-            .filter(|info| answered.insert(info.id.as_ref().map(|id| id.value.clone())))
+            .filter(|info| seen_ids.insert(info.id.as_ref().map(|id| id.value.clone())))
         {
             let framework = info.id.as_ref().and_then(|id| self.frameworks.get(id.value.as_str()));
             // Send the `FrameworkInfo` only if it changed while the agent was disconnected.
             let Some(framework) = framework.filter(|framework| framework.info() != info) else {
                 continue;
             };
-            let (framework_info, after) = (Some(framework.info().clone()), framework.admitted());
+            let (framework_info, after) =
+                (Some(framework.info().clone()), framework.admitted_position());
             let update = master_to_agent::Message::UpdateFramework(Box::new(UpdateFramework {
                 framework_info,
             }));

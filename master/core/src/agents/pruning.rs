@@ -17,7 +17,7 @@ use crate::timers::Timer;
 const PASS_MAX: usize = 1000;
 
 /// Delay before the next pass when more agents remain to be pruned.
-const NEXT_PASS: Duration = Duration::from_millis(100);
+const NEXT_PASS_DELAY: Duration = Duration::from_millis(100);
 
 impl Master {
     pub(crate) fn schedule_pruning(&mut self, now: Now) {
@@ -28,8 +28,8 @@ impl Master {
     /// Prunes the agents that exceed the age or count limit, and idle frameworks that only agents have reported.
     pub(crate) fn prune_registry(&mut self, now: Now) {
         self.agents.prune_budgets(now);
-        let unreachable = self.expired(now, self.agents.unreachable());
-        let gone = self.expired(now, self.agents.gone());
+        let unreachable = self.entries_to_prune(now, self.agents.unreachable());
+        let gone = self.entries_to_prune(now, self.agents.gone());
         let has_more = unreachable.len() == PASS_MAX || gone.len() == PASS_MAX;
         for (_, id) in unreachable {
             self.forget_agent(now, &id);
@@ -41,20 +41,21 @@ impl Master {
         }
         self.prune_unclaimed_frameworks(now);
         if has_more {
-            self.timers.set(now.plus(NEXT_PASS), Timer::RegistryGc);
+            self.timers.set(now.plus(NEXT_PASS_DELAY), Timer::RegistryGc);
         } else {
             self.schedule_pruning(now);
         }
     }
 
-    fn expired(&self, now: Now, list: &BTreeSet<(i64, AgentId)>) -> Vec<(i64, AgentId)> {
-        let age = i64::try_from(self.config.registry_max_agent_age.as_nanos()).unwrap_or(i64::MAX);
-        let oldest = now.unix_ns.saturating_sub(age);
+    fn entries_to_prune(&self, now: Now, list: &BTreeSet<(i64, AgentId)>) -> Vec<(i64, AgentId)> {
+        let max_age_ns =
+            i64::try_from(self.config.registry_max_agent_age.as_nanos()).unwrap_or(i64::MAX);
+        let cutoff_unix_ns = now.unix_ns.saturating_sub(max_age_ns);
         let surplus = list.len().saturating_sub(self.config.registry_max_agent_count);
         list.iter()
             .enumerate()
             .take(PASS_MAX)
-            .take_while(|(index, (since, _))| *index < surplus || *since < oldest)
+            .take_while(|(index, (since, _))| *index < surplus || *since < cutoff_unix_ns)
             .map(|(_, entry)| entry.clone())
             .collect()
     }

@@ -74,8 +74,8 @@ impl Master {
         };
         self.end_missing_tasks(now, &missing, context);
         if !added.is_empty() {
-            let place = PlaceTasks { placements: added };
-            reconciliation.position = self.output.persist(CommandKind::PlaceTasks(place));
+            let command = PlaceTasks { placements: added };
+            reconciliation.position = self.output.persist(CommandKind::PlaceTasks(command));
         }
         reconciliation
     }
@@ -176,7 +176,7 @@ impl Master {
         missing: &BTreeSet<(FrameworkId, TaskId)>,
         context: &RegistrationContext,
     ) {
-        if is_on(Bug::MasterMissesNoLaunch) {
+        if is_on(Bug::MasterIgnoresLostLaunch) {
             return;
         }
         let mut statuses = Vec::new();

@@ -82,7 +82,7 @@ impl Master {
             return self.refuse_link(link, &message, false);
         }
         if let Some((message, shutdown)) =
-            self.machine_is_down(now, &info, &register.ip, claimed_id.as_ref())
+            self.reject_if_machine_down(now, &info, &register.ip, claimed_id.as_ref())
         {
             return self.refuse_link_after(link, &message, shutdown, self.output.last_position());
         }
@@ -113,7 +113,7 @@ impl Master {
         {
             return self.refuse_link(link, &message, false);
         }
-        let (id, mut admitted) = match claimed_id {
+        let (id, mut admitted_position) = match claimed_id {
             Some(id) => {
                 self.skip_agent_id(&id);
                 (id, Position(0))
@@ -121,15 +121,15 @@ impl Master {
             None => self.next_agent_id(now),
         };
         let previous = self.agents.get(&id);
-        let old_link = previous.and_then(|a| a.link());
-        let was_unreachable = previous.is_some_and(|a| a.is_unreachable());
-        let rebooted = previous.is_some_and(|a| a.boot_id != register.boot_id);
+        let old_link = previous.and_then(|agent| agent.link());
+        let was_unreachable = previous.is_some_and(|agent| agent.is_unreachable());
+        let rebooted = previous.is_some_and(|agent| agent.boot_id != register.boot_id);
         // Frameworks consider the agent's tasks lost if it was marked unreachable. That includes an agent that was
         // unreachable for so long that the registry forgot it.
         let tasks_considered_lost = was_unreachable || is_reregistration && previous.is_none();
-        let old_info = previous.map(|a| a.info.clone());
-        let old_total = previous.map(|a| a.confirmed.clone());
-        let old_principal = previous.and_then(|a| a.principal().cloned());
+        let old_info = previous.map(|agent| agent.info.clone());
+        let old_total = previous.map(|agent| agent.confirmed_total.clone());
+        let old_principal = previous.and_then(|agent| agent.principal().cloned());
         if let Some(old_link) = old_link {
             self.unlink(now, &id);
             self.refuse_link(
@@ -151,11 +151,12 @@ impl Master {
         self.connect_agent(now, link, agent, &register);
         let agent = self.agents.get(&id);
         let changed = agent.map(|a| &a.info) != old_info.as_ref()
-            || agent.map(|a| &a.confirmed) != old_total.as_ref();
+            || agent.map(|a| &a.confirmed_total) != old_total.as_ref();
         if changed || has_new_principal || rebooted || was_unreachable {
-            admitted = admitted.max(self.persist_agent(now, &id, agent_record::State::Admitted));
+            admitted_position =
+                admitted_position.max(self.persist_agent(now, &id, agent_record::State::Admitted));
         }
-        admitted = admitted.max(self.adopt_frameworks(now, &register));
+        admitted_position = admitted_position.max(self.adopt_frameworks(now, &register));
         let reportable = self.reportable_resources(&id);
         let context = RegistrationContext {
             last_launch: last_launch(&register),
@@ -169,10 +170,12 @@ impl Master {
         };
         self.settle_executors(&id, &register.executors, &context.reportable);
         self.settle_ending(now, &id, &register);
-        let operations = self.settle_operations(&id, &register.operations, context.last_launch);
-        let admitted = admitted.max(reconciliation.position).max(operations);
+        let operations_position =
+            self.settle_operations(&id, &register.operations, context.last_launch);
+        let admitted_position =
+            admitted_position.max(reconciliation.position).max(operations_position);
         if let Some(agent) = self.agents.get_mut(&id) {
-            agent.admitted = admitted;
+            agent.admitted_position = admitted_position;
         }
         let registered = Registered {
             agent_id: id.to_string(),
@@ -187,13 +190,17 @@ impl Master {
         // full list. The master allows that if the registry's format version shows that all masters support digests. So
         // delay the message until the log entry that set this version is committed. Otherwise the next leader might not
         // support digests.
-        let admitted = admitted.max(self.format_since());
-        self.output.send_agent(link, master_to_agent::Message::Registered(registered), admitted);
+        let admitted_position = admitted_position.max(self.format_since());
+        self.output.send_agent(
+            link,
+            master_to_agent::Message::Registered(registered),
+            admitted_position,
+        );
         self.resend_missed_messages(link, &id, &register, reconciliation.duplicates);
         self.repeat_drain(link, &id);
         self.add_to_allocator(now, &id);
         self.view_agent(&id);
-        self.await_descriptions(&id);
+        self.queue_task_list_request(&id);
     }
 
     /// Returns how long an agent should wait for a ping before it considers the connection dead.
@@ -207,11 +214,11 @@ impl Master {
         self.cancel_removal(&agent.id);
         self.forget_ending(&agent.id);
         match self.agents.remove(&agent.id) {
-            Some(before) => {
-                if let Some(due) = before.reregister_due_ns {
+            Some(previous) => {
+                if let Some(due) = previous.reregister_due_ns {
                     self.timers.cancel(due, Timer::Reregister(agent.id.clone()));
                 }
-                agent.inherit_from(before);
+                agent.inherit_from(previous);
             }
             // The master has no record of the agent, but may have had one earlier in this raft term and sent it
             // launches. Launches have sequence numbers, and the agent ignores numbers that it has already seen. So
@@ -297,9 +304,9 @@ impl Master {
             *used.entry(key).or_default() += &executor.resources;
         }
         let deactivated = agent.deactivated;
-        let options = agent.options(self.config.master_info.domain.as_ref());
+        let options = agent.allocator_options(self.config.master_info.domain.as_ref());
         self.allocator.add_agent(now, id, agent.total.clone(), used, options);
-        for (framework, resources) in &agent.ending {
+        for (framework, resources) in &agent.ending_resources {
             self.allocator.charge(framework, id, resources);
         }
         if deactivated {

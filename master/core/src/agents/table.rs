@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_types::{AgentId, FrameworkId, IdMap, Now, TaskId};
 
-pub(crate) use self::agent::{Agent, identity};
+pub(crate) use self::agent::{Agent, identifying_info};
 use self::budget::AgentBudgets;
 use self::removals::{Removals, Ticket};
 use crate::effect::{AgentState, ViewChange};
@@ -84,7 +84,7 @@ impl Agents {
         self.by_link.get(&link)
     }
 
-    pub(crate) fn count(&self) -> AgentCounts {
+    pub(crate) fn counts(&self) -> AgentCounts {
         let (connected, unreachable) = (self.by_link.len(), self.unreachable.len());
         let unreachable_or_recovered = unreachable + self.recovered.len();
         let disconnected = self.by_id.len() - connected - unreachable_or_recovered;
@@ -279,14 +279,14 @@ impl Agents {
 
     /// Checks all indexes against the agents.
     pub(crate) fn check(&self) -> Result<(), Violation> {
-        let broken = |detail: String| Err(Violation { name: "no-task-lost", detail });
+        let violation = |detail: String| Err(Violation { name: "no-task-lost", detail });
         let mut expected = Self::default();
         let mut removals = BTreeMap::new();
         for agent in self.iter() {
             let id = &agent.id;
             match (agent.link, agent.unreachable_since_unix_ns) {
                 (Some(_), Some(_)) => {
-                    return broken(format!(
+                    return violation(format!(
                         "agent '{id}' is connected, but is also marked unreachable"
                     ));
                 }
@@ -299,24 +299,24 @@ impl Agents {
                 removals.insert(ticket, id.clone());
             }
             if self.gone.contains_key(id) {
-                return broken(format!(
+                return violation(format!(
                     "agent '{id}' is marked gone, but is still in the agent table"
                 ));
             }
         }
         if self.by_link != expected.by_link || self.deactivated_links != expected.deactivated_links
         {
-            return broken(
+            return violation(
                 "the index of agent connections does not match the agent records".to_owned(),
             );
         }
         if self.unreachable != expected.unreachable {
-            return broken(
+            return violation(
                 "the index of unreachable agents does not match the agent records".to_owned(),
             );
         }
         if !self.removals.matches(&removals) {
-            return broken(
+            return violation(
                 "the queue of agents to be marked unreachable does not match the agent records"
                     .to_owned(),
             );
@@ -325,14 +325,14 @@ impl Agents {
         if let Some(id) =
             self.recovered.iter().find(|id| !self.get(id).is_some_and(is_disconnected))
         {
-            return broken(format!(
+            return violation(format!(
                 "agent '{id}' is listed as awaited after a master failover, but is connected, \
                  unreachable or unknown"
             ));
         }
         let gone = self.gone.iter().map(|(id, since)| (*since, id.clone()));
         if self.gone_by_age != gone.collect() {
-            return broken(
+            return violation(
                 "the index of gone agents by age does not match the index by id".to_owned(),
             );
         }

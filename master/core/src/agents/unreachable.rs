@@ -38,11 +38,12 @@ impl Master {
         if missing.is_empty() {
             return;
         }
-        let share = 100.0 * missing.len() as f64 / self.agents.initially_recovered().max(1) as f64;
+        let missing_percent =
+            100.0 * missing.len() as f64 / self.agents.initially_recovered().max(1) as f64;
         let limit = self.config.recovery_agent_removal_limit_percent;
-        if share > limit {
+        if missing_percent > limit {
             self.output.halt(format!(
-                "{} of {} agents ({share:.0}%) did not come back within {} s after this master took the lead, \
+                "{} of {} agents ({missing_percent:.0}%) did not come back within {} s after this master took the lead, \
                  more than --recovery-agent-removal-limit={limit}% allows to be marked unreachable: check that \
                  agents can reach this master, or raise the limit, then restart the master",
                 missing.len(),

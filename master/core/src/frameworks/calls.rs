@@ -26,7 +26,7 @@ impl Master {
         call: Call,
         task_infos: Vec<Bytes>,
     ) {
-        let id = match self.caller(stream, &call) {
+        let id = match self.verify_caller(stream, &call) {
             Ok(id) => id,
             Err(refusal) => return self.output.reply(request, Err(refusal)),
         };
@@ -37,7 +37,7 @@ impl Master {
         }
     }
 
-    pub(crate) fn caller(
+    pub(crate) fn verify_caller(
         &self,
         stream: Option<StreamId>,
         call: &Call,
@@ -93,13 +93,13 @@ impl Master {
             }
             Some(Type::Revive) => {
                 let roles = call.revive.unwrap_or_default().roles;
-                if self.are_roles_of(id, &roles) {
+                if self.is_subscribed_to(id, &roles) {
                     self.allocator.revive(now, id, &roles);
                 }
             }
             Some(Type::Suppress) => {
                 let roles = call.suppress.unwrap_or_default().roles;
-                if self.are_roles_of(id, &roles) {
+                if self.is_subscribed_to(id, &roles) {
                     self.allocator.suppress(id, &roles);
                 }
             }
@@ -134,14 +134,14 @@ impl Master {
             }
             Some(Type::UpdateFramework) => {
                 let update = call.update_framework.unwrap_or_default();
-                let updated = self.update_framework(now, id, *update);
-                let outcome = updated.as_ref().map(|_| ()).map_err(ToString::to_string);
+                let result = self.update_framework(now, id, *update);
+                let outcome = result.as_ref().map(|_| ()).map_err(ToString::to_string);
                 self.audit(
                     id,
                     format!("UPDATE_FRAMEWORK {id}"),
                     outcome.as_ref().copied().map_err(String::as_str),
                 );
-                return Ok((Answer::Done, updated?));
+                return Ok((Answer::Done, result?));
             }
             Some(Type::Message) => self.message_to_executor(id, call.message.unwrap_or_default()),
             Some(Type::Shutdown) => {
@@ -169,7 +169,7 @@ impl Master {
     /// Returns whether the framework is subscribed to all `roles`. As in Mesos, a REVIVE or SUPPRESS for another role
     /// is ignored rather than rejected: it may have raced with an UPDATE_FRAMEWORK, and Mesos' client library gives up
     /// after an error.
-    fn are_roles_of(&self, id: &FrameworkId, roles: &[String]) -> bool {
+    fn is_subscribed_to(&self, id: &FrameworkId, roles: &[String]) -> bool {
         let framework = self.frameworks.get(id);
         framework.is_some_and(|f| roles.iter().all(|role| f.roles().contains(role)))
     }

@@ -18,7 +18,7 @@ impl Master {
         let principal = self.frameworks.get(&id).and_then(|framework| framework.principal());
         let principal = principal.map(str::to_owned);
         self.start_failover(now, &id, Duration::ZERO);
-        self.forget_disconnected(now, &principal);
+        self.remove_surplus_disconnected(now, &principal);
         self.manage_unattended(now, &id);
     }
 
@@ -58,7 +58,7 @@ impl Master {
     }
 
     /// Removes idle, disconnected frameworks of the principal until it is within the limit on disconnected frameworks.
-    fn forget_disconnected(&mut self, now: Now, principal: &Option<String>) {
+    fn remove_surplus_disconnected(&mut self, now: Now, principal: &Option<String>) {
         while let Some(id) = self.disconnected_to_remove(now, principal) {
             self.remove_framework(now, &id);
         }
@@ -83,8 +83,8 @@ impl Master {
     /// Returns whether the framework still has time to resubscribe after a recent master failover. Such a framework
     /// must not be removed as idle: it may have executors that the agents have not reported to this master yet.
     fn is_awaited(&self, now: Now, framework: &Framework) -> bool {
-        let wait = u64::try_from(self.config.agent_reregister_timeout.as_nanos());
+        let timeout_ns = u64::try_from(self.config.agent_reregister_timeout.as_nanos());
         let since = framework.disconnected_ns().unwrap_or_default();
-        framework.recovered && now.mono_ns < since.saturating_add(wait.unwrap_or(u64::MAX))
+        framework.recovered && now.mono_ns < since.saturating_add(timeout_ns.unwrap_or(u64::MAX))
     }
 }

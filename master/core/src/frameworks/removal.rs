@@ -40,13 +40,13 @@ impl Master {
             if task.holds_resources {
                 self.orphan_task(now, &task);
             }
-            let ended = mezzo_types::is_terminal(task.state);
-            let final_state = if ended { task.state } else { TaskState::TaskKilled };
+            let has_ended = mezzo_types::is_terminal(task.state);
+            let final_state = if has_ended { task.state } else { TaskState::TaskKilled };
             if task.counted_state.is_some() {
                 task.count_as(&mut self.statistics, Some(final_state));
                 task.count_as(&mut self.statistics, None);
             }
-            let status = (!ended).then(|| {
+            let status = (!has_ended).then(|| {
                 let message = format!("Framework '{id}' was removed");
                 let (agent, reason) = (Some(&task.agent), Some(Reason::FrameworkRemoved));
                 Arc::new(from_master(now, &task.id, agent, final_state, reason, message))

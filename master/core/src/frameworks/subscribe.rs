@@ -155,10 +155,10 @@ impl Master {
         self.skip_framework_id(now, &id);
         let mut info = subscribe.framework_info;
         info.id = Some((&id).into());
-        let admitted = self.persist_framework(since_unix_ns, &info, principal.as_deref());
+        let admitted_position = self.persist_framework(since_unix_ns, &info, principal.as_deref());
         let mut framework = Framework::new(id, info, principal, &constraints);
-        framework.admitted = admitted;
-        let options = options(framework.info(), &subscribe.suppressed_roles, constraints);
+        framework.admitted_position = admitted_position;
+        let options = allocator_options(framework.info(), &subscribe.suppressed_roles, constraints);
         self.allocator.add_framework(now, &framework.id, options);
         self.frameworks.insert(framework);
     }
@@ -184,7 +184,7 @@ impl Master {
         self.allocator.deactivate_framework(id);
         self.start_failover(now, id, min_timeout);
         self.view_framework(id);
-        self.frameworks.get(id).map_or(Position(0), |framework| framework.admitted)
+        self.frameworks.get(id).map_or(Position(0), |framework| framework.admitted_position)
     }
 
     /// Records the first subscription of an unclaimed framework, which is known only from an agent's report. Also makes
@@ -198,9 +198,9 @@ impl Master {
             self.frameworks.get(id).filter(|framework| has_new_owner || framework.is_unclaimed());
         let Some(framework) = framework else { return };
         let info = framework.info().clone();
-        let admitted = self.persist_framework(now.unix_ns, &info, principal.as_deref());
+        let admitted_position = self.persist_framework(now.unix_ns, &info, principal.as_deref());
         if let Some(framework) = self.frameworks.get_mut(id) {
-            framework.admitted = admitted;
+            framework.admitted_position = admitted_position;
         }
     }
 
@@ -212,9 +212,9 @@ impl Master {
         subscribe: call::Subscribe,
         constraints: ConstraintsOfRoles,
     ) {
-        let old = self.frameworks.stream_of(id);
-        if let Some(old) = old {
-            self.send_error(old, "Framework failed over".to_owned());
+        let old_stream = self.frameworks.stream_of(id);
+        if let Some(old_stream) = old_stream {
+            self.send_error(old_stream, "Framework failed over".to_owned());
             self.disconnect(now, id);
         }
         let suppressed = &subscribe.suppressed_roles;
@@ -234,22 +234,22 @@ impl Master {
         info.id = Some(id.into());
         let bytes = FrameworkBytes::new(&info, &constraints);
         let offer_constraints = Arc::clone(&constraints.original);
-        self.allocator.update_framework(now, id, options(&info, suppressed, constraints));
+        self.allocator.update_framework(now, id, allocator_options(&info, suppressed, constraints));
         let changes = self.frameworks.replace_info(id, &info, offer_constraints, bytes);
         let (Some(changes), Some(framework)) = (changes, self.frameworks.get(id)) else {
             return Position(0);
         };
         if !changes.info {
-            let admitted = framework.admitted;
+            let admitted_position = framework.admitted_position;
             if changes.offer_constraints {
                 self.view_framework(id);
             }
-            return admitted;
+            return admitted_position;
         }
         let principal = framework.principal().map(str::to_owned);
         let position = self.persist_framework(now.unix_ns, &info, principal.as_deref());
         if let Some(framework) = self.frameworks.get_mut(id) {
-            framework.admitted = position;
+            framework.admitted_position = position;
         }
         self.send_info_to_agents(id, &info, position);
         self.rescind_offers_of_left_roles(now, id);
@@ -304,7 +304,7 @@ impl Master {
             _ => framework.reregistered_unix_ns = Some(now.unix_ns),
         }
         let failover_due = framework.failover_due_ns.take();
-        let mut after = after.max(framework.admitted);
+        let mut after = after.max(framework.admitted_position);
         if is_on(Bug::MasterSubscribesEarly) {
             after = Position(0);
         }
@@ -341,7 +341,7 @@ impl Master {
 }
 
 /// Returns the allocator's options for a framework.
-pub(crate) fn options(
+pub(crate) fn allocator_options(
     info: &v1::FrameworkInfo,
     suppressed: &[String],
     constraints: ConstraintsOfRoles,
@@ -365,8 +365,8 @@ pub(crate) fn options(
 /// Returns the framework's minimum offer sizes by role. A role can have several alternative minimums, and an offer must
 /// meet at least one of them.
 fn min_allocatable(info: &v1::FrameworkInfo) -> BTreeMap<String, Vec<Quantities>> {
-    let quantities = |wanted: &BTreeMap<String, v1::value::Scalar>| {
-        let amounts = wanted.iter().map(|(name, quantity)| {
+    let quantities = |scalars: &BTreeMap<String, v1::value::Scalar>| {
+        let amounts = scalars.iter().map(|(name, quantity)| {
             let amount = Scalar::from_f64(quantity.value).unwrap_or(Scalar::MAX);
             (ResourceName::from(name.as_str()), amount)
         });

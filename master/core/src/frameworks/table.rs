@@ -18,7 +18,7 @@ use mezzo_types::{AgentId, FrameworkId, Now, TaskId};
 
 use self::bans::Bans;
 use self::budget::FrameworkBudgets;
-pub(crate) use self::budget::{FrameworkBytes, owner};
+pub(crate) use self::budget::{FrameworkBytes, describe_owner};
 #[cfg(test)]
 pub(crate) use self::disconnected::DISCONNECTED_MAX;
 use self::disconnected::DisconnectedFrameworks;

@@ -126,7 +126,7 @@ impl Master {
     ) {
         // Verify the caller before applying the rate limit. Otherwise any client could use up a framework's rate limit
         // by sending calls with that framework's id.
-        let id = match self.caller(stream, &call) {
+        let id = match self.verify_caller(stream, &call) {
             Ok(id) => id,
             Err(refusal) => return self.output.reply(request, Err(refusal)),
         };

@@ -65,12 +65,12 @@ impl InverseOffers {
 
     /// Checks that the two indexes of outstanding inverse offers agree: `by_id` and `states` (by agent and
     /// framework). Returns an error message if they do not.
-    pub(crate) fn contradiction(&self) -> Option<String> {
+    pub(crate) fn find_inconsistency(&self) -> Option<String> {
         let mismatched = self.by_id.iter().find(|(offer, key)| {
             self.states.get(*key).and_then(|state| state.outstanding.as_ref()) != Some(*offer)
         });
-        let asked = self.states.values().filter_map(|asked| asked.outstanding.as_ref());
-        let stray = asked.into_iter().find(|offer| !self.by_id.contains_key(*offer));
+        let outstanding = self.states.values().filter_map(|state| state.outstanding.as_ref());
+        let stray = outstanding.into_iter().find(|offer| !self.by_id.contains_key(*offer));
         let offer = mismatched.map(|(offer, _)| offer).or(stray)?;
         Some(format!(
             "inverse offer '{offer}' is missing from either the index by offer id or the index by \
@@ -101,7 +101,7 @@ impl Master {
             };
             let Some(unavailability) = self.maintenance.unavailability(agent) else { continue };
             let Some(machine) = self.maintenance.machine_of(agent) else { continue };
-            let (url, admitted) = (agent_url(agent), agent.admitted());
+            let (url, admitted) = (agent_url(agent), agent.admitted_position());
             let mut holders: BTreeSet<FrameworkId> =
                 agent.tasks().iter().map(|(framework, _)| framework.clone()).collect();
             let offers = agent.offers().iter().filter_map(|offer| self.offers.get(offer));

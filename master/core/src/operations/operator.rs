@@ -9,8 +9,8 @@ use mezzo_types::{
     AgentId, Conversion, ConversionError, Now, OfferId, ResourceOperation, Resources,
 };
 
-use super::touches;
-use crate::authorization::{may_operate, may_rescind};
+use super::consumes_any;
+use crate::authorization::{may_apply_operation, may_rescind};
 use crate::effect::{Answer, Refusal};
 use crate::input::RequestId;
 use crate::master::Master;
@@ -41,16 +41,17 @@ impl Master {
         operation: &v1::offer::Operation,
         principal: Option<&str>,
     ) -> Result<mezzo_types::Position, Refusal> {
-        crate::size::values(std::slice::from_ref(operation)).map_err(Refusal::TooLarge)?;
+        crate::size::check_parsing_cost(std::slice::from_ref(operation))
+            .map_err(Refusal::TooLarge)?;
         let operation = ResourceOperation::from_proto(operation).map_err(|error| {
             let name = operation.r#type().as_str_name();
             Refusal::BadRequest(format!("Invalid {name} operation on agent '{id}': {error}"))
         })?;
         let agent = self.agents.get(id).filter(|a| !a.is_unreachable());
-        let nothing = Resources::default();
-        let total = agent.map_or(&nothing, |agent| agent.total());
+        let empty = Resources::default();
+        let total = agent.map_or(&empty, |agent| agent.total());
         let operation = operation.with_volumes_of(total);
-        may_operate(&self.acls, principal, &operation, total)?;
+        may_apply_operation(&self.acls, principal, &operation, total)?;
         let Some(agent) = agent else {
             return Err(Refusal::BadRequest(format!(
                 "No agent found with specified ID: '{id}' is not registered; `mezzo agents` lists them"
@@ -141,7 +142,7 @@ impl Master {
             let resources = offer.resources.unallocated();
             if !rescindable(&offer.role) {
                 protected += &resources;
-            } else if touches(steps, &resources) {
+            } else if consumes_any(steps, &resources) {
                 obtainable += &resources;
                 offers.push(offer_id.clone());
             }

@@ -65,7 +65,7 @@ impl Master {
             let call_agent = call.agent_id.as_ref().map(AgentId::from);
             let expected_uuid = operation.unacknowledged.as_ref().and_then(|s| s.uuid.as_ref());
             call_agent.as_ref() == Some(&operation.agent)
-                && expected_uuid.is_some_and(|waiting| waiting.value == call.uuid)
+                && expected_uuid.is_some_and(|expected| expected.value == call.uuid)
         });
         let Some(operation) = waiting else {
             self.statistics.operation_acknowledgements_invalid += 1;

@@ -131,8 +131,8 @@ impl Master {
         let mut position = self.put_maintenance();
         let down = |agent: &&Agent| self.maintenance.is_down(&agent.info().hostname, agent.ip());
         // Skip unreachable agents. They are removed when they try to reregister.
-        let present = self.agents.iter().filter(|a| !a.is_unreachable());
-        let agents: Vec<AgentId> = present.filter(down).map(|agent| agent.id().clone()).collect();
+        let reachable = self.agents.iter().filter(|a| !a.is_unreachable());
+        let agents: Vec<AgentId> = reachable.filter(down).map(|agent| agent.id().clone()).collect();
         for agent in agents {
             self.remove_for_maintenance(now, &agent);
             position = self.output.last_position();
@@ -204,7 +204,7 @@ impl Master {
 
     /// Checks whether a registering agent's machine is down for maintenance. If so, removes the agent if it is known,
     /// and returns the rejection message and whether the agent must shut down.
-    pub(crate) fn machine_is_down(
+    pub(crate) fn reject_if_machine_down(
         &mut self,
         now: Now,
         info: &v1::AgentInfo,

@@ -188,8 +188,8 @@ impl Master {
     /// executors use. Offers do not count. Scans all tasks and agents, which is acceptable for rare operator calls.
     fn quota_consumption(&self, role: &str) -> Quantities {
         let mut consumed = Quantities::new();
-        let present = |agent: &&crate::agents::Agent| !agent.is_unreachable();
-        for agent in self.agents.iter().filter(present) {
+        let is_reachable = |agent: &&crate::agents::Agent| !agent.is_unreachable();
+        for agent in self.agents.iter().filter(is_reachable) {
             let reserved = agent.total().filter(|resource| {
                 let holder = resource.reservation_role();
                 !resource.revocable && holder.is_some_and(|holder| is_same_or_subrole(holder, role))

@@ -30,15 +30,15 @@ impl Registry {
     /// Returns all violations.
     pub fn violations(&self) -> Vec<Violation> {
         let mut findings = Findings(Vec::new());
-        self.records_match_keys(&mut findings);
-        self.placement_references_exist(&mut findings);
-        self.ids_are_given_out_once(&mut findings);
-        self.masters_differ(&mut findings);
-        self.role_settings_are_valid(&mut findings);
+        self.check_record_keys(&mut findings);
+        self.check_placement_references(&mut findings);
+        self.check_id_counters(&mut findings);
+        self.check_masters(&mut findings);
+        self.check_role_settings(&mut findings);
         findings.0
     }
 
-    fn records_match_keys(&self, findings: &mut Findings) {
+    fn check_record_keys(&self, findings: &mut Findings) {
         let mut check = |kind: &str, key: &str, record_id: Option<&str>| {
             if record_id != Some(key) {
                 let record_id = record_id.unwrap_or("<no id>");
@@ -82,7 +82,7 @@ impl Registry {
     }
 
     /// Checks for tasks and operations with an unknown agent or framework. Such records would never be removed.
-    fn placement_references_exist(&self, findings: &mut Findings) {
+    fn check_placement_references(&self, findings: &mut Findings) {
         let has_agent = |id: &str| {
             let agent = self.agents.get(id);
             agent.is_some_and(|agent| agent.state() != agent_record::State::Gone)
@@ -121,7 +121,7 @@ impl Registry {
 
     /// Checks that no id can be issued twice: the number in each id of this cluster must be below the counter from
     /// which the next id is taken.
-    fn ids_are_given_out_once(&self, findings: &mut Findings) {
+    fn check_id_counters(&self, findings: &mut Findings) {
         let counters = &self.counters;
         let cluster = counters.cluster_id.as_str();
         if cluster.is_empty() && !(self.agents.is_empty() && self.frameworks.is_empty()) {
@@ -165,7 +165,7 @@ impl Registry {
         }
     }
 
-    fn masters_differ(&self, findings: &mut Findings) {
+    fn check_masters(&self, findings: &mut Findings) {
         let mut addresses = BTreeSet::new();
         for master in self.masters.values().filter(|master| !addresses.insert(&master.address)) {
             findings.add(
@@ -188,7 +188,7 @@ impl Registry {
         }
     }
 
-    fn role_settings_are_valid(&self, findings: &mut Findings) {
+    fn check_role_settings(&self, findings: &mut Findings) {
         for (role, weight) in &self.weights {
             if !(weight.is_finite() && *weight > 0.0) || *weight == 1.0 {
                 findings.add(
@@ -265,11 +265,11 @@ mod tests {
     #[test]
     fn reports_each_kind_of_violation() {
         assert_eq!(valid_registry().check_invariants(), Ok(()));
-        let check = |break_it: &dyn Fn(&mut Registry), part: &str| {
+        let check = |corrupt: &dyn Fn(&mut Registry), expected: &str| {
             let mut registry = valid_registry();
-            break_it(&mut registry);
+            corrupt(&mut registry);
             let found = registry.violations();
-            assert!(found.iter().any(|found| found.to_string().contains(part)), "{found:?}");
+            assert!(found.iter().any(|found| found.to_string().contains(expected)), "{found:?}");
             assert_eq!(registry.check_invariants().err().as_ref(), found.first());
         };
         let remove_agent = |registry: &mut Registry| {

@@ -31,11 +31,11 @@ const VALUES_MAX: usize = 1_000_000;
 
 /// Checks the number of entries in a scheduler call, and the size of a message for an executor.
 pub(crate) fn call(call: &Call) -> Result<(), String> {
-    let accepted = call.accept.iter().flat_map(|accept| &accept.operations);
-    let launches = accepted.clone().filter_map(|operation| operation.launch.as_ref());
-    let launched = launches.map(|launch| launch.task_infos.len()).sum();
-    let groups = accepted.clone().filter_map(|operation| operation.launch_group.as_ref());
-    let grouped = groups.map(|group| group.task_group.tasks.len()).sum();
+    let accept_operations = call.accept.iter().flat_map(|accept| &accept.operations);
+    let launches = accept_operations.clone().filter_map(|operation| operation.launch.as_ref());
+    let launch_tasks = launches.map(|launch| launch.task_infos.len()).sum();
+    let groups = accept_operations.clone().filter_map(|operation| operation.launch_group.as_ref());
+    let group_tasks = groups.map(|group| group.task_group.tasks.len()).sum();
     let tasks = call.reconcile.as_ref().map_or(0, |call| call.tasks.len());
     let operations = call.reconcile_operations.as_ref().map_or(0, |call| call.operations.len());
     let revived = call.revive.as_ref().map_or(0, |call| call.roles.len());
@@ -43,9 +43,9 @@ pub(crate) fn call(call: &Call) -> Result<(), String> {
     for (field, count, limit) in [
         ("revive.roles", revived, LISTED_ROLES_MAX),
         ("suppress.roles", suppressed, LISTED_ROLES_MAX),
-        ("accept.operations", accepted.count(), OPERATIONS_MAX),
-        ("accept.operations.launch.task_infos", launched, OPERATIONS_MAX),
-        ("accept.operations.launch_group.task_group.tasks", grouped, OPERATIONS_MAX),
+        ("accept.operations", accept_operations.count(), OPERATIONS_MAX),
+        ("accept.operations.launch.task_infos", launch_tasks, OPERATIONS_MAX),
+        ("accept.operations.launch_group.task_group.tasks", group_tasks, OPERATIONS_MAX),
         ("reconcile.tasks", tasks, RECONCILED_MAX),
         ("reconcile_operations.operations", operations, RECONCILED_MAX),
     ] {
@@ -61,7 +61,7 @@ pub(crate) fn call(call: &Call) -> Result<(), String> {
             "message.data has {data} bytes: it may have at most {EXECUTOR_MESSAGE_BYTES_MAX}"
         ));
     }
-    values(call.accept.as_ref().map_or(&[], |accept| &accept.operations))
+    check_parsing_cost(call.accept.as_ref().map_or(&[], |accept| &accept.operations))
 }
 
 /// Returns the tasks in an operation's `launch` and `launch_group` fields, regardless of its type.
@@ -107,22 +107,22 @@ pub(crate) fn is_cheap_to_parse(list: &[v1::Resource]) -> bool {
 
 /// Limits the number of ranges and set items before they are parsed. Parsing takes quadratic time, because merging a
 /// resource scans all earlier values of its list.
-pub(crate) fn values(operations: &[v1::offer::Operation]) -> Result<(), String> {
-    let mut visits = 0;
+pub(crate) fn check_parsing_cost(operations: &[v1::offer::Operation]) -> Result<(), String> {
+    let mut steps = 0;
     for operation in operations {
         let executors = tasks_of(operation).filter_map(|task| task.executor.as_ref());
         let executors = executors.chain(operation.launch_group.iter().map(|group| &group.executor));
         let lists = resource_lists(operation)
             .chain(tasks_of(operation).map(|task| &task.resources[..]))
             .chain(executors.map(|executor| &executor.resources[..]));
-        visits += lists.map(parsing_steps).sum::<usize>();
+        steps += lists.map(parsing_steps).sum::<usize>();
     }
-    if visits <= VALUES_MAX {
+    if steps <= VALUES_MAX {
         return Ok(());
     }
     Err(format!(
         "the resources of this call have too many ranges and set items: parsing them would take \
-         {visits} steps, but the limit is {VALUES_MAX}; list all ranges or items of a resource in \
+         {steps} steps, but the limit is {VALUES_MAX}; list all ranges or items of a resource in \
          one entry, or use several calls"
     ))
 }

@@ -5,7 +5,7 @@ use mezzo_proto::{decoded_size, v1};
 use mezzo_types::check_attribute_sizes;
 use prost::Message;
 
-use super::resources::agent_resources;
+use super::resources::check_agent_resources;
 
 /// Maximum size of an AgentInfo, including the configured resources and attributes. Every API response that lists
 /// agents contains the AgentInfo.
@@ -17,7 +17,7 @@ const AGENT_NAME_BYTES_MAX: usize = 255;
 
 /// Maximum size of a FrameworkInfo that an agent reports after the registry was lost. It exceeds
 /// [`super::FRAMEWORK_INFO_BYTES_MAX`], because the framework may have subscribed before that limit was introduced.
-const RETURNED_FRAMEWORK_BYTES_MAX: usize = 4 << 20;
+const REPORTED_FRAMEWORK_BYTES_MAX: usize = 4 << 20;
 
 /// Maximum number of ranges, mostly of ports, in the executors and tasks of one agent registration. The limit bounds
 /// the cost of adding up their resources. Tasks that the master already knows do not count, because they were checked
@@ -93,15 +93,15 @@ pub(crate) fn registration(
              report at most {USED_RANGES_MAX}; kill some of the tasks"
         ));
     }
-    agent_resources(&register.total_resources, Message::encoded_len)?;
+    check_agent_resources(&register.total_resources, Message::encoded_len)?;
     // The master writes a reported `FrameworkInfo` to the log if the registry has lost that framework, so it must fit
     // into a log entry. The usual, lower limit does not apply, because the framework may have subscribed before that
     // limit existed.
     let largest = register.frameworks.iter().map(Message::encoded_len).max().unwrap_or_default();
-    if largest > RETURNED_FRAMEWORK_BYTES_MAX {
+    if largest > REPORTED_FRAMEWORK_BYTES_MAX {
         return Err(format!(
             "the agent reports a framework whose framework_info has {largest} bytes: the limit is \
-             {RETURNED_FRAMEWORK_BYTES_MAX}; stop the tasks of that framework on the agent"
+             {REPORTED_FRAMEWORK_BYTES_MAX}; stop the tasks of that framework on the agent"
         ));
     }
     let info = register.agent_info.as_ref();

@@ -54,7 +54,10 @@ pub(crate) fn count_ranges(resources: &Resources) -> usize {
 }
 
 /// Checks the size limits for an agent's resources after an operation such as RESERVE or CREATE.
-pub(crate) fn converted_resources(before: &Resources, after: &Resources) -> Result<(), String> {
+pub(crate) fn check_converted_resources(
+    before: &Resources,
+    after: &Resources,
+) -> Result<(), String> {
     let ranges = count_ranges(after);
     if ranges > count_ranges(before).max(RANGES_MAX) {
         return Err(format!(
@@ -64,8 +67,8 @@ pub(crate) fn converted_resources(before: &Resources, after: &Resources) -> Resu
     }
     let check = |resources: &Resources, measure: Measure| {
         let messages = resources.to_proto();
-        agent_resources(&messages, measure)?;
-        resources_of_roles(&messages, measure)
+        check_agent_resources(&messages, measure)?;
+        check_role_resources(&messages, measure)
     };
     match check(after, resource_bytes) {
         // The agent's resources exceeded the limit even before this operation. That is possible because earlier
@@ -77,7 +80,10 @@ pub(crate) fn converted_resources(before: &Resources, after: &Resources) -> Resu
 }
 
 /// Checks the size of an agent's resources.
-pub(super) fn agent_resources(resources: &[v1::Resource], measure: Measure) -> Result<(), String> {
+pub(super) fn check_agent_resources(
+    resources: &[v1::Resource],
+    measure: Measure,
+) -> Result<(), String> {
     if resources.len() > AGENT_RESOURCES_MAX {
         return Err(format!(
             "the agent would have {} reservations and volumes: it may have at most {AGENT_RESOURCES_MAX}",
@@ -95,7 +101,7 @@ pub(super) fn agent_resources(resources: &[v1::Resource], measure: Measure) -> R
 }
 
 /// Checks the number and the size of the reservations and volumes that each top-level role has on one agent.
-fn resources_of_roles(resources: &[v1::Resource], measure: Measure) -> Result<(), String> {
+fn check_role_resources(resources: &[v1::Resource], measure: Measure) -> Result<(), String> {
     let mut by_role = BTreeMap::<&str, (usize, usize)>::new();
     for resource in resources {
         let Some(role) = resource.reservations.last().map(|last| last.role()) else { continue };

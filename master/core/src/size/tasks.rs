@@ -22,7 +22,11 @@ pub(crate) const TASK_DESCRIPTION_BYTES_MAX: usize = 256 << 10;
 pub(crate) const ACCEPT_BYTES_MAX: usize = 24 << 20;
 
 /// Checks how many resources a task or an executor asks for.
-fn resources(task_or_executor: &str, id: &str, resources: &[v1::Resource]) -> Result<(), String> {
+fn check_resource_count(
+    task_or_executor: &str,
+    id: &str,
+    resources: &[v1::Resource],
+) -> Result<(), String> {
     let count = resources.len();
     if count <= RESOURCES_MAX {
         return Ok(());
@@ -42,9 +46,9 @@ pub(crate) fn task(task: &v1::TaskInfo, bytes: usize) -> Result<(), String> {
         ));
     }
     name("command.user", user_of(task))?;
-    resources("task", id, &task.resources)?;
+    check_resource_count("task", id, &task.resources)?;
     if let Some(executor) = &task.executor {
-        resources("executor", &executor.executor_id.value, &executor.resources)?;
+        check_resource_count("executor", &executor.executor_id.value, &executor.resources)?;
     }
     if bytes <= TASK_DESCRIPTION_BYTES_MAX {
         return Ok(());
@@ -62,7 +66,7 @@ pub(crate) fn task(task: &v1::TaskInfo, bytes: usize) -> Result<(), String> {
 
 /// Checks the size of an executor.
 pub(crate) fn executor(executor: &v1::ExecutorInfo) -> Result<(), String> {
-    resources("executor", &executor.executor_id.value, &executor.resources)?;
+    check_resource_count("executor", &executor.executor_id.value, &executor.resources)?;
     name(
         "executor.command.user",
         executor.command.as_ref().and_then(|command| command.user.as_deref()),

@@ -148,9 +148,9 @@ impl Master {
             let (Some(key), Some(info)) = (key(executor), executor.executor_info.clone()) else {
                 continue;
             };
-            let known =
+            let is_known =
                 self.agents.get(id).is_some_and(|agent| agent.executors().contains_key(&key));
-            if known || !self.frameworks.has_room_for_report(&key.0, memory_of(&info)) {
+            if is_known || !self.frameworks.has_room_for_report(&key.0, memory_of(&info)) {
                 continue;
             }
             let roles_of_tasks = roles_of_tasks.get_or_insert_with(|| self.roles_of_tasks(id));
@@ -282,7 +282,7 @@ impl Master {
     }
 
     /// Checks that agents and frameworks list the same executors.
-    pub(crate) fn executors_are_known(&self) -> Result<(), Violation> {
+    pub(crate) fn check_executor_records(&self) -> Result<(), Violation> {
         let violation = |detail: String| Err(Violation { name: "no-task-lost", detail });
         for framework in self.frameworks.iter() {
             for (agent, executor) in framework.executors() {

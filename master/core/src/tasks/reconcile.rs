@@ -32,11 +32,11 @@ impl Master {
             }
             return;
         }
-        let known: Vec<TaskId> = match self.frameworks.get(id) {
+        let known_tasks: Vec<TaskId> = match self.frameworks.get(id) {
             Some(framework) => framework.tasks().iter().map(|task| task.id.clone()).collect(),
             None => return,
         };
-        for task in known {
+        for task in known_tasks {
             self.send_latest_state(now, id, &task);
         }
     }

@@ -25,13 +25,13 @@ pub(crate) fn from_master(
         source: Some(Source::Master as i32),
         reason: reason.map(|r| r as i32),
         agent_id: agent.map(Into::into),
-        timestamp: Some(seconds(now)),
+        timestamp: Some(unix_seconds(now)),
         ..TaskStatus::default()
     }
 }
 
 /// Returns the wall-clock time in Mesos' format: seconds since the epoch, as a double.
-pub(crate) fn seconds(now: Now) -> f64 {
+pub(crate) fn unix_seconds(now: Now) -> f64 {
     now.unix_ns as f64 / 1e9
 }
 
@@ -40,9 +40,10 @@ pub(crate) fn time_info(unix_ns: i64) -> v1::TimeInfo {
     v1::TimeInfo { nanoseconds: unix_ns }
 }
 
-/// Returns the state in which a lost task is reported: `precise` to a PARTITION_AWARE framework, otherwise TASK_LOST.
-pub(crate) fn lost_or(partition_aware: bool, precise: TaskState) -> TaskState {
-    if partition_aware { precise } else { TaskState::TaskLost }
+/// Returns the state in which a lost task is reported: `precise_state` to a PARTITION_AWARE framework, otherwise
+/// TASK_LOST.
+pub(crate) fn lost_or(partition_aware: bool, precise_state: TaskState) -> TaskState {
+    if partition_aware { precise_state } else { TaskState::TaskLost }
 }
 
 /// Maximum size of a status that the master stores in full, for the API view (the copy of the state that serves reads)

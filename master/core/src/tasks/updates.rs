@@ -74,20 +74,20 @@ impl Master {
             let Some(charged) = self.frameworks.task_mut(&framework, &id) else { return };
             task = charged;
         }
-        let is_small = truncated.is_none();
-        let shared = Arc::new(truncated.unwrap_or_else(|| status.clone()));
+        let is_complete = truncated.is_none();
+        let stored = Arc::new(truncated.unwrap_or_else(|| status.clone()));
         if status.uuid.is_some() {
-            task.only_agent_has_update = !is_small;
-            task.await_acknowledgement(Arc::clone(&shared));
+            task.only_agent_has_update = !is_complete;
+            task.await_acknowledgement(Arc::clone(&stored));
         }
         // Keep a terminal status even if a delayed older update arrives.
         if !task.terminal_status_sent() {
-            if mezzo_types::is_terminal(shared.state()) {
-                self.statistics.task_ended(&framework, &shared);
+            if mezzo_types::is_terminal(stored.state()) {
+                self.statistics.task_ended(&framework, &stored);
             }
-            task.last_status = Some(shared);
+            task.last_status = Some(stored);
         }
-        if is_on(Bug::MasterAcknowledgesUnread) {
+        if is_on(Bug::MasterAcknowledgesOnForward) {
             self.acknowledge_unexpected(link, &framework, &id, status.uuid.clone());
         }
         self.set_task_state(now, &framework, &id, latest);

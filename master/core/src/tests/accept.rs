@@ -28,16 +28,16 @@ fn start(
 fn launch_waits_for_commit_of_placement() {
     let (mut cluster, stream, id, link, offer) = start(true);
     let agent = offer.agent_id.value.clone();
-    let persisted = cluster.log.len();
+    let log_len = cluster.log.len();
     cluster.launch(stream, &id, &[&offer], vec![task("t", &agent, "cpus:1;mem:64")]);
-    let command = cluster.log.get(persisted).and_then(|c| c.command.clone());
+    let command = cluster.log.get(log_len).and_then(|c| c.command.clone());
     let Some(CommandKind::PlaceTasks(place_tasks)) = command else {
         panic!("no placement: {command:?}")
     };
     assert_eq!(place_tasks.placements[0].task_id, "t");
     let sent = cluster.to_agents.remove(&link).expect("a message for the agent");
     let (ToAgent::RunTask(run), after) = &sent[0] else { panic!("not RunTask: {sent:?}") };
-    assert_eq!(after.0, persisted as u64 + 1, "the launch waits until its placement is committed");
+    assert_eq!(after.0, log_len as u64 + 1, "the launch waits until its placement is committed");
     assert_eq!(run.framework_info.as_ref().and_then(|f| f.id.clone()), Some(id));
     // The unused resources are offered again once the decline filter of the ACCEPT has expired.
     assert!(cluster.take_statuses(stream).is_empty());
@@ -97,16 +97,16 @@ fn infers_missing_health_check_type() {
     );
 }
 
-/// Sends an ACCEPT that `break_it` has made invalid, and checks that the task status has the same state and reason as
-/// in Mesos.
+/// Sends an ACCEPT with the invalid offers or task that `make_invalid` returns. Checks that the task status
+/// has the same state and reason as in Mesos.
 fn check(
-    break_it: impl FnOnce(&mut Cluster, &v1::Offer) -> (Vec<v1::Offer>, v1::TaskInfo),
+    make_invalid: impl FnOnce(&mut Cluster, &v1::Offer) -> (Vec<v1::Offer>, v1::TaskInfo),
     state: TaskState,
     reason: Reason,
     message: &str,
 ) {
     let (mut cluster, stream, id, link, offer) = start(true);
-    let (offers, task) = break_it(&mut cluster, &offer);
+    let (offers, task) = make_invalid(&mut cluster, &offer);
     cluster.take_events(stream);
     cluster.take_messages(link);
     cluster.launch(stream, &id, &offers.iter().collect::<Vec<_>>(), vec![task]);

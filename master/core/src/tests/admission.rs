@@ -17,7 +17,7 @@ use crate::{Input, LinkId, Refusal};
 const SHORTAGE: &str = "the file system of /data is full";
 
 /// A duration longer than the default decline filter.
-const FILTER: Duration = Duration::from_secs(6);
+const PAST_DECLINE_FILTER: Duration = Duration::from_secs(6);
 
 fn set_disk_shortage(cluster: &mut Cluster, shortage: Option<&str>) {
     cluster.input(Input::DiskSpace { shortage: shortage.map(str::to_owned) });
@@ -61,7 +61,7 @@ fn full_disk_rejects_launches_but_handles_running_tasks() {
         cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
         cluster.take_events(stream);
         cluster.take_messages(link);
-        cluster.advance(FILTER);
+        cluster.advance(PAST_DECLINE_FILTER);
         let offer = cluster.take_offers(stream).remove(0);
         set_disk_shortage(&mut cluster, Some(SHORTAGE));
         let log_len = cluster.log.len();
@@ -80,7 +80,7 @@ fn full_disk_rejects_launches_but_handles_running_tasks() {
         cluster.take_messages(link);
 
         set_disk_shortage(&mut cluster, None);
-        cluster.advance(FILTER);
+        cluster.advance(PAST_DECLINE_FILTER);
         let offers = cluster.take_offers(stream);
         let offers = Vec::from_iter(offers.iter());
         cluster.launch(stream, &id, &offers, vec![task("v", &agent, "cpus:4")]);
@@ -114,17 +114,17 @@ fn register_refused(cluster: &mut Cluster, id: Option<&str>, highest_term: u64) 
 #[test]
 fn full_disk_rejects_new_agents_but_admits_known_agents() {
     let mut cluster = Cluster::new();
-    let (link, known) = cluster.agent(RESOURCES);
+    let (link, known_id) = cluster.agent(RESOURCES);
     cluster.input(Input::LinkClosed { link });
     set_disk_shortage(&mut cluster, Some(SHORTAGE));
     let expected = Refused { message: SHORTAGE.to_owned(), shutdown: false };
     assert_eq!(register_refused(&mut cluster, None, 0), expected);
     let last = LaunchPosition::default();
-    let (_, same) = cluster.register(Some(&known), RESOURCES, last, vec![], "boot-1");
-    assert_eq!(same, known);
+    let (_, returned_id) = cluster.register(Some(&known_id), RESOURCES, last, vec![], "boot-1");
+    assert_eq!(returned_id, known_id);
     set_disk_shortage(&mut cluster, None);
-    let (_, new) = cluster.agent(RESOURCES);
-    assert_ne!(new, known);
+    let (_, new_id) = cluster.agent(RESOURCES);
+    assert_ne!(new_id, known_id);
 }
 
 #[test]
@@ -179,15 +179,15 @@ fn rejects_agent_with_unexpected_or_missing_fault_domain() {
             other => format!("{other:?}"),
         }
     };
-    let refused = register(&mut Cluster::new(), domain("eu/a"));
-    assert!(refused.starts_with("the agent is in the domain 'eu/a', but the masters"), "{refused}");
+    let message = register(&mut Cluster::new(), domain("eu/a"));
+    assert!(message.starts_with("the agent is in the domain 'eu/a', but the masters"), "{message}");
     let mut strict = Cluster::with(|config| {
         config.require_agent_domain = true;
         config.master_info.domain = domain("eu/b");
     });
-    let refused = register(&mut strict, None);
+    let message = register(&mut strict, None);
     assert_eq!(
-        refused,
+        message,
         "the masters require agents to have a fault domain: start the agent with --domain"
     );
     let admitted = register(&mut strict, domain("us/a"));

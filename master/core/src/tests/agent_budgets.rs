@@ -83,16 +83,17 @@ fn forgets_idle_agents_of_a_principal_that_registers_too_many() {
     let idle: Vec<_> = (0..5 * AGENTS_IN_BUDGET as u64)
         .map(|link| register_and_disconnect(&mut cluster, 100 + link, "bob"))
         .collect();
-    let knows = |cluster: &Cluster, id: &String| cluster.registry.agents.contains_key(id.as_str());
+    let is_registered =
+        |cluster: &Cluster, id: &String| cluster.registry.agents.contains_key(id.as_str());
     assert_eq!(
         cluster.registry.agents.len(),
         AGENTS_IN_BUDGET + 1,
         "bob's agents fill his budget, and ann's agent is kept"
     );
-    assert!(knows(&cluster, &other) && knows(&cluster, &busy));
+    assert!(is_registered(&cluster, &other) && is_registered(&cluster, &busy));
     let (forgotten, kept) = idle.split_at(idle.len() - (AGENTS_IN_BUDGET - 1));
-    assert!(!forgotten.iter().any(|id| knows(&cluster, id)));
-    assert!(kept.iter().all(|id| knows(&cluster, id)), "the most recent agents are kept");
+    assert!(!forgotten.iter().any(|id| is_registered(&cluster, id)));
+    assert!(kept.iter().all(|id| is_registered(&cluster, id)), "the most recent agents are kept");
 
     // An agent that was removed to stay within the memory budget can reregister under its old id, even after a
     // failover.
@@ -165,11 +166,11 @@ fn budget_counts_memory_overhead_of_small_resources() {
 #[test]
 fn budget_suffices_for_a_large_cluster() {
     let budget = *Cluster::new().master.agents.budget_bytes_max();
-    let usual = v1::AgentInfo {
+    let typical_info = v1::AgentInfo {
         attributes: large_agent_info().attributes[..4].to_vec(),
         ..large_agent_info()
     };
-    assert!(50_000 * of_agent(&usual, &[]) < budget);
+    assert!(50_000 * of_agent(&typical_info, &[]) < budget);
     assert!(
         budget / of_agent(&v1::AgentInfo::default(), &[]) <= 102_400,
         "one principal cannot evict the agents of other principals from the registry"
@@ -180,7 +181,7 @@ fn budget_suffices_for_a_large_cluster() {
 /// but take a hundred times more memory when decoded.
 #[test]
 fn limits_decoded_size_of_reported_tasks() {
-    let reported = |mebibytes: usize| {
+    let reported_task = |mebibytes: usize| {
         let volume = v1::Volume { mode: v1::volume::Mode::Rw as i32, ..v1::Volume::default() };
         let volumes = vec![volume; (1 << 20) / size_of::<v1::Volume>()];
         let container = v1::ContainerInfo { volumes, ..v1::ContainerInfo::default() };
@@ -190,10 +191,10 @@ fn limits_decoded_size_of_reported_tasks() {
         let task_info = info.encode_to_vec().repeat(mebibytes).into();
         mezzo_proto::internal::v1::AgentTask { task_info, ..Default::default() }
     };
-    let mut tasks = vec![reported(1), reported(300)];
+    let mut tasks = vec![reported_task(1), reported_task(300)];
     assert_eq!(crate::size::reported_tasks([&mut tasks]), Ok(()));
     assert_eq!(tasks.len(), 1);
-    assert!(crate::size::reported_tasks([&mut vec![reported(100); 6]]).is_err());
+    assert!(crate::size::reported_tasks([&mut vec![reported_task(100); 6]]).is_err());
 }
 
 #[test]

@@ -89,7 +89,7 @@ fn limits_memory_of_reported_tasks_and_executors() {
         };
         Vec::from_iter((0..50).map(|number| agent_task(&id.value, &named_task(number))))
     };
-    let stored = |cluster: &Cluster| -> usize {
+    let stored_bytes = |cluster: &Cluster| -> usize {
         let framework = cluster.master.frameworks.get(&id.value).expect("known");
         framework.tasks().iter().map(|task| task.bytes()).sum()
     };
@@ -98,7 +98,11 @@ fn limits_memory_of_reported_tasks_and_executors() {
     for name_bytes in [1, 100_000, 200_000] {
         let agent = u64::from(name_bytes == 200_000);
         report(&mut cluster, agent, Register { tasks: tasks(name_bytes), ..Register::default() });
-        assert!((1..3 << 20).contains(&stored(&cluster)), "{name_bytes}: {}", stored(&cluster));
+        assert!(
+            (1..3 << 20).contains(&stored_bytes(&cluster)),
+            "{name_bytes}: {}",
+            stored_bytes(&cluster)
+        );
     }
     let mut large = executor(&id.value, "e", Vec::new());
     large.executor_info.get_or_insert_default().name = Some("n".repeat(3 << 20));
@@ -152,16 +156,17 @@ fn charges_tasks_and_executors_for_deep_roles() {
     let mut cluster = Cluster::new();
     *cluster.master.frameworks.budget_bytes_max() = 100_000;
     let (_, id) = cluster.framework(framework_info(true));
-    let deep = |number: u32| allocated_to(format!("r{number}{}", "/a".repeat(15)));
+    let deep_role_resources = |number: u32| allocated_to(format!("r{number}{}", "/a".repeat(15)));
     let tasks = Vec::from_iter((0..50).map(|number| {
         let info = task(&format!("t{number}"), "c-S0", "cpus:1");
-        agent_task(&id.value, &v1::TaskInfo { resources: deep(number), ..info })
+        agent_task(&id.value, &v1::TaskInfo { resources: deep_role_resources(number), ..info })
     }));
     report(&mut cluster, 0, Register { tasks, ..Register::default() });
     assert!((1..20).contains(&cluster.registry.placements.len()));
 
     // The agent registers again without the tasks. That frees the memory budget, which its executors then fill.
-    let executors = (0..50).map(|number| executor(&id.value, &format!("e{number}"), deep(number)));
+    let executors = (0..50)
+        .map(|number| executor(&id.value, &format!("e{number}"), deep_role_resources(number)));
     report(&mut cluster, 0, Register { executors: executors.collect(), ..Register::default() });
     let executors = cluster.master.agents.get("c-S0").expect("admitted").executors();
     assert!((1..20).contains(&executors.len()));
@@ -176,7 +181,7 @@ fn limits_roles_of_reported_executors_of_a_removed_framework() {
     let executors = executors.collect();
     let register = Register { executors, reports_ended_frameworks: true, ..Register::default() };
     report(&mut cluster, 0, register);
-    let ending = cluster.master.agents.get("c-S0").expect("admitted").ending();
+    let ending = cluster.master.agents.get("c-S0").expect("admitted").ending_resources();
     let roles = Vec::from_iter(ending.flat_map(|resources| resources.allocation_roles()));
     assert_eq!((roles.len(), &*roles[0]), (100, "r0"));
 }
@@ -188,10 +193,10 @@ fn removes_all_missing_tasks_with_one_command() {
     let tasks = (0..50).map(|n| agent_task(&id.value, &task(&format!("t{n}"), "c-S0", "cpus:1")));
     report(&mut cluster, 0, Register { tasks: tasks.collect(), ..Register::default() });
     assert_eq!(cluster.registry.placements.len(), 50);
-    let commands = cluster.log.len();
+    let log_len = cluster.log.len();
     report(&mut cluster, 0, Register::default());
     assert!(cluster.registry.placements.is_empty());
-    assert!(cluster.log.len() < commands + 5, "{} commands", cluster.log.len() - commands);
+    assert!(cluster.log.len() < log_len + 5, "{} commands", cluster.log.len() - log_len);
 }
 
 #[test]
@@ -201,8 +206,8 @@ fn limits_port_ranges_across_registrations() {
     let mut tasks = Vec::new();
     for number in 0..4 {
         let ports = (0..3000).map(|n| format!("{0}-{0}", 1 + 6000 * number + 2 * n));
-        let wanted = format!("cpus:1;ports:[{}]", Vec::from_iter(ports).join(","));
-        tasks.push(agent_task(&id.value, &task(&format!("t{number}"), "c-S0", &wanted)));
+        let resources_text = format!("cpus:1;ports:[{}]", Vec::from_iter(ports).join(","));
+        tasks.push(agent_task(&id.value, &task(&format!("t{number}"), "c-S0", &resources_text)));
         report(&mut cluster, 0, Register { tasks: tasks.clone(), ..Register::default() });
     }
     let resource_counts =

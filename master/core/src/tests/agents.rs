@@ -87,8 +87,8 @@ fn agent_disconnection_rescinds_offers() {
     cluster.advance(Duration::from_secs(10));
     assert!(cluster.take_events(stream).iter().all(|e| e.offers.is_none()));
     let last = LaunchPosition::default();
-    let (_, same) = cluster.register(Some(&agent), RESOURCES, last, vec![], "boot-1");
-    assert_eq!(same, agent);
+    let (_, returned_id) = cluster.register(Some(&agent), RESOURCES, last, vec![], "boot-1");
+    assert_eq!(returned_id, agent);
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.take_offers(stream).len(), 1);
 }

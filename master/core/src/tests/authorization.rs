@@ -9,7 +9,7 @@ use mezzo_proto::v1::task_status::Reason;
 use mezzo_types::{ResourceOperation, Resources, TaskId};
 
 use super::cluster::{Cluster, framework_info, resources, task};
-use crate::authorization::may_operate;
+use crate::authorization::may_apply_operation;
 use crate::{Input, Refusal, RequestId, StreamId};
 
 const ACLS: &str = r#"{
@@ -65,7 +65,7 @@ fn framework_without_roles_needs_permission_for_some_role() {
     let id = cluster.take_events(stream).remove(0).subscribed.expect("SUBSCRIBED").framework_id;
 
     cluster.input(Input::Acls(Acls::closed().into()));
-    let entries = cluster.log.len();
+    let log_len = cluster.log.len();
     let renamed =
         v1::FrameworkInfo { id: Some(id.clone()), name: "renamed".to_owned(), ..info.clone() };
     let updated = cluster.call(stream, &id, call::Type::UpdateFramework, |call| {
@@ -79,7 +79,7 @@ fn framework_without_roles_needs_permission_for_some_role() {
         let refused = cluster.take_events(stream).remove(0).error.expect("ERROR").message;
         assert!(refused.contains("may not register_frameworks"), "{refused}");
     }
-    assert_eq!(cluster.log.len(), entries);
+    assert_eq!(cluster.log.len(), log_len);
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn privileged_container_needs_permission_for_root() {
     let (stream, id) = framework(&mut cluster, "ann");
     cluster.advance(Duration::from_secs(1));
     let offer = cluster.take_offers(stream).remove(0);
-    let in_image = |id, privileged| {
+    let docker_task = |id, privileged| {
         let docker = v1::container_info::DockerInfo {
             image: "app".into(),
             privileged,
@@ -100,7 +100,12 @@ fn privileged_container_needs_permission_for_root() {
             v1::ContainerInfo { r#type: kind, docker: Some(docker), ..Default::default() };
         v1::TaskInfo { container: Some(container), ..task(id, &agent, "cpus:1;mem:64") }
     };
-    cluster.launch(stream, &id, &[&offer], vec![in_image("t1", Some(true)), in_image("t2", None)]);
+    cluster.launch(
+        stream,
+        &id,
+        &[&offer],
+        vec![docker_task("t1", Some(true)), docker_task("t2", None)],
+    );
     let refused = cluster.take_statuses(stream);
     assert_eq!(refused.len(), 1, "{refused:?}");
     assert!(refused[0].message().contains("may not run_tasks with users 'root'"));
@@ -129,8 +134,8 @@ fn rejects_task_with_unauthorized_user() {
         .decisions
         .iter()
         .map(|decision| (decision.principal.as_deref(), decision.description.as_str()));
-    let order = format!("LAUNCH task 't1' on {agent}");
-    assert_eq!(Vec::from_iter(audited), [(Some("ann"), order.as_str())]);
+    let description = format!("LAUNCH task 't1' on {agent}");
+    assert_eq!(Vec::from_iter(audited), [(Some("ann"), description.as_str())]);
 }
 
 #[test]
@@ -312,10 +317,11 @@ fn authorizes_reserve_by_role_and_unreserve_by_reserver() {
         (Unreserve, "db", "ann", true),
         (Unreserve, "web", "bob", false),
     ] {
-        let nothing = Resources::default();
-        let result = may_operate(&acls(), Some("ann"), &operation(kind, role, reserver), &nothing);
+        let empty = Resources::default();
+        let result =
+            may_apply_operation(&acls(), Some("ann"), &operation(kind, role, reserver), &empty);
         assert_eq!(result.is_ok(), is_allowed, "{kind:?} {role} {reserver}");
-        may_operate(&acls(), Some("bob"), &operation(kind, role, reserver), &nothing)
+        may_apply_operation(&acls(), Some("bob"), &operation(kind, role, reserver), &empty)
             .expect_err("bob has no permission");
     }
 }
@@ -391,9 +397,9 @@ fn volume_of_parent_role_needs_permission_for_that_role() {
 fn authorizes_destroy_by_actual_creator() {
     // The request names ann as the creator of the volume, although bob created it.
     let destroy = ResourceOperation::Destroy { volumes: volume("web", "ann") };
-    may_operate(&acls(), Some("ann"), &destroy, &volume("web", "bob"))
+    may_apply_operation(&acls(), Some("ann"), &destroy, &volume("web", "bob"))
         .expect_err("ann may not destroy bob's volume");
-    may_operate(&acls(), Some("ann"), &destroy, &volume("web", "ann"))
+    may_apply_operation(&acls(), Some("ann"), &destroy, &volume("web", "ann"))
         .expect("ann may destroy her own volume");
 }
 
@@ -401,7 +407,7 @@ fn authorizes_destroy_by_actual_creator() {
 fn denied_destroy_reveals_neither_creator_nor_existence() {
     let destroy = |role: &str, total: &Resources| {
         let operation = ResourceOperation::Destroy { volumes: volume(role, "ann") };
-        may_operate(&acls(), Some("ann"), &operation.with_volumes_of(total), total)
+        may_apply_operation(&acls(), Some("ann"), &operation.with_volumes_of(total), total)
     };
     let denied = destroy("db", &volume("db", "bob")).expect_err("bob created the volume");
     assert!(!denied.to_string().contains("bob"), "{denied}");
@@ -448,7 +454,7 @@ fn changing_the_labels_of_a_reservation_needs_permission_to_unreserve_it() {
     for (reserver, is_allowed) in [("ann", true), ("bob", false)] {
         let (source, resources) = (labelled(reserver, "old"), labelled(reserver, "new"));
         let operation = ResourceOperation::Reserve { source, resources };
-        let result = may_operate(&acls(), Some("ann"), &operation, &Resources::default());
+        let result = may_apply_operation(&acls(), Some("ann"), &operation, &Resources::default());
         assert_eq!(result.is_ok(), is_allowed, "{reserver}");
     }
 }
@@ -469,8 +475,9 @@ fn reserve_that_changes_nothing_needs_permission() {
     let resources = reserved(&Resources::parse("cpus:1", "*").expect("resources"), "web");
     let operation = ResourceOperation::Reserve { source: resources.clone(), resources };
     let total = Resources::default();
-    may_operate(&Acls::closed(), Some("ann"), &operation, &total).expect_err("no permission");
-    may_operate(&acls(), Some("ann"), &operation, &total).expect("ann may reserve for web");
+    may_apply_operation(&Acls::closed(), Some("ann"), &operation, &total)
+        .expect_err("no permission");
+    may_apply_operation(&acls(), Some("ann"), &operation, &total).expect("ann may reserve for web");
 }
 
 /// The attack: one RESERVE refines memory that is already reserved for `db`, and also reserves unreserved CPUs for
@@ -484,7 +491,7 @@ fn refinement_does_not_hide_reservation_for_parent_role() {
     let check = |resources: Resources| {
         let operation =
             ResourceOperation::Reserve { source: resources.pop_reservation(), resources };
-        may_operate(&acls, Some("ann"), &operation, &Resources::default())
+        may_apply_operation(&acls, Some("ann"), &operation, &Resources::default())
     };
     let refined = reserved(&for_db("mem:1"), "db/test");
     check(refined.clone()).expect("ann may reserve for db/test");

@@ -120,9 +120,9 @@ fn offers_to_a_role_that_the_framework_leaves_are_rescinded() {
     let role = |offer: &v1::Offer| {
         offer.allocation_info.as_ref().and_then(|a| a.role.clone()).expect("a role")
     };
-    let stays = if role(&offer) == "left" { "stays" } else { "left" };
+    let kept_role = if role(&offer) == "left" { "stays" } else { "left" };
     let update = call::UpdateFramework {
-        framework_info: v1::FrameworkInfo { id: Some(id.clone()), ..info(&[stays]) },
+        framework_info: v1::FrameworkInfo { id: Some(id.clone()), ..info(&[kept_role]) },
         ..Default::default()
     };
     cluster
@@ -137,7 +137,7 @@ fn offers_to_a_role_that_the_framework_leaves_are_rescinded() {
     assert_eq!(rescinded[0].offer_id, offer.id);
     let offers: Vec<_> =
         events.iter().filter_map(|e| e.offers.as_ref()).flat_map(|o| &o.offers).collect();
-    assert_eq!(offers.into_iter().map(role).collect::<Vec<_>>(), [stays]);
+    assert_eq!(offers.into_iter().map(role).collect::<Vec<_>>(), [kept_role]);
 }
 
 #[test]
@@ -187,8 +187,8 @@ fn resubscription_replaces_previous_stream() {
     let mut cluster = Cluster::new();
     let (old, id) = cluster.framework(framework_info(true));
     let info = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
-    let (new, same) = cluster.framework(info);
-    assert_eq!(id, same);
+    let (new, same_id) = cluster.framework(info);
+    assert_eq!(id, same_id);
     let events = cluster.take_events(old);
     let last = events.last().and_then(|e| e.error.clone()).expect("ERROR on the old stream");
     assert_eq!(last.message, "Framework failed over");
@@ -291,7 +291,7 @@ fn kill_follows_launch_and_reconciles_unknown_tasks() {
         matches!(messages.as_slice(), [ToAgent::RunTask(_), ToAgent::KillTask(_)]),
         "{messages:?}"
     );
-    let mut answer = |agent: Option<&str>| {
+    let mut kill_unknown_task = |agent: Option<&str>| {
         cluster
             .call(stream, &id, call::Type::Kill, |c| c.kill = Some(kill("no", agent)))
             .expect("accepted");
@@ -299,9 +299,9 @@ fn kill_follows_launch_and_reconciles_unknown_tasks() {
         assert_eq!(status.reason(), Reason::Reconciliation);
         status.state()
     };
-    assert_eq!(answer(None), TaskState::TaskUnknown);
-    assert_eq!(answer(Some(&agent)), TaskState::TaskGone);
-    assert_eq!(answer(Some("never")), TaskState::TaskUnknown);
+    assert_eq!(kill_unknown_task(None), TaskState::TaskUnknown);
+    assert_eq!(kill_unknown_task(Some(&agent)), TaskState::TaskGone);
+    assert_eq!(kill_unknown_task(Some("never")), TaskState::TaskUnknown);
 }
 
 #[test]
@@ -334,12 +334,12 @@ fn frameworks_with_long_roles_can_come_back() {
     let (_, id) = cluster.framework(info.clone());
     let long = "r".repeat(2000);
     let info = v1::FrameworkInfo { id: Some(id.clone()), roles: vec![long.clone()], ..info };
-    let subscribed = |cluster: &mut Cluster| {
+    let can_subscribe = |cluster: &mut Cluster| {
         let stream = cluster.subscribe(info.clone());
         cluster.take_events(stream)[0].subscribed.is_some()
     };
-    assert!(!subscribed(&mut cluster), "the role is new");
+    assert!(!can_subscribe(&mut cluster), "the role is new");
     let framework = cluster.master.frameworks.get_mut(id.value.as_str()).expect("known");
     framework.set_roles([long].into());
-    assert!(subscribed(&mut cluster));
+    assert!(can_subscribe(&mut cluster));
 }

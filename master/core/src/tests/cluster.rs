@@ -20,8 +20,8 @@ use mezzo_proto::v1::scheduler::{Call, Event, call, event};
 use mezzo_types::{Now, Position, Resources};
 
 use crate::{
-    Answer, Config, Decision, Effect, Input, LinkId, Master, Refusal, Registry, RequestId, Standby,
-    StreamId, ViewChange,
+    Answer, AuditRecord, Config, Effect, Input, LinkId, Master, Refusal, Registry, RequestId,
+    Standby, StreamId, ViewChange,
 };
 
 pub(crate) struct Cluster {
@@ -40,7 +40,7 @@ pub(crate) struct Cluster {
     /// The tasks of removed frameworks that the view lists.
     pub(crate) orphan_tasks: Vec<v1::Task>,
     /// Audit records.
-    pub(crate) decisions: Vec<Decision>,
+    pub(crate) decisions: Vec<AuditRecord>,
     /// The reason for halting, if the master halted.
     pub(crate) halted: Option<String>,
     /// A follower that receives every committed command and becomes the leader in `fail_over`.
@@ -94,7 +94,7 @@ fn state_dump(master: &Master) -> String {
             agent.boot_id(),
             agent.total()
         );
-        dump += &format!("{:?} {:?} ", agent.confirmed(), agent.registered_unix_ns());
+        dump += &format!("{:?} {:?} ", agent.confirmed_total(), agent.registered_unix_ns());
         dump += &format!("{:?} {:?} ", agent.unreachable_since_unix_ns(), agent.operations());
         dump += &format!("{:?} {:?} {:?}\n", agent.tasks(), agent.is_deactivated(), agent.drain());
     }
@@ -336,31 +336,31 @@ impl Cluster {
         self.input(Input::AgentMessage { link, principal: None, message });
     }
 
-    /// Registers a new agent with the resources in `text`, and returns its connection and id.
-    pub(crate) fn agent(&mut self, text: &str) -> (LinkId, String) {
-        self.register(None, text, LaunchPosition::default(), vec![], "boot-1")
+    /// Registers a new agent with these resources, and returns its connection and id.
+    pub(crate) fn agent(&mut self, resources_text: &str) -> (LinkId, String) {
+        self.register(None, resources_text, LaunchPosition::default(), vec![], "boot-1")
     }
 
     pub(crate) fn register(
         &mut self,
         id: Option<&str>,
-        text: &str,
+        resources_text: &str,
         last_launch: LaunchPosition,
         tasks: Vec<AgentTask>,
-        boot: &str,
+        boot_id: &str,
     ) -> (LinkId, String) {
-        self.register_with(id, text, last_launch, tasks, boot, Vec::new(), Vec::new())
+        self.register_with(id, resources_text, last_launch, tasks, boot_id, Vec::new(), Vec::new())
     }
 
     /// Reregisters an agent that reports these frameworks but no tasks.
     pub(crate) fn register_with_frameworks(
         &mut self,
         id: &str,
-        text: &str,
+        resources_text: &str,
         frameworks: Vec<v1::FrameworkInfo>,
     ) -> (LinkId, String) {
         self.send_register(
-            text,
+            resources_text,
             Register { boot_id: "boot-1".to_owned(), frameworks, ..Register::default() },
             Some(id),
         )
@@ -371,27 +371,27 @@ impl Cluster {
     pub(crate) fn register_with(
         &mut self,
         id: Option<&str>,
-        text: &str,
+        resources_text: &str,
         last_launch: LaunchPosition,
         tasks: Vec<AgentTask>,
-        boot: &str,
+        boot_id: &str,
         operations: Vec<AgentOperation>,
         total_resources: Vec<v1::Resource>,
     ) -> (LinkId, String) {
         let register = Register {
-            boot_id: boot.to_owned(),
+            boot_id: boot_id.to_owned(),
             last_launch: Some(last_launch),
             tasks,
             operations,
             total_resources,
             ..Register::default()
         };
-        self.send_register(text, register, id)
+        self.send_register(resources_text, register, id)
     }
 
     fn send_register(
         &mut self,
-        text: &str,
+        resources_text: &str,
         mut register: Register,
         id: Option<&str>,
     ) -> (LinkId, String) {
@@ -399,7 +399,7 @@ impl Cluster {
         register.ip = "10.0.0.7".to_owned();
         register.agent_info = Some(v1::AgentInfo {
             hostname: "host".to_owned(),
-            resources: resources(text),
+            resources: resources(resources_text),
             id: id.map(|value| v1::AgentId { value: value.to_owned() }),
             ..v1::AgentInfo::default()
         });
@@ -561,12 +561,12 @@ impl Cluster {
     }
 }
 
-pub(crate) fn task(id: &str, agent: &str, text: &str) -> v1::TaskInfo {
+pub(crate) fn task(id: &str, agent: &str, resources_text: &str) -> v1::TaskInfo {
     v1::TaskInfo {
         name: id.to_owned(),
         task_id: v1::TaskId { value: id.to_owned() },
         agent_id: v1::AgentId { value: agent.to_owned() },
-        resources: resources(text),
+        resources: resources(resources_text),
         command: Some(v1::CommandInfo { value: Some("true".to_owned()), ..Default::default() }),
         ..v1::TaskInfo::default()
     }
@@ -581,7 +581,7 @@ pub(super) struct RunningTask {
     pub(super) agent: String,
 }
 
-pub(super) fn running() -> RunningTask {
+pub(super) fn running_task() -> RunningTask {
     let mut cluster = Cluster::new();
     let (link, agent) = cluster.agent("cpus:4;mem:1024");
     let (stream, id) = cluster.framework(framework_info(true));

@@ -14,7 +14,7 @@ use super::agents::{RESOURCES, reported_task, with_task};
 use super::cluster::{Cluster, framework_info, task};
 use crate::{Answer, Input, LinkId, Refusal, RequestId};
 
-const LAST: LaunchPosition = LaunchPosition { term: 1, sequence: 1 };
+const LAST_LAUNCH: LaunchPosition = LaunchPosition { term: 1, sequence: 1 };
 
 fn mark_gone(cluster: &mut Cluster, agent: &str) -> Result<Answer, Refusal> {
     let request = RequestId(u64::MAX);
@@ -169,7 +169,7 @@ fn a_forgotten_agent_returns_with_its_tasks() {
     assert!(cluster.registry.agents.is_empty());
     assert!(cluster.registry.placements.is_empty());
     let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
-    let (link, _) = cluster.register(Some(&agent), RESOURCES, LAST, tasks.clone(), "boot-1");
+    let (link, _) = cluster.register(Some(&agent), RESOURCES, LAST_LAUNCH, tasks.clone(), "boot-1");
     // The agent's resources are offered right after it registers, so the events below include an offer.
     cluster.advance(Duration::from_secs(1));
     let events = cluster.take_events(stream);
@@ -224,7 +224,7 @@ fn kills_older_task_with_duplicate_id() {
     let offer = cluster.take_offers(stream).remove(0);
     cluster.launch(stream, &id, &[&offer], vec![task("t", &other, "cpus:1")]);
     let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
-    let (link, _) = cluster.register(Some(&agent), RESOURCES, LAST, tasks, "boot-1");
+    let (link, _) = cluster.register(Some(&agent), RESOURCES, LAST_LAUNCH, tasks, "boot-1");
     let messages = cluster.take_messages(link);
     let [ToAgent::KillTask(kill)] = messages.as_slice() else { panic!("{messages:?}") };
     assert_eq!(kill.task_id, "t");
@@ -240,7 +240,7 @@ fn offers_added_resources_after_reregistration() {
     let offer = offer.expect("the rest of the agent is offered").offers.remove(0);
     // The agent restarts before the master notices that the old connection closed.
     let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
-    cluster.register(Some(&agent), "cpus:8;mem:1024;slots:2", LAST, tasks, "boot-1");
+    cluster.register(Some(&agent), "cpus:8;mem:1024;slots:2", LAST_LAUNCH, tasks, "boot-1");
     cluster.advance(Duration::from_secs(1));
     let events = cluster.take_events(stream);
     let rescinded = events.iter().find_map(|e| e.rescind.as_ref()).expect("RESCIND");

@@ -15,7 +15,7 @@ use super::cluster::{Cluster, framework_info, resources};
 use crate::{LinkId, StreamId};
 
 const LINK: LinkId = LinkId(77);
-const ARRIVED: LaunchPosition = LaunchPosition { term: 1, sequence: 1 };
+const LAST_LAUNCH: LaunchPosition = LaunchPosition { term: 1, sequence: 1 };
 
 /// Builds a registration with a digest of the framework's `tasks`.
 fn digest_registration(id: &v1::FrameworkId, agent: &str, tasks: &[&str]) -> Register {
@@ -31,7 +31,7 @@ fn digest_registration(id: &v1::FrameworkId, agent: &str, tasks: &[&str]) -> Reg
             ..v1::AgentInfo::default()
         }),
         boot_id: "boot-1".to_owned(),
-        last_launch: Some(ARRIVED),
+        last_launch: Some(LAST_LAUNCH),
         task_digest: digest.as_bytes().to_vec().into(),
         ..Register::default()
     }

@@ -46,14 +46,14 @@ fn keeps_a_limited_number_of_disconnected_frameworks_per_principal() {
     for _ in 3..DISCONNECTED_MAX {
         subscribe_and_disconnect(&mut cluster, "bob");
     }
-    let knows = |cluster: &Cluster, id: &v1::FrameworkId| {
+    let is_known = |cluster: &Cluster, id: &v1::FrameworkId| {
         cluster.master.frameworks.contains(id.value.as_str())
     };
-    assert!(knows(&cluster, &idle), "frameworks within the limit should be kept");
+    assert!(is_known(&cluster, &idle), "frameworks within the limit should be kept");
     subscribe_and_disconnect(&mut cluster, "bob");
-    assert!(!knows(&cluster, &idle), "the idle framework that disconnected first is removed");
+    assert!(!is_known(&cluster, &idle), "the idle framework that disconnected first is removed");
     for kept in [&busy, &next, &ann_framework] {
-        assert!(knows(&cluster, kept));
+        assert!(is_known(&cluster, kept));
     }
     assert_eq!(cluster.master.frameworks.iter().count(), DISCONNECTED_MAX + 1);
 
@@ -61,7 +61,7 @@ fn keeps_a_limited_number_of_disconnected_frameworks_per_principal() {
     // acknowledged the terminal update.
     cluster.update(link, &busy, "t", v1::TaskState::TaskFinished, 1);
     subscribe_and_disconnect(&mut cluster, "bob");
-    assert!(!knows(&cluster, &busy) && knows(&cluster, &next));
+    assert!(!is_known(&cluster, &busy) && is_known(&cluster, &next));
 
     // A framework that resubscribes no longer counts towards the limit on disconnected frameworks.
     let info = v1::FrameworkInfo {
@@ -71,7 +71,7 @@ fn keeps_a_limited_number_of_disconnected_frameworks_per_principal() {
     };
     let resubscribed = cluster.subscribe_as(Some("bob"), info);
     subscribe_and_disconnect(&mut cluster, "bob");
-    assert!(knows(&cluster, &next));
+    assert!(is_known(&cluster, &next));
     assert_eq!(cluster.master.frameworks.iter().count(), DISCONNECTED_MAX + 2);
     disconnect(&mut cluster, resubscribed);
     assert_eq!(cluster.master.frameworks.iter().count(), DISCONNECTED_MAX + 1);

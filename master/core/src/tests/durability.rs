@@ -41,7 +41,7 @@ fn register(id: Option<&str>, tasks: Vec<AgentTask>) -> ToMaster {
     }))
 }
 
-fn persisted(effects: &[Effect]) -> u64 {
+fn count_persisted(effects: &[Effect]) -> u64 {
     effects.iter().filter(|effect| matches!(effect, Effect::Persist(_))).count() as u64
 }
 
@@ -50,13 +50,14 @@ fn offers_wait_for_commit_of_agent() {
     let mut cluster = Cluster::new();
     cluster.framework(framework_info(true));
     let before = cluster.log.len() as u64;
-    let produced = effects(&mut cluster, agent_message(LinkId(1), register(None, vec![])));
-    let admitted = Position(before + persisted(&produced));
-    let offered = produced.iter().find_map(|effect| match effect {
+    let registration_effects =
+        effects(&mut cluster, agent_message(LinkId(1), register(None, vec![])));
+    let admission_position = Position(before + count_persisted(&registration_effects));
+    let offer_position = registration_effects.iter().find_map(|effect| match effect {
         Effect::Event { event, after, .. } if event.offers.is_some() => Some(*after),
         _ => None,
     });
-    assert_eq!(offered, Some(admitted));
+    assert_eq!(offer_position, Some(admission_position));
 }
 
 #[test]
@@ -68,8 +69,8 @@ fn shutdown_and_acknowledgement_wait_for_commit_of_framework_removal() {
     let before = cluster.log.len() as u64;
     let teardown =
         Input::Teardown { request: RequestId(1), principal: None, framework: (&id).into() };
-    let removed = effects(&mut cluster, teardown);
-    let removed = Position(before + persisted(&removed));
+    let removal_effects = effects(&mut cluster, teardown);
+    let removal_position = Position(before + count_persisted(&removal_effects));
 
     let info = task("t", &agent, "cpus:1");
     let latest = v1::TaskStatus {
@@ -91,7 +92,7 @@ fn shutdown_and_acknowledgement_wait_for_commit_of_framework_removal() {
             }
             _ => None,
         });
-    assert_eq!(shutdown_after, Some(removed));
+    assert_eq!(shutdown_after, Some(removal_position));
 
     let update = StatusUpdate {
         framework_id: id.value,
@@ -107,7 +108,7 @@ fn shutdown_and_acknowledgement_wait_for_commit_of_framework_removal() {
             }
             _ => None,
         });
-    assert_eq!(acknowledge_after, Some(removed));
+    assert_eq!(acknowledge_after, Some(removal_position));
 }
 
 #[test]

@@ -9,10 +9,10 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::call;
 use prost::Message;
 
-use super::cluster::{Cluster, RunningTask, config, framework_info, running, task};
+use super::cluster::{Cluster, RunningTask, config, framework_info, running_task, task};
 use crate::{Answer, Input, LinkId, RequestId};
 
-const LAST: LaunchPosition = LaunchPosition { term: 1, sequence: 1 };
+const LAST_LAUNCH: LaunchPosition = LaunchPosition { term: 1, sequence: 1 };
 
 /// Returns the number of CPUs that a new framework is offered.
 fn offered_cpus(cluster: &mut Cluster) -> f64 {
@@ -35,7 +35,7 @@ fn report_end(cluster: &mut Cluster, link: LinkId, id: &v1::FrameworkId) {
 
 #[test]
 fn resources_stay_allocated_until_the_agent_reports_the_end() {
-    let RunningTask { mut cluster, link, stream, id, .. } = running();
+    let RunningTask { mut cluster, link, stream, id, .. } = running_task();
     let answer = cluster.call(stream, &id, call::Type::Teardown, |_| {});
     assert_eq!(answer, Ok(Answer::Accepted));
     assert_eq!(offered_cpus(&mut cluster), 3.0);
@@ -50,7 +50,7 @@ fn resources_stay_allocated_until_the_agent_reports_the_end() {
 #[test]
 fn orphan_tasks_are_removed_with_their_agent() {
     for is_gone in [false, true] {
-        let RunningTask { mut cluster, link, agent, stream, id } = running();
+        let RunningTask { mut cluster, link, agent, stream, id } = running_task();
         cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("the call succeeds");
         cluster.input(Input::LinkClosed { link });
         assert_eq!(cluster.orphan_tasks.len(), 1);
@@ -67,7 +67,7 @@ fn orphan_tasks_are_removed_with_their_agent() {
 /// leader. Their resources must not be offered until the tasks have ended.
 #[test]
 fn an_agent_that_returns_with_tasks_of_a_removed_framework_keeps_their_resources() {
-    let RunningTask { mut cluster, link, agent, stream, id } = running();
+    let RunningTask { mut cluster, link, agent, stream, id } = running_task();
     cluster.input(Input::LinkClosed { link });
     cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("the call succeeds");
     for _ in 0..2 {
@@ -76,8 +76,13 @@ fn an_agent_that_returns_with_tasks_of_a_removed_framework_keeps_their_resources
             task_info: task("t", &agent, "cpus:1").encode_to_vec().into(),
             latest: None,
         };
-        let (link, _) =
-            cluster.register(Some(&agent), "cpus:4;mem:1024", LAST, vec![leftover], "boot-1");
+        let (link, _) = cluster.register(
+            Some(&agent),
+            "cpus:4;mem:1024",
+            LAST_LAUNCH,
+            vec![leftover],
+            "boot-1",
+        );
         let messages = cluster.take_messages(link);
         assert!(matches!(messages.as_slice(), [ToAgent::ShutdownFramework(_)]), "{messages:?}");
         assert_eq!(offered_cpus(&mut cluster), 3.0);

@@ -29,12 +29,12 @@ struct World {
     id: v1::FrameworkId,
 }
 
-pub(super) fn executor(text: &str) -> v1::ExecutorInfo {
+pub(super) fn executor(resources_text: &str) -> v1::ExecutorInfo {
     v1::ExecutorInfo {
         r#type: Some(Type::Custom as i32),
         executor_id: v1::ExecutorId { value: "e".to_owned() },
         command: Some(v1::CommandInfo { value: Some("run".to_owned()), ..Default::default() }),
-        resources: resources(text),
+        resources: resources(resources_text),
         ..v1::ExecutorInfo::default()
     }
 }
@@ -47,13 +47,13 @@ impl World {
         World { cluster, link, agent, stream, id }
     }
 
-    fn task(&self, id: &str, text: &str) -> v1::TaskInfo {
+    fn task(&self, id: &str, resources_text: &str) -> v1::TaskInfo {
         let executor = Some(executor("cpus:0.5;mem:64;disk:10"));
-        v1::TaskInfo { command: None, executor, ..task(id, &self.agent, text) }
+        v1::TaskInfo { command: None, executor, ..task(id, &self.agent, resources_text) }
     }
 
-    fn group_task(&self, id: &str, text: &str) -> v1::TaskInfo {
-        v1::TaskInfo { command: None, ..task(id, &self.agent, text) }
+    fn group_task(&self, id: &str, resources_text: &str) -> v1::TaskInfo {
+        v1::TaskInfo { command: None, ..task(id, &self.agent, resources_text) }
     }
 
     fn offer(&mut self) -> v1::Offer {
@@ -77,11 +77,11 @@ impl World {
     fn launch(&mut self, task: v1::TaskInfo) -> Vec<ToAgent> {
         let offer = self.offer();
         self.cluster.launch(self.stream, &self.id, &[&offer], vec![task]);
-        self.sent()
+        self.take_sent()
     }
 
     /// Takes the messages sent to the agent, except pings.
-    fn sent(&mut self) -> Vec<ToAgent> {
+    fn take_sent(&mut self) -> Vec<ToAgent> {
         let mut sent = self.cluster.take_messages(self.link);
         sent.retain(|message| !matches!(message, ToAgent::Ping(_)));
         sent
@@ -115,8 +115,8 @@ impl World {
         self.cluster.send_from_agent(self.link, ToMaster::ExecutorExited(exited));
     }
 
-    fn parse_resources(&self, text: &str) -> Resources {
-        Resources::from_proto(&resources(text)).expect("valid")
+    fn parse_resources(&self, resources_text: &str) -> Resources {
+        Resources::from_proto(&resources(resources_text)).expect("valid")
     }
 }
 
@@ -239,7 +239,7 @@ fn task_group_launches_atomically() {
     let tasks =
         vec![world.group_task("a", "cpus:1;mem:10"), world.group_task("b", "cpus:1;mem:10")];
     world.launch_group(executor_info.clone(), tasks);
-    let sent = world.sent();
+    let sent = world.take_sent();
     let [ToAgent::RunTaskGroup(group)] = sent.as_slice() else { panic!("not one group: {sent:?}") };
     let RunTaskGroup { task_infos, launch_executor: true, .. } = &**group else {
         panic!("launch_executor should be set: {group:?}")
@@ -259,7 +259,7 @@ fn task_group_launches_atomically() {
         assert_eq!(status.reason(), Reason::TaskGroupInvalid);
         assert!(status.message().contains("task_id 'a' is in use"), "{}", status.message());
     }
-    assert!(world.sent().is_empty());
+    assert!(world.take_sent().is_empty());
     assert_eq!(world.free_resources(), world.parse_resources("cpus:1.5;mem:940;disk:90"));
 }
 
@@ -318,7 +318,7 @@ fn task_group_preserves_unknown_fields() {
         call: Box::new(call),
         task_infos: vec![raw.clone().into()],
     });
-    let sent = world.sent();
+    let sent = world.take_sent();
     let [ToAgent::RunTaskGroup(group)] = sent.as_slice() else { panic!("no group: {sent:?}") };
     assert!(group.task_infos[0].starts_with(&raw));
     let info = v1::TaskInfo::decode(group.task_infos[0].clone()).expect("a task");
@@ -376,7 +376,7 @@ fn launch_sends_raw_bytes_of_validated_task() {
     let call = Box::new(call);
     let (request, stream) = (crate::RequestId(77), Some(world.stream));
     world.cluster.input(crate::Input::Call { request, stream, call, task_infos });
-    let sent = world.sent();
+    let sent = world.take_sent();
     let [ToAgent::RunTask(run)] = sent.as_slice() else { panic!("not one task: {sent:?}") };
     let launched = v1::TaskInfo::decode(run.task_info.clone()).expect("a task");
     assert_eq!(launched.task_id.value, "honest");
@@ -396,13 +396,13 @@ fn forwards_executor_messages_and_shutdown() {
     };
     let (stream, id) = (world.stream, world.id.clone());
     let kind = call::Type::Message;
-    let sent = world.cluster.call(stream, &id, kind, |c| c.message = Some(message));
-    assert_eq!(sent, Ok(Answer::Accepted));
+    let result = world.cluster.call(stream, &id, kind, |c| c.message = Some(message));
+    assert_eq!(result, Ok(Answer::Accepted));
     let kind = call::Type::Shutdown;
     let shutdown = call::Shutdown { executor_id: executor_id.clone(), agent_id };
-    let sent = world.cluster.call(stream, &id, kind, |c| c.shutdown = Some(shutdown));
-    assert_eq!(sent, Ok(Answer::Accepted));
-    let messages = world.sent();
+    let result = world.cluster.call(stream, &id, kind, |c| c.shutdown = Some(shutdown));
+    assert_eq!(result, Ok(Answer::Accepted));
+    let messages = world.take_sent();
     let [ToAgent::ExecutorMessage(message), ToAgent::ShutdownExecutor(shutdown)] =
         messages.as_slice()
     else {
@@ -441,14 +441,15 @@ fn does_not_forward_calls_that_could_overflow_the_agents_queue() {
         executor_id: v1::ExecutorId { value: "e".to_owned() },
         data: vec![0_u8; 17 << 20].into(),
     };
-    let sent = world.cluster.call(stream, &id, call::Type::Message, |c| c.message = Some(message));
-    assert!(matches!(sent, Err(crate::Refusal::TooLarge(_))));
+    let result =
+        world.cluster.call(stream, &id, call::Type::Message, |c| c.message = Some(message));
+    assert!(matches!(result, Err(crate::Refusal::TooLarge(_))));
 
     let executor_id = v1::ExecutorId { value: "unknown".to_owned() };
     let shutdown = Some(call::Shutdown { executor_id, agent_id });
-    let sent = world.cluster.call(stream, &id, call::Type::Shutdown, |c| c.shutdown = shutdown);
-    assert_eq!(sent, Ok(Answer::Accepted));
-    assert!(world.sent().is_empty());
+    let result = world.cluster.call(stream, &id, call::Type::Shutdown, |c| c.shutdown = shutdown);
+    assert_eq!(result, Ok(Answer::Accepted));
+    assert!(world.take_sent().is_empty());
 }
 
 #[test]
@@ -500,8 +501,8 @@ fn reregistration_reconciles_executors() {
         offers.flat_map(|offers| offers.offers).collect::<Vec<_>>()
     };
     let offered = offers(&mut world);
-    let left = Resources::from_proto(&offered[0].resources).expect("valid").unallocated();
-    assert_eq!(left, world.parse_resources("cpus:2.5;mem:860;disk:90"));
+    let remaining = Resources::from_proto(&offered[0].resources).expect("valid").unallocated();
+    assert_eq!(remaining, world.parse_resources("cpus:2.5;mem:860;disk:90"));
     assert_eq!(offered[0].executor_ids.len(), 1);
     // The executor exited while the agent was disconnected.
     register(&mut world, vec![]);
@@ -511,8 +512,8 @@ fn reregistration_reconciles_executors() {
     assert!(failure.executor_id.is_some() && failure.status.is_none());
     let offered = events.iter().filter_map(|event| event.offers.clone());
     let offered: Vec<_> = offered.flat_map(|offers| offers.offers).collect();
-    let left = Resources::from_proto(&offered[0].resources).expect("valid").unallocated();
-    assert_eq!(left, world.parse_resources("cpus:3;mem:924;disk:100"));
+    let remaining = Resources::from_proto(&offered[0].resources).expect("valid").unallocated();
+    assert_eq!(remaining, world.parse_resources("cpus:3;mem:924;disk:100"));
 }
 
 #[test]
@@ -522,10 +523,10 @@ fn a_removed_framework_leaves_no_executor_behind() {
     world.launch(first);
     world.cluster.update(world.link, &world.id, "t", TaskState::TaskFinished, 1);
     world.cluster.acknowledge(world.stream, &world.id, &world.agent, "t", 1);
-    world.sent();
+    world.take_sent();
     let (stream, id) = (world.stream, world.id.clone());
     world.cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("ok");
-    let messages = world.sent();
+    let messages = world.take_sent();
     assert!(
         matches!(messages.as_slice(), [ToAgent::ShutdownFramework(_)]),
         "the agent must shut down the idle executor: {messages:?}"

@@ -53,11 +53,11 @@ fn refuses_frameworks_beyond_the_budget_of_their_principal() {
     // Known frameworks can resubscribe, even to a new leader, but their FrameworkInfo cannot grow.
     let mut cluster = cluster.fail_over();
     *cluster.master.frameworks.budget_bytes_max() = 1 << 20;
-    let known = v1::FrameworkInfo { id: Some(ids[0].clone()), ..info.clone() };
-    assert_eq!(subscribe(&mut cluster, "bob", known.clone()), Ok(ids[0].clone()));
-    let stream = cluster.subscribe_as(Some("bob"), known.clone());
+    let known_info = v1::FrameworkInfo { id: Some(ids[0].clone()), ..info.clone() };
+    assert_eq!(subscribe(&mut cluster, "bob", known_info.clone()), Ok(ids[0].clone()));
+    let stream = cluster.subscribe_as(Some("bob"), known_info.clone());
     *cluster.master.frameworks.budget_bytes_max() = 1000;
-    let framework_info = v1::FrameworkInfo { labels: labels(61_000), ..known };
+    let framework_info = v1::FrameworkInfo { labels: labels(61_000), ..known_info };
     let update = call::UpdateFramework { framework_info, ..Default::default() };
     let refused = cluster.call(stream, &ids[0], call::Type::UpdateFramework, |call| {
         call.update_framework = Some(Box::new(update));
@@ -142,8 +142,8 @@ fn refuses_agents_whose_unknown_frameworks_exceed_budget() {
 fn budget_suffices_for_a_large_cluster() {
     let budget = *Cluster::new().master.frameworks.budget_bytes_max();
     let info = v1::FrameworkInfo { labels: labels(1000), ..framework_info(true) };
-    let framework = FrameworkBytes::new(&info, &ConstraintsOfRoles::default()).total();
-    assert!(10_000 * framework + 500_000 * 1024 <= budget, "a large cluster fits the budget");
+    let framework_bytes = FrameworkBytes::new(&info, &ConstraintsOfRoles::default()).total();
+    assert!(10_000 * framework_bytes + 500_000 * 1024 <= budget, "a large cluster fits the budget");
 }
 
 /// An empty label takes only 4 bytes when encoded. A framework with 15,000 empty labels used 1.6 MB of memory on each
@@ -152,8 +152,8 @@ fn budget_suffices_for_a_large_cluster() {
 fn budget_counts_memory_overhead_of_empty_labels() {
     let labels = Some(v1::Labels { labels: vec![v1::Label::default(); 15_000] });
     let info = v1::FrameworkInfo { labels, ..framework_info(true) };
-    let framework = FrameworkBytes::new(&info, &ConstraintsOfRoles::default()).total();
-    assert!((700_000..1_700_000).contains(&framework), "{framework}");
+    let framework_bytes = FrameworkBytes::new(&info, &ConstraintsOfRoles::default()).total();
+    assert!((700_000..1_700_000).contains(&framework_bytes), "{framework_bytes}");
 }
 
 #[test]
@@ -184,9 +184,9 @@ fn refuses_roles_beyond_the_allocation_work_of_their_principal() {
     assert!(refused.contains("would need 50001 checks per agent"), "{refused}");
     subscribe(&mut cluster, "ann", info.clone()).expect("another principal");
 
-    let known = v1::FrameworkInfo { id: Some(ids[0].clone()), ..info };
-    subscribe(&mut cluster, "bob", known.clone()).expect("an unchanged framework");
-    let smaller = v1::FrameworkInfo { roles: vec!["a".to_owned()], ..known };
+    let known_info = v1::FrameworkInfo { id: Some(ids[0].clone()), ..info };
+    subscribe(&mut cluster, "bob", known_info.clone()).expect("an unchanged framework");
+    let smaller = v1::FrameworkInfo { roles: vec!["a".to_owned()], ..known_info };
     subscribe(&mut cluster, "bob", smaller).expect("fewer roles");
     subscribe(&mut cluster, "bob", framework_info(true)).expect("the budget has room again");
 }

@@ -19,7 +19,7 @@ fn large_offers_are_split_and_limited_per_framework() {
     }
     let (_, ordinary) = cluster.agent("cpus:1");
     let (stream, framework) = cluster.framework(framework_info(true));
-    let offered = |cluster: &mut Cluster| {
+    let next_offers = |cluster: &mut Cluster| {
         cluster.advance(Duration::from_secs(6));
         let events = cluster.take_events(stream);
         let mut sizes = events.iter().map(Message::encoded_len);
@@ -27,12 +27,12 @@ fn large_offers_are_split_and_limited_per_framework() {
         let offers = events.into_iter().filter_map(|event| event.offers);
         Vec::from_iter(offers.flat_map(|event| event.offers))
     };
-    let first = offered(&mut cluster);
+    let first = next_offers(&mut cluster);
     let bytes: usize = first.iter().map(Message::encoded_len).sum();
     assert!(bytes < EXCESS_BYTES_MAX + (1 << 20) && bytes > EXCESS_BYTES_MAX / 2, "{bytes}");
     assert!(first.iter().any(|offer| offer.agent_id.value == ordinary));
     assert_eq!(
-        offered(&mut cluster).len(),
+        next_offers(&mut cluster).len(),
         0,
         "the framework has reached its limit for large offers"
     );
@@ -44,7 +44,7 @@ fn large_offers_are_split_and_limited_per_framework() {
         });
     });
     declined.expect("accepted");
-    let second = offered(&mut cluster);
+    let second = next_offers(&mut cluster);
     assert_eq!(first.len() + second.len(), AGENTS + 1, "the remaining agents are offered next");
 }
 

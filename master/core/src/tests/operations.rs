@@ -44,7 +44,7 @@ struct Rig {
     link: LinkId,
     agent: String,
     offer: v1::Offer,
-    /// Offers that [`Rig::events`] set aside for [`Rig::next_offer`].
+    /// Offers that [`Rig::take_events`] set aside for [`Rig::next_offer`].
     offers: Vec<v1::Offer>,
 }
 
@@ -63,14 +63,14 @@ impl Rig {
     /// Advances the time until all decline filters have expired, and returns the next offer's resources.
     fn next_offer(&mut self) -> Resources {
         self.cluster.advance(Duration::from_secs(6));
-        self.events();
+        self.take_events();
         self.offer = self.offers.pop().expect("an offer");
         assert!(self.offers.is_empty(), "one offer: {:?}", self.offers);
         Resources::from_proto(&self.offer.resources).expect("valid").unallocated()
     }
 
     /// Takes the new events, keeping their offers for [`Self::next_offer`].
-    fn events(&mut self) -> Vec<Event> {
+    fn take_events(&mut self) -> Vec<Event> {
         let events = self.cluster.take_events(self.stream);
         for event in &events {
             if let Some(rescind) = &event.rescind {
@@ -83,7 +83,7 @@ impl Rig {
 
     /// Takes the new events, and returns whether an offer was rescinded.
     fn saw_rescind(&mut self) -> bool {
-        self.events().iter().any(|event| event.rescind.is_some())
+        self.take_events().iter().any(|event| event.rescind.is_some())
     }
 
     fn set_acls(&mut self, acls: &str) {
@@ -92,7 +92,7 @@ impl Rig {
 
     /// Takes the new operation statuses.
     fn take_statuses(&mut self) -> Vec<v1::OperationStatus> {
-        let events = self.events().into_iter();
+        let events = self.take_events().into_iter();
         events.filter_map(|event| Some(event.update_operation_status?.status)).collect()
     }
 
@@ -102,7 +102,7 @@ impl Rig {
     }
 
     /// Takes the operations sent to the agent, discarding other messages.
-    fn sent(&mut self) -> Vec<ApplyOperation> {
+    fn take_sent(&mut self) -> Vec<ApplyOperation> {
         let messages = self.cluster.take_messages(self.link);
         let apply = |message| match message {
             ToAgent::ApplyOperation(apply) => Some(*apply),
@@ -131,7 +131,7 @@ impl Rig {
     }
 
     fn reconcile(&mut self, operations: &[(&str, Option<&str>)]) -> Vec<v1::OperationStatus> {
-        self.events();
+        self.take_events();
         let operations = operations
             .iter()
             .map(|(id, agent)| call::reconcile_operations::Operation {
@@ -154,7 +154,7 @@ impl Rig {
         let info = v1::FrameworkInfo { id: Some(self.id.clone()), ..capable_framework() };
         self.stream = self.cluster.subscribe(info);
         self.offers.clear();
-        self.events();
+        self.take_events();
         self
     }
 }
@@ -245,7 +245,7 @@ fn task_using(id: &str, agent: &str, resources: Vec<v1::Resource>) -> v1::TaskIn
 #[test]
 fn operation_results_are_usable_in_same_accept() {
     let mut rig = Rig::new();
-    let persisted = rig.cluster.log.len();
+    let log_len = rig.cluster.log.len();
     let mut resources = reserved("cpus:1");
     resources.push(volume("v", 100));
     rig.accept(vec![
@@ -253,7 +253,7 @@ fn operation_results_are_usable_in_same_accept() {
         create(volume("v", 100)),
         launch(task_using("t", &rig.agent.clone(), resources)),
     ]);
-    let committed = &rig.cluster.log[persisted..];
+    let committed = &rig.cluster.log[log_len..];
     let kinds: Vec<_> = committed.iter().map(|c| c.command.clone()).collect();
     let [Some(CommandKind::PlaceTasks(tasks)), Some(CommandKind::PutOperations(operations))] =
         kinds.as_slice()
@@ -266,7 +266,7 @@ fn operation_results_are_usable_in_same_accept() {
         .map(|(message, after)| {
             assert_eq!(
                 after.0,
-                (persisted + 2) as u64,
+                (log_len + 2) as u64,
                 "each message waits for both entries: {message:?}"
             );
             match message {
@@ -281,8 +281,8 @@ fn operation_results_are_usable_in_same_accept() {
     assert_eq!(positions, [1, 2, 3], "operations and launches share one sequence");
     assert_eq!(tasks.placements[0].launch_sequence, 3);
     assert_eq!(operations.operations[1].launch_sequence, 2);
-    let left = rig.next_offer();
-    assert_eq!(left.to_string(), "cpus:3; disk:800; disk(dynamic web):100; mem:1024");
+    let remaining = rig.next_offer();
+    assert_eq!(remaining.to_string(), "cpus:3; disk:800; disk(dynamic web):100; mem:1024");
     assert!(rig.take_statuses().is_empty(), "an operation without an id gets no status");
 }
 
@@ -309,11 +309,14 @@ fn resized_volumes_are_unusable_in_same_accept() {
         with_id(destroy(volume("v", 150)), "early"),
         launch(task_using("t", &agent, vec![volume("v", 150)])),
     ]);
-    let events = rig.events();
+    let events = rig.take_events();
     let refused = events.iter().find_map(|e| e.update_operation_status.clone()).expect("an event");
     assert_eq!(refused.status.state(), OperationState::OperationError);
-    let lost = events.iter().find_map(|e| e.update.clone()).expect("an event").status;
-    assert_eq!((lost.state(), lost.reason()), (TaskState::TaskError, Reason::TaskInvalid));
+    let task_status = events.iter().find_map(|e| e.update.clone()).expect("an event").status;
+    assert_eq!(
+        (task_status.state(), task_status.reason()),
+        (TaskState::TaskError, Reason::TaskInvalid)
+    );
     let offer = rig.next_offer();
     assert_eq!(
         offer.to_string(),
@@ -350,7 +353,7 @@ fn invalid_operations_with_id_get_specific_errors() {
         assert_eq!(status.state(), OperationState::OperationError, "{status:?}");
         assert!(status.message().contains(expected), "{:?} lacks {expected}", status.message());
         assert_eq!(status.uuid, None, "the status needs no acknowledgement");
-        assert!(rig.sent().is_empty(), "nothing reaches the agent");
+        assert!(rig.take_sent().is_empty(), "nothing reaches the agent");
     }
 }
 
@@ -410,7 +413,7 @@ fn rejects_destroying_used_volume_and_duplicate_ids() {
 fn operation_status_is_resent_until_acknowledged() {
     let mut rig = Rig::new();
     rig.accept(vec![with_id(reserve("cpus:1"), "op")]);
-    let sent = rig.sent();
+    let sent = rig.take_sent();
     assert_eq!(sent[0].info.as_ref().and_then(|i| i.id.clone()).expect("an id").value, "op");
     rig.finish(&sent[0], 7);
     let statuses = rig.take_statuses();
@@ -450,7 +453,7 @@ fn operation_status_is_resent_until_acknowledged() {
 fn master_acknowledges_operations_without_id() {
     let mut rig = Rig::new();
     rig.accept(vec![reserve("cpus:1")]);
-    let sent = rig.sent();
+    let sent = rig.take_sent();
     assert_eq!(rig.cluster.registry.operations.len(), 1);
     rig.finish(&sent[0], 7);
     assert!(rig.take_statuses().is_empty());
@@ -471,7 +474,7 @@ fn failed_operation_rolls_back_agent_total() {
         with_id(create(volume("v", 10)), "second"),
         launch(task_using("t", &agent, reserved("cpus:1"))),
     ]);
-    let sent = rig.sent();
+    let sent = rig.take_sent();
     let failed = OperationState::OperationFailed;
     rig.cluster.operation_update(rig.link, &sent[0].operation_uuid, failed, 1);
     let statuses = rig.take_statuses();
@@ -501,7 +504,7 @@ fn reconciliation_reports_operation_states() {
     let requested =
         [("op", None), ("no", Some(agent.as_str())), ("no", None), ("no", Some("c-S99"))];
     assert_eq!(states(rig.reconcile(&requested)), ["PENDING", "UNKNOWN", "UNKNOWN", "UNKNOWN"]);
-    let sent = rig.sent();
+    let sent = rig.take_sent();
     rig.finish(&sent[0], 1);
     assert_eq!(states(rig.reconcile(&[("op", None)])), ["FINISHED"]);
     let mut rig = rig.fail_over();
@@ -521,7 +524,7 @@ fn an_operation_that_never_arrived_is_dropped_once() {
         with_id(reserve("cpus:1"), "lost"),
         with_id(reserve("cpus:1"), "stopped"),
     ]);
-    let sent = rig.sent();
+    let sent = rig.take_sent();
     let mut rig = rig.fail_over();
     let finished = v1::OperationStatus {
         state: OperationState::OperationFinished as i32,
@@ -614,7 +617,7 @@ fn marking_agent_gone_ends_its_operations() {
 fn master_acknowledges_operations_of_removed_framework() {
     let mut rig = Rig::new();
     rig.accept(vec![with_id(reserve("cpus:1"), "told"), with_id(reserve("cpus:1"), "flying")]);
-    let sent = rig.sent();
+    let sent = rig.take_sent();
     rig.finish(&sent[0], 1);
     let result = rig.cluster.call(rig.stream, &rig.id, call::Type::Teardown, |_| {});
     assert_eq!(result, Ok(Answer::Accepted));
@@ -632,9 +635,9 @@ fn operator_operation_rescinds_needed_offers() {
     let agent = rig.agent.clone();
     let result = rig.cluster.operate(&agent, reserve("cpus:1"));
     assert_eq!(result, Ok(Answer::Accepted));
-    let events = rig.events();
+    let events = rig.take_events();
     assert!(events.iter().any(|event| event.rescind.is_some()), "{events:?}");
-    let sent = rig.sent();
+    let sent = rig.take_sent();
     assert_eq!((sent.len(), sent[0].framework_id.as_str()), (1, ""));
     assert_eq!(rig.cluster.registry.operations.len(), 1, "committed");
     let offered = rig.next_offer();
@@ -660,7 +663,7 @@ fn invalid_operator_operations_get_specific_errors() {
     assert!(matches!(&invalid, Refusal::BadRequest(m) if m.contains("Invalid RESERVE operation")));
     let too_much = refused(&mut rig, &agent, reserve("cpus:5"));
     assert_eq!(too_much.http_code(), 409, "{too_much}");
-    let events = rig.events();
+    let events = rig.take_events();
     assert!(events.is_empty(), "an impossible operation rescinds no offer: {events:?}");
     let tasks = vec![task("t", &agent, "cpus:3")];
     let offer = rig.offer.clone();
@@ -703,7 +706,7 @@ fn limits_operations_per_accept_on_agent_with_many_volumes() {
     let (last, agent) = (LaunchPosition { term: 1, sequence: 1 }, rig.agent.clone());
     rig.cluster.register_with(Some(&agent), AGENT, last, vec![], "boot-1", vec![], total);
     rig.next_offer();
-    let mut reserve_often = |times| {
+    let mut reserve_repeatedly = |times| {
         let accept = call::Accept {
             offer_ids: vec![rig.offer.id.clone()],
             operations: vec![reserve("cpus:0.001"); times],
@@ -712,9 +715,9 @@ fn limits_operations_per_accept_on_agent_with_many_volumes() {
         let (stream, id) = (rig.stream, rig.id.clone());
         rig.cluster.call(stream, &id, call::Type::Accept, |call| call.accept = Some(accept))
     };
-    let refused = reserve_often(40);
+    let refused = reserve_repeatedly(40);
     assert!(
         matches!(&refused, Err(Refusal::TooLarge(message)) if message.contains("use several calls"))
     );
-    assert_eq!(reserve_often(20), Ok(Answer::Accepted));
+    assert_eq!(reserve_repeatedly(20), Ok(Answer::Accepted));
 }

@@ -17,10 +17,10 @@ use crate::{Answer, Effect, Input, OperatorCommand, Refusal, RequestId};
 
 pub(super) fn run_command(
     cluster: &mut Cluster,
-    order: OperatorCommand,
+    command: OperatorCommand,
 ) -> Result<Answer, Refusal> {
     let request = RequestId(cluster.now.mono_ns + cluster.log.len() as u64 + 500_000);
-    cluster.input(Input::Command { request, command: Box::new(order) });
+    cluster.input(Input::Command { request, command: Box::new(command) });
     cluster.replies.remove(&request).expect("every command is answered")
 }
 
@@ -28,11 +28,11 @@ pub(super) fn assert_done(cluster: &mut Cluster, command: OperatorCommand) {
     assert_eq!(run_command(cluster, command), Ok(Answer::Done));
 }
 
-pub(super) fn assert_refused(cluster: &mut Cluster, command: OperatorCommand, part: &str) {
+pub(super) fn assert_refused(cluster: &mut Cluster, command: OperatorCommand, expected: &str) {
     let before = cluster.log.len();
     let refusal = run_command(cluster, command).expect_err("refused");
     assert!(matches!(refusal, Refusal::BadRequest(_) | Refusal::Conflict(_)), "{refusal:?}");
-    assert!(refusal.to_string().contains(part), "{refusal} lacks {part}");
+    assert!(refusal.to_string().contains(expected), "{refusal} lacks {expected}");
     assert_eq!(cluster.log.len(), before, "rejected commands are not persisted");
 }
 
@@ -73,11 +73,11 @@ fn offers_of(events: &[v1::scheduler::Event]) -> Vec<v1::Offer> {
 }
 
 /// Takes the new offers.
-fn offered(cluster: &mut Cluster, stream: crate::StreamId) -> Vec<v1::Offer> {
+fn take_new_offers(cluster: &mut Cluster, stream: crate::StreamId) -> Vec<v1::Offer> {
     offers_of(&cluster.take_events(stream))
 }
 
-fn event_types(cluster: &mut Cluster, stream: crate::StreamId) -> Vec<&'static str> {
+fn take_event_types(cluster: &mut Cluster, stream: crate::StreamId) -> Vec<&'static str> {
     let events = cluster.take_events(stream);
     events.iter().map(|e| e.r#type().as_str_name()).collect()
 }
@@ -101,28 +101,28 @@ fn command_reply_waits_for_commit() {
         OperatorCommand::Reactivate(agent.as_str().into()),
         OperatorCommand::Drain { agent: agent.as_str().into(), config: v1::DrainConfig::default() },
     ];
-    let mut length = cluster.log.len() as u64;
+    let mut log_len = cluster.log.len() as u64;
     for operator_command in commands {
         let text = format!("{operator_command:?}");
         let input = Input::Command { request: RequestId(1), command: Box::new(operator_command) };
         cluster.master.handle(cluster.now, input);
         let effects: Vec<Effect> = std::iter::from_fn(|| cluster.master.poll_effect()).collect();
-        let mut answered = None;
+        let mut reply_position = None;
         for effect in effects {
             match effect {
                 Effect::Persist(command) => {
                     cluster.registry.apply(&command);
-                    length += 1;
+                    log_len += 1;
                 }
                 Effect::Reply { result, after, .. } => {
                     assert_eq!(result, Ok(Answer::Done), "{text}");
-                    assert!(after > Position(0) && after <= Position(length), "{text}: {after:?}");
-                    answered = Some(after);
+                    assert!(after > Position(0) && after <= Position(log_len), "{text}: {after:?}");
+                    reply_position = Some(after);
                 }
                 _ => {}
             }
         }
-        assert!(answered.is_some(), "{text}");
+        assert!(reply_position.is_some(), "{text}");
     }
 }
 
@@ -148,14 +148,14 @@ fn weights_must_be_positive_and_rescind_affected_offers() {
         "invalid",
     );
     assert_done(&mut cluster, OperatorCommand::UpdateWeights(vec![weight("ops", 3.0)]));
-    assert_eq!(event_types(&mut cluster, stream), [""; 0], "no framework has that role");
+    assert_eq!(take_event_types(&mut cluster, stream), [""; 0], "no framework has that role");
     assert_done(
         &mut cluster,
         OperatorCommand::UpdateWeights(vec![weight(" eng ", 2.0), weight("ops", 1.0)]),
     );
-    assert_eq!(event_types(&mut cluster, stream), ["RESCIND"]);
+    assert_eq!(take_event_types(&mut cluster, stream), ["RESCIND"]);
     cluster.advance(Duration::from_secs(1));
-    assert_eq!(event_types(&mut cluster, stream), ["OFFERS"]);
+    assert_eq!(take_event_types(&mut cluster, stream), ["OFFERS"]);
     let cluster = cluster.fail_over();
     assert_eq!(*cluster.master.weights.by_role(), [("eng".to_owned(), 2.0)].into());
 }
@@ -225,7 +225,7 @@ fn guaranteed_resources_are_kept_free() {
     );
     let stream = cluster.subscribe(in_role("eng"));
     cluster.advance(Duration::from_secs(1));
-    assert_eq!(cpus(&offered(&mut cluster, stream)), 6.0);
+    assert_eq!(cpus(&take_new_offers(&mut cluster, stream)), 6.0);
     assert!(cluster.take_messages(link).is_empty());
 }
 
@@ -239,10 +239,10 @@ fn quotas_are_checked_against_consumption_and_capacity() {
     assert_refused(&mut cluster, quotas(vec![quota("eng/web", NONE, 1.0)]), "nested");
     assert_refused(&mut cluster, quotas(vec![quota("eng", 2.0, 1.0)]), "may not exceed its limit");
     assert_refused(&mut cluster, quotas(vec![quota("eng", NONE, 1.0)]), "consumes cpus:2 already");
-    let two = vec![quota("ops", 5.0, NONE), quota("eng", 4.0, NONE)];
-    assert_refused(&mut cluster, quotas(two.clone()), "add up to cpus:9");
+    let two_quotas = vec![quota("ops", 5.0, NONE), quota("eng", 4.0, NONE)];
+    assert_refused(&mut cluster, quotas(two_quotas.clone()), "add up to cpus:9");
     assert_eq!(cluster.master.quotas.by_role().len(), 0, "a rejected call sets no quota");
-    assert_done(&mut cluster, OperatorCommand::UpdateQuotas { quotas: two, force: true });
+    assert_done(&mut cluster, OperatorCommand::UpdateQuotas { quotas: two_quotas, force: true });
     assert_done(
         &mut cluster,
         OperatorCommand::UpdateQuotas { quotas: vec![quota("eng", NONE, 1.0)], force: true },
@@ -314,10 +314,10 @@ fn a_drained_agent_ends_its_tasks_and_is_offered_again_when_reactivated() {
     let offers = cluster.take_offers(stream);
     cluster.launch(stream, &id, &[&offers[0]], vec![task("t", &agent, "cpus:2;mem:32")]);
     cluster.advance(Duration::from_secs(6));
-    assert_eq!(event_types(&mut cluster, stream), ["OFFERS"]);
+    assert_eq!(take_event_types(&mut cluster, stream), ["OFFERS"]);
     cluster.take_messages(link);
     assert_done(&mut cluster, drain(&agent, false));
-    assert_eq!(event_types(&mut cluster, stream), ["RESCIND"]);
+    assert_eq!(take_event_types(&mut cluster, stream), ["RESCIND"]);
     let sent = cluster.to_agents.remove(&link).expect("a message");
     let [(ToAgent::Drain(message), after)] = sent.as_slice() else { panic!("{sent:?}") };
     assert_eq!((message.ended, *after), (false, Position(cluster.log.len() as u64)));
@@ -329,12 +329,12 @@ fn a_drained_agent_ends_its_tasks_and_is_offered_again_when_reactivated() {
     assert_eq!(drain_state(&cluster, &agent), Some(DrainState::Drained));
     cluster.acknowledge(stream, &id, &agent, "t", 1);
     cluster.advance(Duration::from_secs(60));
-    assert!(!event_types(&mut cluster, stream).contains(&"OFFERS"));
+    assert!(!take_event_types(&mut cluster, stream).contains(&"OFFERS"));
     cluster.take_messages(link);
     assert_done(&mut cluster, OperatorCommand::Reactivate(agent.as_str().into()));
     assert!(matches!(cluster.take_messages(link).as_slice(), [ToAgent::Drain(d)] if d.ended));
     cluster.advance(Duration::from_secs(1));
-    assert_eq!(event_types(&mut cluster, stream), ["OFFERS"]);
+    assert_eq!(take_event_types(&mut cluster, stream), ["OFFERS"]);
     assert_refused(
         &mut cluster,
         OperatorCommand::Reactivate(agent.as_str().into()),
@@ -389,7 +389,11 @@ fn drain_continues_after_failover() {
         Some(DrainState::Drained),
         "an agent without tasks is drained"
     );
-    assert_eq!(event_types(&mut cluster, stream), ["UPDATE"], "a drained agent is not offered");
+    assert_eq!(
+        take_event_types(&mut cluster, stream),
+        ["UPDATE"],
+        "a drained agent is not offered"
+    );
 }
 
 #[test]
@@ -438,7 +442,7 @@ fn deactivation_survives_reregistration_and_failover() {
     let (link, agent) = cluster.agent("cpus:8;mem:1024");
     cluster.take_events(stream);
     assert_done(&mut cluster, OperatorCommand::Deactivate(agent.as_str().into()));
-    assert_eq!(event_types(&mut cluster, stream), ["RESCIND"]);
+    assert_eq!(take_event_types(&mut cluster, stream), ["RESCIND"]);
     assert!(cluster.take_messages(link).is_empty(), "deactivation sends no message to the agent");
     let reregister = |cluster: &mut Cluster| {
         let last = LaunchPosition::default();
@@ -446,15 +450,15 @@ fn deactivation_survives_reregistration_and_failover() {
     };
     reregister(&mut cluster);
     cluster.advance(Duration::from_secs(20));
-    assert!(!event_types(&mut cluster, stream).contains(&"OFFERS"));
+    assert!(!take_event_types(&mut cluster, stream).contains(&"OFFERS"));
     let mut cluster = cluster.fail_over();
     let (stream, _) = cluster.framework(v1::FrameworkInfo { id: Some(id), ..framework_info(true) });
     reregister(&mut cluster);
     cluster.advance(Duration::from_secs(20));
-    assert!(!event_types(&mut cluster, stream).contains(&"OFFERS"));
+    assert!(!take_event_types(&mut cluster, stream).contains(&"OFFERS"));
     assert_done(&mut cluster, OperatorCommand::Reactivate(agent.as_str().into()));
     cluster.advance(Duration::from_secs(1));
-    assert_eq!(event_types(&mut cluster, stream), ["OFFERS"]);
+    assert_eq!(take_event_types(&mut cluster, stream), ["OFFERS"]);
 }
 
 pub(super) fn machine(hostname: &str) -> v1::MachineId {
@@ -482,7 +486,11 @@ fn scheduled_maintenance_sends_inverse_offers() {
     let (_, agent) = cluster.agent("cpus:8;mem:1024");
     cluster.take_events(stream);
     assert_done(&mut cluster, schedule(&["HOST"], 100));
-    assert_eq!(event_types(&mut cluster, stream), ["RESCIND"], "the offer had no unavailability");
+    assert_eq!(
+        take_event_types(&mut cluster, stream),
+        ["RESCIND"],
+        "the offer had no unavailability"
+    );
     cluster.advance(Duration::from_secs(1));
     let events = cluster.take_events(stream);
     let offer =
@@ -513,25 +521,25 @@ fn scheduled_maintenance_sends_inverse_offers() {
     // The framework still holds an offer of the agent, so it gets another inverse offer, but only after its 30 s filter
     // has expired.
     cluster.advance(Duration::from_secs(29));
-    assert!(!event_types(&mut cluster, stream).contains(&"INVERSE_OFFERS"));
+    assert!(!take_event_types(&mut cluster, stream).contains(&"INVERSE_OFFERS"));
     cluster.advance(Duration::from_secs(2));
-    assert!(event_types(&mut cluster, stream).contains(&"INVERSE_OFFERS"));
+    assert!(take_event_types(&mut cluster, stream).contains(&"INVERSE_OFFERS"));
 
     // A schedule change discards inverse offers and responses.
     assert_done(&mut cluster, schedule(&["host"], 200));
-    let types = event_types(&mut cluster, stream);
+    let types = take_event_types(&mut cluster, stream);
     assert_eq!(types, ["RESCIND", "RESCIND_INVERSE_OFFER", "OFFERS", "INVERSE_OFFERS"]);
     assert!(cluster.master.inverse_offers.answers_for(&(&machine("host")).into()).is_empty());
     cluster.advance(Duration::from_secs(1));
     cluster.take_events(stream);
     assert_done(&mut cluster, schedule(&["host"], 200));
-    assert_eq!(event_types(&mut cluster, stream), [""; 0], "the same plan changes nothing");
+    assert_eq!(take_event_types(&mut cluster, stream), [""; 0], "the same plan changes nothing");
     // A new leader sends inverse offers again.
     let mut cluster = cluster.fail_over();
     let (stream, _) = cluster.framework(v1::FrameworkInfo { id: Some(id), ..framework_info(true) });
     let last = LaunchPosition::default();
     cluster.register(Some(&agent), "cpus:8;mem:1024", last, vec![], "boot-1");
-    assert_eq!(event_types(&mut cluster, stream), ["OFFERS", "INVERSE_OFFERS"]);
+    assert_eq!(take_event_types(&mut cluster, stream), ["OFFERS", "INVERSE_OFFERS"]);
 }
 
 #[test]
@@ -621,14 +629,14 @@ fn rescinds_offer_after_timeout() {
     cluster.agent("cpus:8;mem:1024");
     let offers = cluster.take_offers(stream);
     cluster.advance(Duration::from_secs(29));
-    assert!(!event_types(&mut cluster, stream).contains(&"RESCIND"));
+    assert!(!take_event_types(&mut cluster, stream).contains(&"RESCIND"));
     cluster.advance(Duration::from_secs(2));
     let events = cluster.take_events(stream);
     let rescinded = events.iter().find_map(|e| e.rescind.as_ref()).expect("a rescind");
     assert_eq!(rescinded.offer_id, offers[0].id);
     cluster.advance(Duration::from_secs(6));
     assert!(
-        event_types(&mut cluster, stream).contains(&"OFFERS"),
+        take_event_types(&mut cluster, stream).contains(&"OFFERS"),
         "the resources are offered again"
     );
     let decline = call::Decline { offer_ids: vec![offers[0].id.clone()], filters: None };
@@ -645,10 +653,10 @@ fn expired_offer_goes_to_framework_with_higher_share() {
     cluster.launch(busy, &id, &[&offers[0]], vec![task("t", &agent, "cpus:2;mem:32")]);
     let (silent, _) = cluster.framework(framework_info(true));
     cluster.advance(Duration::from_secs(29));
-    assert!(!event_types(&mut cluster, busy).contains(&"OFFERS"));
+    assert!(!take_event_types(&mut cluster, busy).contains(&"OFFERS"));
     cluster.advance(Duration::from_secs(3));
-    assert!(event_types(&mut cluster, silent).contains(&"RESCIND"));
-    assert!(event_types(&mut cluster, busy).contains(&"OFFERS"));
+    assert!(take_event_types(&mut cluster, silent).contains(&"RESCIND"));
+    assert!(take_event_types(&mut cluster, busy).contains(&"OFFERS"));
 }
 
 #[test]
@@ -677,13 +685,13 @@ fn forwards_framework_updates_to_agents() {
     assert!(cluster.take_messages(idle).is_empty(), "the agent has no tasks of the framework");
     // A reregistering agent gets `UpdateFramework` only if the `FrameworkInfo` that it reports is outdated.
     cluster.input(Input::LinkClosed { link });
-    for (reported, messages) in [(&framework_info(true), 1), (&info, 0)] {
+    for (reported, expected_updates) in [(&framework_info(true), 1), (&info, 0)] {
         let reported = v1::FrameworkInfo { id: Some(id.clone()), ..reported.clone() };
         let (link, _) = cluster.register_with_frameworks(&agent, "cpus:8;mem:1024", vec![reported]);
         let received = cluster.take_messages(link);
         let updates: Vec<_> =
             received.iter().filter(|m| matches!(m, ToAgent::UpdateFramework(_))).collect();
-        assert_eq!(updates.len(), messages);
+        assert_eq!(updates.len(), expected_updates);
     }
 }
 
@@ -739,8 +747,8 @@ fn limits_the_work_of_one_roles_quota() {
 #[test]
 fn limits_the_number_of_weights() {
     let mut cluster = Cluster::new();
-    let all = (0..10_000).map(|number| weight(&format!("r{number}"), 2.0)).collect();
-    assert_done(&mut cluster, OperatorCommand::UpdateWeights(all));
+    let weights = (0..10_000).map(|number| weight(&format!("r{number}"), 2.0)).collect();
+    assert_done(&mut cluster, OperatorCommand::UpdateWeights(weights));
     assert_refused(
         &mut cluster,
         OperatorCommand::UpdateWeights(vec![weight("web", 2.0)]),

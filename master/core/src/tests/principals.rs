@@ -93,19 +93,19 @@ fn agents_receive_authenticated_principal() {
     let (link, agent) = cluster.agent("cpus:4;mem:1024");
     cluster.advance(Duration::from_secs(1));
     let offer = cluster.take_offers(stream).remove(0);
-    let by_command = task("command", &agent, "cpus:1;mem:64");
+    let command_task = task("command", &agent, "cpus:1;mem:64");
     let executor = v1::ExecutorInfo {
         executor_id: v1::ExecutorId { value: "e".to_owned() },
-        command: by_command.command.clone(),
+        command: command_task.command.clone(),
         ..v1::ExecutorInfo::default()
     };
-    let by_executor = v1::TaskInfo {
+    let executor_task = v1::TaskInfo {
         executor: Some(executor),
         command: None,
         ..task("executor", &agent, "cpus:1;mem:64")
     };
     cluster.take_messages(link);
-    cluster.launch(stream, &id, &[&offer], vec![by_command, by_executor]);
+    cluster.launch(stream, &id, &[&offer], vec![command_task, executor_task]);
     let principals = cluster.take_messages(link).into_iter().map(|message| match message {
         ToAgent::RunTask(run) => run.framework_info.and_then(|framework| framework.principal),
         other => panic!("{other:?}"),
@@ -154,8 +154,8 @@ fn framework_ids_are_never_reissued() {
         assert_eq!(id, id_after(next));
         cluster = cluster.fail_over();
     }
-    let far = subscribe(&mut cluster, Some("bob"), info_with_id(&id_after(u64::MAX / 2)));
-    assert!(far.expect_err("the id was never issued").contains("never issued"));
+    let far_ahead = subscribe(&mut cluster, Some("bob"), info_with_id(&id_after(u64::MAX / 2)));
+    assert!(far_ahead.expect_err("the id was never issued").contains("never issued"));
 }
 
 /// A cluster that was restored from a backup does not know the agent ids that were issued after the backup. Once an

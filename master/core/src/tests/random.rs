@@ -139,7 +139,7 @@ fn for_executor(info: mezzo_proto::v1::TaskInfo) -> mezzo_proto::v1::TaskInfo {
 }
 
 /// Builds the entry with which an agent would report the task in `placement` (a registry record) as running.
-fn running(placement: &Placement) -> AgentTask {
+fn running_agent_task(placement: &Placement) -> AgentTask {
     let info = task(&placement.task_id, &placement.agent_id, "cpus:1");
     let info = mezzo_proto::v1::TaskInfo { resources: placement.resources.clone(), ..info };
     AgentTask {
@@ -171,13 +171,14 @@ fn operator_command(agent: &str, kind: u8, amount: u8) -> OperatorCommand {
         2 => OperatorCommand::Deactivate(agent),
         3 | 4 => OperatorCommand::Reactivate(agent),
         5 => {
-            let none = v1::quota::QuotaConfig { role: "*".to_owned(), ..Default::default() };
+            let no_quota = v1::quota::QuotaConfig { role: "*".to_owned(), ..Default::default() };
             match amount {
-                0 => quota(none),
-                1..4 => {
-                    quota(v1::quota::QuotaConfig { guarantees: cpus(f64::from(amount)), ..none })
-                }
-                _ => quota(v1::quota::QuotaConfig { limits: cpus(f64::from(amount)), ..none }),
+                0 => quota(no_quota),
+                1..4 => quota(v1::quota::QuotaConfig {
+                    guarantees: cpus(f64::from(amount)),
+                    ..no_quota
+                }),
+                _ => quota(v1::quota::QuotaConfig { limits: cpus(f64::from(amount)), ..no_quota }),
             }
         }
         6 => {
@@ -204,7 +205,7 @@ fn run_steps(steps: &[Step]) -> String {
         config.registry_max_agent_age = Duration::from_secs(3600);
     });
     // Number of CPUs of each agent, tracked so that an agent never reregisters with fewer CPUs than before.
-    let mut sizes = [8u8; 4];
+    let mut agent_cpus = [8u8; 4];
     let mut frameworks: Vec<(StreamId, mezzo_proto::v1::FrameworkId)> = Vec::new();
     let mut agents: Vec<(LinkId, String)> = Vec::new();
     let mut offers: Vec<Vec<mezzo_proto::v1::Offer>> = Vec::new();
@@ -303,13 +304,15 @@ fn run_steps(steps: &[Step]) -> String {
                     continue;
                 }
                 let placements = cluster.registry.placements.values();
-                let reported =
-                    placements.filter(|p| *tasks && p.agent_id == *id).map(running).collect();
-                sizes[*agent] += cpus;
-                let size = format!("cpus:{};mem:1024", sizes[*agent]);
+                let reported = placements
+                    .filter(|p| *tasks && p.agent_id == *id)
+                    .map(running_agent_task)
+                    .collect();
+                agent_cpus[*agent] += cpus;
+                let resources_text = format!("cpus:{};mem:1024", agent_cpus[*agent]);
                 let last = LaunchPosition { term: 1, sequence: 1 };
                 let boot = format!("boot-{boot}");
-                *link = cluster.register(Some(id), &size, last, reported, &boot).0;
+                *link = cluster.register(Some(id), &resources_text, last, reported, &boot).0;
             }
             Step::Unregister { agent } => {
                 let Some((link, _)) = agents.get(*agent) else { continue };

@@ -8,7 +8,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
 use prost::Message;
 
-use super::cluster::{Cluster, RunningTask, running, task};
+use super::cluster::{Cluster, RunningTask, running_task, task};
 
 /// Returns the terminal update of the task `t`, from an agent whose last launch is `last_launch`.
 fn finished(framework: &v1::FrameworkId, last_launch: LaunchPosition) -> ToMaster {
@@ -33,7 +33,7 @@ fn holds_resources(cluster: &Cluster, framework: &v1::FrameworkId) -> bool {
 
 #[test]
 fn resent_update_of_earlier_task_does_not_end_new_task() {
-    let RunningTask { mut cluster, stream, id, link, agent } = running();
+    let RunningTask { mut cluster, stream, id, link, agent } = running_task();
     let launch = |sequence| LaunchPosition { term: 1, sequence };
     cluster.send_from_agent(link, finished(&id, launch(1)));
     cluster.advance(Duration::from_secs(6));
@@ -53,17 +53,17 @@ fn resent_update_of_earlier_task_does_not_end_new_task() {
 
 #[test]
 fn accepts_update_from_agent_that_lost_its_launch_position() {
-    let RunningTask { cluster, id, agent, .. } = running();
+    let RunningTask { cluster, id, agent, .. } = running_task();
     let mut cluster = cluster.fail_over();
     let reported = AgentTask {
         framework_id: id.value.clone(),
         task_info: task("t", &agent, "cpus:1").encode_to_vec().into(),
         latest: None,
     };
-    let lost = LaunchPosition::default();
+    let lost_position = LaunchPosition::default();
     let (link, _) =
-        cluster.register(Some(&agent), "cpus:4;mem:1024", lost, vec![reported], "boot-1");
+        cluster.register(Some(&agent), "cpus:4;mem:1024", lost_position, vec![reported], "boot-1");
     assert!(holds_resources(&cluster, &id));
-    cluster.send_from_agent(link, finished(&id, lost));
+    cluster.send_from_agent(link, finished(&id, lost_position));
     assert!(!holds_resources(&cluster, &id));
 }

@@ -33,8 +33,8 @@ fn refuses_a_framework_info_that_is_too_large() {
     ];
     let log_len = cluster.log.len();
     for info in large {
-        let refused = cluster.subscribe(info.clone());
-        let event = cluster.take_events(refused).remove(0);
+        let refused_stream = cluster.subscribe(info.clone());
+        let event = cluster.take_events(refused_stream).remove(0);
         let message = event.error.expect("an ERROR event").message;
         assert!(message.starts_with("framework_info has"), "{message}");
 
@@ -84,8 +84,11 @@ fn refuses_oversized_operator_commands() {
     let window = Window { machine_ids: (0..30_000).map(machine).collect(), unavailability };
     let schedule = OperatorCommand::UpdateSchedule(Schedule { windows: vec![window] });
     run_command(&mut cluster, schedule).expect("accepted");
-    let command = cluster.log.last().expect("a command").encoded_len();
-    assert!(command > 4_000_000 && command <= COMMAND_BYTES_MAX, "{command} bytes");
+    let command_bytes = cluster.log.last().expect("a command").encoded_len();
+    assert!(
+        command_bytes > 4_000_000 && command_bytes <= COMMAND_BYTES_MAX,
+        "{command_bytes} bytes"
+    );
 }
 
 /// Regression test: a schedule became too large when its hostnames were converted to lowercase. The master applied the
@@ -132,7 +135,7 @@ fn refuses_tasks_that_are_too_large() {
         value: Some("c".repeat(bytes)),
         ..v1::CommandInfo::default()
     };
-    for (large, part) in [
+    for (large, expected) in [
         (
             v1::TaskInfo { labels: Some(label(33_000_000)), ..small() },
             "it may have at most 4194304",
@@ -147,15 +150,15 @@ fn refuses_tasks_that_are_too_large() {
         let log_len = cluster.log.len();
         let statuses = launch(&mut cluster, vec![large]);
         assert_eq!(statuses[0].state(), TaskState::TaskError);
-        assert!(statuses[0].message().contains(part), "{}", statuses[0].message());
+        assert!(statuses[0].message().contains(expected), "{}", statuses[0].message());
         assert_eq!(cluster.log.len(), log_len, "nothing is written to the log");
     }
     // Each task is within its limit, but ten tasks of 3 MB exceed the limit for one ACCEPT.
-    let several = (0..10).map(|n| v1::TaskInfo {
+    let large_tasks = (0..10).map(|n| v1::TaskInfo {
         command: Some(command(3_000_000)),
         ..task(&format!("s{n}"), &agent, "cpus:0.1")
     });
-    let statuses = launch(&mut cluster, several.collect());
+    let statuses = launch(&mut cluster, large_tasks.collect());
     assert_eq!(statuses.len(), 2, "eight of the ten tasks fit");
     assert!(statuses[0].message().contains("the tasks of this ACCEPT have"));
 }

@@ -19,7 +19,7 @@ fn get(counts: &[Count], number: i32) -> u64 {
     counts[usize::try_from(number).expect("a number")].get()
 }
 
-fn ending(statistics: &Statistics, state: TaskState, reason: Reason) -> u64 {
+fn ending_count(statistics: &Statistics, state: TaskState, reason: Reason) -> u64 {
     let key = (state as i32, Source::Master as i32, reason as i32);
     statistics.endings.get(&key).map_or(0, |count| count.get())
 }
@@ -120,8 +120,8 @@ fn terminal_status_is_counted_once_with_its_reason() {
     cluster.send_from_agent(link, ToMaster::Unregister(Unregister {}));
 
     let statistics = cluster.master.statistics();
-    assert_eq!(ending(&statistics, TaskState::TaskError, Reason::TaskInvalid), 1);
-    assert_eq!(ending(&statistics, TaskState::TaskLost, Reason::AgentRemoved), 1);
+    assert_eq!(ending_count(&statistics, TaskState::TaskError, Reason::TaskInvalid), 1);
+    assert_eq!(ending_count(&statistics, TaskState::TaskLost, Reason::AgentRemoved), 1);
     assert_eq!(statistics.endings.len(), 2);
     assert_eq!((statistics.launches, statistics.launches_empty), (1, 0));
     let counts = statistics.frameworks.get(&framework_id).expect("the framework has counters");

@@ -8,7 +8,7 @@ use mezzo_proto::internal::v1::agent_to_master::Message as ToMaster;
 use mezzo_proto::v1::scheduler::call;
 use mezzo_proto::{memory_of, v1};
 
-use super::cluster::{Cluster, RunningTask, framework_info, resources, running, task};
+use super::cluster::{Cluster, RunningTask, framework_info, resources, running_task, task};
 
 /// Launches 20 tasks, reports `status` for each task, and returns the memory of the stored statuses.
 fn stored_bytes(budget: usize, status: &v1::TaskStatus) -> usize {
@@ -52,7 +52,7 @@ fn charges_stored_statuses_to_the_principal() {
 
 #[test]
 fn reconciles_a_repeated_task_once() {
-    let RunningTask { mut cluster, stream, id, .. } = running();
+    let RunningTask { mut cluster, stream, id, .. } = running_task();
     cluster.take_events(stream);
     let requested =
         call::reconcile::Task { task_id: v1::TaskId { value: "t".into() }, agent_id: None };
@@ -136,7 +136,7 @@ fn rejects_long_users_and_principals() {
 
 #[test]
 fn limits_ids_of_stored_statuses() {
-    let RunningTask { mut cluster, id, link, .. } = running();
+    let RunningTask { mut cluster, id, link, .. } = running_task();
     let status = v1::TaskStatus {
         task_id: v1::TaskId { value: "t".into() },
         state: v1::TaskState::TaskRunning as i32,

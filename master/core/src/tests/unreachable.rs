@@ -15,7 +15,7 @@ use super::agents::{RESOURCES, reported_task};
 use super::cluster::{Cluster, framework_info, task};
 use crate::{Config, Input, LinkId, RateLimit, StreamId};
 
-const LAST: LaunchPosition = LaunchPosition { term: 1, sequence: 1 };
+const LAST_LAUNCH: LaunchPosition = LaunchPosition { term: 1, sequence: 1 };
 
 /// An agent that runs the task `t` of a framework.
 struct Fixture {
@@ -26,7 +26,7 @@ struct Fixture {
     agent: String,
 }
 
-fn scene(partition_aware: bool, change: impl FnOnce(&mut Config)) -> Fixture {
+fn fixture(partition_aware: bool, change: impl FnOnce(&mut Config)) -> Fixture {
     let mut cluster = Cluster::with(change);
     let (link, agent) = cluster.agent(RESOURCES);
     let (stream, id) = cluster.framework(framework_info(partition_aware));
@@ -56,7 +56,8 @@ impl Fixture {
     /// Reregisters the agent with its task in `state`, and returns the resulting statuses.
     fn reregister(&mut self, state: TaskState) -> Vec<v1::TaskStatus> {
         let tasks = vec![reported_task(&self.id, &self.agent, state)];
-        let (link, id) = self.cluster.register(Some(&self.agent), RESOURCES, LAST, tasks, "boot-1");
+        let (link, id) =
+            self.cluster.register(Some(&self.agent), RESOURCES, LAST_LAUNCH, tasks, "boot-1");
         assert_eq!(id, self.agent);
         self.link = link;
         self.cluster.take_statuses(self.stream)
@@ -78,30 +79,30 @@ impl Fixture {
 #[test]
 fn unreachable_task_state_depends_on_partition_awareness() {
     for partition_aware in [true, false] {
-        let mut scene = scene(partition_aware, |_| {});
-        scene.break_link();
-        scene.cluster.advance(secs(599));
-        assert!(scene.cluster.take_statuses(scene.stream).is_empty());
-        assert_eq!(scene.state(), agent_record::State::Admitted);
-        scene.cluster.advance(secs(1));
+        let mut fixture = fixture(partition_aware, |_| {});
+        fixture.break_link();
+        fixture.cluster.advance(secs(599));
+        assert!(fixture.cluster.take_statuses(fixture.stream).is_empty());
+        assert_eq!(fixture.state(), agent_record::State::Admitted);
+        fixture.cluster.advance(secs(1));
         let expected =
             if partition_aware { TaskState::TaskUnreachable } else { TaskState::TaskLost };
-        let status = scene.cluster.take_statuses(scene.stream).remove(0);
+        let status = fixture.cluster.take_statuses(fixture.stream).remove(0);
         assert_eq!(status.state(), expected);
         assert_eq!(status.reason(), Reason::AgentRemoved);
         assert_eq!(status.source(), Source::Master);
         assert_eq!(status.unreachable_time.is_some(), partition_aware);
         assert_eq!(status.uuid, None);
-        assert_eq!(scene.state(), agent_record::State::Unreachable);
+        assert_eq!(fixture.state(), agent_record::State::Unreachable);
         assert_eq!(
-            scene.cluster.registry.placements.len(),
+            fixture.cluster.registry.placements.len(),
             1,
             "the unreachable task stays in the registry"
         );
-        let status = scene.reconcile();
+        let status = fixture.reconcile();
         assert_eq!((status.state(), status.reason()), (expected, Reason::Reconciliation));
         assert_eq!(status.unreachable_time.is_some(), partition_aware);
-        let statistics = scene.cluster.master.statistics();
+        let statistics = fixture.cluster.master.statistics();
         assert_eq!(statistics.tasks_now[TaskState::TaskUnreachable as usize], 1);
         assert_eq!(
             statistics.tasks_reached[TaskState::TaskLost as usize],
@@ -110,13 +111,13 @@ fn unreachable_task_state_depends_on_partition_awareness() {
         assert_eq!((statistics.agents_unreachable, statistics.agents_disconnected), (1, 0));
         assert_eq!((statistics.removals, statistics.removals_unhealthy), (1, 1));
         // The task is reported as running again, whether or not the framework is PARTITION_AWARE.
-        let status = scene.reregister(TaskState::TaskRunning).remove(0);
+        let status = fixture.reregister(TaskState::TaskRunning).remove(0);
         assert_eq!(status.state(), TaskState::TaskRunning);
         assert_eq!(status.reason(), Reason::AgentReregistered);
         assert_eq!((status.source(), status.uuid.as_ref()), (Source::Master, None));
-        assert_eq!(scene.reconcile().state(), TaskState::TaskRunning);
-        assert_eq!(scene.state(), agent_record::State::Admitted);
-        let statistics = scene.cluster.master.statistics();
+        assert_eq!(fixture.reconcile().state(), TaskState::TaskRunning);
+        assert_eq!(fixture.state(), agent_record::State::Admitted);
+        let statistics = fixture.cluster.master.statistics();
         assert_eq!(statistics.tasks_now[TaskState::TaskRunning as usize], 1);
         assert_eq!(statistics.tasks_now[TaskState::TaskUnreachable as usize], 0);
         assert_eq!(statistics.agents_unreachable, 0);
@@ -126,42 +127,42 @@ fn unreachable_task_state_depends_on_partition_awareness() {
 /// Events must wait for the log entry that marks the agent unreachable.
 #[test]
 fn unreachable_events_wait_for_commit() {
-    let mut scene = scene(true, |_| {});
-    scene.break_link();
-    let before = scene.cluster.log.len();
-    scene.cluster.advance(secs(600));
-    assert_eq!(scene.cluster.log.len(), before + 1);
-    assert_eq!(scene.cluster.latest_after[&scene.stream].0, before as u64 + 1);
+    let mut fixture = fixture(true, |_| {});
+    fixture.break_link();
+    let before = fixture.cluster.log.len();
+    fixture.cluster.advance(secs(600));
+    assert_eq!(fixture.cluster.log.len(), before + 1);
+    assert_eq!(fixture.cluster.latest_after[&fixture.stream].0, before as u64 + 1);
 }
 
 #[test]
 fn any_message_resets_ping_timeout() {
-    let mut scene = scene(true, |_| {});
+    let mut fixture = fixture(true, |_| {});
     for round in 2..20 {
-        scene.cluster.advance(secs(14));
-        let (link, id) = (scene.link, scene.id.clone());
-        scene.cluster.update(link, &id, "t", TaskState::TaskRunning, round);
+        fixture.cluster.advance(secs(14));
+        let (link, id) = (fixture.link, fixture.id.clone());
+        fixture.cluster.update(link, &id, "t", TaskState::TaskRunning, round);
     }
-    assert!(scene.cluster.closed_links.is_empty());
-    assert_eq!(scene.state(), agent_record::State::Admitted);
+    assert!(fixture.cluster.closed_links.is_empty());
+    assert_eq!(fixture.state(), agent_record::State::Admitted);
 }
 
 #[test]
 fn unreachable_agent_is_not_offered() {
-    let mut scene = scene(true, |_| {});
-    scene.cluster.advance(secs(100));
-    scene.cluster.take_events(scene.stream);
-    let (other, _) = scene.cluster.framework(framework_info(true));
-    scene.cluster.advance(secs(60));
-    assert!(scene.cluster.take_events(other).iter().all(|event| event.offers.is_none()));
+    let mut fixture = fixture(true, |_| {});
+    fixture.cluster.advance(secs(100));
+    fixture.cluster.take_events(fixture.stream);
+    let (other, _) = fixture.cluster.framework(framework_info(true));
+    fixture.cluster.advance(secs(60));
+    assert!(fixture.cluster.take_events(other).iter().all(|event| event.offers.is_none()));
     // The agent's resources are offered again as soon as it reregisters. Collect the offers to both frameworks, and
     // ignore other events.
-    let tasks = vec![reported_task(&scene.id, &scene.agent, TaskState::TaskRunning)];
-    scene.cluster.register(Some(&scene.agent), RESOURCES, LAST, tasks, "boot-1");
-    scene.cluster.advance(secs(1));
-    let offers: Vec<_> = [other, scene.stream]
+    let tasks = vec![reported_task(&fixture.id, &fixture.agent, TaskState::TaskRunning)];
+    fixture.cluster.register(Some(&fixture.agent), RESOURCES, LAST_LAUNCH, tasks, "boot-1");
+    fixture.cluster.advance(secs(1));
+    let offers: Vec<_> = [other, fixture.stream]
         .into_iter()
-        .flat_map(|stream| scene.cluster.take_events(stream))
+        .flat_map(|stream| fixture.cluster.take_events(stream))
         .filter_map(|event| event.offers)
         .flat_map(|offers| offers.offers)
         .collect();
@@ -171,45 +172,48 @@ fn unreachable_agent_is_not_offered() {
 
 #[test]
 fn only_agent_reports_task_that_ended_while_unreachable() {
-    let mut scene = scene(true, |_| {});
-    scene.break_link();
-    scene.cluster.advance(secs(600));
-    scene.cluster.take_events(scene.stream);
-    assert!(scene.reregister(TaskState::TaskFinished).is_empty());
-    let (link, id) = (scene.link, scene.id.clone());
-    scene.cluster.update(link, &id, "t", TaskState::TaskFinished, 2);
-    let statuses = scene.cluster.take_statuses(scene.stream);
+    let mut fixture = fixture(true, |_| {});
+    fixture.break_link();
+    fixture.cluster.advance(secs(600));
+    fixture.cluster.take_events(fixture.stream);
+    assert!(fixture.reregister(TaskState::TaskFinished).is_empty());
+    let (link, id) = (fixture.link, fixture.id.clone());
+    fixture.cluster.update(link, &id, "t", TaskState::TaskFinished, 2);
+    let statuses = fixture.cluster.take_statuses(fixture.stream);
     assert_eq!(statuses[0].state(), TaskState::TaskFinished);
-    let agent = scene.agent.clone();
-    scene.cluster.acknowledge(scene.stream, &id, &agent, "t", 2);
-    assert!(scene.cluster.registry.placements.is_empty());
-    assert!(matches!(scene.cluster.take_messages(link).as_slice(), [ToAgent::Acknowledge(_)]));
+    let agent = fixture.agent.clone();
+    fixture.cluster.acknowledge(fixture.stream, &id, &agent, "t", 2);
+    assert!(fixture.cluster.registry.placements.is_empty());
+    assert!(matches!(fixture.cluster.take_messages(link).as_slice(), [ToAgent::Acknowledge(_)]));
 }
 
 #[test]
 fn terminal_state_survives_loss_of_agent() {
-    let mut scene = scene(true, |_| {});
-    let (link, id) = (scene.link, scene.id.clone());
-    scene.cluster.update(link, &id, "t", TaskState::TaskFinished, 2);
-    scene.break_link();
-    scene.cluster.advance(secs(600));
-    assert!(scene.cluster.take_statuses(scene.stream).is_empty());
-    assert_eq!(scene.reconcile().state(), TaskState::TaskFinished);
+    let mut fixture = fixture(true, |_| {});
+    let (link, id) = (fixture.link, fixture.id.clone());
+    fixture.cluster.update(link, &id, "t", TaskState::TaskFinished, 2);
+    fixture.break_link();
+    fixture.cluster.advance(secs(600));
+    assert!(fixture.cluster.take_statuses(fixture.stream).is_empty());
+    assert_eq!(fixture.reconcile().state(), TaskState::TaskFinished);
 }
 
 #[test]
 fn kill_of_unreachable_task_is_sent_on_reregistration() {
-    let mut scene = scene(true, |_| {});
-    scene.break_link();
-    scene.cluster.advance(secs(600));
-    scene.cluster.take_events(scene.stream);
+    let mut fixture = fixture(true, |_| {});
+    fixture.break_link();
+    fixture.cluster.advance(secs(600));
+    fixture.cluster.take_events(fixture.stream);
     let kill = call::Kill { task_id: v1::TaskId { value: "t".into() }, ..Default::default() };
     let kind = call::Type::Kill;
-    scene.cluster.call(scene.stream, &scene.id, kind, |c| c.kill = Some(kill)).expect("accepted");
-    let statuses = scene.cluster.take_statuses(scene.stream);
+    fixture
+        .cluster
+        .call(fixture.stream, &fixture.id, kind, |c| c.kill = Some(kill))
+        .expect("accepted");
+    let statuses = fixture.cluster.take_statuses(fixture.stream);
     assert_eq!(statuses[0].state(), TaskState::TaskUnreachable);
-    scene.reregister(TaskState::TaskRunning);
-    let messages = scene.cluster.take_messages(scene.link);
+    fixture.reregister(TaskState::TaskRunning);
+    let messages = fixture.cluster.take_messages(fixture.link);
     assert!(matches!(messages.as_slice(), [ToAgent::KillTask(_)]), "{messages:?}");
 }
 
@@ -243,41 +247,41 @@ fn rate_limit_paces_marking_agents_unreachable() {
 
 #[test]
 fn late_pong_cancels_queued_removal() {
-    let mut scene = scene(true, limit_removal_rate);
-    let (first, _) = scene.cluster.agent(RESOURCES);
-    scene.cluster.input(Input::LinkClosed { link: first });
-    // The agent on the connection `first` is marked unreachable at 600 s, which uses up the rate limit for marking
-    // agents unreachable. The agent of `scene` answers pings until then and falls silent afterwards, so the rate limit
-    // delays marking it unreachable.
+    let mut fixture = fixture(true, limit_removal_rate);
+    let (first, _) = fixture.cluster.agent(RESOURCES);
+    fixture.cluster.input(Input::LinkClosed { link: first });
+    // The agent on the connection `first` is marked unreachable at 600 s, which uses up the rate limit for
+    // marking agents unreachable. The fixture's agent answers pings until then and falls silent afterwards,
+    // so the rate limit delays marking it unreachable.
     for _ in 0..40 {
-        scene.cluster.advance(secs(15));
-        scene.pong();
+        fixture.cluster.advance(secs(15));
+        fixture.pong();
     }
-    scene.cluster.take_events(scene.stream);
-    scene.cluster.advance(secs(100));
-    assert_eq!(scene.cluster.master.statistics().unreachable_scheduled, 2);
-    assert!(scene.cluster.take_statuses(scene.stream).is_empty());
-    assert!(scene.cluster.closed_links.is_empty(), "pings continue");
-    let (stream, _) = scene.cluster.framework(framework_info(true));
-    scene.cluster.advance(secs(10));
-    let events = scene.cluster.take_events(stream);
+    fixture.cluster.take_events(fixture.stream);
+    fixture.cluster.advance(secs(100));
+    assert_eq!(fixture.cluster.master.statistics().unreachable_scheduled, 2);
+    assert!(fixture.cluster.take_statuses(fixture.stream).is_empty());
+    assert!(fixture.cluster.closed_links.is_empty(), "pings continue");
+    let (stream, _) = fixture.cluster.framework(framework_info(true));
+    fixture.cluster.advance(secs(10));
+    let events = fixture.cluster.take_events(stream);
     assert!(events.iter().all(|event| event.offers.is_none()), "a queued agent is not offered");
-    scene.pong();
-    scene.cluster.advance(secs(1));
-    let offered = [stream, scene.stream]
+    fixture.pong();
+    fixture.cluster.advance(secs(1));
+    let offered = [stream, fixture.stream]
         .into_iter()
-        .flat_map(|stream| scene.cluster.take_events(stream))
+        .flat_map(|stream| fixture.cluster.take_events(stream))
         .any(|event| event.offers.is_some());
     assert!(offered, "the agent is offered again");
-    assert_eq!(scene.cluster.master.statistics().unreachable_canceled, 1);
-    assert_eq!(scene.state(), agent_record::State::Admitted);
+    assert_eq!(fixture.cluster.master.statistics().unreachable_canceled, 1);
+    assert_eq!(fixture.state(), agent_record::State::Admitted);
 }
 
 #[test]
 fn agents_get_reregister_timeout_after_failover() {
-    let scene = scene(true, |_| {});
-    let (agent, id) = (scene.agent.clone(), scene.id.clone());
-    let mut cluster = scene.cluster.fail_over();
+    let fixture = fixture(true, |_| {});
+    let (agent, id) = (fixture.agent.clone(), fixture.id.clone());
+    let mut cluster = fixture.cluster.fail_over();
     let info = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
     let (stream, _) = cluster.framework(info);
     cluster.advance(secs(599));
@@ -296,7 +300,7 @@ fn agents_get_reregister_timeout_after_failover() {
         .expect("accepted");
     assert_eq!(cluster.take_statuses(stream)[0].state(), TaskState::TaskUnreachable);
     let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
-    cluster.register(Some(&agent), RESOURCES, LAST, tasks, "boot-1");
+    cluster.register(Some(&agent), RESOURCES, LAST_LAUNCH, tasks, "boot-1");
     let statuses = cluster.take_statuses(stream);
     assert_eq!(statuses[0].reason(), Reason::AgentReregistered);
 }
@@ -306,19 +310,19 @@ fn agents_get_reregister_timeout_after_failover() {
 #[test]
 fn frameworks_get_at_least_reregister_timeout_after_failover() {
     for (reregister_secs, failover_secs) in [(600, 600), (30, 60)] {
-        let mut scene = scene(true, |c| c.agent_reregister_timeout = secs(reregister_secs));
-        scene.cluster = scene.cluster.fail_over();
-        scene.cluster.advance(secs(failover_secs - 1));
-        scene.reregister(TaskState::TaskRunning);
-        scene.cluster.take_messages(scene.link);
-        assert_eq!(scene.cluster.registry.placements.len(), 1, "the task keeps running");
-        scene.cluster.advance(secs(1));
-        let messages = scene.cluster.take_messages(scene.link);
+        let mut fixture = fixture(true, |c| c.agent_reregister_timeout = secs(reregister_secs));
+        fixture.cluster = fixture.cluster.fail_over();
+        fixture.cluster.advance(secs(failover_secs - 1));
+        fixture.reregister(TaskState::TaskRunning);
+        fixture.cluster.take_messages(fixture.link);
+        assert_eq!(fixture.cluster.registry.placements.len(), 1, "the task keeps running");
+        fixture.cluster.advance(secs(1));
+        let messages = fixture.cluster.take_messages(fixture.link);
         assert!(matches!(messages.as_slice(), [ToAgent::ShutdownFramework(_)]), "{messages:?}");
-        assert!(scene.cluster.registry.placements.is_empty());
-        let info = v1::FrameworkInfo { id: Some(scene.id.clone()), ..framework_info(true) };
-        let stream = scene.cluster.subscribe(info);
-        let error = scene.cluster.take_events(stream)[0].error.clone().expect("ERROR");
+        assert!(fixture.cluster.registry.placements.is_empty());
+        let info = v1::FrameworkInfo { id: Some(fixture.id.clone()), ..framework_info(true) };
+        let stream = fixture.cluster.subscribe(info);
+        let error = fixture.cluster.take_events(stream)[0].error.clone().expect("ERROR");
         assert!(error.message.starts_with("Framework has been removed"), "{}", error.message);
     }
 }

@@ -11,12 +11,12 @@ use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::scheduler::call;
 use mezzo_proto::v1::task_status::{Reason, Source};
 
-use super::cluster::{Cluster, RunningTask, framework_info, running};
+use super::cluster::{Cluster, RunningTask, framework_info, running_task};
 use crate::{Input, RequestId};
 
 #[test]
 fn an_update_is_forwarded_and_its_acknowledgement_goes_back() {
-    let RunningTask { mut cluster, stream, id, link, agent } = running();
+    let RunningTask { mut cluster, stream, id, link, agent } = running_task();
     let statuses = cluster.take_statuses(stream);
     assert_eq!(statuses[0].state(), TaskState::TaskRunning);
     assert_eq!(statuses[0].uuid.as_deref(), Some([1u8; 16].as_slice()));
@@ -33,7 +33,7 @@ fn an_update_is_forwarded_and_its_acknowledgement_goes_back() {
 
 #[test]
 fn repeated_update_is_forwarded_only_until_acknowledged() {
-    let RunningTask { mut cluster, stream, id, link, agent } = running();
+    let RunningTask { mut cluster, stream, id, link, agent } = running_task();
     cluster.take_statuses(stream);
     cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
     let statuses = cluster.take_statuses(stream);
@@ -58,7 +58,7 @@ fn repeated_update_is_forwarded_only_until_acknowledged() {
 
 #[test]
 fn terminal_update_needs_own_acknowledgement_after_older_update() {
-    let RunningTask { mut cluster, stream, id, link, agent } = running();
+    let RunningTask { mut cluster, stream, id, link, agent } = running_task();
     cluster.update(link, &id, "t", TaskState::TaskFailed, 2);
     // The agent loses power, restarts from an older checkpoint, and resends an older update.
     cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
@@ -73,7 +73,7 @@ fn terminal_update_needs_own_acknowledgement_after_older_update() {
 
 #[test]
 fn terminal_acknowledgement_waits_for_removal_from_ledger() {
-    let RunningTask { mut cluster, stream, id, link, agent } = running();
+    let RunningTask { mut cluster, stream, id, link, agent } = running_task();
     cluster.acknowledge(stream, &id, &agent, "t", 1);
     cluster.update(link, &id, "t", TaskState::TaskFinished, 2);
     assert_eq!(
@@ -95,7 +95,7 @@ fn terminal_acknowledgement_waits_for_removal_from_ledger() {
 
 #[test]
 fn resources_are_free_when_the_end_is_reported_not_when_it_is_acknowledged() {
-    let RunningTask { mut cluster, stream, id, link, .. } = running();
+    let RunningTask { mut cluster, stream, id, link, .. } = running_task();
     cluster.advance(Duration::from_secs(6));
     cluster.take_events(stream);
     cluster.update(link, &id, "t", TaskState::TaskFailed, 2);
@@ -111,7 +111,7 @@ fn resources_are_free_when_the_end_is_reported_not_when_it_is_acknowledged() {
 
 #[test]
 fn resends_unacknowledged_updates_on_resubscription() {
-    let RunningTask { mut cluster, stream, id, .. } = running();
+    let RunningTask { mut cluster, stream, id, .. } = running_task();
     cluster.input(Input::StreamClosed { stream });
     let info = v1::FrameworkInfo { id: Some(id), ..framework_info(true) };
     let stream = cluster.subscribe(info);
@@ -123,7 +123,7 @@ fn resends_unacknowledged_updates_on_resubscription() {
 
 #[test]
 fn older_update_does_not_undo_terminal_state() {
-    let RunningTask { mut cluster, stream, id, link, .. } = running();
+    let RunningTask { mut cluster, stream, id, link, .. } = running_task();
     cluster.update(link, &id, "t", TaskState::TaskFinished, 2);
     cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
     cluster.take_events(stream);
@@ -137,7 +137,7 @@ fn older_update_does_not_undo_terminal_state() {
 
 #[test]
 fn acknowledges_updates_of_unknown_tasks() {
-    let RunningTask { mut cluster, stream, id, link, .. } = running();
+    let RunningTask { mut cluster, stream, id, link, .. } = running_task();
     cluster.take_events(stream);
     cluster.update(link, &id, "unknown", TaskState::TaskRunning, 7);
     let messages = cluster.take_messages(link);
@@ -148,7 +148,7 @@ fn acknowledges_updates_of_unknown_tasks() {
 
 #[test]
 fn reconciliation_follows_mesos_rules() {
-    let RunningTask { mut cluster, stream, id, link, agent } = running();
+    let RunningTask { mut cluster, stream, id, link, agent } = running_task();
     cluster.take_events(stream);
     let reconcile = |cluster: &mut Cluster, task: &str, agent: Option<&str>| {
         let requested = call::reconcile::Task {
@@ -190,7 +190,7 @@ fn reconciliation_follows_mesos_rules() {
 
 #[test]
 fn defers_reconciliation_while_recovered_agents_are_awaited() {
-    let RunningTask { cluster, id, agent, .. } = running();
+    let RunningTask { cluster, id, agent, .. } = running_task();
     let mut cluster = cluster.fail_over();
     let info = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
     let (stream, _) = cluster.framework(info);
@@ -211,7 +211,7 @@ fn defers_reconciliation_while_recovered_agents_are_awaited() {
 /// Regression test: 300 stored updates of 5 MB each took 1.5 GB on a master.
 #[test]
 fn a_large_update_reaches_the_framework_but_is_not_kept() {
-    let RunningTask { mut cluster, stream, id, link, .. } = running();
+    let RunningTask { mut cluster, stream, id, link, .. } = running_task();
     cluster.take_statuses(stream);
     let message = "x".repeat(1 << 20);
     let status = v1::TaskStatus {

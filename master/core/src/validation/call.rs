@@ -63,12 +63,12 @@ pub fn scheduler_call(call: &Call) -> Result<(), String> {
         ));
     }
     if let (Type::Acknowledge, Some(acknowledge)) = (kind, &call.acknowledge) {
-        uuid("acknowledge.uuid", &acknowledge.uuid)?;
+        check_uuid("acknowledge.uuid", &acknowledge.uuid)?;
     }
     if let (Type::AcknowledgeOperationStatus, Some(acknowledge)) =
         (kind, &call.acknowledge_operation_status)
     {
-        uuid("acknowledge_operation_status.uuid", &acknowledge.uuid)?;
+        check_uuid("acknowledge_operation_status.uuid", &acknowledge.uuid)?;
         if acknowledge.agent_id.is_none() {
             return Err(
                 "Expecting 'acknowledge_operation_status.agent_id' to be present".to_owned()
@@ -82,7 +82,7 @@ fn id_value(id: Option<&FrameworkId>) -> &str {
     id.map_or("", |id| id.value.as_str())
 }
 
-fn uuid(field: &str, bytes: &[u8]) -> Result<(), String> {
+fn check_uuid(field: &str, bytes: &[u8]) -> Result<(), String> {
     if bytes.len() == 16 {
         return Ok(());
     }

@@ -12,20 +12,20 @@ const COMMAND_BYTES_MAX: usize = 64 << 10;
 /// Validates a task's `health_check` and `check`. The error begins with the field name.
 pub(super) fn of_task(task: &v1::TaskInfo) -> Result<(), String> {
     if let Some(check) = &task.health_check {
-        health(check)?;
+        validate_health_check(check)?;
     }
     if let Some(info) = &task.check {
-        check(info)?;
+        validate_check(info)?;
     }
     Ok(())
 }
 
-fn health(check: &v1::HealthCheck) -> Result<(), String> {
+fn validate_health_check(check: &v1::HealthCheck) -> Result<(), String> {
     use v1::health_check::Type;
     let field = "health_check";
-    match kind(field, check.r#type)? {
+    match parse_type(field, check.r#type)? {
         Type::Command => match &check.command {
-            Some(info) => command(&format!("{field}.command"), info)?,
+            Some(info) => check_command(&format!("{field}.command"), info)?,
             None => return Err(missing_body_error(field, "COMMAND", "command")),
         },
         Type::Http => {
@@ -38,11 +38,11 @@ fn health(check: &v1::HealthCheck) -> Result<(), String> {
                     "{field}.http.scheme is '{scheme}', but it must be 'http' or 'https'"
                 ));
             }
-            path(&format!("{field}.http.path"), http.path.as_deref())?;
-            port(&format!("{field}.http.port"), http.port)?;
+            check_path(&format!("{field}.http.path"), http.path.as_deref())?;
+            check_port(&format!("{field}.http.port"), http.port)?;
         }
         Type::Tcp => match &check.tcp {
-            Some(tcp) => port(&format!("{field}.tcp.port"), tcp.port)?,
+            Some(tcp) => check_port(&format!("{field}.tcp.port"), tcp.port)?,
             None => return Err(missing_body_error(field, "TCP", "tcp")),
         },
         Type::Unknown => return Err(unknown_type_error(field)),
@@ -53,28 +53,28 @@ fn health(check: &v1::HealthCheck) -> Result<(), String> {
         ("interval_seconds", check.interval_seconds),
         ("timeout_seconds", check.timeout_seconds),
     ] {
-        seconds(field, name, value)?;
+        check_seconds(field, name, value)?;
     }
     Ok(())
 }
 
-fn check(check: &v1::CheckInfo) -> Result<(), String> {
+fn validate_check(check: &v1::CheckInfo) -> Result<(), String> {
     use v1::check_info::Type;
     let field = "check";
-    match kind(field, check.r#type)? {
+    match parse_type(field, check.r#type)? {
         Type::Command => match &check.command {
-            Some(info) => command(&format!("{field}.command.command"), &info.command)?,
+            Some(info) => check_command(&format!("{field}.command.command"), &info.command)?,
             None => return Err(missing_body_error(field, "COMMAND", "command")),
         },
         Type::Http => match &check.http {
             Some(http) => {
-                path(&format!("{field}.http.path"), http.path.as_deref())?;
-                port(&format!("{field}.http.port"), http.port)?;
+                check_path(&format!("{field}.http.path"), http.path.as_deref())?;
+                check_port(&format!("{field}.http.port"), http.port)?;
             }
             None => return Err(missing_body_error(field, "HTTP", "http")),
         },
         Type::Tcp => match &check.tcp {
-            Some(tcp) => port(&format!("{field}.tcp.port"), tcp.port)?,
+            Some(tcp) => check_port(&format!("{field}.tcp.port"), tcp.port)?,
             None => return Err(missing_body_error(field, "TCP", "tcp")),
         },
         Type::Unknown => return Err(unknown_type_error(field)),
@@ -84,12 +84,12 @@ fn check(check: &v1::CheckInfo) -> Result<(), String> {
         ("interval_seconds", check.interval_seconds),
         ("timeout_seconds", check.timeout_seconds),
     ] {
-        seconds(field, name, value)?;
+        check_seconds(field, name, value)?;
     }
     Ok(())
 }
 
-fn kind<T: TryFrom<i32>>(field: &str, number: Option<i32>) -> Result<T, String> {
+fn parse_type<T: TryFrom<i32>>(field: &str, number: Option<i32>) -> Result<T, String> {
     let Some(number) = number else {
         return Err(format!("{field} has no 'type': it must be COMMAND, HTTP or TCP"));
     };
@@ -106,14 +106,14 @@ fn missing_body_error(field: &str, kind: &str, body: &str) -> String {
     format!("{field}.type is {kind} without '{field}.{body}', which that type requires")
 }
 
-fn port(field: &str, port: u32) -> Result<(), String> {
+fn check_port(field: &str, port: u32) -> Result<(), String> {
     if (1..=u32::from(u16::MAX)).contains(&port) {
         return Ok(());
     }
     Err(format!("{field} is {port}, but it must be between 1 and {}", u16::MAX))
 }
 
-fn path(field: &str, path: Option<&str>) -> Result<(), String> {
+fn check_path(field: &str, path: Option<&str>) -> Result<(), String> {
     match path {
         Some(path) if !path.starts_with('/') => {
             Err(format!("{field} is '{path}', but it must start with '/'"))
@@ -122,7 +122,7 @@ fn path(field: &str, path: Option<&str>) -> Result<(), String> {
     }
 }
 
-fn seconds(field: &str, name: &str, value: Option<f64>) -> Result<(), String> {
+fn check_seconds(field: &str, name: &str, value: Option<f64>) -> Result<(), String> {
     match value {
         Some(value) if !value.is_finite() || value < 0.0 => Err(format!(
             "{field}.{name} is {value}, but it must be a non-negative number of seconds"
@@ -131,7 +131,7 @@ fn seconds(field: &str, name: &str, value: Option<f64>) -> Result<(), String> {
     }
 }
 
-fn command(field: &str, command: &v1::CommandInfo) -> Result<(), String> {
+fn check_command(field: &str, command: &v1::CommandInfo) -> Result<(), String> {
     let bytes = command.encoded_len();
     if bytes > COMMAND_BYTES_MAX {
         return Err(format!(
@@ -217,18 +217,24 @@ mod tests {
         }
     }
 
-    /// Makes a valid health check invalid by applying `spoil` to it, and returns the validation error.
-    fn refused(kind: health_check::Type, spoil: impl FnOnce(&mut v1::HealthCheck)) -> String {
+    /// Applies `make_invalid` to a valid health check, and returns the validation error.
+    fn health_check_error(
+        kind: health_check::Type,
+        make_invalid: impl FnOnce(&mut v1::HealthCheck),
+    ) -> String {
         let mut check = health_of(kind);
         assert_eq!(of_task(&with_health(check.clone())), Ok(()));
-        spoil(&mut check);
+        make_invalid(&mut check);
         of_task(&with_health(check)).expect_err("must be refused")
     }
 
-    fn refused_check(kind: check_info::Type, spoil: impl FnOnce(&mut v1::CheckInfo)) -> String {
+    fn check_error(
+        kind: check_info::Type,
+        make_invalid: impl FnOnce(&mut v1::CheckInfo),
+    ) -> String {
         let mut check = check_of(kind);
         assert_eq!(of_task(&with_check(check.clone())), Ok(()));
-        spoil(&mut check);
+        make_invalid(&mut check);
         of_task(&with_check(check)).expect_err("must be refused")
     }
 
@@ -237,32 +243,35 @@ mod tests {
         use health_check::Type::{Command, Http, Tcp, Unknown};
         let hint = "it must be COMMAND, HTTP or TCP";
         assert_eq!(
-            refused(Tcp, |c| c.r#type = None),
+            health_check_error(Tcp, |c| c.r#type = None),
             format!("health_check has no 'type': {hint}")
         );
-        let unknown = refused(Tcp, |c| c.r#type = Some(Unknown as i32));
+        let unknown = health_check_error(Tcp, |c| c.r#type = Some(Unknown as i32));
         assert_eq!(unknown, format!("health_check.type is UNKNOWN: {hint}"));
-        let out_of_range = refused(Tcp, |c| c.r#type = Some(77));
+        let out_of_range = health_check_error(Tcp, |c| c.r#type = Some(77));
         assert_eq!(out_of_range, format!("health_check.type is 77, which does not exist: {hint}"));
         for (error, body) in [
-            (refused(Command, |c| c.command = None), "COMMAND without 'health_check.command'"),
-            (refused(Http, |c| c.http = None), "HTTP without 'health_check.http'"),
-            (refused(Tcp, |c| c.tcp = None), "TCP without 'health_check.tcp'"),
-            (refused_check(check_info::Type::Command, |c| c.command = None), "'check.command'"),
-            (refused_check(check_info::Type::Http, |c| c.http = None), "'check.http'"),
-            (refused_check(check_info::Type::Tcp, |c| c.tcp = None), "'check.tcp'"),
+            (
+                health_check_error(Command, |c| c.command = None),
+                "COMMAND without 'health_check.command'",
+            ),
+            (health_check_error(Http, |c| c.http = None), "HTTP without 'health_check.http'"),
+            (health_check_error(Tcp, |c| c.tcp = None), "TCP without 'health_check.tcp'"),
+            (check_error(check_info::Type::Command, |c| c.command = None), "'check.command'"),
+            (check_error(check_info::Type::Http, |c| c.http = None), "'check.http'"),
+            (check_error(check_info::Type::Tcp, |c| c.tcp = None), "'check.tcp'"),
         ] {
             assert!(error.contains(body), "{error}");
         }
-        let error = refused_check(check_info::Type::Tcp, |c| c.r#type = None);
+        let error = check_error(check_info::Type::Tcp, |c| c.r#type = None);
         assert_eq!(error, format!("check has no 'type': {hint}"));
     }
 
     #[test]
     fn validates_http_scheme_path_and_port() {
         fn http(change: impl FnOnce(&mut HttpCheckInfo)) -> String {
-            let spoil = |c: &mut v1::HealthCheck| change(c.http.as_mut().expect("http"));
-            refused(health_check::Type::Http, spoil)
+            let make_invalid = |c: &mut v1::HealthCheck| change(c.http.as_mut().expect("http"));
+            health_check_error(health_check::Type::Http, make_invalid)
         }
         assert_eq!(
             http(|h| h.scheme = Some("ftp".into())),
@@ -275,7 +284,7 @@ mod tests {
         let error = http(|h| h.port = 65_536);
         assert_eq!(error, "health_check.http.port is 65536, but it must be between 1 and 65535");
         assert!(http(|h| h.port = 0).contains("port is 0"));
-        let error = refused_check(check_info::Type::Http, |c| {
+        let error = check_error(check_info::Type::Http, |c| {
             c.http = Some(check_info::Http { port: 80, path: Some("x".into()) });
         });
         assert_eq!(error, "check.http.path is 'x', but it must start with '/'");
@@ -290,15 +299,24 @@ mod tests {
     fn rejects_negative_or_non_finite_durations() {
         use health_check::Type::Tcp;
         assert_eq!(
-            refused(Tcp, |c| c.delay_seconds = Some(-1.0)),
+            health_check_error(Tcp, |c| c.delay_seconds = Some(-1.0)),
             "health_check.delay_seconds is -1, but it must be a non-negative number of seconds"
         );
         for (error, name) in [
-            (refused(Tcp, |c| c.grace_period_seconds = Some(-0.5)), "grace_period_seconds is -0.5"),
-            (refused(Tcp, |c| c.interval_seconds = Some(f64::NAN)), "interval_seconds is NaN"),
-            (refused(Tcp, |c| c.timeout_seconds = Some(f64::INFINITY)), "timeout_seconds is inf"),
             (
-                refused_check(check_info::Type::Tcp, |c| c.timeout_seconds = Some(-2.0)),
+                health_check_error(Tcp, |c| c.grace_period_seconds = Some(-0.5)),
+                "grace_period_seconds is -0.5",
+            ),
+            (
+                health_check_error(Tcp, |c| c.interval_seconds = Some(f64::NAN)),
+                "interval_seconds is NaN",
+            ),
+            (
+                health_check_error(Tcp, |c| c.timeout_seconds = Some(f64::INFINITY)),
+                "timeout_seconds is inf",
+            ),
+            (
+                check_error(check_info::Type::Tcp, |c| c.timeout_seconds = Some(-2.0)),
                 "check.timeout_seconds is -2",
             ),
         ] {
@@ -308,10 +326,10 @@ mod tests {
 
     #[test]
     fn rejects_oversized_check_commands() {
-        let health = refused(health_check::Type::Command, |c| {
+        let health = health_check_error(health_check::Type::Command, |c| {
             c.command.as_mut().expect("command").arguments = vec![String::new(); 100_000];
         });
-        let general = refused_check(check_info::Type::Command, |c| {
+        let general = check_error(check_info::Type::Command, |c| {
             let command = &mut c.command.as_mut().expect("command").command;
             command.uris = vec![Default::default(); 100_000];
         });
@@ -323,8 +341,9 @@ mod tests {
     #[test]
     fn rejects_invalid_check_commands() {
         fn command(change: impl FnOnce(&mut v1::CommandInfo)) -> String {
-            let spoil = |c: &mut v1::HealthCheck| change(c.command.as_mut().expect("command"));
-            refused(health_check::Type::Command, spoil)
+            let make_invalid =
+                |c: &mut v1::HealthCheck| change(c.command.as_mut().expect("command"));
+            health_check_error(health_check::Type::Command, make_invalid)
         }
         fn variable(change: impl FnOnce(&mut v1::environment::Variable)) -> String {
             let mut variable = v1::environment::Variable {
@@ -353,7 +372,7 @@ mod tests {
         assert!(variable(secret).contains("type SECRET, which"));
         assert!(variable(|v| v.r#type = Some(VariableType::Unknown as i32)).contains("UNKNOWN"));
         assert!(variable(|v| v.value = Some("\0".into())).contains("zero byte"));
-        let error = refused_check(check_info::Type::Command, |c| {
+        let error = check_error(check_info::Type::Command, |c| {
             c.command.as_mut().expect("command").command.value = None;
         });
         assert_eq!(

@@ -46,7 +46,7 @@ fn check_variable(variable_label: &str, variable: &Variable) -> Result<(), Strin
 
 /// Checks that a secret has the fields that its type requires.
 pub(super) fn check_secret(secret_owner: &str, secret: &v1::Secret) -> Result<(), String> {
-    let (wanted, other) = match secret.r#type() {
+    let (required, forbidden) = match secret.r#type() {
         secret::Type::Unknown => return Ok(()),
         secret::Type::Reference => {
             (("reference", secret.reference.is_some()), ("value", secret.value.is_some()))
@@ -56,16 +56,16 @@ pub(super) fn check_secret(secret_owner: &str, secret: &v1::Secret) -> Result<()
         }
     };
     let kind = secret.r#type().as_str_name();
-    if !wanted.1 {
-        let wanted_field = wanted.0;
+    if !required.1 {
+        let required_field = required.0;
         return Err(format!(
-            "{secret_owner} has no 'secret.{wanted_field}': a secret of type {kind} must have it"
+            "{secret_owner} has no 'secret.{required_field}': a secret of type {kind} must have it"
         ));
     }
-    if other.1 {
-        let other_field = other.0;
+    if forbidden.1 {
+        let forbidden_field = forbidden.0;
         return Err(format!(
-            "{secret_owner} has a 'secret.{other_field}': a secret of type {kind} must not have it"
+            "{secret_owner} has a 'secret.{forbidden_field}': a secret of type {kind} must not have it"
         ));
     }
     Ok(())
@@ -93,9 +93,9 @@ mod tests {
     #[test]
     fn variable_fields_must_match_type() {
         let plain = Variable { r#type: None, ..variable_of_type(Type::Value, Some("1"), None) };
-        let hidden =
+        let secret_variable =
             variable_of_type(Type::Secret, None, Some(secret(secret::Type::Value, Some(b"x"))));
-        let environment = v1::Environment { variables: vec![plain, hidden] };
+        let environment = v1::Environment { variables: vec![plain, secret_variable] };
         assert_eq!(check("command.environment", &environment), Ok(()));
         let wrong = [
             (variable_of_type(Type::Unknown, Some("1"), None), "has type UNKNOWN"),
@@ -130,10 +130,10 @@ mod tests {
                 "a zero byte",
             ),
         ];
-        for (variable, part) in wrong {
+        for (variable, expected) in wrong {
             let error = error(variable);
             assert!(error.starts_with("command.environment variable 'A' "), "{error}");
-            assert!(error.contains(part), "{error} lacks {part}");
+            assert!(error.contains(expected), "{error} lacks {expected}");
         }
     }
 }

@@ -42,11 +42,11 @@ pub(crate) fn executor_task(
     let executor_id = &executor.executor_id.value;
     let mut remaining = context.remaining.clone();
     if let Some(wanted) = &wanted {
-        remaining = take(&remaining, wanted, || format!("executor '{executor_id}' asks for"))?;
+        remaining = subtract(&remaining, wanted, || format!("executor '{executor_id}' asks for"))?;
     }
     let tasks = vec![task::for_executor(info, &Context { remaining: &remaining, ..*context })?];
     task::check_share_cgroups(info)?;
-    uniform_revocability(executor_id, &tasks, wanted.as_ref())?;
+    check_uniform_revocability(executor_id, &tasks, wanted.as_ref())?;
     Ok(RequiredResources { tasks, executor: wanted })
 }
 
@@ -87,7 +87,7 @@ pub(crate) fn task_group(
     }
     let mut remaining = context.remaining.clone();
     if let Some(wanted) = &wanted {
-        remaining = take(&remaining, wanted, || format!("executor '{executor_id}' asks for"))?;
+        remaining = subtract(&remaining, wanted, || format!("executor '{executor_id}' asks for"))?;
     }
     let normalized = |info: &v1::ExecutorInfo| {
         let resources = Resources::from_proto(&info.resources).unwrap_or_default().unallocated();
@@ -112,25 +112,25 @@ pub(crate) fn task_group(
         }
         let context = Context { remaining: &remaining, id_taken: id_taken(id), ..*context };
         let resources = task::for_executor(info, &context)?;
-        remaining = take(&remaining, &resources, || format!("task '{id}' asks for"))?;
+        remaining = subtract(&remaining, &resources, || format!("task '{id}' asks for"))?;
         task_resources.push(resources);
     }
-    uniform_revocability(executor_id, &task_resources, wanted.as_ref())?;
+    check_uniform_revocability(executor_id, &task_resources, wanted.as_ref())?;
     Ok(RequiredResources { tasks: task_resources, executor: wanted })
 }
 
 /// Rejects a mix of revocable and non-revocable resources, because an executor and its tasks share a container.
-fn uniform_revocability(
+fn check_uniform_revocability(
     id: &str,
     tasks: &[Resources],
     executor: Option<&Resources>,
 ) -> Result<(), String> {
     let mut all = executor.cloned().unwrap_or_default();
     tasks.iter().for_each(|task| all += task);
-    task::uniform_revocability(&format!("executor '{id}' with its tasks"), &all)
+    task::check_uniform_revocability(&format!("executor '{id}' with its tasks"), &all)
 }
 
-fn take(
+fn subtract(
     remaining: &Resources,
     wanted: &Resources,
     error_prefix: impl Fn() -> String,
@@ -209,7 +209,11 @@ fn executor_resources(
             ));
         }
     }
-    let wanted = task::allocated(&format!("executor '{id}'"), &executor.resources, context.role)?;
+    let wanted = task::parse_allocated_resources(
+        &format!("executor '{id}'"),
+        &executor.resources,
+        context.role,
+    )?;
     if !wanted.shared().is_empty() {
         return Err(format!("executor '{id}' asks for shared resources: only tasks may have them"));
     }

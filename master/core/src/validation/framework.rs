@@ -27,10 +27,10 @@ pub(crate) fn framework_info(
     if let Some(id) = &info.id {
         super::id::check("framework_info.id", &id.value)?;
     }
-    roles(info, existing)?;
+    check_roles(info, existing)?;
     super::offer_preferences::offer_filters(info)?;
     // Do not reject `root` here. That check is made per task, because tasks with an image may always run as root.
-    user_name("framework_info.user", &info.user)?;
+    check_user_name("framework_info.user", &info.user)?;
     if let Some(timeout) = info.failover_timeout
         && !(timeout.is_finite() && (0.0..=MAX_FAILOVER_TIMEOUT_SECS).contains(&timeout))
     {
@@ -69,7 +69,7 @@ const MAX_FAILOVER_TIMEOUT_SECS: f64 = 9_223_372_036.0;
 /// Maximum number of roles per framework. Each role adds a node that the allocator must store and visit.
 const ROLES_MAX: usize = 1000;
 
-fn roles(info: &v1::FrameworkInfo, existing: Option<&Framework>) -> Result<(), String> {
+fn check_roles(info: &v1::FrameworkInfo, existing: Option<&Framework>) -> Result<(), String> {
     if info.roles.len() > ROLES_MAX {
         return Err(format!(
             "framework_info.roles names {} roles: a framework may have at most {ROLES_MAX}",
@@ -111,7 +111,7 @@ fn roles(info: &v1::FrameworkInfo, existing: Option<&Framework>) -> Result<(), S
 }
 
 /// Validates a user name. The agent checks whether the user exists.
-pub(super) fn user_name(field: &str, user: &str) -> Result<(), String> {
+pub(super) fn check_user_name(field: &str, user: &str) -> Result<(), String> {
     if user.contains(|c: char| c.is_control() || c == '/' || c == ':') {
         return Err(format!(
             "{field} is '{}': a user name may not contain '/', ':' or control characters",
@@ -183,7 +183,7 @@ mod tests {
         FrameworkInfo { user: "nobody".into(), name: "n".into(), ..FrameworkInfo::default() }
     }
 
-    fn multi(roles: &[&str]) -> FrameworkInfo {
+    fn multi_role_info(roles: &[&str]) -> FrameworkInfo {
         FrameworkInfo {
             capabilities: vec![Entry { r#type: Some(Capability::MultiRole as i32) }],
             roles: roles.iter().map(|r| (*r).to_owned()).collect(),
@@ -194,7 +194,9 @@ mod tests {
     fn check(info: &FrameworkInfo, expected: Result<(), &str>) {
         match (framework_info(info, None), expected) {
             (Ok(()), Ok(())) => {}
-            (Err(error), Err(part)) => assert!(error.contains(part), "{error} lacks {part}"),
+            (Err(error), Err(expected_text)) => {
+                assert!(error.contains(expected_text), "{error} lacks {expected_text}")
+            }
             (got, expected) => panic!("got {got:?}, expected {expected:?}"),
         }
     }
@@ -202,16 +204,16 @@ mod tests {
     #[test]
     fn roles_follow_the_multi_role_capability() {
         check(&info(), Ok(()));
-        check(&multi(&["a", "b/c"]), Ok(()));
-        check(&multi(&["a", "a"]), Err("names 'a' twice"));
+        check(&multi_role_info(&["a", "b/c"]), Ok(()));
+        check(&multi_role_info(&["a", "a"]), Err("names 'a' twice"));
         let many = Vec::from_iter((0..=ROLES_MAX).map(|n| n.to_string()));
         let many = Vec::from_iter(many.iter().map(String::as_str));
-        check(&multi(&many[1..]), Ok(()));
-        check(&multi(&many), Err("names 1001 roles: a framework may have at most 1000"));
-        check(&multi(&["/a"]), Err("role '/a' is invalid"));
+        check(&multi_role_info(&many[1..]), Ok(()));
+        check(&multi_role_info(&many), Err("names 1001 roles: a framework may have at most 1000"));
+        check(&multi_role_info(&["/a"]), Err("role '/a' is invalid"));
         check(&FrameworkInfo { roles: vec!["a".into()], ..info() }, Err("lacks the capability"));
         #[expect(deprecated, reason = "the old field is what is tested")]
-        let both = FrameworkInfo { role: Some("a".into()), ..multi(&["b"]) };
+        let both = FrameworkInfo { role: Some("a".into()), ..multi_role_info(&["b"]) };
         check(&both, Err("list the roles in 'roles'"));
         #[expect(deprecated, reason = "the old field is what is tested")]
         let bad = FrameworkInfo { role: Some("a//b".into()), ..info() };

@@ -45,7 +45,7 @@ pub(crate) fn machines(ids: &[v1::MachineId]) -> Result<Vec<MachineKey>, String>
         return Err("the list of machines is empty: name at least one".to_owned());
     }
     let mut seen = BTreeSet::new();
-    ids.iter().map(|id| machine(id, &mut seen)).collect()
+    ids.iter().map(|id| check_machine(id, &mut seen)).collect()
 }
 
 /// Validates a schedule and converts its hostnames to lowercase.
@@ -63,13 +63,16 @@ pub(crate) fn schedule(schedule: Schedule) -> Result<Schedule, String> {
             ));
         }
         for id in &mut window.machine_ids {
-            *id = machine(id, &mut seen)?.to_proto();
+            *id = check_machine(id, &mut seen)?.to_proto();
         }
     }
     Ok(schedule)
 }
 
-fn machine(id: &v1::MachineId, seen: &mut BTreeSet<MachineKey>) -> Result<MachineKey, String> {
+fn check_machine(
+    id: &v1::MachineId,
+    seen: &mut BTreeSet<MachineKey>,
+) -> Result<MachineKey, String> {
     let key = MachineKey::from(id);
     if key.hostname.is_empty() && key.ip.is_empty() {
         return Err("a machine has neither hostname nor ip: at least one must be set".to_owned());

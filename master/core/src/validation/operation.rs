@@ -31,14 +31,14 @@ pub(crate) enum Caller<'a> {
 
 /// Validates a resource operation. The caller prefixes the error text with the operation's type and the agent.
 pub(crate) fn check(operation: &ResourceOperation, context: &Context<'_>) -> Result<(), String> {
-    allocation(operation, context)?;
+    check_allocation_role(operation, context)?;
     match operation {
         ResourceOperation::Reserve { source, resources } => {
-            resources.iter().try_for_each(|resource| reserve(resource, context))?;
-            added_reservations(source, resources, context)
+            resources.iter().try_for_each(|resource| check_reserve(resource, context))?;
+            check_added_reservations(source, resources, context)
         }
-        ResourceOperation::Create { volumes } => create(volumes, context),
-        ResourceOperation::Destroy { volumes } => destroy(volumes, context),
+        ResourceOperation::Create { volumes } => check_create(volumes, context),
+        ResourceOperation::Destroy { volumes } => check_destroy(volumes, context),
         ResourceOperation::Unreserve { .. }
         | ResourceOperation::Grow { .. }
         | ResourceOperation::Shrink { .. } => Ok(()),
@@ -46,10 +46,13 @@ pub(crate) fn check(operation: &ResourceOperation, context: &Context<'_>) -> Res
 }
 
 /// Checks the allocation role: it must be the offers' role for a framework, and unset for an operator.
-fn allocation(operation: &ResourceOperation, context: &Context<'_>) -> Result<(), String> {
+fn check_allocation_role(
+    operation: &ResourceOperation,
+    context: &Context<'_>,
+) -> Result<(), String> {
     let consumed = operation.consumed();
-    let all = consumed.iter();
-    for resource in all {
+    let resources = consumed.iter();
+    for resource in resources {
         match (&context.caller, resource.allocation_role.as_deref()) {
             (Caller::Framework(_, role), Some(allocation_role)) if allocation_role == *role => {}
             (Caller::Framework(_, role), allocation_role) => {
@@ -71,14 +74,14 @@ fn allocation(operation: &ResourceOperation, context: &Context<'_>) -> Result<()
     Ok(())
 }
 
-fn reserve(resource: &Resource, context: &Context<'_>) -> Result<(), String> {
+fn check_reserve(resource: &Resource, context: &Context<'_>) -> Result<(), String> {
     let role = resource.reservation_role().unwrap_or_default();
     mezzo_types::validate_role(role)
         .map_err(|error| format!("reserve.resources is invalid: {error}"))?;
-    if let Caller::Framework(framework, offered) = &context.caller {
-        if role != *offered {
+    if let Caller::Framework(framework, offered_role) = &context.caller {
+        if role != *offered_role {
             return Err(format!(
-                "{resource} is to be reserved for role '{role}' but was offered to role '{offered}': a framework \
+                "{resource} is to be reserved for role '{role}' but was offered to role '{offered_role}': a framework \
                  can only reserve for the role of the offer"
             ));
         }
@@ -92,12 +95,12 @@ fn reserve(resource: &Resource, context: &Context<'_>) -> Result<(), String> {
         }
     }
     let claimed = resource.reservations.last().and_then(|top| top.principal.as_deref());
-    principal(resource, "reservations[].principal", claimed, context)
+    check_principal(resource, "reservations[].principal", claimed, context)
 }
 
 /// Checks the principal of every reservation that is in `resources` but not in `source`. A RESERVE with an explicit
 /// source can add several levels at once.
-fn added_reservations(
+fn check_added_reservations(
     source: &Resources,
     resources: &Resources,
     context: &Context<'_>,
@@ -106,7 +109,12 @@ fn added_reservations(
         source.iter().flat_map(|resource| resource.reservations.iter()).collect();
     for resource in resources.iter() {
         for added in resource.reservations.iter().filter(|level| !existing.contains(level)) {
-            principal(resource, "reservations[].principal", added.principal.as_deref(), context)?;
+            check_principal(
+                resource,
+                "reservations[].principal",
+                added.principal.as_deref(),
+                context,
+            )?;
         }
     }
     Ok(())
@@ -114,7 +122,7 @@ fn added_reservations(
 
 /// Checks that `claimed`, the principal in a reservation or volume, is the caller's own principal. A caller
 /// without a principal may name any principal.
-fn principal(
+fn check_principal(
     resource: &Resource,
     field: &str,
     claimed: Option<&str>,
@@ -131,7 +139,7 @@ fn principal(
     }
 }
 
-fn create(volumes: &Resources, context: &Context<'_>) -> Result<(), String> {
+fn check_create(volumes: &Resources, context: &Context<'_>) -> Result<(), String> {
     let key = |volume: &Resource| {
         let role = volume.reservation_role().unwrap_or_default().to_owned();
         Some((role, volume.persistence_id()?.to_owned()))
@@ -154,7 +162,7 @@ fn create(volumes: &Resources, context: &Context<'_>) -> Result<(), String> {
         }
         if let Caller::Framework(framework, _) = &context.caller
             && volume.shared
-            && !framework.has(Capability::SharedResources)
+            && !framework.has_capability(Capability::SharedResources)
         {
             return Err(format!(
                 "the volume {volume} is shared, but the framework has no SHARED_RESOURCES capability"
@@ -162,12 +170,12 @@ fn create(volumes: &Resources, context: &Context<'_>) -> Result<(), String> {
         }
         let persistence = volume.disk.as_deref().and_then(|disk| disk.persistence.as_ref());
         let claimed = persistence.and_then(|persistence| persistence.principal.as_deref());
-        principal(volume, "disk.persistence.principal", claimed, context)?;
+        check_principal(volume, "disk.persistence.principal", claimed, context)?;
     }
     Ok(())
 }
 
-fn destroy(volumes: &Resources, context: &Context<'_>) -> Result<(), String> {
+fn check_destroy(volumes: &Resources, context: &Context<'_>) -> Result<(), String> {
     for volume in volumes.unallocated().iter() {
         if !context.total.contains_resource(volume) {
             return Err(format!("the agent has no persistent volume {volume}"));
@@ -213,8 +221,8 @@ mod tests {
         };
         assert_eq!(refine(&[], "ann"), Ok(()));
         assert_eq!(refine(&[("eng", "ops")], "ops"), Ok(()));
-        let added = refine(&[], "ops").expect_err("ann may not reserve as ops");
-        assert!(added.contains("principal 'ops' but the caller's principal is 'ann'"), "{added}");
+        let error = refine(&[], "ops").expect_err("ann may not reserve as ops");
+        assert!(error.contains("principal 'ops' but the caller's principal is 'ann'"), "{error}");
         refine(&[("eng", "ann")], "ops").expect_err("ann may not assign her reservation to ops");
     }
 }

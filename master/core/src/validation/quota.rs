@@ -17,7 +17,7 @@ pub(crate) fn quota_config(quota: &QuotaConfig) -> Result<(), String> {
     for (part, amounts) in [("guarantees", &quota.guarantees), ("limits", &quota.limits)] {
         check_count(&format!("quota_configs: {part} of role '{role}'"), amounts.len())?;
         for (name, scalar) in amounts {
-            amount(&format!("quota_configs: {part} of role '{role}'"), name, scalar.value)?;
+            check_amount(&format!("quota_configs: {part} of role '{role}'"), name, scalar.value)?;
         }
     }
     for (name, guarantee) in &quota.guarantees {
@@ -61,7 +61,7 @@ pub(crate) fn quota_request(request: &QuotaRequest) -> Result<QuotaConfig, Strin
                 "{field} is not a scalar: quotas accept only plain scalar quantities"
             ));
         };
-        amount("quota_request.guarantee", name, scalar.value)?;
+        check_amount("quota_request.guarantee", name, scalar.value)?;
         if quota.guarantees.insert(name.clone(), scalar).is_some() {
             return Err(format!("{field} is named twice: each resource may appear once"));
         }
@@ -89,7 +89,7 @@ fn check_role(field: &str, role: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn amount(field: &str, name: &str, value: f64) -> Result<(), String> {
+fn check_amount(field: &str, name: &str, value: f64) -> Result<(), String> {
     if name.len() > RESOURCE_NAME_BYTES_MAX {
         return Err(format!(
             "{field}: the name of a resource has {} bytes: it may have at most \

@@ -24,16 +24,16 @@ pub(crate) struct Context<'a> {
 /// Validates a task that has a command. Returns its resources, with the offers' role as their allocation role.
 pub(crate) fn task_info(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, String> {
     let id = &task.task_id.value;
-    identity(task, context)?;
-    let command = own_command(task)?;
+    check_ids(task, context)?;
+    let command = task_command(task)?;
     super::container::check(&format!("task '{id}'"), command, task.container.as_ref(), context)?;
     if let Some(environment) = task.command.as_ref().and_then(|c| c.environment.as_ref()) {
         super::environment::check(&format!("task '{id}': command.environment"), environment)?;
     }
-    durations(task)?;
+    check_durations(task)?;
     check_share_cgroups(task)?;
     super::check::of_task(task).map_err(|error| format!("task '{id}' is invalid: {error}"))?;
-    let wanted = resources(task, context)?;
+    let wanted = task_resources(task, context)?;
     super::limits::of_task(task, &wanted)
         .map_err(|error| format!("task '{id}' is invalid: {error}"))?;
     Ok(wanted)
@@ -44,7 +44,7 @@ pub(super) fn for_executor(
     task: &v1::TaskInfo,
     context: &Context<'_>,
 ) -> Result<Resources, String> {
-    identity(task, context)?;
+    check_ids(task, context)?;
     if task.command.is_some() && task.executor.is_some() {
         return Err(command_and_executor_error(&task.task_id.value));
     }
@@ -56,14 +56,14 @@ pub(super) fn for_executor(
             "request the maximum that the task needs in 'resources'",
         ));
     }
-    durations(task)?;
+    check_durations(task)?;
     super::check::of_task(task)
         .map_err(|error| format!("task '{}' is invalid: {error}", task.task_id.value))?;
-    resources(task, context)
+    task_resources(task, context)
 }
 
 /// Checks the task id and the agent id.
-fn identity(task: &v1::TaskInfo, context: &Context<'_>) -> Result<(), String> {
+fn check_ids(task: &v1::TaskInfo, context: &Context<'_>) -> Result<(), String> {
     let id = &task.task_id.value;
     super::id::check("task_id", id)?;
     if context.id_taken {
@@ -86,7 +86,7 @@ fn command_and_executor_error(id: &str) -> String {
 }
 
 /// Returns the task's command. Fails if the task has no command, or also has an executor.
-fn own_command(task: &v1::TaskInfo) -> Result<&v1::CommandInfo, String> {
+fn task_command(task: &v1::TaskInfo) -> Result<&v1::CommandInfo, String> {
     let id = &task.task_id.value;
     match (&task.command, &task.executor) {
         (Some(command), None) => Ok(command),
@@ -101,7 +101,7 @@ fn unsupported_error(id: &str, field: &str, advice: &str) -> String {
     format!("task '{id}' sets '{field}', which this version of Mezzo does not support: {advice}")
 }
 
-fn durations(task: &v1::TaskInfo) -> Result<(), String> {
+fn check_durations(task: &v1::TaskInfo) -> Result<(), String> {
     let id = &task.task_id.value;
     let grace = task.kill_policy.as_ref().and_then(|p| p.grace_period.as_ref());
     if let Some(grace) = grace
@@ -124,7 +124,7 @@ fn durations(task: &v1::TaskInfo) -> Result<(), String> {
 }
 
 /// Parses resources and sets the offers' role as their allocation role.
-pub(super) fn allocated(
+pub(super) fn parse_allocated_resources(
     subject: &str,
     resources: &[v1::Resource],
     role: &str,
@@ -142,19 +142,19 @@ pub(super) fn allocated(
         }
     }
     for resource in resources {
-        volume(subject, resource)?;
+        check_volume(subject, resource)?;
     }
     let wanted = Resources::from_proto(resources)
         .map_err(|error| format!("{subject} has invalid resources: {error}"))?;
     Ok(wanted.unallocated().allocate(role))
 }
 
-fn resources(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, String> {
+fn task_resources(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, String> {
     let id = &task.task_id.value;
     if task.resources.is_empty() {
         return Err(format!("task '{id}' asks for no resources: it must ask for at least one"));
     }
-    let wanted = allocated(&format!("task '{id}'"), &task.resources, context.role)?;
+    let wanted = parse_allocated_resources(&format!("task '{id}'"), &task.resources, context.role)?;
     if wanted.is_empty() {
         return Err(format!("task '{id}' asks for no resources: all its amounts are zero"));
     }
@@ -164,7 +164,7 @@ fn resources(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, St
             wanted.gpus()
         ));
     }
-    uniform_revocability(&format!("task '{id}'"), &wanted)?;
+    check_uniform_revocability(&format!("task '{id}'"), &wanted)?;
     if !context.remaining.contains(&wanted) {
         return Err(format!(
             "task '{id}' asks for {} but its offers have {} left",
@@ -198,7 +198,7 @@ pub(super) fn check_range_count(
 }
 
 /// Checks that each resource name is either entirely revocable or entirely non-revocable.
-pub(super) fn uniform_revocability(subject: &str, wanted: &Resources) -> Result<(), String> {
+pub(super) fn check_uniform_revocability(subject: &str, wanted: &Resources) -> Result<(), String> {
     // The list is sorted by name, so it is enough to compare neighbours.
     for (current, next) in wanted.iter().zip(wanted.iter().skip(1)) {
         if current.revocable != next.revocable && current.name == next.name {
@@ -224,7 +224,7 @@ pub(super) fn check_share_cgroups(task: &v1::TaskInfo) -> Result<(), String> {
 }
 
 /// Checks that a persistent volume has a valid path in the sandbox.
-fn volume(subject: &str, resource: &v1::Resource) -> Result<(), String> {
+fn check_volume(subject: &str, resource: &v1::Resource) -> Result<(), String> {
     let Some(disk) = &resource.disk else { return Ok(()) };
     let persistence = disk.persistence.as_ref().map(|persistence| persistence.id.as_str());
     match (persistence, &disk.volume) {
@@ -266,12 +266,14 @@ mod tests {
     /// Regression test: the check took quadratic time, which is minutes for this list.
     #[test]
     fn finds_mixed_revocability_among_many_names() {
-        let named = |name: &str| Resource::new(name, Value::Scalar(Scalar::ONE));
+        let resource_named = |name: &str| Resource::new(name, Value::Scalar(Scalar::ONE));
         let mut wanted: Resources =
-            (0..100_000).map(|index| named(&format!("r{index:06}"))).collect();
-        wanted.insert(Resource { revocable: true, ..named("z") });
-        assert_eq!(uniform_revocability("task", &wanted), Ok(()));
-        wanted.insert(named("z"));
-        assert!(uniform_revocability("task", &wanted).is_err_and(|error| error.contains("'z'")));
+            (0..100_000).map(|index| resource_named(&format!("r{index:06}"))).collect();
+        wanted.insert(Resource { revocable: true, ..resource_named("z") });
+        assert_eq!(check_uniform_revocability("task", &wanted), Ok(()));
+        wanted.insert(resource_named("z"));
+        assert!(
+            check_uniform_revocability("task", &wanted).is_err_and(|error| error.contains("'z'"))
+        );
     }
 }

@@ -78,21 +78,23 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
     if let Some(CallError { message, .. }) = unknown_type_error(&call) {
         return Err(refuse(StatusCode::NOT_IMPLEMENTED, message));
     }
-    let accepted = Encoding::accepted(&parts.headers)?;
+    let response_encoding = Encoding::accepted(&parts.headers)?;
     let caller = Caller::of(&parts.extensions);
-    if let Some(answered) = state_reads::answer(&context, &caller, &call, &parts, accepted).await {
-        return answered;
+    if let Some(response) =
+        state_reads::answer(&context, &caller, &call, &parts, response_encoding).await
+    {
+        return response;
     }
     // Mesos returns 202 for operations that the agent has yet to apply.
     let success_status =
         if reservations::is_operation(&call) { StatusCode::ACCEPTED } else { StatusCode::OK };
     match invoke(&context, call, &caller).await {
         Ok(Some(response)) => {
-            let body = match accepted {
+            let body = match response_encoding {
                 Encoding::Json => json::to_vec(&response),
                 Encoding::Protobuf => response.encode_to_vec(),
             };
-            Ok(([(header::CONTENT_TYPE, accepted.mime())], body).into_response())
+            Ok(([(header::CONTENT_TYPE, response_encoding.mime())], body).into_response())
         }
         Ok(None) => Ok(success_status.into_response()),
         Err(CallError { code, message }) => {
@@ -119,7 +121,7 @@ pub(crate) async fn invoke(
     if !is_command(call.r#type()) {
         return execute(context, call, caller).await;
     }
-    let audit = AuditGuard::new(caller, for_audit(&call));
+    let audit = AuditGuard::new(caller, audit_description(&call));
     let (context, caller) = (context.clone(), caller.clone());
     let audited = async move {
         let outcome = execute(&context, call, &caller).await;
@@ -145,7 +147,7 @@ pub(super) async fn uninterrupted<T: Send + 'static>(
 
 /// Describes a call for the audit log. A large call is described only by its type and size, because its JSON can be six
 /// times as large and the audit log would keep only the beginning.
-fn for_audit(call: &Call) -> String {
+fn audit_description(call: &Call) -> String {
     const CONVERTED_BYTES_MAX: usize = 1 << 20;
     match prost::Message::encoded_len(call) {
         0..=CONVERTED_BYTES_MAX => json::to_string(call),
@@ -170,7 +172,7 @@ async fn execute(
         return Err(refusal);
     }
     let handle = context.handle_for(&call);
-    let handle = handle.map_err(|busy| CallError { code: 503, message: busy.to_string() })?;
+    let handle = handle.map_err(|error| CallError { code: 503, message: error.to_string() })?;
     let number = call.r#type.unwrap_or_default();
     let kind = Type::try_from(number).unwrap_or(Type::Unknown);
     let mut response = match kind {

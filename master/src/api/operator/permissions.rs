@@ -86,9 +86,9 @@ mod tests {
     use super::*;
     use crate::access::callers::caller_with_acls;
 
-    fn denied(acls: &str, call: &str) -> Option<Action> {
+    fn denied_action(acls: &str, call: &str) -> Option<Action> {
         let call: Call = json::from_slice(call.as_bytes()).expect("a call");
-        check(&caller_with_acls("ann", acls), &call).err().map(|denied| denied.verdict.action)
+        check(&caller_with_acls("ann", acls), &call).err().map(|denied| denied.decision.action)
     }
 
     #[test]
@@ -100,10 +100,10 @@ mod tests {
             let configs = Vec::from_iter(configs).join(",");
             format!(r#"{{"type":"UPDATE_QUOTA","update_quota":{{"quota_configs":[{configs}]}}}}"#)
         };
-        assert_eq!(denied(acls, &quotas(&["dev"])), None);
-        assert_eq!(denied(acls, &quotas(&["dev", "ops"])), Some(Action::UpdateQuotas));
-        let old = r#"{"type":"REMOVE_QUOTA","remove_quota":{"role":"ops"}}"#;
-        assert_eq!(denied(acls, old), Some(Action::UpdateQuotas));
+        assert_eq!(denied_action(acls, &quotas(&["dev"])), None);
+        assert_eq!(denied_action(acls, &quotas(&["dev", "ops"])), Some(Action::UpdateQuotas));
+        let remove_quota = r#"{"type":"REMOVE_QUOTA","remove_quota":{"role":"ops"}}"#;
+        assert_eq!(denied_action(acls, remove_quota), Some(Action::UpdateQuotas));
     }
 
     /// The attack: each empty update writes an entry to the replicated log and a line to the audit log.
@@ -113,10 +113,10 @@ mod tests {
             (Action::UpdateWeights, r#"{"type":"UPDATE_WEIGHTS","update_weights":{}}"#),
             (Action::UpdateQuotas, r#"{"type":"UPDATE_QUOTA","update_quota":{"force":true}}"#),
         ] {
-            assert_eq!(denied(r#"{"permissive": false}"#, call), Some(action));
+            assert_eq!(denied_action(r#"{"permissive": false}"#, call), Some(action));
             let rule = r#"{"principals": {"values": ["ann"]}, "roles": {"values": ["dev"]}}"#;
             let acls = format!(r#"{{"permissive": false, "{action}": [{rule}]}}"#);
-            assert_eq!(denied(&acls, call), None);
+            assert_eq!(denied_action(&acls, call), None);
         }
     }
 
@@ -124,7 +124,7 @@ mod tests {
     fn denies_weight_of_role_padded_with_spaces() {
         let acls = r#"{"update_weights": [{"principals": {"type": "NONE"}, "roles": {"values": ["ops"]}}]}"#;
         let call = r#"{"type":"UPDATE_WEIGHTS","update_weights":{"weight_infos":[{"role":" ops","weight":2}]}}"#;
-        assert_eq!(denied(acls, call), Some(Action::UpdateWeights));
+        assert_eq!(denied_action(acls, call), Some(Action::UpdateWeights));
     }
 
     /// Catches new API calls that lack a permission check.
@@ -153,7 +153,7 @@ mod tests {
                     "update_quota":{{"quota_configs":[{role}]}},"set_quota":{{"quota_request":{role}}},"remove_quota":{role}}}"#
             );
             assert!(
-                denied(r#"{"permissive": false}"#, &call).is_some(),
+                denied_action(r#"{"permissive": false}"#, &call).is_some(),
                 "{name} needs no permission"
             );
         }
@@ -167,7 +167,7 @@ mod tests {
                 r#"{{"type":"DRAIN_AGENT","drain_agent":{{"agent_id":{{"value":"a"}},"mark_gone":{gone}}}}}"#
             )
         };
-        assert_eq!(denied(acls, &drain(false)), None);
-        assert_eq!(denied(acls, &drain(true)), Some(Action::MarkAgentsGone));
+        assert_eq!(denied_action(acls, &drain(false)), None);
+        assert_eq!(denied_action(acls, &drain(true)), Some(Action::MarkAgentsGone));
     }
 }

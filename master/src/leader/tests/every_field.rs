@@ -245,13 +245,13 @@ impl World {
         }
     }
 
-    fn text(&self, template: &str) -> String {
+    fn expand_template(&self, template: &str) -> String {
         let template = template.replace("RESERVED", RESERVED).replace("VOLUME", VOLUME);
         self.ids.iter().fold(template, |text, (name, id)| text.replace(name, id))
     }
 
     fn scheduler_call(&self, kind: scheduler::call::Type, body: &str) -> Call {
-        let text = format!(r#"{{"type":"{}",{}}}"#, kind.as_str_name(), self.text(body));
+        let text = format!(r#"{{"type":"{}",{}}}"#, kind.as_str_name(), self.expand_template(body));
         let call = json::from_slice::<Call>(text.as_bytes());
         let mut call = call.unwrap_or_else(|error| panic!("{text}: {error}"));
         if kind != scheduler::call::Type::Subscribe {
@@ -262,7 +262,11 @@ impl World {
 
     fn operator_call(&self, kind: master::call::Type, body: &str) -> master::Call {
         let name = kind.as_str_name();
-        let text = format!(r#"{{"type":"{name}","{}":{}}}"#, name.to_lowercase(), self.text(body));
+        let text = format!(
+            r#"{{"type":"{name}","{}":{}}}"#,
+            name.to_lowercase(),
+            self.expand_template(body)
+        );
         json::from_slice(text.as_bytes()).unwrap_or_else(|error| panic!("{text}: {error}"))
     }
 
@@ -354,7 +358,7 @@ struct Schema(BTreeMap<String, DescriptorProto>);
 impl Schema {
     fn new() -> Schema {
         let set = FileDescriptorSet::decode(mezzo_proto::FILE_DESCRIPTOR_SET).expect("descriptors");
-        let mut all = BTreeMap::new();
+        let mut messages = BTreeMap::new();
         let mut waiting = Vec::new();
         for file in set.file {
             let scope = format!(".{}", file.package());
@@ -364,9 +368,9 @@ impl Schema {
             let name = format!("{scope}.{}", message.name());
             let nested = message.nested_type.iter().cloned();
             waiting.extend(nested.map(|nested| (name.clone(), nested)));
-            all.insert(name, message);
+            messages.insert(name, message);
         }
-        Schema(all)
+        Schema(messages)
     }
 
     /// Calls `visit` once for each string or bytes field that the messages in `templates` can contain. `visit` gets the
@@ -381,23 +385,29 @@ impl Schema {
     ) -> usize {
         let mut seen = TestedFields::new();
         let mut count = 0;
-        let mut counted = |path: &str, message: Vec<u8>| {
+        let mut count_and_visit = |path: &str, message: Vec<u8>| {
             count += 1;
             visit(path, message);
         };
-        for add_parts in [false, true] {
+        for add_submessages in [false, true] {
             for template in templates {
                 // A call has one submessage field for each call type. Enlarge only the submessages that this template
                 // sets, because the other submessages belong to other call types.
                 for field in &self.0[name].field {
-                    if let Some(part) = part_of(template, field)
+                    if let Some(span) = find_field(template, field)
                         && field.r#type() == Type::Message
                     {
-                        let content = &template[part.content.clone()];
+                        let content = &template[span.content.clone()];
                         let mut outer = |path: &str, inner: Vec<u8>| {
-                            counted(path, with_part(template, field, Some(&part), &inner));
+                            count_and_visit(path, with_field(template, field, Some(&span), &inner));
                         };
-                        self.descend(field.type_name(), content, add_parts, &mut seen, &mut outer);
+                        self.descend(
+                            field.type_name(),
+                            content,
+                            add_submessages,
+                            &mut seen,
+                            &mut outer,
+                        );
                     }
                 }
             }
@@ -409,7 +419,7 @@ impl Schema {
         &self,
         name: &str,
         message: &[u8],
-        add_parts: bool,
+        add_submessages: bool,
         seen: &mut TestedFields,
         visit: &mut dyn FnMut(&str, Vec<u8>),
     ) {
@@ -422,19 +432,19 @@ impl Schema {
                     }
                     let huge = vec![b'x'; HUGE];
                     let path = format!("{name}.{}", field.name());
-                    visit(&path, with_part(message, field, None, &huge));
+                    visit(&path, with_field(message, field, None, &huge));
                 }
                 Type::Message => {
-                    let part = part_of(message, field);
-                    if part.is_none() && !(add_parts && seen.insert(key)) {
+                    let span = find_field(message, field);
+                    if span.is_none() && !(add_submessages && seen.insert(key)) {
                         continue;
                     }
                     let content =
-                        part.as_ref().map_or(&[][..], |part| &message[part.content.clone()]);
+                        span.as_ref().map_or(&[][..], |span| &message[span.content.clone()]);
                     let mut outer = |path: &str, inner: Vec<u8>| {
-                        visit(path, with_part(message, field, part.as_ref(), &inner));
+                        visit(path, with_field(message, field, span.as_ref(), &inner));
                     };
-                    self.descend(field.type_name(), content, add_parts, seen, &mut outer);
+                    self.descend(field.type_name(), content, add_submessages, seen, &mut outer);
                 }
                 _ => {}
             }
@@ -443,13 +453,13 @@ impl Schema {
 }
 
 /// Location of a field in an encoded message.
-struct Part {
+struct FieldSpan {
     whole: std::ops::Range<usize>,
     content: std::ops::Range<usize>,
 }
 
 /// Finds the first occurrence of a length-delimited field.
-fn part_of(message: &[u8], field: &FieldDescriptorProto) -> Option<Part> {
+fn find_field(message: &[u8], field: &FieldDescriptorProto) -> Option<FieldSpan> {
     let mut rest = message;
     while !rest.is_empty() {
         let begin = message.len() - rest.len();
@@ -460,10 +470,10 @@ fn part_of(message: &[u8], field: &FieldDescriptorProto) -> Option<Part> {
             2 => decode_varint(&mut rest).expect("a length"),
             _ => 4,
         };
-        let from = message.len() - rest.len();
-        let end = from + usize::try_from(length).expect("short");
+        let content_start = message.len() - rest.len();
+        let end = content_start + usize::try_from(length).expect("short");
         if i32::try_from(key >> 3) == Ok(field.number()) && key & 7 == 2 {
-            return Some(Part { whole: begin..end, content: from..end });
+            return Some(FieldSpan { whole: begin..end, content: content_start..end });
         }
         rest = &message[end..];
     }
@@ -472,24 +482,24 @@ fn part_of(message: &[u8], field: &FieldDescriptorProto) -> Option<Part> {
 
 /// Returns a copy of the encoded `message` in which `field` has the value `content`. The field replaces the
 /// bytes at `replaced`, or is appended if `replaced` is `None`.
-fn with_part(
+fn with_field(
     message: &[u8],
     field: &FieldDescriptorProto,
-    replaced: Option<&Part>,
+    replaced: Option<&FieldSpan>,
     content: &[u8],
 ) -> Vec<u8> {
     let (before, after) = match replaced {
-        Some(part) => (&message[..part.whole.start], &message[part.whole.end..]),
+        Some(span) => (&message[..span.whole.start], &message[span.whole.end..]),
         None => (message, &[][..]),
     };
-    let mut whole = Vec::with_capacity(message.len() + content.len() + 16);
-    whole.extend_from_slice(before);
+    let mut encoded = Vec::with_capacity(message.len() + content.len() + 16);
+    encoded.extend_from_slice(before);
     let number = u32::try_from(field.number()).expect("positive");
-    encode_key(number, WireType::LengthDelimited, &mut whole);
-    encode_varint(content.len() as u64, &mut whole);
-    whole.extend_from_slice(content);
-    whole.extend_from_slice(after);
-    whole
+    encode_key(number, WireType::LengthDelimited, &mut encoded);
+    encode_varint(content.len() as u64, &mut encoded);
+    encoded.extend_from_slice(content);
+    encoded.extend_from_slice(after);
+    encoded
 }
 
 #[test]

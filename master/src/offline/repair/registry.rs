@@ -27,24 +27,25 @@ pub(super) fn repair_registry(
     meta: &mut FamilyContents,
     report: &mut RepairReport,
 ) {
-    if retain(agents, AGENTS, report) {
+    if drop_invalid(agents, AGENTS, report) {
         report.consequences.push(
             "an agent whose record is lost registers again and keeps its tasks; if the agent \
              never returns, frameworks are not notified"
                 .to_owned(),
         );
     }
-    if retain(frameworks, FRAMEWORKS, report) {
+    if drop_invalid(frameworks, FRAMEWORKS, report) {
         report.consequences.push(
             "a framework whose record is lost can subscribe again with its id; until then the \
              master does not know its tasks"
                 .to_owned(),
         );
     }
-    let mut lost = retain(placements, PLACEMENTS, report);
+    let mut placements_lost = drop_invalid(placements, PLACEMENTS, report);
     // Drop the tasks whose agent or framework is missing or removed. The master would ignore their records and never
     // delete them.
-    let (agents_left, frameworks_left) = (admitted(agents), active(frameworks));
+    let (agents_left, frameworks_left) =
+        (non_gone_agent_ids(agents), active_framework_ids(frameworks));
     placements.retain(|key, value| {
         let is_valid = Placement::decode(value.as_slice()).is_ok_and(|placement| {
             agents_left.contains(placement.agent_id.as_bytes())
@@ -53,11 +54,11 @@ pub(super) fn repair_registry(
         if !is_valid {
             let task_name = keys::name(PLACEMENTS, key);
             report.lost.push(format!("{task_name}, because its agent or framework is missing"));
-            lost = true;
+            placements_lost = true;
         }
         is_valid
     });
-    if lost {
+    if placements_lost {
         report.consequences.push(
             "agents report running tasks again; frameworks learn about other lost tasks when \
              they reconcile"
@@ -68,15 +69,15 @@ pub(super) fn repair_registry(
     if matches!(&counters, Some(Ok(counters)) if !counters.cluster_id.is_empty()) {
         return;
     }
-    let found = counters.is_some();
+    let had_counters = counters.is_some();
     meta.remove(COUNTERS_KEY);
-    if let Some(counters) = counters_of(agents, frameworks, masters) {
+    if let Some(counters) = reconstruct_counters(agents, frameworks, masters) {
         report.lost.push(format!(
             "the id counters; new ids in cluster '{}' will start far above the highest known id",
             counters.cluster_id
         ));
         meta.insert(COUNTERS_KEY.to_vec(), counters.encode_to_vec());
-    } else if found {
+    } else if had_counters {
         report.lost.push("the cluster id".to_owned());
         report.consequences.push(
             "the master will create a new cluster, which the agents of the old cluster will \
@@ -94,15 +95,15 @@ pub(super) fn repair_operations_and_settings(
     meta: &mut FamilyContents,
     report: &mut RepairReport,
 ) {
-    if retain(operations, OPERATIONS, report) {
+    if drop_invalid(operations, OPERATIONS, report) {
         report.consequences.push(
             "agents report the resources that result from lost operations; frameworks are not \
              notified"
                 .to_owned(),
         );
     }
-    let weights_lost = retain(weights, WEIGHTS, report);
-    let quotas_lost = retain(quotas, QUOTAS, report);
+    let weights_lost = drop_invalid(weights, WEIGHTS, report);
+    let quotas_lost = drop_invalid(quotas, QUOTAS, report);
     let schedule = meta.get(MAINTENANCE_KEY);
     let schedule_lost =
         schedule.is_some_and(|value| PutMaintenance::decode(value.as_slice()).is_err());
@@ -120,7 +121,7 @@ pub(super) fn repair_operations_and_settings(
 
 /// Drops the invalid records from the registry's list of masters, and adds the consequences to `report`.
 pub(super) fn repair_masters(masters: &mut FamilyContents, report: &mut RepairReport) {
-    if retain(masters, MASTERS, report) {
+    if drop_invalid(masters, MASTERS, report) {
         report.consequences.push(
             "a master whose record is lost is still a member of the raft group; use `mezzo \
              masters` to see which masters must be added again"
@@ -130,7 +131,7 @@ pub(super) fn repair_masters(masters: &mut FamilyContents, report: &mut RepairRe
 }
 
 /// Keeps the records that decode and match their keys. Returns whether any record was dropped.
-fn retain(records: &mut FamilyContents, family: &str, report: &mut RepairReport) -> bool {
+fn drop_invalid(records: &mut FamilyContents, family: &str, report: &mut RepairReport) -> bool {
     let before = records.len();
     records.retain(|key, value| {
         let is_valid = keys::derive_key(family, value).as_ref() == Some(key);
@@ -143,7 +144,7 @@ fn retain(records: &mut FamilyContents, family: &str, report: &mut RepairReport)
 }
 
 /// Returns the ids of the agents that are not marked gone, and so may have tasks.
-fn admitted(agents: &FamilyContents) -> BTreeSet<&[u8]> {
+fn non_gone_agent_ids(agents: &FamilyContents) -> BTreeSet<&[u8]> {
     let is_gone = |value: &Vec<u8>| {
         let record = AgentRecord::decode(value.as_slice());
         record.is_ok_and(|record| record.state() == agent_record::State::Gone)
@@ -152,7 +153,7 @@ fn admitted(agents: &FamilyContents) -> BTreeSet<&[u8]> {
 }
 
 /// Returns the ids of the frameworks that are not completed, and so may have tasks.
-fn active(frameworks: &FamilyContents) -> BTreeSet<&[u8]> {
+fn active_framework_ids(frameworks: &FamilyContents) -> BTreeSet<&[u8]> {
     let is_completed = |value: &Vec<u8>| {
         let record = FrameworkRecord::decode(value.as_slice());
         record.is_ok_and(|record| record.state() == framework_record::State::Completed)
@@ -166,7 +167,7 @@ fn active(frameworks: &FamilyContents) -> BTreeSet<&[u8]> {
 
 /// Reconstructs the counters from existing ids: `<cluster>-S<number>` for agents, `<cluster>-<number>` for
 /// frameworks.
-fn counters_of(
+fn reconstruct_counters(
     agents: &FamilyContents,
     frameworks: &FamilyContents,
     masters: &FamilyContents,

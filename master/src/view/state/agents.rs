@@ -12,18 +12,18 @@ use crate::view::role::Direction;
 impl State {
     pub(super) fn put_agent(&mut self, facts: AgentFacts) {
         let Some(id) = facts.info.id.as_ref().map(AgentId::from) else { return };
-        let (before, load) = match self.take_agent(&id) {
+        let (old_state, load) = match self.take_agent(&id) {
             Some(entry) => (Some(entry.facts.state), entry.load.clone()),
             None => (None, self.unknown_agents.remove(&id).unwrap_or_default()),
         };
         let list = AgentList::from(facts.state);
         if list == AgentList::Registered {
-            self.roles.reserved(&facts.total, Direction::Add);
+            self.roles.update_agent_total(&facts.total, Direction::Add);
         }
         let entry = Arc::new(AgentEntry { facts: Arc::new(facts), load });
         let position = self.agents.list_mut(list).push(Arc::clone(&entry));
         self.agent_index.insert(id.clone(), (list, position));
-        let was_registered = before.map(AgentList::from) == Some(AgentList::Registered);
+        let was_registered = old_state.map(AgentList::from) == Some(AgentList::Registered);
         match (was_registered, list == AgentList::Registered) {
             (false, true) => self.publish(EventData::AgentAdded(entry)),
             (true, false) => self.publish(EventData::AgentRemoved(id)),
@@ -42,7 +42,7 @@ impl State {
             *moved_position = position;
         }
         if list == AgentList::Registered {
-            self.roles.reserved(&entry.facts.total, Direction::Subtract);
+            self.roles.update_agent_total(&entry.facts.total, Direction::Subtract);
         }
         Some(entry)
     }

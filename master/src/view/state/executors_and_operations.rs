@@ -24,13 +24,13 @@ impl State {
         let key = (agent.clone(), ExecutorId::from(&info.executor_id));
         let executor =
             Arc::new(get_executors::Executor { agent_id: (&key.0).into(), executor_info: info });
-        let held = held_by(&executor);
+        let resources = executor_resources(&executor);
         let replaced =
             match index.executors.get(&key).and_then(|position| entry.executors.get_mut(*position))
             {
                 Some(existing) => {
                     let before = std::mem::replace(existing, executor);
-                    Some(held_by(&before))
+                    Some(executor_resources(&before))
                 }
                 None => {
                     index.executors.insert(key, entry.executors.push(executor));
@@ -40,7 +40,7 @@ impl State {
         if let Some(replaced) = &replaced {
             self.count_executor_resources(framework, &agent, replaced, Direction::Subtract);
         }
-        self.count_executor_resources(framework, &agent, &held, Direction::Add);
+        self.count_executor_resources(framework, &agent, &resources, Direction::Add);
     }
 
     pub(super) fn remove_executor(
@@ -54,7 +54,7 @@ impl State {
         let Some(entry) = self.frameworks.get_mut(index.position).map(Arc::make_mut) else {
             return;
         };
-        let held = entry.executors.swap_remove(position).as_deref().map(held_by);
+        let resources = entry.executors.swap_remove(position).as_deref().map(executor_resources);
         if let Some(moved) = entry.executors.get(position) {
             let key = (
                 AgentId::from(&moved.agent_id),
@@ -62,7 +62,7 @@ impl State {
             );
             index.executors.insert(key, position);
         }
-        if let Some(held) = &held {
+        if let Some(held) = &resources {
             self.count_executor_resources(framework, &agent, held, Direction::Subtract);
         }
     }
@@ -73,14 +73,14 @@ impl State {
         &mut self,
         framework: &FrameworkId,
         agent: &AgentId,
-        held: &Resources,
+        resources: &Resources,
         direction: Direction,
     ) {
         if let Some(entry) = self.framework_mut(framework) {
-            entry.allocated.change(held, direction);
+            entry.allocated.change(resources, direction);
         }
-        self.roles.allocated(held, direction);
-        self.update_load(agent, |load| load.allocated.change(held, direction));
+        self.roles.update_allocated(resources, direction);
+        self.update_load(agent, |load| load.allocated.change(resources, direction));
     }
 
     pub(super) fn put_operation(&mut self, operation: v1::Operation) {
@@ -107,6 +107,6 @@ impl State {
     }
 }
 
-fn held_by(executor: &get_executors::Executor) -> Resources {
+fn executor_resources(executor: &get_executors::Executor) -> Resources {
     Resources::from_proto(&executor.executor_info.resources).unwrap_or_default()
 }

@@ -19,7 +19,7 @@ impl State {
         let facts = Arc::new(facts);
         let Some(entry) = self.framework_mut(&id) else {
             self.forget_completed_framework(&id);
-            self.roles.subscribed(&facts.info, Direction::Add);
+            self.roles.update_subscription(&facts.info, Direction::Add);
             let entry = FrameworkEntry::new((*facts).clone());
             let position = self.frameworks.push(Arc::new(entry));
             let index =
@@ -31,8 +31,8 @@ impl State {
             return;
         }
         let before = std::mem::replace(&mut entry.facts, Arc::clone(&facts));
-        self.roles.subscribed(&before.info, Direction::Subtract);
-        self.roles.subscribed(&facts.info, Direction::Add);
+        self.roles.update_subscription(&before.info, Direction::Subtract);
+        self.roles.update_subscription(&facts.info, Direction::Add);
         self.publish(EventData::FrameworkUpdated(facts));
     }
 
@@ -68,7 +68,7 @@ impl State {
         for offer in completed.offers.iter() {
             let OfferEntry(offer) = &**offer;
             self.offers.remove(&offer.id);
-            self.roles.offered(&offer.resources, Direction::Subtract);
+            self.roles.update_offered(&offer.resources, Direction::Subtract);
             with_load(
                 &mut self.agents,
                 &self.agent_index,
@@ -102,7 +102,7 @@ impl State {
             ..(*completed.facts).clone()
         });
         completed.facts = Arc::clone(&facts);
-        self.roles.subscribed(&facts.info, Direction::Subtract);
+        self.roles.update_subscription(&facts.info, Direction::Subtract);
         self.completed.push_back(entry);
         while self.completed.len() > self.history_limits.completed_frameworks {
             let oldest = self.completed.pop_front();

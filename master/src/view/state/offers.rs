@@ -19,7 +19,7 @@ impl State {
         framework.offered.add(&offer.resources);
         let position = framework.offers.push(Arc::clone(&entry));
         self.offers.insert(offer.id.clone(), (offer.framework.clone(), position));
-        self.roles.offered(&offer.resources, Direction::Add);
+        self.roles.update_offered(&offer.resources, Direction::Add);
         self.update_load(&offer.agent, |load| load.offered.add(&offer.resources));
     }
 
@@ -34,7 +34,7 @@ impl State {
         {
             *moved_position = position;
         }
-        self.roles.offered(&offer.resources, Direction::Subtract);
+        self.roles.update_offered(&offer.resources, Direction::Subtract);
         self.update_load(&offer.agent, |load| load.offered.subtract(&offer.resources));
     }
 

@@ -87,7 +87,7 @@ impl State {
     /// Adds a task's resources to the allocations of its role and its agent, or subtracts them.
     fn count_orphan_task(&mut self, task: &TaskEntry, direction: Direction) {
         let resources = task.resources();
-        self.roles.allocated(&resources, direction);
+        self.roles.update_allocated(&resources, direction);
         let agent = AgentId::from(task.agent_id());
         self.update_load(&agent, |load| load.allocated.change(&resources, direction));
     }

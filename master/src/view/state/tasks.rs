@@ -37,21 +37,21 @@ impl State {
         };
         let resources = holds_resources(state)
             .then(|| Resources::from_proto(&task.resources).unwrap_or_default());
-        let status = task.statuses.last().map(|status| status.state);
-        let new = TaskEntry::new(task, None);
-        let added = self.watched.then(|| EventData::TaskAdded {
-            task: new.clone(),
+        let status_state = task.statuses.last().map(|status| status.state);
+        let new_task = TaskEntry::new(task, None);
+        let added_event = self.has_subscribers.then(|| EventData::TaskAdded {
+            task: new_task.clone(),
             framework: Arc::clone(&entry.facts),
         });
-        let task_index = TaskIndex { position: 0, agent: agent.clone(), state, status };
+        let task_index = TaskIndex { position: 0, agent: agent.clone(), state, status_state };
         let pages =
             if task_index.is_unreachable() { &mut entry.unreachable } else { &mut entry.tasks };
-        let position = pages.push(new);
+        let position = pages.push(new_task);
         index.tasks.insert(id, TaskIndex { position, ..task_index });
         adjust_count(&mut entry.counts, state, true);
         if let Some(resources) = &resources {
             entry.allocated.add(resources);
-            self.roles.allocated(resources, Direction::Add);
+            self.roles.update_allocated(resources, Direction::Add);
         }
         self.update_load(&agent, |load| {
             load.add_task(&framework, state);
@@ -59,8 +59,8 @@ impl State {
                 load.allocated.add(resources);
             }
         });
-        if let Some(added) = added {
-            self.publish(added);
+        if let Some(added_event) = added_event {
+            self.publish(added_event);
         }
     }
 
@@ -91,16 +91,18 @@ impl State {
         };
         let Some(old) = from.get(old_position) else { return };
         let facts = &entry.facts;
-        let updated = self.watched.then(|| event_data(task_index, facts, old, state, &status));
-        let updated = updated.flatten();
+        let updated_event = self
+            .has_subscribers
+            .then(|| task_updated_event(task_index, facts, old, state, &status));
+        let updated_event = updated_event.flatten();
         let new = make(old);
         // Decoding the task's resources is expensive, so do it only if the state change makes the task acquire or
         // release them.
-        let changed =
+        let changed_resources =
             (holds_resources(state) != holds_resources(old_state)).then(|| new.resources());
         task_index.state = state;
         if let Some(status) = &status {
-            task_index.status = Some(status.state);
+            task_index.status_state = Some(status.state);
         }
         let agent = task_index.agent.clone();
         if task_index.is_unreachable() == was_unreachable {
@@ -118,20 +120,20 @@ impl State {
         adjust_count(&mut entry.counts, old_state, false);
         adjust_count(&mut entry.counts, state, true);
         let direction = if holds_resources(state) { Direction::Add } else { Direction::Subtract };
-        if let Some(resources) = &changed {
+        if let Some(resources) = &changed_resources {
             entry.allocated.change(resources, direction);
-            self.roles.allocated(resources, direction);
+            self.roles.update_allocated(resources, direction);
         }
         if old_state != state {
             self.update_load(&agent, |load| {
                 load.change_task_state(old_state, state);
-                if let Some(resources) = &changed {
+                if let Some(resources) = &changed_resources {
                     load.allocated.change(resources, direction);
                 }
             });
         }
-        if let Some(updated) = updated {
-            self.publish(updated);
+        if let Some(updated_event) = updated_event {
+            self.publish(updated_event);
         }
     }
 
@@ -154,7 +156,7 @@ impl State {
         let held = holds_resources(task_index.state).then(|| task.resources());
         if let Some(held) = &held {
             entry.allocated.subtract(held);
-            self.roles.allocated(held, Direction::Subtract);
+            self.roles.update_allocated(held, Direction::Subtract);
         }
         let mut forgotten = None;
         let bytes_before = entry.completed_bytes;
@@ -195,7 +197,7 @@ struct TaskChange<'a> {
 
 /// Returns the TASK_UPDATED event for a change. As in Mesos, there is an event only if the task has a new state, or if
 /// the status carries the result of a check or health check.
-fn event_data(
+fn task_updated_event(
     task_index: &TaskIndex,
     framework: &Arc<FrameworkFacts>,
     task: &TaskEntry,
@@ -208,9 +210,9 @@ fn event_data(
             Reason::TaskCheckStatusUpdated | Reason::TaskHealthCheckStatusUpdated
         ) && status.reason.is_some()
     };
-    let fresh =
-        |status: &v1::TaskStatus| task_index.status != Some(status.state) || is_check(status);
-    let status = status.as_ref().filter(|status| fresh(status)).cloned();
+    let is_reportable =
+        |status: &v1::TaskStatus| task_index.status_state != Some(status.state) || is_check(status);
+    let status = status.as_ref().filter(|status| is_reportable(status)).cloned();
     if task_index.state == state && status.is_none() {
         return None;
     }

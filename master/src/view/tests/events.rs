@@ -28,7 +28,7 @@ struct Mirror {
 impl Mirror {
     fn new(view: &View, encoding: Encoding) -> Mirror {
         let mut watch = view.watch(&unrestricted(), encoding);
-        let first = watch.subscribed();
+        let subscribed_record = watch.subscribed();
         let mut mirror = Mirror {
             watch,
             encoding,
@@ -38,7 +38,7 @@ impl Mirror {
             frameworks: Vec::new(),
             received: Vec::new(),
         };
-        mirror.decode(first.concat());
+        mirror.decode(subscribed_record.concat());
         assert_eq!(mirror.received, [Type::Subscribed]);
         mirror
     }
@@ -191,7 +191,7 @@ async fn disconnects_oldest_subscriber_above_limit() {
     let mut first = view.watch(&unrestricted(), Encoding::Json);
     let _second = view.watch(&unrestricted(), Encoding::Json);
     let _third = view.watch(&unrestricted(), Encoding::Json);
-    assert_eq!(first.records().await, Err(CloseReason::Oldest));
+    assert_eq!(first.records().await, Err(CloseReason::Evicted));
     drop(first);
     assert_eq!(view.subscribers(), 2);
 }
@@ -202,7 +202,7 @@ async fn subscribers_of_one_principal_do_not_cut_off_others() {
     let watch = |principal| view.watch(&caller_with_acls(principal, "{}"), Encoding::Json);
     let mut ops = watch("ops");
     let mut guests = Vec::from_iter((0..30).map(|_| watch("guest")));
-    assert_eq!(guests[20].records().await, Err(CloseReason::Oldest));
+    assert_eq!(guests[20].records().await, Err(CloseReason::Evicted));
     assert!(
         futures::poll!(Box::pin(ops.records())).is_pending(),
         "the event stream should stay open"
@@ -262,7 +262,7 @@ async fn disconnects_subscriber_that_has_unread_events() {
     view.disconnect_listeners();
     view.apply(framework("f"));
     view.publish_pending().await;
-    assert_eq!(watch.records().await, Err(CloseReason::Oldest));
+    assert_eq!(watch.records().await, Err(CloseReason::Evicted));
 }
 
 /// Regression test: if the ACLs changed after a SUBSCRIBE call had arrived but before its subscriber was registered,
@@ -348,9 +348,9 @@ async fn frees_old_events_while_publishing_backlog() {
     let oldest = Arc::downgrade(&view.lock().events[0]);
     // Each poll publishes one event. Fifty such events and their encodings do not fit in the event buffer, so the
     // oldest event must be freed.
-    let mut pass = Box::pin(view.publish_pending());
+    let mut publishing = Box::pin(view.publish_pending());
     for _ in 0..50 {
-        assert!(futures::poll!(&mut pass).is_pending());
+        assert!(futures::poll!(&mut publishing).is_pending());
     }
     assert_eq!(oldest.strong_count(), 0);
 }

@@ -94,17 +94,17 @@ fn cluster() -> View {
     view
 }
 
-fn value(answer: ChunkedBody) -> Value {
-    let bytes = answer.bytes;
-    let text = answer.concat();
+fn parse_json(body: ChunkedBody) -> Value {
+    let bytes = body.bytes;
+    let text = body.concat();
     assert_eq!(text.len(), bytes);
     serde_json::from_slice(&text).expect("JSON")
 }
 
 /// Checks that the response's text contains `part`. Does not parse the JSON, because some tools distinguish `1.0` from
 /// `1`.
-fn assert_contains(answer: ChunkedBody, part: &str) {
-    let text = String::from_utf8(answer.concat().to_vec()).expect("UTF-8");
+fn assert_contains(body: ChunkedBody, part: &str) {
+    let text = String::from_utf8(body.concat().to_vec()).expect("UTF-8");
     assert!(text.contains(part), "{part} in {text}");
 }
 
@@ -251,9 +251,11 @@ fn recovered_slave() -> Value {
     json!({"id": "b", "hostname": "host-b", "port": 5051, "attributes": {}})
 }
 
-fn merge(into: &mut Value, more: Value) {
-    let (Value::Object(into), Value::Object(more)) = (into, more) else { panic!("objects") };
-    into.extend(more);
+fn merge(target: &mut Value, fields: Value) {
+    let (Value::Object(target), Value::Object(fields)) = (target, fields) else {
+        panic!("objects")
+    };
+    target.extend(fields);
 }
 
 #[test]
@@ -262,7 +264,7 @@ fn state_matches_mesos() {
     assert_contains(answer.clone(), r#""cpus":1.0"#);
     assert_contains(answer.clone(), r#""start_time":10.5,"elected_time":11.0"#);
     assert_eq!(
-        value(answer),
+        parse_json(answer),
         json!({
             "version": "1.11.0",
             "build_date": "",
@@ -314,7 +316,7 @@ fn state_summary_matches_mesos() {
     merge(&mut framework, counts);
     merge(&mut framework, json!({"slave_ids": ["a"]}));
     assert_eq!(
-        value(cluster().snapshot().summary(&master())),
+        parse_json(cluster().snapshot().summary(&master())),
         json!({
             "hostname": "localhost",
             "cluster": "test",
@@ -373,13 +375,13 @@ fn slaves_match_mesos() {
     );
     let snapshot = cluster().snapshot();
     let all = json!({"slaves": [full], "recovered_slaves": [recovered_slave()]});
-    assert_eq!(value(snapshot.slaves(None)), all);
+    assert_eq!(parse_json(snapshot.slaves(None)), all);
     assert_eq!(
-        value(snapshot.slaves(Some("a"))),
+        parse_json(snapshot.slaves(Some("a"))),
         json!({"slaves": [full], "recovered_slaves": []})
     );
-    let only = json!({"slaves": [], "recovered_slaves": [recovered_slave()]});
-    assert_eq!(value(snapshot.slaves(Some("b"))), only);
+    let only_recovered = json!({"slaves": [], "recovered_slaves": [recovered_slave()]});
+    assert_eq!(parse_json(snapshot.slaves(Some("b"))), only_recovered);
 }
 
 #[test]
@@ -388,15 +390,15 @@ fn frameworks_match_mesos() {
     view.apply(framework("g"));
     view.apply(ViewChange::Task(task("g", "x", "a", TaskState::TaskKilled)));
     view.apply(ViewChange::FrameworkCompleted { id: "g".into(), unix_ns: 7 * SECOND });
-    let answer = value(view.snapshot().frameworks(None));
+    let answer = parse_json(view.snapshot().frameworks(None));
     assert_eq!(answer["frameworks"], json!([whole_framework()]));
-    let gone = &answer["completed_frameworks"][0];
-    assert_eq!(gone["id"], "g");
-    assert_eq!(gone["unregistered_time"], 7.0);
-    assert_eq!(gone["active"], false);
-    assert_eq!(gone["completed_tasks"][0]["state"], "TASK_KILLED");
+    let completed = &answer["completed_frameworks"][0];
+    assert_eq!(completed["id"], "g");
+    assert_eq!(completed["unregistered_time"], 7.0);
+    assert_eq!(completed["active"], false);
+    assert_eq!(completed["completed_tasks"][0]["state"], "TASK_KILLED");
     assert_eq!(
-        value(view.snapshot().frameworks(Some("f"))),
+        parse_json(view.snapshot().frameworks(Some("f"))),
         json!({
             "frameworks": [whole_framework()],
             "completed_frameworks": [],
@@ -410,19 +412,19 @@ fn tasks_match_mesos() {
     let snapshot = cluster().snapshot();
     let query = TasksQuery { limit: 100, ..TasksQuery::default() };
     let newest_first = json!({"tasks": [done_task(), running_task()]});
-    assert_eq!(value(snapshot.tasks(&query)), newest_first);
+    assert_eq!(parse_json(snapshot.tasks(&query)), newest_first);
     let ascending = TasksQuery { ascending: true, ..query.clone() };
     let oldest_first = json!({"tasks": [running_task(), done_task()]});
-    assert_eq!(value(snapshot.tasks(&ascending)), oldest_first);
+    assert_eq!(parse_json(snapshot.tasks(&ascending)), oldest_first);
     for query in [
         TasksQuery { offset: 1, ..query.clone() },
         TasksQuery { limit: 1, ascending: true, ..query.clone() },
         TasksQuery { task_id: Some("run".to_owned()), ..query.clone() },
     ] {
-        assert_eq!(value(snapshot.tasks(&query)), json!({"tasks": [running_task()]}));
+        assert_eq!(parse_json(snapshot.tasks(&query)), json!({"tasks": [running_task()]}));
     }
     let other = TasksQuery { framework_id: Some("g".to_owned()), ..query };
-    assert_eq!(value(snapshot.tasks(&other)), json!({"tasks": []}));
+    assert_eq!(parse_json(snapshot.tasks(&other)), json!({"tasks": []}));
 }
 
 #[test]
@@ -441,24 +443,24 @@ fn task_pagination_matches_full_list() {
     }
     let snapshot = view.snapshot();
     let ids = |query: &TasksQuery| -> Vec<String> {
-        let tasks = value(snapshot.tasks(query))["tasks"].take();
+        let tasks = parse_json(snapshot.tasks(query))["tasks"].take();
         let tasks = tasks.as_array().expect("a list").clone();
         tasks.iter().map(|task| task["id"].as_str().expect("an id").to_owned()).collect()
     };
     for ascending in [true, false] {
-        let whole = ids(&TasksQuery { limit: usize::MAX, ascending, ..TasksQuery::default() });
-        assert_eq!(whole.len(), 200);
-        assert_eq!(whole.iter().position(|id| id == "50"), Some(if ascending { 0 } else { 199 }));
+        let all_ids = ids(&TasksQuery { limit: usize::MAX, ascending, ..TasksQuery::default() });
+        assert_eq!(all_ids.len(), 200);
+        assert_eq!(all_ids.iter().position(|id| id == "50"), Some(if ascending { 0 } else { 199 }));
         let start_time = |id: &String| id.parse::<u32>().expect("a number") * 7 % 10;
         let mut start_times: Vec<u32> =
-            whole.iter().filter(|id| *id != "50").map(start_time).collect();
+            all_ids.iter().filter(|id| *id != "50").map(start_time).collect();
         if !ascending {
             start_times.reverse();
         }
         assert!(start_times.is_sorted());
         for (offset, limit) in [(0, 0), (0, 1), (0, 70), (69, 2), (199, 1), (200, 5), (150, 100)] {
             let page = ids(&TasksQuery { limit, offset, ascending, ..TasksQuery::default() });
-            let expected: Vec<_> = whole.iter().skip(offset).take(limit).cloned().collect();
+            let expected: Vec<_> = all_ids.iter().skip(offset).take(limit).cloned().collect();
             assert_eq!(page, expected, "{offset}+{limit}");
         }
     }
@@ -478,7 +480,7 @@ fn roles_match_mesos() {
         },
     )])));
     assert_eq!(
-        value(view.snapshot_with_roles().roles()),
+        parse_json(view.snapshot_with_roles().roles()),
         json!({"roles": [{
             "name": "role-f",
             "weight": 2.5,

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::*;
 
 /// Applies `count` changes and returns their durations, sorted.
-fn write(view: &View, from: u32, count: u32) -> Vec<Duration> {
+fn time_changes(view: &View, from: u32, count: u32) -> Vec<Duration> {
     let mut times = Vec::new();
     for number in from..from + count {
         let id = format!("{number:08}");
@@ -27,8 +27,8 @@ fn reads_are_consistent_and_do_not_block_writer() {
     for number in 0..100 {
         view.apply(agent(&format!("a{number}"), AgentState::Active));
     }
-    write(&view, 0, 20_000);
-    let alone = write(&view, 20_000, 5_000);
+    time_changes(&view, 0, 20_000);
+    let without_readers = time_changes(&view, 20_000, 5_000);
     let done = AtomicBool::new(false);
     let with_readers = std::thread::scope(|scope| {
         for _ in 0..4 {
@@ -71,17 +71,19 @@ fn reads_are_consistent_and_do_not_block_writer() {
                 }
             });
         }
-        let times = write(&view, 25_000, 20_000);
+        let times = time_changes(&view, 25_000, 20_000);
         done.store(true, Ordering::Relaxed);
         times
     });
     let median = |times: &[Duration]| times[times.len() / 2];
-    let (alone, with_readers) = (median(&alone), median(&with_readers));
-    println!("a change takes {alone:?} alone and {with_readers:?} beside readers (median)");
+    let (without_readers, with_readers) = (median(&without_readers), median(&with_readers));
+    println!(
+        "a change takes {without_readers:?} alone and {with_readers:?} beside readers (median)"
+    );
     // Concurrent readers must not slow down changes much. If readers held the view's lock while encoding a response, a
     // change would wait for milliseconds.
     assert!(
-        with_readers < alone * 10 + Duration::from_micros(100),
-        "a change took {alone:?} without readers, {with_readers:?} with readers"
+        with_readers < without_readers * 10 + Duration::from_micros(100),
+        "a change took {without_readers:?} without readers, {with_readers:?} with readers"
     );
 }

@@ -102,7 +102,7 @@ fn apply(view: &View, model: &mut Model, action: &Action) {
             view.apply(framework(id));
             // A completed framework that returns leaves the history.
             if model.frameworks.insert(id.to_owned()) {
-                model.completed_frameworks.retain(|gone| gone != id);
+                model.completed_frameworks.retain(|completed_id| completed_id != id);
                 model.completed.remove(id);
             }
         }
@@ -131,10 +131,10 @@ fn apply(view: &View, model: &mut Model, action: &Action) {
             let (framework, agent, state) =
                 (FRAMEWORKS[*framework], AGENTS[*agent], STATES[*state]);
             let id = format!("t{id}");
-            let whole = task(framework, &id, agent, state);
-            let known = model.tasks.get(&(framework.to_owned(), id.clone()));
+            let full_task = task(framework, &id, agent, state);
+            let existing = model.tasks.get(&(framework.to_owned(), id.clone()));
             // If the task exists already, send about half of its changes as a `TaskDelta` instead of the whole task.
-            view.apply(match known {
+            view.apply(match existing {
                 Some((agent_id, _))
                     if *agent_id == agent && (id.len() + state as usize).is_multiple_of(2) =>
                 {
@@ -142,12 +142,12 @@ fn apply(view: &View, model: &mut Model, action: &Action) {
                         framework: framework.into(),
                         task: id.as_str().into(),
                         state,
-                        status: whole.statuses.last().cloned().map(Into::into),
-                        status_update_state: whole.status_update_state,
-                        status_update_uuid: whole.status_update_uuid,
+                        status: full_task.statuses.last().cloned().map(Into::into),
+                        status_update_state: full_task.status_update_state,
+                        status_update_uuid: full_task.status_update_uuid,
                     })
                 }
-                _ => ViewChange::Task(whole),
+                _ => ViewChange::Task(full_task),
             });
             if model.frameworks.contains(framework) {
                 let key = (framework.to_owned(), id.clone());
@@ -286,10 +286,11 @@ fn check(view: &View, model: &Model) {
         check_agent(agent, model);
     }
     let frameworks = read(view, Read::Frameworks).get_frameworks.expect("frameworks");
-    let names: BTreeSet<String> = frameworks.frameworks.iter().map(framework_id).collect();
-    assert_eq!(names, model.frameworks);
-    let names: Vec<String> = frameworks.completed_frameworks.iter().map(framework_id).collect();
-    assert_eq!(names, model.completed_frameworks);
+    let framework_ids: BTreeSet<String> = frameworks.frameworks.iter().map(framework_id).collect();
+    assert_eq!(framework_ids, model.frameworks);
+    let completed_ids: Vec<String> =
+        frameworks.completed_frameworks.iter().map(framework_id).collect();
+    assert_eq!(completed_ids, model.completed_frameworks);
     for framework in &frameworks.frameworks {
         check_framework(framework, model);
     }
@@ -307,12 +308,14 @@ fn parsed(messages: &[v1::Resource]) -> Resources {
 
 fn check_agent(agent: &get_agents::Agent, model: &Model) {
     let id = &agent.agent_info.id.as_ref().expect("an id").value;
-    let holding = model
+    let active_tasks = model
         .tasks
         .iter()
         .filter(|(_, (agent_id, state))| agent_id == id && holds_resources(*state));
-    let holding = holding.map(|((f, t), (agent_id, state))| task(f, t, agent_id, *state).resources);
-    let expected = sum(holding.chain(executor_resources(model, |(_, agent_id, _)| agent_id == id)));
+    let task_resources =
+        active_tasks.map(|((f, t), (agent_id, state))| task(f, t, agent_id, *state).resources);
+    let expected =
+        sum(task_resources.chain(executor_resources(model, |(_, agent_id, _)| agent_id == id)));
     assert_eq!(parsed(&agent.allocated_resources), expected, "allocated on {id}");
     let offers = model.offers.iter().filter(|(_, (_, agent_id))| agent_id == id);
     let expected =
@@ -322,10 +325,11 @@ fn check_agent(agent: &get_agents::Agent, model: &Model) {
 
 fn check_framework(framework: &get_frameworks::Framework, model: &Model) {
     let id = framework_id(framework);
-    let holding =
+    let active_tasks =
         model.tasks.iter().filter(|((f, _), (_, state))| *f == id && holds_resources(*state));
-    let holding = holding.map(|((f, t), (agent_id, state))| task(f, t, agent_id, *state).resources);
-    let expected = sum(holding.chain(executor_resources(model, |(f, _, _)| *f == id)));
+    let task_resources =
+        active_tasks.map(|((f, t), (agent_id, state))| task(f, t, agent_id, *state).resources);
+    let expected = sum(task_resources.chain(executor_resources(model, |(f, _, _)| *f == id)));
     assert_eq!(parsed(&framework.allocated_resources), expected, "allocated to {id}");
     let expected_offers: BTreeSet<String> =
         model.offers.iter().filter(|(_, (f, _))| *f == id).map(|(id, _)| id.clone()).collect();

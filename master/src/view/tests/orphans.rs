@@ -4,7 +4,7 @@ use super::*;
 use crate::view::HistoryLimits;
 
 /// Returns the sorted names of the orphan tasks, and the number of CPUs that are allocated on the only agent.
-fn listed(view: &View) -> (Vec<String>, f64) {
+fn orphan_names_and_cpus(view: &View) -> (Vec<String>, f64) {
     #[expect(deprecated, reason = "Mezzo still uses the field")]
     let tasks = read(view, Read::Tasks).get_tasks.expect("tasks").orphan_tasks;
     let mut names: Vec<String> = tasks.into_iter().map(|task| task.name).collect();
@@ -29,9 +29,9 @@ fn orphan_tasks_are_listed_and_allocated_without_a_history() {
         view.apply(ViewChange::FrameworkCompleted { id: id.into(), unix_ns: SECOND });
     }
     let names = |ids: &[u8]| Vec::from_iter(ids.iter().map(|id| format!("name of {id}")));
-    assert_eq!(listed(&view), (names(&[1, 2, 3, 4]), 2.0));
+    assert_eq!(orphan_names_and_cpus(&view), (names(&[1, 2, 3, 4]), 2.0));
     view.apply(ViewChange::OrphanTasksRemoved { framework: "f".into(), agent: "a".into() });
-    assert_eq!(listed(&view), (names(&[2, 4]), 1.0));
+    assert_eq!(orphan_names_and_cpus(&view), (names(&[2, 4]), 1.0));
     view.apply(ViewChange::OrphanTasksRemoved { framework: "g".into(), agent: "a".into() });
-    assert_eq!(listed(&view), (names(&[]), 0.0));
+    assert_eq!(orphan_names_and_cpus(&view), (names(&[]), 0.0));
 }

@@ -17,8 +17,9 @@ fn complete_task(view: &View, framework: &str, number: u32, bytes: usize) {
 
 #[test]
 fn history_limit_evicts_from_largest_framework() {
-    let memory = HistoryLimits { completed_tasks_bytes: 1_000_000, ..HistoryLimits::default() };
-    let view = View::new(memory, 10);
+    let history_limits =
+        HistoryLimits { completed_tasks_bytes: 1_000_000, ..HistoryLimits::default() };
+    let view = View::new(history_limits, 10);
     for id in ["small", "large", "over"] {
         view.apply(framework(id));
     }
@@ -37,8 +38,8 @@ fn history_limit_evicts_from_largest_framework() {
     let count = |id: &str| tasks.iter().filter(|task| task.framework_id.value == id).count();
     assert_eq!(count("small"), 50, "frameworks with small tasks lose nothing");
     assert!(count("large") >= 4 && count("over") > 0, "{} and {}", count("large"), count("over"));
-    let newest = tasks.iter().any(|task| task.task_id.value == "0199");
-    assert!(newest, "the newest are kept");
+    let has_newest = tasks.iter().any(|task| task.task_id.value == "0199");
+    assert!(has_newest, "the newest are kept");
 }
 
 #[test]

@@ -64,11 +64,14 @@ fn responses_omit_hidden_objects() {
         let response_for = |caller: &Caller| {
             text(view.snapshot_with_roles().seen_by(caller).response(read, Encoding::Json))
         };
-        let (seen, all) = (response_for(&ann), response_for(&ops));
-        assert!(!seen.contains("bob") && !seen.contains("task-root"), "{read:?} {seen}");
-        assert!(all.contains("bob"), "{read:?} {all}");
+        let (filtered, unfiltered) = (response_for(&ann), response_for(&ops));
+        assert!(
+            !filtered.contains("bob") && !filtered.contains("task-root"),
+            "{read:?} {filtered}"
+        );
+        assert!(unfiltered.contains("bob"), "{read:?} {unfiltered}");
         let visible_name = if read == Read::Tasks { "task-ann" } else { "role-ann" };
-        assert!(seen.contains(visible_name), "{read:?} {seen}");
+        assert!(filtered.contains(visible_name), "{read:?} {filtered}");
     }
     let snapshot = view.snapshot_with_roles().seen_by(&ann);
     for legacy in [snapshot.slaves(None), snapshot.frameworks(None), snapshot.roles()] {
@@ -86,8 +89,11 @@ fn responses_omit_hidden_orphan_tasks() {
     for id in ["ann", "bob"] {
         view.apply(ViewChange::FrameworkCompleted { id: id.into(), unix_ns: SECOND });
     }
-    let seen = view.snapshot().seen_by(&caller_with_acls("ann", ACLS));
-    assert_eq!(Vec::from_iter(seen.orphan_tasks.iter().map(|task| task.task_id())), ["task-ann"]);
+    let filtered = view.snapshot().seen_by(&caller_with_acls("ann", ACLS));
+    assert_eq!(
+        Vec::from_iter(filtered.orphan_tasks.iter().map(|task| task.task_id())),
+        ["task-ann"]
+    );
 }
 
 #[test]
@@ -122,9 +128,9 @@ async fn events_omit_hidden_objects() {
     }
     view.publish_pending().await;
     let to_text = |records: Vec<bytes::Bytes>| String::from_utf8(records.concat()).expect("JSON");
-    let seen = to_text(ann.records().await.expect("some"));
-    let all = to_text(ops.records().await.expect("some"));
-    assert!(!seen.contains("bob") && !seen.contains("task-root"), "{seen}");
-    assert!(seen.contains("TASK_FINISHED") && seen.contains("AGENT_ADDED"), "{seen}");
-    assert!(all.contains("task-bob") && all.contains("task-root"), "{all}");
+    let filtered = to_text(ann.records().await.expect("some"));
+    let unfiltered = to_text(ops.records().await.expect("some"));
+    assert!(!filtered.contains("bob") && !filtered.contains("task-root"), "{filtered}");
+    assert!(filtered.contains("TASK_FINISHED") && filtered.contains("AGENT_ADDED"), "{filtered}");
+    assert!(unfiltered.contains("task-bob") && unfiltered.contains("task-root"), "{unfiltered}");
 }

@@ -31,11 +31,11 @@ impl Agent {
         name: &str,
         mut progress: impl FnMut(&str),
     ) -> Result<String, OperatorError> {
-        let failed = |status| self.status_error("PullImage", status);
+        let pull_error = |status| self.status_error("PullImage", status);
         let request = ImageRequest { name: name.to_owned() };
         let mut reports =
-            self.image_store("PullImage")?.pull(request).await.map_err(failed)?.into_inner();
-        while let Some(report) = reports.message().await.map_err(failed)? {
+            self.image_store("PullImage")?.pull(request).await.map_err(pull_error)?.into_inner();
+        while let Some(report) = reports.message().await.map_err(pull_error)? {
             if !report.digest.is_empty() {
                 return Ok(report.digest);
             }

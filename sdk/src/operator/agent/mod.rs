@@ -77,14 +77,14 @@ impl Agent {
         identity: &Identity,
         addresses: &[String],
     ) -> Result<Self, ConnectError> {
-        let mut last = no_address(ServerKind::Agent);
+        let mut last_error = no_address(ServerKind::Agent);
         for address in addresses {
             match Agent::connect_as(identity.clone(), Transport::Grpc, address).await {
                 Ok(agent) => return Ok(agent),
-                Err(error) => last = error,
+                Err(error) => last_error = error,
             }
         }
-        Err(last)
+        Err(last_error)
     }
 
     async fn connect_to(transport: Transport, target: &Target) -> Result<Self, ConnectError> {
@@ -124,7 +124,7 @@ impl Agent {
         }
     }
 
-    /// Returns the resource usage of all running tasks, or of the task `only`. The response also
+    /// Returns the resource usage of all running tasks, or only of `task` if it is given. The response also
     /// says which counters are unavailable. A Mezzo extension that requires gRPC.
     ///
     /// # Errors
@@ -133,9 +133,9 @@ impl Agent {
     /// this agent.
     pub async fn statistics(
         &self,
-        only: Option<(v1::FrameworkId, v1::TaskId)>,
+        task: Option<(v1::FrameworkId, v1::TaskId)>,
     ) -> Result<StatisticsResponse, OperatorError> {
-        let (framework_id, task_id) = only.unzip();
+        let (framework_id, task_id) = task.unzip();
         let mut client = self.grpc("Statistics")?;
         let answer = client.statistics(StatisticsRequest { framework_id, task_id }).await;
         answer

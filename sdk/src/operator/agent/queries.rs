@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Agent;
 use crate::error::OperatorError;
-use crate::operator::nanoseconds;
+use crate::operator::duration_info;
 use crate::v1;
 use crate::v1::agent::{Call, call, response};
 
@@ -169,7 +169,7 @@ impl Agent {
         level: u32,
         duration: Duration,
     ) -> Result<(), OperatorError> {
-        let duration = nanoseconds(duration);
+        let duration = duration_info(duration);
         self.execute(Call {
             r#type: Some(call::Type::SetLoggingLevel as i32),
             set_logging_level: Some(call::SetLoggingLevel { level, duration }),

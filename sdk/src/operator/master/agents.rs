@@ -12,7 +12,7 @@ use crate::v1::master::operator_client::OperatorClient;
 use crate::v1::master::response::get_agents;
 use crate::v1::master::{IssueAgentTokenRequest, IssueAgentTokenResponse};
 
-const CALL: &str = "IssueAgentToken";
+const TOKEN_CALL_NAME: &str = "IssueAgentToken";
 
 impl Master {
     /// Connects over gRPC to an agent that [`agents`](Self::agents) lists.
@@ -47,7 +47,10 @@ impl Master {
         agent_id: v1::AgentId,
     ) -> Result<Option<HeaderValue>, OperatorError> {
         let Backend::Grpc(leader) = &self.backend else {
-            return Err(OperatorError::NeedsGrpc { call: CALL, transport: self.transport });
+            return Err(OperatorError::NeedsGrpc {
+                call: TOKEN_CALL_NAME,
+                transport: self.transport,
+            });
         };
         let request = IssueAgentTokenRequest { agent_id: Some(agent_id) };
         let send = |mut client: OperatorClient<AuthChannel>| {
@@ -57,7 +60,7 @@ impl Master {
         let refused = |code, message: &str| OperatorError::Refused {
             server: ServerKind::Master,
             address: self.address.clone(),
-            call: CALL.to_owned(),
+            call: TOKEN_CALL_NAME.to_owned(),
             code,
             message: message.to_owned(),
         };
@@ -70,7 +73,7 @@ impl Master {
                      upgrade the masters",
                 ));
             }
-            Err(status) => return Err(self.status_error(CALL, status)),
+            Err(status) => return Err(self.status_error(TOKEN_CALL_NAME, status)),
         };
         if token.is_empty() {
             return Ok(None);

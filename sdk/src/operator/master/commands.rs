@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Master;
 use crate::error::OperatorError;
-use crate::operator::{duration, nanoseconds};
+use crate::operator::{duration_info, protobuf_duration};
 use crate::v1;
 use crate::v1::master::{Call, call};
 
@@ -25,7 +25,7 @@ impl Master {
             r#type: Some(call::Type::SetLoggingLevel as i32),
             set_logging_level: Some(call::SetLoggingLevel {
                 level,
-                duration: nanoseconds(duration),
+                duration: duration_info(duration),
             }),
             ..Default::default()
         })
@@ -209,7 +209,7 @@ impl Master {
             r#type: Some(call::Type::DrainAgent as i32),
             drain_agent: Some(call::DrainAgent {
                 agent_id,
-                max_grace_period: max_grace_period.map(duration),
+                max_grace_period: max_grace_period.map(protobuf_duration),
                 mark_gone: Some(mark_gone),
             }),
             ..Default::default()

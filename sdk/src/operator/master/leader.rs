@@ -81,7 +81,7 @@ impl Leader {
 /// Returns whether the call was certainly not executed, because the master is a follower or could not be reached. After
 /// any other transport failure, the call may have been executed.
 fn is_refusal(status: &Status) -> bool {
-    let is_unreached = std::iter::successors(status.source(), |error| (*error).source())
+    let is_connect_error = std::iter::successors(status.source(), |error| (*error).source())
         .any(|error| error.is::<tonic::ConnectError>());
-    status.code() == Code::Unavailable && (status.source().is_none() || is_unreached)
+    status.code() == Code::Unavailable && (status.source().is_none() || is_connect_error)
 }

@@ -42,12 +42,12 @@ impl Master {
         let send = |mut client: OperatorClient<AuthChannel>| {
             let call = call.clone();
             async move {
-                let mut pieces = client.list(call).await?.into_inner();
-                let mut whole = Response::default();
-                while let Some(piece) = pieces.message().await? {
-                    append(&mut whole, piece);
+                let mut chunks = client.list(call).await?.into_inner();
+                let mut merged = Response::default();
+                while let Some(piece) = chunks.message().await? {
+                    append(&mut merged, piece);
                 }
-                Ok::<_, Status>(GrpcResponse::new(whole))
+                Ok::<_, Status>(GrpcResponse::new(merged))
             }
         };
         match leader.call_operator(send).await {
@@ -59,22 +59,22 @@ impl Master {
 }
 
 /// Merges a chunk into the response.
-fn append(whole: &mut Response, piece: Response) {
-    whole.r#type = piece.r#type;
+fn append(merged: &mut Response, piece: Response) {
+    merged.r#type = piece.r#type;
     if let Some(chunk) = piece.get_agents {
-        let lists = whole.get_agents.get_or_insert_default();
+        let lists = merged.get_agents.get_or_insert_default();
         lists.agents.extend(chunk.agents);
         lists.recovered_agents.extend(chunk.recovered_agents);
         lists.unreachable_agents.extend(chunk.unreachable_agents);
         lists.gone_agents.extend(chunk.gone_agents);
     }
     if let Some(chunk) = piece.get_frameworks {
-        let lists = whole.get_frameworks.get_or_insert_default();
+        let lists = merged.get_frameworks.get_or_insert_default();
         lists.frameworks.extend(chunk.frameworks);
         lists.completed_frameworks.extend(chunk.completed_frameworks);
     }
     if let Some(chunk) = piece.get_tasks {
-        let lists = whole.get_tasks.get_or_insert_default();
+        let lists = merged.get_tasks.get_or_insert_default();
         lists.tasks.extend(chunk.tasks);
         lists.completed_tasks.extend(chunk.completed_tasks);
         lists.unreachable_tasks.extend(chunk.unreachable_tasks);

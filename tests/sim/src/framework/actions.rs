@@ -10,8 +10,8 @@ use crate::host::Behaviour;
 use crate::world::{MS, SimEvent, World};
 
 impl World {
-    pub(crate) fn framework_acts(&mut self, number: usize, act: FrameworkAction) {
-        match act {
+    pub(crate) fn run_framework_action(&mut self, number: usize, action: FrameworkAction) {
+        match action {
             FrameworkAction::Subscribe => self.subscribe(number),
             FrameworkAction::Acknowledge { agent, task, uuid } => {
                 self.acknowledge(number, agent, task, uuid)
@@ -55,7 +55,7 @@ impl World {
         match framework.rng.weighted(&weights) {
             Some(0) => self.accept(number),
             Some(1) => self.decline(number),
-            Some(2) => self.kill_some(number),
+            Some(2) => self.kill_random_task(number),
             Some(3) => self.reconcile(number),
             Some(4) => {
                 framework.suppressed = true;
@@ -116,23 +116,23 @@ impl World {
         let mut call = Call { framework_id: id, r#type: Some(kind as i32), ..Call::default() };
         fill(&mut call);
         let stream = framework.stream;
-        self.raw_call(number, stream, call);
+        self.send_raw_call(number, stream, call);
     }
 
-    pub(super) fn raw_call(&mut self, number: usize, stream: Option<u64>, call: Call) {
+    pub(super) fn send_raw_call(&mut self, number: usize, stream: Option<u64>, call: Call) {
         let framework = &mut self.frameworks[number];
         let conn = framework.stream.and_then(|stream| self.network.get(stream));
         let Some(master) = conn.map(|conn| conn.master) else { return };
         let id = framework.id.as_ref();
-        self.monitor.observe(&Fact::Calls { framework: number, id, call: &call });
-        if framework.cut_until > self.now_ns {
+        self.monitor.observe(&Fact::FrameworkCalls { framework: number, id, call: &call });
+        if framework.unreachable_until > self.now_ns {
             return;
         }
         let delay = framework.latency_ns + framework.rng.skewed(MS / 100, framework.latency_ns);
         let mut at = self.now_ns + delay;
         if framework.ordered {
-            at = at.max(framework.last_call);
-            framework.last_call = at;
+            at = at.max(framework.last_call_arrival_ns);
+            framework.last_call_arrival_ns = at;
         }
         let call = Box::new(call);
         self.queue.push(at, SimEvent::Call { master, framework: number, stream, call });
@@ -209,11 +209,11 @@ impl World {
             let name = format!("t{}", framework.next_task);
             let endless = framework.rng.chance(25);
             let behaviour = Behaviour {
-                runs_ms: (!endless).then(|| framework.rng.skewed(1, 20_000)),
+                run_time_ms: (!endless).then(|| framework.rng.skewed(1, 20_000)),
                 exit_code: if framework.rng.chance(70) { 0 } else { 1 },
                 exits_on_sigterm: framework.rng.chance(80),
             };
-            let known = KnownTask {
+            let known_task = KnownTask {
                 agent: offer.agent_id.value.clone(),
                 state: TaskState::TaskStaging,
                 has_ended: false,
@@ -221,7 +221,7 @@ impl World {
                 endless,
                 killed: false,
             };
-            framework.tasks.insert(name.clone(), known);
+            framework.tasks.insert(name.clone(), known_task);
             let limit = framework.rng.chance(10).then(|| framework.rng.between(1, 5_000));
             tasks.push(task(&name, &offer.agent_id, resources, behaviour, limit));
         }
@@ -270,7 +270,7 @@ impl World {
         self.call(number, call::Type::Decline, |call| call.decline = Some(decline));
     }
 
-    fn kill_some(&mut self, number: usize) {
+    fn kill_random_task(&mut self, number: usize) {
         let framework = &mut self.frameworks[number];
         let unfinished =
             framework.tasks.iter().filter(|(_, task)| !task.has_ended && task.confirmed);
@@ -313,14 +313,14 @@ pub(super) fn task(
     behaviour: Behaviour,
     limit_ms: Option<u64>,
 ) -> v1::TaskInfo {
-    let time = |ms: u64| v1::DurationInfo { nanoseconds: (ms * MS) as i64 };
+    let to_duration = |ms: u64| v1::DurationInfo { nanoseconds: (ms * MS) as i64 };
     v1::TaskInfo {
         name: name.to_owned(),
         task_id: v1::TaskId { value: name.to_owned() },
         agent_id: agent.clone(),
         resources,
         command: Some(behaviour.to_command()),
-        max_completion_time: limit_ms.map(time),
+        max_completion_time: limit_ms.map(to_duration),
         ..v1::TaskInfo::default()
     }
 }

@@ -18,8 +18,8 @@ impl World {
                     Some(received) if rng.chance(60) => received.clone(),
                     _ => bytes::Bytes::copy_from_slice(&rng.uuid()),
                 };
-                let known = Vec::from_iter(framework.tasks.iter());
-                let Some((id, task)) = rng.pick(&known) else { return };
+                let tasks = Vec::from_iter(framework.tasks.iter());
+                let Some((id, task)) = rng.pick(&tasks) else { return };
                 let acknowledge = call::Acknowledge {
                     agent_id: v1::AgentId { value: task.agent.clone() },
                     task_id: v1::TaskId { value: (*id).clone() },
@@ -39,8 +39,8 @@ impl World {
             }
             // Launch with a task id that was already used, twice in one call.
             3 | 4 => {
-                let known = Vec::from_iter(framework.tasks.keys().cloned());
-                let reused = rng.pick(&known).cloned().unwrap_or_else(|| "t1".to_owned());
+                let task_ids = Vec::from_iter(framework.tasks.keys().cloned());
+                let reused = rng.pick(&task_ids).cloned().unwrap_or_else(|| "t1".to_owned());
                 let Some((_, offer)) = framework.offers.pop_first() else { return };
                 let info = |name: &str| {
                     task(name, &offer.agent_id, scalar("cpus", 0.1), exits_quickly(), None)
@@ -51,7 +51,7 @@ impl World {
             // Launch tasks with invalid resources, the wrong agent, an invalid id or no command.
             5 => {
                 let Some((_, offer)) = framework.offers.pop_first() else { return };
-                let other = v1::AgentId { value: "c-S99".to_owned() };
+                let other_agent = v1::AgentId { value: "c-S99".to_owned() };
                 let agent = &offer.agent_id;
                 let no_command = v1::TaskInfo {
                     command: None,
@@ -59,7 +59,7 @@ impl World {
                 };
                 let tasks = vec![
                     task("huge", agent, scalar("cpus", 1e6), exits_quickly(), None),
-                    task("elsewhere", &other, scalar("cpus", 0.1), exits_quickly(), None),
+                    task("elsewhere", &other_agent, scalar("cpus", 0.1), exits_quickly(), None),
                     task("empty", agent, Vec::new(), exits_quickly(), None),
                     task("../../x", agent, scalar("cpus", 0.1), exits_quickly(), None),
                     task("negative", agent, scalar("cpus", -1.0), exits_quickly(), None),
@@ -74,7 +74,7 @@ impl World {
                 let kind = Some(call::Type::Teardown as i32);
                 let call = Call { framework_id: id, r#type: kind, ..Call::default() };
                 if stream != framework.stream {
-                    self.raw_call(number, stream, call);
+                    self.send_raw_call(number, stream, call);
                 }
             }
             // Send a call with a random type and no body.
@@ -82,7 +82,7 @@ impl World {
                 let kind = Some(rng.between(0, 30) as i32);
                 let call = Call { r#type: kind, ..Call::default() };
                 let stream = framework.stream;
-                self.raw_call(number, stream, call);
+                self.send_raw_call(number, stream, call);
             }
             // Kill and reconcile a task that may not exist.
             8 => {
@@ -111,7 +111,7 @@ impl World {
 }
 
 fn exits_quickly() -> Behaviour {
-    Behaviour { runs_ms: Some(50), exit_code: 0, exits_on_sigterm: true }
+    Behaviour { run_time_ms: Some(50), exit_code: 0, exits_on_sigterm: true }
 }
 
 fn scalar(name: &str, value: f64) -> Vec<v1::Resource> {

@@ -48,7 +48,7 @@ impl Framework {
             .is_some_and(|top| top.r#type() == v1::resource::reservation_info::Type::Dynamic);
         let persistence = resource.disk.as_ref().and_then(|disk| disk.persistence.as_ref());
         let amount = resource.scalar.as_ref().map_or(0.0, |scalar| scalar.value);
-        let part = |amount: f64| v1::Resource {
+        let with_amount = |amount: f64| v1::Resource {
             scalar: Some(v1::value::Scalar { value: amount }),
             ..resource.clone()
         };
@@ -72,7 +72,8 @@ impl Framework {
             return None;
         }
         if !dynamic {
-            let mut reserved = part(amount.min(if resource.name == "disk" { 50.0 } else { 0.5 }));
+            let mut reserved =
+                with_amount(amount.min(if resource.name == "disk" { 50.0 } else { 0.5 }));
             if amount <= 0.0 || !resource.reservations.is_empty() {
                 return None;
             }
@@ -88,7 +89,7 @@ impl Framework {
             let unreserve = operation::Unreserve { resources: vec![resource] };
             return Some(Operation { unreserve: Some(unreserve), ..of_type(Type::Unreserve) });
         }
-        let mut volume = part((amount / 2.0).ceil());
+        let mut volume = with_amount((amount / 2.0).ceil());
         volume.disk = Some(Box::new(v1::resource::DiskInfo {
             persistence: Some(v1::resource::disk_info::Persistence {
                 // Choose from only a few persistence ids, so that ids are reused.
@@ -117,9 +118,9 @@ impl Framework {
 }
 
 fn apply_operation(unused: &[v1::Resource], operation: &Operation) -> Option<Vec<v1::Resource>> {
-    let all = Resources::from_proto(unused).ok()?;
+    let resources = Resources::from_proto(unused).ok()?;
     let operation = ResourceOperation::from_proto(operation).ok()?;
-    Some(all.convert(&operation.conversions()).ok()?.to_proto())
+    Some(resources.convert(&operation.conversions()).ok()?.to_proto())
 }
 
 fn without_volumes(resources: &[v1::Resource]) -> Vec<v1::Resource> {

@@ -26,13 +26,14 @@ impl Invariant for Bounded {
 
     fn observe(&mut self, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
-            Fact::Step { now_ns, waiting } => {
+            Fact::Step { now_ns, queued_events } => {
                 let second = now_ns / 1_000_000_000;
                 if second != self.second {
                     (self.second, self.events) = (second, 0);
                 }
                 self.events += 1;
-                if self.events > EVENTS_PER_SECOND_MAX || *waiting > EVENTS_PER_SECOND_MAX as usize
+                if self.events > EVENTS_PER_SECOND_MAX
+                    || *queued_events > EVENTS_PER_SECOND_MAX as usize
                 {
                     return Err(format!(
                         "too many events: {} within one virtual second",
@@ -40,7 +41,7 @@ impl Invariant for Bounded {
                     ));
                 }
             }
-            Fact::Waiting { count } if *count > WAITING_MAX => {
+            Fact::OutboxSize { count } if *count > WAITING_MAX => {
                 return Err(format!(
                     "too many messages are waiting for the log to commit: {count}"
                 ));

@@ -18,12 +18,12 @@ pub fn check(run: impl Fn() -> Outcome) -> Result<(), String> {
 pub fn check_same_trace(runs: &[Outcome; 2]) -> Result<(), String> {
     let [first, second] = runs;
     let seed = first.seed;
-    let lines = |index: usize| runs[index].trace.all().unwrap_or_default();
+    let lines = |index: usize| runs[index].trace.full_text().unwrap_or_default();
     if lines(0) == lines(1) && first.trace.hash() == second.trace.hash() {
         return Ok(());
     }
-    let differs = lines(0).lines().zip(lines(1).lines()).find(|(a, b)| a != b);
-    Err(match differs {
+    let first_difference = lines(0).lines().zip(lines(1).lines()).find(|(a, b)| a != b);
+    Err(match first_difference {
         Some((a, b)) => format!(
             "seed {seed} is not deterministic: the first run has `{a}` where the second has `{b}`"
         ),

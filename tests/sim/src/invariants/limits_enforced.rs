@@ -18,14 +18,16 @@ use crate::fact::{Fact, TaskKey};
 pub(super) struct LimitsEnforced {
     totals: BTreeMap<usize, Resources>,
     running: BTreeMap<usize, BTreeMap<ContainerId, (TaskKey, Resources)>>,
-    completed: BTreeSet<String>,
+    completed_frameworks: BTreeSet<String>,
 }
 
 impl LimitsEnforced {
     fn check(&self, agent: usize) -> Result<(), String> {
         let mut used = Resources::default();
-        for (key, resources) in self.running.get(&agent).into_iter().flat_map(|all| all.values()) {
-            if !self.completed.contains(&key.0) {
+        for (key, resources) in
+            self.running.get(&agent).into_iter().flat_map(|containers| containers.values())
+        {
+            if !self.completed_frameworks.contains(&key.0) {
                 used += &resources.unallocated();
             }
         }
@@ -57,7 +59,7 @@ impl Invariant for LimitsEnforced {
                 let framework = put.framework.clone().unwrap_or_default();
                 let id = framework.info.as_ref().and_then(|info| info.id.as_ref());
                 if framework.state() == framework_record::State::Completed {
-                    self.completed.extend(id.map(|id| id.value.clone()));
+                    self.completed_frameworks.extend(id.map(|id| id.value.clone()));
                 }
             }
             Fact::CommandStarted { agent, container, key, resources } => {

@@ -82,7 +82,7 @@ impl Monitor {
     }
 
     /// Records a violation. `text` begins with the invariant's name and a colon.
-    pub(crate) fn fail_text(&mut self, text: String) {
+    pub(crate) fn fail_from_message(&mut self, text: String) {
         let (name, detail) = text.split_once(": ").unwrap_or(("agent", &text));
         self.fail(name, detail.to_owned());
     }

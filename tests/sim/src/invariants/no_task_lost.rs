@@ -63,7 +63,7 @@ impl Invariant for NoTaskLost {
                 self.running.remove(&(*agent, (*container).clone()));
             }
             Fact::Rebooted { agent } => self.running.retain(|(host, _), _| host != agent),
-            Fact::FrameworkReceives { honest: true, id: Some(id), event, .. } => {
+            Fact::FrameworkReceives { follows_protocol: true, id: Some(id), event, .. } => {
                 let Some(update) = &event.update else { return Ok(()) };
                 let status = &update.status;
                 let ended_by_master = status.uuid.is_none() && is_terminal(status.state());

@@ -32,8 +32,8 @@ pub(super) struct NoVolumeLost {
 }
 
 fn volumes(resources: &[v1::Resource]) -> Resources {
-    let all = Resources::from_proto(resources).unwrap_or_default();
-    all.unallocated().persistent_volumes()
+    let resources = Resources::from_proto(resources).unwrap_or_default();
+    resources.unallocated().persistent_volumes()
 }
 
 impl NoVolumeLost {
@@ -50,7 +50,8 @@ impl NoVolumeLost {
         let agent = &offer.agent_id.value;
         let configured = self.volumes.get(agent).cloned().unwrap_or_default();
         for volume in volumes(&offer.resources).iter() {
-            let is_created = self.created.get(agent).is_some_and(|made| made.contains(volume));
+            let is_created =
+                self.created.get(agent).is_some_and(|created| created.contains(volume));
             if !is_created && !configured.contains_resource(volume) {
                 return Err(format!("{volume} is offered on agent {agent}, but was never created"));
             }
@@ -97,14 +98,14 @@ impl NoVolumeLost {
         &mut self,
         agent: usize,
         volume: &Resource,
-        found: Option<u64>,
+        write_count: Option<u64>,
     ) -> Result<(), String> {
         let writes = self.writes.entry((agent, volume_key(volume))).or_default();
         *writes += 1;
-        match found {
-            Some(found) if found == *writes => Ok(()),
-            Some(found) => Err(format!(
-                "{volume} of host {agent} was written {writes} times, but holds {found} writes"
+        match write_count {
+            Some(write_count) if write_count == *writes => Ok(()),
+            Some(write_count) => Err(format!(
+                "{volume} of host {agent} was written {writes} times, but holds {write_count} writes"
             )),
             None => {
                 Err(format!("a task uses {volume} on host {agent}, but that volume does not exist"))
@@ -151,8 +152,8 @@ impl Invariant for NoVolumeLost {
             Fact::RemovesVolume { agent, volume, flushed } => {
                 return self.check_removal(*agent, volume, flushed);
             }
-            Fact::WritesVolume { agent, volume, found } => {
-                return self.check_write(*agent, volume, *found);
+            Fact::WritesVolume { agent, volume, write_count } => {
+                return self.check_write(*agent, volume, *write_count);
             }
             // Check only the offers that frameworks actually receive. The offers in a deposed leader's internal state
             // may be wrong, because that leader may assign an agent id that the new leader has given to another agent.

@@ -45,7 +45,7 @@ impl Invariant for OneLeader {
                 *accepted = *term;
             }
             // An agent that leaves forgets its identity and its term.
-            Fact::Leaves { agent } => {
+            Fact::AgentLeaves { agent } => {
                 self.accepted_terms.remove(agent);
                 self.reported_terms.remove(agent);
             }

@@ -19,12 +19,12 @@ use crate::store::Records;
 #[derive(Default)]
 pub(super) struct PersistBeforeConfirm {
     /// Terminal updates that a framework received, by UUID.
-    terminal: BTreeMap<Vec<u8>, TaskKey>,
+    terminal_updates: BTreeMap<Vec<u8>, TaskKey>,
     /// The agent id that each simulated agent received at its latest registration.
-    ids: BTreeMap<usize, String>,
+    agent_ids: BTreeMap<usize, String>,
     /// UUIDs of all status updates that an agent has ever persisted. Checking the agent's current records would not do,
     /// because an update may be deleted from them before it is sent.
-    recorded: BTreeSet<Vec<u8>>,
+    persisted_uuids: BTreeSet<Vec<u8>>,
     /// Agents that are leaving or have left the cluster. An agent stays in this set until it launches a task under a
     /// new agent id.
     leaving: BTreeSet<usize>,
@@ -40,7 +40,7 @@ impl PersistBeforeConfirm {
         match message {
             ToAgent::Registered(registered) => {
                 let id = AgentId::from(registered.agent_id.as_str());
-                self.ids.insert(agent, id.to_string());
+                self.agent_ids.insert(agent, id.to_string());
                 match registry.agents.contains_key(&id) {
                     true => Ok(()),
                     false => Err(format!(
@@ -72,12 +72,14 @@ impl PersistBeforeConfirm {
                 }
             }
             ToAgent::Acknowledge(acknowledge) => {
-                let Some(key) = self.terminal.get(acknowledge.uuid.as_ref()) else { return Ok(()) };
+                let Some(key) = self.terminal_updates.get(acknowledge.uuid.as_ref()) else {
+                    return Ok(());
+                };
                 let key = (FrameworkId::from(key.0.as_str()), TaskId::from(key.1.as_str()));
                 // Once an agent is told that a terminal update was acknowledged, the registry must no longer place the
                 // task on that agent. A placement on another agent is allowed: it belongs to a different launch with
                 // the same task id.
-                let agent_id = self.ids.get(&agent);
+                let agent_id = self.agent_ids.get(&agent);
                 let stored_placement = registry.placements.get(&key);
                 match stored_placement
                     .is_some_and(|placement| Some(&placement.agent_id) == agent_id)
@@ -96,7 +98,7 @@ impl PersistBeforeConfirm {
 fn check_sent_to_master(
     message: &ToMaster,
     written: &Records,
-    recorded: &BTreeSet<Vec<u8>>,
+    persisted_uuids: &BTreeSet<Vec<u8>>,
 ) -> Result<(), String> {
     match message {
         ToMaster::Register(register) => {
@@ -123,7 +125,8 @@ fn check_sent_to_master(
                 // held back the `Register` message until its new agent info was synced, and the task's status may have
                 // changed meanwhile. The agent reports the newer status in a separate update.
                 let reported = task.latest.as_ref();
-                let was_persisted = reported.is_some_and(|status| recorded.contains(status.uuid()));
+                let was_persisted =
+                    reported.is_some_and(|status| persisted_uuids.contains(status.uuid()));
                 if record.is_none_or(|record| record.latest != task.latest && !was_persisted) {
                     return Err(format!(
                         "the agent reports a status of task {key:?} that differs from its records"
@@ -139,7 +142,7 @@ fn check_sent_to_master(
             // a task that it does not know, which is recognised by its reason and its missing container status.
             let is_kill_answer = status.reason() == v1::task_status::Reason::ExecutorTerminated
                 && status.container_status.is_none();
-            match is_kill_answer || recorded.contains(status.uuid()) {
+            match is_kill_answer || persisted_uuids.contains(status.uuid()) {
                 true => Ok(()),
                 false => Err(format!("an update of task {key:?} is sent before it is persisted")),
             }
@@ -185,37 +188,41 @@ impl Invariant for PersistBeforeConfirm {
                     (&update.status.uuid, is_terminal(update.status.state()))
                 {
                     let key = (id.to_string(), update.status.task_id.value.clone());
-                    self.terminal.insert(uuid.to_vec(), key);
+                    self.terminal_updates.insert(uuid.to_vec(), key);
                 }
                 Ok(())
             }
             Fact::Recorded { change: Change::PutTask(_, _, record), .. } => {
                 let uuids = record.updates.iter().map(|status| status.uuid().to_vec());
-                self.recorded.extend(uuids);
+                self.persisted_uuids.extend(uuids);
                 Ok(())
             }
             Fact::Recorded { change: Change::PutUpdate(record), .. } => {
-                self.recorded.extend(record.status.iter().map(|status| status.uuid().to_vec()));
+                self.persisted_uuids
+                    .extend(record.status.iter().map(|status| status.uuid().to_vec()));
                 Ok(())
             }
             Fact::SentToMaster { agent, message, written } => {
                 // Do not compare the `Register` message of an agent that is leaving the cluster with the agent's store.
                 // The agent may have queued the message and then deleted its id from the store, so the two may differ.
-                let registers = matches!(message, ToMaster::Register(_));
-                match registers && self.leaving.contains(agent) {
+                let is_register = matches!(message, ToMaster::Register(_));
+                match is_register && self.leaving.contains(agent) {
                     true => Ok(()),
-                    false => check_sent_to_master(message, written, &self.recorded),
+                    false => check_sent_to_master(message, written, &self.persisted_uuids),
                 }
             }
-            Fact::Leaves { agent } => {
+            Fact::AgentLeaves { agent } => {
                 self.leaving.insert(*agent);
                 Ok(())
             }
-            Fact::Launches { agent, spec, written, flushed } => {
+            Fact::LaunchesContainer { agent, spec, written, flushed } => {
                 let key = (spec.framework_id.to_string(), spec.executor_id.to_string());
-                let task = written.tasks.get(&key).map(|record| record.container_id.as_str());
+                let recorded_container =
+                    written.tasks.get(&key).map(|record| record.container_id.as_str());
                 let container = spec.container_id.as_str();
-                if task != Some(container) || !written.containers.contains_key(container) {
+                if recorded_container != Some(container)
+                    || !written.containers.contains_key(container)
+                {
                     return Err(format!("task {key:?} is launched before it is persisted"));
                 }
                 match &flushed.identity {

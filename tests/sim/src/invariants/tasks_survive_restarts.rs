@@ -18,10 +18,10 @@ use crate::fact::{Fact, TaskKey};
 pub(super) struct TasksSurviveRestarts {
     /// Tasks that a framework or an operator asked to kill.
     kill_requested: BTreeSet<TaskKey>,
-    completed: BTreeSet<String>,
+    completed_frameworks: BTreeSet<String>,
     /// Tasks that an agent was told to kill.
     kill_sent: BTreeSet<(usize, TaskKey)>,
-    shut_down: BTreeSet<(usize, String)>,
+    shutdown_sent: BTreeSet<(usize, String)>,
     /// Containers that exceeded a limit and may be killed.
     exceeded_limit: BTreeSet<(usize, ContainerId)>,
     /// Containers whose task has a time limit.
@@ -36,7 +36,7 @@ impl Invariant for TasksSurviveRestarts {
 
     fn observe(&mut self, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
-            Fact::Calls { id: Some(id), call, .. } => {
+            Fact::FrameworkCalls { id: Some(id), call, .. } => {
                 let task = call.kill.as_ref().map(|kill| kill.task_id.value.clone());
                 self.kill_requested.extend(task.map(|task| (id.to_string(), task)));
             }
@@ -48,7 +48,7 @@ impl Invariant for TasksSurviveRestarts {
                 let framework = put.framework.clone().unwrap_or_default();
                 let id = framework.info.as_ref().and_then(|info| info.id.as_ref());
                 if framework.state() == framework_record::State::Completed {
-                    self.completed.extend(id.map(|id| id.value.clone()));
+                    self.completed_frameworks.extend(id.map(|id| id.value.clone()));
                 }
             }
             Fact::AgentReceives { agent, message: ToAgent::KillTask(kill) } => {
@@ -62,26 +62,26 @@ impl Invariant for TasksSurviveRestarts {
             }
             Fact::AgentReceives { agent, message: ToAgent::ShutdownFramework(shutdown) } => {
                 let id = shutdown.framework_id.clone();
-                if !self.completed.contains(&id) {
+                if !self.completed_frameworks.contains(&id) {
                     return Err(format!(
                         "agent {agent} is told to shut down framework {id}, which was not removed"
                     ));
                 }
-                self.shut_down.insert((*agent, id));
+                self.shutdown_sent.insert((*agent, id));
             }
-            Fact::Limited { agent, container } => {
+            Fact::MemoryLimitExceeded { agent, container } => {
                 self.exceeded_limit.insert((*agent, (*container).clone()));
             }
-            Fact::Launches { agent, spec, .. } if has_time_limit(spec) => {
+            Fact::LaunchesContainer { agent, spec, .. } if has_time_limit(spec) => {
                 self.time_limited.insert((*agent, spec.container_id.clone()), ());
             }
-            Fact::Leaves { agent } => {
+            Fact::AgentLeaves { agent } => {
                 self.leaving.insert(*agent);
             }
-            Fact::StopsContainer { agent, container, key, runs: true } => {
+            Fact::StopsContainer { agent, container, key, is_running: true } => {
                 let container_key = (*agent, (*container).clone());
                 let has_reason = self.kill_sent.contains(&(*agent, (*key).clone()))
-                    || self.shut_down.contains(&(*agent, key.0.clone()))
+                    || self.shutdown_sent.contains(&(*agent, key.0.clone()))
                     || self.exceeded_limit.contains(&container_key)
                     || self.time_limited.contains_key(&container_key)
                     || self.leaving.contains(agent);

@@ -27,13 +27,13 @@ struct CreatedUpdate {
 pub(super) struct UpdatesInOrder {
     created: BTreeMap<Uuid16, CreatedUpdate>,
     /// UUID of the latest status update of each task launch.
-    newest: BTreeMap<Launch, Uuid16>,
+    latest_updates: BTreeMap<Launch, Uuid16>,
     /// UUIDs of the updates that answer a KILL of an unknown task. They are sent only once, and are not ordered
     /// relative to the updates of any launch.
     kill_answers: BTreeSet<Uuid16>,
     acknowledged: BTreeSet<Uuid16>,
     /// Ids of removed frameworks. A removed framework does not have to acknowledge the updates of its tasks.
-    completed: BTreeSet<String>,
+    completed_frameworks: BTreeSet<String>,
 }
 
 fn uuid(bytes: Option<&bytes::Bytes>) -> Option<Uuid16> {
@@ -54,10 +54,10 @@ impl UpdatesInOrder {
             // agent rejected. Such a launch has only one update, so there is no previous update.
             let previous = match record.container_id.is_empty() {
                 true => None,
-                false => self.newest.insert(launch.clone(), id),
+                false => self.latest_updates.insert(launch.clone(), id),
             };
-            let previous_update = previous.and_then(|before| self.created.get(&before));
-            if previous_update.is_some_and(|before| before.terminal) {
+            let previous_update = previous.and_then(|uuid| self.created.get(&uuid));
+            if previous_update.is_some_and(|update| update.terminal) {
                 return Err(format!("task {:?} has an update after its terminal update", launch.1));
             }
             let terminal = is_terminal(status.state());
@@ -104,7 +104,7 @@ impl Invariant for UpdatesInOrder {
                     return self.check_arrival(id, &update.status.task_id.value);
                 }
             }
-            Fact::Calls { call, .. } => {
+            Fact::FrameworkCalls { call, .. } => {
                 let acknowledge = call.acknowledge.as_ref();
                 let id = acknowledge.and_then(|call| Uuid16::from_slice(&call.uuid));
                 self.acknowledged.extend(id);
@@ -114,12 +114,12 @@ impl Invariant for UpdatesInOrder {
                 let framework = put.framework.clone().unwrap_or_default();
                 let id = framework.info.as_ref().and_then(|info| info.id.as_ref());
                 if framework.state() == framework_record::State::Completed {
-                    self.completed.extend(id.map(|id| id.value.clone()));
+                    self.completed_frameworks.extend(id.map(|id| id.value.clone()));
                 }
             }
             Fact::AgentReceives { message: ToAgent::Acknowledge(message), .. } => {
                 let Some(id) = Uuid16::from_slice(&message.uuid) else { return Ok(()) };
-                let framework_removed = self.completed.contains(&message.framework_id);
+                let framework_removed = self.completed_frameworks.contains(&message.framework_id);
                 if !self.acknowledged.contains(&id) && !framework_removed {
                     let task = &message.task_id;
                     return Err(format!(

@@ -47,7 +47,7 @@ enum RequestKind {
         role: usize,
     },
     /// A change to the group's membership. It is left out of the history that is checked for linearizability.
-    Change,
+    MembershipChange,
 }
 
 #[derive(Debug)]
@@ -117,8 +117,8 @@ impl Clients {
         (token, Request::Propose(self.entry(role, value)))
     }
 
-    pub(crate) fn change(&mut self, member: u64) -> u64 {
-        self.add_pending(member, RequestKind::Change)
+    pub(crate) fn add_membership_change(&mut self, member: u64) -> u64 {
+        self.add_pending(member, RequestKind::MembershipChange)
     }
 
     /// Builds a log entry that sets the weight of `role` to `value`. The entry often also adds or removes a framework
@@ -154,12 +154,12 @@ impl Clients {
     ///
     /// # Errors
     /// Fails if the answer does not match a pending request.
-    pub(crate) fn answer(&mut self, member: u64, answer: &Answer) -> Result<(), String> {
+    pub(crate) fn record_answer(&mut self, member: u64, answer: &Answer) -> Result<(), String> {
         let (Answer::Done(token)
         | Answer::Read(token, _)
         | Answer::Refused(token)
         | Answer::Uncertain(token)) = answer;
-        let pending = self.pending.remove(token).filter(|open| open.member == member);
+        let pending = self.pending.remove(token).filter(|pending| pending.member == member);
         let Some(PendingRequest { kind, invoked, .. }) = pending else {
             return Err(format!(
                 "member {member} answers a request that is not pending: {answer:?}"
@@ -182,7 +182,7 @@ impl Clients {
             }
             // Do not record membership changes and refused requests in the history. If a client later reads the value
             // of a refused write, the linearizability check finds no matching write and fails.
-            (RequestKind::Change, _) | (_, Answer::Refused(_)) => return Ok(()),
+            (RequestKind::MembershipChange, _) | (_, Answer::Refused(_)) => return Ok(()),
             (kind, answer) => {
                 return Err(format!(
                     "member {member} answers {kind:?} with the wrong kind of answer: {answer:?}"
@@ -194,7 +194,7 @@ impl Clients {
     }
 
     /// Records that `member` died. Its pending writes have an unknown outcome.
-    pub(crate) fn died(&mut self, member: u64) {
+    pub(crate) fn record_death(&mut self, member: u64) {
         for (token, pending) in self.pending.extract_if(.., |_, pending| pending.member == member) {
             if let RequestKind::Write { role, value } = pending.kind {
                 let call = Call::Write(value);
@@ -232,7 +232,7 @@ impl World {
             return;
         }
         let pause = self.rng.skewed(5 * MS, 1_000 * MS);
-        self.queue.push(self.now_ns + pause, SimEvent::Client);
+        self.queue.push(self.now_ns + pause, SimEvent::ClientTick);
         let (leaders, alive) = (self.leaders(), self.alive());
         let candidates = if self.rng.chance(95) && !leaders.is_empty() { leaders } else { alive };
         let Some(id) = self.rng.pick(&candidates).copied() else { return };
@@ -260,13 +260,13 @@ impl World {
     }
 
     /// Delivers the answers of member `id` to the clients.
-    pub(crate) fn take_answers(&mut self, id: u64) {
+    pub(crate) fn deliver_answers(&mut self, id: u64) {
         let process = self.members.get_mut(&id).and_then(|member| member.process.as_mut());
         for answer in process.map(Process::take_answers).unwrap_or_default() {
             if let Answer::Uncertain(token) = answer {
                 self.note(format_args!("member {id} does not know the outcome of request {token}"));
             }
-            if let Err(detail) = self.clients.answer(id, &answer) {
+            if let Err(detail) = self.clients.record_answer(id, &answer) {
                 self.monitor.fail("answered-once", detail);
             }
         }
@@ -278,7 +278,7 @@ impl World {
             return;
         }
         self.note(format_args!("member {id} is asked for {change:?}"));
-        let token = self.clients.change(id);
+        let token = self.clients.add_membership_change(id);
         self.act(id, |node, emit| {
             node.drive(emit)?;
             node.propose_change(token, change, emit);

@@ -72,9 +72,9 @@ pub(crate) struct Faults {
 
 impl Faults {
     pub(crate) fn new(mut rng: Rng, steps: u64, disks: Disks) -> Self {
-        let mut weight = |(_, weight, real): &(Kind, u64, bool)| {
+        let mut weight = |(_, weight, works_on_real_disks): &(Kind, u64, bool)| {
             let is_enabled = rng.chance(60);
-            if is_enabled && (*real || disks == Disks::Faulty) { *weight } else { 0 }
+            if is_enabled && (*works_on_real_disks || disks == Disks::Faulty) { *weight } else { 0 }
         };
         let weights = KINDS.iter().map(&mut weight).collect();
         let pause_max_ns = rng.skewed(500 * MS, 8_000 * MS);
@@ -87,7 +87,7 @@ impl Faults {
 }
 
 impl World {
-    pub(crate) fn fault(&mut self) {
+    pub(crate) fn inject_fault(&mut self) {
         let Some(remaining) = self.faults.remaining.checked_sub(1) else { return };
         self.faults.remaining = remaining;
         let rng = &mut self.faults.rng;
@@ -106,9 +106,9 @@ impl World {
         let Some(target) = rng.pick(candidates).copied() else { return };
         let leader = rng.pick(&leaders).copied().unwrap_or(target);
         let other = rng.pick(&all).copied().unwrap_or(target);
-        let (short, long) = (rng.skewed(MS, 2_000 * MS), rng.skewed(100 * MS, 10_000 * MS));
+        let (short_ns, long_ns) = (rng.skewed(MS, 2_000 * MS), rng.skewed(100 * MS, 10_000 * MS));
         let small_number = rng.below(8) as u32;
-        let with_power = rng.chance(60);
+        let loses_power = rng.chance(60);
         let other_ids = Vec::from_iter(all.iter().copied().filter(|other| *other != target));
         self.note(format_args!("fault: {kind:?}"));
         match kind {
@@ -125,18 +125,21 @@ impl World {
             Kind::DiesSending | Kind::DiesWriting => {
                 let Some(member) = self.members.get_mut(&target) else { return };
                 let disk = member.disk.simulated();
-                member.dies_with_power = with_power && self.disks == Disks::Faulty;
+                member.crash_loses_power = loses_power && self.disks == Disks::Faulty;
                 if kind == Kind::DiesSending {
-                    member.process.iter_mut().for_each(|it| it.dies_at_effect = Some(small_number));
+                    member
+                        .process
+                        .iter_mut()
+                        .for_each(|process| process.dies_at_effect = Some(small_number));
                 } else if let Some(disk) = disk {
                     disk.die_after(Some(small_number));
                 }
             }
             Kind::DiskFails => {
-                self.members[&target].disk.simulated().into_iter().for_each(|it| it.fail())
+                self.members[&target].disk.simulated().into_iter().for_each(|disk| disk.fail())
             }
             Kind::DiskFull | Kind::Stalls => {
-                let until = self.now_ns + if kind == Kind::DiskFull { long } else { short };
+                let until = self.now_ns + if kind == Kind::DiskFull { long_ns } else { short_ns };
                 let Some(member) = self.members.get_mut(&target) else { return };
                 member.stalled_until = until;
                 if let Some(disk) = member.disk.simulated().filter(|_| kind == Kind::DiskFull) {
@@ -146,7 +149,7 @@ impl World {
             }
             Kind::CutOff => {
                 let cuts = other_ids.iter().flat_map(|other| [(target, *other), (*other, target)]);
-                self.cut_for(cuts.collect(), long);
+                self.cut_for(cuts.collect(), long_ns);
             }
             Kind::HalfCut => {
                 let cuts = match small_number {
@@ -154,7 +157,7 @@ impl World {
                     2..5 => other_ids.iter().map(|other| (target, *other)).collect(),
                     _ => other_ids.iter().map(|other| (*other, target)).collect(),
                 };
-                self.cut_for(cuts, long);
+                self.cut_for(cuts, long_ns);
             }
             Kind::Partition => {
                 let (left_side, right_side): (Vec<u64>, Vec<u64>) =
@@ -163,15 +166,17 @@ impl World {
                     .iter()
                     .flat_map(|from| right_side.iter().map(move |other| (*from, *other)));
                 let cuts = cuts.flat_map(|(from, other)| [(from, other), (other, from)]);
-                self.cut_for(cuts.collect(), long);
+                self.cut_for(cuts.collect(), long_ns);
             }
             Kind::LosesLeader => {
-                self.queue.push(self.now_ns, SimEvent::Lost { member: target, peer: leader });
+                self.queue
+                    .push(self.now_ns, SimEvent::ConnectionLost { member: target, peer: leader });
             }
             Kind::NetworkQuality => {
                 let mut percent = || [0, 1, 5, 30][self.faults.rng.below(4) as usize];
-                (self.network.lost_percent, self.network.repeated_percent) = (percent(), percent());
-                self.network.delay_max_ns = short;
+                (self.network.lost_percent, self.network.duplicated_percent) =
+                    (percent(), percent());
+                self.network.delay_max_ns = short_ns;
             }
             Kind::HandsOver => self.act(leader, |node, _| {
                 // Ignore the error: raft refuses the leadership transfer if the target cannot become leader.

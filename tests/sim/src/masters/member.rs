@@ -22,7 +22,7 @@ pub(crate) struct Member {
     pub(crate) stalled_until: u64,
     /// If true, an injected crash also cuts the machine's power, so unsynced writes may be lost. This applies to
     /// crashes during a disk write and to crashes while the raft node emits an output, such as a message.
-    pub(crate) dies_with_power: bool,
+    pub(crate) crash_loses_power: bool,
 }
 
 impl Member {
@@ -60,7 +60,7 @@ impl Member {
             process: None,
             incarnation: 0,
             stalled_until: 0,
-            dies_with_power: false,
+            crash_loses_power: false,
         }
     }
 }

@@ -14,41 +14,44 @@ pub(crate) struct Monitor {
     pub(crate) leaders: OneLeaderPerTerm,
     pub(crate) log: StateMachineSafety,
     registries: RegistriesAgree,
-    answers: ResponsesMatchLog,
+    responses: ResponsesMatchLog,
     failure: Option<Failure>,
 }
 
 impl Monitor {
-    pub(crate) fn leads(&mut self, member: u64, term: u64) {
-        let result = self.leaders.leads(member, term);
+    pub(crate) fn record_leader(&mut self, member: u64, term: u64) {
+        let result = self.leaders.record_leader(member, term);
         self.check(OneLeaderPerTerm::NAME, result);
     }
 
     /// Records a client request.
     pub(crate) fn record_request(&mut self, token: u64, request: &Request) {
         match request {
-            Request::Read => self.answers.read_requested(token, self.log.last()),
-            Request::Propose(payload) => self.answers.proposed(token, payload),
+            Request::Read => self.responses.record_read_request(token, self.log.last_index()),
+            Request::Propose(payload) => self.responses.record_proposal(token, payload),
         }
     }
 
     /// Checks an event that the replicated log delivered to `member`. `previous` is the index of the previous
     /// entry that the member received.
     pub(crate) fn check_event(&mut self, member: u64, previous: u64, event: &LogEvent) {
-        let answered = match event {
+        let result = match event {
             LogEvent::Committed { index, term, payload, token } => {
-                let is_new = *index > self.log.last();
-                let result = self.log.committed(member, previous, *index, *term, payload);
+                let is_new = *index > self.log.last_index();
+                let result = self.log.record_commit(member, previous, *index, *term, payload);
                 self.check(StateMachineSafety::NAME, result);
-                self.answers.committed(*index, payload, *token, is_new)
+                self.responses.record_commit(*index, payload, *token, is_new)
             }
-            LogEvent::Dropped { token, .. } => self.answers.refused(*token),
-            LogEvent::ReadIndex { token, index } => {
-                self.answers.read(*token, *index, previous, self.log.last_up_to(*index))
-            }
+            LogEvent::Dropped { token, .. } => self.responses.record_refusal(*token),
+            LogEvent::ReadIndex { token, index } => self.responses.check_read(
+                *token,
+                *index,
+                previous,
+                self.log.last_index_up_to(*index),
+            ),
             _ => return,
         };
-        self.check(ResponsesMatchLog::NAME, answered);
+        self.check(ResponsesMatchLog::NAME, result);
     }
 
     /// Checks that `member` has persisted in `store` the state that this outgoing raft message reports, such as a vote.

@@ -28,7 +28,7 @@ pub(crate) struct Network {
     next_transfer: u64,
     /// Percentage of messages that are lost.
     pub(crate) lost_percent: u64,
-    pub(crate) repeated_percent: u64,
+    pub(crate) duplicated_percent: u64,
     /// Maximum message delay.
     pub(crate) delay_max_ns: u64,
 }
@@ -38,7 +38,7 @@ impl Network {
         let mut percent = || [0, 0, 2, 10][rng.below(4) as usize];
         Self {
             lost_percent: percent(),
-            repeated_percent: percent(),
+            duplicated_percent: percent(),
             delay_max_ns: rng.skewed(MS, 500 * MS),
             rng,
             cuts: BTreeSet::new(),
@@ -62,7 +62,7 @@ impl Network {
     /// Ends all network faults.
     pub(crate) fn heal_all(&mut self) {
         self.cuts.clear();
-        (self.lost_percent, self.repeated_percent) = (0, 0);
+        (self.lost_percent, self.duplicated_percent) = (0, 0);
         self.delay_max_ns = 5 * MS;
     }
 }
@@ -73,7 +73,7 @@ impl World {
         if network.rng.chance(network.lost_percent) {
             return;
         }
-        if network.rng.chance(network.repeated_percent) {
+        if network.rng.chance(network.duplicated_percent) {
             let at = self.now_ns + network.delay();
             self.queue.push(at, SimEvent::Message { from, to, message: message.clone() });
         }
@@ -99,7 +99,10 @@ impl World {
     }
 
     fn incarnation(&self, id: u64) -> Option<u64> {
-        self.members.get(&id).filter(|it| it.process.is_some()).map(|member| member.incarnation)
+        self.members
+            .get(&id)
+            .filter(|member| member.process.is_some())
+            .map(|member| member.incarnation)
     }
 
     pub(crate) fn send_state(&mut self, recipient: Recipient) {
@@ -109,7 +112,7 @@ impl World {
         let sender = self
             .members
             .get(&from)
-            .and_then(|it| it.process.as_ref().zip(it.config.state.as_ref()));
+            .and_then(|member| member.process.as_ref().zip(member.config.state.as_ref()));
         let mut frames = Vec::new();
         let is_read = sender.is_some_and(|(process, state)| {
             let mut sink = |frame| {
@@ -121,7 +124,7 @@ impl World {
         let at = self.now_ns + self.network.delay();
         let Some((sender_incarnation, receiver_incarnation)) = incarnations.filter(|_| is_read)
         else {
-            return self.queue.push(at, SimEvent::Sent { recipient, is_complete: false });
+            return self.queue.push(at, SimEvent::SnapshotSent { recipient, is_complete: false });
         };
         self.note(format_args!("member {from} sends a snapshot to member {to}"));
         let transfer = Transfer {
@@ -145,7 +148,7 @@ impl World {
         let is_cut = self.network.cuts.contains(&(from, to));
         let receiver = self.members.get(&to).and_then(|member| member.process.as_ref());
         let at = self.now_ns + self.network.delay();
-        let added = catch_crash(|| {
+        let is_last_frame = catch_crash(|| {
             Ok(match (receiver, transfer.frames.next(), &mut transfer.spool) {
                 (Some(_), Some(frame), Some(spool)) if both_alive && !is_cut => {
                     spool.add(&frame).ok()
@@ -158,22 +161,22 @@ impl World {
                 _ => None,
             })
         });
-        let added = match added {
+        let is_last_frame = match is_last_frame {
             Ok(added) => added,
-            Err(end) => {
-                self.queue.push(at, SimEvent::Sent { recipient, is_complete: false });
-                return self.handle_exit(to, Err(end));
+            Err(exit) => {
+                self.queue.push(at, SimEvent::SnapshotSent { recipient, is_complete: false });
+                return self.handle_exit(to, Err(exit));
             }
         };
-        if added == Some(false) {
+        if is_last_frame == Some(false) {
             self.network.transfers.insert(number, transfer);
             return self.queue.push(at, SimEvent::Frame { transfer: number });
         }
-        let is_complete = added == Some(true);
+        let is_complete = is_last_frame == Some(true);
         self.note(format_args!(
             "the snapshot transfer from member {from} to member {to} ended, complete: {is_complete}"
         ));
-        self.queue.push(at, SimEvent::Sent { recipient, is_complete });
+        self.queue.push(at, SimEvent::SnapshotSent { recipient, is_complete });
         if let Some(spool) = transfer.spool.filter(|_| is_complete) {
             self.act(to, |node, emit| node.restore(spool, emit));
         }

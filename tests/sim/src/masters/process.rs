@@ -40,29 +40,33 @@ struct Consumer {
 
 /// The reason why a process ended.
 #[derive(Debug)]
-pub(crate) enum End {
+pub(crate) enum Exit {
     /// The simulation killed the process during an operation.
-    Died,
+    Crashed,
     /// The process exited with this error.
     Failed(String),
 }
 
-impl From<LogError> for End {
+impl From<LogError> for Exit {
     fn from(error: LogError) -> Self {
-        End::Failed(format!("{error:?}"))
+        Exit::Failed(format!("{error:?}"))
     }
 }
 
-impl From<RegistryError> for End {
+impl From<RegistryError> for Exit {
     fn from(error: RegistryError) -> Self {
-        End::Failed(format!("{error:?}"))
+        Exit::Failed(format!("{error:?}"))
     }
 }
 
-/// Runs `act` and catches a simulated crash.
-pub(crate) fn catch_crash<T>(act: impl FnOnce() -> Result<T, End>) -> Result<T, End> {
-    catch_unwind(AssertUnwindSafe(act)).unwrap_or_else(|panic| {
-        if panic.is::<simulated::SimulatedCrash>() { Err(End::Died) } else { resume_unwind(panic) }
+/// Runs `action` and catches a simulated crash.
+pub(crate) fn catch_crash<T>(action: impl FnOnce() -> Result<T, Exit>) -> Result<T, Exit> {
+    catch_unwind(AssertUnwindSafe(action)).unwrap_or_else(|panic| {
+        if panic.is::<simulated::SimulatedCrash>() {
+            Err(Exit::Crashed)
+        } else {
+            resume_unwind(panic)
+        }
     })
 }
 
@@ -91,14 +95,14 @@ impl Process {
 
     /// Applies `action` to the raft node, then lets the node do its pending work. If `is_busy` is set, a leader may
     /// skip the wait for its disk sync, as a real leader does under load. The node's outputs, such as messages, are
-    /// appended to `out`, even if the process then crashes.
+    /// appended to `effects`, even if the process then crashes.
     pub(crate) fn act(
         &mut self,
         is_busy: bool,
         monitor: &mut Monitor,
-        out: &mut Vec<Effect>,
+        effects: &mut Vec<Effect>,
         action: impl FnOnce(&mut Node, Emit<'_>) -> Result<(), LogError>,
-    ) -> Result<(), End> {
+    ) -> Result<(), Exit> {
         let Self { node, dies_at_effect, consumer } = self;
         let mut emit = |effect: Effect| {
             match dies_at_effect {
@@ -113,7 +117,7 @@ impl Process {
                 }
                 Effect::SendState(_) => {}
             }
-            out.push(effect);
+            effects.push(effect);
         };
         catch_crash(|| {
             action(node, &mut emit)?;
@@ -134,7 +138,7 @@ impl Process {
     }
 
     /// Processes up to `limit` events from the replicated log, and reports the last applied index to the raft node.
-    pub(crate) fn consume(&mut self, limit: usize, monitor: &mut Monitor) -> Result<(), End> {
+    pub(crate) fn consume(&mut self, limit: usize, monitor: &mut Monitor) -> Result<(), Exit> {
         let Self { node, consumer, .. } = self;
         catch_crash(|| {
             for _ in 0..limit {
@@ -190,7 +194,7 @@ impl Consumer {
         self.waiting.push_back(event);
     }
 
-    fn apply_event(&mut self, event: LogEvent, monitor: &mut Monitor) -> Result<(), End> {
+    fn apply_event(&mut self, event: LogEvent, monitor: &mut Monitor) -> Result<(), Exit> {
         match event {
             LogEvent::Committed { index, payload, token, .. } => {
                 let entry = CommandBatch::decode(payload.as_slice())

@@ -16,7 +16,7 @@ const CLIENTS_CONTINUE_NS: u64 = 3_000 * MS;
 
 /// Virtual time within which the masters must converge after the clients have stopped. It must exceed the longest delay
 /// in the replicated log: a leader may wait 16 election timeouts before it retries a failed snapshot transfer.
-const SETTLES_WITHIN_NS: u64 = 120_000 * MS;
+const CONVERGENCE_TIMEOUT_NS: u64 = 120_000 * MS;
 
 /// Interval between convergence checks.
 const CHECK_INTERVAL_NS: u64 = 200 * MS;
@@ -50,16 +50,16 @@ pub fn run(seed: u64, steps: u64, keep_trace: bool, disks: Disks) -> Outcome {
 }
 
 /// Returns a member's process and status if the member is leader and still a voter.
-fn leading(member: &Member) -> Option<(&Process, Status)> {
+fn leader_state(member: &Member) -> Option<(&Process, Status)> {
     let process = member.process.as_ref()?;
     let status = process.node.status();
-    let leads = status.leading.is_some() && status.voters.contains(&member.id);
-    leads.then_some((process, status))
+    let is_leader = status.leading.is_some() && status.voters.contains(&member.id);
+    is_leader.then_some((process, status))
 }
 
 /// Runs until the group has converged.
 pub(crate) fn settle(world: &mut World) {
-    let deadline = world.clients_until_ns + SETTLES_WITHIN_NS;
+    let deadline = world.clients_until_ns + CONVERGENCE_TIMEOUT_NS;
     let mut next_check_ns = world.clients_until_ns + CHECK_INTERVAL_NS;
     while world.step() {
         if world.now_ns < next_check_ns {
@@ -101,7 +101,7 @@ impl World {
         if let Some(pending) = self.clients.unanswered() {
             return Err(pending);
         }
-        let leaders = Vec::from_iter(self.members.values().filter_map(leading));
+        let leaders = Vec::from_iter(self.members.values().filter_map(leader_state));
         let [(leader, status)] = &leaders[..] else {
             let leaders = leaders.len();
             return Err(format!("expected one leader, found {leaders}"));
@@ -109,23 +109,27 @@ impl World {
         for id in status.voters.iter().chain(&status.learners) {
             let process = self.members.get(id).and_then(|member| member.process.as_ref());
             let process = process.ok_or_else(|| format!("member {id} is not running"))?;
-            let found = process.node.status();
-            if (found.commit_index, found.last_index) != (status.last_index, status.last_index) {
+            let member_status = process.node.status();
+            if (member_status.commit_index, member_status.last_index)
+                != (status.last_index, status.last_index)
+            {
                 return Err(format!(
-                    "the log of member {id} differs from the leader's: {found:?}, {status:?}"
+                    "the log of member {id} differs from the leader's: {member_status:?}, {status:?}"
                 ));
             }
             if process.is_behind() || process.registry() != leader.registry() {
                 return Err(format!("the registry of member {id} differs from the leader's"));
             }
-            if (&found.voters, &found.learners) != (&status.voters, &status.learners) {
+            if (&member_status.voters, &member_status.learners)
+                != (&status.voters, &status.learners)
+            {
                 return Err(format!(
-                    "the membership of member {id} differs from the leader's: {found:?}"
+                    "the membership of member {id} differs from the leader's: {member_status:?}"
                 ));
             }
-            if found.group.is_none() || found.group != status.group {
+            if member_status.group.is_none() || member_status.group != status.group {
                 return Err(format!(
-                    "the group id of member {id} differs from the leader's: {found:?}"
+                    "the group id of member {id} differs from the leader's: {member_status:?}"
                 ));
             }
             process.node.check_invariants();
@@ -140,7 +144,7 @@ impl World {
                 process.node.status()
             ));
         }
-        let (last, applied) = (self.monitor.log.last(), Process::applied(leader));
+        let (last, applied) = (self.monitor.log.last_index(), Process::applied(leader));
         (last == applied).then_some(()).ok_or_else(|| {
             format!("entry {last} was committed, and the leader has applied only {applied}")
         })

@@ -13,7 +13,7 @@ use super::faults::Faults;
 use super::member::Member;
 use super::monitor::Monitor;
 use super::network::Network;
-use super::process::{End, Process};
+use super::process::{Exit, Process};
 use crate::queue::Queue;
 use crate::rng::Rng;
 use crate::trace::Trace;
@@ -46,7 +46,7 @@ pub(crate) enum SimEvent {
     Frame {
         transfer: u64,
     },
-    Sent {
+    SnapshotSent {
         recipient: Recipient,
         is_complete: bool,
     },
@@ -56,7 +56,7 @@ pub(crate) enum SimEvent {
         peer: u64,
     },
     /// Tells `member` that its connection to `peer` broke and cannot be reopened.
-    Lost {
+    ConnectionLost {
         member: u64,
         peer: u64,
     },
@@ -66,7 +66,7 @@ pub(crate) enum SimEvent {
         token: u64,
         request: Request,
     },
-    Client,
+    ClientTick,
     Fault,
     /// The disk is not full any more.
     DiskSpaceFreed {
@@ -85,9 +85,9 @@ impl SimEvent {
             | SimEvent::Consume { member, .. }
             | SimEvent::Message { to: member, .. }
             | SimEvent::Unreachable { member, .. }
-            | SimEvent::Lost { member, .. }
+            | SimEvent::ConnectionLost { member, .. }
             | SimEvent::ClientRequest { member, .. } => Some(*member),
-            SimEvent::Sent { recipient, .. } => Some(recipient.from),
+            SimEvent::SnapshotSent { recipient, .. } => Some(recipient.from),
             _ => None,
         }
     }
@@ -120,8 +120,8 @@ impl World {
         let mut world = Self::empty(rng, steps, keep_trace, disks);
         // Choose how much of the log survives compaction: a few entries, a few dozen entries, or all entries.
         world.retain_bytes = [200, 1_500, 1 << 20][world.rng.below(3) as usize];
-        world.found(count);
-        (0..CLIENTS).for_each(|_| world.queue.push(0, SimEvent::Client));
+        world.add_founders(count);
+        (0..CLIENTS).for_each(|_| world.queue.push(0, SimEvent::ClientTick));
         world.queue.push(1_000 * MS, SimEvent::Fault);
         world
     }
@@ -148,7 +148,7 @@ impl World {
     }
 
     /// Adds the initial members of the group.
-    pub(crate) fn found(&mut self, count: u64) {
+    pub(crate) fn add_founders(&mut self, count: u64) {
         let founders = Vec::from_iter(1..=count);
         founders.iter().for_each(|id| self.add(*id, &founders));
     }
@@ -163,7 +163,7 @@ impl World {
     }
 
     pub(crate) fn note(&mut self, message: Arguments<'_>) {
-        self.trace.line(self.now_ns, message);
+        self.trace.push_line(self.now_ns, message);
     }
 
     /// Handles the next event. Returns false if the queue is empty or an invariant has failed.
@@ -182,24 +182,26 @@ impl World {
         match sim_event {
             SimEvent::Start { member } => self.start(member),
             SimEvent::Tick { member, incarnation } => {
-                if let Some(found) = self.running_member(member, incarnation) {
-                    let next = found.tick_ns;
-                    self.queue.push(self.now_ns + next, SimEvent::Tick { member, incarnation });
+                if let Some(running) = self.running_member(member, incarnation) {
+                    let tick_ns = running.tick_ns;
+                    self.queue.push(self.now_ns + tick_ns, SimEvent::Tick { member, incarnation });
                     self.act(member, |node, _| node.tick());
                 }
             }
             SimEvent::Consume { member, incarnation } => self.consume(member, incarnation),
             SimEvent::Message { from, to, message } => self.deliver_message(from, to, &message),
             SimEvent::Frame { transfer } => self.deliver_frame(transfer),
-            SimEvent::Sent { recipient, is_complete } => self.act(recipient.from, |node, _| {
-                node.state_sent(recipient, is_complete);
-                Ok(())
-            }),
+            SimEvent::SnapshotSent { recipient, is_complete } => {
+                self.act(recipient.from, |node, _| {
+                    node.state_sent(recipient, is_complete);
+                    Ok(())
+                })
+            }
             SimEvent::Unreachable { member, peer } => self.act(member, |node, _| {
                 node.unreachable(peer);
                 Ok(())
             }),
-            SimEvent::Lost { member, peer } => self.act(member, |node, _| {
+            SimEvent::ConnectionLost { member, peer } => self.act(member, |node, _| {
                 if node.leader() == Some(peer) {
                     let ticks = node.random_ticks(3);
                     node.forget_leader(ticks);
@@ -211,14 +213,14 @@ impl World {
                     self.deliver_request(member, token, request);
                 }
             }
-            SimEvent::Client => self.send_client_request(),
-            SimEvent::Fault => self.fault(),
+            SimEvent::ClientTick => self.send_client_request(),
+            SimEvent::Fault => self.inject_fault(),
             SimEvent::DiskSpaceFreed { member } => {
                 self.members[&member]
                     .disk
                     .simulated()
                     .into_iter()
-                    .for_each(|it| it.set_full(false));
+                    .for_each(|disk| disk.set_full(false));
             }
             SimEvent::Heal { cuts } => self.network.heal(&cuts),
         }
@@ -237,13 +239,15 @@ impl World {
 
     /// Returns the ids of all running members that believe they are the leader. A deposed leader may be among them.
     pub(crate) fn leaders(&self) -> Vec<u64> {
-        let leads =
-            |member: &&Member| member.process.as_ref().is_some_and(|it| it.node.is_leader());
-        self.members.values().filter(leads).map(|member| member.id).collect()
+        let is_leader = |member: &&Member| {
+            member.process.as_ref().is_some_and(|process| process.node.is_leader())
+        };
+        self.members.values().filter(is_leader).map(|member| member.id).collect()
     }
 
     pub(crate) fn start(&mut self, id: u64) {
-        let Some(member) = self.members.get_mut(&id).filter(|it| it.process.is_none()) else {
+        let Some(member) = self.members.get_mut(&id).filter(|member| member.process.is_none())
+        else {
             return;
         };
         let store = member.disk.open();
@@ -281,25 +285,25 @@ impl World {
     ) {
         let Some(member) = self.members.get_mut(&id) else { return };
         let Some(process) = &mut member.process else { return };
-        let mut out = Vec::new();
+        let mut effects = Vec::new();
         let was_behind = process.is_behind();
-        let result = process.act(self.rng.chance(50), &mut self.monitor, &mut out, action);
-        if let Some(term) = process.node.term_led() {
-            self.monitor.leads(id, term);
+        let result = process.act(self.rng.chance(50), &mut self.monitor, &mut effects, action);
+        if let Some(term) = process.node.leader_term() {
+            self.monitor.record_leader(id, term);
         }
         if process.is_behind() && !was_behind {
             let delay = self.rng.skewed(MS / 100, 50 * MS);
             let incarnation = member.incarnation;
             self.queue.push(self.now_ns + delay, SimEvent::Consume { member: id, incarnation });
         }
-        for effect in out {
+        for effect in effects {
             match effect {
                 Effect::Send { to, message } => self.send(id, to, message),
                 Effect::SendState(recipient) => self.send_state(recipient),
                 Effect::Event(_) => {}
             }
         }
-        self.take_answers(id);
+        self.deliver_answers(id);
         self.handle_exit(id, result);
     }
 
@@ -308,7 +312,8 @@ impl World {
             return;
         }
         let limit = self.rng.between(1, 16) as usize;
-        let Some(process) = self.members.get_mut(&id).and_then(|it| it.process.as_mut()) else {
+        let Some(process) = self.members.get_mut(&id).and_then(|member| member.process.as_mut())
+        else {
             return;
         };
         let result = process.consume(limit, &mut self.monitor);
@@ -316,27 +321,27 @@ impl World {
             let delay = self.rng.skewed(MS / 100, 20 * MS);
             self.queue.push(self.now_ns + delay, SimEvent::Consume { member: id, incarnation });
         }
-        self.take_answers(id);
+        self.deliver_answers(id);
         self.handle_exit(id, result);
     }
 
-    /// Handles the exit of member `id`: cleans up and schedules a restart. Does nothing if `end` is `Ok`, which means
-    /// that the process still runs.
-    pub(crate) fn handle_exit(&mut self, id: u64, end: Result<(), End>) {
-        let Err(end) = end else { return };
+    /// Handles the exit of member `id`: cleans up and schedules a restart. Does nothing if `result` is `Ok`, which
+    /// means that the process still runs.
+    pub(crate) fn handle_exit(&mut self, id: u64, result: Result<(), Exit>) {
+        let Err(exit) = result else { return };
         let Some(member) = self.members.get(&id) else { return };
         let has_failed = member.disk.simulated().is_some_and(|disk| disk.has_failed());
-        match end {
-            End::Died => {
-                let loses_power = member.dies_with_power;
+        match exit {
+            Exit::Crashed => {
+                let loses_power = member.crash_loses_power;
                 self.note(format_args!("member {id} crashes during an operation"));
                 self.kill(id, loses_power);
             }
-            End::Failed(_) if has_failed => {
+            Exit::Failed(_) if has_failed => {
                 self.note(format_args!("member {id} exits because its disk fails"));
                 self.kill(id, false);
             }
-            End::Failed(reason) => self
+            Exit::Failed(reason) => self
                 .monitor
                 .fail("no-unexpected-exit", format!("member {id} exited unexpectedly: {reason}")),
         }
@@ -366,10 +371,11 @@ impl World {
         }
         let cause = if loses_power { "loses its power" } else { "dies" };
         self.note(format_args!("member {id} {cause}, {kept} unsynced writes are kept"));
-        self.clients.died(id);
+        self.clients.record_death(id);
         for other in self.alive() {
             let delay = self.rng.skewed(MS / 10, 100 * MS);
-            self.queue.push(self.now_ns + delay, SimEvent::Lost { member: other, peer: id });
+            self.queue
+                .push(self.now_ns + delay, SimEvent::ConnectionLost { member: other, peer: id });
         }
     }
 }

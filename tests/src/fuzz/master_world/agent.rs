@@ -47,7 +47,7 @@ impl Agent {
     pub(super) fn receive(&mut self, message: ToAgent) {
         match message {
             ToAgent::Registered(registered) => self.id = Some(registered.agent_id),
-            // The agent was shut down and will register as a new self.
+            // The agent was shut down and will register as a new agent.
             ToAgent::Refused(refused) if refused.shutdown => {
                 self.id = None;
                 self.tasks.clear();
@@ -78,8 +78,9 @@ impl Agent {
                 let info = apply.info.unwrap_or_default();
                 let parsed =
                     ResourceOperation::from_proto(&info).map(|operation| operation.unallocated());
-                let result = parsed.ok().filter(|operation| !self.destroys_used_volume(operation));
-                let total = result.and_then(|o| self.total.convert(&o.conversions()).ok());
+                let applicable =
+                    parsed.ok().filter(|operation| !self.destroys_used_volume(operation));
+                let total = applicable.and_then(|o| self.total.convert(&o.conversions()).ok());
                 let state = match total {
                     Some(total) => {
                         self.total = total;
@@ -102,11 +103,11 @@ impl Agent {
                 self.outbox.push_back(operation_update(&operation));
                 self.operations.insert(apply.operation_uuid.to_vec(), operation);
             }
-            ToAgent::AcknowledgeOperation(acknowledged) => {
-                self.operations.remove(&acknowledged.operation_uuid[..]);
+            ToAgent::AcknowledgeOperation(acknowledge) => {
+                self.operations.remove(&acknowledge.operation_uuid[..]);
             }
-            ToAgent::Acknowledge(acknowledged) => {
-                let key = (acknowledged.framework_id, acknowledged.task_id);
+            ToAgent::Acknowledge(acknowledge) => {
+                let key = (acknowledge.framework_id, acknowledge.task_id);
                 if self.tasks.get(&key).is_some_and(|(_, state)| is_terminal(*state)) {
                     self.tasks.remove(&key);
                 }
@@ -172,7 +173,7 @@ impl World {
         };
         let message =
             Box::new(AgentToMaster { message: Some(ToMaster::Register(Box::new(register))) });
-        self.input(Input::AgentMessage { link, principal: None, message });
+        self.handle_input(Input::AgentMessage { link, principal: None, message });
         let ids: Vec<v1::AgentId> = self
             .agents
             .iter()
@@ -216,7 +217,7 @@ impl World {
             }
         };
         let message = Box::new(AgentToMaster { message: Some(message) });
-        self.input(Input::AgentMessage { link, principal: None, message });
+        self.handle_input(Input::AgentMessage { link, principal: None, message });
     }
 }
 

@@ -57,13 +57,13 @@ impl World {
             return;
         }
         let stream = StreamId(self.next_id());
-        let old = self.frameworks[index].stream.replace(stream);
+        let old_stream = self.frameworks[index].stream.replace(stream);
         self.frameworks[index].info = info;
         self.frameworks[index].offers.clear();
         self.unanswered_streams.insert(stream);
-        self.input(Input::Subscribe { stream, call: Box::new(call), principal: None });
-        if let Some(old) = old {
-            self.input(Input::StreamClosed { stream: old });
+        self.handle_input(Input::Subscribe { stream, call: Box::new(call), principal: None });
+        if let Some(old_stream) = old_stream {
+            self.handle_input(Input::StreamClosed { stream: old_stream });
         }
     }
 
@@ -129,8 +129,8 @@ impl World {
         };
         let task_infos = raw::task_infos(&bytes.into()).unwrap_or_default();
         let request = RequestId(self.next_id());
-        self.waiting.insert(request);
-        self.input(Input::Call { request, stream, call: Box::new(call), task_infos });
+        self.pending_requests.insert(request);
+        self.handle_input(Input::Call { request, stream, call: Box::new(call), task_infos });
     }
 
     /// Adds the ids of a framework's offers, and portions of the offered resources, to the dictionary. Generated calls
@@ -141,9 +141,12 @@ impl World {
         let mut pieces: Vec<v1::Resource> = Vec::new();
         for resource in framework.offers.iter().flat_map(|offer| &offer.resources).take(8) {
             pieces.push(resource.clone());
-            for part in [1.0, 0.25] {
+            for max_amount in [1.0, 0.25] {
                 let mut piece = resource.clone();
-                piece.scalar.iter_mut().for_each(|scalar| scalar.value = scalar.value.min(part));
+                piece
+                    .scalar
+                    .iter_mut()
+                    .for_each(|scalar| scalar.value = scalar.value.min(max_amount));
                 pieces.push(piece);
             }
             let mut reserved = resource.clone();
@@ -184,7 +187,7 @@ impl World {
 /// Builds a LAUNCH that is valid unless its task id is in use.
 fn plausible_launch(offer: &v1::Offer, number: usize) -> v1::offer::Operation {
     let unreserved = offer.resources.iter().find(|r| r.name == "cpus" && r.reservations.is_empty());
-    let part = unreserved.cloned().map(|mut resource| {
+    let cpus = unreserved.cloned().map(|mut resource| {
         resource.scalar = Some(v1::value::Scalar { value: 0.1 });
         resource
     });
@@ -193,7 +196,7 @@ fn plausible_launch(offer: &v1::Offer, number: usize) -> v1::offer::Operation {
         name: "n".to_owned(),
         task_id: v1::TaskId { value: format!("t{number}") },
         agent_id: offer.agent_id.clone(),
-        resources: part.into_iter().collect(),
+        resources: cpus.into_iter().collect(),
         command: Some(command),
         ..v1::TaskInfo::default()
     };

@@ -133,19 +133,19 @@ fn unpacks_tar_archives_however_compressed() {
 
 #[test]
 fn long_names_and_extended_headers_are_understood() {
-    let long = format!("{}/file", "d".repeat(150));
+    let long_path = format!("{}/file", "d".repeat(150));
     let mut gnu = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_gnu();
     header.set_size(2);
     header.set_mode(0o600);
-    gnu.append_data(&mut header, &long, &b"ab"[..]).unwrap();
+    gnu.append_data(&mut header, &long_path, &b"ab"[..]).unwrap();
     let mut header = tar::Header::new_gnu();
     header.set_entry_type(tar::EntryType::Symlink);
     header.set_size(0);
-    gnu.append_link(&mut header, "x", &long).unwrap();
+    gnu.append_link(&mut header, "x", &long_path).unwrap();
 
     let mut pax = tar::Builder::new(Vec::new());
-    pax.append_pax_extensions([("path", long.as_bytes()), ("mtime", b"1.5")]).unwrap();
+    pax.append_pax_extensions([("path", long_path.as_bytes()), ("mtime", b"1.5")]).unwrap();
     let mut header = tar::Header::new_ustar();
     header.set_path("short").unwrap();
     header.set_size(2);
@@ -157,8 +157,8 @@ fn long_names_and_extended_headers_are_understood() {
         let fixture = Fixture::new();
         let source = fixture.source("a.tar", &bytes);
         fixture.fetch(uri(&source)).unwrap();
-        assert_eq!(fixture.read(&long), "ab");
-        assert_eq!(fixture.mode(&long), 0o600);
+        assert_eq!(fixture.read(&long_path), "ab");
+        assert_eq!(fixture.mode(&long_path), 0o600);
     }
 }
 
@@ -262,8 +262,9 @@ fn decompression_bombs_are_stopped_at_the_limits() {
         zip.write_all(&zeros[..500 << 10]).unwrap();
     }
     let zip = zip.finish().unwrap().into_inner();
-    let many =
-        (0..11).fold(TarBuilder::new(), |pack, index| pack.file(&index.to_string(), b"")).finish();
+    let many_entries = (0..11)
+        .fold(TarBuilder::new(), |builder, index| builder.file(&index.to_string(), b""))
+        .finish();
     // Announces a file name of two gigabytes without supplying it.
     let mut header = tar::Header::new_gnu();
     header.set_entry_type(tar::EntryType::GNULongName);
@@ -283,7 +284,7 @@ fn decompression_bombs_are_stopped_at_the_limits() {
         ("a.tgz", gzip(&TarBuilder::new().file("z", &zeros).finish()), too_large),
         ("a.gz", gzip(&zeros), too_large),
         ("a.zip", zip, too_large),
-        ("b.tar", many, "the archive has more than the limit of 10 entries"),
+        ("b.tar", many_entries, "the archive has more than the limit of 10 entries"),
         (
             "c.tar",
             header.as_bytes().to_vec(),

@@ -42,15 +42,15 @@ impl Fixture {
     fn read(&self) -> Vec<u8> {
         let log = self.log();
         let mut position = log.span().expect("span").oldest;
-        let mut all = Vec::new();
+        let mut output = Vec::new();
         loop {
             let (start, data) = log.read(position, 5000).expect("reads");
             assert_eq!(start, position, "the retained output should have no gap");
             if data.is_empty() {
-                return all;
+                return output;
             }
             position += data.len() as u64;
-            all.extend_from_slice(&data);
+            output.extend_from_slice(&data);
         }
     }
 }
@@ -71,21 +71,21 @@ fn keeps_pieces_in_order_and_drops_oldest() {
     for fixture in fixtures() {
         let (log, mut file) = (fixture.log(), fixture.append());
         assert_eq!(log.rotate(LIMITS, fixture.method).expect("rotates"), 0, "nothing to do");
-        let all = lines(0..14_000);
+        let output = lines(0..14_000);
         let mut rotated = 0;
-        for part in all.chunks(9_000) {
+        for part in output.chunks(9_000) {
             file.write_all(part).expect("writes");
             rotated += log.rotate(LIMITS, fixture.method).expect("rotates");
         }
         assert!(rotated > 5, "{rotated}");
         assert!(!log.exceeds_limit(LIMITS));
         let kept = fixture.read();
-        assert!(all.ends_with(&kept), "the log should hold the newest bytes without duplicates");
+        assert!(output.ends_with(&kept), "the log should hold the newest bytes without duplicates");
         // At least three full rotated files are retained, plus the current file.
         assert!(kept.len() as u64 >= 3 * LIMITS.max_bytes, "{}", kept.len());
         let span = log.span().expect("span");
-        assert_eq!(span.end, all.len() as u64, "positions count from the first byte");
-        assert_eq!(span.oldest, all.len() as u64 - kept.len() as u64);
+        assert_eq!(span.end, output.len() as u64, "positions count from the first byte");
+        assert_eq!(span.oldest, output.len() as u64 - kept.len() as u64);
         let names = std::fs::read_dir(fixture.directory.path()).expect("lists");
         assert_eq!(names.count(), 4, "stdout and three pieces");
         // Rotation has deleted the first bytes of the output, so a read at position 0 starts at the oldest remaining
@@ -107,11 +107,11 @@ fn a_writer_that_never_stops_loses_nothing_and_doubles_nothing() {
         let log = fixture.log();
         let limits = LogLimits { max_bytes: 64 << 10, pieces: PIECES_MAX };
         let (mut file, done) = (fixture.append(), AtomicBool::new(false));
-        let all = lines(0..300_000);
+        let output = lines(0..300_000);
         let rotations = std::thread::scope(|scope| {
             scope.spawn(|| {
                 // Make many small writes, as a task does.
-                all.chunks(70).for_each(|part| file.write_all(part).expect("writes"));
+                output.chunks(70).for_each(|part| file.write_all(part).expect("writes"));
                 done.store(true, Ordering::Release);
             });
             // This thread reads the output while it is written, like `tail -f`. It must see exactly the written bytes
@@ -133,11 +133,14 @@ fn a_writer_that_never_stops_loses_nothing_and_doubles_nothing() {
             while !done.load(Ordering::Acquire) {
                 rotations += log.rotate(limits, fixture.method).expect("rotates");
             }
-            assert!(follower.join().expect("follows") == all, "a follower lost or doubled bytes");
+            assert!(
+                follower.join().expect("follows") == output,
+                "a follower lost or doubled bytes"
+            );
             rotations
         });
         assert!(rotations >= 10, "{rotations}");
-        assert!(fixture.read() == all, "bytes were lost or doubled");
+        assert!(fixture.read() == output, "bytes were lost or doubled");
     }
 }
 
@@ -146,11 +149,11 @@ fn a_writer_that_never_stops_loses_nothing_and_doubles_nothing() {
 fn a_crash_at_any_step_loses_nothing_and_doubles_nothing() {
     for fixture in fixtures() {
         let method = fixture.method;
-        let all = lines(0..12_000);
+        let output = lines(0..12_000);
         let (log, mut file) = (fixture.log(), fixture.append());
-        file.write_all(&all[..40_000]).expect("writes");
+        file.write_all(&output[..40_000]).expect("writes");
         log.rotate(LIMITS, method).expect("rotates");
-        file.write_all(&all[40_000..60_000]).expect("writes");
+        file.write_all(&output[40_000..60_000]).expect("writes");
         let mut written = 60_000;
         for step in ["draft", "half a draft", "gap", "punch", "rename"] {
             let head = log.head().expect("head");
@@ -175,16 +178,16 @@ fn a_crash_at_any_step_loses_nothing_and_doubles_nothing() {
                 }
             }
             // The task keeps writing while the agent is down.
-            file.write_all(&all[written..written + 20_000]).expect("writes");
+            file.write_all(&output[written..written + 20_000]).expect("writes");
             written += 20_000;
             log.recover(method).expect("recovers");
             assert!(!fixture.path(".stdout.rotating").exists(), "{step}");
-            assert!(fixture.read() == all[..written], "{step}");
+            assert!(fixture.read() == output[..written], "{step}");
             log.recover(method).expect("a second recovery should succeed");
-            assert!(fixture.read() == all[..written], "{step}, again");
+            assert!(fixture.read() == output[..written], "{step}, again");
         }
         log.rotate(LogLimits { pieces: PIECES_MAX, ..LIMITS }, method).expect("rotates");
-        assert!(fixture.read() == all[..written]);
+        assert!(fixture.read() == output[..written]);
     }
 }
 
@@ -196,13 +199,13 @@ fn does_not_follow_links_planted_by_task() {
     for name in ["stdout.1", "stdout.2", ".stdout.rotating"] {
         std::os::unix::fs::symlink(&victim, fixture.path(name)).expect("links");
     }
-    let all = lines(0..3000);
-    fixture.append().write_all(&all).expect("writes");
+    let output = lines(0..3000);
+    fixture.append().write_all(&output).expect("writes");
     let log = fixture.log();
     log.recover(fixture.method).expect("recovers");
     log.rotate(LIMITS, fixture.method).expect("rotates");
     assert_eq!(std::fs::read(&victim).expect("reads"), b"precious");
-    assert!(fixture.read() == all);
+    assert!(fixture.read() == output);
     // `Log::open` refuses an output file that the task has replaced with a hard link to another file.
     std::fs::remove_file(fixture.path("stdout")).expect("removes");
     std::fs::hard_link(&victim, fixture.path("stdout")).expect("links");
@@ -224,8 +227,8 @@ fn does_not_open_a_pipe_that_replaces_the_output_file() {
     Log::open(fixture.directory(), "stdout", None, LogLocks::default()).expect_err("a pipe");
     // Check that `Log::open` never opened the pipe. If it had opened the pipe for writing and closed it, the reader
     // would now get `POLLHUP`.
-    let mut watched = [PollFd::new(reader.as_fd(), PollFlags::POLLIN)];
-    assert_eq!(poll(&mut watched, PollTimeout::ZERO), Ok(0));
+    let mut poll_fds = [PollFd::new(reader.as_fd(), PollFlags::POLLIN)];
+    assert_eq!(poll(&mut poll_fds, PollTimeout::ZERO), Ok(0));
 }
 
 /// Regression test: `truncate -s 2T stdout` made the agent write zeros to the disk for hours.
@@ -273,17 +276,22 @@ fn renames_directories_that_have_the_names_of_pieces() {
         for name in names {
             std::fs::create_dir_all(fixture.path(name).join("x")).expect("creates");
         }
-        let all = lines(0..3000);
-        fixture.append().write_all(&all).expect("writes");
+        let output = lines(0..3000);
+        fixture.append().write_all(&output).expect("writes");
         let log = fixture.log();
         log.recover(fixture.method).expect("recovers");
         std::fs::create_dir_all(fixture.path(".stdout.rotating/x")).expect("creates");
         log.rotate(LIMITS, fixture.method).expect("rotates");
         assert!(!log.exceeds_limit(LIMITS));
-        assert!(fixture.read() == all);
-        let left = std::fs::read_dir(fixture.directory.path()).expect("lists");
-        let left = left.filter(|entry| entry.as_ref().expect("lists").path().join("x").is_dir());
-        assert_eq!(left.count(), names.len() + 1, "the task's directories should be kept");
+        assert!(fixture.read() == output);
+        let entries = std::fs::read_dir(fixture.directory.path()).expect("lists");
+        let task_directories =
+            entries.filter(|entry| entry.as_ref().expect("lists").path().join("x").is_dir());
+        assert_eq!(
+            task_directories.count(),
+            names.len() + 1,
+            "the task's directories should be kept"
+        );
     }
 }
 

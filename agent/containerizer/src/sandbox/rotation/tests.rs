@@ -24,10 +24,10 @@ fn owner(name: &str) -> LogOwner {
     LogOwner { framework: name.into(), principal: name.to_owned() }
 }
 
-fn wait_until(what: &str, condition: impl Fn() -> bool) {
+fn wait_until(description: &str, condition: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while !condition() {
-        assert!(Instant::now() < deadline, "timed out waiting for {what}");
+        assert!(Instant::now() < deadline, "timed out waiting for {description}");
         thread::sleep(Duration::from_millis(10));
     }
 }

@@ -65,7 +65,7 @@ impl Task {
 
     /// Returns a status with the current check results. Returns `None` and postpones the report if `pending`, the
     /// number of the task's unacknowledged updates, is too high.
-    pub(crate) fn check_update(
+    pub(crate) fn check_status_update(
         &mut self,
         now: Now,
         kind: CheckKind,

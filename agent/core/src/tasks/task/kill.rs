@@ -24,7 +24,7 @@ pub(crate) enum KillCause {
 pub(super) struct Kill {
     /// Time of the first kill request. If the request was made before the agent restarted, `mono_ns` is
     /// computed from the checkpointed wall-clock time.
-    pub(super) requested: Now,
+    pub(super) requested_at: Now,
     pub(super) grace: Duration,
     /// Grace period to put into the KILL event for the executor. It overrides the task's kill policy.
     pub(super) executor_grace: Option<Duration>,
@@ -46,7 +46,7 @@ impl Task {
     /// Begins to kill a command task, and stops its checks. Only a running command gets its grace period.
     pub(crate) fn begin_kill(&mut self, now: Now, grace: Duration, cause: KillCause) {
         let due_ns = self.is_running().then(|| now.plus(grace));
-        self.kill = Some(Kill { requested: now, grace, executor_grace: None, due_ns, cause });
+        self.kill = Some(Kill { requested_at: now, grace, executor_grace: None, due_ns, cause });
         self.completion_due_ns = None;
         if let Some(checks) = &mut self.checks {
             checks.stop();
@@ -57,11 +57,11 @@ impl Task {
     /// the deadline became earlier.
     pub(crate) fn shorten_grace_period(&mut self, grace: Duration) -> bool {
         let Some(kill) = &mut self.kill else { return false };
-        let new_ns = kill.requested.plus(grace);
-        let sooner = kill.due_ns.is_some_and(|due_ns| new_ns < due_ns);
+        let new_due_ns = kill.requested_at.plus(grace);
+        let sooner = kill.due_ns.is_some_and(|due_ns| new_due_ns < due_ns);
         if sooner {
             kill.grace = grace;
-            kill.due_ns = Some(new_ns);
+            kill.due_ns = Some(new_due_ns);
         }
         sooner
     }
@@ -75,7 +75,7 @@ impl Task {
     /// Records a kill that is delegated to the task's executor. The executor also enforces the grace period.
     pub(crate) fn delegate_kill(&mut self, now: Now, grace: Option<Duration>, cause: KillCause) {
         let kill = self.kill.get_or_insert(Kill {
-            requested: now,
+            requested_at: now,
             grace: grace.unwrap_or_default(),
             executor_grace: None,
             due_ns: None,

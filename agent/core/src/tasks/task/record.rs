@@ -57,7 +57,7 @@ impl Task {
         }
         if let Some(kill) = self.kill {
             let executor_chooses = self.assignment.is_some() && kill.executor_grace.is_none();
-            record.kill_ordered_unix_ns = kill.requested.unix_ns;
+            record.kill_ordered_unix_ns = kill.requested_at.unix_ns;
             record.kill_grace_ns = if executor_chooses { GRACE_UNSET } else { nanos(kill.grace) };
             record.set_kill_cause(match kill.cause {
                 KillCause::Requested => task_record::KillCause::Ordered,
@@ -131,7 +131,7 @@ fn recovered_kill(now: Now, record: &TaskRecord, container_started: bool) -> Kil
     let unix_ns = record.kill_ordered_unix_ns;
     let elapsed = elapsed_since(now, unix_ns);
     Kill {
-        requested: Now { unix_ns, mono_ns: now.mono_ns.saturating_sub_signed(nanos(elapsed)) },
+        requested_at: Now { unix_ns, mono_ns: now.mono_ns.saturating_sub_signed(nanos(elapsed)) },
         grace,
         executor_grace: recorded_grace.filter(|_| !is_command),
         due_ns: (is_command && container_started).then(|| now.plus(grace.saturating_sub(elapsed))),

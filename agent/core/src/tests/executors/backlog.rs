@@ -87,7 +87,7 @@ fn unacknowledged_updates_are_bounded_and_each_is_written_once() {
 fn full_backlogs_do_not_starve_other_frameworks() {
     const FRAMEWORKS: usize = 12;
     let mut world = World::registered();
-    let mut update = |framework: usize, update: v1::TaskStatus| {
+    let mut send_update = |framework: usize, update: v1::TaskStatus| {
         let framework_id = v1::FrameworkId { value: framework.to_string() };
         let for_framework = |call: Call| Call { framework_id: framework_id.clone(), ..call };
         if world.core.frameworks.contains(&mezzo_types::FrameworkId::from(&framework_id)) {
@@ -104,7 +104,8 @@ fn full_backlogs_do_not_starve_other_frameworks() {
     let mut backlog_bytes = 0;
     for framework in 1..=FRAMEWORKS {
         for uuid in 1.. {
-            let (refused, bytes) = update(framework, large_status(TaskState::TaskRunning, uuid));
+            let (refused, bytes) =
+                send_update(framework, large_status(TaskState::TaskRunning, uuid));
             if refused {
                 backlog_bytes += bytes;
                 break;
@@ -112,11 +113,11 @@ fn full_backlogs_do_not_starve_other_frameworks() {
         }
     }
     assert!(backlog_bytes < 256 << 20, "{} MiB", backlog_bytes >> 20);
-    let (refused, _) = update(FRAMEWORKS + 1, status("t", TaskState::TaskRunning, 1));
+    let (refused, _) = send_update(FRAMEWORKS + 1, status("t", TaskState::TaskRunning, 1));
     assert!(!refused);
-    let (refused, _) = update(FRAMEWORKS + 1, status("t", TaskState::TaskRunning, 2));
+    let (refused, _) = send_update(FRAMEWORKS + 1, status("t", TaskState::TaskRunning, 2));
     assert!(!refused, "a small backlog is not refused");
-    let (refused, _) = update(1, large_status(TaskState::TaskFinished, 100));
+    let (refused, _) = send_update(1, large_status(TaskState::TaskFinished, 100));
     assert!(!refused, "a terminal update is always accepted");
 }
 

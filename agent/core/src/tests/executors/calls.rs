@@ -27,7 +27,7 @@ fn refuses_calls_like_mesos() {
     };
     let update = || update_call(status("t", TaskState::TaskRunning, 1));
     assert_eq!(answer_to(&mut world, update()), "answer 9 400: Framework cannot be found");
-    world.run_first("t");
+    world.run_in_new_executor("t");
     assert_eq!(answer_to(&mut world, update()), "answer 9 403: Executor is not subscribed");
     let other = Call { executor_id: v1::ExecutorId { value: "x".into() }, ..update() };
     assert_eq!(answer_to(&mut world, other), "answer 9 400: Executor cannot be found");
@@ -47,18 +47,18 @@ fn refuses_calls_like_mesos() {
 fn token_is_valid_only_for_its_container() {
     let (mut world, container) = World::with_executor();
     world.effects.clear();
-    let answer = |world: &mut World, container: ContainerId| {
+    let answer_with_token = |world: &mut World, container: ContainerId| {
         let call = Box::new(update_call(status("t", TaskState::TaskRunning, 1)));
         let (request, container) = (RequestId(9), Some(container));
         world.handle(Input::ExecutorCall { request, stream: None, container, call });
         executor_lines(world).join(" ")
     };
-    let refusal = answer(&mut world, "earlier".into());
+    let refusal = answer_with_token(&mut world, "earlier".into());
     assert!(
         refusal.starts_with("answer 9 403: the executor token is no longer valid"),
         "{refusal}"
     );
-    assert!(answer(&mut world, container).ends_with("answer 9 Accepted"));
+    assert!(answer_with_token(&mut world, container).ends_with("answer 9 Accepted"));
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn unknown_task_fields_reach_executor() {
 #[test]
 fn subscribed_event_has_expected_fields() {
     let mut world = World::registered();
-    world.run_first("t");
+    world.run_in_new_executor("t");
     world.subscribe(STREAM);
     let subscribed = world.effects.iter().find_map(|effect| match effect {
         Effect::ExecutorEvent { event, .. } => match &**event {

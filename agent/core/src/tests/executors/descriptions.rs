@@ -19,9 +19,9 @@ fn large_framework() -> v1::FrameworkInfo {
     v1::FrameworkInfo { labels: labels(), ..framework(&[]) }
 }
 
-fn start(info: &v1::TaskInfo, owner: v1::FrameworkInfo) -> (World, ContainerId) {
+fn start(info: &v1::TaskInfo, framework_info: v1::FrameworkInfo) -> (World, ContainerId) {
     let mut world = World::registered();
-    world.run_with(info, info.executor.is_some(), owner);
+    world.run_with(info, info.executor.is_some(), framework_info);
     let container = world.container_of("t");
     world.started(&container);
     (world, container)
@@ -47,14 +47,14 @@ fn views_with_labels(world: &World) -> Vec<&'static str> {
 fn command_task_writes_large_description_once() {
     let command = v1::CommandInfo { value: Some("x".repeat(LARGE)), ..Default::default() };
     let resources = vec![scalar("cpus", 0.001); LARGE / 21];
-    for (info, owner) in [
+    for (info, framework_info) in [
         (large_task(), framework(&[])),
         (v1::TaskInfo { name: "x".repeat(LARGE), ..task("t") }, framework(&[])),
         (v1::TaskInfo { command: Some(command), ..task("t") }, framework(&[])),
         (v1::TaskInfo { resources, ..task("t") }, framework(&[])),
         (task("t"), large_framework()),
     ] {
-        let (mut world, container) = start(&info, owner);
+        let (mut world, container) = start(&info, framework_info);
         while world.acknowledge("t").is_some() {}
         world.kill("t", None);
         world.exited(&container, 15);

@@ -8,7 +8,7 @@ use crate::LinkId;
 #[test]
 fn destroys_executor_after_registration_timeout() {
     let mut world = World::registered();
-    let container = world.run_first("t");
+    let container = world.run_in_new_executor("t");
     world.started(&container);
     world.advance(59.0);
     world.effects.clear();
@@ -19,7 +19,7 @@ fn destroys_executor_after_registration_timeout() {
     assert_eq!(latest.state(), TaskState::TaskFailed);
     assert_eq!(latest.reason(), Reason::ExecutorRegistrationTimeout);
     assert_eq!(latest.message(), "Executor did not register within 1mins");
-    assert_eq!(world.exits(), [9]);
+    assert_eq!(world.executor_exit_statuses(), [9]);
     world.destroyed(&container);
     assert!(world.records.containers.is_empty());
 }
@@ -27,7 +27,7 @@ fn destroys_executor_after_registration_timeout() {
 #[test]
 fn registration_timeout_starts_after_the_pull() {
     let mut world = World::registered();
-    let container = world.run_first("t");
+    let container = world.run_in_new_executor("t");
     world.pulling(&container, "1 MB");
     world.advance(600.0);
     world.pulled(&container);
@@ -42,7 +42,7 @@ fn registration_timeout_starts_after_the_pull() {
 fn executor_exit_ends_its_tasks() {
     let (mut world, container) = World::with_executor();
     world.update("t", TaskState::TaskRunning, 1);
-    world.run_next("u");
+    world.run_in_existing_executor("u");
     world.exited(&container, 256);
     for id in ["t", "u"] {
         let latest = world.latest(id);
@@ -50,10 +50,10 @@ fn executor_exit_ends_its_tasks() {
         assert_eq!(latest.reason(), Reason::ExecutorTerminated);
         assert_eq!(latest.message(), "Executor terminated: Command exited with status 1");
     }
-    assert_eq!(world.exits(), [256]);
+    assert_eq!(world.executor_exit_statuses(), [256]);
     assert!(world.records.executors.is_empty());
     // A task arrives after the executor has exited.
-    world.run_next("v");
+    world.run_in_existing_executor("v");
     assert_eq!(world.latest("v").state(), TaskState::TaskLost);
     assert_eq!(world.latest("v").reason(), Reason::ExecutorTerminated);
 }
@@ -65,13 +65,13 @@ fn reports_exit_during_registration_only_if_registration_lists_executor() {
         let link = LinkId(2);
         world.handle(Input::LinkUp { link });
         world.exited(&container, 256);
-        assert!(world.exits().is_empty());
+        assert!(world.executor_exit_statuses().is_empty());
         if registers_again {
             world.send_as_master_on(link, master_to_agent::Message::ListTasks(ListTasks {}));
         }
         let registered = Registered { agent_id: "S0".into(), term: TERM, ..Registered::default() };
         world.send_as_master_on(link, master_to_agent::Message::Registered(registered));
-        assert_eq!(world.exits(), expected);
+        assert_eq!(world.executor_exit_statuses(), expected);
     }
 }
 
@@ -106,8 +106,8 @@ fn exceeded_limit_survives_agent_crash() {
 #[test]
 fn failed_executor_launch_ends_tasks() {
     let mut world = World::registered();
-    let container = world.run_first("t");
-    world.run_next("u");
+    let container = world.run_in_new_executor("t");
+    world.run_in_existing_executor("u");
     let message = "no such user".to_owned();
     world.handle(Input::Container(ContainerEvent::LaunchFailed {
         stage: LaunchStage::Launch,
@@ -119,7 +119,7 @@ fn failed_executor_launch_ends_tasks() {
         assert_eq!(latest.reason(), Reason::ContainerLaunchFailed);
         assert_eq!(latest.message(), "Failed to launch container: no such user");
     }
-    assert_eq!(world.exits(), [-1]);
+    assert_eq!(world.executor_exit_statuses(), [-1]);
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn shutdown_gives_the_executor_its_grace_period() {
     let (mut world, container) = World::with_executor();
     world.shutdown_executor();
     assert_eq!(executor_lines(&mut world), ["event 1 SHUTDOWN"]);
-    world.run_next("u");
+    world.run_in_existing_executor("u");
     assert_eq!(world.latest("u").reason(), Reason::ExecutorTerminated);
     world.advance(4.0);
     world.update("t", TaskState::TaskKilled, 1);
@@ -177,12 +177,12 @@ fn framework_removal_and_departure_shut_executors_down() {
 fn drops_task_when_master_disagrees_about_executor() {
     let mut world = World::registered();
     // The master sends a task for an executor that it believes to be running, but the agent has no such executor.
-    world.run_next("t");
+    world.run_in_existing_executor("t");
     assert_eq!(world.latest("t").reason(), Reason::ExecutorTerminated);
-    assert_eq!(world.exits(), [] as [i32; 0]);
+    assert_eq!(world.executor_exit_statuses(), [] as [i32; 0]);
     // The master asks for a new executor (task `v`) while an executor with that id is running. The agent shuts the
     // running executor down.
-    let container = world.run_first("u");
+    let container = world.run_in_new_executor("u");
     world.started(&container);
     world.subscribe(STREAM);
     world.run_with(&executor_task("v"), true, framework(&[]));
@@ -201,7 +201,11 @@ fn rejects_default_executor_with_advice() {
     let latest = world.latest("t");
     assert_eq!((latest.state(), latest.reason()), (TaskState::TaskError, Reason::TaskInvalid));
     assert!(latest.message().contains("CUSTOM"), "{}", latest.message());
-    assert_eq!(world.exits(), [-1], "the master must learn that the executor does not exist");
+    assert_eq!(
+        world.executor_exit_statuses(),
+        [-1],
+        "the master must learn that the executor does not exist"
+    );
 }
 
 /// Once its framework is removed, an executor gets only the default grace period, even if it has a longer one or is

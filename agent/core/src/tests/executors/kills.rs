@@ -23,13 +23,13 @@ fn task_group_is_delivered_and_killed_together() {
 #[test]
 fn destroys_executor_whose_queued_tasks_were_killed() {
     let mut world = World::registered();
-    let container = world.run_first("t");
+    let container = world.run_in_new_executor("t");
     world.kill("t", None);
     assert_eq!(world.latest("t").state(), TaskState::TaskKilled);
     assert!(world.transcript().contains("destroy"));
     world.destroyed(&container);
     assert!(world.records.executors.is_empty() && world.records.containers.is_empty());
-    assert_eq!(world.exits(), [-1]);
+    assert_eq!(world.executor_exit_statuses(), [-1]);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn task_is_queued_until_executor_subscribes() {
     let mut world = World::registered();
-    let container = world.run_first("t");
+    let container = world.run_in_new_executor("t");
     assert_eq!(
         world.transcript(),
         "persist last launch 7.1, t LAUNCHING [], container with pid 0, executor e REGISTERING\n\
@@ -48,7 +48,7 @@ fn task_is_queued_until_executor_subscribes() {
 #[test]
 fn view_shows_queued_tasks() {
     let mut world = World::registered();
-    let container = world.run_first("t");
+    let container = world.run_in_new_executor("t");
     let waiting_flags = |world: &mut World| {
         let effects = std::mem::take(&mut world.effects);
         let flags = effects.iter().filter_map(|effect| match effect {
@@ -117,7 +117,7 @@ fn agent_keeps_container_id_nested_in_executor_container() {
 #[test]
 fn additional_task_waits_for_container_resize() {
     let (mut world, container) = World::with_executor();
-    world.run_next("u");
+    world.run_in_existing_executor("u");
     assert_eq!(
         world.transcript(),
         "persist last launch 7.2, u LAUNCHING []\n\
@@ -135,7 +135,7 @@ fn additional_task_waits_for_container_resize() {
 fn burst_of_tasks_shares_a_resize() {
     let (mut world, container) = World::with_executor();
     for n in 0..100 {
-        world.run_next(&format!("n{n}"));
+        world.run_in_existing_executor(&format!("n{n}"));
     }
     let resize_lines = |world: &mut World| {
         let transcript = world.transcript();
@@ -148,17 +148,17 @@ fn burst_of_tasks_shares_a_resize() {
     assert_eq!(resizes.len(), 1, "{resizes:?}");
     assert!(resizes[0].starts_with("update 100 to cpus:101.1"), "{resizes:?}");
     world.confirm_resize(&container, 100);
-    assert_eq!(launch_events(&mut world), 99);
+    assert_eq!(count_launch_events(&mut world), 99);
 }
 
-fn launch_events(world: &mut World) -> usize {
+fn count_launch_events(world: &mut World) -> usize {
     executor_lines(world).iter().filter(|line| line.contains("LAUNCH")).count()
 }
 
 #[test]
 fn failed_resize_destroys_executor() {
     let (mut world, container) = World::with_executor();
-    world.run_next("u");
+    world.run_in_existing_executor("u");
     let result = Err("no memory".to_owned());
     world.handle(Input::Container(ContainerEvent::Updated {
         container: container.clone(),

@@ -12,7 +12,7 @@ use crate::LinkId;
 const LAUNCHES: usize = 160;
 const LARGE: usize = 2_800_000;
 
-fn with_data(id: &str) -> v1::TaskInfo {
+fn task_with_data(id: &str) -> v1::TaskInfo {
     v1::TaskInfo { data: Some(vec![7; LARGE].into()), ..executor_task(id) }
 }
 
@@ -41,9 +41,9 @@ fn registration(world: &World) -> Register {
 #[test]
 fn memory_of_queued_tasks_is_bounded() {
     let mut world = World::registered();
-    let container = world.run_first("0");
+    let container = world.run_in_new_executor("0");
     for id in 1..LAUNCHES {
-        world.run_with(&with_data(&id.to_string()), false, framework(&[]));
+        world.run_with(&task_with_data(&id.to_string()), false, framework(&[]));
     }
     let is_refused = |id: &usize| {
         let record = &world.records.tasks[&("f".to_owned(), id.to_string())];
@@ -59,7 +59,7 @@ fn memory_of_queued_tasks_is_bounded() {
 
     // Another framework is not affected.
     world.effects.clear();
-    world.run_with(&with_data("other"), true, framework_with_id("g"));
+    world.run_with(&task_with_data("other"), true, framework_with_id("g"));
     assert!(world.transcript().contains("launch e as nobody"));
 
     // Once the executor subscribes, it receives each queued task with its full `data`. The agent then drops its own
@@ -76,7 +76,7 @@ fn memory_of_queued_tasks_is_bounded() {
     });
     assert_eq!(data.filter(|data| data.len() == LARGE).count(), waiting);
     assert!(recorded_bytes(&world) < LARGE + (1 << 20));
-    world.run_with(&with_data("next"), false, framework(&[]));
+    world.run_with(&task_with_data("next"), false, framework(&[]));
     assert!(world.records.tasks[&("f".to_owned(), "next".to_owned())].latest.is_none());
 }
 
@@ -101,7 +101,7 @@ fn labels_count_with_their_json_size() {
 #[test]
 fn data_of_queued_task_survives_restart() {
     let mut world = World::registered();
-    world.run_with(&with_data("t"), true, framework(&[]));
+    world.run_with(&task_with_data("t"), true, framework(&[]));
     let container = world.container_of("t");
     world.started(&container);
     let alive = ObservedState::Running { pid: 42, start_time_ticks: 4200, limitation: None };
@@ -120,7 +120,7 @@ fn data_of_queued_task_survives_restart() {
 #[test]
 fn changed_framework_does_not_cause_large_writes() {
     let mut world = World::registered();
-    world.run_with(&with_data("t"), true, framework(&[]));
+    world.run_with(&task_with_data("t"), true, framework(&[]));
     assert!(written_bytes(&world) > LARGE);
     world.effects.clear();
     let framework_info = Some(v1::FrameworkInfo { name: "changed".into(), ..framework(&[]) });
@@ -183,7 +183,7 @@ fn cost_of_launch_does_not_grow_with_executors_tasks() {
         v1::TaskInfo { resources: vec![scalar(&"x".repeat(100_000), 1.0)], ..executor_task("t") };
     world.run_with(&large, true, framework(&[]));
     let container = world.container_of("t");
-    world.run_next("resizing");
+    world.run_in_existing_executor("resizing");
     for id in 0..5000 {
         world.run_unchecked(&executor_task(&id.to_string()), framework(&[]), false);
         assert!(written_bytes(&world) < 4096, "{} bytes", written_bytes(&world));

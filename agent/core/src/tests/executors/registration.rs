@@ -14,13 +14,13 @@ impl World {
     pub(super) fn run_unchecked(
         &mut self,
         info: &v1::TaskInfo,
-        owner: v1::FrameworkInfo,
+        framework_info: v1::FrameworkInfo,
         launch_executor: bool,
     ) {
         self.sequence += 1;
         let run = master_to_agent::Message::RunTask(Box::new(RunTask {
             position: Some(LaunchPosition { term: TERM, sequence: self.sequence }),
-            framework_info: Some(owner),
+            framework_info: Some(framework_info),
             task_info: info.encode_to_vec().into(),
             launch_executor,
             role: String::new(),
@@ -48,7 +48,7 @@ impl World {
     }
 }
 
-fn info(task: &AgentTask) -> v1::TaskInfo {
+fn task_info(task: &AgentTask) -> v1::TaskInfo {
     v1::TaskInfo::decode(task.task_info.clone()).unwrap()
 }
 
@@ -65,7 +65,7 @@ fn launch_victim(world: &mut World) -> v1::TaskInfo {
 }
 
 fn assert_fully_listed(register: &Register, victim: &v1::TaskInfo) {
-    assert_eq!(register.tasks.last().map(info).as_ref(), Some(victim));
+    assert_eq!(register.tasks.last().map(task_info).as_ref(), Some(victim));
     assert_eq!(register.frameworks.last(), Some(&framework_with_id("z")));
 }
 
@@ -75,7 +75,7 @@ fn container_status(root: &ContainerId, parents: usize) -> Option<v1::ContainerS
     Some(v1::ContainerStatus { container_id, ..v1::ContainerStatus::default() })
 }
 
-fn parents(status: &v1::TaskStatus) -> usize {
+fn parent_count(status: &v1::TaskStatus) -> usize {
     let id = status.container_status.as_ref().and_then(|container| container.container_id.as_ref());
     std::iter::successors(id, |id| id.parent.as_deref()).count() - 1
 }
@@ -92,7 +92,7 @@ fn replaces_deeply_nested_container_id() {
     });
     world.executor_call(None, decode_checked(&call.encode_to_vec()).unwrap());
     let register = world.accepted_registration();
-    assert_eq!(register.tasks[0].latest.as_ref().map(parents), Some(0));
+    assert_eq!(register.tasks[0].latest.as_ref().map(parent_count), Some(0));
 }
 
 #[test]
@@ -106,9 +106,9 @@ fn cuts_deeply_nested_container_id_from_earlier_release() {
     }
     world.restart(config(), &[]);
     let register = world.accepted_registration();
-    assert_eq!(register.tasks[0].latest.as_ref().map(parents), Some(8));
+    assert_eq!(register.tasks[0].latest.as_ref().map(parent_count), Some(8));
     let update = world.effects.iter().find_map(super::super::sent_update).unwrap();
-    assert_eq!(update.status.as_ref().map(parents), Some(8));
+    assert_eq!(update.status.as_ref().map(parent_count), Some(8));
 }
 
 /// Launches 300 tasks, split between two frameworks, and adds the resource `padding` to each task. If `padding` takes
@@ -127,7 +127,7 @@ fn assert_registers_despite_long_resource_name(amount: f64) {
     let victim = launch_victim(&mut world);
     let register = world.accepted_registration();
     assert_eq!(register.tasks.len(), 301);
-    assert!(register.tasks.iter().all(|task| info(task).resources[0].name == "cpus"));
+    assert!(register.tasks.iter().all(|task| task_info(task).resources[0].name == "cpus"));
     assert_fully_listed(&register, &victim);
 }
 
@@ -158,7 +158,10 @@ fn registers_despite_statuses_that_grow_when_decoded() {
     for id in (0..4600).map(|id: usize| id.to_string()) {
         let mut record = record.clone();
         record.task_info = task(&id).encode_to_vec().into();
-        record.updates.iter_mut().for_each(|last| last.container_status = container_status.clone());
+        record
+            .updates
+            .iter_mut()
+            .for_each(|update| update.container_status = container_status.clone());
         world.records.tasks.insert(("f".to_owned(), id), record);
     }
     world.restart(config(), &[]);
@@ -182,7 +185,7 @@ fn registers_despite_many_large_frameworks() {
         assert_eq!(register.tasks.len(), 1101);
         assert!(register.frameworks.len() <= 1000);
         assert!(register.frameworks.iter().map(|info| info.roles.len()).sum::<usize>() <= 20_000);
-        assert_eq!(register.tasks.last().map(info), Some(victim));
+        assert_eq!(register.tasks.last().map(task_info), Some(victim));
     }
 }
 

@@ -11,13 +11,13 @@ fn executor_survives_agent_restart() {
     let (mut world, container) = World::with_executor();
     world.update("t", TaskState::TaskRunning, 1);
     // The executor received this task, but has sent no update yet.
-    world.run_next("u");
+    world.run_in_existing_executor("u");
     world.confirm_resize(&container, 1);
     // The agent sent task `v`, but the executor never received it.
-    world.run_next("v");
+    world.run_in_existing_executor("v");
     world.confirm_resize(&container, 2);
     // Task `w` is still queued on the agent, and has not been sent to the executor.
-    world.run_next("w");
+    world.run_in_existing_executor("w");
     world.restart(config(), &[(&container, running())]);
     world.register(LINK, TERM);
     world.effects.clear();
@@ -119,7 +119,7 @@ fn partition_aware_framework_gets_precise_state() {
 fn executor_recovery_follows_observed_container() {
     // Case: the agent restarts before the executor's container has started.
     let mut world = World::registered();
-    let container = world.run_first("t");
+    let container = world.run_in_new_executor("t");
     world.restart(config(), &[(&container, ObservedState::NotStarted)]);
     assert_eq!(world.latest("t").reason(), Reason::AgentRestarted);
     assert!(world.records.executors.is_empty());

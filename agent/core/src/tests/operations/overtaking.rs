@@ -23,19 +23,20 @@ fn world_creating_volume() -> World {
 }
 
 impl World {
-    fn run_as(&mut self, owner: &str, id: &str, resources: Vec<v1::Resource>) {
-        let owner_id = Some(v1::FrameworkId { value: owner.into() });
-        let owner = v1::FrameworkInfo { id: owner_id, ..framework(&[]) };
-        self.run(&v1::TaskInfo { resources, ..task(id) }, owner);
+    fn run_as(&mut self, framework_id: &str, id: &str, resources: Vec<v1::Resource>) {
+        let proto_id = Some(v1::FrameworkId { value: framework_id.into() });
+        let framework_info = v1::FrameworkInfo { id: proto_id, ..framework(&[]) };
+        self.run(&v1::TaskInfo { resources, ..task(id) }, framework_info);
     }
 
-    fn kill_as(&mut self, owner: &str, id: &str) {
-        let kill = KillTask { framework_id: owner.into(), task_id: id.into(), kill_policy: None };
+    fn kill_as(&mut self, framework_id: &str, id: &str) {
+        let kill =
+            KillTask { framework_id: framework_id.into(), task_id: id.into(), kill_policy: None };
         self.send_as_master(master_to_agent::Message::KillTask(kill));
     }
 
     /// Consumes the effects and returns the ids of the tasks that were launched.
-    fn launches(&mut self) -> Vec<String> {
+    fn take_launched_ids(&mut self) -> Vec<String> {
         let id = |effect: Effect| match effect {
             Effect::Launch { spec, .. } => Some(spec.executor_id.to_string()),
             _ => None,
@@ -54,7 +55,7 @@ fn flood_of_operations_does_not_delay_other_framework() {
         world.apply(number + 3, unreserve("cpus:1"));
     }
     world.run_as("g", "t", unreserved("cpus:1;disk:100"));
-    assert_eq!(world.launches(), ["t"]);
+    assert_eq!(world.take_launched_ids(), ["t"]);
     world.kill_as("g", "t");
     assert!(world.transcript().contains("destroy after"));
     let message = ExecutorMessage { framework_id: "g".into(), ..ExecutorMessage::default() };
@@ -79,7 +80,7 @@ fn flood_of_operations_does_not_delay_other_framework() {
 #[test]
 fn launch_waits_for_recreated_volume_and_kill_waits_for_launch() {
     let mut world = world();
-    world.with_volume();
+    world.set_up_volume();
     world.apply(3, create("w"));
     world.apply(4, destroy("v"));
     world.apply(5, create("v"));
@@ -103,7 +104,7 @@ fn launch_on_reservation_of_another_role_does_not_wait() {
     world.apply(2, reserve("disk:300"));
     world.apply(3, create("v"));
     world.run_as("g", "t", resources);
-    assert_eq!(world.launches(), ["t"]);
+    assert_eq!(world.take_launched_ids(), ["t"]);
 }
 
 #[test]
@@ -114,9 +115,9 @@ fn launch_waits_for_resources_that_an_operation_releases() {
     world.apply(3, unreserve("cpus:2"));
     world.run_as("g", "fits", unreserved("cpus:1"));
     world.run_as("g", "exceeds", unreserved("cpus:0.5"));
-    assert_eq!(world.launches(), ["running", "fits"]);
+    assert_eq!(world.take_launched_ids(), ["running", "fits"]);
     world.volumes_made(2, Ok(()));
-    assert_eq!(world.launches(), ["deferred", "exceeds"]);
+    assert_eq!(world.take_launched_ids(), ["deferred", "exceeds"]);
 }
 
 #[test]
@@ -125,9 +126,9 @@ fn launch_waits_for_resources_that_are_reserved_in_between() {
     world.apply(3, reserve("cpus:2"));
     world.apply(4, unreserve("cpus:2"));
     world.run_as("g", "t", unreserved("cpus:1"));
-    assert!(world.launches().is_empty());
+    assert!(world.take_launched_ids().is_empty());
     world.volumes_made(2, Ok(()));
-    assert_eq!(world.launches(), ["t"]);
+    assert_eq!(world.take_launched_ids(), ["t"]);
 }
 
 #[test]
@@ -135,9 +136,9 @@ fn launch_does_not_overtake_end_of_drain() {
     let mut world = world_creating_volume();
     world.send_as_master(master_to_agent::Message::Drain(Drain { config: None, ended: true }));
     world.run_as("g", "t", Vec::new());
-    assert!(world.launches().is_empty());
+    assert!(world.take_launched_ids().is_empty());
     world.volumes_made(2, Ok(()));
-    assert_eq!(world.launches(), ["t"]);
+    assert_eq!(world.take_launched_ids(), ["t"]);
 }
 
 #[test]
@@ -147,7 +148,7 @@ fn framework_stops_waiting_once_its_messages_are_handled() {
     world.apply(3, create("w"));
     world.volumes_made(2, Ok(()));
     world.run_as("g", "second", Vec::new());
-    assert_eq!(world.launches(), ["first", "second"]);
+    assert_eq!(world.take_launched_ids(), ["first", "second"]);
 }
 
 #[test]
@@ -178,7 +179,7 @@ fn acknowledgement_of_terminal_update_discards_waiting_kill() {
         info: Some(create("w")),
     })));
     world.run(&task("next"), framework(&[]));
-    assert_eq!(world.launches(), ["next"]);
+    assert_eq!(world.take_launched_ids(), ["next"]);
 }
 
 #[test]
@@ -210,7 +211,7 @@ fn crash_keeps_overtaking_launch_and_drops_waiting_operations() {
     let total = world.total();
     world.apply(3, destroy("v"));
     world.run_as("g", "t", unreserved("cpus:1"));
-    world.restart(with_disk(), &[]);
+    world.restart(config_with_disk(), &[]);
     assert_eq!(world.total(), total);
     assert_eq!((world.operation_state(2), world.operation_state(3)), (None, None));
     assert!(world.records.tasks.contains_key(&("g".to_owned(), "t".to_owned())));
@@ -226,10 +227,10 @@ fn thousands_of_waiting_launches_and_kills_do_not_close_link() {
         world.kill_as("f", "unknown");
     }
     world.run_as("g", "other", Vec::new());
-    assert_eq!(world.launches(), ["other"]);
+    assert_eq!(world.take_launched_ids(), ["other"]);
     world.volumes_made(2, Ok(()));
     assert_eq!(world.operation_state(2), Some(OperationState::OperationFinished));
-    assert_eq!(world.launches(), ids);
+    assert_eq!(world.take_launched_ids(), ids);
 }
 
 #[test]
@@ -243,7 +244,7 @@ fn too_many_waiting_bytes_fail_creation_and_lose_no_message() {
         world.send_as_master(master_to_agent::Message::ExecutorMessage(message.clone()));
     }
     world.run_as("f", "second", Vec::new());
-    assert_eq!(world.launches(), ["first", "second"]);
+    assert_eq!(world.take_launched_ids(), ["first", "second"]);
     // The executor does not exist, so the agent counts each message that it handles as invalid.
     assert_eq!(world.core.statistics().messages_invalid, 8);
 

@@ -37,9 +37,9 @@ pub(super) struct ExecutorModel {
     known_to_master: bool,
     /// Unconfirmed container resizes.
     pending_resizes: Vec<(ContainerId, u64)>,
-    streams: u64,
-    uuids: u8,
-    epoch: u8,
+    stream_count: u64,
+    uuid_low: u8,
+    uuid_high: u8,
 }
 
 impl ExecutorModel {
@@ -72,8 +72,8 @@ impl ExecutorModel {
             self.runs.iter_mut().find(|(_, fake_executor)| fake_executor.stream == Some(stream));
         let (container, fake_executor) = found?;
         let mut record_launch = |id: &v1::TaskId| {
-            let new = fake_executor.tasks.insert(id.value.clone(), false).is_none();
-            assert!(new, "task {} is handed over twice", id.value);
+            let is_new = fake_executor.tasks.insert(id.value.clone(), false).is_none();
+            assert!(is_new, "task {} is handed over twice", id.value);
             fake_executor.unacknowledged.insert(id.value.clone());
         };
         match event {
@@ -110,11 +110,11 @@ impl ExecutorModel {
         self.runs.values_mut().for_each(|fake_executor| fake_executor.stream = None);
     }
 
-    fn uuid(&mut self) -> Vec<u8> {
-        self.uuids = self.uuids.wrapping_add(1);
-        self.epoch = self.epoch.wrapping_add(u8::from(self.uuids == 0));
-        let mut uuid = vec![self.uuids; 16];
-        uuid[1] = self.epoch;
+    fn next_uuid(&mut self) -> Vec<u8> {
+        self.uuid_low = self.uuid_low.wrapping_add(1);
+        self.uuid_high = self.uuid_high.wrapping_add(u8::from(self.uuid_low == 0));
+        let mut uuid = vec![self.uuid_low; 16];
+        uuid[1] = self.uuid_high;
         uuid
     }
 }
@@ -132,20 +132,20 @@ impl Scenario {
         let count = 1 + self.random_below(2);
         let mut ids = Vec::new();
         for _ in 0..count {
-            self.launched += 1;
-            ids.push(format!("x{}", self.launched));
+            self.launch_count += 1;
+            ids.push(format!("x{}", self.launch_count));
         }
         self.task_ids.extend(ids.iter().cloned());
         self.world.sequence += 1;
         let position =
             Some(LaunchPosition { term: super::super::TERM, sequence: self.world.sequence });
         let launch_executor = !std::mem::replace(&mut self.executors.known_to_master, true);
-        let raw = |id: &String| prost::Message::encode_to_vec(&executor_task(id)).into();
+        let encode_task = |id: &String| prost::Message::encode_to_vec(&executor_task(id)).into();
         let message = match ids.as_slice() {
             [id] => master_to_agent::Message::RunTask(Box::new(RunTask {
                 position,
                 framework_info: Some(framework(&[])),
-                task_info: raw(id),
+                task_info: encode_task(id),
                 launch_executor,
                 role: String::new(),
             })),
@@ -153,7 +153,7 @@ impl Scenario {
                 position,
                 framework_info: Some(framework(&[])),
                 executor_info: Some(executor("e")),
-                task_infos: ids.iter().map(raw).collect(),
+                task_infos: ids.iter().map(encode_task).collect(),
                 launch_executor,
                 role: String::new(),
             })),
@@ -163,8 +163,8 @@ impl Scenario {
 
     pub(super) fn subscribe(&mut self) {
         let Some(id) = self.random_executor() else { return };
-        self.executors.streams += 1;
-        let stream = ExecutorStreamId(self.executors.streams);
+        self.executors.stream_count += 1;
+        let stream = ExecutorStreamId(self.executors.stream_count);
         let fake_executor =
             self.executors.runs.get_mut(&id).expect("the id was picked from this map");
         fake_executor.stream = Some(stream);
@@ -175,7 +175,7 @@ impl Scenario {
             unacknowledged_tasks: tasks,
             unacknowledged_updates: updates.collect(),
         });
-        let (request, stream) = (RequestId(self.executors.streams), Some(stream));
+        let (request, stream) = (RequestId(self.executors.stream_count), Some(stream));
         self.world.handle(Input::ExecutorCall {
             request,
             stream,
@@ -188,7 +188,7 @@ impl Scenario {
     pub(super) fn send_executor_update(&mut self) {
         let Some(id) = self.random_executor() else { return };
         let choice = self.random_below(8);
-        let uuid = self.executors.uuid();
+        let uuid = self.executors.next_uuid();
         let fake_executor =
             self.executors.runs.get_mut(&id).expect("the id was picked from this map");
         let killed =

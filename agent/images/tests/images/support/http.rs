@@ -104,7 +104,7 @@ impl Server {
     }
 
     /// Counts the GET requests whose target contains `part`.
-    pub fn get_count(&self, part: &str) -> usize {
+    pub fn count_gets(&self, part: &str) -> usize {
         self.requests().iter().filter(|request| request.is_get_of(part)).count()
     }
 

@@ -35,14 +35,14 @@ struct Node {
     is_up: bool,
     log: LogEnd,
     term: u64,
-    voted_in: u64,
+    voted_in_term: u64,
     is_leading: bool,
     /// The simulation step at which this node last heard from a leader, and the index of that leader.
     last_heartbeat: Option<(u64, usize)>,
     /// The simulation step at which this node's campaign times out if it gets no response.
     campaign_deadline: u64,
     /// The last simulation step at which this node was the leader and could reach a majority of the nodes.
-    reached_majority: u64,
+    last_majority_step: u64,
     has_session: bool,
     /// The simulation step at which this node next reads the list of znodes. `last_read` is the list that it
     /// read last.
@@ -78,11 +78,11 @@ impl World {
             is_up: true,
             log: (0, 0),
             term: 0,
-            voted_in: 0,
+            voted_in_term: 0,
             is_leading: false,
             last_heartbeat: None,
             campaign_deadline: 0,
-            reached_majority: 0,
+            last_majority_step: 0,
             has_session: true,
             next_read_step: 0,
             last_read: None,
@@ -120,36 +120,37 @@ impl World {
             && !self.partitions.contains(&(a.min(b), a.max(b)))
     }
 
-    fn reachable_from(&self, who: usize) -> Vec<usize> {
-        (0..self.nodes.len()).filter(|other| self.reaches(who, *other)).collect()
+    fn reachable_from(&self, node_index: usize) -> Vec<usize> {
+        (0..self.nodes.len()).filter(|other| self.reaches(node_index, *other)).collect()
     }
 
     /// Runs one step of a leader. It steps down if it sees a higher term or has lost its majority.
-    fn lead(&mut self, who: usize) {
-        let reached = self.reachable_from(who);
-        let term = self.nodes[who].term;
-        let sees_higher_term = reached.iter().any(|other| self.nodes[*other].term > term);
+    fn lead(&mut self, node_index: usize) {
+        let reachable = self.reachable_from(node_index);
+        let term = self.nodes[node_index].term;
+        let sees_higher_term = reachable.iter().any(|other| self.nodes[*other].term > term);
         let step = self.step;
-        if reached.len() >= self.majority() {
-            self.nodes[who].reached_majority = step;
+        if reachable.len() >= self.majority() {
+            self.nodes[node_index].last_majority_step = step;
         }
-        let lost_majority = step - self.nodes[who].reached_majority >= ELECTION_TIMEOUT_STEPS;
+        let lost_majority =
+            step - self.nodes[node_index].last_majority_step >= ELECTION_TIMEOUT_STEPS;
         if sees_higher_term || lost_majority {
-            self.nodes[who].is_leading = false;
-            self.nodes[who].last_heartbeat = None;
+            self.nodes[node_index].is_leading = false;
+            self.nodes[node_index].last_heartbeat = None;
             return;
         }
         // A leader with a majority commits an entry with probability 1/4. Nodes that it cannot reach fall behind.
-        if reached.len() >= self.majority() && self.random_below(4) == 0 {
-            self.nodes[who].log = (term, self.nodes[who].log.1 + 1);
+        if reachable.len() >= self.majority() && self.random_below(4) == 0 {
+            self.nodes[node_index].log = (term, self.nodes[node_index].log.1 + 1);
         }
-        let log = self.nodes[who].log;
-        for other in reached.into_iter().filter(|other| *other != who) {
+        let log = self.nodes[node_index].log;
+        for other in reachable.into_iter().filter(|other| *other != node_index) {
             let node = &mut self.nodes[other];
             node.term = term;
             node.is_leading = false;
             node.log = log;
-            node.last_heartbeat = Some((step, who));
+            node.last_heartbeat = Some((step, node_index));
         }
     }
 
@@ -163,29 +164,29 @@ impl World {
         voter != candidate && (node.is_leading || has_recent_heartbeat)
     }
 
-    /// Runs a campaign of node `who`: first the pre-vote, then the vote.
-    fn campaign(&mut self, who: usize) {
-        self.report_view(who, RaftView::Campaigning);
-        let log = self.nodes[who].log;
-        let reached = self.reachable_from(who);
+    /// Runs a campaign of node `node_index`: first the pre-vote, then the vote.
+    fn campaign(&mut self, node_index: usize) {
+        self.report_view(node_index, RaftView::Campaigning);
+        let log = self.nodes[node_index].log;
+        let reachable = self.reachable_from(node_index);
         let would_vote = |world: &World, voter: &usize| {
-            world.nodes[*voter].log <= log && !world.has_lease(*voter, who)
+            world.nodes[*voter].log <= log && !world.has_lease(*voter, node_index)
         };
         let voters =
-            Vec::from_iter(reached.iter().copied().filter(|voter| would_vote(self, voter)));
+            Vec::from_iter(reachable.iter().copied().filter(|voter| would_vote(self, voter)));
         if voters.len() < self.majority() {
             // If no majority is reachable, the campaign times out instead of being rejected.
             let wait_steps =
-                if reached.len() < self.majority() { ELECTION_TIMEOUT_STEPS } else { 0 };
-            self.nodes[who].campaign_deadline = self.step + wait_steps;
+                if reachable.len() < self.majority() { ELECTION_TIMEOUT_STEPS } else { 0 };
+            self.nodes[node_index].campaign_deadline = self.step + wait_steps;
             return;
         }
-        let term = 1 + reached.iter().map(|other| self.nodes[*other].term).max().unwrap_or(0);
+        let term = 1 + reachable.iter().map(|other| self.nodes[*other].term).max().unwrap_or(0);
         let mut votes = 0;
         for voter in voters {
             let node = &mut self.nodes[voter];
-            if node.voted_in < term {
-                node.voted_in = term;
+            if node.voted_in_term < term {
+                node.voted_in_term = term;
                 node.term = term;
                 votes += 1;
             }
@@ -194,21 +195,23 @@ impl World {
             return;
         }
         assert!(
-            self.leaders.iter().all(|(leader_term, leader)| *leader_term != term || *leader == who),
+            self.leaders
+                .iter()
+                .all(|(leader_term, leader)| *leader_term != term || *leader == node_index),
             "two leaders in term {term}"
         );
-        self.leaders.push((term, who));
+        self.leaders.push((term, node_index));
         let step = self.step;
-        let node = &mut self.nodes[who];
+        let node = &mut self.nodes[node_index];
         node.is_leading = true;
         node.term = term;
-        node.reached_majority = step;
+        node.last_majority_step = step;
         node.log = (term, node.log.1 + 1);
     }
 
     /// Returns the node's view of leadership.
-    fn view(&self, who: usize) -> RaftView {
-        let node = &self.nodes[who];
+    fn view(&self, node_index: usize) -> RaftView {
+        let node = &self.nodes[node_index];
         let knows_leader = node.last_heartbeat.is_some_and(|(step, _)| {
             self.misses_leader_loss || self.step - step < ELECTION_TIMEOUT_STEPS
         });
@@ -220,21 +223,23 @@ impl World {
         }
     }
 
-    fn report_view(&mut self, who: usize, view: RaftView) {
+    fn report_view(&mut self, node_index: usize, view: RaftView) {
         let now = self.now();
-        self.nodes[who].election.handle(now, Input::Raft(view));
+        self.nodes[node_index].election.handle(now, Input::Raft(view));
     }
 
-    /// Lets node `who` read the list of znodes, and then create or delete a znode if it needs to.
-    fn read_znodes(&mut self, who: usize) {
+    /// Lets node `node_index` read the list of znodes, and then create or delete a znode if it needs to.
+    fn read_znodes(&mut self, node_index: usize) {
         let now = self.now();
-        self.nodes[who].next_read_step = self.step + 1 + self.random_below(6);
-        if !self.zookeeper_is_up || !self.nodes[who].has_session {
-            self.nodes[who].last_read = None;
-            self.nodes[who].election.handle(now, Input::Order(None));
+        self.nodes[node_index].next_read_step = self.step + 1 + self.random_below(6);
+        if !self.zookeeper_is_up || !self.nodes[node_index].has_session {
+            self.nodes[node_index].last_read = None;
+            self.nodes[node_index].election.handle(now, Input::Order(None));
             return;
         }
-        let owner = |index: usize| if index == who { ZnodeOwner::Us } else { ZnodeOwner::Other };
+        let owner = |index: usize| {
+            if index == node_index { ZnodeOwner::CurrentSession } else { ZnodeOwner::Other }
+        };
         let name =
             |number: u32| NodeName::parse(&format!("json.info_{number:010}")).expect("a name");
         let nodes =
@@ -242,64 +247,70 @@ impl World {
                 name: name(*number),
                 owner: owner(*index),
             }));
-        match self.nodes[who].announcement.step(now, DesiredState::Listed, &nodes) {
+        match self.nodes[node_index].announcement.step(now, DesiredState::Listed, &nodes) {
             Step::Create => {
-                self.order.push((self.next_number, who));
+                self.order.push((self.next_number, node_index));
                 self.next_number += 1;
             }
-            Step::Delete(gone) => self.order.retain(|(number, _)| name(*number) != gone),
+            Step::Delete(deleted_name) => {
+                self.order.retain(|(number, _)| name(*number) != deleted_name)
+            }
             Step::Wait { .. } => {}
         }
-        let seen = Vec::from_iter(self.order.iter().map(|(number, _)| *number));
-        if self.nodes[who].last_read.as_ref() != Some(&seen) {
-            let candidate =
-                |(_, index): &(u32, usize)| Candidate { address: None, is_ours: *index == who };
+        let sequence_numbers = Vec::from_iter(self.order.iter().map(|(number, _)| *number));
+        if self.nodes[node_index].last_read.as_ref() != Some(&sequence_numbers) {
+            let candidate = |(_, index): &(u32, usize)| Candidate {
+                address: None,
+                is_ours: *index == node_index,
+            };
             let order = self.order.iter().map(candidate).collect();
-            self.nodes[who].last_read = Some(seen);
-            self.nodes[who].election.handle(now, Input::Order(Some(order)));
+            self.nodes[node_index].last_read = Some(sequence_numbers);
+            self.nodes[node_index].election.handle(now, Input::Order(Some(order)));
         }
     }
 
     fn advance(&mut self) {
         self.step += 1;
-        let up = |world: &World| {
-            Vec::from_iter((0..world.nodes.len()).filter(|who| world.nodes[*who].is_up))
+        let running_nodes = |world: &World| {
+            Vec::from_iter(
+                (0..world.nodes.len()).filter(|node_index| world.nodes[*node_index].is_up),
+            )
         };
-        for who in up(self) {
-            if self.nodes[who].is_leading {
-                self.lead(who);
+        for node_index in running_nodes(self) {
+            if self.nodes[node_index].is_leading {
+                self.lead(node_index);
             }
         }
-        for who in up(self) {
-            if self.nodes[who].next_read_step <= self.step {
-                self.read_znodes(who);
+        for node_index in running_nodes(self) {
+            if self.nodes[node_index].next_read_step <= self.step {
+                self.read_znodes(node_index);
             }
-            let view = self.view(who);
-            self.report_view(who, view);
+            let view = self.view(node_index);
+            self.report_view(node_index, view);
             let now = self.now();
-            if self.nodes[who].election.poll_timeout().is_some_and(|due| now.reached(due)) {
-                self.nodes[who].election.handle_timeout(now);
+            if self.nodes[node_index].election.poll_timeout().is_some_and(|due| now.reached(due)) {
+                self.nodes[node_index].election.handle_timeout(now);
             }
-            while let Some(effect) = self.nodes[who].election.poll_effect() {
+            while let Some(effect) = self.nodes[node_index].election.poll_effect() {
                 match effect {
-                    Effect::Campaign => self.campaign(who),
-                    Effect::GiveUpPlace if self.keeps_positions => {}
-                    Effect::GiveUpPlace => self.nodes[who].announcement.step_back(),
+                    Effect::Campaign => self.campaign(node_index),
+                    Effect::MoveToEnd if self.keeps_positions => {}
+                    Effect::MoveToEnd => self.nodes[node_index].announcement.step_back(),
                 }
             }
         }
     }
 
-    fn end_session(&mut self, who: usize) {
-        self.order.retain(|(_, owner)| *owner != who);
-        self.nodes[who].has_session = false;
-        self.nodes[who].next_read_step = 0;
+    fn end_session(&mut self, node_index: usize) {
+        self.order.retain(|(_, owner)| *owner != node_index);
+        self.nodes[node_index].has_session = false;
+        self.nodes[node_index].next_read_step = 0;
     }
 
-    fn stop(&mut self, who: usize) {
-        self.end_session(who);
+    fn stop(&mut self, node_index: usize) {
+        self.end_session(node_index);
         let seed = self.random.next_u64();
-        let node = &mut self.nodes[who];
+        let node = &mut self.nodes[node_index];
         node.is_up = false;
         node.is_leading = false;
         node.last_heartbeat = None;
@@ -308,19 +319,19 @@ impl World {
         node.last_read = None;
     }
 
-    fn fault(&mut self) {
+    fn inject_fault(&mut self) {
         let size = self.nodes.len() as u64;
-        let who = self.random_below(size) as usize;
+        let node_index = self.random_below(size) as usize;
         let other = self.random_below(size) as usize;
         match self.random_below(8) {
-            0 => self.stop(who),
-            1 | 2 => self.nodes[who].is_up = true,
-            3 if who != other => {
-                self.partitions.insert((who.min(other), who.max(other)));
+            0 => self.stop(node_index),
+            1 | 2 => self.nodes[node_index].is_up = true,
+            3 if node_index != other => {
+                self.partitions.insert((node_index.min(other), node_index.max(other)));
             }
             4 => self.partitions.clear(),
-            5 => self.end_session(who),
-            6 => self.nodes[who].has_session = self.nodes[who].is_up,
+            5 => self.end_session(node_index),
+            6 => self.nodes[node_index].has_session = self.nodes[node_index].is_up,
             7 => self.zookeeper_is_up = self.random_below(3) > 0,
             _ => {}
         }
@@ -335,16 +346,18 @@ impl World {
         }
         self.zookeeper_is_up = true;
         self.partitions.clear();
-        for who in 0..self.nodes.len() {
-            if healthy.contains(&who) {
-                self.nodes[who].is_up = true;
+        for node_index in 0..self.nodes.len() {
+            if healthy.contains(&node_index) {
+                self.nodes[node_index].is_up = true;
             } else if self.random_below(2) == 0 {
-                self.stop(who);
+                self.stop(node_index);
             } else {
-                self.partitions
-                    .extend((0..self.nodes.len()).map(|other| (who.min(other), who.max(other))));
+                self.partitions.extend(
+                    (0..self.nodes.len())
+                        .map(|other| (node_index.min(other), node_index.max(other))),
+                );
             }
-            self.nodes[who].has_session = self.nodes[who].is_up;
+            self.nodes[node_index].has_session = self.nodes[node_index].is_up;
         }
         healthy
     }
@@ -353,7 +366,7 @@ impl World {
     fn run(mut self) -> Result<(), String> {
         for _ in 0..CHAOS_STEPS {
             if self.random_below(12) == 0 {
-                self.fault();
+                self.inject_fault();
             }
             self.advance();
         }
@@ -361,10 +374,13 @@ impl World {
         let mut led_since = None;
         for _ in 0..HEALED_STEPS {
             self.advance();
-            let leading =
-                Vec::from_iter(healthy.iter().copied().filter(|who| self.nodes[*who].is_leading));
+            let leading = Vec::from_iter(
+                healthy.iter().copied().filter(|node_index| self.nodes[*node_index].is_leading),
+            );
             led_since = match (leading.as_slice(), led_since) {
-                ([leader], Some((since, same))) if *leader == same => Some((since, same)),
+                ([leader], Some((since, previous_leader))) if *leader == previous_leader => {
+                    Some((since, previous_leader))
+                }
                 ([leader], _) => Some((self.step, *leader)),
                 _ => None,
             };
@@ -404,7 +420,7 @@ fn same_seed_gives_same_run() {
         let mut world = World::new(seed);
         for _ in 0..CHAOS_STEPS {
             if world.random_below(12) == 0 {
-                world.fault();
+                world.inject_fault();
             }
             world.advance();
         }

@@ -53,8 +53,8 @@ pub struct AnnouncerStatus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Requests {
     desired: DesiredState,
-    /// Number of calls to [`Announcer::lead`]. An increase tells the background task that this master has become the
-    /// leader again.
+    /// Number of calls to [`Announcer::start_as_leader`]. An increase tells the background task that this master has
+    /// become the leader again.
     lead_calls: u64,
     /// Number of calls to [`Announcer::step_back`]. Each call asks to move this master's znode to the end of the list
     /// of masters.
@@ -84,7 +84,7 @@ impl Announcer {
         let announcer_task = AnnouncerTask {
             url,
             address: announcement::address(info),
-            content: announcement::content(info),
+            content: announcement::encode_content(info),
             session_timeout: settings.session_timeout,
             requests: requests_receiver,
             status: status_sender,
@@ -181,7 +181,7 @@ impl AnnouncerTask {
                         return;
                     }
                 }
-                Err(error) => self.report_error(SessionError::of(&error, &self.url)),
+                Err(error) => self.report_error(SessionError::classify(&error, &self.url)),
             }
             if self.pause().await.is_err() {
                 return;
@@ -202,7 +202,7 @@ impl AnnouncerTask {
                     return Err(HandleGone);
                 }
                 Err(StepError::ZooKeeper(error)) => {
-                    let session_error = SessionError::of(&error, &self.url);
+                    let session_error = SessionError::classify(&error, &self.url);
                     let has_ended = matches!(session_error, SessionError::Ended(_));
                     let is_disconnected = matches!(session_error, SessionError::Disconnected(_));
                     self.report_error(session_error);
@@ -318,7 +318,7 @@ impl AnnouncerTask {
         };
         let mut nodes = Vec::new();
         let mut addresses = Vec::new();
-        for name in NodeName::in_order(&names) {
+        for name in NodeName::parse_sorted(&names) {
             if nodes.len() == MAX_NODES {
                 break;
             }
@@ -329,11 +329,11 @@ impl AnnouncerTask {
                 self.remove_stray(client, name).await.map_err(StepError::ZooKeeper)?;
                 continue;
             };
-            let address = name.read(&content).as_ref().and_then(announcement::address);
+            let address = name.decode_content(&content).as_ref().and_then(announcement::address);
             let owner = if stat.ephemeral_owner == client.session_id().0 {
-                ZnodeOwner::Us
+                ZnodeOwner::CurrentSession
             } else if address.is_some() && address == self.address {
-                ZnodeOwner::FormerUs
+                ZnodeOwner::EarlierSession
             } else {
                 ZnodeOwner::Other
             };
@@ -368,7 +368,7 @@ impl AnnouncerTask {
     /// Deletes our znodes on shutdown, so that clients need not wait for the session timeout.
     async fn remove_own_znodes(&mut self, client: &Client) {
         if let Ok(Some((nodes, _, _))) = self.read_znodes(client, DesiredState::Absent).await {
-            for node in nodes.iter().filter(|node| node.owner == ZnodeOwner::Us) {
+            for node in nodes.iter().filter(|node| node.owner == ZnodeOwner::CurrentSession) {
                 // Ignore a failed deletion: ZooKeeper deletes the znode anyway when the session ends.
                 let _ = client.delete(&self.path_of(&node.name), None).await;
             }
@@ -384,7 +384,7 @@ impl AnnouncerTask {
     }
 
     async fn pause(&mut self) -> Result<(), HandleGone> {
-        let pause = self.backoff.pause();
+        let pause = self.backoff.next_delay();
         tokio::select! {
             () = tokio::time::sleep(pause) => Ok(()),
             () = handle_dropped(&mut self.requests) => Err(HandleGone),
@@ -428,8 +428,10 @@ enum StepError {
 }
 
 fn candidates(nodes: &[Node], addresses: Vec<Option<Address>>) -> Vec<Candidate> {
-    let candidate =
-        |(node, address): (&Node, _)| Candidate { address, is_ours: node.owner == ZnodeOwner::Us };
+    let candidate = |(node, address): (&Node, _)| Candidate {
+        address,
+        is_ours: node.owner == ZnodeOwner::CurrentSession,
+    };
     nodes.iter().zip(addresses).map(candidate).collect()
 }
 

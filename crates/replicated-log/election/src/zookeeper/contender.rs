@@ -24,7 +24,7 @@ use crate::zookeeper_url::ZooKeeperUrl;
 #[derive(Debug)]
 pub struct Contender {
     raft: watch::Sender<RaftReport>,
-    turns: mpsc::Receiver<()>,
+    campaign_signals: mpsc::Receiver<()>,
     status: watch::Receiver<AnnouncerStatus>,
     task: JoinHandle<()>,
 }
@@ -52,27 +52,29 @@ impl Contender {
         let announcer = Announcer::start(url, info, settings);
         announcer.follow();
         let status = announcer.status();
-        let (raft, views) = watch::channel(RaftReport::default());
+        let (raft, reports) = watch::channel(RaftReport::default());
         // This channel tells the master that it is its turn to campaign. One unread signal is enough, so the capacity
         // is 1 and further signals are dropped.
-        let (turn_sender, turns) = mpsc::channel(1);
-        let task = tokio::spawn(compete(election, announcer, views, turn_sender, warn_after));
-        Contender { raft, turns, status, task }
+        let (campaign_sender, campaign_signals) = mpsc::channel(1);
+        let task =
+            tokio::spawn(run_election(election, announcer, reports, campaign_sender, warn_after));
+        Contender { raft, campaign_signals, status, task }
     }
 
     /// Tells the contender that raft's view of the leadership has changed. The caller should report `Leaderless` when
     /// the leader has sent nothing for an election timeout.
-    pub fn raft(&self, view: RaftView) {
+    pub fn report_raft_view(&self, view: RaftView) {
         self.raft.send_modify(|report| {
-            let ends = matches!(view, RaftView::Leaderless | RaftView::Following);
-            report.lost_campaigns += u64::from(report.view == RaftView::Campaigning && ends);
+            let is_campaign_over = matches!(view, RaftView::Leaderless | RaftView::Following);
+            report.lost_campaigns +=
+                u64::from(report.view == RaftView::Campaigning && is_campaign_over);
             report.view = view;
         });
     }
 
     /// Waits until it is this master's turn to ask for votes. Cancel-safe.
-    pub async fn turn(&mut self) {
-        if self.turns.recv().await.is_none() {
+    pub async fn wait_for_turn(&mut self) {
+        if self.campaign_signals.recv().await.is_none() {
             std::future::pending().await
         }
     }
@@ -91,17 +93,17 @@ impl Contender {
 }
 
 /// Runs the election. Logs a warning if another znode stays first for `warn_after` while there is no leader.
-async fn compete(
+async fn run_election(
     mut election: Election,
     announcer: Announcer,
-    mut views: watch::Receiver<RaftReport>,
-    turns: mpsc::Sender<()>,
+    mut reports: watch::Receiver<RaftReport>,
+    campaign_sender: mpsc::Sender<()>,
     warn_after: Duration,
 ) {
     let started_at = Instant::now();
     let mut status = announcer.status();
     status.mark_changed();
-    let mut lost = 0;
+    let mut seen_lost_campaigns = 0;
     let mut blocker: Option<Candidate> = None;
     let mut warn_at = None;
     loop {
@@ -112,8 +114,8 @@ async fn compete(
                 Ok(()) => vec![Input::Order(status.borrow_and_update().order.clone())],
                 Err(_) => break,
             },
-            changed = views.changed() => match changed {
-                Ok(()) => inputs_from(*views.borrow_and_update(), &mut lost),
+            changed = reports.changed() => match changed {
+                Ok(()) => inputs_from(*reports.borrow_and_update(), &mut seen_lost_campaigns),
                 Err(_) => break,
             },
             () = sleep_until(due) => Vec::new(),
@@ -128,7 +130,7 @@ async fn compete(
                 Vec::new()
             }
         };
-        let is_leaderless = views.borrow().view == RaftView::Leaderless;
+        let is_leaderless = reports.borrow().view == RaftView::Leaderless;
         let first = status.borrow().order.as_ref().and_then(|order| order.first().cloned());
         let first = first.filter(|first| is_leaderless && !first.is_ours);
         if first != blocker {
@@ -148,9 +150,9 @@ async fn compete(
                         "this master's znode is first in ZooKeeper; starting a raft election"
                     );
                     // If the channel is full, the master has an unread signal to campaign already.
-                    let _ = turns.try_send(());
+                    let _ = campaign_sender.try_send(());
                 }
-                Effect::GiveUpPlace => {
+                Effect::MoveToEnd => {
                     tracing::info!(
                         "this master did not win the election; moving its znode to the end of the \
                          order in ZooKeeper so that the next master can campaign"
@@ -166,8 +168,9 @@ async fn compete(
 /// Converts raft's latest state to inputs for the [`Election`] state machine. A campaign may have started and been lost
 /// since the previous report. In that case a `Campaigning` input comes first, so that the state machine notices the
 /// loss.
-fn inputs_from(report: RaftReport, lost: &mut u64) -> Vec<Input> {
-    let missed = std::mem::replace(lost, report.lost_campaigns) != report.lost_campaigns;
+fn inputs_from(report: RaftReport, seen_lost_campaigns: &mut u64) -> Vec<Input> {
+    let missed =
+        std::mem::replace(seen_lost_campaigns, report.lost_campaigns) != report.lost_campaigns;
     let campaign = missed.then_some(Input::Raft(RaftView::Campaigning));
     campaign.into_iter().chain([Input::Raft(report.view)]).collect()
 }

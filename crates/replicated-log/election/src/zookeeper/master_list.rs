@@ -48,7 +48,7 @@ impl MasterListWatcher {
 
     /// Waits until the first attempt to read the masters' znodes has succeeded or failed, and returns the latest list
     /// of masters. Cancel-safe.
-    pub async fn first(&mut self) -> MasterList {
+    pub async fn wait_for_first_read(&mut self) -> MasterList {
         let is_known =
             |master_list: &MasterList| master_list.has_read || master_list.problem.is_some();
         self.wait_for(is_known).await
@@ -67,9 +67,13 @@ impl MasterListWatcher {
         }
     }
 
-    async fn wait_for(&mut self, wanted: impl Fn(&MasterList) -> bool) -> MasterList {
-        let result =
-            self.0.wait_for(|master_list| wanted(master_list)).await.ok().map(|seen| seen.clone());
+    async fn wait_for(&mut self, predicate: impl Fn(&MasterList) -> bool) -> MasterList {
+        let result = self
+            .0
+            .wait_for(|master_list| predicate(master_list))
+            .await
+            .ok()
+            .map(|current| current.clone());
         match result {
             Some(master_list) => master_list,
             // The watching task has stopped. This should not happen, because that task runs until all receivers are
@@ -98,7 +102,7 @@ impl Watcher {
             self.report_problem(problem);
             tokio::select! {
                 () = closed(&self.sender) => return,
-                () = tokio::time::sleep(backoff.pause()) => {}
+                () = tokio::time::sleep(backoff.next_delay()) => {}
             }
         }
     }
@@ -107,21 +111,21 @@ impl Watcher {
     async fn session(&self, backoff: &mut Backoff) -> String {
         let client = match session::open(&self.url, self.settings.session_timeout).await {
             Ok(client) => client,
-            Err(error) => return SessionError::of(&error, &self.url).message().to_owned(),
+            Err(error) => return SessionError::classify(&error, &self.url).message().to_owned(),
         };
         loop {
             match self.read_and_watch(&client).await {
                 Ok(()) => backoff.reset(),
-                Err(error) => match SessionError::of(&error, &self.url) {
+                Err(error) => match SessionError::classify(&error, &self.url) {
                     SessionError::Ended(message) => return message,
                     SessionError::Disconnected(message) => {
                         self.report_problem(message);
                         session::reconnected_or_ended(&client).await;
-                        tokio::time::sleep(backoff.pause()).await;
+                        tokio::time::sleep(backoff.next_delay()).await;
                     }
                     SessionError::Refused(message) => {
                         self.report_problem(message);
-                        tokio::time::sleep(backoff.pause()).await;
+                        tokio::time::sleep(backoff.next_delay()).await;
                     }
                 },
             }
@@ -144,14 +148,14 @@ impl Watcher {
         };
         let mut masters = Vec::new();
         let mut unverified = None;
-        for node in NodeName::in_order(&names) {
+        for node in NodeName::parse_sorted(&names) {
             if masters.len() == MAX_NODES {
                 break;
             }
             let path = format!("{}/{}", self.url.path(), node.as_str());
             let znode = session::read_ephemeral(client, &path).await?;
             let announced = znode.and_then(|(content, stat)| {
-                Some((announcement::address(&node.read(&content)?)?, stat))
+                Some((announcement::address(&node.decode_content(&content)?)?, stat))
             });
             let Some((address, stat)) = announced else {
                 tracing::debug!(path, "ignoring a znode that announces no master");

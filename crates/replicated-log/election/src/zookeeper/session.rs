@@ -47,7 +47,7 @@ pub(super) enum SessionError {
 }
 
 impl SessionError {
-    pub fn of(error: &Error, url: &ZooKeeperUrl) -> Self {
+    pub fn classify(error: &Error, url: &ZooKeeperUrl) -> Self {
         let text = error.to_string();
         match error {
             Error::NoHosts | Error::Timeout => SessionError::Ended("no server answers".to_owned()),
@@ -58,8 +58,8 @@ impl SessionError {
                 "authentication failed for user {}",
                 url.user().map_or("nobody", |user| user)
             )),
-            Error::NoAuth => SessionError::Refused(refusal(url)),
-            Error::InvalidAcl => SessionError::Refused(refusal(url)),
+            Error::NoAuth => SessionError::Refused(access_denied_message(url)),
+            Error::InvalidAcl => SessionError::Refused(access_denied_message(url)),
             Error::NoNode
             | Error::NodeExists
             | Error::NoChildrenForEphemerals
@@ -79,7 +79,7 @@ impl SessionError {
     }
 }
 
-fn refusal(url: &ZooKeeperUrl) -> String {
+fn access_denied_message(url: &ZooKeeperUrl) -> String {
     let path = url.path();
     match url.user() {
         Some(user) => format!(

@@ -12,24 +12,28 @@ impl RoleTree {
     pub(in super::super) fn check(&self) -> Result<(), Violation> {
         for (index, node) in &self.nodes {
             let id = NodeId(index as u32);
-            let (mut held, mut order, mut places) =
-                (Amounts::default(), BTreeMap::new(), Vec::new());
+            let (mut held, mut order, mut keys) = (Amounts::default(), BTreeMap::new(), Vec::new());
             for child_id in node.children.values() {
                 let child = &self.nodes[child_id.index()];
                 held.add(&child.held);
                 order.extend(child.stored_rank.map(|rank| (rank, *child_id)));
-                places.push(child.place);
+                keys.push(child.name_key);
             }
             let name = &node.name;
-            require(places.is_sorted_by(|one, next| one < next), "places-follow-names", || {
-                format!(
-                    "the children of role tree node `{name}` have sort keys that do not ascend \
-                     with their names: {places:?}"
-                )
-            })?;
+            require(
+                keys.is_sorted_by(|previous, next| previous < next),
+                "places-follow-names",
+                || {
+                    format!(
+                        "the children of role tree node `{name}` have sort keys that do not ascend \
+                     with their names: {keys:?}"
+                    )
+                },
+            )?;
             let listed = Vec::from_iter(node.order.iter());
-            let is_right = listed.len() == node.order.len() && listed.iter().eq(order.values());
-            require(is_right, "live-children-are-filed", || {
+            let is_consistent =
+                listed.len() == node.order.len() && listed.iter().eq(order.values());
+            require(is_consistent, "live-children-are-filed", || {
                 format!(
                     "role tree node `{name}` should have its children in the allocation order \
                      {order:?}, but has {listed:?}"

@@ -30,10 +30,10 @@ pub(super) struct Rank {
     pub(super) priority_and_share: u128,
     /// Tie-breakers. The upper 64 bits are the number of allocations to the node so far, so that nodes with equal
     /// shares take turns. The lower 64 bits are the node's position when the siblings are sorted by name.
-    pub(super) offers_and_place: u128,
+    pub(super) offers_and_name_key: u128,
 }
 
-fn pair(first: u64, second: u64) -> u128 {
+fn pack(first: u64, second: u64) -> u128 {
     u128::from(first) << 64 | u128::from(second)
 }
 
@@ -157,8 +157,8 @@ impl RoleTree {
 
     fn sorter(&self, node: &Node) -> Sorter {
         match node.kind {
-            Kind::Client(_) => self.frameworks,
-            Kind::Role { .. } | Kind::Own => self.roles,
+            Kind::Client(_) => self.framework_sorter,
+            Kind::Role { .. } | Kind::Own => self.role_sorter,
         }
     }
 
@@ -176,8 +176,8 @@ impl RoleTree {
             QuotaPriority::Full => u64::MAX,
         };
         Rank {
-            priority_and_share: pair(priority, share.to_bits()),
-            offers_and_place: pair(node.offer_count, node.place),
+            priority_and_share: pack(priority, share.to_bits()),
+            offers_and_name_key: pack(node.offer_count, node.name_key),
         }
     }
 
@@ -194,9 +194,9 @@ impl RoleTree {
         while id != ROOT {
             let node = &self.nodes[id.index()];
             let (parent, turn, weight) = (node.parent, node.turn, node.weight);
-            let wait = self.random_delay(weight);
-            self.nodes[id.index()].turn = turn + wait;
-            self.nodes[parent.index()].time = turn;
+            let delay = self.random_delay(weight);
+            self.nodes[id.index()].turn = turn + delay;
+            self.nodes[parent.index()].last_turn = turn;
             id = parent;
         }
     }
@@ -206,10 +206,10 @@ impl RoleTree {
     /// was idle would keep its old, small key and get many offers in a row.
     fn draw_initial_turn(&mut self, id: NodeId) {
         let node = &self.nodes[id.index()];
-        let time = self.nodes[node.parent.index()].time;
-        if self.sorter(node) == Sorter::Random && node.turn <= time {
-            let wait = self.random_delay(node.weight);
-            self.nodes[id.index()].turn = time + wait;
+        let last_turn = self.nodes[node.parent.index()].last_turn;
+        if self.sorter(node) == Sorter::Random && node.turn <= last_turn {
+            let delay = self.random_delay(node.weight);
+            self.nodes[id.index()].turn = last_turn + delay;
         }
     }
 

@@ -122,7 +122,7 @@ mod tests {
         ) {
             let (mut siblings, mut plain) = (Siblings::default(), BTreeMap::new());
             for (index, (turn, inserts)) in steps.into_iter().enumerate() {
-                let rank = Rank { priority_and_share: turn.into(), offers_and_place: 0 };
+                let rank = Rank { priority_and_share: turn.into(), offers_and_name_key: 0 };
                 if inserts && !plain.contains_key(&rank) {
                     let id = NodeId(index as u32);
                     siblings.insert(rank, id);

@@ -60,8 +60,8 @@ fn filter_blocks_only_declined_resources_until_it_expires() {
     a.add_framework(at_ms(0), &"A".into(), in_roles(&["r"]));
     add_agent(&mut a, at_ms(0), "s1", cpus_mem(4, 400));
     assert_eq!(allocate(&mut a, at_ms(0)).len(), 1);
-    let refuse = Some(Duration::from_secs(5));
-    recover(&mut a, at_ms(0), "A", "s1", &cpus_mem(3, 300).allocate("r"), refuse);
+    let refuse_for = Some(Duration::from_secs(5));
+    recover(&mut a, at_ms(0), "A", "s1", &cpus_mem(3, 300).allocate("r"), refuse_for);
     assert_eq!(allocate(&mut a, at_ms(10)), NONE);
     assert_eq!(
         a.poll_timeout(),
@@ -76,7 +76,7 @@ fn filter_blocks_only_declined_resources_until_it_expires() {
         "more resources than were refused should be offered"
     );
 
-    recover(&mut a, at_ms(30), "A", "s1", &cpus_mem(4, 400).allocate("r"), refuse);
+    recover(&mut a, at_ms(30), "A", "s1", &cpus_mem(4, 400).allocate("r"), refuse_for);
     assert_eq!(allocate(&mut a, at_ms(5000)), NONE);
     assert_eq!(allocate(&mut a, at_ms(5029)), NONE);
     assert_eq!(allocate(&mut a, at_ms(5030)), ["A r s1 cpus:4; mem:400"]);
@@ -111,10 +111,10 @@ fn reviving_forgets_the_filters_of_the_named_roles() {
     a.add_framework(at_ms(0), &"A".into(), in_roles(&["q", "r"]));
     add_agent(&mut a, at_ms(0), "s1", cpus_mem(4, 400));
     assert_eq!(allocate(&mut a, at_ms(0)), ["A q s1 cpus:4; mem:400"]);
-    let refuse = Some(Duration::from_secs(60));
-    recover(&mut a, at_ms(10), "A", "s1", &cpus_mem(4, 400).allocate("q"), refuse);
+    let refuse_for = Some(Duration::from_secs(60));
+    recover(&mut a, at_ms(10), "A", "s1", &cpus_mem(4, 400).allocate("q"), refuse_for);
     assert_eq!(allocate(&mut a, at_ms(10)), ["A r s1 cpus:4; mem:400"]);
-    recover(&mut a, at_ms(20), "A", "s1", &cpus_mem(4, 400).allocate("r"), refuse);
+    recover(&mut a, at_ms(20), "A", "s1", &cpus_mem(4, 400).allocate("r"), refuse_for);
     assert_eq!(allocate(&mut a, at_ms(20)), NONE);
     a.revive(at_ms(30), &"A".into(), &["r".to_owned()]);
     assert_eq!(allocate(&mut a, at_ms(30)), ["A r s1 cpus:4; mem:400"]);
@@ -334,7 +334,7 @@ fn invariant_check_detects_double_offer() {
     add_agent(&mut a, at_ms(0), "s1", cpus_mem(4, 400));
     assert_eq!(allocate(&mut a, at_ms(0)).len(), 1);
     // Simulate a faulty pass: allocated resources still count as free.
-    let number = a.numbers[&AgentId::from("s1")];
+    let number = a.agent_numbers[&AgentId::from("s1")];
     let agent = a.agents.get_mut(number).unwrap();
     agent.corrupt_free(cpus_mem(1, 0));
     assert_eq!(a.check_invariants().unwrap_err().name, "no-double-offer");
@@ -454,8 +454,8 @@ fn random_sorter_allocates_in_proportion_to_weights() {
 fn zero_minimum_does_not_produce_empty_offers() {
     let mut a = allocator();
     let mut zero_minimum = in_roles(&["r"]);
-    let nothing = mezzo_types::Quantities::from_iter([(ResourceName::CPUS, Scalar::ZERO)]);
-    zero_minimum.min_allocatable.insert("r".to_owned(), vec![nothing]);
+    let zero_cpus = mezzo_types::Quantities::from_iter([(ResourceName::CPUS, Scalar::ZERO)]);
+    zero_minimum.min_allocatable.insert("r".to_owned(), vec![zero_cpus]);
     a.add_framework(at_ms(0), &"A".into(), zero_minimum);
     add_agent(&mut a, at_ms(0), "s1", cpus_mem(1, 0) + reserved(cpus_mem(1, 0), "other"));
     assert_eq!(allocate(&mut a, at_ms(0)), ["A r s1 cpus:1"]);

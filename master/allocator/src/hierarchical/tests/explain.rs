@@ -36,7 +36,7 @@ fn reports_each_kind_of_obstacle() {
     let expected = [
         (Some(Obstacle::Gpus), 2, "gpu1".to_owned()),
         (Some(Obstacle::Region), 1, "far".to_owned()),
-        (Some(Obstacle::TooLittle), 2, "small".to_owned()),
+        (Some(Obstacle::BelowMinimum), 2, "small".to_owned()),
     ];
     let mut groups = agent_groups(&a, "F");
     groups.sort();
@@ -50,12 +50,12 @@ fn reports_each_kind_of_obstacle() {
     a.revive(at_ms(30), &"F".into(), &[]);
     assert_eq!(obstacle(&a, "good"), None, "the agent has no obstacle after REVIVE");
 
-    let nothing = [(ResourceName::CPUS, Scalar::ZERO), (ResourceName::MEM, Scalar::ZERO)];
-    a.set_quota(at_ms(40), "r", Quota { limits: nothing.into(), ..Quota::default() });
+    let zero_limits = [(ResourceName::CPUS, Scalar::ZERO), (ResourceName::MEM, Scalar::ZERO)];
+    a.set_quota(at_ms(40), "r", Quota { limits: zero_limits.into(), ..Quota::default() });
     assert_eq!(obstacle(&a, "good"), Some(Obstacle::Limit));
     a.set_quota(at_ms(40), "r", Quota::default());
-    let all = cpus_mem(9, 999).quantities();
-    a.set_quota(at_ms(40), "owed", Quota { guarantees: all, ..Quota::default() });
+    let guarantees = cpus_mem(9, 999).quantities();
+    a.set_quota(at_ms(40), "owed", Quota { guarantees, ..Quota::default() });
     assert_eq!(obstacle(&a, "good"), Some(Obstacle::Headroom));
 }
 

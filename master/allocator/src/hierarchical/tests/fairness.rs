@@ -35,14 +35,14 @@ fn fill(total: Demand, demands: &[Demand], weights: &[u32]) -> Vec<u32> {
         for offer in a.allocate(now) {
             let user: usize = offer.framework.as_str()[1..].parse().unwrap();
             let task = task(demands[user]).allocate(offer.role.clone());
-            let (rest, refuse) = match offer.resources.checked_sub(&task) {
+            let (rest, refuse_for) = match offer.resources.checked_sub(&task) {
                 Some(rest) => {
                     tasks[user] += 1;
                     (rest, None)
                 }
                 None => (offer.resources, Some(Duration::from_secs(1_000_000))),
             };
-            a.recover(now, &offer.framework, &offer.agent, &rest, refuse);
+            a.recover(now, &offer.framework, &offer.agent, &rest, refuse_for);
         }
     }
     tasks
@@ -64,7 +64,7 @@ fn demand() -> impl Strategy<Value = Demand> {
 const TOTAL: Demand = (240, 240);
 
 /// Returns how many tasks with this demand fit.
-fn fitting(capacity: (u32, u32), demand: Demand) -> u32 {
+fn tasks_that_fit(capacity: (u32, u32), demand: Demand) -> u32 {
     (capacity.0 / demand.0).min(capacity.1 / demand.1)
 }
 
@@ -81,7 +81,7 @@ proptest! {
             let ahead = |component: fn(&Demand) -> u32| demands.iter().map(component).sum::<u32>() - component(demand);
             let part = |total: u32, ahead: u32| (total / demands.len() as u32).saturating_sub(ahead);
             let part = (part(TOTAL.0, ahead(|d| d.0)), part(TOTAL.1, ahead(|d| d.1)));
-            prop_assert!(tasks[user] + 1 >= fitting(part, *demand), "{user} has {tasks:?}");
+            prop_assert!(tasks[user] + 1 >= tasks_that_fit(part, *demand), "{user} has {tasks:?}");
         }
     }
 
@@ -90,10 +90,10 @@ proptest! {
     fn allocation_is_envy_free(demands in prop::collection::vec(demand(), 2..5)) {
         let tasks = fill(TOTAL, &demands, &vec![1; demands.len()]);
         for (user, demand) in demands.iter().enumerate() {
-            for (other, theirs) in demands.iter().enumerate() {
+            for (other, other_demand) in demands.iter().enumerate() {
                 // Allow one task of slack, because tasks are indivisible.
-                let theirs = (tasks[other].saturating_sub(1) * theirs.0, tasks[other].saturating_sub(1) * theirs.1);
-                prop_assert!(tasks[user] + 1 >= fitting(theirs, *demand), "{user} envies {other}: {tasks:?}");
+                let other_allocation = (tasks[other].saturating_sub(1) * other_demand.0, tasks[other].saturating_sub(1) * other_demand.1);
+                prop_assert!(tasks[user] + 1 >= tasks_that_fit(other_allocation, *demand), "{user} envies {other}: {tasks:?}");
             }
         }
     }
@@ -102,12 +102,12 @@ proptest! {
     #[test]
     fn allocation_is_strategy_proof(
         demands in prop::collection::vec(demand(), 2..5),
-        more in (0..6u32, 0..6u32),
+        overstatement in (0..6u32, 0..6u32),
     ) {
         let weights = vec![1; demands.len()];
         let honest = fill(TOTAL, &demands, &weights)[0];
         let mut claimed = demands;
-        claimed[0] = (claimed[0].0 + more.0, claimed[0].1 + more.1);
+        claimed[0] = (claimed[0].0 + overstatement.0, claimed[0].1 + overstatement.1);
         let lying = fill(TOTAL, &claimed, &weights)[0];
         prop_assert!(lying <= honest + 1, "lying gave {lying} tasks instead of {honest}");
     }
@@ -129,8 +129,8 @@ proptest! {
                 if offer.framework.as_str() == "good" {
                     got += 1;
                 } else {
-                    let refuse = Some(Duration::from_millis(refuse_ms));
-                    a.recover(now, &offer.framework, &offer.agent, &offer.resources, refuse);
+                    let refuse_for = Some(Duration::from_millis(refuse_ms));
+                    a.recover(now, &offer.framework, &offer.agent, &offer.resources, refuse_for);
                 }
             }
         }

@@ -7,8 +7,8 @@ fn amounts(cpus: u32) -> mezzo_types::Quantities {
 }
 
 /// Sets up an agent with four CPUs, all used by one-CPU tasks of `small`, while `large` needs all four.
-fn contended(hold_back: Option<Duration>) -> HierarchicalAllocator {
-    let config = AllocatorConfig { hold_back, ..AllocatorConfig::default() };
+fn contended_allocator(hold_back_after: Option<Duration>) -> HierarchicalAllocator {
+    let config = AllocatorConfig { hold_back_after, ..AllocatorConfig::default() };
     let mut a = HierarchicalAllocator::new(config);
     a.add_framework(at_ms(0), &"small".into(), in_roles(&["r"]));
     add_agent(&mut a, at_ms(0), "s1", cpus_mem(4, 400));
@@ -38,14 +38,14 @@ fn churn(a: &mut HierarchicalAllocator, seconds: std::ops::Range<u64>) -> Vec<St
 
 #[test]
 fn large_framework_starves_without_hold_back() {
-    let lines = churn(&mut contended(None), 1..100);
+    let lines = churn(&mut contended_allocator(None), 1..100);
     assert_eq!(lines.len(), 99);
     assert!(lines.iter().all(|line| line == "small r s1 cpus:1; mem:100"), "{lines:?}");
 }
 
 #[test]
 fn holds_back_agent_after_waiting_time() {
-    let mut a = contended(Some(Duration::from_secs(10)));
+    let mut a = contended_allocator(Some(Duration::from_secs(10)));
     let lines = churn(&mut a, 1..30);
     // The framework `large` starts to wait at second 1. From second 11 on, freed resources are no longer offered to
     // `small`, and accumulate until they suffice for `large`.
@@ -55,7 +55,7 @@ fn holds_back_agent_after_waiting_time() {
 
 #[test]
 fn hold_back_expires_and_has_cooldown() {
-    let mut a = contended(Some(Duration::from_secs(10)));
+    let mut a = contended_allocator(Some(Duration::from_secs(10)));
     // `small` runs four tasks with one CPU each. Only two of them end, so the agent never has enough free CPUs for
     // `large`. The CPU that is freed at second 1 is offered to `small`. By second 11, `large` has waited 10 s, so the
     // allocator withholds the second CPU for it.

@@ -194,7 +194,7 @@ impl AllocatorHarness {
             Event::RemoveAgent(index) if !self.agents.is_empty() => {
                 let (id, _) = self.agents.remove(index % agents);
                 self.allocator.remove_agent(&id);
-                self.allocations.retain(|given| given.agent != id);
+                self.allocations.retain(|allocation| allocation.agent != id);
             }
             Event::Resize { agent, cpus, mem } if !self.agents.is_empty() => {
                 let (id, total) = &mut self.agents[agent % agents];
@@ -295,14 +295,14 @@ impl AllocatorHarness {
             _ => std::mem::take(&mut held.resources),
         };
         let released = Allocation { resources: recovered.clone(), ..held.clone() };
-        self.allocations.retain(|given| !given.resources.is_empty());
-        let refuse = refuse_ms.map(Duration::from_millis);
+        self.allocations.retain(|allocation| !allocation.resources.is_empty());
+        let refuse_for = refuse_ms.map(Duration::from_millis);
         self.allocator.recover(
             at_ms(self.ms),
             &released.framework,
             &released.agent,
             &recovered,
-            refuse,
+            refuse_for,
         );
         if let Some(ms) = refuse_ms {
             let framework = self.allocator.frameworks.get(&released.framework);
@@ -325,8 +325,9 @@ impl AllocatorHarness {
         for new in allocations {
             self.log.push(format!("{} {}", self.ms, line(&new)));
             let total = self.agents.iter().find(|(id, _)| *id == new.agent).map(|(_, total)| total);
-            let before = self.allocations.iter().filter(|given| given.agent == new.agent);
-            let before: Resources = before.map(|given| given.resources.unallocated()).sum();
+            let before = self.allocations.iter().filter(|allocation| allocation.agent == new.agent);
+            let before: Resources =
+                before.map(|allocation| allocation.resources.unallocated()).sum();
             for (name, amount) in new.resources.quantities().iter() {
                 let sum = before.quantities().get(name).saturating_add(amount);
                 let total = total.map(|total| total.quantities().get(name)).unwrap_or_default();
@@ -383,7 +384,7 @@ proptest! {
                             == (&affected.framework, &affected.role, &affected.agent)
                     };
                     let sum = |allocations: &[Allocation]| -> Resources {
-                        allocations.iter().filter(is_same_client).map(|given| given.resources.unallocated()).sum()
+                        allocations.iter().filter(is_same_client).map(|allocation| allocation.resources.unallocated()).sum()
                     };
                     let recovered = sum(&before).checked_sub(&sum(&harness.allocations)).unwrap();
                     let (role, framework) = (&affected.role, affected.framework.as_str());

@@ -16,7 +16,7 @@ fn quota(guarantee: Option<u32>, limit: Option<u32>) -> Quota {
     }
 }
 
-fn framework(allocator: &mut HierarchicalAllocator, id: &str, role: &str) {
+fn add_framework(allocator: &mut HierarchicalAllocator, id: &str, role: &str) {
     allocator.add_framework(at_ms(0), &id.into(), in_roles(&[role]));
 }
 
@@ -24,8 +24,8 @@ fn framework(allocator: &mut HierarchicalAllocator, id: &str, role: &str) {
 fn role_and_descendants_share_one_limit() {
     let mut allocator = allocator();
     allocator.set_quota(at_ms(0), "a", quota(None, Some(5)));
-    framework(&mut allocator, "f", "a/x");
-    framework(&mut allocator, "g", "a");
+    add_framework(&mut allocator, "f", "a/x");
+    add_framework(&mut allocator, "g", "a");
     add_agent(&mut allocator, at_ms(0), "s1", cpus_mem(4, 64));
     add_agent(&mut allocator, at_ms(0), "s2", cpus_mem(4, 64));
     let lines = allocate(&mut allocator, at_ms(0));
@@ -39,7 +39,7 @@ fn role_and_descendants_share_one_limit() {
 fn unused_reservations_count_towards_limit() {
     let mut allocator = allocator();
     allocator.set_quota(at_ms(0), "a", quota(None, Some(5)));
-    framework(&mut allocator, "f", "a");
+    add_framework(&mut allocator, "f", "a");
     let mut total = cpus_mem(8, 64);
     total += &reserved(cpus_mem(3, 0), "a/x");
     add_agent(&mut allocator, at_ms(0), "s1", total);
@@ -50,7 +50,7 @@ fn unused_reservations_count_towards_limit() {
 fn regained_quota_is_offered_on_other_agents() {
     let mut allocator = allocator();
     allocator.set_quota(at_ms(0), "a", quota(None, Some(4)));
-    framework(&mut allocator, "f", "a");
+    add_framework(&mut allocator, "f", "a");
     for agent in ["s1", "s2", "s3"] {
         add_agent(&mut allocator, at_ms(0), agent, cpus_mem(4, 0));
     }
@@ -67,7 +67,7 @@ fn regained_quota_is_offered_on_other_agents() {
 fn zero_limit_excludes_resource() {
     let mut allocator = allocator();
     allocator.set_quota(at_ms(0), "a", quota(None, Some(0)));
-    framework(&mut allocator, "f", "a");
+    add_framework(&mut allocator, "f", "a");
     add_agent(&mut allocator, at_ms(0), "s1", cpus_mem(4, 64));
     assert_eq!(allocate(&mut allocator, at_ms(0)), ["f a s1 mem:64"]);
 }
@@ -76,13 +76,13 @@ fn zero_limit_excludes_resource() {
 fn unmet_guarantee_is_served_first_and_withheld_from_other_roles() {
     let mut allocator = allocator();
     allocator.set_quota(at_ms(0), "a", quota(Some(6), None));
-    framework(&mut allocator, "g", "b");
+    add_framework(&mut allocator, "g", "b");
     add_agent(&mut allocator, at_ms(0), "s1", cpus_mem(4, 64));
     add_agent(&mut allocator, at_ms(0), "s2", cpus_mem(4, 64));
     // 8 CPUs are free and 6 are guaranteed to another role, so only 2 are offered.
     let lines = allocate(&mut allocator, at_ms(0));
     assert_eq!(lines, ["g b s1 cpus:2; mem:64", "g b s2 mem:64"]);
-    framework(&mut allocator, "f", "a");
+    add_framework(&mut allocator, "f", "a");
     assert_eq!(allocate(&mut allocator, at_ms(10)), ["f a s1 cpus:2", "f a s2 cpus:4"]);
     // Role `a` now has its guarantee, so a new agent goes to the role with the smaller dominant share. That is still
     // role `a`, because role `b` holds most of the memory.
@@ -95,7 +95,7 @@ fn unmet_guarantee_is_served_first_and_withheld_from_other_roles() {
 fn releases_headroom_when_other_agents_cover_guarantee() {
     let mut allocator = allocator();
     allocator.set_quota(at_ms(0), "a", quota(Some(4), None));
-    framework(&mut allocator, "g", "b");
+    add_framework(&mut allocator, "g", "b");
     add_agent(&mut allocator, at_ms(0), "s1", cpus_mem(4, 0));
     assert_eq!(allocate(&mut allocator, at_ms(0)), [""; 0]);
     // Resources that were withheld for the guarantee are offered once other agents have enough free to cover it.
@@ -109,7 +109,7 @@ fn releases_headroom_when_other_agents_cover_guarantee() {
 fn role_below_guarantee_receives_withheld_resources() {
     let mut allocator = allocator();
     allocator.set_quota(at_ms(0), "b", quota(Some(1), None));
-    framework(&mut allocator, "f", "a");
+    add_framework(&mut allocator, "f", "a");
     add_agent(&mut allocator, at_ms(0), "s1", cpus_mem(1, 0));
     add_agent(&mut allocator, at_ms(0), "s2", cpus_mem(5, 0));
     assert_eq!(allocate(&mut allocator, at_ms(0)), ["f a s1 cpus:1", "f a s2 cpus:4"]);
@@ -131,8 +131,8 @@ fn framework_without_minimum_uses_small_remainder_of_limit() {
     add_agent(&mut allocator, at_ms(0), "s1", cpus_mem(4, 64));
     add_agent(&mut allocator, at_ms(0), "s2", cpus_mem(4, 64));
     assert_eq!(allocate(&mut allocator, at_ms(0)), ["f a s1 cpus:4; mem:64"]);
-    let refuse = Some(Duration::from_secs(60));
-    recover(&mut allocator, at_ms(10), "f", "s1", &cpus_mem(0, 16).allocate("a"), refuse);
+    let refuse_for = Some(Duration::from_secs(60));
+    recover(&mut allocator, at_ms(10), "f", "s1", &cpus_mem(0, 16).allocate("a"), refuse_for);
     assert_eq!(allocate(&mut allocator, at_ms(20)), ["f a s2 mem:16"]);
 }
 
@@ -140,7 +140,7 @@ fn framework_without_minimum_uses_small_remainder_of_limit() {
 fn awaited_agents_count_towards_quota() {
     let mut allocator = allocator();
     allocator.set_quota(at_ms(0), "a", quota(None, Some(4)));
-    framework(&mut allocator, "f", "a");
+    add_framework(&mut allocator, "f", "a");
     allocator.await_agent(&"old".into(), cpus_mem(8, 0));
     allocator.charge_awaited(&"old".into(), "a/x", &cpus_mem(3, 0).allocate("a/x"));
     add_agent(&mut allocator, at_ms(0), "s1", cpus_mem(8, 0));
@@ -185,8 +185,8 @@ fn event() -> impl Strategy<Value = Event> {
 fn consumed(role: &str, allocations: &[Allocation], agents: &[(AgentId, Resources)]) -> i64 {
     let is_in_subtree = |other: &str| other == role || other.starts_with(&format!("{role}/"));
     let cpus = |resources: &Resources| resources.cpus().thousandths();
-    let held = allocations.iter().filter(|given| is_in_subtree(&given.role));
-    let held: i64 = held.map(|given| cpus(&given.resources.unreserved())).sum();
+    let held = allocations.iter().filter(|allocation| is_in_subtree(&allocation.role));
+    let held: i64 = held.map(|allocation| cpus(&allocation.resources.unreserved())).sum();
     let reserved = |total: &Resources| {
         cpus(&total.filter(|resource| resource.reservation_role().is_some_and(is_in_subtree)))
     };
@@ -195,7 +195,8 @@ fn consumed(role: &str, allocations: &[Allocation], agents: &[(AgentId, Resource
 
 fn free(allocations: &[Allocation], agents: &[(AgentId, Resources)]) -> i64 {
     let total = agents.iter().map(|(_, total)| total.unreserved().cpus().thousandths());
-    let held = allocations.iter().map(|given| given.resources.unreserved().cpus().thousandths());
+    let held =
+        allocations.iter().map(|allocation| allocation.resources.unreserved().cpus().thousandths());
     total.sum::<i64>() - held.sum::<i64>()
 }
 
@@ -245,32 +246,32 @@ proptest! {
                 }
                 Event::Recover { allocation, refuse } if !given.is_empty() => {
                     let recovered = given.remove(allocation % given.len());
-                    let refuse = refuse.then_some(Duration::from_millis(200));
+                    let refuse_for = refuse.then_some(Duration::from_millis(200));
                     let Allocation { framework, agent, resources, .. } = &recovered;
-                    allocator.recover(at_ms(ms), framework, agent, resources, refuse);
+                    allocator.recover(at_ms(ms), framework, agent, resources, refuse_for);
                 }
                 Event::Recover { .. } => {}
-                Event::Wait(more) => ms += more,
+                Event::Wait(wait_ms) => ms += wait_ms,
             }
             let before = given.clone();
             given.extend(allocator.allocate(at_ms(ms)));
             allocator.check_invariants().unwrap();
-            let consumed_by = |role: &str, given: &[Allocation]| consumed(role, given, &agents);
+            let consumed_by = |role: &str, allocations: &[Allocation]| consumed(role, allocations, &agents);
             for (role, quota) in &quotas {
                 if let Some(limit) = quota.limits.get(&ResourceName::CPUS) {
-                    let (had, has) = (consumed_by(role, &before), consumed_by(role, &given));
-                    prop_assert!(has <= limit.thousandths().max(had), "{role} has {has} of {limit}");
+                    let (consumed_before, consumed_after) = (consumed_by(role, &before), consumed_by(role, &given));
+                    prop_assert!(consumed_after <= limit.thousandths().max(consumed_before), "{role} has {consumed_after} of {limit}");
                 }
             }
-            let owed = |given: &[Allocation]| -> i64 {
-                let owed = quotas.iter().map(|(role, quota)| {
+            let total_unmet = |allocations: &[Allocation]| -> i64 {
+                let unmet = quotas.iter().map(|(role, quota)| {
                     let guarantee = quota.guarantees.get(&ResourceName::CPUS).thousandths();
-                    (guarantee - consumed_by(role, given)).max(0)
+                    (guarantee - consumed_by(role, allocations)).max(0)
                 });
-                owed.sum()
+                unmet.sum()
             };
-            let shortfall = |given: &[Allocation]| (owed(given) - free(given, &agents)).max(0);
-            prop_assert!(shortfall(&given) <= shortfall(&before), "guarantees need {}, but {} is free", owed(&given), free(&given, &agents));
+            let shortfall = |allocations: &[Allocation]| (total_unmet(allocations) - free(allocations, &agents)).max(0);
+            prop_assert!(shortfall(&given) <= shortfall(&before), "guarantees need {}, but {} is free", total_unmet(&given), free(&given, &agents));
         }
         // Let all decline filters expire.
         for _ in 0..20 {
@@ -283,14 +284,14 @@ proptest! {
             let guarantees = quota_of(role).map(|quota| quota.guarantees.get(&ResourceName::CPUS));
             (guarantees.unwrap_or_default().thousandths() - consumed_by(role)).max(0)
         };
-        let owed: i64 = quotas.keys().map(|role| unmet(role)).sum();
+        let total_unmet: i64 = quotas.keys().map(|role| unmet(role)).sum();
         for role in frameworks.values() {
             let limit = quota_of(role).and_then(|quota| quota.limits.get(&ResourceName::CPUS));
             let below_limit = limit.map_or(i64::MAX, |limit| limit.thousandths() - consumed_by(role));
-            let spare = if owed == 0 {
+            let spare = if total_unmet == 0 {
                 i64::MAX
             } else {
-                (free(&given, &agents) - owed).max(0) + unmet(role)
+                (free(&given, &agents) - total_unmet).max(0) + unmet(role)
             };
             for agent in &agents {
                 let on_agent: Vec<_> =

@@ -16,7 +16,7 @@ pub(super) struct Reference {
     /// Agents in order of arrival, as (id, total, free).
     agents: Vec<(String, Resources, Resources)>,
     held: BTreeMap<(String, String), Resources>,
-    served: BTreeMap<(String, String), u64>,
+    offer_counts: BTreeMap<(String, String), u64>,
 }
 
 impl Reference {
@@ -46,11 +46,11 @@ impl Reference {
         if !minimum.iter().any(|alternative| free.quantities().contains(alternative)) {
             return None;
         }
-        let (role, framework) = self.next("")?;
+        let (role, framework) = self.next_client("")?;
         let line = format!("{framework} {role} {agent} {free}");
         self.agents[index].2 = Resources::new();
         *self.held.entry((role.clone(), framework.clone())).or_default() += free;
-        *self.served.entry((role, framework)).or_default() += 1;
+        *self.offer_counts.entry((role, framework)).or_default() += 1;
         Some(line)
     }
 
@@ -62,7 +62,7 @@ impl Reference {
 
     /// Returns the next client (a framework in a role) to serve below the role `parent`, which is empty for the
     /// root.
-    fn next(&self, parent: &str) -> Option<(String, String)> {
+    fn next_client(&self, parent: &str) -> Option<(String, String)> {
         let relative_path = |role: &str| match parent {
             "" => Some(role.to_owned()),
             _ => Some(role.strip_prefix(parent)?.strip_prefix('/')?.to_owned()),
@@ -81,31 +81,35 @@ impl Reference {
             "" => child.clone(),
             _ => format!("{parent}/{child}"),
         };
-        let within = |child: &String, role: &str| match child.as_str() {
+        let is_within = |child: &String, role: &str| match child.as_str() {
             "." => role == parent,
             _ => role == path(child) || role.starts_with(&format!("{}/", path(child))),
         };
         let rank = |child: &String| {
             let weight = self.weights.get(&path(child)).copied().unwrap_or(1);
-            let share = self.share(weight, |(role, _)| within(child, role));
-            (share, self.served(|(role, _)| within(child, role)))
+            let share = self.share(weight, |(role, _)| is_within(child, role));
+            (share, self.offer_count(|(role, _)| is_within(child, role)))
         };
         let first = children.into_iter().map(|child| (rank(&child), child)).min_by(compare)?;
         if first.1 != "." {
-            return self.next(&path(&first.1));
+            return self.next_client(&path(&first.1));
         }
         let rank = |framework: &String| {
             let is_client =
                 |client: &(String, String)| client.0 == parent && client.1 == *framework;
-            (self.share(1, is_client), self.served(is_client))
+            (self.share(1, is_client), self.offer_count(is_client))
         };
         let ranked =
             own_clients.into_iter().map(|(_, framework)| (rank(framework), framework.clone()));
         ranked.min_by(compare).map(|(_, framework)| (parent.to_owned(), framework))
     }
 
-    fn served(&self, selects: impl Fn(&(String, String)) -> bool) -> u64 {
-        self.served.iter().filter(|(client, _)| selects(client)).map(|(_, times)| *times).sum()
+    fn offer_count(&self, selects: impl Fn(&(String, String)) -> bool) -> u64 {
+        self.offer_counts
+            .iter()
+            .filter(|(client, _)| selects(client))
+            .map(|(_, times)| *times)
+            .sum()
     }
 
     fn share(&self, weight: u32, selects: impl Fn(&(String, String)) -> bool) -> Fraction {
@@ -115,8 +119,8 @@ impl Reference {
         let thousandths = |scalar: Scalar| u128::try_from(scalar.thousandths()).unwrap();
         let mut largest = (0, 1);
         for (name, amount) in held.quantities().iter() {
-            let of_total = thousandths(total.quantities().get(name)) * u128::from(weight);
-            let fraction = (thousandths(amount), of_total);
+            let weighted_total = thousandths(total.quantities().get(name)) * u128::from(weight);
+            let fraction = (thousandths(amount), weighted_total);
             if compare_fractions(fraction, largest).is_gt() {
                 largest = fraction;
             }

@@ -37,8 +37,8 @@ impl Agent {
     }
 
     /// Returns the agent's total resources, counting only the operations that the agent has confirmed.
-    pub(crate) fn confirmed(&self) -> &Resources {
-        &self.confirmed
+    pub(crate) fn confirmed_total(&self) -> &Resources {
+        &self.confirmed_total
     }
 
     /// Returns whether an operation, such as RESERVE, failed on the agent. Tasks may then hold resources that do not
@@ -49,8 +49,8 @@ impl Agent {
 
     /// Returns the log position that must be committed before the master sends messages to the agent or offers its
     /// resources.
-    pub(crate) fn admitted(&self) -> Position {
-        self.admitted
+    pub(crate) fn admitted_position(&self) -> Position {
+        self.admitted_position
     }
 
     /// Returns the time of the agent's registration.
@@ -74,8 +74,8 @@ impl Agent {
     }
 
     /// Returns the resources that the tasks and executors of removed frameworks hold until they have shut down.
-    pub(crate) fn ending(&self) -> impl Iterator<Item = &Resources> {
-        self.ending.values()
+    pub(crate) fn ending_resources(&self) -> impl Iterator<Item = &Resources> {
+        self.ending_resources.values()
     }
 
     /// Returns whether the agent reports when the tasks of a removed framework have ended. Agents of earlier releases

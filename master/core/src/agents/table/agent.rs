@@ -28,7 +28,7 @@ pub(crate) struct Agent {
     /// Total resources, assuming that all pending operations succeed.
     pub(in crate::agents) total: Resources,
     /// Total resources, counting only the operations that the agent has confirmed.
-    pub(in crate::agents) confirmed: Resources,
+    pub(in crate::agents) confirmed_total: Resources,
     /// True if an operation, such as RESERVE, failed on the agent. The master may already have launched tasks that use
     /// the operation's result. Such tasks hold resources that do not exist, and the agent rejects them.
     pub(in crate::agents) has_failed_operation: bool,
@@ -36,7 +36,7 @@ pub(crate) struct Agent {
     /// Connection of the agent, if there is one.
     pub(super) link: Option<LinkId>,
     /// Log position that must be committed before the master sends messages to the agent or offers its resources.
-    pub(in crate::agents) admitted: Position,
+    pub(in crate::agents) admitted_position: Position,
     pub(in crate::agents) registered_unix_ns: i64,
     /// Sequence number of the last launch or operation that was sent to the agent.
     pub(in crate::agents) last_launch: LaunchPosition,
@@ -60,7 +60,7 @@ pub(crate) struct Agent {
     /// Executors that have not ended. They hold their own resources, in addition to the resources of their tasks.
     pub(in crate::agents) executors: BTreeMap<ExecutorKey, Executor>,
     /// Resources that the tasks and executors of removed frameworks hold until the agent reports that they have ended.
-    pub(in crate::agents) ending: BTreeMap<FrameworkId, Resources>,
+    pub(in crate::agents) ending_resources: BTreeMap<FrameworkId, Resources>,
     /// True if the agent reports when the tasks of a removed framework have ended. Agents of earlier releases do not.
     pub(in crate::agents) reports_ended_frameworks: bool,
     pub(in crate::agents) offers: OfferIds,
@@ -92,12 +92,12 @@ impl Agent {
             info,
             version: String::new(),
             boot_id: String::new(),
-            confirmed: total.clone(),
+            confirmed_total: total.clone(),
             total,
             has_failed_operation: false,
             operations: OperationsOfAgent::default(),
             link: None,
-            admitted: Position(0),
+            admitted_position: Position(0),
             registered_unix_ns: 0,
             last_launch: LaunchPosition::default(),
             ping_due_ns: 0,
@@ -110,7 +110,7 @@ impl Agent {
             droppable_since_unix_ns: None,
             tasks: BTreeSet::new(),
             executors: BTreeMap::new(),
-            ending: BTreeMap::new(),
+            ending_resources: BTreeMap::new(),
             reports_ended_frameworks: false,
             offers: OfferIds::default(),
             ip: String::new(),
@@ -121,13 +121,13 @@ impl Agent {
     }
 
     /// Takes over the tasks, executors, operations and drain state from the agent's record before it reregistered.
-    pub(crate) fn inherit_from(&mut self, before: Self) {
-        self.tasks = before.tasks;
-        self.operations = before.operations;
-        self.executors = before.executors;
-        self.last_launch = before.last_launch;
-        self.deactivated = before.deactivated;
-        self.drain = before.drain;
+    pub(crate) fn inherit_from(&mut self, previous: Self) {
+        self.tasks = previous.tasks;
+        self.operations = previous.operations;
+        self.executors = previous.executors;
+        self.last_launch = previous.last_launch;
+        self.deactivated = previous.deactivated;
+        self.drain = previous.drain;
     }
 
     /// Moves the tasks from `before`, the agent's previous record, into this record. A follower master needs this when
@@ -175,13 +175,13 @@ impl Agent {
 
     /// Returns the agent's properties for the allocator. If the agent or the master has no fault domain, both count as
     /// being in the same region.
-    pub(crate) fn options(&self, master: Option<&v1::DomainInfo>) -> AgentOptions {
+    pub(crate) fn allocator_options(&self, master_domain: Option<&v1::DomainInfo>) -> AgentOptions {
         let fault_domain = |domain: &v1::DomainInfo| domain.fault_domain.clone();
         let agent_domain = self.info.domain.as_ref().and_then(fault_domain);
-        let master = master.and_then(fault_domain);
+        let master_fault_domain = master_domain.and_then(fault_domain);
         AgentOptions {
             hostname: self.info.hostname.as_str().into(),
-            remote_region: agent_domain.as_ref().zip(master).is_some_and(
+            remote_region: agent_domain.as_ref().zip(master_fault_domain).is_some_and(
                 |(agent_domain, master_domain)| agent_domain.region != master_domain.region,
             ),
             region: agent_domain.as_ref().map(|domain| domain.region.name.as_str().into()),
@@ -194,16 +194,16 @@ impl Agent {
     /// Fails if the agent lacks the resources that the steps consume, or if its record would become too large.
     pub(crate) fn total_after(&self, steps: &[Conversion]) -> Result<Resources, String> {
         let total = self.total.convert(steps).map_err(|error| error.to_string())?;
-        size::converted_resources(&self.total, &total)?;
+        size::check_converted_resources(&self.total, &total)?;
         Ok(total)
     }
 
     /// Drops the details of an unreachable agent, which sends them again when it returns.
     pub(super) fn drop_details(&mut self) {
-        self.info = identity(&self.info);
+        self.info = identifying_info(&self.info);
         self.version = String::new();
         self.total = Resources::default();
-        self.confirmed = Resources::default();
+        self.confirmed_total = Resources::default();
         self.bytes = size::of_agent(&self.info, &[]);
     }
 
@@ -211,12 +211,16 @@ impl Agent {
     /// empty list if that total equals the resources in its `AgentInfo`.
     pub(crate) fn changed_total(&self) -> Vec<v1::Resource> {
         let configured = Resources::from_proto(&self.info.resources).unwrap_or_default();
-        if self.confirmed == configured { Vec::new() } else { self.confirmed.to_proto() }
+        if self.confirmed_total == configured {
+            Vec::new()
+        } else {
+            self.confirmed_total.to_proto()
+        }
     }
 }
 
 /// Returns the part of `AgentInfo` that is kept for an unreachable or gone agent.
-pub(crate) fn identity(info: &v1::AgentInfo) -> v1::AgentInfo {
+pub(crate) fn identifying_info(info: &v1::AgentInfo) -> v1::AgentInfo {
     v1::AgentInfo {
         hostname: info.hostname.clone(),
         port: info.port,

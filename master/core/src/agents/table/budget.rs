@@ -12,7 +12,7 @@ use mezzo_proto::v1;
 use mezzo_types::{AgentId, Now, ResourceName};
 
 use super::{Agent, Agents};
-use crate::frameworks::owner;
+use crate::frameworks::describe_owner;
 use crate::invariants::Violation;
 use crate::size::RESOURCE_NAME_BYTES_MAX;
 
@@ -22,8 +22,8 @@ use crate::size::RESOURCE_NAME_BYTES_MAX;
 /// At most 102,400 agents fit into this budget. By default, the registry keeps that many unreachable agents before it
 /// prunes the oldest. So the agents of one principal cannot, on their own, push other agents out of the registry.
 ///
-/// [`crate::size::of_agent`] computes the memory of an agent. An agent whose record was dropped can register again with
-/// the same id.
+/// [`crate::size::for_agent`] computes the memory of an agent. An agent whose record was dropped can register again
+/// with the same id.
 const BYTES_MAX: usize = 1000 << 20;
 
 /// Rate limit for registering new agents of one principal, measured in bytes of memory budget per second. It allows
@@ -112,7 +112,7 @@ impl AgentBudgets {
                     name: "bounded",
                     detail: format!(
                         "the agents of {} take {bytes} bytes, but their memory budget records {}",
-                        owner(principal.as_deref()),
+                        describe_owner(principal.as_deref()),
                         budget.bytes
                     ),
                 });
@@ -123,7 +123,7 @@ impl AgentBudgets {
                 name: "bounded",
                 detail: format!(
                     "no memory budget is recorded for the agents of {principal}",
-                    principal = owner(principal.as_deref())
+                    principal = describe_owner(principal.as_deref())
                 ),
             }),
             None => Ok(()),
@@ -148,7 +148,7 @@ impl Agents {
             return Err(format!(
                 "new agents of {principal} are registering too fast: this agent will retry until it is \
                  admitted",
-                principal = owner(principal.as_deref())
+                principal = describe_owner(principal.as_deref())
             ));
         }
         budget.bucket_full_at_ns = bucket_full_at_ns;
@@ -166,7 +166,7 @@ impl Agents {
     ) -> Result<Option<AgentId>, String> {
         let existing = claimed_id.and_then(|id| self.by_id.get(id));
         let existing_bytes =
-            existing.filter(|agent| agent.principal == *principal).map_or(0, |own| own.bytes);
+            existing.filter(|agent| agent.principal == *principal).map_or(0, |agent| agent.bytes);
         let Some(budget) = self.budgets.by_principal.get_mut(principal) else { return Ok(None) };
         while budget.bytes.saturating_sub(existing_bytes) + bytes > self.budgets.bytes_max {
             let Some((_, id)) = budget.droppable.pop_first() else {
@@ -174,7 +174,7 @@ impl Agents {
                     "the agents of {} take {} bytes of the master's memory, and this agent does \
                      not fit into their per-principal limit of {} bytes: stop some of these agents, or give the \
                      agents separate principals",
-                    owner(principal.as_deref()),
+                    describe_owner(principal.as_deref()),
                     budget.bytes,
                     self.budgets.bytes_max
                 ));
@@ -204,7 +204,7 @@ impl Agents {
         Err(format!(
             "the agents of {} would take {} bytes of the master's memory, but the limit is {limit} \
              bytes: stop some of these agents, or give the agents separate principals",
-            owner(agent.principal.as_deref()),
+            describe_owner(agent.principal.as_deref()),
             used + growth
         ))
     }
@@ -235,7 +235,7 @@ impl Agents {
         Err(format!(
             "the agents of {principal} would have {count} different custom resources, but the limit is \
              {NAMES_MAX}: use the same names on all agents, or use attributes",
-            principal = owner(principal.as_deref())
+            principal = describe_owner(principal.as_deref())
         ))
     }
 

@@ -15,7 +15,7 @@ fn agent() -> Agent {
 /// Checks the indexes, and returns the numbers of connected, disconnected, unreachable and recovered agents.
 fn states(agents: &Agents) -> [usize; 4] {
     assert_eq!(agents.check(), Ok(()));
-    let AgentCounts { connected, disconnected, unreachable, .. } = agents.count();
+    let AgentCounts { connected, disconnected, unreachable, .. } = agents.counts();
     [connected, disconnected, unreachable, agents.recovered().len()]
 }
 
@@ -43,13 +43,13 @@ fn agent_is_in_one_state_at_a_time() {
 
 #[test]
 fn check_finds_each_broken_index() {
-    let assert_detected = |break_index: fn(&mut Agents), part: &str| {
+    let assert_detected = |break_index: fn(&mut Agents), expected_text: &str| {
         let mut agents = Agents::default();
         agents.insert_connected(NOW, LinkId(7), agent());
         assert_eq!(agents.check(), Ok(()));
         break_index(&mut agents);
-        let violation = agents.check().expect_err(part);
-        assert!(violation.detail.contains(part), "{violation}");
+        let violation = agents.check().expect_err(expected_text);
+        assert!(violation.detail.contains(expected_text), "{violation}");
     };
     assert_detected(|agents| agents.by_link.clear(), "agent connections");
     assert_detected(|agents| _ = agents.unreachable.insert((1, "a".into())), "unreachable");

@@ -21,7 +21,7 @@ impl Agent {
 
     /// Holds back later messages to the agent, and offers of its resources, until `position` is committed.
     pub(crate) fn depend_on(&mut self, position: Position) {
-        self.admitted = self.admitted.max(position);
+        self.admitted_position = self.admitted_position.max(position);
     }
 
     /// Returns the sequence number for the next launch or operation that the leader of `term` sends to the agent.
@@ -38,11 +38,11 @@ impl Agent {
         }
     }
 
-    /// Applies an operation that the agent reported as successful to `confirmed`, the agent's total resources without
-    /// pending operations.
+    /// Applies an operation that the agent reported as successful to `confirmed_total`, the agent's total
+    /// resources without pending operations.
     pub(crate) fn confirm_operation(&mut self, steps: &[Conversion]) {
-        match self.confirmed.convert(steps) {
-            Ok(confirmed) => self.confirmed = confirmed,
+        match self.confirmed_total.convert(steps) {
+            Ok(confirmed) => self.confirmed_total = confirmed,
             // The agent confirmed an operation that cannot be applied to the resources that the master has recorded for
             // it, so that record is wrong. The agent's next registration corrects the record.
             Err(_) => self.has_failed_operation = true,
@@ -76,13 +76,13 @@ impl Agent {
     /// Keeps the resources of a removed framework allocated while its tasks shut down.
     /// [`take_ending`](Self::take_ending) releases them.
     pub(crate) fn add_ending(&mut self, framework: &FrameworkId, resources: &Resources) {
-        *self.ending.entry(framework.clone()).or_default() += resources;
+        *self.ending_resources.entry(framework.clone()).or_default() += resources;
     }
 
     /// Stops counting the resources that the tasks and executors of a removed framework held on this agent while they
     /// shut down. Returns those resources.
     pub(crate) fn take_ending(&mut self, framework: &FrameworkId) -> Option<Resources> {
-        self.ending.remove(framework)
+        self.ending_resources.remove(framework)
     }
 
     /// Replaces the resources that removed frameworks still hold. Returns the previous resources.
@@ -90,7 +90,7 @@ impl Agent {
         &mut self,
         ending: BTreeMap<FrameworkId, Resources>,
     ) -> BTreeMap<FrameworkId, Resources> {
-        std::mem::replace(&mut self.ending, ending)
+        std::mem::replace(&mut self.ending_resources, ending)
     }
 
     /// Returns the agent's outstanding offers for modification. Only `Offers` can add or remove entries.

@@ -169,15 +169,15 @@ impl FrameworkBudgets {
     /// ([`allocation_work`]) grows by `extra`.
     fn check_work(&self, principal: Option<&str>, extra: usize) -> Result<(), String> {
         let used = self.work_by_principal.get(&principal.map(str::to_owned)).copied();
-        let wanted = used.unwrap_or_default() + extra;
-        if extra == 0 || wanted <= WORK_MAX {
+        let total = used.unwrap_or_default() + extra;
+        if extra == 0 || total <= WORK_MAX {
             return Ok(());
         }
         Err(format!(
             "the frameworks of {} would have too many roles, offer filters and offer constraints: \
-             the allocator would need {wanted} checks per agent, but the limit is {WORK_MAX}; \
+             the allocator would need {total} checks per agent, but the limit is {WORK_MAX}; \
              remove frameworks, or use fewer roles, filters or constraints",
-            owner(principal)
+            describe_owner(principal)
         ))
     }
 
@@ -185,22 +185,22 @@ impl FrameworkBudgets {
     pub(super) fn check(&self, principal: Option<&str>, extra: usize) -> Result<(), String> {
         let used =
             self.by_principal.get(&principal.map(str::to_owned)).copied().unwrap_or_default();
-        let wanted = used + extra;
-        if wanted <= self.bytes_max {
+        let total = used + extra;
+        if total <= self.bytes_max {
             return Ok(());
         }
         Err(format!(
-            "the frameworks of {}, with their tasks and executors, would take {wanted} bytes of \
+            "the frameworks of {}, with their tasks and executors, would take {total} bytes of \
              the master's memory, but the limit is {} bytes: remove frameworks or tasks, or \
              shorten their labels",
-            owner(principal),
+            describe_owner(principal),
             self.bytes_max
         ))
     }
 }
 
 /// Formats the owner of a budget for error messages.
-pub(crate) fn owner(principal: Option<&str>) -> String {
+pub(crate) fn describe_owner(principal: Option<&str>) -> String {
     match principal {
         Some(principal) => format!("principal '{principal}'"),
         None => "callers without a principal".to_owned(),
@@ -309,13 +309,13 @@ impl Frameworks {
         &self,
         executor_bytes: impl Fn(&Framework) -> usize,
     ) -> Result<(), Violation> {
-        let broken = |detail: String| Err(Violation { name: "bounded", detail });
+        let violation = |detail: String| Err(Violation { name: "bounded", detail });
         let mut sums: BTreeMap<_, usize> = BTreeMap::new();
         for framework in self.iter() {
             let tasks: usize = framework.tasks.iter().map(Task::bytes).sum();
             let actual = tasks + executor_bytes(framework) + framework.operations.charge();
             if framework.bytes.tasks != actual {
-                return broken(format!(
+                return violation(format!(
                     "the tasks, executors and operations of framework '{}' take {actual} bytes, but \
                      its memory budget records {}",
                     framework.id, framework.bytes.tasks
@@ -325,7 +325,7 @@ impl Frameworks {
         }
         match sums == self.budgets.by_principal {
             true => Ok(()),
-            false => broken(format!(
+            false => violation(format!(
                 "the frameworks take {sums:?} bytes by principal, but the memory budgets record \
                  {:?}",
                 self.budgets

@@ -31,17 +31,17 @@ impl DisconnectedFrameworks {
             self.unclaimed.insert(framework.id.clone());
             return;
         }
-        let others = self.by_principal.entry(framework.principal.clone()).or_default();
-        others.insert((since_ns, framework.id.clone()));
+        let disconnected = self.by_principal.entry(framework.principal.clone()).or_default();
+        disconnected.insert((since_ns, framework.id.clone()));
     }
 
     /// Removes a framework that reconnected or completed.
     pub(super) fn remove(&mut self, framework: &mut Framework) {
         let Some(since) = framework.disconnected_ns.take() else { return };
         self.unclaimed.remove(&framework.id);
-        let Some(others) = self.by_principal.get_mut(&framework.principal) else { return };
-        others.remove(&(since, framework.id.clone()));
-        if others.is_empty() {
+        let Some(disconnected) = self.by_principal.get_mut(&framework.principal) else { return };
+        disconnected.remove(&(since, framework.id.clone()));
+        if disconnected.is_empty() {
             self.by_principal.remove(&framework.principal);
         }
     }

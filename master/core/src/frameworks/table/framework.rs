@@ -45,7 +45,7 @@ pub(crate) struct Framework {
     /// Time of the latest resubscription, if any.
     pub(in crate::frameworks) reregistered_unix_ns: Option<i64>,
     /// Log position that must be committed before SUBSCRIBED is sent.
-    pub(in crate::frameworks) admitted: Position,
+    pub(in crate::frameworks) admitted_position: Position,
     pub(super) tasks: Tasks,
     pub(super) executors: BTreeSet<(AgentId, ExecutorId)>,
     pub(in crate::frameworks) offers: OfferIds,
@@ -74,7 +74,7 @@ impl Framework {
             recovered: true,
             registered_unix_ns: 0,
             reregistered_unix_ns: None,
-            admitted: Position(0),
+            admitted_position: Position(0),
             tasks: Tasks::default(),
             executors: BTreeSet::new(),
             offers: OfferIds::default(),
@@ -93,8 +93,8 @@ impl Framework {
     }
 
     /// Returns the log position that must be committed before SUBSCRIBED is sent.
-    pub(crate) fn admitted(&self) -> Position {
-        self.admitted
+    pub(crate) fn admitted_position(&self) -> Position {
+        self.admitted_position
     }
 
     /// Returns the outstanding offers to the framework.
@@ -179,12 +179,12 @@ impl Framework {
         &self.executors
     }
 
-    pub(crate) fn has(&self, capability: Capability) -> bool {
+    pub(crate) fn has_capability(&self, capability: Capability) -> bool {
         has_capability(&self.info, capability)
     }
 
     pub(crate) fn partition_aware(&self) -> bool {
-        self.has(Capability::PartitionAware)
+        self.has_capability(Capability::PartitionAware)
     }
 
     /// Returns the agents that run the framework's tasks and executors.

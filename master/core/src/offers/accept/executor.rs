@@ -28,7 +28,7 @@ struct ValidatedTasks {
     task_bytes: usize,
     tasks: Vec<ReceivedTask>,
     executor: v1::ExecutorInfo,
-    wanted: RequiredResources,
+    required: RequiredResources,
 }
 
 impl Master {
@@ -45,7 +45,7 @@ impl Master {
         let measured =
             size::executor(&executor).and_then(|()| transaction.measure([(&task, length)]));
         let checked = measured.and_then(|task_bytes| {
-            let wanted = self.check_executor(
+            let required = self.check_executor(
                 transaction,
                 &executor,
                 |context, executor_context, is_id_taken| {
@@ -53,14 +53,14 @@ impl Master {
                     validation::executor_task(&task, &executor, &context, &executor_context)
                 },
             )?;
-            let new_executor = wanted.executor.as_ref().map(|_| &executor);
+            let new_executor = required.executor.as_ref().map(|_| &executor);
             self.frameworks.check_task_budget(&transaction.framework, [&task], new_executor)?;
-            Ok((task_bytes, wanted))
+            Ok((task_bytes, required))
         });
         match checked {
-            Ok((task_bytes, wanted)) => {
+            Ok((task_bytes, required)) => {
                 let tasks = vec![(task, bytes)];
-                let checked = ValidatedTasks { task_bytes, tasks, executor, wanted };
+                let checked = ValidatedTasks { task_bytes, tasks, executor, required };
                 self.launch_checked(transaction, checked, false);
             }
             Err(message) => {
@@ -95,7 +95,7 @@ impl Master {
             Err(denied) => Err((Reason::TaskGroupUnauthorized, denied.to_string())),
             Ok(()) => measured
                 .and_then(|task_bytes| {
-                    let wanted = self.check_executor(
+                    let required = self.check_executor(
                         transaction,
                         &executor,
                         |context, executor_context, is_id_taken| {
@@ -108,20 +108,20 @@ impl Master {
                             )
                         },
                     )?;
-                    let new_executor = wanted.executor.as_ref().map(|_| &executor);
+                    let new_executor = required.executor.as_ref().map(|_| &executor);
                     self.frameworks.check_task_budget(
                         &transaction.framework,
                         &tasks,
                         new_executor,
                     )?;
-                    Ok((task_bytes, wanted))
+                    Ok((task_bytes, required))
                 })
                 .map_err(|message| {
                     (Reason::TaskGroupInvalid, format!("Task group is invalid: {message}"))
                 }),
         };
         match checked {
-            Ok((task_bytes, wanted)) => {
+            Ok((task_bytes, required)) => {
                 let mut bytes = bytes.into_iter();
                 // Every task carries the `ExecutorInfo`, as in Mesos.
                 let tasks = tasks.into_iter().map(|mut task| {
@@ -133,7 +133,7 @@ impl Master {
                     (task, bytes)
                 });
                 let tasks = tasks.collect();
-                let checked = ValidatedTasks { task_bytes, tasks, executor, wanted };
+                let checked = ValidatedTasks { task_bytes, tasks, executor, required };
                 self.launch_checked(transaction, checked, true);
             }
             Err((reason, message)) => {
@@ -186,14 +186,14 @@ impl Master {
         checked: ValidatedTasks,
         is_group: bool,
     ) {
-        let ValidatedTasks { task_bytes, tasks, executor, wanted } = checked;
+        let ValidatedTasks { task_bytes, tasks, executor, required } = checked;
         transaction.task_bytes = task_bytes;
         let Some(framework) = self.frameworks.get(&transaction.framework) else { return };
         let framework_info = Some(framework.info().clone());
         let Some(launch) = self.next_launch_position(&transaction.agent) else { return };
-        let launch_executor = wanted.executor.is_some();
+        let launch_executor = required.executor.is_some();
         let executor_id = ExecutorId::from(&executor.executor_id);
-        if let Some(resources) = wanted.executor {
+        if let Some(resources) = required.executor {
             self.take(transaction, &resources);
             let info = executor.clone();
             let key = (transaction.framework.clone(), executor_id.clone());
@@ -203,7 +203,7 @@ impl Master {
         let kind = if is_group { OperationType::LaunchGroup } else { OperationType::Launch };
         self.statistics.count_operation(&transaction.framework, kind);
         let mut task_infos = Vec::new();
-        for ((task, bytes), resources) in tasks.into_iter().zip(wanted.tasks) {
+        for ((task, bytes), resources) in tasks.into_iter().zip(required.tasks) {
             self.take(transaction, &resources);
             task_infos.push(bytes.unwrap_or_else(|| task.encode_to_vec().into()));
             let id = TaskId::from(&task.task_id);

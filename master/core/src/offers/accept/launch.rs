@@ -45,14 +45,14 @@ impl Master {
             root_submissions: self.config.root_submissions,
             id_taken: framework.tasks().contains(&id),
         };
-        let bytes_of_task = bytes.as_ref().map_or_else(|| task.encoded_len(), Bytes::len);
-        let checked = transaction.measure([(&task, bytes_of_task)]);
+        let length = bytes.as_ref().map_or_else(|| task.encoded_len(), Bytes::len);
+        let checked = transaction.measure([(&task, length)]);
         let checked = checked.and_then(|total| {
-            let wanted = validation::task_info(&task, &context)?;
+            let required = validation::task_info(&task, &context)?;
             self.frameworks.check_task_budget(&transaction.framework, [&task], None)?;
-            Ok((total, wanted))
+            Ok((total, required))
         });
-        let (task_bytes, wanted) = match checked {
+        let (task_bytes, required) = match checked {
             Ok(checked) => checked,
             Err(message) => {
                 let reason = Reason::TaskInvalid;
@@ -63,7 +63,7 @@ impl Master {
         };
         let framework_info = framework.info().clone();
         transaction.task_bytes = task_bytes;
-        self.take(transaction, &wanted);
+        self.take(transaction, &required);
         let Some(launch) = self.next_launch_position(&transaction.agent) else { return };
         self.agents.insert_task(&transaction.agent, (transaction.framework.clone(), id.clone()));
         transaction.placements.push(Placement {
@@ -71,7 +71,7 @@ impl Master {
             task_id: id.to_string(),
             agent_id: transaction.agent.to_string(),
             role: transaction.role.clone(),
-            resources: wanted.to_proto(),
+            resources: required.to_proto(),
             launch_term: launch.term,
             launch_sequence: launch.sequence,
         });
@@ -85,7 +85,7 @@ impl Master {
         })));
         let key = (transaction.framework.clone(), id);
         let mut record =
-            Task::new(key, transaction.agent.clone(), transaction.role.clone(), wanted, launch);
+            Task::new(key, transaction.agent.clone(), transaction.role.clone(), required, launch);
         record.describe(&task);
         record.count(&mut self.statistics);
         self.statistics.count_operation(&transaction.framework, OperationType::Launch);

@@ -95,9 +95,9 @@ impl Master {
             }
         }
         let operation =
-            ResourceOperation::from_proto(message).map_err(|fault| fault.to_string())?;
+            ResourceOperation::from_proto(message).map_err(|error| error.to_string())?;
         let operation = operation.with_volumes_of(agent.total());
-        let authorized = framework.may_operate(&self.acls, &operation, agent.total());
+        let authorized = framework.may_apply_operation(&self.acls, &operation, agent.total());
         authorized.map_err(|denied| denied.to_string())?;
         // Frameworks may omit the allocation role of the resources.
         let operation = operation.map(|resource| {
@@ -122,10 +122,10 @@ impl Master {
         let (remaining, resized) = if resizes {
             let remaining =
                 transaction.remaining.checked_sub(&operation.consumed()).ok_or_else(|| {
-                    let (wanted, available) = (operation.consumed(), &transaction.remaining);
+                    let (needed, available) = (operation.consumed(), &transaction.remaining);
                     format!(
                         "the operation needs {}, but only {} is available",
-                        wanted.unallocated(),
+                        needed.unallocated(),
                         available.unallocated()
                     )
                 })?;

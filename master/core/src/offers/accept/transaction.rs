@@ -127,9 +127,11 @@ impl Master {
             // `encoded_tasks` has the bytes of every task in the call, in order. Take this operation's share whatever
             // its type, because an operation that is not a launch can still contain tasks. Otherwise the bytes of such
             // an unvalidated task would be sent to the agent in place of a later, validated task.
-            let (launched, grouped) = tasks_in(&operation);
-            let launched: Vec<Bytes> = encoded_tasks.by_ref().take(launched).cloned().collect();
-            let grouped: Vec<Bytes> = encoded_tasks.by_ref().take(grouped).cloned().collect();
+            let (launch_count, group_count) = tasks_in(&operation);
+            let launch_infos: Vec<Bytes> =
+                encoded_tasks.by_ref().take(launch_count).cloned().collect();
+            let group_infos: Vec<Bytes> =
+                encoded_tasks.by_ref().take(group_count).cloned().collect();
             match operation_type(&operation) {
                 Some(OperationType::Launch | OperationType::LaunchGroup)
                     if operation.id.is_some() =>
@@ -138,18 +140,18 @@ impl Master {
                 }
                 Some(OperationType::Launch) => {
                     let tasks = operation.launch.map(|l| l.task_infos).unwrap_or_default();
-                    let mut bytes = launched.into_iter();
+                    let mut bytes = launch_infos.into_iter();
                     for mut task in tasks {
                         // The agent normally gets the task in the encoding that the framework sent. If
                         // `infer_health_check` changes the task, that encoding is outdated, so discard it.
-                        let received = bytes.next();
-                        let received = if infer_health_check(&mut task) { None } else { received };
-                        self.launch(now, transaction, task, received);
+                        let encoded = bytes.next();
+                        let encoded = if infer_health_check(&mut task) { None } else { encoded };
+                        self.launch(now, transaction, task, encoded);
                     }
                 }
                 Some(OperationType::LaunchGroup) => {
                     let group = operation.launch_group.unwrap_or_default();
-                    self.launch_group(now, transaction, *group, grouped);
+                    self.launch_group(now, transaction, *group, group_infos);
                 }
                 Some(
                     OperationType::Reserve
@@ -246,13 +248,17 @@ fn infer_health_check(task: &mut v1::TaskInfo) -> bool {
 }
 
 pub(super) fn count_tasks(operations: &[v1::offer::Operation]) -> usize {
-    operations.iter().map(tasks_in).map(|(launched, grouped)| launched + grouped).sum()
+    operations
+        .iter()
+        .map(tasks_in)
+        .map(|(launch_count, group_count)| launch_count + group_count)
+        .sum()
 }
 
 /// Returns the numbers of tasks in the operation's `launch` and `launch_group` fields. The list of encoded tasks that
 /// accompanies an ACCEPT has the tasks of `launch` first, then those of `launch_group`.
 fn tasks_in(operation: &v1::offer::Operation) -> (usize, usize) {
-    let launched = operation.launch.as_ref().map_or(0, |l| l.task_infos.len());
-    let grouped = operation.launch_group.as_ref().map_or(0, |l| l.task_group.tasks.len());
-    (launched, grouped)
+    let launch_count = operation.launch.as_ref().map_or(0, |l| l.task_infos.len());
+    let group_count = operation.launch_group.as_ref().map_or(0, |l| l.task_group.tasks.len());
+    (launch_count, group_count)
 }

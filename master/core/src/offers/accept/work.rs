@@ -56,14 +56,20 @@ impl Master {
         let Some((offer, agent)) = self.first_offer(accept) else { return Ok(()) };
         // The reservations of other roles count only if a task uses a shared volume. The allocator then recomputes all
         // free resources of the agent.
-        let mut wanted = operations.iter().flat_map(tasks_of).flat_map(|task| &task.resources);
-        let scanned = if wanted.any(|resource| resource.shared.is_some()) {
+        let mut requested = operations.iter().flat_map(tasks_of).flat_map(|task| &task.resources);
+        let scanned = if requested.any(|resource| resource.shared.is_some()) {
             agent.total().to_proto()
         } else {
             agent.total().eligible_for(&offer.role).to_proto()
         };
-        let reserved = operations.iter().flat_map(|of| &of.reserve).flat_map(|of| &of.resources);
-        let created = operations.iter().flat_map(|of| &of.create).flat_map(|of| &of.volumes);
+        let reserved = operations
+            .iter()
+            .flat_map(|operation| &operation.reserve)
+            .flat_map(|reserve| &reserve.resources);
+        let created = operations
+            .iter()
+            .flat_map(|operation| &operation.create)
+            .flat_map(|create| &create.volumes);
         let resources = scanned.iter().chain(reserved).chain(created);
         let work_per_launch: usize =
             resources.map(|resource| 1 + resource_bytes(resource) / LAUNCH_BYTES).sum();

@@ -64,7 +64,7 @@ impl Master {
     ) {
         let Some(change) = ConsumptionChange::from_reservation(operation) else { return };
         for role in change.added.keys() {
-            let Some(quota) = self.binding_quota(principal, role) else { continue };
+            let Some(quota) = self.enforced_quota(principal, role) else { continue };
             let consumed = self.allocator.quota_consumption(role);
             if quota.limits.iter().all(|(name, limit)| consumed.get(name) <= *limit) {
                 continue;
@@ -110,8 +110,8 @@ impl Master {
             return false;
         }
         let roles = self.quotas.by_role.keys();
-        let mut binding = roles.filter_map(|role| self.binding_quota(principal, role));
-        if binding.all(|quota| quota.guarantees.is_empty()) {
+        let mut enforced = roles.filter_map(|role| self.enforced_quota(principal, role));
+        if enforced.all(|quota| quota.guarantees.is_empty()) {
             return true;
         }
         // The free resources must cover the reservation as well as the unmet guarantees. Otherwise the reservation
@@ -147,7 +147,7 @@ impl Master {
         change: &ConsumptionChange<'_>,
     ) -> Result<(), String> {
         for (role, added) in &change.added {
-            let Some(quota) = self.binding_quota(principal, role) else { continue };
+            let Some(quota) = self.enforced_quota(principal, role) else { continue };
             let consumed = self.consumption_after(role, change);
             for (name, limit) in &quota.limits {
                 let consumed = consumed.get(name);
@@ -218,7 +218,7 @@ impl Master {
     ) -> Quantities {
         let mut total = Quantities::new();
         for role in self.quotas.by_role.keys() {
-            let Some(quota) = self.binding_quota(principal, role) else { continue };
+            let Some(quota) = self.enforced_quota(principal, role) else { continue };
             let mut unmet = quota.guarantees;
             unmet.subtract_all(&self.consumption_after(role, change));
             total.add_all(&unmet);
@@ -239,7 +239,7 @@ impl Master {
     }
 
     /// Returns the role's quota, unless `principal` may update that quota.
-    fn binding_quota(&self, principal: Option<&str>, role: &str) -> Option<Quota> {
+    fn enforced_quota(&self, principal: Option<&str>, role: &str) -> Option<Quota> {
         let quota = self.quotas.by_role.get(role)?;
         (!self.acls.allow(principal, Action::UpdateQuotas, Some(role)))
             .then(|| allocator_quota(quota))

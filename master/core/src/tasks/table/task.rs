@@ -163,11 +163,11 @@ impl Task {
     }
 
     /// Returns the final status of a task whose agent will no longer report on it. If the task already has a terminal
-    /// state, that state is kept. Otherwise the status has the state `lost`, with `reason` and `message`.
+    /// state, that state is kept. Otherwise the status has the state `lost_state`, with `reason` and `message`.
     pub(crate) fn final_status(
         &self,
         now: Now,
-        lost: TaskState,
+        lost_state: TaskState,
         reason: Reason,
         message: &str,
     ) -> TaskStatus {
@@ -177,7 +177,7 @@ impl Task {
             }
             _ => {
                 let terminal_state = mezzo_types::is_terminal(self.state).then_some(self.state);
-                let state = terminal_state.unwrap_or(lost);
+                let state = terminal_state.unwrap_or(lost_state);
                 from_master(now, &self.id, Some(&self.agent), state, Some(reason), message)
             }
         }

@@ -94,7 +94,7 @@ fn limits_memory_of_unacknowledged_operations() {
             statuses.extend(rig.take_statuses());
             rig.next_offer();
         }
-        (rig.sent(), statuses.pop().expect("a refusal").message().to_owned())
+        (rig.take_sent(), statuses.pop().expect("a refusal").message().to_owned())
     };
     let mut rig = Rig::new();
     let (sent, refusal) = flood(&mut rig, 0..40);
@@ -106,7 +106,7 @@ fn limits_memory_of_unacknowledged_operations() {
 
     rig.cluster.call(rig.stream, &rig.id, call::Type::Teardown, |_| ()).expect("removed");
     rig.stream = rig.cluster.subscribe(capable_framework());
-    rig.id = rig.events().remove(0).subscribed.expect("SUBSCRIBED").framework_id;
+    rig.id = rig.take_events().remove(0).subscribed.expect("SUBSCRIBED").framework_id;
     rig.next_offer();
     let (sent, refusal) = flood(&mut rig, 0..10);
     assert_eq!(sent.len(), 0);
@@ -118,7 +118,7 @@ fn limits_memory_of_unacknowledged_operations() {
     let (principal, roles) = (Some("other".into()), vec!["batch".into()]);
     rig.stream =
         rig.cluster.subscribe(v1::FrameworkInfo { principal, roles, ..capable_framework() });
-    rig.id = rig.events().remove(0).subscribed.expect("SUBSCRIBED").framework_id;
+    rig.id = rig.take_events().remove(0).subscribed.expect("SUBSCRIBED").framework_id;
     rig.next_offer();
     let (sent, refusal) = flood(&mut rig, 0..20);
     assert_eq!(sent.len(), 17);
@@ -141,22 +141,22 @@ fn limits_memory_of_pending_operations_per_principal() {
         matches!(&refused, Refusal::Conflict(message) if message.contains("bytes of")),
         "{refused}"
     );
-    let pending = rig.sent();
+    let pending = rig.take_sent();
 
     // The framework and the operator both lack a principal, so they share one limit on pending operations.
     rig.next_offer();
     rig.accept(vec![reserve("cpus:1")]);
-    assert!(rig.sent().is_empty(), "an operation without an id is refused too");
+    assert!(rig.take_sent().is_empty(), "an operation without an id is refused too");
 
     rig.cluster.call(rig.stream, &rig.id, call::Type::Teardown, |_| ()).expect("removed");
     let principal = Some("other".to_owned());
     let mut resources = reserved("cpus:1");
     resources[0].reservations[0].principal.clone_from(&principal);
     rig.stream = rig.cluster.subscribe(v1::FrameworkInfo { principal, ..capable_framework() });
-    rig.id = rig.events().remove(0).subscribed.expect("SUBSCRIBED").framework_id;
+    rig.id = rig.take_events().remove(0).subscribed.expect("SUBSCRIBED").framework_id;
     rig.next_offer();
     rig.accept(vec![reserve_all(resources)]);
-    assert_eq!(rig.sent().len(), 1, "another principal is unaffected");
+    assert_eq!(rig.take_sent().len(), 1, "another principal is unaffected");
 
     rig.finish(&pending[0], 1);
     rig.cluster.operate(&rig.agent, reserve("cpus:1")).expect("one operation has ended");
@@ -175,7 +175,7 @@ fn limits_pending_volumes_of_a_framework() {
     let mut rig = Rig::new();
     let excess = with_id(create(volume("v", 1)), "excess");
     rig.accept(vec![reserve("disk:300"), create_many(), excess, reserve("cpus:1")]);
-    assert_eq!(rig.sent().len(), 3, "only the second CREATE is refused");
+    assert_eq!(rig.take_sent().len(), 3, "only the second CREATE is refused");
     let statuses = rig.take_statuses();
     assert!(statuses[0].message().contains("256 volumes"), "{statuses:?}");
 }
@@ -194,7 +194,7 @@ fn limits_pending_volumes_of_an_operator_until_the_agent_confirms() {
         "{refused}"
     );
 
-    let sent = rig.sent();
+    let sent = rig.take_sent();
     rig.finish(&sent[0], 1);
     rig.finish(&sent[1], 2);
     rig.cluster.operate(&rig.agent, destroy(volume("0", 1))).expect("destroyed");
@@ -227,7 +227,7 @@ fn operations_keep_the_creator_and_path_of_an_existing_volume() {
     for operation in [grow(forged.clone(), 50), destroy(forged)] {
         let mut rig = Rig::new();
         rig.accept(vec![reserve("disk:200"), create(volume("v", 100)), operation]);
-        let sent = rig.sent();
+        let sent = rig.take_sent();
         assert_eq!(sent.len(), 3);
         let last = format!("{:?}", sent[2]);
         assert!(!last.contains("mallory") && !last.contains("elsewhere"), "{last}");
@@ -278,8 +278,9 @@ fn work_limit_counts_the_reservations_that_each_launch_scans() {
     assert!(is_too_large(Rig::new(), [vec![labelled("", 9000)], launches(300)].concat()));
 
     assert!(!is_too_large(with_labels_in("batch"), launches(300)));
-    let sharing = launch(v1::TaskInfo { resources: vec![shared("v", 1)], ..Default::default() });
-    assert!(is_too_large(with_labels_in("batch"), vec![sharing; 300]));
+    let shared_volume_launch =
+        launch(v1::TaskInfo { resources: vec![shared("v", 1)], ..Default::default() });
+    assert!(is_too_large(with_labels_in("batch"), vec![shared_volume_launch; 300]));
 }
 
 #[test]
@@ -296,7 +297,7 @@ fn limits_operation_status_of_an_agent() {
         agent_id: Some(v1::AgentId { value: "a".repeat(100_000) }),
         ..v1::OperationStatus::default()
     };
-    let operation_uuid = rig.sent().remove(0).operation_uuid;
+    let operation_uuid = rig.take_sent().remove(0).operation_uuid;
     let update = OperationUpdate { operation_uuid, status: Some(status), ..Default::default() };
     rig.cluster.send_from_agent(rig.link, ToMaster::OperationUpdate(Box::new(update)));
     let operation = rig.cluster.master.operations.iter().next().expect("not acknowledged");

@@ -65,7 +65,7 @@ fn rejects_reservation_above_quota_limit() {
 fn reservation_rescinds_offer_above_quota_limit() {
     let mut rig = rig_with_limit(NO_QUOTA_UPDATES);
     rig.cluster.operate(&rig.agent, reserve("cpus:1")).expect("within the limit");
-    let rescind = rig.events().into_iter().find_map(|event| event.rescind).expect("RESCIND");
+    let rescind = rig.take_events().into_iter().find_map(|event| event.rescind).expect("RESCIND");
     assert_eq!(rescind.offer_id, rig.offer.id);
 }
 

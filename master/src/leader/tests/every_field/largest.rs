@@ -65,13 +65,17 @@ impl Case {
             limits.push(if can_grow { largest_accepted(PADDING_MIN, HUGE, pad) } else { 0 });
         }
         let up_to = |bytes: usize| Vec::from_iter(limits.iter().map(|limit| bytes.min(*limit)));
-        let growing = limits.iter().filter(|limit| **limit > 0).count();
-        if growing > 1 {
-            largest_accepted(PADDING_MIN, HUGE.min(api::MAX_MESSAGE_BYTES / growing), |bytes| {
-                attempt(format!("up to {bytes} more bytes in every string"), up_to(bytes), None)
-            });
+        let growable_count = limits.iter().filter(|limit| **limit > 0).count();
+        if growable_count > 1 {
+            largest_accepted(
+                PADDING_MIN,
+                HUGE.min(api::MAX_MESSAGE_BYTES / growable_count),
+                |bytes| {
+                    attempt(format!("up to {bytes} more bytes in every string"), up_to(bytes), None)
+                },
+            );
         }
-        let padding = (ELEMENT_BYTES / growing.max(1)).max(PADDING_MIN);
+        let padding = (ELEMENT_BYTES / growable_count.max(1)).max(PADDING_MIN);
         for (index, path) in self.shape.lists.iter().enumerate() {
             largest_accepted(1, ELEMENTS_MAX, |count| {
                 attempt(format!("{count} elements in {path}"), up_to(padding), Some((index, count)))
@@ -182,10 +186,10 @@ fn registration_case(schema: &Schema) -> Case {
 /// Searches for the limits of all `cases`. `expected` gives, for some calls, the minimum number of bytes that the
 /// largest accepted call must add to the log. Reaching that minimum proves that the search got past validation.
 fn check_limits(cases: &[Case], expected: &[(&str, usize)]) {
-    let logged = Vec::from_iter(cases.iter().map(|case| (case.name, case.search_limits())));
+    let logged_bytes = Vec::from_iter(cases.iter().map(|case| (case.name, case.search_limits())));
     for (call, minimum) in expected {
-        let is_reached = logged.iter().any(|(name, bytes)| name == call && bytes >= minimum);
-        assert!(is_reached, "no {call} added {minimum} bytes to the log: {logged:?}");
+        let is_reached = logged_bytes.iter().any(|(name, bytes)| name == call && bytes >= minimum);
+        assert!(is_reached, "no {call} added {minimum} bytes to the log: {logged_bytes:?}");
     }
 }
 
@@ -216,8 +220,8 @@ fn largest_accepted_registrations_fit_into_log() {
 fn leader_survives_calls_of_maximum_size() {
     let schema = Schema::new();
     // Keep the caller's id valid, or the leader would reject a scheduler call without reading its other fields.
-    let caller = [".framework_id.value", ".update_framework.framework_info.id.value"];
-    let grows = |path: &String| !caller.contains(&path.as_str());
+    let caller_id_paths = [".framework_id.value", ".update_framework.framework_info.id.value"];
+    let grows = |path: &String| !caller_id_paths.contains(&path.as_str());
     let calls = scheduler_cases(&schema).into_iter().chain(operator_cases(&schema));
     for case in calls.chain([registration_case(&schema)]) {
         let strings = &case.shape.strings;

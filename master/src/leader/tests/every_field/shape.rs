@@ -56,14 +56,14 @@ impl Shape {
             }
             let path = format!("{path}.{}", field.name());
             let number = u32::try_from(field.number()).expect("positive");
-            if is_string && part_of(&content, field).is_none() {
-                children.push(Node { number, ..self.string(&path, Vec::new()) });
+            if is_string && find_field(&content, field).is_none() {
+                children.push(Node { number, ..self.string_node(&path, Vec::new()) });
             }
-            while let Some(part) = part_of(&content, field) {
+            while let Some(part) = find_field(&content, field) {
                 let value = content[part.content].to_vec();
                 content.drain(part.whole);
                 let mut child = match is_string {
-                    true => self.string(&path, value),
+                    true => self.string_node(&path, value),
                     false => self.parse(schema, field.type_name(), &path, value),
                 };
                 if field.label() == Label::Repeated {
@@ -76,7 +76,7 @@ impl Shape {
         Node { content, children, ..Node::default() }
     }
 
-    fn string(&mut self, path: &str, content: Vec<u8>) -> Node {
+    fn string_node(&mut self, path: &str, content: Vec<u8>) -> Node {
         let string = Some(self.strings.len());
         self.strings.push(path.to_owned());
         Node { content, string, ..Node::default() }

@@ -15,7 +15,7 @@ impl OneLeaderPerTerm {
     ///
     /// # Errors
     /// Fails if another member led in that term.
-    pub(crate) fn leads(&mut self, member: u64, term: u64) -> Result<(), String> {
+    pub(crate) fn record_leader(&mut self, member: u64, term: u64) -> Result<(), String> {
         match *self.leaders.entry(term).or_insert(member) {
             first if first == member => Ok(()),
             first => Err(format!("members {first} and {member} are both leader in term {term}")),

@@ -19,13 +19,13 @@ pub(crate) struct ResponsesMatchLog {
 impl ResponsesMatchLog {
     pub(crate) const NAME: &str = "responses-match-log";
 
-    pub(crate) fn proposed(&mut self, token: u64, payload: &[u8]) {
+    pub(crate) fn record_proposal(&mut self, token: u64, payload: &[u8]) {
         self.proposed.insert(token, payload.to_vec());
     }
 
-    /// Records a read request. `last` is the last committed index.
-    pub(crate) fn read_requested(&mut self, token: u64, last: u64) {
-        self.reads.insert(token, last);
+    /// Records a read request. `last_committed` is the index of the last committed entry.
+    pub(crate) fn record_read_request(&mut self, token: u64, last_committed: u64) {
+        self.reads.insert(token, last_committed);
     }
 
     /// Records that a member received a committed entry. `token` is the request id if this member proposed the entry.
@@ -33,7 +33,7 @@ impl ResponsesMatchLog {
     ///
     /// # Errors
     /// Fails if the payload was refused, was already committed, or belongs to another proposal.
-    pub(crate) fn committed(
+    pub(crate) fn record_commit(
         &mut self,
         index: u64,
         payload: &[u8],
@@ -57,7 +57,7 @@ impl ResponsesMatchLog {
     ///
     /// # Errors
     /// Fails if the proposal was committed.
-    pub(crate) fn refused(&mut self, token: u64) -> Result<(), String> {
+    pub(crate) fn record_refusal(&mut self, token: u64) -> Result<(), String> {
         self.reads.remove(&token);
         // If the token is not that of a proposal, a read or a membership change was refused. Those need no check.
         let Some(payload) = self.proposed.remove(&token) else { return Ok(()) };
@@ -77,7 +77,7 @@ impl ResponsesMatchLog {
     /// # Errors
     /// Fails if `index` is before an entry that was already committed when the read was requested, or if the member has
     /// not received the entry `last` yet.
-    pub(crate) fn read(
+    pub(crate) fn check_read(
         &mut self,
         token: u64,
         index: u64,

@@ -17,7 +17,7 @@ impl StateMachineSafety {
     ///
     /// # Errors
     /// Fails if the entry or its position differs from what other members received.
-    pub(crate) fn committed(
+    pub(crate) fn record_commit(
         &mut self,
         member: u64,
         previous: u64,
@@ -45,7 +45,7 @@ impl StateMachineSafety {
                  index, of term {term}"
             )),
             None => {
-                let last = self.last();
+                let last = self.last_index();
                 if last > index {
                     return Err(format!(
                         "member {member} receives entry {index}, which did not exist when entry {last} was \
@@ -59,13 +59,13 @@ impl StateMachineSafety {
     }
 
     /// Returns the highest index of a committed log entry that any master has received.
-    pub(crate) fn last(&self) -> u64 {
-        self.last_up_to(u64::MAX)
+    pub(crate) fn last_index(&self) -> u64 {
+        self.last_index_up_to(u64::MAX)
     }
 
     /// Returns the highest index, up to and including `index`, at which any master has received a committed entry.
     /// Returns 0 if there is no such entry.
-    pub(crate) fn last_up_to(&self, index: u64) -> u64 {
+    pub(crate) fn last_index_up_to(&self, index: u64) -> u64 {
         self.entries.range(..=index).next_back().map_or(0, |(index, _)| *index)
     }
 }

@@ -49,10 +49,10 @@ fn die_at(world: &World, step: &'static str, nth: u32) -> DisksAtCrash {
     let copies_at_crash = DisksAtCrash::default();
     let stores: Vec<(u64, PathBuf)> =
         world.members.keys().map(|id| (*id, directory(world, *id).to_owned())).collect();
-    let (slot, mut passed) = (Rc::clone(&copies_at_crash), 0);
+    let (slot, mut hit_count) = (Rc::clone(&copies_at_crash), 0);
     on_step(Some(Box::new(move |name| {
-        passed += u32::from(name == step);
-        if name == step && passed == nth {
+        hit_count += u32::from(name == step);
+        if name == step && hit_count == nth {
             let copies = stores.iter().map(|(id, store)| (*id, disk_after_crash(store, 0)));
             slot.borrow_mut().extend(copies);
             resume_unwind(Box::new(SimulatedCrash));
@@ -87,9 +87,9 @@ fn install_snapshot(world: &mut World) {
 fn snapshot_install_steps() -> BTreeSet<&'static str> {
     let steps = Rc::new(RefCell::new(BTreeSet::new()));
     let mut world = World::with_one_behind(Disks::Healthy);
-    let passed = Rc::clone(&steps);
+    let recorded_steps = Rc::clone(&steps);
     on_step(Some(Box::new(move |name| {
-        passed.borrow_mut().insert(name);
+        recorded_steps.borrow_mut().insert(name);
     })));
     install_snapshot(&mut world);
     on_step(None);
@@ -106,8 +106,8 @@ fn member_catches_up_after_crash_at_any_snapshot_step() {
         let copies_at_crash = die_at(&world, step, 1);
         world.start(3);
         assert_eq!(wait_for_crash(&mut world, &copies_at_crash, step), 3);
-        let is_in_place = ["state.installed", "state.let.go", "state.restored"].contains(&step);
-        assert_eq!(world.applied_on_disk(3) > applied, is_in_place, "{step}");
+        let is_installed = ["state.installed", "state.let.go", "state.restored"].contains(&step);
+        assert_eq!(world.applied_on_disk(3) > applied, is_installed, "{step}");
         world.settle();
     }
 }
@@ -151,7 +151,9 @@ fn power_loss_during_snapshot_install_leaves_old_or_new_state() {
     let logs = written_logs(directory(&world, 3)).expect("the write-ahead logs should be readable");
     let length = logs.iter().map(|(_, written)| written).sum::<u64>();
     let lost = (0..length.min(3000)).step_by(61);
-    let applied = BTreeSet::from_iter(lost.map(|it| start_after_loss(&mut world, it).applied()));
+    let applied = BTreeSet::from_iter(
+        lost.map(|lost_bytes| start_after_loss(&mut world, lost_bytes).applied()),
+    );
     assert!(applied.len() > 1, "both the old and the new applied index should occur: {applied:?}");
 }
 

@@ -71,7 +71,7 @@ fn proposal_overtaken_by_snapshot_is_uncertain() {
         world.run_for(100 * MS);
     }
     world.settle();
-    let trace = world.trace.all().expect("the full trace should be kept");
+    let trace = world.trace.full_text().expect("the full trace should be kept");
     assert!(
         trace.contains(&format!("member {leader} does not know the outcome of request {token}")),
         "{trace}"

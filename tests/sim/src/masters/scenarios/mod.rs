@@ -19,7 +19,7 @@ use crate::rng::Rng;
 use crate::world::MS;
 
 /// Time for which clients keep sending requests after a scenario's faults have ended.
-const CLIENTS_WORK_NS: u64 = 300 * MS;
+const CLIENTS_CONTINUE_NS: u64 = 300 * MS;
 
 /// Timeout for each wait in a scenario, in virtual time.
 const TIMEOUT_NS: u64 = 60_000 * MS;
@@ -30,7 +30,7 @@ impl World {
     fn scenario(count: u64, retain_bytes: u64, disks: Disks) -> Self {
         let mut world = World::empty(Rng::new(11, 2), 0, true, disks);
         world.retain_bytes = retain_bytes;
-        world.found(count);
+        world.add_founders(count);
         world.settle();
         world
     }
@@ -38,8 +38,8 @@ impl World {
     /// Ends all faults, runs the clients briefly and waits until all members have the same state.
     fn settle(&mut self) {
         self.heal();
-        self.clients_until_ns = self.now_ns + CLIENTS_WORK_NS;
-        (0..CLIENTS).for_each(|_| self.queue.push(self.now_ns, SimEvent::Client));
+        self.clients_until_ns = self.now_ns + CLIENTS_CONTINUE_NS;
+        (0..CLIENTS).for_each(|_| self.queue.push(self.now_ns, SimEvent::ClientTick));
         settle(self);
         self.check("all members have the same state");
         self.clients.check_linearizable().unwrap_or_else(|violation| panic!("{violation}"));

@@ -76,9 +76,9 @@ fn refused_snapshot_is_retried_with_backoff() {
     let mut world = World::with_one_behind(Disks::Healthy);
     world.members.get_mut(&3).expect("member 3 should exist").config.max_snapshot_bytes = 0;
     world.start(3);
-    let begin = world.trace.all().map_or(0, str::len);
+    let trace_start = world.trace.full_text().map_or(0, str::len);
     world.run_ticks(300);
-    let trace = &world.trace.all().expect("the full trace should be kept")[begin..];
+    let trace = &world.trace.full_text().expect("the full trace should be kept")[trace_start..];
     let attempts = trace.lines().filter(|line| line.ends_with("sends a snapshot to member 3"));
     let seconds = |line: &str| line.split_whitespace().next()?.parse::<f64>().ok();
     let attempts = Vec::from_iter(attempts.filter_map(seconds));
@@ -104,16 +104,17 @@ fn rejects_snapshot_of_other_group_or_with_missing_frame() {
     let third = world.process(3);
     let begin =
         |group, frame: &[u8]| Spool::begin(third.store(), third.node.config(), group, frame);
-    let refused = |group, frame: &[u8]| {
+    let begin_error = |group, frame: &[u8]| {
         begin(group, frame).map(drop).expect_err("the snapshot should be refused").to_string()
     };
-    let error = refused(Some(GroupId([77; 16])), &frames[0]);
+    let error = begin_error(Some(GroupId([77; 16])), &frames[0]);
     assert!(error.contains("belongs to group"), "{error}");
-    assert!(refused(None, &frames[1]).contains("header"));
+    assert!(begin_error(None, &frames[1]).contains("header"));
     // Pass only the first and the last frame of the snapshot. The checksum in the last frame must reveal that the
     // frames in between are missing.
     let mut spool = begin(None, &frames[0]).expect("the transfer should begin");
-    let end = frames.last().expect("the snapshot should have frames");
-    let error = spool.add(end).expect_err("the damaged snapshot should be refused").to_string();
+    let last_frame = frames.last().expect("the snapshot should have frames");
+    let error =
+        spool.add(last_frame).expect_err("the damaged snapshot should be refused").to_string();
     assert!(error.contains("checksum"), "{error}");
 }
