@@ -11,7 +11,6 @@ use mezzo_agent_ebpf_common::{
 use mezzo_agent_sys::bpf_link_info;
 use zerocopy::{FromBytes, IntoBytes};
 
-use crate::about;
 use crate::error::{AdmitError, OpenError, ReadError};
 use crate::events::{Events, LostEvents};
 use crate::feature::{AttachPoint, Feature, PROGRAMS, ReuseOutcome, State, Status};
@@ -21,6 +20,7 @@ use crate::load::LoadedObject;
 use crate::maps::{Maps, NamedMap};
 use crate::object::Object;
 use crate::pins::Pins;
+use crate::provenance;
 use crate::usage::{self, Usage};
 
 /// Default maximum number of tasks. Each task takes about 9 KiB plus 0.5 KiB per CPU; each unused slot takes 16 bytes
@@ -97,8 +97,8 @@ impl Accounting {
         }
         let root = Root::open(&options.root)?;
         let pins = Pins::open(&options.pins)?;
-        let previous = about::read(&pins);
-        let complete = previous == Some(about::record(&root, Some(&options.object)))
+        let previous = provenance::read(&pins);
+        let complete = previous == Some(provenance::record(&root, Some(&options.object)))
             && PROGRAMS
                 .iter()
                 .all(|program| is_attached(program.attach_point, program.name, &pins, &root));
@@ -117,10 +117,10 @@ impl Accounting {
             LoadedObject::load(&options.object, &root, &pins, types, capacity)
         };
         let mut loaded = load()?;
-        about::write(&pins, &root, None)?;
+        provenance::write(&pins, &root, None)?;
         let mut accounting = Self::with_maps(options, pins, running)?;
         let failures = loaded.attach(&root, &accounting.pins);
-        about::write(&accounting.pins, &root, Some(&options.object))?;
+        provenance::write(&accounting.pins, &root, Some(&options.object))?;
         let other_layout = accounting.pins.clear_other_layouts()?;
         accounting.state = State {
             reuse: match (previous, root_changed || other_layout) {

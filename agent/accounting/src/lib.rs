@@ -12,7 +12,6 @@
 //!
 //! Each [`Feature`] that a host does not support is disabled individually, with a reason and a fallback.
 
-mod about;
 mod accounting;
 mod error;
 mod events;
@@ -25,6 +24,7 @@ mod maps;
 mod object;
 mod offsets;
 mod pins;
+mod provenance;
 mod usage;
 
 pub use accounting::{Accounting, Admission, CAPACITY, Options, discard, discard_orphans};

@@ -15,9 +15,9 @@ pub(super) async fn measure(
     tasks: usize,
 ) -> Result<Vec<Measurement>> {
     let conditions = Conditions::now()?;
-    let [master, agent, launcher] = super::crowd::daemons(cluster)?;
+    let [master, agent, launcher] = super::many_tasks::daemons(cluster)?;
     driver.run_batch(&["true"], 1).await?;
-    let zygote = super::crowd::zygote(cluster)?;
+    let zygote = super::many_tasks::zygote(cluster)?;
     let row = |name, total: f64, unit, note: &str| Measurement {
         name,
         value: total / tasks as f64,

@@ -7,13 +7,13 @@
 //! - `comparison`: the same costs, compared with another build of Mezzo.
 //! - `open_loop`: latency and disk syncs at a fixed launch rate.
 //! - `exec`: the agent's time from launch request to exec.
-//! - `crowd`: exit latency, memory, idle CPU and recovery with a thousand running tasks.
+//! - `many_tasks`: exit latency, memory, idle CPU and recovery with a thousand running tasks.
 
 pub mod comparison;
 mod cost;
-mod crowd;
 mod driver;
 mod exec;
+mod many_tasks;
 mod open_loop;
 mod rate;
 mod start;
@@ -42,7 +42,7 @@ pub struct Sizes {
     /// Number of times that each daemon is started.
     pub starts: usize,
     /// Number of tasks that run at the same time while exit latency, memory per task, idle CPU and agent recovery are
-    /// measured (module `crowd`).
+    /// measured (module `many_tasks`).
     pub concurrent_tasks: usize,
     /// Number of agent restarts while `concurrent_tasks` tasks are running.
     pub recoveries: usize,
@@ -114,7 +114,7 @@ async fn run_all(
     let tasks = sizes.batch * sizes.batches / 2;
     report(step("cost", cost::measure(&mut driver, cluster, tasks)).await?);
     report(step("syncs", open_loop::syncs(&mut driver, cluster, sizes)).await?);
-    report(step("a crowd", crowd::measure(&mut driver, cluster, sizes)).await?);
+    report(step("many tasks", many_tasks::measure(&mut driver, cluster, sizes)).await?);
     driver.teardown().await
 }
 

@@ -47,7 +47,7 @@ pub(super) async fn syncs(
     sizes: &Sizes,
 ) -> Result<Vec<Measurement>> {
     let conditions = Conditions::now()?;
-    let [master, agent, launcher] = super::crowd::daemons(cluster)?;
+    let [master, agent, launcher] = super::many_tasks::daemons(cluster)?;
     let tracefs = Tracefs::mount()?;
     let count = (SYNCED_STARTS_PER_SECOND * sizes.seconds) as usize;
     let mut syncs_per_task = Vec::new();

@@ -1,8 +1,8 @@
 //! Peers that send garbage, too much, too little or nothing. They must get an error without affecting other clients.
 
-mod crowds;
 mod descriptors;
 mod grpc;
+mod idle_connections;
 mod local;
 mod noise;
 mod slow;

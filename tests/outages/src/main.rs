@@ -1,7 +1,7 @@
 //! Injects outages into three masters and checks that nothing is lost. The masters are killed, paused, partitioned and
 //! given slow or full disks, while a framework launches tasks and clients write to the registry.
 //!
-//! - `schedule`: generates the outages from a seed; `cut`: the network partitions.
+//! - `schedule`: generates the outages from a seed; `partition`: the network partitions.
 //! - `testbed`: runs the cluster and executes the outages.
 //! - `masters`: the masters, each with its own host and disk.
 //! - `registers`: registry clients that record a history; `request`: their HTTP client.
@@ -9,8 +9,8 @@
 //!
 //! Hosts are network namespaces (`mezzo_tests::Network`). The load and its checks come from `mezzo-tests-load`.
 
-mod cut;
 mod masters;
+mod partition;
 mod registers;
 mod registries;
 mod request;

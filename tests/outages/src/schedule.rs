@@ -2,7 +2,7 @@
 
 use mezzo_tests_load::Random;
 
-use crate::cut::Cut;
+use crate::partition::Partition;
 
 /// A temporary failure of the masters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -14,7 +14,7 @@ pub enum Outage {
     /// The leader is paused with SIGSTOP and later resumed with SIGCONT. It does not know that it was paused.
     LeaderStopped,
     FollowerStopped,
-    Cut(Cut),
+    Partition(Partition),
     /// The leader's disk allows one write per second. It stays leader, and every log entry waits for this disk.
     LeaderSlow,
     /// The leader's disk completes no writes.
@@ -30,15 +30,15 @@ const ROUND: [(Outage, usize); 17] = [
     (Outage::MajorityKilled, 1),
     (Outage::LeaderStopped, 7),
     (Outage::FollowerStopped, 3),
-    (Outage::Cut(Cut::LeaderFromMasters), 1),
-    (Outage::Cut(Cut::LeaderFromAll), 1),
-    (Outage::Cut(Cut::LeaderInbound), 1),
-    (Outage::Cut(Cut::LeaderOutbound), 1),
-    (Outage::Cut(Cut::LeaderFromClients), 1),
-    (Outage::Cut(Cut::FollowerFromAll), 1),
-    (Outage::Cut(Cut::LeaderFromFollower), 1),
-    (Outage::Cut(Cut::MastersApart), 1),
-    (Outage::Cut(Cut::LeaderFlapping), 1),
+    (Outage::Partition(Partition::LeaderFromMasters), 1),
+    (Outage::Partition(Partition::LeaderFromAll), 1),
+    (Outage::Partition(Partition::LeaderInbound), 1),
+    (Outage::Partition(Partition::LeaderOutbound), 1),
+    (Outage::Partition(Partition::LeaderFromClients), 1),
+    (Outage::Partition(Partition::FollowerFromAll), 1),
+    (Outage::Partition(Partition::LeaderFromFollower), 1),
+    (Outage::Partition(Partition::MastersApart), 1),
+    (Outage::Partition(Partition::LeaderFlapping), 1),
     (Outage::LeaderSlow, 1),
     (Outage::LeaderStuck, 1),
     (Outage::LeaderFull, 1),
@@ -54,7 +54,11 @@ impl Outage {
             Outage::MajorityKilled
                 | Outage::LeaderSlow
                 | Outage::LeaderFull
-                | Outage::Cut(Cut::MastersApart | Cut::LeaderFromClients | Cut::LeaderFlapping)
+                | Outage::Partition(
+                    Partition::MastersApart
+                        | Partition::LeaderFromClients
+                        | Partition::LeaderFlapping
+                )
         )
     }
 }

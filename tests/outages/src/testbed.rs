@@ -12,8 +12,8 @@ use mezzo_tests_load::{Load, Tally};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
-use crate::cut::Cut;
 use crate::masters::{MASTERS, Masters};
+use crate::partition::Partition;
 use crate::registers::{OperationCounts, Registers};
 use crate::registries::Registry;
 use crate::schedule::{Outage, Step};
@@ -128,7 +128,7 @@ impl Testbed {
     }
 
     fn begin_outage(&mut self, outage: Outage, leader: usize, follower: usize) -> Result<()> {
-        let directions_of = |partition: Cut| partition.directions(leader, follower, HOSTS);
+        let directions_of = |partition: Partition| partition.directions(leader, follower, HOSTS);
         match outage {
             Outage::LeaderKilled => self.masters.kill(leader),
             Outage::MajorityKilled => {
@@ -137,8 +137,8 @@ impl Testbed {
             }
             Outage::LeaderStopped => self.masters.signal(leader, Signal::SIGSTOP),
             Outage::FollowerStopped => self.masters.signal(follower, Signal::SIGSTOP),
-            Outage::Cut(Cut::LeaderFlapping) => {
-                let directions = directions_of(Cut::LeaderFlapping);
+            Outage::Partition(Partition::LeaderFlapping) => {
+                let directions = directions_of(Partition::LeaderFlapping);
                 for flap in 1..=FLAPS {
                     self.network.cut(&directions)?;
                     std::thread::sleep(Duration::from_millis(300 * flap));
@@ -147,7 +147,7 @@ impl Testbed {
                 }
                 Ok(())
             }
-            Outage::Cut(partition) => self.network.cut(&directions_of(partition)),
+            Outage::Partition(partition) => self.network.cut(&directions_of(partition)),
             Outage::LeaderSlow => self.masters.slow_down(leader, Speed::Slow),
             Outage::LeaderStuck => self.masters.slow_down(leader, Speed::Stuck),
             Outage::LeaderFull => self.masters.disk(leader).fill(),
@@ -164,7 +164,7 @@ impl Testbed {
             }
             Outage::LeaderStopped => self.masters.signal(leader, Signal::SIGCONT),
             Outage::FollowerStopped => self.masters.signal(follower, Signal::SIGCONT),
-            Outage::Cut(_) => self.network.cut(&[]),
+            Outage::Partition(_) => self.network.cut(&[]),
             Outage::LeaderSlow | Outage::LeaderStuck => {
                 self.masters.speed_up(leader);
                 Ok(())

@@ -20,10 +20,10 @@
 mod container;
 mod devices;
 mod error;
-mod facts;
 mod files;
 mod kernel_log;
 mod limits;
+mod mounts;
 mod oom;
 mod process_limit;
 mod tree;
@@ -34,13 +34,13 @@ mod tests;
 
 pub use container::ContainerCgroup;
 pub use error::CgroupError;
-pub use facts::{CgroupMounts, Controller, DetectError, Hierarchy, Layout, Version};
 pub(crate) use files::watch as watch_descriptor;
 pub use kernel_log::OomVictim;
 pub use limits::{
     CPU_PERIOD_US, CpuLimits, CpuQuota, MIN_CPU_QUOTA_US, MIN_CPU_SHARES, MIN_MEMORY_BYTES,
     MemoryLimits, weight_of_shares,
 };
+pub use mounts::{CgroupMounts, Controller, DetectError, Hierarchy, Layout, Version};
 pub use oom::{OomReport, OomWatch};
 pub(crate) use process_limit::RefusedForks;
 pub use tree::Cgroups;

@@ -1,7 +1,7 @@
 //! Tests of groups whose nodes communicate by gRPC over loopback.
 
+mod concurrent_bootstrap;
 mod counter;
-mod foundings;
 mod node;
 mod removal;
 mod three_nodes;

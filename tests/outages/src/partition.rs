@@ -4,7 +4,7 @@ use crate::masters::MASTERS;
 
 /// A kind of partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Cut {
+pub enum Partition {
     /// Separates the leader from the other masters. Agents and frameworks still reach all masters.
     LeaderFromMasters,
     LeaderFromAll,
@@ -23,21 +23,21 @@ pub enum Cut {
     LeaderFlapping,
 }
 
-impl Cut {
+impl Partition {
     /// Returns the `(from, to)` directions to cut. `hosts` is the number of hosts; the masters come first.
     pub fn directions(self, leader: usize, follower: usize, hosts: usize) -> Vec<(usize, usize)> {
         let is_cut = |from: usize, to: usize| {
             let involves = |host: usize| from == host || to == host;
             let both_masters = from < MASTERS && to < MASTERS;
             match self {
-                Cut::LeaderFromMasters => involves(leader) && both_masters,
-                Cut::LeaderFromAll | Cut::LeaderFlapping => involves(leader),
-                Cut::LeaderInbound => to == leader,
-                Cut::LeaderOutbound => from == leader,
-                Cut::LeaderFromClients => involves(leader) && !both_masters,
-                Cut::FollowerFromAll => involves(follower),
-                Cut::LeaderFromFollower => involves(leader) && involves(follower),
-                Cut::MastersApart => both_masters,
+                Partition::LeaderFromMasters => involves(leader) && both_masters,
+                Partition::LeaderFromAll | Partition::LeaderFlapping => involves(leader),
+                Partition::LeaderInbound => to == leader,
+                Partition::LeaderOutbound => from == leader,
+                Partition::LeaderFromClients => involves(leader) && !both_masters,
+                Partition::FollowerFromAll => involves(follower),
+                Partition::LeaderFromFollower => involves(leader) && involves(follower),
+                Partition::MastersApart => both_masters,
             }
         };
         let directions = (0..hosts).flat_map(|from| (0..hosts).map(move |to| (from, to)));
@@ -51,14 +51,14 @@ mod tests {
 
     #[test]
     fn partitions_cut_expected_directions() {
-        let directions = |cut: Cut| cut.directions(1, 2, 5);
-        assert_eq!(directions(Cut::LeaderFromMasters), [(0, 1), (1, 0), (1, 2), (2, 1)]);
-        assert_eq!(directions(Cut::LeaderFromFollower), [(1, 2), (2, 1)]);
-        assert_eq!(directions(Cut::LeaderOutbound), [(1, 0), (1, 2), (1, 3), (1, 4)]);
-        assert_eq!(directions(Cut::LeaderInbound), [(0, 1), (2, 1), (3, 1), (4, 1)]);
-        assert_eq!(directions(Cut::LeaderFromClients), [(1, 3), (1, 4), (3, 1), (4, 1)]);
-        assert_eq!(directions(Cut::LeaderFromAll).len(), 8);
-        assert_eq!(directions(Cut::FollowerFromAll).len(), 8);
-        assert_eq!(directions(Cut::MastersApart).len(), 6);
+        let directions = |partition: Partition| partition.directions(1, 2, 5);
+        assert_eq!(directions(Partition::LeaderFromMasters), [(0, 1), (1, 0), (1, 2), (2, 1)]);
+        assert_eq!(directions(Partition::LeaderFromFollower), [(1, 2), (2, 1)]);
+        assert_eq!(directions(Partition::LeaderOutbound), [(1, 0), (1, 2), (1, 3), (1, 4)]);
+        assert_eq!(directions(Partition::LeaderInbound), [(0, 1), (2, 1), (3, 1), (4, 1)]);
+        assert_eq!(directions(Partition::LeaderFromClients), [(1, 3), (1, 4), (3, 1), (4, 1)]);
+        assert_eq!(directions(Partition::LeaderFromAll).len(), 8);
+        assert_eq!(directions(Partition::FollowerFromAll).len(), 8);
+        assert_eq!(directions(Partition::MastersApart).len(), 6);
     }
 }
