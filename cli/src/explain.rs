@@ -93,7 +93,7 @@ struct ExplanationRow {
 
 impl Row for ExplanationRow {
     const HEADINGS: &'static [&'static str] =
-        &["FRAMEWORK", "ROLE", "TURN", "SHARE", "QUOTA", "AGENTS", "WHY", "SUCH AS"];
+        &["FRAMEWORK", "ROLE", "RANK", "SHARE", "QUOTA", "AGENTS", "REASON", "EXAMPLE"];
 
     fn cells(&self) -> Vec<String> {
         let or_none = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());

@@ -51,7 +51,8 @@ impl Masters {
             .map(|socket| Ok(socket.local_addr()?.to_string()))
             .collect::<std::io::Result<_>>()?;
         let running = (0..count).map(|_| None).collect();
-        let (directory, programs) = (directory.context("a directory")?, vec![None; count]);
+        let (directory, programs) =
+            (directory.context("cannot create a temporary directory")?, vec![None; count]);
         Ok(Self {
             directory,
             addresses,

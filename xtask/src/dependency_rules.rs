@@ -133,7 +133,7 @@ pub fn run() -> Result<()> {
     }
     let pure_count = workspace.transitive.len();
     println!(
-        "the dependency law holds: {} crates, {pure_count} of them pure",
+        "the dependency rules hold: {} crates, {pure_count} of them pure",
         workspace.members.len()
     );
     Ok(())

@@ -54,7 +54,7 @@ pub fn draw() -> Result<(Outcome, Outcome)> {
     let shared = simulate_sharing(&mut lines)?;
     let quarter = 100.0 / NAMES.len() as f64;
     let points = vec![(0.0, quarter), (SECONDS as f64, quarter)];
-    lines.push(Line { name: "a part of its own".to_owned(), points });
+    lines.push(Line { name: "static partition".to_owned(), points });
     plot::linear(
         "allocator-mix.svg",
         "Share of a cluster by four frameworks",

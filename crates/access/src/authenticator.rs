@@ -120,7 +120,7 @@ pub struct Authenticator {
 
 impl fmt::Debug for Authenticator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Authenticator").field("known", &self.verifiers).finish_non_exhaustive()
+        f.debug_struct("Authenticator").field("verifiers", &self.verifiers).finish_non_exhaustive()
     }
 }
 

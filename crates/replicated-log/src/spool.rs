@@ -100,7 +100,10 @@ impl Spool {
 
     /// Adds the next frame. Returns whether the snapshot is complete.
     pub fn add(&mut self, frame: &[u8]) -> Result<bool, StateError> {
-        if self.is_complete || frame.len() > MAX_FRAME_BYTES {
+        if self.is_complete {
+            return Err(damaged("a frame follows the last frame"));
+        }
+        if frame.len() > MAX_FRAME_BYTES {
             return Err(damaged("the frame exceeds the maximum size"));
         }
         match frame::decode(frame)? {

@@ -42,7 +42,7 @@ impl fmt::Display for RepairReport {
         }
         writeln!(f, "store {dir} is damaged")?;
         for (label, lines) in
-            [("damage", &self.damage), ("lost", &self.lost), ("so", &self.consequences)]
+            [("damage", &self.damage), ("lost", &self.lost), ("consequence", &self.consequences)]
         {
             for line in lines.iter().take(LINES_MAX) {
                 writeln!(f, "  {label}: {line}")?;

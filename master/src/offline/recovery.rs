@@ -110,19 +110,21 @@ impl fmt::Display for Recovery {
         writeln!(f, "{this_master} continues without {}", peers.join(" and "))?;
         writeln!(f, "  it has: {}", kept.join(", "))?;
         writeln!(f, "  lost: all changes committed after entry {index} of term {term}")?;
-        for (label, lines) in
-            [("damage", &report.damage), ("lost", &report.lost), ("so", &report.consequences)]
-        {
+        for (label, lines) in [
+            ("damage", &report.damage),
+            ("lost", &report.lost),
+            ("consequence", &report.consequences),
+        ] {
             lines.iter().try_for_each(|line| writeln!(f, "  {label}: {line}"))?;
         }
         writeln!(
             f,
-            "  so: agents will report the tasks that started or ended since then; newer \
+            "  consequence: agents will report the tasks that started or ended since then; newer \
              frameworks must subscribe again"
         )?;
         writeln!(
             f,
-            "  so: delete the other masters' work directories; starting them with their old data \
+            "  next step: delete the other masters' work directories; starting them with their old data \
              would create two clusters"
         )?;
         let Some(old_store_path) = &report.replaced else { return Ok(()) };

@@ -89,7 +89,7 @@ pub struct FileSubscription {
 
 impl std::fmt::Debug for FileSubscription {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Following")
+        f.write_str("FileSubscription")
     }
 }
 

@@ -49,7 +49,7 @@ impl HierarchicalAllocator {
                 || {
                     format!(
                         "client {client_info:?} holds resources on {agents} agents, which differs from its \
-                     `spread` counter"
+                     `agent_count`"
                     )
                 },
             )?;
