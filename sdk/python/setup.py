@@ -56,10 +56,10 @@ def generate() -> None:
         raise SystemExit(f"protoc failed with {status}")
     parsed = descriptor_pb2.FileDescriptorSet.FromString(descriptors.read_bytes())
     descriptors.unlink()
-    (OUT / "__init__.py").write_text(init(parsed.file))
+    (OUT / "__init__.py").write_text(init_source(parsed.file))
 
 
-def init(files) -> str:
+def init_source(files) -> str:
     """Returns `__init__.py`, which exports the common messages and one module per API."""
     lines = [INIT_HEAD]
     names = []
@@ -71,13 +71,13 @@ def init(files) -> str:
             lines.append(f"from {PACKAGE} import {module} as {name}\n")
             names.append(name)
             continue
-        here = [message.name for message in file.message_type]
+        exported = [message.name for message in file.message_type]
         for enum in file.enum_type:
-            here += [enum.name, *(value.name for value in enum.value)]
-        if here:
-            items = "".join(f"    {name} as {name},\n" for name in here)
+            exported += [enum.name, *(value.name for value in enum.value)]
+        if exported:
+            items = "".join(f"    {name} as {name},\n" for name in exported)
             lines.append(f"from {PACKAGE}.{module} import (\n{items})\n")
-        names += here
+        names += exported
     items = "".join(f'    "{name}",\n' for name in sorted(names))
     return "".join([*lines, f"\n__all__ = [\n{items}]\n"])
 

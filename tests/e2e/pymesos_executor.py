@@ -13,11 +13,11 @@ from addict import Dict
 from pymesos import Executor, MesosExecutorDriver, decode_data, encode_data
 
 
-class Puppet(Executor):
+class ScriptedExecutor(Executor):
     def __init__(self):
-        self.living = {}
+        self.running_tasks = {}
 
-    def say(self, driver, text):
+    def report(self, driver, text):
         print(text, flush=True)
         driver.sendFrameworkMessage(encode_data(text.encode()))
 
@@ -32,42 +32,42 @@ class Puppet(Executor):
     def registered(self, driver, executor_info, framework_info, agent_info):
         environment = " ".join(f"{name}={value}" for name, value in sorted(os.environ.items()))
         print(environment, flush=True)
-        later(self.say, driver, f"registered {executor_info.executor_id.value} pid {os.getpid()}")
+        run_in_thread(self.report, driver, f"registered {executor_info.executor_id.value} pid {os.getpid()}")
 
     def reregistered(self, driver, agent_info):
-        later(self.say, driver, f"reregistered pid {os.getpid()}")
+        run_in_thread(self.report, driver, f"reregistered pid {os.getpid()}")
 
     def launchTask(self, driver, task):
-        later(self.run, driver, task)
+        run_in_thread(self.run, driver, task)
 
     def launchTaskGroup(self, driver, tasks):
-        later(self.say, driver, "group " + " ".join(task.task_id.value for task in tasks))
+        run_in_thread(self.report, driver, "group " + " ".join(task.task_id.value for task in tasks))
         for task in tasks:
-            later(self.run, driver, task)
+            run_in_thread(self.run, driver, task)
 
     def run(self, driver, task):
         task_id = task.task_id.value
-        self.living[task_id] = True
+        self.running_tasks[task_id] = True
         self.update(driver, task_id, "TASK_RUNNING")
-        how = decode_data(task.data).decode() if task.data else "wait"
-        if how == "finish":
-            self.end(driver, task_id, "TASK_FINISHED")
-        elif how == "crash":
+        behaviour = decode_data(task.data).decode() if task.data else "wait"
+        if behaviour == "finish":
+            self.end_task(driver, task_id, "TASK_FINISHED")
+        elif behaviour == "crash":
             os._exit(7)
 
-    def end(self, driver, task_id, state):
-        if self.living.pop(task_id, None):
+    def end_task(self, driver, task_id, state):
+        if self.running_tasks.pop(task_id, None):
             self.update(driver, task_id, state)
 
     def killTask(self, driver, task_id):
-        later(self.end, driver, task_id.value, "TASK_KILLED")
+        run_in_thread(self.end_task, driver, task_id.value, "TASK_KILLED")
 
     def frameworkMessage(self, driver, message):
         words = decode_data(message).decode().split()
         if words[0] == "finish":
-            later(self.end, driver, words[1], "TASK_FINISHED")
+            run_in_thread(self.end_task, driver, words[1], "TASK_FINISHED")
         else:
-            later(self.say, driver, "heard " + " ".join(words))
+            run_in_thread(self.report, driver, "heard " + " ".join(words))
 
     def shutdown(self, driver):
         print("asked to end", flush=True)
@@ -76,13 +76,13 @@ class Puppet(Executor):
         print("error", message, flush=True)
 
 
-def later(act, *arguments):
-    """Runs `act` in a new thread. Calls wait for the driver's connection, so they must not block its thread."""
-    threading.Thread(target=act, args=arguments, daemon=True).start()
+def run_in_thread(function, *arguments):
+    """Runs `function` in a new thread. Driver calls wait for the connection, so they must not block its thread."""
+    threading.Thread(target=function, args=arguments, daemon=True).start()
 
 
 if __name__ == "__main__":
     import logging
 
     logging.basicConfig(level=logging.INFO, stream=sys.stderr)
-    MesosExecutorDriver(Puppet(), use_addict=True).run()
+    MesosExecutorDriver(ScriptedExecutor(), use_addict=True).run()

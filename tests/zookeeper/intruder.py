@@ -15,7 +15,7 @@ ADDRESS = {"ip": "10.0.0.9", "port": 5050}
 INFO = json.dumps({"id": "x", "ip": 0, "port": 5050, "address": ADDRESS}).encode()
 
 
-def plant(client):
+def create_undeletable_nodes(client):
     """Creates more undeletable znodes than a master reads. The second znode is also unreadable."""
     client.ensure_path(PATH)
     nodes = [client.create(f"{PATH}/json.info_", INFO, sequence=True) for _ in range(70)]
@@ -24,17 +24,17 @@ def plant(client):
     client.set_acls(nodes[1], [make_digest_acl("intruder", "secret", all=True)])
 
 
-def depose(client):
+def delete_leader_node(client):
     """Deletes the leader's znode."""
     client.delete(f"{PATH}/{min(client.get_children(PATH))}")
 
 
-def remove(client):
+def delete_path(client):
     """Deletes the path, which would allow creating it again with another ACL."""
     client.delete(PATH)
 
 
-def seal(client):
+def make_read_only(client):
     """Makes the path and its znodes read-only, so that their ACLs name no intruder."""
     for name in client.get_children(PATH):
         client.set_acls(f"{PATH}/{name}", READ_ACL_UNSAFE)
@@ -45,7 +45,7 @@ def main(servers, action):
     client = KazooClient(hosts=servers)
     client.start(timeout=60)
     try:
-        {"plant": plant, "depose": depose, "remove": remove, "seal": seal}[action](client)
+        {"plant": create_undeletable_nodes, "depose": delete_leader_node, "remove": delete_path, "seal": make_read_only}[action](client)
         print("done")
     except ZookeeperError as error:
         print(type(error).__name__)

@@ -28,7 +28,7 @@ class Sleepers(Executor):
 
     def __init__(self):
         self.timers = {}
-        self.ending = False
+        self.shutting_down = False
 
     def launch(self, driver, task):
         driver.update(v1.TaskStatus(task_id=task.task_id, state=v1.TASK_RUNNING))
@@ -52,11 +52,11 @@ class Sleepers(Executor):
             driver.update(v1.TaskStatus(task_id=task_id, state=state))
 
     def acknowledged(self, driver, task_id, uuid):
-        if self.ending and driver.unacknowledged() == 0:
+        if self.shutting_down and driver.unacknowledged() == 0:
             driver.stop()
 
     def shutdown(self, driver):
-        self.ending = True
+        self.shutting_down = True
         for task in list(self.timers):
             self.finish(driver, v1.TaskID(value=task), v1.TASK_KILLED)
         if driver.unacknowledged() == 0:
@@ -64,8 +64,8 @@ class Sleepers(Executor):
 
 
 class Launcher(Scheduler):
-    def __init__(self, times):
-        self.waiting = {f"sleeper.{n}": time for n, time in enumerate(times, 1)}
+    def __init__(self, durations):
+        self.waiting = {f"sleeper.{n}": duration for n, duration in enumerate(durations, 1)}
         self.unfinished = set(self.waiting)
 
     def offers(self, driver, offers):
@@ -73,12 +73,12 @@ class Launcher(Scheduler):
             driver.launch(offer, [self.task(name, offer) for name in list(self.waiting)])
 
     def task(self, name, offer):
-        me = os.path.abspath(__file__)
+        script = os.path.abspath(__file__)
         executor = v1.ExecutorInfo(
             type=v1.ExecutorInfo.CUSTOM,
             executor_id=v1.ExecutorID(value="sleepers"),
             name="sleepers",
-            command=v1.CommandInfo(value=f"exec {sys.executable} {me}"),
+            command=v1.CommandInfo(value=f"exec {sys.executable} {script}"),
             resources=[scalar("cpus", 0.1), scalar("mem", 64.0)],
         )
         return v1.TaskInfo(
@@ -106,9 +106,9 @@ def main():
         ExecutorDriver(Sleepers()).run()
         return
     framework = v1.FrameworkInfo(name="sleepers", user=getpass.getuser(), checkpoint=True)
-    times = [float(argument) for argument in sys.argv[2:]] or [1.0]
+    durations = [float(argument) for argument in sys.argv[2:]] or [1.0]
     identity = Identity.from_environment()
-    SchedulerDriver(Launcher(times), framework, sys.argv[1], identity=identity).run()
+    SchedulerDriver(Launcher(durations), framework, sys.argv[1], identity=identity).run()
 
 
 if __name__ == "__main__":

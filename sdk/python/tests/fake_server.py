@@ -15,9 +15,9 @@ class FakeServer:
     def __init__(self, Call):
         self.Call = Call
         self.sessions = queue.Queue()
-        self.current = None
+        self.current_session = None
         #: Status code and `Location` with which to refuse SUBSCRIBE, or None to accept it.
-        self.refuse = None
+        self.refusal = None
         server = self
 
         class Handler(BaseHTTPRequestHandler):
@@ -30,7 +30,7 @@ class FakeServer:
                 if call.type == server.Call.SUBSCRIBE:
                     server.subscribe(self, call)
                 else:
-                    server.current.answer(self, call)
+                    server.current_session.handle_call(self, call)
 
             def log_message(self, *arguments):
                 pass
@@ -41,12 +41,12 @@ class FakeServer:
         threading.Thread(target=self.http.serve_forever, args=(0.01,), daemon=True).start()
 
     def subscribe(self, handler, call):
-        if self.refuse is not None:
-            code, location = self.refuse
+        if self.refusal is not None:
+            code, location = self.refusal
             respond(handler, code, b"not now", location)
             return
         session = Session(handler, call)
-        self.current = session
+        self.current_session = session
         handler.send_response(200)
         handler.send_header("Content-Type", "application/x-protobuf")
         handler.send_header("Transfer-Encoding", "chunked")
@@ -56,7 +56,7 @@ class FakeServer:
         session.stream()
 
     def accept(self):
-        """The next subscription."""
+        """Waits for the next subscription and returns its session."""
         return self.sessions.get(timeout=WAIT_S)
 
     def close(self):
@@ -73,7 +73,7 @@ class Session:
         self._events = queue.Queue()
         self._calls = queue.Queue()
         #: Status codes and bodies for the next calls. The default is 202.
-        self.answers = queue.Queue()
+        self.responses = queue.Queue()
 
     def stream(self):
         while True:
@@ -85,10 +85,10 @@ class Session:
             record = recordio.encode(event.SerializeToString())
             self._handler.wfile.write(b"%x\r\n%s\r\n" % (len(record), record))
 
-    def answer(self, handler, call):
+    def handle_call(self, handler, call):
         stream = handler.headers.get("Mesos-Stream-Id")
         assert stream == self.id, stream
-        code, text = (202, b"") if self.answers.empty() else self.answers.get()
+        code, text = (202, b"") if self.responses.empty() else self.responses.get()
         self._calls.put(call)
         respond(handler, code, text)
 
@@ -96,7 +96,7 @@ class Session:
         self._events.put(event)
 
     def call(self):
-        """The next call."""
+        """Waits for the next call and returns it."""
         return self._calls.get(timeout=WAIT_S)
 
     def close(self):

@@ -1,7 +1,7 @@
 import queue
 import unittest
 
-from fake_server import WAIT_S, FakeServer, Session
+from fake_server import WAIT_S, FakeServer
 
 from mezzo import CallRefused, Ended, Environment, Executor, ExecutorDriver, v1
 
@@ -11,34 +11,34 @@ Event = v1.executor.Event
 
 class Recorder(Executor):
     def __init__(self):
-        self.told = queue.Queue()
+        self.callbacks = queue.Queue()
 
     def next(self):
-        return self.told.get(timeout=WAIT_S)
+        return self.callbacks.get(timeout=WAIT_S)
 
     def subscribed(self, driver, executor, framework, agent):
-        self.told.put(("subscribed", executor.executor_id.value))
+        self.callbacks.put(("subscribed", executor.executor_id.value))
 
     def launch(self, driver, task):
-        self.told.put(("launch", task.task_id.value))
+        self.callbacks.put(("launch", task.task_id.value))
 
     def acknowledged(self, driver, task_id, uuid):
-        self.told.put(("acknowledged", task_id.value))
+        self.callbacks.put(("acknowledged", task_id.value))
 
     def kill(self, driver, task_id, policy):
-        self.told.put(("kill", task_id.value, policy))
+        self.callbacks.put(("kill", task_id.value, policy))
 
     def message(self, driver, data):
-        self.told.put(("message", data))
+        self.callbacks.put(("message", data))
 
     def shutdown(self, driver):
-        self.told.put(("shutdown",))
+        self.callbacks.put(("shutdown",))
 
     def disconnected(self, driver, reason):
-        self.told.put(("disconnected",))
+        self.callbacks.put(("disconnected",))
 
 
-def subscribed():
+def subscribed_event():
     event = Event(type=Event.SUBSCRIBED)
     event.subscribed.executor_info.executor_id.value = "executor-1"
     event.subscribed.framework_info.name = "f"
@@ -87,7 +87,7 @@ class Subscription(unittest.TestCase):
 
     def accept(self):
         session = self.agent.accept()
-        session.send(subscribed())
+        session.send(subscribed_event())
         self.assertEqual(self.executor.next(), ("subscribed", "executor-1"))
         return session
 
@@ -128,16 +128,16 @@ class Subscription(unittest.TestCase):
         third = driver.update(status("b"))
         subscribe = session.subscribe
         self.assertEqual([task.task_id.value for task in subscribe.unacknowledged_tasks], ["b"])
-        told = [update.status.uuid for update in subscribe.unacknowledged_updates]
-        self.assertEqual(told, [second])
-        session.send(subscribed())
+        resent = [update.status.uuid for update in subscribe.unacknowledged_updates]
+        self.assertEqual(resent, [second])
+        session.send(subscribed_event())
         self.assertEqual(self.executor.next(), ("subscribed", "executor-1"))
         self.assertEqual(session.call().update.status.uuid, third)
 
     def test_a_refused_update_is_forgotten(self):
         driver = self.driver()
         session = self.accept()
-        session.answers.put((400, b"no such task"))
+        session.responses.put((400, b"no such task"))
         with self.assertRaisesRegex(
             CallRefused, "the agent refused UPDATE with status 400: no such task"
         ):
@@ -154,7 +154,7 @@ class Subscription(unittest.TestCase):
     def test_shuts_down_after_recovery_timeout(self):
         driver = self.driver(recovery_timeout=0.2)
         session = self.accept()
-        self.agent.refuse = (503, None)
+        self.agent.refusal = (503, None)
         session.close()
         self.assertEqual(self.executor.next(), ("disconnected",))
         self.assertEqual(self.executor.next(), ("shutdown",))
@@ -181,7 +181,7 @@ class Subscription(unittest.TestCase):
         session.close()
         with self.assertRaisesRegex(Ended, "requested a shutdown"):
             driver.join(WAIT_S)
-        self.assertTrue(self.executor.told.empty())
+        self.assertTrue(self.executor.callbacks.empty())
 
 
 if __name__ == "__main__":

@@ -29,8 +29,8 @@ class Identities(unittest.TestCase):
         identity = Identity.from_environment({"MEZZO_CREDENTIAL": credential, "MEZZO_TOKEN": ""})
         self.assertEqual(identity, Identity(principal="ops", secret="open sesame"))
         self.assertNotIn("sesame", repr(identity))
-        shown = identity.headers()["Authorization"]
-        self.assertEqual(base64.b64decode(shown[len("Basic ") :]), b"ops:open sesame")
+        header = identity.headers()["Authorization"]
+        self.assertEqual(base64.b64decode(header[len("Basic ") :]), b"ops:open sesame")
         self.assertEqual(Identity.from_environment({}).headers(), {})
 
     def test_a_token_may_be_replaced(self):
@@ -57,21 +57,21 @@ class Identities(unittest.TestCase):
 
 
 class LocalServers(unittest.TestCase):
-    def connection(self, listen, dial):
-        family = socket.AF_INET6 if ":" in listen else socket.AF_INET
+    def connection(self, listen_host, connect_host):
+        family = socket.AF_INET6 if ":" in listen_host else socket.AF_INET
         server = socket.create_server(
-            (listen, 0), family=family, dualstack_ipv6=listen == "::"
+            (listen_host, 0), family=family, dualstack_ipv6=listen_host == "::"
         )
         self.addCleanup(server.close)
-        client = socket.create_connection((dial, server.getsockname()[1]))
+        client = socket.create_connection((connect_host, server.getsockname()[1]))
         self.addCleanup(client.close)
         accepted, _ = server.accept()
         self.addCleanup(accepted.close)
         return client
 
     def test_detects_server_of_untrusted_user(self):
-        for listen, dial in (("127.0.0.1", "127.0.0.1"), ("::1", "::1"), ("::", "127.0.0.1")):
-            client = self.connection(listen, dial)
+        for listen_host, connect_host in (("127.0.0.1", "127.0.0.1"), ("::1", "::1"), ("::", "127.0.0.1")):
+            client = self.connection(listen_host, connect_host)
             local_server.check(client)
             with mock.patch.object(local_server, "_trusted_users", return_value=set()):
                 with self.assertRaisesRegex(PermissionError, "runs as user"):

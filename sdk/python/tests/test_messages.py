@@ -11,9 +11,9 @@ class Messages(unittest.TestCase):
 
     def test_states_are_numbers_with_names(self):
         self.assertEqual(state_name(v1.TASK_GONE_BY_OPERATOR), "TASK_GONE_BY_OPERATOR")
-        going_on = {"STAGING", "STARTING", "RUNNING", "KILLING", "UNREACHABLE", "UNKNOWN"}
-        over = {state for name, state in v1.TaskState.items() if name[5:] not in going_on}
-        self.assertEqual(over, TERMINAL_STATES)
+        non_terminal = {"STAGING", "STARTING", "RUNNING", "KILLING", "UNREACHABLE", "UNKNOWN"}
+        terminal = {state for name, state in v1.TaskState.items() if name[5:] not in non_terminal}
+        self.assertEqual(terminal, TERMINAL_STATES)
         self.assertFalse(is_terminal(v1.TASK_UNREACHABLE))
 
     def test_scalar_has_all_required_fields(self):

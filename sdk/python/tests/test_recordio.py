@@ -10,9 +10,9 @@ class RecordIO(unittest.TestCase):
         stream = b"".join(recordio.encode(record) for record in records)
         for size in (1, 2, 3, 7, len(stream)):
             decoder = recordio.Decoder()
-            pieces = (stream[at : at + size] for at in range(0, len(stream), size))
-            got = [record for piece in pieces for record in decoder.push(piece)]
-            self.assertEqual(got, records, size)
+            chunks = (stream[start : start + size] for start in range(0, len(stream), size))
+            decoded = [record for chunk in chunks for record in decoder.push(chunk)]
+            self.assertEqual(decoded, records, size)
 
     def test_rejects_invalid_length_immediately(self):
         for stream in (b"x", b"-1\n", b"\n", b"1" * 21, b" 1\na", b"1 \na"):

@@ -21,31 +21,31 @@ class Recorder(Scheduler):
     """Records callbacks in a queue."""
 
     def __init__(self):
-        self.told = queue.Queue()
+        self.callbacks = queue.Queue()
 
     def next(self):
-        return self.told.get(timeout=WAIT_S)
+        return self.callbacks.get(timeout=WAIT_S)
 
     def subscribed(self, driver, framework_id, master):
-        self.told.put(("subscribed", framework_id))
+        self.callbacks.put(("subscribed", framework_id))
 
     def offers(self, driver, offers):
-        self.told.put(("offers", [offer.id.value for offer in offers]))
+        self.callbacks.put(("offers", [offer.id.value for offer in offers]))
 
     def update(self, driver, status):
-        self.told.put(("update", status.task_id.value))
+        self.callbacks.put(("update", status.task_id.value))
 
     def reconciled(self, driver):
-        self.told.put(("reconciled",))
+        self.callbacks.put(("reconciled",))
 
     def disconnected(self, driver, reason):
-        self.told.put(("disconnected", reason))
+        self.callbacks.put(("disconnected", reason))
 
     def failure(self, driver, agent_id, executor_id, status):
-        self.told.put(("failure", agent_id.value, executor_id, status))
+        self.callbacks.put(("failure", agent_id.value, executor_id, status))
 
 
-def subscribed(heartbeat=15.0):
+def subscribed_event(heartbeat=15.0):
     event = Event(type=Event.SUBSCRIBED)
     event.subscribed.framework_id.value = "framework-1"
     event.subscribed.heartbeat_interval_seconds = heartbeat
@@ -80,7 +80,7 @@ class Subscription(unittest.TestCase):
 
     def accept(self):
         session = self.master.accept()
-        session.send(subscribed())
+        session.send(subscribed_event())
         self.assertEqual(self.scheduler.next(), ("subscribed", "framework-1"))
         return session
 
@@ -109,7 +109,7 @@ class Subscription(unittest.TestCase):
     def test_refused_call_fails_but_keeps_subscription(self):
         driver = self.driver()
         session = self.accept()
-        session.answers.put((400, b"task_id is empty"))
+        session.responses.put((400, b"task_id is empty"))
         with self.assertRaisesRegex(CallRefused, "refused KILL with status 400: task_id is empty"):
             driver.kill(v1.TaskID(value=""))
         session.send(update("a"))
@@ -118,7 +118,7 @@ class Subscription(unittest.TestCase):
     def test_resubscribes_when_master_reports_not_subscribed(self):
         driver = self.driver()
         session = self.accept()
-        session.answers.put((403, b"Framework is not subscribed: too slow"))
+        session.responses.put((403, b"Framework is not subscribed: too slow"))
         with self.assertRaisesRegex(Disconnected, "is not subscribed: too slow"):
             driver.revive()
         self.assertEqual(self.scheduler.next()[0], "disconnected")
@@ -134,7 +134,7 @@ class Subscription(unittest.TestCase):
         session = self.master.accept()
         with self.assertRaises(Disconnected):
             SchedulerDriver(self.scheduler, v1.FrameworkInfo(), "a").revive()
-        session.send(subscribed())
+        session.send(subscribed_event())
         self.assertEqual(self.scheduler.next(), ("subscribed", "framework-1"))
         self.assertEqual(session.framework_id, "framework-1")
         self.assertEqual(session.subscribe.framework_info.id.value, "framework-1")
@@ -144,7 +144,7 @@ class Subscription(unittest.TestCase):
 
     def test_reconnects_after_missed_heartbeats(self):
         self.driver()
-        self.master.accept().send(subscribed(heartbeat=0.02))
+        self.master.accept().send(subscribed_event(heartbeat=0.02))
         self.assertEqual(self.scheduler.next(), ("subscribed", "framework-1"))
         self.assertEqual(
             self.scheduler.next(), ("disconnected", "the heartbeats of the master stopped")
@@ -154,19 +154,19 @@ class Subscription(unittest.TestCase):
     def test_follows_redirect_to_leader(self):
         standby = FakeServer(Call)
         self.addCleanup(standby.close)
-        standby.refuse = (307, f"//{self.master.address}")
+        standby.refusal = (307, f"//{self.master.address}")
         # No server listens at the first address.
         self.driver(f"127.0.0.1:1,{standby.address}")
         self.accept()
 
     def test_retries_unavailable_master(self):
-        self.master.refuse = (503, None)
+        self.master.refusal = (503, None)
         self.driver()
-        self.master.refuse = None
+        self.master.refusal = None
         self.accept()
 
     def test_a_refused_subscription_ends_the_driver(self):
-        self.master.refuse = (403, None)
+        self.master.refusal = (403, None)
         driver = self.driver()
         with self.assertRaisesRegex(SubscriptionRefused, "with status 403: not now"):
             driver.join(WAIT_S)
@@ -192,17 +192,17 @@ class Subscription(unittest.TestCase):
         driver = self.driver()
         session = self.accept()
         driver.reconcile([("a", None), ("b", "agent-1")])
-        asked = session.call()
-        self.assertEqual(asked.type, Call.RECONCILE)
-        self.assertEqual([task.task_id.value for task in asked.reconcile.tasks], ["a", "b"])
-        self.assertEqual(asked.reconcile.tasks[1].agent_id.value, "agent-1")
+        call = session.call()
+        self.assertEqual(call.type, Call.RECONCILE)
+        self.assertEqual([task.task_id.value for task in call.reconcile.tasks], ["a", "b"])
+        self.assertEqual(call.reconcile.tasks[1].agent_id.value, "agent-1")
         session.send(update("b"))
         self.assertEqual(self.scheduler.next(), ("update", "b"))
         session.close()
         self.assertEqual(self.scheduler.next()[0], "disconnected")
         session = self.accept()
-        asked = session.call()
-        self.assertEqual([task.task_id.value for task in asked.reconcile.tasks], ["a"])
+        call = session.call()
+        self.assertEqual([task.task_id.value for task in call.reconcile.tasks], ["a"])
         session.send(update("a"))
         self.assertEqual(self.scheduler.next(), ("update", "a"))
         self.assertEqual(self.scheduler.next(), ("reconciled",))

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from mezzo import AddressError, Environment, EnvironmentVariableError, addresses, durations
 
-USUAL = {
+REQUIRED_VARIABLES = {
     "MESOS_AGENT_ENDPOINT": "10.0.0.1:5051",
     "MESOS_FRAMEWORK_ID": "f",
     "MESOS_EXECUTOR_ID": "e",
@@ -13,8 +13,8 @@ USUAL = {
 
 class Addresses(unittest.TestCase):
     def test_lists(self):
-        found = addresses.Detector(" a:1, http://b/ ,[::1]:3").candidates()
-        self.assertEqual(found, [("a", 1), ("b", 5050), ("::1", 3)])
+        candidates = addresses.Detector(" a:1, http://b/ ,[::1]:3").candidates()
+        self.assertEqual(candidates, [("a", 1), ("b", 5050), ("::1", 3)])
         self.assertEqual(addresses.show(("::1", 3)), "[::1]:3")
 
     def test_files_are_read_each_time(self):
@@ -52,21 +52,21 @@ class Durations(unittest.TestCase):
 
 class Environments(unittest.TestCase):
     def test_reads_variables_set_by_agent(self):
-        usual = Environment.read(USUAL)
-        self.assertEqual((usual.agent, usual.checkpoint), ("10.0.0.1:5051", False))
-        more = {"MESOS_CHECKPOINT": "1", "MESOS_RECOVERY_TIMEOUT": "15mins"}
-        environment = Environment.read({**USUAL, **more})
+        minimal = Environment.read(REQUIRED_VARIABLES)
+        self.assertEqual((minimal.agent, minimal.checkpoint), ("10.0.0.1:5051", False))
+        optional = {"MESOS_CHECKPOINT": "1", "MESOS_RECOVERY_TIMEOUT": "15mins"}
+        environment = Environment.read({**REQUIRED_VARIABLES, **optional})
         self.assertTrue(environment.checkpoint)
         self.assertEqual(environment.recovery_timeout, 900.0)
 
     def test_error_names_missing_or_invalid_variable(self):
-        for changed, expected in (
+        for overrides, expected in (
             ({"MESOS_EXECUTOR_ID": ""}, "MESOS_EXECUTOR_ID is not set"),
             ({"MESOS_CHECKPOINT": "yes"}, "MESOS_CHECKPOINT is 'yes'"),
             ({"MESOS_RECOVERY_TIMEOUT": "5"}, "MESOS_RECOVERY_TIMEOUT: '5' is not a duration"),
         ):
             with self.assertRaisesRegex(EnvironmentVariableError, expected):
-                Environment.read({**USUAL, **changed})
+                Environment.read({**REQUIRED_VARIABLES, **overrides})
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ from addict import Dict  # noqa: E402
 from pymesos import Executor, MesosExecutorDriver, decode_data  # noqa: E402
 
 
-class Obedient(Executor):
+class ScriptedExecutor(Executor):
     def launchTask(self, driver, task):
         self.update(driver, task.task_id, "TASK_RUNNING")
 
@@ -24,10 +24,10 @@ class Obedient(Executor):
         self.update(driver, task_id, "TASK_KILLED")
 
     def frameworkMessage(self, driver, message):
-        order = decode_data(message).decode().split()
-        if order[0] == "finish":
-            self.update(driver, Dict(value=order[1]), "TASK_FINISHED", "there was nothing to do")
-        elif order[0] == "exit":
+        words = decode_data(message).decode().split()
+        if words[0] == "finish":
+            self.update(driver, Dict(value=words[1]), "TASK_FINISHED", "there was nothing to do")
+        elif words[0] == "exit":
             os._exit(7)
         else:
             driver.sendFrameworkMessage(message)
@@ -42,4 +42,4 @@ class Obedient(Executor):
         driver.sendStatusUpdate(update)
 
 
-MesosExecutorDriver(Obedient(), use_addict=True).run()
+MesosExecutorDriver(ScriptedExecutor(), use_addict=True).run()

@@ -9,7 +9,7 @@ from pymesos import MesosOperatorAgentDriver, MesosOperatorMasterDriver
 from steps import scalar
 
 MINUTE_NS = 60 * 10**9
-NOWHERE = [dict(hostname="nowhere", ip="192.0.2.1")]
+UNUSED_MACHINES = [dict(hostname="nowhere", ip="192.0.2.1")]
 
 master = MesosOperatorMasterDriver(sys.argv[1])
 agent = MesosOperatorAgentDriver(sys.argv[2])
@@ -28,8 +28,8 @@ for daemon in (master, agent):
 agent.getContainers()
 agent.getContainers(show_nested=True, show_standalone=True)
 
-(known,) = master.getAgents()["get_agents"]["agents"]
-agent_id = known["agent_info"]["id"]["value"]
+(registered_agent,) = master.getAgents()["get_agents"]["agents"]
+agent_id = registered_agent["agent_info"]["id"]["value"]
 master.getMaster()
 master.getRoles()
 
@@ -50,12 +50,12 @@ master.unreserveResources(agent_id, [disk])
 
 start = dict(nanoseconds=4_000_000_000 * 10**9)
 master.updateMaintenanceSchedule(
-    [dict(machine_ids=NOWHERE, unavailability=dict(start=start, duration=dict(nanoseconds=MINUTE_NS)))]
+    [dict(machine_ids=UNUSED_MACHINES, unavailability=dict(start=start, duration=dict(nanoseconds=MINUTE_NS)))]
 )
 master.getMaintenanceSchedule()
-master.startMaintenance(NOWHERE)
+master.startMaintenance(UNUSED_MACHINES)
 master.getMaintenanceStatus()
-master.stopMaintenance(NOWHERE)
+master.stopMaintenance(UNUSED_MACHINES)
 
 master.setQuota(dict(role="web", guarantee=[scalar("cpus", 1)]))
 master.getQuota()

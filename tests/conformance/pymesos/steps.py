@@ -9,47 +9,47 @@ from addict import Dict
 from pymesos import MesosSchedulerDriver, Scheduler
 
 TIMEOUT_S = 60
-LONG = {"refuse_seconds": 3600.0}
+LONG_FILTER = {"refuse_seconds": 3600.0}
 
 
 class Recorder(Scheduler):
     """Queues all callbacks for the thread that runs the steps."""
 
     def __init__(self):
-        self.heard = queue.Queue()
+        self.events = queue.Queue()
 
     def registered(self, driver, framework_id, master_info):
-        self.heard.put(("registered", framework_id))
+        self.events.put(("registered", framework_id))
 
     def reregistered(self, driver, master_info):
-        self.heard.put(("reregistered", master_info))
+        self.events.put(("reregistered", master_info))
 
     def resourceOffers(self, driver, offers):
-        self.heard.put(("offers", offers))
+        self.events.put(("offers", offers))
 
     def inverseOffers(self, driver, offers):
-        self.heard.put(("inverse offers", offers))
+        self.events.put(("inverse offers", offers))
 
     def offerRescinded(self, driver, offer_id):
-        self.heard.put(("rescinded", offer_id))
+        self.events.put(("rescinded", offer_id))
 
     def statusUpdate(self, driver, update):
-        self.heard.put(("update", update))
+        self.events.put(("update", update))
 
     def operationStatusUpdate(self, driver, status):
-        self.heard.put(("operation", status))
+        self.events.put(("operation", status))
 
     def frameworkMessage(self, driver, executor_id, agent_id, data):
-        self.heard.put(("message", data))
+        self.events.put(("message", data))
 
     def executorLost(self, driver, executor_id, agent_id, status):
-        self.heard.put(("executor lost", status))
+        self.events.put(("executor lost", status))
 
     def slaveLost(self, driver, agent_id):
-        self.heard.put(("agent lost", agent_id))
+        self.events.put(("agent lost", agent_id))
 
     def error(self, driver, message):
-        self.heard.put(("error", message))
+        self.events.put(("error", message))
 
 
 class Steps:
@@ -68,10 +68,10 @@ class Steps:
             secret=secret,
         )
 
-    def expect(self, what):
-        kind, value = self.scheduler.heard.get(timeout=TIMEOUT_S)
-        if kind != what:
-            sys.exit("expected %s, got %s: %s" % (what, kind, value))
+    def expect(self, expected_kind):
+        kind, value = self.scheduler.events.get(timeout=TIMEOUT_S)
+        if kind != expected_kind:
+            sys.exit("expected %s, got %s: %s" % (expected_kind, kind, value))
         return value
 
     def start(self):
@@ -84,8 +84,8 @@ class Steps:
         self.driver.suppressOffers()
         return offer
 
-    def until(self, task, *states):
-        """Acknowledges updates up to the last of these states."""
+    def expect_states(self, task, *states):
+        """Expects one update of `task` for each state, in order, and acknowledges each update."""
         for state in states:
             update = self.expect("update")
             if (update.task_id.value, update.state) != (task, state):
@@ -98,8 +98,8 @@ class Steps:
         print("all went as it should")
 
 
-def scalar(name, value, **more):
-    return dict(name=name, type="SCALAR", scalar=dict(value=value), **more)
+def scalar(name, value, **extra):
+    return dict(name=name, type="SCALAR", scalar=dict(value=value), **extra)
 
 
 def task(name, offer, cpus=0.1):
@@ -111,8 +111,8 @@ def task(name, offer, cpus=0.1):
     return task
 
 
-def command_task(name, offer, command, **more):
-    one = task(name, offer, **more)
-    one.command.shell = True
-    one.command.value = command
-    return one
+def command_task(name, offer, command, **extra):
+    task_info = task(name, offer, **extra)
+    task_info.command.shell = True
+    task_info.command.value = command
+    return task_info

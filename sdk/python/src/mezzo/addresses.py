@@ -19,21 +19,21 @@ _ADDRESS = re.compile(r"(?P<host>\[[0-9A-Fa-f:.]+\]|[^\s/@?#:\[\]]+)(:(?P<port>\
 
 def parse(text: str, default_port: int = MASTER_PORT) -> Address:
     """Parses `host:port`, with an optional `http://` prefix."""
-    bare = text.strip()
-    if bare.startswith("zk://"):
+    stripped = text.strip()
+    if stripped.startswith("zk://"):
         raise AddressError(
             f"address {text!r}: the Python SDK does not support ZooKeeper; list the masters,"
             " separated by commas"
         )
-    if bare.startswith("http://"):
-        bare = bare[len("http://") :]
-    matched = _ADDRESS.fullmatch(bare.rstrip("/"))
-    if not matched:
+    if stripped.startswith("http://"):
+        stripped = stripped[len("http://") :]
+    match = _ADDRESS.fullmatch(stripped.rstrip("/"))
+    if not match:
         raise AddressError(f"address {text!r} is not of the form host:port")
-    port = int(matched["port"] or default_port)
+    port = int(match["port"] or default_port)
     if not 0 < port < 65536:
         raise AddressError(f"address {text!r}: the port is not a number from 1 to 65535")
-    return matched["host"].strip("[]"), port
+    return match["host"].strip("[]"), port
 
 
 def show(address: Address) -> str:
@@ -43,7 +43,7 @@ def show(address: Address) -> str:
 
 
 def of_location(location: str) -> Optional[Address]:
-    """The address in a `Location`, which masters write as `//host:port/...`."""
+    """Returns the address in a `Location` header, which masters write as `//host:port/...`."""
     try:
         parts = urlsplit(location)
         return parse(parts.netloc) if parts.netloc else None
@@ -57,18 +57,18 @@ class Detector:
     def __init__(self, text: str, default_port: int = MASTER_PORT):
         self._default_port = default_port
         self._file: Optional[Path] = None
-        self._list: List[Address] = []
+        self._addresses: List[Address] = []
         if text.strip().startswith("file://"):
             self._file = Path(text.strip()[len("file://") :])
             if not self._file.is_absolute():
                 raise AddressError(f"address {text!r}: the path after file:// must be absolute")
         else:
-            self._list = self._parse(text)
+            self._addresses = self._parse(text)
 
     def candidates(self) -> List[Address]:
         """Returns the servers to try, in order. Rereads the file each time."""
         if self._file is None:
-            return self._list
+            return self._addresses
         try:
             with self._file.open("rb") as file:
                 text = file.read(_MAX_FILE_BYTES).decode("utf-8", "replace")

@@ -7,16 +7,16 @@ class Backoff:
     """Delays between attempts, in seconds."""
 
     def __init__(self, first: float, longest: float):
-        self._first = first
-        self._longest = max(first, longest)
-        self._next = first
+        self._initial_delay = first
+        self._max_delay = max(first, longest)
+        self._next_delay = first
 
     def next_pause(self) -> float:
         """Returns the next delay, shortened by a random jitter of up to half."""
-        pause = self._next
-        self._next = min(pause * 2, self._longest)
+        pause = self._next_delay
+        self._next_delay = min(pause * 2, self._max_delay)
         return pause * random.uniform(0.5, 1.0)
 
     def reset(self) -> None:
         """Resets the delay to its initial value."""
-        self._next = self._first
+        self._next_delay = self._initial_delay

@@ -1,4 +1,4 @@
-"""One subscription over HTTP: a connection for the stream of events, one for calls."""
+"""A subscription over HTTP, with one connection for events and another for calls."""
 
 import http.client
 import socket
@@ -39,10 +39,10 @@ _MISSED_HEARTBEATS = 5
 #: Maximum number of consecutive redirects. More indicate a redirect loop.
 _MAX_REDIRECTS = 4
 
-#: Longer error messages are truncated.
-_MAX_REFUSAL_BYTES = 64 << 10
+#: Maximum length of an error message. Longer messages are truncated.
+_MAX_ERROR_BYTES = 64 << 10
 
-_PIECE_BYTES = 64 << 10
+_CHUNK_BYTES = 64 << 10
 
 
 class Connection(Generic[E]):
@@ -58,19 +58,19 @@ class Connection(Generic[E]):
     ):
         self._server = server
         self._path = path
-        self._event = event
+        self._event_type = event
         self._identity = identity
         self.address = address
         self._stream: Optional[http.client.HTTPResponse] = None
         self._socket: Optional[socket.socket] = None
         self._stream_id: Optional[str] = None
         self._closed = False
-        self._calls: Optional[http.client.HTTPConnection] = None
+        self._call_connection: Optional[http.client.HTTPConnection] = None
         self._lock = threading.Lock()
 
     def subscribe(self, call: bytes) -> Optional[Address]:
         """Sends SUBSCRIBE. Returns None on success, or the target of a redirect."""
-        connection = self._dial()
+        connection = self._connect()
         connection.sock.settimeout(_SUBSCRIBE_TIMEOUT_S)
         self._socket = connection.sock
         try:
@@ -124,7 +124,7 @@ class Connection(Generic[E]):
         decoder = recordio.Decoder()
         while True:
             try:
-                data = self._stream.read1(_PIECE_BYTES) if self._stream else b""
+                data = self._stream.read1(_CHUNK_BYTES) if self._stream else b""
             except socket.timeout as error:
                 raise Disconnected(f"the heartbeats of the {self._server} stopped") from error
             except (OSError, http.client.HTTPException, ValueError, AttributeError) as error:
@@ -133,7 +133,7 @@ class Connection(Generic[E]):
                 raise Disconnected(f"the {self._server} closed the stream")
             for record in decoder.push(data):
                 try:
-                    event = self._event.FromString(record)
+                    event = self._event_type.FromString(record)
                 except DecodeError as error:
                     raise Protocol(f"an event of the {self._server} cannot be read: {error}") from error
                 yield event
@@ -149,37 +149,37 @@ class Connection(Generic[E]):
             try:
                 status, text = self._post(call, headers)
             except (OSError, http.client.HTTPException) as error:
-                self._hang_up()
+                self._disconnect()
                 raise Disconnected(
                     f"the connection to the {self._server} was lost before {name} was answered"
                 ) from error
             if status == 403 and "is not subscribed" in text:
                 # The server has closed the subscription, so discard the unread events.
-                self._hang_up()
+                self._disconnect()
                 raise Disconnected(f"the {self._server} has ended the subscription: {text}")
         if not 200 <= status < 300:
             raise CallRefused(self._server, name, status, text)
 
     def _post(self, call: bytes, headers: Dict[str, str]) -> Tuple[int, str]:
-        if self._calls is None or _is_closed(self._calls.sock):
-            if self._calls is not None:
-                self._calls.close()
-            self._calls = self._dial()
-            self._calls.sock.settimeout(_CALL_TIMEOUT_S)
-        self._calls.request("POST", self._path, call, headers)
-        response = self._calls.getresponse()
+        if self._call_connection is None or _is_closed(self._call_connection.sock):
+            if self._call_connection is not None:
+                self._call_connection.close()
+            self._call_connection = self._connect()
+            self._call_connection.sock.settimeout(_CALL_TIMEOUT_S)
+        self._call_connection.request("POST", self._path, call, headers)
+        response = self._call_connection.getresponse()
         return response.status, _error_message(response)
 
     def close(self) -> None:
         """Closes the connections and wakes the thread that reads events. Thread-safe."""
         with self._lock:
-            self._hang_up()
+            self._disconnect()
 
-    def _hang_up(self) -> None:
+    def _disconnect(self) -> None:
         self._closed = True
-        if self._calls is not None:
-            self._calls.close()
-            self._calls = None
+        if self._call_connection is not None:
+            self._call_connection.close()
+            self._call_connection = None
         if self._socket is not None:
             try:
                 # Wake the reader, which closes the socket. Bypass TLS, whose state the reader still
@@ -191,7 +191,7 @@ class Connection(Generic[E]):
     def _headers(self) -> Dict[str, str]:
         return {"Content-Type": _MIME, "Accept": _MIME, **self._identity.headers()}
 
-    def _dial(self) -> http.client.HTTPConnection:
+    def _connect(self) -> http.client.HTTPConnection:
         host, port = self.address
         connection = http.client.HTTPConnection(host, port, timeout=_CONNECT_TIMEOUT_S)
         try:
@@ -230,17 +230,17 @@ def open_any(
     identity: Union[Identity, ExecutorToken],
 ) -> Connection[E]:
     """Tries the servers in turn, following redirects, until a server accepts or refuses."""
-    kept: Optional[MezzoError] = None
+    best_error: Optional[MezzoError] = None
     for address in detector.candidates():
         try:
-            return _follow(server, path, address, event, subscribe, identity)
+            return _subscribe_following_redirects(server, path, address, event, subscribe, identity)
         except (Unreachable, NotReady) as error:
             # Prefer NotReady, which is the more informative error.
-            kept = kept if isinstance(kept, NotReady) else error
-    raise kept or NotReady(f"no {server} address was given")
+            best_error = best_error if isinstance(best_error, NotReady) else error
+    raise best_error or NotReady(f"no {server} address was given")
 
 
-def _follow(
+def _subscribe_following_redirects(
     server: str,
     path: str,
     address: Address,
@@ -258,7 +258,7 @@ def _follow(
 
 
 def _error_message(response: http.client.HTTPResponse) -> str:
-    text = response.read(_MAX_REFUSAL_BYTES).decode("utf-8", "replace").strip()
+    text = response.read(_MAX_ERROR_BYTES).decode("utf-8", "replace").strip()
     return text or response.reason
 
 

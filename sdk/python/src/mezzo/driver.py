@@ -18,7 +18,7 @@ class Driver:
         self._stopping = threading.Event()
         self._failure: Optional[BaseException] = None
         #: True after the first successful subscription, which shows that the settings are valid.
-        self._has_served = False
+        self._has_subscribed = False
 
     def start(self) -> None:
         """Starts subscribing in the background and returns immediately."""
@@ -53,12 +53,12 @@ class Driver:
                 _log.debug("the driver failed: %s", error)
         finally:
             self._stopping.set()
-            self._finished()
+            self._clean_up()
 
     def _loop(self) -> None:
         raise NotImplementedError
 
-    def _finished(self) -> None:
+    def _clean_up(self) -> None:
         """Called after the loop has ended."""
 
     def _retry(self, attempt, backoff, deadline: Optional[float]):
@@ -70,12 +70,12 @@ class Driver:
         while not self._stopping.is_set():
             try:
                 result = attempt()
-                self._has_served = True
+                self._has_subscribed = True
                 return result
             except (Unreachable, NotReady, Disconnected, IdentityError) as error:
                 # After the first subscription, retry this error too: a credential file may be
                 # unreadable for a moment while it is replaced.
-                if isinstance(error, IdentityError) and not self._has_served:
+                if isinstance(error, IdentityError) and not self._has_subscribed:
                     raise
                 pause = backoff.next_pause()
                 if deadline is not None and time.monotonic() + pause > deadline:

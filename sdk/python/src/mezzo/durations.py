@@ -17,7 +17,7 @@ _DURATION = re.compile(r"\s*(\d+(?:\.\d*)?|\.\d+)\s*([a-z]+)\s*")
 
 def parse(text: str) -> float:
     """Converts `5secs` or `1.5mins` to seconds. Raises ValueError for invalid text."""
-    matched = _DURATION.fullmatch(text)
-    if not matched or matched[2] not in _UNITS:
+    match = _DURATION.fullmatch(text)
+    if not match or match[2] not in _UNITS:
         raise ValueError(f"{text!r} is not a duration; write e.g. 5secs (units: {', '.join(_UNITS)})")
-    return float(matched[1]) * _UNITS[matched[2]]
+    return float(match[1]) * _UNITS[match[2]]

@@ -38,10 +38,10 @@ class Environment:
                 )
             return value
 
-        def duration(name: str, otherwise: float) -> float:
+        def duration(name: str, default: float) -> float:
             value = optional(name)
             try:
-                return otherwise if value is None else durations.parse(value)
+                return default if value is None else durations.parse(value)
             except ValueError as error:
                 raise EnvironmentVariableError(f"{name}: {error}") from error
 

@@ -87,8 +87,8 @@ class ExecutorDriver(Driver):
         self.environment = environment or Environment.read()
         self._executor = executor
         self._detector = Detector(self.environment.agent, AGENT_PORT)
-        longest = max(self.environment.subscription_backoff_max, _FIRST_PAUSE_S)
-        self._backoff = Backoff(_FIRST_PAUSE_S, longest)
+        max_pause = max(self.environment.subscription_backoff_max, _FIRST_PAUSE_S)
+        self._backoff = Backoff(_FIRST_PAUSE_S, max_pause)
         self._lock = threading.Lock()
         self._connection: Optional[Connection[Event]] = None
         #: Launched tasks that have no acknowledged update yet.
@@ -106,22 +106,22 @@ class ExecutorDriver(Driver):
         Fills in the uuid, timestamp, source and executor id. While disconnected, buffers the
         update for the next connection. Raises `CallRefused` if the agent refuses the update.
         """
-        own = v1.TaskStatus()
-        own.CopyFrom(status)
-        own.uuid = uuid.uuid4().bytes
-        own.timestamp = time.time()
-        own.source = v1.TaskStatus.SOURCE_EXECUTOR
-        own.executor_id.value = self.environment.executor_id
+        update = v1.TaskStatus()
+        update.CopyFrom(status)
+        update.uuid = uuid.uuid4().bytes
+        update.timestamp = time.time()
+        update.source = v1.TaskStatus.SOURCE_EXECUTOR
+        update.executor_id.value = self.environment.executor_id
         with self._lock:
             if len(self._updates) >= _MAX_UPDATES:
                 raise Disconnected(f"the agent has not acknowledged {_MAX_UPDATES} updates")
-            self._updates[own.uuid] = own
+            self._updates[update.uuid] = update
             connection = self._connection if self._subscribed else None
             if connection is None:
-                self._unsent.append(own)
+                self._unsent.append(update)
         if connection is not None:
-            self._send_update(connection, own)
-        return own.uuid
+            self._send_update(connection, update)
+        return update.uuid
 
     def unacknowledged(self) -> int:
         """Returns the number of updates that the agent has not acknowledged yet."""
@@ -130,7 +130,7 @@ class ExecutorDriver(Driver):
 
     def message(self, data: bytes) -> None:
         """Sends data to the framework's scheduler. Delivery is not guaranteed."""
-        call = self._call(Call.MESSAGE)
+        call = self._new_call(Call.MESSAGE)
         call.message.data = data
         with self._lock:
             connection = self._connection if self._subscribed else None
@@ -185,7 +185,7 @@ class ExecutorDriver(Driver):
             connection.close()
 
     def _subscribe(self) -> Connection[Event]:
-        call = self._call(Call.SUBSCRIBE)
+        call = self._new_call(Call.SUBSCRIBE)
         call.subscribe.SetInParent()
         with self._lock:
             call.subscribe.unacknowledged_tasks.extend(self._tasks.values())
@@ -251,7 +251,7 @@ class ExecutorDriver(Driver):
         # Ignore heartbeats and unknown event types.
 
     def _send_update(self, connection: Connection[Event], status: v1.TaskStatus) -> None:
-        call = self._call(Call.UPDATE)
+        call = self._new_call(Call.UPDATE)
         call.update.status.CopyFrom(status)
         try:
             connection.call("UPDATE", call.SerializeToString())
@@ -268,7 +268,7 @@ class ExecutorDriver(Driver):
         except CallRefused as error:
             _log.warning("%s", error)
 
-    def _call(self, kind: Call.Type) -> Call:
+    def _new_call(self, kind: Call.Type) -> Call:
         call = Call(type=kind)
         call.executor_id.value = self.environment.executor_id
         call.framework_id.value = self.environment.framework_id

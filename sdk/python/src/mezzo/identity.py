@@ -11,7 +11,7 @@ from typing import Dict, Mapping, Optional, Tuple
 from mezzo import local_server
 from mezzo.errors import IdentityError
 
-#: The name in certificates of masters that `mezzo certs master` makes.
+#: The host name in the master certificates that `mezzo certs master` creates.
 MASTER_NAME = "master.mezzo"
 
 

@@ -38,12 +38,12 @@ def check(connection: socket.socket) -> None:
     # Only Linux reports the owners of sockets this way.
     if not os.path.exists(_TABLES[0]):
         return
-    own, peer = _address(connection.getsockname()), _address(connection.getpeername())
+    local, peer = _address(connection.getsockname()), _address(connection.getpeername())
     deadline = time.monotonic() + _ACCEPT_TIMEOUT_S
     pause = 0.001
     while True:
-        is_here, user = _owner(own, peer)
-        if not is_here:
+        is_local, user = _owner(local, peer)
+        if not is_local:
             return
         if user is not None:
             break
@@ -54,7 +54,7 @@ def check(connection: socket.socket) -> None:
         time.sleep(pause)
         pause *= 2
     if user not in _trusted_users():
-        name = _name(user)
+        name = _user_name(user)
         raise PermissionError(
             f"the program on that port runs as user {name}, who is not trusted to run servers;"
             f" stop that program, or set {_MASTER_USER}={name} if that user runs your server"
@@ -69,12 +69,15 @@ def _address(name: tuple) -> Address:
     return getattr(ip, "ipv4_mapped", None) or ip, name[1]
 
 
-def _owner(own: Address, peer: Address) -> Tuple[bool, Optional[int]]:
+def _owner(local: Address, peer: Address) -> Tuple[bool, Optional[int]]:
     """Returns whether the peer's socket is on this machine, and the uid of its owner."""
-    is_here = own[0] == peer[0] or own[0].is_loopback
-    lines = {f"{there} {here}" for there, here in zip(_shown(peer), _shown(own))}
-    for fields, listeners in _sockets(lines, peer[1]):
-        is_here = True
+    is_local = local[0] == peer[0] or local[0].is_loopback
+    address_pairs = {
+        f"{peer_text} {local_text}"
+        for peer_text, local_text in zip(_table_forms(peer), _table_forms(local))
+    }
+    for fields, listeners in _sockets(address_pairs, peer[1]):
+        is_local = True
         # A socket that belongs to no process is listed with uid 0 and inode 0.
         if fields[9] != "0":
             # The kernel itself accepts the connections of some protocols, such as SMC, so that
@@ -84,7 +87,7 @@ def _owner(own: Address, peer: Address) -> Tuple[bool, Optional[int]]:
                 raise ConnectionResetError("the server no longer listens")
             return True, int(fields[7]) or max(listeners)
     # A missing socket may still be local: with SYN cookies, a server can keep it out of the table.
-    return is_here or _is_local(peer[0]), None
+    return is_local or _is_local(peer[0]), None
 
 
 def _is_local(ip: ipaddress._BaseAddress) -> bool:
@@ -122,8 +125,8 @@ def _sockets(wanted: Set[str], port: int) -> List[Tuple[List[str], List[int]]]:
                     if fields[3] == _LISTEN and fields[1].endswith(f":{port:04X}"):
                         listeners.append((fields[1], int(fields[7])))
                     elif " ".join(fields[1:3]) in wanted:
-                        exact = [user for at, user in listeners if at == fields[1]]
-                        wildcard = [user for at, user in listeners if at.lstrip("0")[0] == ":"]
+                        exact = [user for address, user in listeners if address == fields[1]]
+                        wildcard = [user for address, user in listeners if address.lstrip("0")[0] == ":"]
                         # Like the kernel, prefer a listener with the exact address.
                         found.append((fields, exact or wildcard))
         except FileNotFoundError:
@@ -131,7 +134,7 @@ def _sockets(wanted: Set[str], port: int) -> List[Tuple[List[str], List[int]]]:
     return found
 
 
-def _shown(address: Address) -> List[str]:
+def _table_forms(address: Address) -> List[str]:
     """Formats an address like /proc/net/tcp: 32-bit words in host byte order.
 
     For an IPv4 address, also returns the IPv4-mapped IPv6 form.
@@ -147,14 +150,14 @@ def _shown(address: Address) -> List[str]:
 
 
 def _trusted_users() -> Set[int]:
-    named = os.environ.get(_MASTER_USER, "mezzo")
+    user = os.environ.get(_MASTER_USER, "mezzo")
     try:
-        return {0, os.geteuid(), int(named) if named.isdigit() else pwd.getpwnam(named).pw_uid}
+        return {0, os.geteuid(), int(user) if user.isdigit() else pwd.getpwnam(user).pw_uid}
     except KeyError:
         return {0, os.geteuid()}
 
 
-def _name(user: int) -> str:
+def _user_name(user: int) -> str:
     try:
         return pwd.getpwuid(user).pw_name
     except KeyError:

@@ -17,7 +17,7 @@ _log = logging.getLogger("mezzo")
 
 _PATH = "/api/v1/scheduler"
 _FIRST_PAUSE_S = 0.005
-_LONGEST_PAUSE_S = 10.0
+_MAX_PAUSE_S = 10.0
 _HEARTBEAT_S = 15.0
 
 Call = v1.scheduler.Call
@@ -111,16 +111,16 @@ class SchedulerDriver(Driver):
         self._acknowledge = acknowledge
         self._framework = v1.FrameworkInfo()
         self._framework.CopyFrom(framework)
-        self._suppressed = set(suppressed_roles)
+        self._suppressed_roles = set(suppressed_roles)
         self._constraints = offer_constraints
-        self._backoff = Backoff(_FIRST_PAUSE_S, _LONGEST_PAUSE_S)
+        self._backoff = Backoff(_FIRST_PAUSE_S, _MAX_PAUSE_S)
         self._lock = threading.Lock()
         self._connection: Optional[Connection[Event]] = None
-        self._reconciliation = Reconciliation(self._ask, implicit_reconciliation)
+        self._reconciliation = Reconciliation(self._send_reconcile, implicit_reconciliation)
 
     @property
     def framework_id(self) -> Optional[str]:
-        """The id that the master knows the framework by, once it has subscribed."""
+        """The framework's id, or None if the master has not assigned an id yet."""
         return self._framework.id.value or None
 
     def stop(self, teardown: bool = True) -> None:
@@ -166,7 +166,7 @@ class SchedulerDriver(Driver):
         call = Call(type=Call.ACCEPT)
         call.accept.offer_ids.extend(offer_ids)
         call.accept.operations.extend(operations)
-        _filter(call.accept, refuse_seconds)
+        _set_filter(call.accept, refuse_seconds)
         self._send(call)
 
     def decline(
@@ -175,7 +175,7 @@ class SchedulerDriver(Driver):
         """Declines offers. They are not repeated for `refuse_seconds` (by default 5)."""
         call = Call(type=Call.DECLINE)
         call.decline.offer_ids.extend(offer_ids)
-        _filter(call.decline, refuse_seconds)
+        _set_filter(call.decline, refuse_seconds)
         self._send(call)
 
     def accept_inverse_offers(
@@ -184,7 +184,7 @@ class SchedulerDriver(Driver):
         """Agrees to release resources for maintenance."""
         call = Call(type=Call.ACCEPT_INVERSE_OFFERS)
         call.accept_inverse_offers.inverse_offer_ids.extend(offer_ids)
-        _filter(call.accept_inverse_offers, refuse_seconds)
+        _set_filter(call.accept_inverse_offers, refuse_seconds)
         self._send(call)
 
     def decline_inverse_offers(
@@ -193,7 +193,7 @@ class SchedulerDriver(Driver):
         """Declines to release resources for maintenance."""
         call = Call(type=Call.DECLINE_INVERSE_OFFERS)
         call.decline_inverse_offers.inverse_offer_ids.extend(offer_ids)
-        _filter(call.decline_inverse_offers, refuse_seconds)
+        _set_filter(call.decline_inverse_offers, refuse_seconds)
         self._send(call)
 
     def revive(self, roles: Iterable[str] = ()) -> None:
@@ -201,14 +201,14 @@ class SchedulerDriver(Driver):
         call = Call(type=Call.REVIVE)
         call.revive.roles.extend(roles)
         self._send(call)
-        self._suppressed.difference_update(call.revive.roles or list(self._suppressed))
+        self._suppressed_roles.difference_update(call.revive.roles or list(self._suppressed_roles))
 
     def suppress(self, roles: Iterable[str] = ()) -> None:
         """Stops offers for `roles`, by default for all roles."""
         call = Call(type=Call.SUPPRESS)
         call.suppress.roles.extend(roles)
         self._send(call)
-        self._suppressed.update(call.suppress.roles or self._roles())
+        self._suppressed_roles.update(call.suppress.roles or self._roles())
 
     def kill(
         self,
@@ -269,7 +269,7 @@ class SchedulerDriver(Driver):
 
     def reconcile_all(self) -> None:
         """Asks once for all tasks that the master knows."""
-        self._ask([])
+        self._send_reconcile([])
 
     def reconcile_operations(
         self, operations: Iterable[Call.ReconcileOperations.Operation] = ()
@@ -311,7 +311,7 @@ class SchedulerDriver(Driver):
             body.offer_constraints.CopyFrom(offer_constraints)
         self._send(call)
         self._framework.CopyFrom(body.framework_info)
-        self._suppressed = set(body.suppressed_roles)
+        self._suppressed_roles = set(body.suppressed_roles)
         self._constraints = offer_constraints
 
     # The subscription.
@@ -340,7 +340,7 @@ class SchedulerDriver(Driver):
     def _subscribe(self) -> Connection[Event]:
         call = Call(type=Call.SUBSCRIBE)
         call.subscribe.framework_info.CopyFrom(self._framework)
-        call.subscribe.suppressed_roles.extend(sorted(self._suppressed))
+        call.subscribe.suppressed_roles.extend(sorted(self._suppressed_roles))
         if self._constraints is not None:
             call.subscribe.offer_constraints.CopyFrom(self._constraints)
         if self._framework.HasField("id"):
@@ -376,17 +376,17 @@ class SchedulerDriver(Driver):
             scheduler.inverse_rescinded(self, event.rescind_inverse_offer.inverse_offer_id)
         elif kind == Event.UPDATE:
             status = event.update.status
-            last = self._reconciliation.answered(status.task_id.value)
+            is_reconciled = self._reconciliation.answered(status.task_id.value)
             scheduler.update(self, status)
             if self._acknowledge:
-                self._quietly(lambda: self.acknowledge(status))
-            if last:
+                self._try_acknowledge(lambda: self.acknowledge(status))
+            if is_reconciled:
                 scheduler.reconciled(self)
         elif kind == Event.UPDATE_OPERATION_STATUS:
             operation = event.update_operation_status.status
             scheduler.operation_update(self, operation)
             if self._acknowledge:
-                self._quietly(lambda: self.acknowledge_operation(operation))
+                self._try_acknowledge(lambda: self.acknowledge_operation(operation))
         elif kind == Event.MESSAGE:
             message = event.message
             scheduler.message(self, message.agent_id, message.executor_id, message.data)
@@ -402,7 +402,7 @@ class SchedulerDriver(Driver):
             raise Ended(f"the master ended the subscription: {event.error.message}")
         # Ignore heartbeats and unknown event types.
 
-    def _quietly(self, acknowledge) -> None:
+    def _try_acknowledge(self, acknowledge) -> None:
         """Acknowledges and ignores errors: an unacknowledged update is resent."""
         if self._stopping.is_set():
             return
@@ -420,7 +420,7 @@ class SchedulerDriver(Driver):
         call.framework_id.CopyFrom(self._framework.id)
         connection.call(name, call.SerializeToString())
 
-    def _ask(self, tasks: List[Tuple[str, Optional[str]]]) -> None:
+    def _send_reconcile(self, tasks: List[Tuple[str, Optional[str]]]) -> None:
         call = Call(type=Call.RECONCILE)
         call.reconcile.SetInParent()
         for task, agent in tasks:
@@ -431,16 +431,16 @@ class SchedulerDriver(Driver):
         self._send(call)
 
     def _roles(self) -> List[str]:
-        multi = v1.FrameworkInfo.Capability.MULTI_ROLE
-        if any(capability.type == multi for capability in self._framework.capabilities):
+        multi_role = v1.FrameworkInfo.Capability.MULTI_ROLE
+        if any(capability.type == multi_role for capability in self._framework.capabilities):
             return list(self._framework.roles)
         return [self._framework.role]
 
-    def _finished(self) -> None:
+    def _clean_up(self) -> None:
         self._reconciliation.stop()
 
 
-def _filter(body, refuse_seconds: Optional[float]) -> None:
+def _set_filter(body, refuse_seconds: Optional[float]) -> None:
     if refuse_seconds is not None:
         body.filters.refuse_seconds = refuse_seconds
 

@@ -25,7 +25,7 @@ def is_terminal(state: int) -> bool:
 
 
 def state_name(state: int) -> str:
-    """The state as Mesos writes it, such as TASK_RUNNING."""
+    """Returns the name of a state, such as TASK_RUNNING."""
     return v1.TaskState.Name(state)
 
 
