@@ -381,6 +381,7 @@ impl<L: Log> Leader<L> {
             Input::AgentMessage { message, .. } => {
                 matches!(message.message, Some(agent_to_master::Message::Register(_)))
             }
+            Input::Subscribe { .. } | Input::Operate { .. } | Input::Command { .. } => true,
             _ => false,
         };
         if !may_persist {

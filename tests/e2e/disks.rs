@@ -112,6 +112,30 @@ async fn full_master_disk_rejects_launches_and_frameworks_until_freed() {
     check_full_disk(cluster, &disk, address).await;
 }
 
+/// Regression test: the master checked its disk only for launches and for new agents. Operators' changes therefore got
+/// the result of the last launch's check, however old it was.
+#[tokio::test]
+async fn full_master_disk_rejects_operator_changes_until_freed() {
+    let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
+    let disk = Disk::mount(&cluster.master_work_dir(), SMALL_DISK_MIB)
+        .expect("the test disk should mount");
+    cluster.start_master().expect("the master should start");
+    cluster.start_agent().expect("the agent should start");
+    let mut probe = Probe::connect(&cluster).await;
+    let set_weight = || cluster.mezzo(&["weights", "set", "eng=2"]).expect("mezzo should run");
+
+    disk.fill().expect("the disk should fill up");
+    let refused = probe.run(task("refused").shell("true")).await;
+    assert_eq!(refused.state(), TaskState::TaskDropped, "{refused:?}");
+    disk.free().expect("the disk space should be freed");
+    let output = set_weight();
+    assert!(output.status.success(), "{output:?}");
+
+    disk.fill().expect("the disk should fill up");
+    let output = set_weight();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("new work is rejected"), "{output:?}");
+}
+
 /// Checks that a disk failure stops the agent with a clear message, and that its tasks survive and are recovered.
 async fn check_disk_failure(
     break_disk: fn(&Disk),
