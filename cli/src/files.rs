@@ -69,7 +69,7 @@ pub(crate) async fn fs(global: &Global, arguments: &FsArguments) -> Result<(), F
     if !message.contains("not a directory") && !message.contains("no directory") {
         return Err(Failure::of(&list_error));
     }
-    copy(&agent, request(&task, &arguments.path), follow::stdout()?).await.map(drop)
+    print(&agent, request(&task, &arguments.path)).await
 }
 
 /// Copies a file of a sandbox to this machine.
@@ -77,7 +77,7 @@ pub(crate) async fn cp(global: &Global, arguments: &CpArguments) -> Result<(), F
     let (agent, task, path) =
         open_file(global, &arguments.from, arguments.framework.as_deref()).await?;
     if arguments.to == Path::new("-") {
-        return copy(&agent, request(&task, path), follow::stdout()?).await.map(drop);
+        return print(&agent, request(&task, path)).await;
     }
     let to = destination(&arguments.to, path);
     let write_error = |error: std::io::Error| {
@@ -85,7 +85,7 @@ pub(crate) async fn cp(global: &Global, arguments: &CpArguments) -> Result<(), F
     };
     let temporary = temporary_next_to(&to).map_err(write_error)?;
     let file = File::from_std(temporary.as_file().try_clone().map_err(write_error)?);
-    let bytes = copy(&agent, request(&task, path), file).await?;
+    let bytes = copy(&agent, request(&task, path), file, write_error).await?;
     temporary.persist(&to).map_err(|error| write_error(error.error))?;
     note(&format!("{bytes} bytes copied to {}", to.display()));
     Ok(())
@@ -169,11 +169,16 @@ fn request(task: &Task, path: &str) -> FileRequest {
     }
 }
 
-/// Copies a sandbox file to `sink` and returns the number of bytes.
+async fn print(agent: &Agent, request: FileRequest) -> Result<(), Failure> {
+    copy(agent, request, follow::stdout()?, Failure::from).await.map(drop)
+}
+
+/// Copies a sandbox file to `sink` and returns the number of bytes. `write_failure` describes an error of `sink`.
 async fn copy(
     agent: &Agent,
     request: FileRequest,
     mut sink: impl AsyncWrite + Unpin,
+    write_failure: impl Fn(std::io::Error) -> Failure,
 ) -> Result<u64, Failure> {
     let mut reader = agent.read_file(request).await?;
     let mut bytes = 0;
@@ -181,10 +186,10 @@ async fn copy(
         if chunk.offset != bytes {
             return Err(Failure::new("the file was truncated during the copy; try again"));
         }
-        sink.write_all(&chunk.data).await?;
+        sink.write_all(&chunk.data).await.map_err(&write_failure)?;
         bytes += chunk.data.len() as u64;
     }
-    sink.flush().await?;
+    sink.flush().await.map_err(write_failure)?;
     Ok(bytes)
 }
 

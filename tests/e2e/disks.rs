@@ -112,6 +112,20 @@ async fn full_master_disk_rejects_launches_and_frameworks_until_freed() {
     check_full_disk(cluster, &disk, address).await;
 }
 
+#[tokio::test]
+async fn copy_to_a_full_disk_names_the_destination() {
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
+    let mut probe = Probe::connect(&cluster).await;
+    probe.run(task("t").shell("head -c 4M /dev/zero > large")).await;
+    let destination = cluster.directory().join("full").display().to_string();
+    let disk =
+        Disk::mount(Path::new(&destination), SMALL_DISK_MIB).expect("the test disk should mount");
+    disk.fill().expect("the disk should fill up");
+    let output = cluster.mezzo(&["cp", "t:large", &destination]).expect("mezzo should run");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(errors.contains(&format!("could not write {destination}/large")), "{errors}");
+}
+
 /// Regression test: the master checked its disk only for launches and for new agents. Operators' changes therefore got
 /// the result of the last launch's check, however old it was.
 #[tokio::test]
