@@ -276,8 +276,9 @@ pub enum OperatorError {
         message: String,
     },
 
-    /// The connection failed during the exchange.
-    #[error("the connection to the {server} at {address} was lost during {call}: {message}")]
+    /// The connection failed during the call, or the server is temporarily unavailable, for example because its disk is
+    /// full.
+    #[error("the {server} at {address} was unavailable during {call}: {message}")]
     Lost {
         /// The kind of server.
         server: ServerKind,
@@ -285,7 +286,7 @@ pub enum OperatorError {
         address: String,
         /// The call's name in the API.
         call: String,
-        /// Description of the network error.
+        /// Description of the network error, or the server's error message.
         message: String,
     },
 
