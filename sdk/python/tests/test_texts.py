@@ -59,6 +59,12 @@ class Environments(unittest.TestCase):
         self.assertTrue(environment.checkpoint)
         self.assertEqual(environment.recovery_timeout, 900.0)
 
+    def test_repr_omits_the_token(self):
+        token = {"MESOS_EXECUTOR_AUTHENTICATION_TOKEN": "s3cret"}
+        environment = Environment.read({**REQUIRED_VARIABLES, **token})
+        self.assertEqual(environment.token, "s3cret")
+        self.assertNotIn("s3cret", repr(environment))
+
     def test_error_names_missing_or_invalid_variable(self):
         for overrides, expected in (
             ({"MESOS_EXECUTOR_ID": ""}, "MESOS_EXECUTOR_ID is not set"),

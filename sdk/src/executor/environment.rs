@@ -1,5 +1,6 @@
 //! The environment variables that an agent sets for its executors.
 
+use std::fmt;
 use std::time::Duration;
 
 use crate::v1;
@@ -9,8 +10,8 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 const SUBSCRIPTION_BACKOFF_MAX: Duration = Duration::from_secs(2);
 
-/// An executor's configuration, as provided by its agent.
-#[derive(Debug, Clone, PartialEq)]
+/// An executor's configuration, as provided by its agent. The `Debug` output omits the token.
+#[derive(Clone, PartialEq)]
 pub struct Environment {
     /// The agent, `host:port`.
     pub agent: String,
@@ -28,6 +29,20 @@ pub struct Environment {
     pub shutdown_grace: Duration,
     /// Token that authenticates the executor to the agent.
     pub token: Option<String>,
+}
+
+impl fmt::Debug for Environment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Environment")
+            .field("agent", &self.agent)
+            .field("framework_id", &self.framework_id)
+            .field("executor_id", &self.executor_id)
+            .field("checkpoint", &self.checkpoint)
+            .field("recovery_timeout", &self.recovery_timeout)
+            .field("subscription_backoff_max", &self.subscription_backoff_max)
+            .field("shutdown_grace", &self.shutdown_grace)
+            .finish_non_exhaustive()
+    }
 }
 
 /// The environment variables do not describe an executor.
@@ -123,6 +138,13 @@ mod tests {
                 .map(|(_, value)| (*value).to_owned())
         };
         Environment::from(find).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn debug_output_omits_the_token() {
+        let environment = read(&[("MESOS_EXECUTOR_AUTHENTICATION_TOKEN", "s3cret")], "");
+        let text = format!("{:?}", environment.expect("the environment should be complete"));
+        assert!(text.contains("10.0.0.1:5051") && !text.contains("s3cret"), "{text}");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 """The environment variables that an agent sets for its executors."""
 
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Mapping, Optional
 
 from mezzo import durations
@@ -20,7 +20,8 @@ class Environment:
     recovery_timeout: float = 900.0
     subscription_backoff_max: float = 2.0
     shutdown_grace: float = 5.0
-    token: Optional[str] = None
+    #: Omitted from `repr`, so that it does not end up in logs.
+    token: Optional[str] = field(default=None, repr=False)
 
     @classmethod
     def read(cls, variables: Optional[Mapping[str, str]] = None) -> "Environment":
