@@ -72,7 +72,7 @@ fn repair_records(
         let record = OperationRecord::decode(value).ok()?;
         (*record.operation_uuid == *key).then_some(())
     });
-    retain_valid(tasks, TASKS, report, |key, value| {
+    let lost_tasks = retain_valid(tasks, TASKS, report, |key, value| {
         let record = TaskRecord::decode(value).ok()?;
         let framework = record.framework_info.as_ref()?.id.as_ref()?;
         let task = v1::TaskInfo::decode(record.task_info.as_ref()).ok()?.task_id;
@@ -82,7 +82,7 @@ fn repair_records(
         let record = ContainerRecord::decode(value).ok()?;
         (record.container_id.as_bytes() == key).then_some(())
     });
-    retain_valid(executors, EXECUTORS, report, |key, value| {
+    let lost_executors = retain_valid(executors, EXECUTORS, report, |key, value| {
         let record = ExecutorRecord::decode(value).ok()?;
         let framework = record.framework_info.as_ref()?.id.as_ref()?;
         let executor = record.executor_info.as_ref()?.executor_id.clone();
@@ -96,14 +96,14 @@ fn repair_records(
         let record = DescriptionRecord::decode(value).ok()?;
         (description_key(&DescriptionKey::of(&record)) == key).then_some(())
     });
-    if report.lost.iter().any(|lost| lost.contains(EXECUTORS)) {
+    if lost_executors > 0 {
         report.consequences.push(
             "tasks whose executor record is lost will fail (TASK_FAILED), and the agent will kill \
              their remaining processes"
                 .to_owned(),
         );
     }
-    if report.lost.iter().any(|lost| lost.contains(TASKS)) {
+    if lost_tasks > 0 {
         report.consequences.push(
             "the master reports lost tasks to their frameworks (TASK_GONE or TASK_LOST), and the agent kills \
              their remaining processes"
@@ -157,13 +157,14 @@ fn repair_records(
     ];
 }
 
-/// Removes the records for which `check` returns `None`, and lists them as lost in `report`.
+/// Removes the records for which `check` returns `None`, and lists them as lost in `report`. Returns their number.
 fn retain_valid(
     records: &mut FamilyContents,
     family: &str,
     report: &mut RepairReport,
     check: impl Fn(&[u8], &[u8]) -> Option<()>,
-) {
+) -> usize {
+    let count_before = records.len();
     records.retain(|key, value| {
         let is_valid = check(key, value).is_some();
         if !is_valid {
@@ -171,6 +172,7 @@ fn retain_valid(
         }
         is_valid
     });
+    count_before - records.len()
 }
 
 /// Reconstructs the agent's identity: the id from a task record, and the boot id from a container record.
@@ -242,6 +244,17 @@ mod tests {
         let second = repair(work.path(), true).expect("the repair should succeed");
         assert_eq!(second.kept, [("tasks", 1), ("containers", 0), ("executors", 0)]);
         assert!(second.replaced.is_none() || !second.is_intact(), "{second}");
+    }
+
+    #[test]
+    fn consequences_do_not_depend_on_the_ids_of_lost_records() {
+        let work = tempfile::tempdir().expect("a directory");
+        write_to_store(
+            work.path(),
+            Batch::new().put(UPDATES, &b"f\0tasks-of-executors"[..], &b"\xff"[..]),
+        );
+        let report = repair(work.path(), false).expect("the repair should succeed");
+        assert_eq!((report.lost.len(), report.consequences.len()), (1, 0), "{report}");
     }
 
     #[test]
