@@ -236,9 +236,7 @@ impl World {
         if let Some(message) = &message.message {
             self.note(format_args!("agent {number} < {}", describe::to_agent(message)));
             if self.agents[number].process.as_ref().is_some_and(|p| p.link == Some(conn)) {
-                if matches!(message, ToAgent::Refused(_)) {
-                    // A `Refused` message from the master may order the agent to shut down. So tell the invariant
-                    // checkers to treat the agent as leaving the cluster.
+                if matches!(message, ToAgent::Refused(refused) if refused.shutdown) {
                     self.monitor.observe(&Fact::AgentLeaves { agent: number });
                 }
                 self.monitor.observe(&Fact::AgentReceives { agent: number, message });
@@ -371,6 +369,7 @@ impl World {
         self.kill_agent(number);
         self.agents[number].host.clear();
         self.monitor.observe(&Fact::AgentLeaves { agent: number });
+        self.monitor.observe(&Fact::AgentLeft { agent: number });
         self.start_agent_later(number, 1_000 * MS);
     }
 

@@ -52,6 +52,8 @@ pub enum Fact<'a> {
     StopsContainer { agent: usize, container: &'a ContainerId, key: &'a TaskKey, is_running: bool },
     /// An agent was told to leave the cluster, or has left and will restart with a new identity.
     AgentLeaves { agent: usize },
+    /// An agent has finished leaving the cluster. Its host has no containers.
+    AgentLeft { agent: usize },
     /// A container's command started.
     CommandStarted {
         agent: usize,
@@ -63,8 +65,6 @@ pub enum Fact<'a> {
     CommandEnded { agent: usize, container: &'a ContainerId, success: bool },
     /// A container exceeded its memory limit.
     MemoryLimitExceeded { agent: usize, container: &'a ContainerId },
-    /// A task exceeded its time limit.
-    TimeLimitExceeded { agent: usize, container: &'a ContainerId },
     /// The host rebooted, which ended all its processes.
     Rebooted { agent: usize },
     /// A framework reads an event.

@@ -3,7 +3,7 @@
 //! An agent may only signal or destroy a running command for an external reason: a kill request, the removal of the
 //! framework, an exceeded resource or time limit, or the agent leaving the cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use mezzo_agent_container::{ContainerSpec, Workload};
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
@@ -25,7 +25,8 @@ pub(super) struct TasksSurviveRestarts {
     /// Containers that exceeded a limit and may be killed.
     exceeded_limit: BTreeSet<(usize, ContainerId)>,
     /// Containers whose task has a time limit.
-    time_limited: BTreeMap<(usize, ContainerId), ()>,
+    time_limited: BTreeSet<(usize, ContainerId)>,
+    /// Agents that are leaving the cluster, and therefore kill all their tasks.
     leaving: BTreeSet<usize>,
 }
 
@@ -73,17 +74,20 @@ impl Invariant for TasksSurviveRestarts {
                 self.exceeded_limit.insert((*agent, (*container).clone()));
             }
             Fact::LaunchesContainer { agent, spec, .. } if has_time_limit(spec) => {
-                self.time_limited.insert((*agent, spec.container_id.clone()), ());
+                self.time_limited.insert((*agent, spec.container_id.clone()));
             }
             Fact::AgentLeaves { agent } => {
                 self.leaving.insert(*agent);
+            }
+            Fact::AgentLeft { agent } => {
+                self.leaving.remove(agent);
             }
             Fact::StopsContainer { agent, container, key, is_running: true } => {
                 let container_key = (*agent, (*container).clone());
                 let has_reason = self.kill_sent.contains(&(*agent, (*key).clone()))
                     || self.shutdown_sent.contains(&(*agent, key.0.clone()))
                     || self.exceeded_limit.contains(&container_key)
-                    || self.time_limited.contains_key(&container_key)
+                    || self.time_limited.contains(&container_key)
                     || self.leaving.contains(agent);
                 if !has_reason {
                     return Err(format!(
