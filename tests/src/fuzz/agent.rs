@@ -40,7 +40,7 @@ pub(super) fn records(data: &[u8]) {
             2 => checkpoint.tasks.extend(TaskRecord::decode(piece)),
             _ => {
                 let Ok(record) = ContainerRecord::decode(piece) else { continue };
-                let state = match kind / 4 % 4 {
+                let state = match kind / 5 % 4 {
                     0 => ObservedState::NotStarted,
                     1 => ObservedState::Running { pid: 7, start_time_ticks: 9, limitation: None },
                     2 => ObservedState::Ended { exit: CommandExit::Unknown, limitation: None },

@@ -270,7 +270,7 @@ pub(super) fn agent_records() -> Vec<Vec<u8>> {
             (0, identity.encode_to_vec()),
             (1, last.encode_to_vec()),
             (2, record(phase).encode_to_vec()),
-            (3 + 4 * observed, container.encode_to_vec()),
+            (3 + 5 * observed, container.encode_to_vec()),
         ])
     };
     (0..4)
