@@ -381,7 +381,7 @@ impl OperatorError {
         matches!(self, OperatorError::Refused { code: 401, .. })
     }
 
-    /// Returns whether the error is a connection failure, as opposed to a problem with the call itself.
+    /// Returns whether the connection failed or the server is temporarily unavailable. The call may then succeed later.
     pub fn is_lost(&self) -> bool {
         match self {
             OperatorError::Lost { .. } => true,

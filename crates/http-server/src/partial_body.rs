@@ -71,8 +71,8 @@ impl PartialBody {
         self.deadline.as_mut().poll(context).map(|()| AbortReason::Slow)
     }
 
-    /// Records that `bytes` more bytes have arrived, and stops other requests from reclaiming the body's memory, even
-    /// if `bytes` is zero. Fails if the memory has already been reclaimed.
+    /// Records that `bytes` more bytes have arrived. While a body waits for data, other requests may reclaim its
+    /// memory. This call ends that wait, even if `bytes` is zero. Fails if the memory has already been reclaimed.
     pub(crate) fn received(&mut self, bytes: usize) -> Result<(), AbortReason> {
         if let Some(loan) = self.loan.take() {
             self.charge = loan.recover().ok_or(AbortReason::Evicted)?;

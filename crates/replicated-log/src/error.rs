@@ -13,8 +13,8 @@ pub enum StartError {
     NodeIdZero,
 
     #[error(
-        "the replicated log on disk belongs to the group of nodes {voters:?}, not to node {node_id} alone; \
-         start this node with its original node id and initial members"
+        "node {node_id} cannot use the replicated log on disk: the log was written with another node id \
+         or other initial members (its voting nodes are {voters:?}); start this node with its original node id and initial members"
     )]
     OtherGroup { voters: Vec<u64>, node_id: u64 },
 

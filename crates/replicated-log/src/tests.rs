@@ -330,7 +330,7 @@ fn refuses_to_start_if_log_and_state_are_inconsistent() {
             .to_string();
         assert!(error.contains(expected_text), "{error}");
     };
-    check(2, "belongs to the group of nodes [1], not to node 2 alone");
+    check(2, "other initial members (its voting nodes are [1])");
     set_applied(5);
     check(1, "applied up to entry 5, but the log begins at entry 7");
     set_applied(7);
@@ -356,8 +356,7 @@ fn opens_log_from_before_multi_node_support() {
     machine.store.write(batch).expect("writes");
     drop(machine);
     assert!(
-        start_error(dir.path(), 2)
-            .contains("belongs to the group of nodes [1], not to node 2 alone")
+        start_error(dir.path(), 2).contains("other initial members (its voting nodes are [1])")
     );
     let machine = Machine::start(dir.path(), u64::MAX);
     assert_eq!(machine.events, ["leader in 2"]);

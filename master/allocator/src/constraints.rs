@@ -63,16 +63,17 @@ pub enum ConstraintError {
     #[error("predicate has the regular expression '{text}', which cannot be used: {reason}")]
     Expression { text: String, reason: String },
     #[error(
-        "predicate exceeds the memory limit: a framework's regular expressions may take {} bytes \
-         in total when compiled; use fewer or simpler expressions",
+        "predicate has a regular expression that needs too much memory: all expressions in a \
+         framework's offer constraints share {} bytes when compiled; use fewer or simpler expressions",
         ExpressionMemory::MAX
     )]
     Memory,
     #[error("predicate has a regular expression of {bytes} bytes: it may have at most {max}")]
     TooLong { bytes: usize, max: usize },
     #[error(
-        "predicate makes the framework's non-ASCII regular expressions too complex to parse: use \
-         fewer character classes, avoid case-insensitive matching, or write the expressions in ASCII"
+        "predicate has a non-ASCII regular expression that is too complex: all expressions in a \
+         framework's offer constraints share one complexity limit; use fewer character classes, avoid \
+         case-insensitive matching, or write the expressions in ASCII"
     )]
     UnicodeClasses,
     #[error(

@@ -134,9 +134,9 @@ mod tests {
         }
         (0..3000).for_each(|number| fair_queue.push("new", number));
         (0..2).for_each(|number| fair_queue.push("greedy", number));
-        // The queue serves the caller that has used the least processing time. The total of "new" does not start at
-        // zero, but at the total of the caller that was served last. So "greedy" gets another turn once "new" has used
-        // one second, which is 1000 messages.
+        // The queue serves the caller that has used the least processing time. "greedy" has used 10 s. "new" does not
+        // start at zero but at 9 s, the total that "greedy" had when its last message was taken. So "greedy" gets
+        // another turn after "new" has used 1 s, which is 1000 messages.
         assert_eq!(
             take(&mut fair_queue, 1100).iter().filter(|caller| **caller == "greedy").count(),
             1

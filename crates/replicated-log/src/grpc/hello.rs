@@ -86,7 +86,7 @@ impl LocalIdentity {
 }
 
 /// Checks a peer's handshake, and rejects a known member that has lost its log. The error gives the reason and the
-/// remedy. If the peer reports that this node is not a member of the group, passes that report to the log.
+/// remedy. If the peer reports that this node is not a member of the group, forwards that report to `inbox`.
 pub(super) fn receive_hello(inbox: &Inbox, hello: &Hello) -> Result<(), String> {
     LocalIdentity::from_inbox(inbox).check(hello)?;
     let from = hello.from;
