@@ -7,7 +7,7 @@ use mezzo_master_core::OperatorCommand;
 use crate::cluster::addresses::Masters;
 use crate::leader::handle::Handle;
 
-/// Retry interval after the core has refused to record the versions, which happens only when the disk is full.
+/// Retry interval after the leader has refused the request, for example because too many calls are waiting.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Tells the leader's core which release and registry format version each master has announced. Does so at the start

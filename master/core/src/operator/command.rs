@@ -90,7 +90,14 @@ impl Master {
 
     /// Rejects the command if the master's disk is full or the command is too large for the replicated log.
     fn check_command(&self, command: &OperatorCommand) -> Result<(), Refusal> {
-        if let Some(shortage) = &self.shortage {
+        // The list of masters is small, and may still change. Adding a master with a free disk is a way to recover.
+        let changes_masters = matches!(
+            command,
+            OperatorCommand::AddMaster(_)
+                | OperatorCommand::RemoveMaster(_)
+                | OperatorCommand::RecordMasterVersions(_)
+        );
+        if !changes_masters && let Some(shortage) = &self.shortage {
             return Err(Refusal::Unavailable(shortage.clone()));
         }
         size::operator_command(command).map_err(Refusal::TooLarge)
