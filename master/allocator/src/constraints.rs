@@ -77,8 +77,8 @@ pub enum ConstraintError {
     )]
     UnicodeClasses,
     #[error(
-        "predicate makes the framework's regular expressions too expensive to compile: use fewer \
-         or simpler expressions"
+        "predicate has a regular expression that is too expensive to compile: all expressions in a \
+         framework's offer constraints share one limit; use fewer or simpler expressions"
     )]
     CompileWork,
 }
