@@ -143,7 +143,7 @@ pub enum AgentError {
     #[error("could not recover the agent's previous state")]
     Recover(#[source] RecoverError),
     #[error(
-        "could not create an inotify instance for following sandbox files; check the sysctl \
+        "could not create an inotify instance to watch sandbox files for changes; check the sysctl \
          fs.inotify.max_user_instances"
     )]
     Inotify(#[source] io::Error),
@@ -220,7 +220,7 @@ impl PreparedAgent {
         let work_dir = prepare_directory(&flags.work_dir, "work directory", "--work-dir")?;
         if let Some(inaccessible) = untraversable_ancestor(&work_dir) {
             tracing::warn!(
-                closed = %inaccessible.display(),
+                parent = %inaccessible.display(),
                 "a parent of the work directory is not accessible to other users, so non-root \
                  tasks cannot open their sandbox files by absolute path; run `chmod o+x` on that \
                  parent, or choose another --work-dir"

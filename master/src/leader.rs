@@ -505,9 +505,9 @@ impl<L: Log> Leader<L> {
         }
     }
 
-    /// Handles an outgoing message that depends on a command which was too large for the log. A request gets an error
-    /// response instead. A framework's stream or an agent's link is closed, so that the peer reconnects and continues
-    /// from the state in the log.
+    /// Handles an outgoing message that depends on a command which was too large for the log. If the message answers a
+    /// request, sends an error instead. If it is for a framework's stream or an agent's link, closes that connection,
+    /// so that the peer reconnects and continues from the state in the log.
     fn refuse_unlogged(&mut self, to: Destination, outgoing: Outgoing) {
         const REASON: &str = "the request is too large to be written to the replicated log; \
                               split it into smaller requests";

@@ -41,9 +41,10 @@ pub enum MasterError {
     )]
     NotLoopback(IpAddr),
     #[error(
-        "without TLS the masters would send their secret unencrypted, and an eavesdropper could \
-         act as a master; give the masters certificates (`mezzo certs master`), or give \
-         --insecure if the network and all users of these machines are trusted"
+        "without TLS the masters would send the secret in their --credential to each other \
+         unencrypted, and an eavesdropper could act as a master; give the masters certificates \
+         (`mezzo certs master`), or give --insecure if the network and all users of these machines \
+         are trusted"
     )]
     UnencryptedSecret,
     #[error("invalid authentication settings")]

@@ -60,8 +60,9 @@ pub fn check() -> Result<()> {
     if built.same_tools(&committed) {
         if built.object != committed.object {
             bail!(
-                "the tool versions match the manifest, but the object differs (sha256 {}, committed {}); run \
-                 `cargo xtask build-ebpf` and commit the result",
+                "the rebuilt eBPF object file (sha256 {}) differs from the committed one (sha256 {}), \
+                 although both were built with the same tool versions; run `cargo xtask build-ebpf` \
+                 and commit the result",
                 built.object,
                 committed.object
             );
@@ -95,7 +96,7 @@ pub fn verify() -> Result<()> {
         bail!("{OBJECT} does not match its manifest; run `cargo xtask build-ebpf`");
     }
     if sources_digest()? != manifest.sources {
-        bail!("{SOURCES} was changed after the object was built; run `cargo xtask build-ebpf`");
+        bail!("{SOURCES} changed after its object file was built; run `cargo xtask build-ebpf`");
     }
     Ok(())
 }

@@ -53,7 +53,8 @@ pub enum OpenError {
 pub enum AdmitError {
     #[error(
         "the eBPF map '{map}' is full ({capacity} entries); raise --ebpf-capacity, which takes \
-         effect after a reboot or after the agent's pinned maps are removed"
+         effect after a reboot, or after you stop the agent and its tasks and delete the agent's \
+         files in the BPF file system (by default under /sys/fs/bpf/mezzo)"
     )]
     Full { map: &'static str, capacity: u32 },
     #[error("could not add the task to the eBPF map '{map}'")]

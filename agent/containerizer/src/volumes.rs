@@ -61,8 +61,8 @@ const REMOVED: &str = ".removed";
 #[derive(Debug, thiserror::Error)]
 pub enum VolumeError {
     #[error(
-        "{volume} is not a valid persistent volume: it needs a persistence id, a reservation, and \
-         the agent's default disk, a PATH disk or a MOUNT disk"
+        "{volume} is not a valid persistent volume: it must have a persistence id, be reserved for \
+         a role, and be on the agent's default disk or on a disk of type PATH or MOUNT"
     )]
     NoVolume { volume: String },
     #[error(

@@ -68,8 +68,8 @@ pub enum Violation {
     )]
     Orphan(ContainerId),
     #[error(
-        "persist-before-confirm: invariant violated: an effect depends on checkpoint write {0}, but that write is not \
-         ahead of the effect in the output queue"
+        "persist-before-confirm: invariant violated: an action must wait for checkpoint write {0}, \
+         but that write is not queued before the action"
     )]
     Position(Position),
     #[error(
@@ -80,8 +80,7 @@ pub enum Violation {
     NoTimer(TaskKey),
     #[error(
         "bounded: invariant violated: the {item_kind} of framework {framework} use {bytes} \
-         bytes, but its memory budget \
-         records {counted}"
+         bytes, but the framework's memory counter says {counted}"
     )]
     Memory { item_kind: &'static str, framework: String, counted: usize, bytes: usize },
     #[error(

@@ -167,7 +167,7 @@ async fn consume(
                 LogEvent::Leader { .. } => print_line("leads"),
                 LogEvent::Restoring { hold } => hold.release(),
                 LogEvent::Failed { error } => return Err(error.into()),
-                LogEvent::Dropped { reason, .. } => bail!("a proposal was dropped: {reason}"),
+                LogEvent::Dropped { reason, .. } => bail!("a log write failed: {reason}"),
                 _ => {}
             }
         }

@@ -30,8 +30,8 @@ const ACCEPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A local server runs as an untrusted user, so no credential is sent to it.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the process at {peer} runs as user {user}, who is not trusted to run servers, and may have taken \
-     the server's port: stop it, or set {MASTER_USER}={user} if that user runs your server"
+    "the process listening at {peer} may be an impostor: it runs as user {user}, who is not \
+     trusted; stop that process, or set {MASTER_USER}={user} if your Mezzo server runs as that user"
 )]
 struct UntrustedServer {
     peer: SocketAddr,

@@ -181,9 +181,9 @@ impl ConnectionLimiter {
                 limit = self.shared.limit,
                 refused = self.refused(),
                 evicted_connections = self.evicted(),
-                "too many connections: closing idle connections, and unauthenticated connections \
-                 if authentication is required; new connections are refused if none can be closed; \
-                 raise the limit of open files (ulimit -n)"
+                "too many connections: closing idle ones to make room (also unauthenticated ones, \
+                 if authentication is required); if none can be closed, new connections are \
+                 refused; raise the limit of open files (ulimit -n)"
             );
         }
     }

@@ -32,7 +32,8 @@ pub(crate) struct Frames<B> {
     limits: Limits,
     budget: Budget,
     progress: Progress,
-    /// The timer and memory charge of the message that is arriving. `None` between messages.
+    /// Tracks the partly received message: its timeout, and the memory reserved for it in `budget`. `None` between
+    /// messages.
     partial: Option<PartialBody>,
     /// Counts the arriving message against the connection's memory, if the message is exempt from the budget.
     small_message: Arc<MemoryGauge>,

@@ -33,7 +33,8 @@ const FREE_UNREAD_BYTES: usize = 16 * 1024;
 pub(crate) struct UnreadData {
     /// Number of request bodies that may have unread frames.
     lagging_bodies: AtomicUsize,
-    /// True if hyper may hold new requests. It reads all available frames before it passes on the first request.
+    /// True if hyper may have received requests that it has not passed to a handler yet. This happens because hyper
+    /// reads all available frames before it passes on any request.
     has_new_requests: AtomicBool,
     /// True if the headers of the latest request have not arrived in full.
     has_incomplete_headers: AtomicBool,

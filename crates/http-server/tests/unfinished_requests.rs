@@ -215,7 +215,8 @@ async fn does_not_count_discarded_data_after_a_refused_request() {
     assert!(survives(MEMORY_LIMIT, &batches).await);
 }
 
-/// Agents keep their streams open for ever, so a small leak per stream would exceed the limit in a large cluster.
+/// Agents keep their streams open for ever. If the server kept counting even a little freed memory per stream, a large
+/// cluster would exceed the memory limit for connections.
 #[tokio::test]
 async fn stops_counting_headers_and_messages_of_a_long_lived_stream() {
     let headers = [GRPC, &[0x90; 95]].concat();

@@ -13,8 +13,9 @@ pub enum StartError {
     NodeIdZero,
 
     #[error(
-        "node {node_id} cannot use the replicated log on disk: the log was written with another node id \
-         or other initial members (its voting nodes are {voters:?}); start this node with its original node id and initial members"
+        "node {node_id} cannot use the replicated log on disk, which was created with a different \
+         node id or different initial members; start this node with its original node id and \
+         initial members (the voting nodes recorded on disk are {voters:?})"
     )]
     OtherGroup { voters: Vec<u64>, node_id: u64 },
 
@@ -46,20 +47,21 @@ pub enum StartError {
 
     /// [`Config::state`](crate::Config::state) is missing.
     #[error(
-        "a replicated log with several nodes requires Config::state, which lists the column \
-         families to send in snapshots"
+        "internal error: a replicated log with several nodes requires Config::state, the list of \
+         RocksDB column families to copy to other nodes"
     )]
     StateUnknown,
 
     #[error(
-        "column family {family} is reserved for the log and must not be listed in Config::state"
+        "internal error: the RocksDB column family {family} is reserved for the log, but the \
+         program lists it as replicated data (Config::state)"
     )]
     ReservedFamily { family: &'static str },
 
     #[error(
-        "the applied index is stored in column family {family}, which is not part of the state; \
-         add that family to Config::state, because a snapshot must replace the state and its \
-         applied index together"
+        "internal error: the RocksDB column family {family} is not part of the state that snapshots \
+         copy; the program must add it to Config::state, because it holds the number of the last \
+         applied log entry"
     )]
     AppliedOutsideState { family: &'static str },
 
@@ -76,15 +78,16 @@ pub enum StartError {
 
     /// The state machine has not applied some entries that the log has already compacted.
     #[error(
-        "the stored state was applied up to entry {applied}, but the log begins at entry {first}, \
-         so the entries in between are missing; restore the whole store from a backup"
+        "the store contains the changes up to log entry {applied}, but the replicated log begins at \
+         entry {first}, so the entries in between are missing; restore the whole store from a \
+         backup"
     )]
     StateBehindLog { applied: u64, first: u64 },
 
     /// The state machine has applied entries beyond the end of the log.
     #[error(
-        "the stored state was applied up to entry {applied}, but the log ends at entry {last}, so \
-         the log has lost entries; restore the whole store from a backup"
+        "the store contains the changes up to log entry {applied}, but the replicated log ends at \
+         entry {last}, so the log has lost entries; restore the whole store from a backup"
     )]
     StateAheadOfLog { applied: u64, last: u64 },
 
@@ -112,8 +115,8 @@ pub enum LogError {
 
     /// [`StateHold`](crate::StateHold) was dropped without being released.
     #[error(
-        "could not install a snapshot: the application dropped the StateHold instead of releasing \
-         it"
+        "internal error: could not install a snapshot, because the program never confirmed that its \
+         stored state may be replaced (StateHold was dropped, not released)"
     )]
     StateHeld,
 
@@ -165,7 +168,7 @@ pub enum MessageError {
 /// Failure of a snapshot transfer. The sender retries.
 #[derive(Debug, thiserror::Error)]
 pub enum StateError {
-    #[error("invalid snapshot frame: {reason}")]
+    #[error("received invalid snapshot data: {reason}")]
     Damaged { reason: &'static str },
 
     #[error(
@@ -173,7 +176,9 @@ pub enum StateError {
     )]
     OtherGroup { found: GroupId, expected: GroupId },
 
-    #[error("the snapshot has the column families {found:?}, which differ from those of this node")]
+    #[error(
+        "the snapshot's RocksDB column families {found:?} differ from those in this node's store"
+    )]
     OtherFamilies { found: Vec<String> },
 
     #[error(
@@ -189,7 +194,10 @@ pub enum StateError {
     #[error("the receiving node refused the snapshot: {reason}")]
     Refused { reason: String },
 
-    #[error("this node cannot receive snapshots because Config::state is not set")]
+    #[error(
+        "internal error: this node cannot receive snapshots, because the program did not specify \
+         which data to replicate (Config::state)"
+    )]
     NoFamilies,
 
     #[error("not enough disk space for the snapshot: {shortage}")]
@@ -215,8 +223,8 @@ pub enum StateError {
 
     /// The sender has a key that does not fit in a frame.
     #[error(
-        "could not send a snapshot: column family {family} has a key of {bytes} bytes, longer \
-         than the limit of {limit} bytes"
+        "could not send a snapshot: a key in the RocksDB column family {family} has {bytes} bytes, \
+         longer than the limit of {limit} bytes"
     )]
     KeyTooLong { family: &'static str, bytes: usize, limit: usize },
 
@@ -233,16 +241,16 @@ pub enum ProposeError {
 
     /// The log's input queue is full. Keep receiving events and then retry, because the log stops emptying this queue
     /// while too many events are unread.
-    #[error("the replicated log's queue of proposals is full; try again later")]
+    #[error("too many changes are waiting to be written to the replicated log; try again later")]
     Full,
 
     /// The payload is empty. Raft uses empty entries internally, so they cannot be proposed.
-    #[error("a proposal must not be empty")]
+    #[error("an empty change cannot be written to the replicated log")]
     Empty,
 
     #[error(
-        "a proposal of {bytes} bytes is too large for the replicated log; at most {limit} bytes \
-         are allowed"
+        "a change of {bytes} bytes is too large for the replicated log; at most {limit} bytes are \
+         allowed"
     )]
     TooLarge { bytes: usize, limit: usize },
 }

@@ -119,6 +119,9 @@ pub enum DropReason {
     CannotLead,
     /// A node cannot be added, because the log was started without [`Config::state`](crate::Config::state) and so
     /// cannot send snapshots.
-    #[error("the log cannot send snapshots to new nodes because Config::state is not set")]
+    #[error(
+        "internal error: the log cannot send snapshots to new nodes, because the program did not \
+         specify which data to replicate (Config::state)"
+    )]
     StateUnknown,
 }

@@ -330,11 +330,11 @@ fn refuses_to_start_if_log_and_state_are_inconsistent() {
             .to_string();
         assert!(error.contains(expected_text), "{error}");
     };
-    check(2, "other initial members (its voting nodes are [1])");
+    check(2, "the voting nodes recorded on disk are [1]");
     set_applied(5);
-    check(1, "applied up to entry 5, but the log begins at entry 7");
+    check(1, "up to log entry 5, but the replicated log begins at entry 7");
     set_applied(7);
-    check(1, "applied up to entry 7, but the log ends at entry 6");
+    check(1, "up to log entry 7, but the replicated log ends at entry 6");
     set_applied(6);
     store.write(Batch::new().put(FAMILIES[1], 8_u64.to_be_bytes(), [])).expect("writes");
     check(1, "entry 0 is stored under");
@@ -355,9 +355,7 @@ fn opens_log_from_before_multi_node_support() {
     let batch = Batch::new().delete(FAMILIES[0], "node").delete(FAMILIES[0], "group");
     machine.store.write(batch).expect("writes");
     drop(machine);
-    assert!(
-        start_error(dir.path(), 2).contains("other initial members (its voting nodes are [1])")
-    );
+    assert!(start_error(dir.path(), 2).contains("the voting nodes recorded on disk are [1]"));
     let machine = Machine::start(dir.path(), u64::MAX);
     assert_eq!(machine.events, ["leader in 2"]);
     assert_eq!(machine.payloads(), expected(0..3));

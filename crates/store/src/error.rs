@@ -70,8 +70,8 @@ pub enum OpenError {
     OtherKind { dir: PathBuf, found_daemon: String, expected_daemon: &'static str },
 
     #[error(
-        "store {dir} belongs to {found_owner:?}, not to {expected_owner:?} (an owner is a cluster \
-         id or an agent id); use the directory that belongs to {expected_owner:?}"
+        "store {dir} belongs to the cluster or agent with id {found_owner:?}, not to \
+         {expected_owner:?}; use the directory that belongs to {expected_owner:?}"
     )]
     OtherOwner { dir: PathBuf, found_owner: String, expected_owner: String },
 

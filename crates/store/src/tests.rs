@@ -246,10 +246,7 @@ fn rejects_claim_by_another_owner() {
     assert_eq!(store.owner().expect("reads").as_deref(), Some("cluster-1"));
     let error = store.claim("cluster-2").expect_err("taken");
     assert!(matches!(error, ClaimError::Owned(OpenError::OtherOwner { .. })));
-    assert!(
-        error.to_string().contains("belongs to \"cluster-1\", not to \"cluster-2\""),
-        "{error}"
-    );
+    assert!(error.to_string().contains("with id \"cluster-1\", not to \"cluster-2\""), "{error}");
 }
 
 fn open_error(dir: &Path, layout: &Layout) -> String {

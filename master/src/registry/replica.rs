@@ -345,8 +345,8 @@ impl Replica {
                 Some(LogEvent::Dropped { reason, .. }) => {
                     tracing::warn!(
                         %reason,
-                        "the replicated log dropped an entry of this master; stepping down as \
-                         leader"
+                        "the replicated log dropped a change that this master tried to append; \
+                         stepping down as leader"
                     );
                     self.stepping_down = self.log.status().leading.is_some();
                     return Ok(self);

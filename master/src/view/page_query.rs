@@ -22,7 +22,10 @@ pub(super) type Key<'a> = (&'a str, &'a str);
 /// Reason why a `ListPage` request is invalid.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PageError {
-    #[error("call {0} has no pages: call.type must be GET_TASKS, GET_FRAMEWORKS or GET_AGENTS")]
+    #[error(
+        "call {0} does not support pagination: call.type must be GET_TASKS, GET_FRAMEWORKS or \
+         GET_AGENTS"
+    )]
     UnsupportedCall(&'static str),
     #[error(
         "invalid page_token: must be the next_page_token of an earlier {0} page; omit page_token \

@@ -69,9 +69,9 @@ fn run(shared: &Shared, running: &RunningContainers) {
     };
     let state = accounting.state();
     tracing::info!(
-        take_over = ?state.reuse,
-        running = running.len(),
-        ms = start.elapsed().as_millis() as u64,
+        programs = ?state.reuse,
+        running_containers = running.len(),
+        setup_ms = start.elapsed().as_millis() as u64,
         "eBPF accounting is ready"
     );
     for warning in state.warnings() {
@@ -128,8 +128,8 @@ fn read_events(shared: &Shared) {
     };
     let [Ok(endings), Ok(denials)] = descriptors else {
         tracing::warn!(
-            "the agent ran out of file descriptors; ports and devices that eBPF denies to tasks \
-             are counted but not logged"
+            "the agent ran out of file descriptors; attempts by tasks to use forbidden ports or \
+             devices are still counted, but not logged"
         );
         return;
     };
@@ -142,8 +142,8 @@ fn read_events(shared: &Shared) {
             Err(errno) => {
                 tracing::warn!(
                     %errno,
-                    "could not poll for eBPF events; ports and devices that eBPF denies to tasks \
-                     are counted but no longer logged"
+                    "could not poll for eBPF events; attempts by tasks to use forbidden ports or \
+                     devices are still counted, but no longer logged"
                 );
                 return;
             }

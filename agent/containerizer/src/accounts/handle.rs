@@ -56,8 +56,8 @@ pub enum AdmitFailed {
     #[error("could not add the container to eBPF accounting")]
     Admit(#[source] AdmitError),
     #[error(
-        "could not restrict the container to its allocated ports, which --ports-policy=enforce \
-         requires: {0}; fix that, or use --ports-policy=observe"
+        "--ports-policy=enforce is set, but the agent could not restrict the container to its \
+         allocated ports: {0}; fix that, or use --ports-policy=observe"
     )]
     Unguarded(String),
 }

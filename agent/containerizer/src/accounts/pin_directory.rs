@@ -42,7 +42,8 @@ pub(super) fn claim(options: &AccountsOptions) -> Result<(), DirectoryError> {
     fs::set_permissions(bpffs, Permissions::from_mode(mode & !SHARED_WRITE))?;
     tracing::warn!(
         bpffs = %bpffs.display(),
-        "other users could change the agent's eBPF pins; removed their write access to the bpffs"
+        "removed other users' write access to the BPF file system, because it let them change the \
+         files that keep the agent's eBPF programs loaded"
     );
     // Check again: the first `check_bpffs` may have returned at the world-writable mode, without checking the owner.
     check_bpffs(bpffs, |_| Ok(()))?;

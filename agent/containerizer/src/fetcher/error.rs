@@ -56,8 +56,8 @@ pub enum FetchFault {
     )]
     Links,
     #[error(
-        "the file is among the agent's own files, in the sandbox or volume of a task, or \
-         otherwise hidden from tasks; copy it to another directory and fetch it from there"
+        "the file is in a place that is hidden from tasks, such as the agent's own directories or a \
+         task's sandbox or volume; copy it to another directory and fetch it from there"
     )]
     Hidden,
     #[error("could not read the file: {0}")]

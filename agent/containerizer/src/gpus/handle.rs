@@ -107,8 +107,8 @@ impl Gpus {
             let gpus = self.gpus_of(container).join(",");
             tracing::info!(
                 %container, gpus,
-                "a launch is waiting for a GPU until the GPU's previous container has been \
-                 destroyed"
+                "a container is waiting to start: one of its GPUs is still held by an earlier \
+                 container, which must be destroyed first"
             );
             changed.await;
         }

@@ -248,8 +248,8 @@ async fn refuses_to_fetch_files_of_other_tasks_and_of_the_agent() {
     fs::create_dir_all("/run/user").expect("directory");
     let in_run_user = tempfile::NamedTempFile::new_in("/run/user").expect("a file");
     let cases = [
-        (f.sandbox("victim").join("stdout"), "the file is among the agent's own files"),
-        (f.temp_dir.path().join("run/exits/victim"), "the file is among the agent's own files"),
+        (f.sandbox("victim").join("stdout"), "hidden from tasks"),
+        (f.temp_dir.path().join("run/exits/victim"), "hidden from tasks"),
         (format!("/proc/{pid}/environ").into(), "files on procfs"),
         (in_run_user.path().to_owned(), "hidden from tasks"),
     ];

@@ -31,7 +31,7 @@ pub(super) enum SecretFileError {
          secret files; use fewer or smaller secrets"
     )]
     TooLarge { path: String },
-    #[error("could not link the secret at '{path}' in the sandbox")]
+    #[error("could not create '{path}' in the sandbox to give the task access to a secret")]
     Link {
         path: String,
         #[source]

@@ -35,8 +35,8 @@ pub enum UserError {
     )]
     RunsMaster { name: String },
     #[error(
-        "user '{name}' has the user id 0; to run a task as root, use the name root, which the \
-         masters must allow with --root-submissions"
+        "user '{name}' has the user id 0; to run a task as root, set the user to 'root' and \
+         start the masters with --root-submissions"
     )]
     OtherRoot { name: String },
     #[error("user '{name}' could not be looked up")]
@@ -155,7 +155,7 @@ mod tests {
     fn refuses_other_names_of_root() {
         let toor = User { name: "toor".to_owned(), ..User::find("root").expect("exists") };
         let error = toor.for_task(None).expect_err("an alias of root should be refused");
-        assert!(error.to_string().contains("use the name root"), "{error}");
+        assert!(error.to_string().contains("set the user to 'root'"), "{error}");
     }
 
     #[test]

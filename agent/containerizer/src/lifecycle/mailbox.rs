@@ -161,7 +161,7 @@ fn push(mailbox: &mpsc::Sender<Message>, message: Message) -> bool {
         Err(mpsc::error::TrySendError::Full(message)) => {
             tracing::error!(
                 ?message,
-                "dropped a message to a container's supervisor: its queue is full"
+                "dropped an internal message about a container: the agent's queue for it is full"
             );
             true
         }

@@ -25,11 +25,10 @@ pub enum RecoverError {
     },
     /// A checkpointed reservation or volume does not fit into the configured resources.
     #[error(
-        "the checkpointed reservation or volume {checkpointed} needs {needed}, but the configured \
-         resources have only {remaining} after applying the preceding reservations and volumes. Restore \
-         the old --resources. To reduce the resources, first destroy the volume or release the \
-         reservation. Or remove the work directory to join as a new agent, which loses all tasks and \
-         volumes"
+        "the existing reservation or volume {checkpointed} needs {needed}, but the configured \
+         resources have only {remaining} left for it. Restore the old --resources; you can reduce \
+         them after you have destroyed the volume or released the reservation. Or remove the work \
+         directory to join as a new agent, which loses all tasks and volumes"
     )]
     Reservations { checkpointed: String, needed: String, remaining: String },
     /// The resources record is invalid. The agent does not guess, because volumes may hold data.

@@ -144,7 +144,7 @@ impl TaskSpec {
 }
 
 /// Returns the memory that a task takes in decoded and encoded (`raw`) form together. The two forms share the `data`
-/// field. Like `memory_of`, counts strings with the size of their JSON form.
+/// field, so it counts once. Like `memory_of`, also counts the bytes that JSON escaping would add to the strings.
 pub(crate) fn memory_of_task(info: &v1::TaskInfo, raw: &Bytes) -> usize {
     let shared = info.data.as_ref().map_or(0, Bytes::len);
     let decoded = decoded_size::<v1::TaskInfo>(raw).unwrap_or(raw.len());

@@ -39,7 +39,8 @@ pub enum PullError {
     Accounts(#[source] Arc<UnpackError>),
 
     #[error(
-        "not enough disk space in {directory}: the image needs {} MiB compressed and more when unpacked, and {} MiB are available; free some space or use a smaller image",
+        "not enough disk space in {directory}: the image needs {} MiB for the download and more \
+         when unpacked, but only {} MiB are available; free some space or use a smaller image",
         download_bytes.div_ceil(MIB),
         available_bytes / MIB
     )]

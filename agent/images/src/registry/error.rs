@@ -50,7 +50,8 @@ pub enum RegistryFault {
     NotFound { path: String },
 
     #[error(
-        "the registry denied access without credentials; check the name of the image, or provide credentials"
+        "the registry denied access to a request without credentials; check the name of the image, \
+         or provide credentials"
     )]
     LoginRequired,
 
@@ -73,9 +74,8 @@ pub enum RegistryFault {
     PlainTokenService { service: String },
 
     #[error(
-        "the registry has no configured host that may serve this request; add 'pull' and \
-         'resolve' to the capabilities of a host in \
-         the agent's hosts.toml"
+        "no host that the agent's hosts.toml lists for this registry has the capability that the \
+         request needs; add 'pull' and 'resolve' to the capabilities of one of these hosts"
     )]
     NoCapableHost,
 

@@ -50,7 +50,7 @@ async fn logs_in_at_the_token_service_of_a_real_registry() {
     let tokens = service.count_gets("/token");
     agent.pull(&public).await.unwrap();
     assert_eq!(service.count_gets("/token"), tokens + 1, "a pull needs one token");
-    assert_fails(agent.pull(&private).await, "denied access without credentials");
+    assert_fails(agent.pull(&private).await, "denied access to a request without credentials");
     let wrong = docker_config(&registry.host, "alice", "wrong");
     assert_fails(agent.send(with_secret(&private, wrong)).await, "with the given credentials");
     agent
@@ -71,7 +71,7 @@ async fn sends_the_current_password_to_a_real_default_registry() {
     agent.config.default_registry = format!("http://{}", registry.host);
     agent.restart();
 
-    assert_fails(agent.pull("app").await, "denied access without credentials");
+    assert_fails(agent.pull("app").await, "denied access to a request without credentials");
     agent.write("config.json", docker_config(&registry.host, "alice", "wrong"));
     assert_fails(agent.pull("app").await, "with the given credentials");
     let secret = docker_config(&registry.host, "alice", "secret");

@@ -401,7 +401,8 @@ fn request_is_answered_while_exited_children_wait() {
     send_packet(peer.as_fd(), &packet(&HELLO), &[], true).expect("sent");
     kill(Pid::from_raw(launcher), Signal::SIGCONT).expect("continue");
 
-    // Every connection gets one event for each exit. The reply must overtake the last of these events.
+    // The launcher sends each connection one event per exited child. It must answer the request before it has sent
+    // all of these events, so the reply must be among the first `children.len()` messages.
     assert!(children.iter().any(|_| receive_reply(&peer).as_ref() == Some(&hello)));
     for _ in &children {
         let event = fixture.next_event();

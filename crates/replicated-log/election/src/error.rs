@@ -43,9 +43,9 @@ pub enum DetectError {
     NobodyAnnounced { url: String },
     /// See [`DetectorSettings::accepts_unverified`](crate::DetectorSettings::accepts_unverified).
     #[error(
-        "could not verify any master in ZooKeeper at {url}; put the user and password of the \
-         masters' --zk into the URL and let only that user change the path, or list the masters as \
-         host:port,host:port instead"
+        "the masters listed in ZooKeeper at {url} may be impostors; either list the masters as \
+         host:port,host:port instead, or add the user:password from the masters' --zk flag to this \
+         URL and give only that user write access to the ZooKeeper path"
     )]
     Unverified { url: String },
     /// The required Cargo feature is disabled.

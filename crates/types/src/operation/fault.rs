@@ -66,8 +66,8 @@ pub enum OperationFault {
     )]
     NoVolume { field: &'static str, resource: String },
     #[error(
-        "'{field}' has {resource} without 'disk.volume': add it with the volume's path in \
-         the sandbox"
+        "'{field}' has {resource} without 'disk.volume': set 'disk.volume' to specify the \
+         volume's path in the sandbox"
     )]
     NoMount { field: &'static str, resource: String },
     #[error("'{field}' has {resource} with 'disk.volume.mode' RO: the mode must be RW")]

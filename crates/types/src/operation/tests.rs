@@ -252,7 +252,7 @@ fn each_rule_has_its_error_message() {
         (
             create(&disk(r#", "disk": {"persistence": {"id": "v"}}"#)),
             format!(
-                "'create.volumes' has {volume_text} without 'disk.volume': add it with the \
+                "'create.volumes' has {volume_text} without 'disk.volume': set 'disk.volume' to specify the \
                  volume's path in the sandbox"
             ),
         ),

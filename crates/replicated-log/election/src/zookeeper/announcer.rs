@@ -347,14 +347,16 @@ impl AnnouncerTask {
     async fn remove_stray(&mut self, client: &Client, name: NodeName) -> Result<(), Error> {
         let path = self.path_of(&name);
         match client.delete(&path, None).await {
-            Ok(()) => tracing::warn!(path, "deleted a znode that no master created"),
+            Ok(()) => {
+                tracing::warn!(path, "deleted a stray ZooKeeper node: no master had created it")
+            }
             Err(Error::NoNode) => {}
             Err(error @ (Error::NotEmpty | Error::NoAuth)) => {
                 if self.last_logged_stray.as_ref().is_none_or(|last| *last < name) {
                     tracing::warn!(
                         path, %error,
-                        "could not delete a znode that no master created; Mesos clients may \
-                         mistake that znode for the leader, so remove it with `deleteall` in \
+                        "could not delete a stray ZooKeeper node that no master created; Mesos \
+                         clients may mistake it for the leader, so remove it with `deleteall` in \
                          zkCli.sh"
                     );
                     self.last_logged_stray = Some(name);

@@ -124,8 +124,9 @@ async fn run_election(
                 let address = blocker.as_ref().and_then(|first| first.address.as_ref());
                 tracing::warn!(
                     announced = address.map_or("no valid master address", Address::as_str),
-                    "the znode with the lowest number blocks the election; if it does not belong \
-                     to a master of this cluster, delete it and put a password into --zk"
+                    "the ZooKeeper node with the lowest sequence number blocks the election, \
+                     because only its owner may stand for election; if the owner is not a master of \
+                     this cluster, delete that node and add user:password to the --zk URL"
                 );
                 Vec::new()
             }
@@ -147,15 +148,16 @@ async fn run_election(
             match effect {
                 Effect::Campaign => {
                     tracing::info!(
-                        "this master's znode is first in ZooKeeper; starting a raft election"
+                        "this master is first in ZooKeeper's list of candidates; starting a raft \
+                         election"
                     );
                     // If the channel is full, the master has an unread signal to campaign already.
                     let _ = campaign_sender.try_send(());
                 }
                 Effect::MoveToEnd => {
                     tracing::info!(
-                        "this master did not win the election; moving its znode to the end of the \
-                         order in ZooKeeper so that the next master can campaign"
+                        "this master did not win the election; moving it to the end of ZooKeeper's \
+                         list of candidates so that the next master can try"
                     );
                     announcer.step_back();
                 }

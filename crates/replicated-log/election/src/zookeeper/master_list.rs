@@ -207,10 +207,10 @@ impl Watcher {
                 tracing::error!(
                     zookeeper = %self.url, %master,
                     "ignoring a master in ZooKeeper that may be an impostor; do one of the \
-                     following: (1) use TLS certificates; (2) list the masters in --master; (3) \
-                     put the user and password of the masters' --zk into --master, and let only \
-                     that user change the path; (4) pass --insecure if all clients of ZooKeeper \
-                     are trusted"
+                     following: (1) use TLS certificates; (2) list the masters' addresses in \
+                     --master; (3) add the user:password from the masters' --zk flag to the URL in \
+                     --master, and give only that user write access to the ZooKeeper path; (4) pass \
+                     --insecure if all clients of ZooKeeper are trusted"
                 );
             }
             if master_list.problem.is_some() {

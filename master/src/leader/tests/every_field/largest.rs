@@ -183,8 +183,9 @@ fn registration_case(schema: &Schema) -> Case {
     }
 }
 
-/// Searches for the limits of all `cases`. `expected` gives, for some calls, the minimum number of bytes that the
-/// largest accepted call must add to the log. Reaching that minimum proves that the search got past validation.
+/// For each case, searches for the largest call that the master accepts. `expected` lists some of the calls, each with
+/// the minimum number of bytes that it must add to the replicated log. This minimum proves that large calls really
+/// passed validation.
 fn check_limits(cases: &[Case], expected: &[(&str, usize)]) {
     let logged_bytes = Vec::from_iter(cases.iter().map(|case| (case.name, case.search_limits())));
     for (call, minimum) in expected {
