@@ -39,7 +39,8 @@ pub struct EnterSpec<'a> {
     pub pidfd: BorrowedFd<'a>,
     /// The command's standard input. It must be writable too, because it is the fallback for `output`.
     pub stdin: BorrowedFd<'a>,
-    /// The socket on which the command's start and exit are reported: the second socket that [`check_socket`] returns.
+    /// Socket on which the command's start and exit are reported. Create a socket pair with [`check_socket`], and pass
+    /// its second socket here.
     pub report: BorrowedFd<'a>,
     /// `cgroup.procs` of each cgroup to join, open for writing; at most 16.
     pub cgroup_procs: Vec<BorrowedFd<'a>>,

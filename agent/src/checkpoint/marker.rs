@@ -13,8 +13,8 @@ const NAME: &str = "agent-id";
 /// The records and the runtime directory belong to different agents.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{path} says that agent '{agent_id}' runs from this runtime directory, but the checkpoint \
-     records in {work_dir} are {missing_or_foreign}. Mount the disk with the records of that \
+    "{path} says that agent '{agent_id}' runs from this runtime directory, but the checkpoints \
+     in {work_dir} are {missing_or_foreign}. Mount the disk with the records of that \
      agent or correct --work-dir. To \
      run a second agent, use another --runtime-dir and --cgroups-root. To abandon agent \
      '{agent_id}' and kill its tasks, remove {path}"

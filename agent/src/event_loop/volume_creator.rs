@@ -26,7 +26,8 @@ pub(super) struct VolumeCreator {
 }
 
 impl VolumeCreator {
-    /// Starts `make`. Fails if the previous creation has not ended.
+    /// Starts creating a volume, by running the closure `make` on a blocking thread. Fails if the previous creation has
+    /// not ended.
     pub(super) fn start(
         &mut self,
         operation: Uuid16,

@@ -121,7 +121,8 @@ mod tests {
             Host { options: AccountsOptions { bpffs, ..AccountsOptions::default() }, directory }
         }
 
-        /// Runs a script in the bpffs as another user, with the victim as `$0`. Returns whether the script succeeded.
+        /// Runs a shell script in the bpffs as the user `nobody`. In the script, `$0` is the path of the directory
+        /// `victim`. Returns whether the script succeeded.
         fn attack(&self, script: &str) -> bool {
             let mut shell = Command::new("sh");
             shell.args(["-ec", script]).arg(self.directory.path().join("victim"));

@@ -27,8 +27,7 @@ const LEFTOVER_THRESHOLD: usize = 50_000;
 const IMAGES_MAX: usize = 1_000;
 const FILES_MAX: usize = 50_000;
 
-/// Maximum total memory of the unused images in the index. A thousand typical images need less than a quarter of this
-/// limit.
+/// Maximum RAM for the metadata of all unused images. A thousand typical images need less than a quarter of this limit.
 const UNUSED_BYTES_MAX: usize = 64 << 20;
 
 enum Candidate {

@@ -35,7 +35,7 @@ pub enum OperationFault {
          create volumes on the agent's own disk with RESERVE and CREATE"
     )]
     NeedsProvider { kind: &'static str },
-    #[error("'{field}' has {resource}, which is not dynamically reserved")]
+    #[error("'{field}' has {resource}, whose last reservation must have the type DYNAMIC")]
     NotDynamic { field: &'static str, resource: String },
     #[error(
         "the resources {first} and {other} in '{field}' have different reservations; if \

@@ -221,11 +221,11 @@ fn each_rule_has_its_error_message() {
         ),
         (
             format!(r#"{{"type": "RESERVE", "reserve": {{"resources": [{cpus}]}}}}"#),
-            "'reserve.resources' has cpus:1, which is not dynamically reserved".to_owned(),
+            "'reserve.resources' has cpus:1, whose last reservation must have the type DYNAMIC".to_owned(),
         ),
         (
             format!(r#"{{"type": "UNRESERVE", "unreserve": {{"resources": [{cpus}]}}}}"#),
-            "'unreserve.resources' has cpus:1, which is not dynamically reserved".to_owned(),
+            "'unreserve.resources' has cpus:1, whose last reservation must have the type DYNAMIC".to_owned(),
         ),
         (
             format!(

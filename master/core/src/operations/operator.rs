@@ -105,8 +105,9 @@ impl Master {
         Ok(position)
     }
 
-    /// Applies the conversions of an operator's operation, such as RESERVE, in the allocator. If the needed resources
-    /// are in offers to `rescindable` roles, rescinds such offers one by one until enough is free.
+    /// Applies an operator's operation, such as RESERVE, to the agent's free resources in the allocator. If the needed
+    /// resources are currently offered, rescinds offers one by one until enough is free. An offer is rescinded only if
+    /// `rescindable` returns true for its role.
     fn convert_or_rescind(
         &mut self,
         now: Now,

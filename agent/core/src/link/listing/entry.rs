@@ -127,8 +127,8 @@ fn listed_operation(operation: &AgentOperation, detail: Detail) -> AgentOperatio
     }
 }
 
-/// Returns the resources for an entry at `Detail::Brief` or `Detail::Minimal`. Resources of the same kind are added up.
-/// That also removes empty resources, whose names could be arbitrarily long.
+/// Shortens `resources` for an entry of the agent's registration message, at `Detail::Brief` or `Detail::Minimal`.
+/// Adds up resources of the same kind. Drops empty resources, because their names could be arbitrarily long.
 fn listed_resources(resources: &[v1::Resource], detail: Detail) -> Vec<v1::Resource> {
     let mut resources = merged_resources(resources);
     if detail == Detail::Minimal {
