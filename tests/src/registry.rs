@@ -87,7 +87,7 @@ impl Registry {
         self.directory.path().join("layout")
     }
 
-    /// Pushes the [local copy](Self::local) of an image, and returns its full name.
+    /// Pushes the [local copy](Self::local_reference) of an image, and returns its full name.
     pub fn push(&self, name: &str) -> Result<String> {
         let full_name = format!("{}/{name}:latest", self.address);
         let mut copy = Command::new("skopeo");

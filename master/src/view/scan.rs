@@ -103,7 +103,7 @@ pub(super) fn put_field_header(out: &mut Vec<u8>, number: u32, length: usize) {
     put_varint(out, length as u64);
 }
 
-/// Appends `resources` as the repeated field `number`, in the format that [`legacy::endpoint`] produces.
+/// Appends `resources` as the repeated field `number`, in the format that [`legacy::to_endpoint_format`] produces.
 pub(super) fn put_resources(out: &mut Vec<u8>, number: u32, resources: &Resources) {
     for resource in resources.iter() {
         if put_plain_scalar(out, number, resource) {
