@@ -148,7 +148,7 @@ impl Inbox {
         self.queue.push_message(PeerMessage { from: None, message })
     }
 
-    /// Like [`Inbox::push_message`], but the message is rejected unless it names `node_id` as its sender.
+    /// Like [`Inbox::message`], but the message is rejected unless it names `node_id` as its sender.
     pub fn message_from(&self, node_id: u64, message: Vec<u8>) -> bool {
         self.queue.push_message(PeerMessage { from: Some(node_id), message })
     }
