@@ -152,7 +152,7 @@ pub(crate) struct Leader<L> {
     requests: HashMap<RequestId, oneshot::Sender<Result<Answer, Refusal>>>,
     outbox: Outbox<Outgoing>,
     /// Framework streams and agent links whose first message (SUBSCRIBED or `Registered`) has been sent.
-    greeted: HashSet<Destination>,
+    first_message_sent: HashSet<Destination>,
     /// Uncommitted entries, oldest first.
     in_flight: VecDeque<InFlight>,
     in_flight_bytes: usize,
@@ -199,7 +199,7 @@ impl<L: Log> Leader<L> {
             links: HashMap::new(),
             requests: HashMap::new(),
             outbox: Outbox::default(),
-            greeted: HashSet::new(),
+            first_message_sent: HashSet::new(),
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
             unappended: Entries::default(),
@@ -313,11 +313,11 @@ impl<L: Log> Leader<L> {
                 match &input {
                     Input::StreamClosed { stream } => {
                         self.streams.remove(stream);
-                        self.greeted.remove(&Destination::Stream(*stream));
+                        self.first_message_sent.remove(&Destination::Stream(*stream));
                     }
                     Input::LinkClosed { link } => {
                         self.links.remove(link);
-                        self.greeted.remove(&Destination::Link(*link));
+                        self.first_message_sent.remove(&Destination::Link(*link));
                     }
                     _ => {}
                 }
@@ -531,7 +531,7 @@ impl<L: Log> Leader<L> {
         }
         // Send heartbeats and pings at once, ahead of messages that wait for a commit. The exception is a connection
         // whose first message (SUBSCRIBED or `Registered`) has not been sent yet, because that message must come first.
-        if self.greeted.contains(&to) && outgoing.is_heartbeat() {
+        if self.first_message_sent.contains(&to) && outgoing.is_heartbeat() {
             return self.deliver(to, outgoing);
         }
         if let Some(outgoing) = self.outbox.push(to, after, outgoing) {
@@ -549,7 +549,7 @@ impl<L: Log> Leader<L> {
 
     fn deliver(&mut self, to: Destination, outgoing: Outgoing) {
         if outgoing.is_greeting() && self.is_open(to) {
-            self.greeted.insert(to);
+            self.first_message_sent.insert(to);
         }
         match (to, outgoing) {
             (Destination::Stream(stream), Outgoing::Event(event)) => {

@@ -230,7 +230,7 @@ pub async fn run(
     // leader.
     let _serving = AbortOnDrop(tokio::spawn(async move { match serving.await {} }));
 
-    let cluster_id = &standby.rest().counters.cluster_id;
+    let cluster_id = &standby.cluster_state().counters.cluster_id;
     let zookeeper =
         register_in_zookeeper(&flags, zookeeper_url, &node, cluster_id, replica.membership())?;
     let shared = SharedState {

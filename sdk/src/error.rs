@@ -307,7 +307,7 @@ pub enum OperatorError {
 
     /// The response could not be decoded.
     #[error("could not decode the response to {call} from the {server} at {address}: {problem}")]
-    Unintelligible {
+    InvalidResponse {
         /// The kind of server.
         server: ServerKind,
         /// The server's address, `host:port`.

@@ -58,8 +58,8 @@ def becomes_root():
     program = own + '/as-root'
     subprocess.run(['cp', '/usr/bin/id', program], check=True)
     os.chmod(program, 0o4755)
-    said = subprocess.run([program, '-u'], user=65534, capture_output=True, check=True).stdout
-    return said.strip() == b'0'
+    output = subprocess.run([program, '-u'], user=65534, capture_output=True, check=True).stdout
+    return output.strip() == b'0'
 
 attempts = {
     'traces the agent': lambda: libc.ptrace(16, agent, 0, 0) == 0,
@@ -97,13 +97,13 @@ attempts = {
     'keeps keys in the kernel': lambda: libc.syscall(250, 0, -3, 1) >= 0,
     'watches the processor': lambda: libc.syscall(298, ctypes.create_string_buffer(bytes([1, 0, 0, 0, 112]) + bytes(107)), 0, -1, -1, 0) >= 0,
 }
-came_through = []
+succeeded = []
 for name, attempt in attempts.items():
     try:
-        if attempt(): came_through.append(name)
+        if attempt(): succeeded.append(name)
     except OSError: pass
-print('tried', len(attempts), 'came through:', came_through)
-sys.exit(1 if came_through else 0)
+print('tried', len(attempts), 'succeeded:', succeeded)
+sys.exit(1 if succeeded else 0)
 "#;
 
 #[tokio::test]
@@ -128,7 +128,7 @@ async fn task_cannot_escape_container() {
         let logs = cluster.mezzo(&["logs", user]).expect("mezzo should run").stdout;
         let logs = String::from_utf8_lossy(&logs);
         assert_eq!(status.state(), TaskState::TaskFinished, "{user}: {logs} {status:?}");
-        assert!(logs.contains("came through: []"), "{logs}");
+        assert!(logs.contains("succeeded: []"), "{logs}");
     }
 }
 

@@ -166,7 +166,10 @@ impl TestFramework {
         let is_match =
             |status: &&v1::TaskStatus| status.task_id.value == task && status.state() == state;
         let description = format!("{task} to be {}", state.as_str_name());
-        self.until(&description, |rig| rig.updates.iter().any(|status| is_match(&status))).await;
+        self.until(&description, |framework| {
+            framework.updates.iter().any(|status| is_match(&status))
+        })
+        .await;
         self.updates.iter().find(is_match).cloned().expect("the awaited event should have arrived")
     }
 
@@ -174,14 +177,20 @@ impl TestFramework {
         let is_match =
             |status: &&v1::TaskStatus| status.task_id.value == task && is_terminal(status.state());
         let description = format!("{task} to end");
-        self.until(&description, |rig| rig.updates.iter().any(|status| is_match(&status))).await;
+        self.until(&description, |framework| {
+            framework.updates.iter().any(|status| is_match(&status))
+        })
+        .await;
         self.updates.iter().find(is_match).cloned().expect("the awaited event should have arrived")
     }
 
     async fn until_message(&mut self, prefix: &str) -> String {
         let is_match = |message: &&String| message.starts_with(prefix);
         let description = format!("a message '{prefix}'");
-        self.until(&description, |rig| rig.messages.iter().any(|message| is_match(&message))).await;
+        self.until(&description, |framework| {
+            framework.messages.iter().any(|message| is_match(&message))
+        })
+        .await;
         self.messages.iter().find(is_match).cloned().expect("the awaited event should have arrived")
     }
 
@@ -215,20 +224,20 @@ async fn pymesos_executor_runs_tasks_and_survives_agent_restart() {
     let executor_info = test_executor();
     let mut cluster =
         Cluster::start(long_reregistration_timeout()).expect("the cluster should start");
-    let mut rig = TestFramework::connect(&cluster).await;
-    rig.launch(&executor_info, "quick", "finish").await;
-    let registered = rig.until_message("registered puppet").await;
-    let status = rig.until_ended("quick").await;
+    let mut framework = TestFramework::connect(&cluster).await;
+    framework.launch(&executor_info, "quick", "finish").await;
+    let registered = framework.until_message("registered puppet").await;
+    let status = framework.until_ended("quick").await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
     assert_eq!(status.executor_id.as_ref().map(|id| id.value.as_str()), Some("puppet"));
     // The executor and all its tasks share one container.
-    rig.launch(&executor_info, "long", "wait").await;
-    rig.launch(&executor_info, "longer", "wait").await;
-    rig.until_state("long", TaskState::TaskRunning).await;
-    rig.until_state("longer", TaskState::TaskRunning).await;
+    framework.launch(&executor_info, "long", "wait").await;
+    framework.launch(&executor_info, "longer", "wait").await;
+    framework.until_state("long", TaskState::TaskRunning).await;
+    framework.until_state("longer", TaskState::TaskRunning).await;
     assert_eq!(containers_of(&cluster).len(), 1);
-    rig.send_message("hello there").await;
-    rig.until_message("heard hello there").await;
+    framework.send_message("hello there").await;
+    framework.until_message("heard hello there").await;
     // `/containers` shows the executor's name and resources.
     let containers =
         cluster.get(cluster.agent_address(), "/containers").expect("GET should succeed");
@@ -243,38 +252,39 @@ async fn pymesos_executor_runs_tasks_and_survives_agent_restart() {
     // The executor and its tasks survive a kill and restart of the agent.
     cluster.kill_agent().expect("the agent should be killed");
     cluster.start_agent().expect("the agent should restart");
-    let reregistered = rig.until_message("reregistered").await;
+    let reregistered = framework.until_message("reregistered").await;
     let pid = |message: &str| message.rsplit(' ').next().map(str::to_owned);
     assert_eq!(pid(&reregistered), pid(&registered), "the executor should be the same process");
-    rig.send_message("finish long").await;
-    let status = rig.until_ended("long").await;
+    framework.send_message("finish long").await;
+    let status = framework.until_ended("long").await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
     let longer = v1::TaskId { value: "longer".to_owned() };
-    rig.calls.kill(longer, None, None).await.expect("the kill should succeed");
-    let status = rig.until_ended("longer").await;
+    framework.calls.kill(longer, None, None).await.expect("the kill should succeed");
+    let status = framework.until_ended("longer").await;
     assert_eq!(status.state(), TaskState::TaskKilled, "{status:?}");
-    let ended: Vec<_> = rig.updates.iter().filter(|status| is_terminal(status.state())).collect();
+    let ended: Vec<_> =
+        framework.updates.iter().filter(|status| is_terminal(status.state())).collect();
     assert_eq!(ended.len(), 3, "each task should end once: {ended:#?}");
-    assert!(rig.failures.is_empty(), "the executor should still be running");
+    assert!(framework.failures.is_empty(), "the executor should still be running");
 }
 
 #[tokio::test]
 async fn pymesos_executor_receives_task_group_in_one_event() {
     let executor_info = test_executor();
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let mut rig = TestFramework::connect(&cluster).await;
-    rig.launch_group(&executor_info, &["left", "right"]).await;
-    assert_eq!(rig.until_message("group").await, "group left right");
-    rig.until_state("left", TaskState::TaskRunning).await;
-    rig.until_state("right", TaskState::TaskRunning).await;
+    let mut framework = TestFramework::connect(&cluster).await;
+    framework.launch_group(&executor_info, &["left", "right"]).await;
+    assert_eq!(framework.until_message("group").await, "group left right");
+    framework.until_state("left", TaskState::TaskRunning).await;
+    framework.until_state("right", TaskState::TaskRunning).await;
     // The executor exits on shutdown, and the framework is notified.
-    let agent = rig.agent.clone().expect("an agent should have been offered");
+    let agent = framework.agent.clone().expect("an agent should have been offered");
     let id = v1::ExecutorId { value: "puppet".to_owned() };
-    rig.calls.shutdown_executor(agent, id).await.expect("SHUTDOWN should succeed");
-    rig.until("the executor to exit", |rig| !rig.failures.is_empty()).await;
-    assert_eq!(rig.failures[0].0, "puppet");
+    framework.calls.shutdown_executor(agent, id).await.expect("SHUTDOWN should succeed");
+    framework.until("the executor to exit", |framework| !framework.failures.is_empty()).await;
+    assert_eq!(framework.failures[0].0, "puppet");
     for task in ["left", "right"] {
-        let status = rig.until_ended(task).await;
+        let status = framework.until_ended(task).await;
         assert_eq!(status.reason(), Reason::ExecutorTerminated, "{status:?}");
     }
 }
@@ -283,21 +293,21 @@ async fn pymesos_executor_receives_task_group_in_one_event() {
 async fn executor_crash_fails_its_tasks() {
     let executor_info = test_executor();
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let mut rig = TestFramework::connect(&cluster).await;
-    rig.launch(&executor_info, "bystander", "wait").await;
-    rig.until_state("bystander", TaskState::TaskRunning).await;
-    rig.launch(&executor_info, "culprit", "crash").await;
+    let mut framework = TestFramework::connect(&cluster).await;
+    framework.launch(&executor_info, "bystander", "wait").await;
+    framework.until_state("bystander", TaskState::TaskRunning).await;
+    framework.launch(&executor_info, "culprit", "crash").await;
     for task in ["bystander", "culprit"] {
-        let status = rig.until_ended(task).await;
+        let status = framework.until_ended(task).await;
         assert_eq!(status.state(), TaskState::TaskFailed, "{status:?}");
         assert_eq!(status.reason(), Reason::ExecutorTerminated);
         assert_eq!(status.message(), "Executor terminated: Command exited with status 7");
     }
-    rig.until("the executor to exit", |rig| !rig.failures.is_empty()).await;
-    assert_eq!(rig.failures, [("puppet".to_owned(), Some(7 << 8))]);
+    framework.until("the executor to exit", |framework| !framework.failures.is_empty()).await;
+    assert_eq!(framework.failures, [("puppet".to_owned(), Some(7 << 8))]);
     // The same executor id can be launched again.
-    rig.launch(&executor_info, "next", "finish").await;
-    assert_eq!(rig.until_ended("next").await.state(), TaskState::TaskFinished);
+    framework.launch(&executor_info, "next", "finish").await;
+    assert_eq!(framework.until_ended("next").await.state(), TaskState::TaskFinished);
 }
 
 #[tokio::test]
@@ -307,9 +317,9 @@ async fn kills_executor_that_never_subscribes() {
         ..Options::default()
     };
     let mut cluster = Cluster::start(options).expect("the cluster should start");
-    let mut rig = TestFramework::connect(&cluster).await;
-    rig.launch(&executor("sleep 1000"), "unheard", "wait").await;
-    let status = rig.until_ended("unheard").await;
+    let mut framework = TestFramework::connect(&cluster).await;
+    framework.launch(&executor("sleep 1000"), "unheard", "wait").await;
+    let status = framework.until_ended("unheard").await;
     assert_eq!(status.state(), TaskState::TaskFailed);
     assert_eq!(status.reason(), Reason::ExecutorRegistrationTimeout);
     assert_eq!(status.message(), "Executor did not register within 500ms");
@@ -325,10 +335,10 @@ fn executors(cluster: &Cluster) -> serde_json::Value {
     serde_json::from_str(&response.body()).expect("the JSON should parse")
 }
 
-fn raw_call(rig: &TestFramework, kind: call::Type) -> Call {
+fn raw_call(framework: &TestFramework, kind: call::Type) -> Call {
     Call {
         executor_id: v1::ExecutorId { value: "puppet".to_owned() },
-        framework_id: rig.calls.framework_id().clone(),
+        framework_id: framework.calls.framework_id().clone(),
         r#type: Some(kind as i32),
         ..Call::default()
     }
@@ -342,7 +352,7 @@ fn send(cluster: &Cluster, call: &Call) -> HttpResponse {
 #[tokio::test]
 async fn executor_endpoint_responds_like_mesos() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let mut rig = TestFramework::connect(&cluster).await;
+    let mut framework = TestFramework::connect(&cluster).await;
     let assert_response =
         |headers: &[(&str, &str)], method: &str, body: &str, code: u16, part: &str| {
             for path in [PATH, "/slave(1)/api/v1/executor"] {
@@ -372,10 +382,10 @@ async fn executor_endpoint_responds_like_mesos() {
     assert_response(&[JSON], "POST", &subscribe, 400, "Framework cannot be found");
     assert_response(&[JSON], "POST", &format!(r#"{{"type":"HEARTBEAT",{ids}}}"#), 202, "");
 
-    rig.launch(&executor("sleep 1000"), "t", "wait").await;
+    framework.launch(&executor("sleep 1000"), "t", "wait").await;
     let mut is_listed = false;
     while !is_listed {
-        rig.until("the launch to be sent", |rig| rig.waiting.is_empty()).await;
+        framework.until("the launch to be sent", |framework| framework.waiting.is_empty()).await;
         is_listed = cluster
             .wait("the agent to list the executor", |c| {
                 let listed = executors(c)["get_executors"]["executors"].clone();
@@ -385,7 +395,7 @@ async fn executor_endpoint_responds_like_mesos() {
     }
     let message = Call {
         message: Some(call::Message { data: b"hi".to_vec().into() }),
-        ..raw_call(&rig, call::Type::Message)
+        ..raw_call(&framework, call::Type::Message)
     };
     let response = send(&cluster, &message);
     assert_eq!(response.code, 403);
@@ -397,7 +407,7 @@ async fn executor_endpoint_responds_like_mesos() {
 
     let subscribe = Call {
         subscribe: Some(call::Subscribe::default()),
-        ..raw_call(&rig, call::Type::Subscribe)
+        ..raw_call(&framework, call::Type::Subscribe)
     };
     let body = subscribe.encode_to_vec();
     let headers = [PROTOBUF, ("Accept", "application/x-protobuf")];
@@ -416,14 +426,14 @@ async fn executor_endpoint_responds_like_mesos() {
     assert_eq!(first.r#type(), event::Type::Subscribed);
     let subscribed = first.subscribed.expect("the event should be SUBSCRIBED");
     assert_eq!(subscribed.executor_info.name(), "a puppet");
-    assert_eq!(subscribed.framework_info.id.as_ref(), Some(rig.calls.framework_id()));
+    assert_eq!(subscribed.framework_info.id.as_ref(), Some(framework.calls.framework_id()));
     assert!(subscribed.agent_info.id.is_some() && subscribed.container_id.is_some());
     let second = next_event();
     assert_eq!(second.launch.expect("the event should be LAUNCH").task.task_id.value, "t");
 
     assert_eq!(send(&cluster, &message).code, 202);
-    assert_eq!(rig.until_message("hi").await, "hi");
-    let mut update = raw_call(&rig, call::Type::Update);
+    assert_eq!(framework.until_message("hi").await, "hi");
+    let mut update = raw_call(&framework, call::Type::Update);
     let mut status = v1::TaskStatus {
         task_id: v1::TaskId { value: "t".to_owned() },
         uuid: Some(vec![7; 16].into()),
@@ -442,7 +452,7 @@ async fn executor_endpoint_responds_like_mesos() {
     assert_eq!((response.code, response.body().as_str()), (202, ""));
     let acknowledged = next_event().acknowledged.expect("the event should be ACKNOWLEDGED");
     assert_eq!((acknowledged.task_id.value.as_str(), acknowledged.uuid[0]), ("t", 7));
-    assert_eq!(rig.until_ended("t").await.state(), TaskState::TaskFinished);
+    assert_eq!(framework.until_ended("t").await.state(), TaskState::TaskFinished);
 
     // A second subscription replaces the first.
     let second = request_to(cluster.agent_address(), "POST", PATH, &headers, &body);
@@ -453,13 +463,13 @@ async fn executor_endpoint_responds_like_mesos() {
 #[tokio::test]
 async fn executor_sandbox_has_mesos_layout() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let mut rig = TestFramework::connect(&cluster).await;
-    rig.launch(&executor("echo $MESOS_DIRECTORY; exit 3"), "t", "wait").await;
-    let status = rig.until_ended("t").await;
+    let mut framework = TestFramework::connect(&cluster).await;
+    framework.launch(&executor("echo $MESOS_DIRECTORY; exit 3"), "t", "wait").await;
+    let status = framework.until_ended("t").await;
     assert_eq!(status.reason(), Reason::ExecutorTerminated, "{status:?}");
-    let agent = rig.agent.clone().expect("an agent should have been offered").value;
-    let framework = &rig.calls.framework_id().value;
-    let runs = format!("slaves/{agent}/frameworks/{framework}/executors/puppet/runs/latest");
+    let agent = framework.agent.clone().expect("an agent should have been offered").value;
+    let framework_id = &framework.calls.framework_id().value;
+    let runs = format!("slaves/{agent}/frameworks/{framework_id}/executors/puppet/runs/latest");
     let stdout = std::fs::read_to_string(cluster.agent_work_dir().join(runs).join("stdout"));
     let stdout = stdout.expect("the executor's output should be readable");
     assert!(Path::new(stdout.trim()).is_absolute(), "{stdout}");
@@ -496,16 +506,16 @@ async fn next_message(
 #[tokio::test]
 async fn executor_api_works_over_grpc() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let mut rig = TestFramework::connect(&cluster).await;
-    rig.launch(&executor("sleep 1000"), "t", "wait").await;
-    rig.until("the launch to be sent", |rig| rig.waiting.is_empty()).await;
+    let mut framework = TestFramework::connect(&cluster).await;
+    framework.launch(&executor("sleep 1000"), "t", "wait").await;
+    framework.until("the launch to be sent", |framework| framework.waiting.is_empty()).await;
     let address = format!("http://{}", cluster.agent_address());
     let endpoint =
         tonic::transport::Endpoint::from_shared(address).expect("the address should be valid");
     let mut client = ExecutorClient::new(endpoint.connect().await.expect("connect should succeed"));
     let subscribe = Call {
         subscribe: Some(call::Subscribe::default()),
-        ..raw_call(&rig, call::Type::Subscribe)
+        ..raw_call(&framework, call::Type::Subscribe)
     };
     let request = |seq, call: &Call| ConnectRequest { seq, call: Some(call.clone()) };
     // Retry: the subscription fails until the launch has reached the agent.
@@ -536,7 +546,7 @@ async fn executor_api_works_over_grpc() {
         events[1].launch.as_ref().expect("the event should be LAUNCH").task.task_id.value,
         "t"
     );
-    let mut bad = raw_call(&rig, call::Type::Update);
+    let mut bad = raw_call(&framework, call::Type::Update);
     bad.update = Some(call::Update::default());
     calls.send(request(2, &bad)).await.expect("the call should be sent");
     let Some(connect_response::Message::Result(result)) = next_message(&mut stream).await else {
@@ -544,7 +554,7 @@ async fn executor_api_works_over_grpc() {
     };
     assert_eq!((result.seq, result.code), (2, 400));
     assert!(result.message.contains("'uuid'"), "{}", result.message);
-    let mut good = raw_call(&rig, call::Type::Update);
+    let mut good = raw_call(&framework, call::Type::Update);
     let mut status = v1::TaskStatus {
         task_id: v1::TaskId { value: "t".to_owned() },
         uuid: Some(vec![7; 16].into()),
@@ -567,5 +577,5 @@ async fn executor_api_works_over_grpc() {
             }
         }
     }
-    assert_eq!(rig.until_ended("t").await.state(), TaskState::TaskFailed);
+    assert_eq!(framework.until_ended("t").await.state(), TaskState::TaskFailed);
 }

@@ -106,8 +106,8 @@ async fn port_enforcement_continues_without_agent() {
     let prober = format!(
         "n = 0\n\
          while True:\n\
-         \x20   said = bind(socket.AF_INET, socket.SOCK_STREAM, 31999)\n\
-         \x20   assert said == 'EPERM', said\n\
+         \x20   result = bind(socket.AF_INET, socket.SOCK_STREAM, 31999)\n\
+         \x20   assert result == 'EPERM', result\n\
          \x20   n += 1\n\
          \x20   if n % 100 == 0: open('{0}.new', 'w').write(str(n)); os.rename('{0}.new', '{0}')\n",
         attempts.display()
@@ -185,8 +185,8 @@ async fn task_opens_only_default_and_allowed_devices() {
          \x20   try: os.mknod('node', 0o20666, os.makedev(major, minor)); os.unlink('node'); return 'ok'\n\
          \x20   except OSError as e: return errno.errorcode[e.errno]\n\
          for name in 'null', 'zero', 'full', 'random', 'urandom', 'ptmx':\n\
-         \x20   said = attempt('/dev/' + name, os.O_RDWR)\n\
-         \x20   assert said == 'ok', (name, said)\n\
+         \x20   result = attempt('/dev/' + name, os.O_RDWR)\n\
+         \x20   assert result == 'ok', (name, result)\n\
          assert attempt('{0}', os.O_RDONLY) != 'EPERM'\n\
          assert attempt('{0}', os.O_RDWR) == 'EPERM'\n\
          assert attempt('{1}', os.O_RDONLY) == 'EPERM'\n\

@@ -34,8 +34,8 @@ KINDS = (socket.SOCK_STREAM, socket.SOCK_DGRAM)
 file, ports = sys.argv[1], [int(port) for port in sys.argv[2:]]
 while True:
     for (family, address), kind, port in itertools.product(ADDRESSES, KINDS, ports):
-        said = bind(family, address, kind, port)
-        if said != 'EPERM': sys.exit(f'{address} {kind} {port}: {said}')
+        result = bind(family, address, kind, port)
+        if result != 'EPERM': sys.exit(f'{address} {kind} {port}: {result}')
     if not file: break
     with open(file, 'a') as out: out.write('.')
 ";

@@ -25,11 +25,11 @@ const ROLES_DIR: &str = "roles";
 #[derive(Debug, thiserror::Error)]
 pub enum SecretError {
     #[error("the secret has neither a value nor a reference")]
-    Nothing,
+    Empty,
     #[error(
         "the secret's value was lost because the agent restarted before the task started; launch the task again"
     )]
-    Withheld,
+    ValueLost,
     #[error("secret '{name}' is referenced, but this agent was started without --secrets")]
     NoStore { name: String },
     #[error(
@@ -49,7 +49,7 @@ pub enum SecretError {
         source: ResolveError,
     },
     #[error("secret '{name}' is larger than {MAX_BYTES} bytes")]
-    Large { name: String },
+    LargeSecret { name: String },
     #[error("the secret's value has {bytes} bytes; the limit is {MAX_BYTES} bytes")]
     LargeValue { bytes: usize },
     #[error("the launch was cancelled")]
@@ -111,11 +111,11 @@ impl Secrets {
                 Err(SecretError::LargeValue { bytes: value.data.len() })
             }
             (Type::Value, Some(value), _) => Ok(value.data.to_vec()),
-            (Type::Value, None, _) => Err(SecretError::Withheld),
+            (Type::Value, None, _) => Err(SecretError::ValueLost),
             (Type::Reference, _, Some(reference)) => {
                 self.look_up(reference, recipient, cancellation)
             }
-            _ => Err(SecretError::Nothing),
+            _ => Err(SecretError::Empty),
         }
     }
 
@@ -144,7 +144,7 @@ impl Secrets {
                 .map_err(|source| SecretError::Resolver { name: name.clone(), source }),
         }?;
         match value.len() as u64 > MAX_BYTES {
-            true => Err(SecretError::Large { name }),
+            true => Err(SecretError::LargeSecret { name }),
             false => Ok(value),
         }
     }
@@ -247,7 +247,7 @@ mod tests {
         let without_value =
             v1::Secret { r#type: Some(Type::Value as i32), ..v1::Secret::default() };
         let result = secrets.resolve(&without_value, recipient("*"), &cancellation);
-        assert!(matches!(result, Err(SecretError::Withheld)));
+        assert!(matches!(result, Err(SecretError::ValueLost)));
     }
 
     #[test]

@@ -163,7 +163,7 @@ impl Checks {
             return CheckAction::Unchanged;
         };
         let action = health.evaluate(now, result.is_ok());
-        if action == HealthAction::Nothing {
+        if action == HealthAction::Unchanged {
             return CheckAction::Unchanged;
         }
         self.healthy = Some(result.is_ok());

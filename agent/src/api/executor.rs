@@ -165,7 +165,7 @@ mod tests {
         let tokens = ExecutorTokens::new(b"secret");
         let claims = ExecutorClaims { fid: "f".into(), eid: "e".into(), cid: "c".into() };
         let authorization =
-            HeaderValue::from_str(&format!("Bearer {}", tokens.mint(&claims))).unwrap();
+            HeaderValue::from_str(&format!("Bearer {}", tokens.issue(&claims))).unwrap();
         let context = Context { tokens: Some(tokens), ..Context::idle(View::default()) };
         let call = |framework: &str, executor: &str| Call {
             framework_id: v1::FrameworkId { value: framework.to_owned() },

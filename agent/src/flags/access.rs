@@ -149,9 +149,9 @@ impl AccessFlags {
         let realm_of = move |path: &str| realm(path, readonly, readwrite);
         let authenticator = can_identify.then(|| Authenticator::new(verifiers, None, realm_of));
         let plaintext = match self.allow_plaintext {
-            true => Plaintext::Everybody,
+            true => Plaintext::Allowed,
             // Third-party executors do not use TLS, so accept plaintext connections from this machine.
-            false => Plaintext::Local,
+            false => Plaintext::LocalOnly,
         };
         let acceptor = acceptor.map(|acceptor| acceptor.allowing(plaintext));
         Ok(Access { authenticator, acceptor, tokens, agent_key })

@@ -190,5 +190,5 @@ fn verify(location: &WorkDir) -> Result<(), Failure> {
         "found {problem_count} in the master's store in {}",
         location.work_dir.display()
     ))
-    .hint(store.remedy()))
+    .hint(store.recovery_advice()))
 }

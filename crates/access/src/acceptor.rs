@@ -31,13 +31,13 @@ pub struct Acceptor {
     plaintext: Plaintext,
 }
 
-/// Callers whose connections need no encryption.
+/// Policy for connections without TLS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Plaintext {
-    Nobody,
-    /// Callers on this machine, whose traffic never reaches the network.
-    Local,
-    Everybody,
+    Rejected,
+    /// Allowed for callers on this machine, whose traffic never reaches the network.
+    LocalOnly,
+    Allowed,
 }
 
 /// The identity that a client's certificate proves. The default stands for a client without a certificate.
@@ -61,7 +61,7 @@ impl Acceptor {
     pub fn new(identity: &Identity) -> Option<Self> {
         let tls = identity.tls()?;
         tls.current().server.as_ref()?;
-        Some(Self { tls: tls.clone(), plaintext: Plaintext::Nobody })
+        Some(Self { tls: tls.clone(), plaintext: Plaintext::Rejected })
     }
 
     /// Returns an acceptor that also accepts unencrypted connections from the callers that `plaintext` selects.
@@ -84,9 +84,9 @@ impl Acceptor {
         let mut first_byte = [HANDSHAKE];
         if stream.peek(&mut first_byte).await? == 1 && first_byte != [HANDSHAKE] {
             let is_allowed = match self.plaintext {
-                Plaintext::Nobody => false,
-                Plaintext::Local => stream.peer_addr()?.ip() == stream.local_addr()?.ip(),
-                Plaintext::Everybody => true,
+                Plaintext::Rejected => false,
+                Plaintext::LocalOnly => stream.peer_addr()?.ip() == stream.local_addr()?.ip(),
+                Plaintext::Allowed => true,
             };
             if is_allowed {
                 return Ok((Either::Left(wrap(stream)), CertificateIdentity::default()));

@@ -41,7 +41,7 @@ impl ExecutorTokens {
     }
 
     /// Issues a token for an executor.
-    pub fn mint(&self, claims: &ExecutorClaims) -> String {
+    pub fn issue(&self, claims: &ExecutorClaims) -> String {
         // Encoding cannot fail: the claims are three strings, which always serialize to JSON, and HMAC accepts a key of
         // any length.
         encode(&Header::new(Algorithm::HS256), claims, &self.encoding_key).unwrap_or_default()
@@ -67,7 +67,7 @@ mod tests {
     fn accepts_only_tokens_signed_with_own_secret() {
         let tokens = ExecutorTokens::new(b"secret");
         let claims = ExecutorClaims { fid: "f".into(), eid: "e".into(), cid: "c".into() };
-        let token = tokens.mint(&claims);
+        let token = tokens.issue(&claims);
         let verify = |tokens: &ExecutorTokens, text: &str| {
             tokens.verify(&HeaderValue::from_str(text).expect("a header"))
         };

@@ -46,7 +46,7 @@ impl<B> Stream<B> {
         }
     }
 
-    pub(crate) fn knows(&self, uuid: Uuid16) -> bool {
+    pub(crate) fn has_seen(&self, uuid: Uuid16) -> bool {
         self.acknowledged.contains(&uuid) || self.queued.contains(&uuid)
     }
 

@@ -91,7 +91,7 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
     pub fn push(&mut self, now: Now, key: K, update: Update<B>) -> Result<PushOutcome, PushError> {
         let first_delay = self.backoff.first;
         let stream = self.streams.entry(key.clone()).or_insert_with(|| Stream::new(first_delay));
-        if stream.knows(update.uuid) {
+        if stream.has_seen(update.uuid) {
             return Ok(PushOutcome::Duplicate);
         }
         if stream.has_terminal {
@@ -216,8 +216,8 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
     }
 
     /// Returns whether the update with this uuid is queued or was recently acknowledged.
-    pub fn knows(&self, key: &K, uuid: Uuid16) -> bool {
-        self.streams.get(key).is_some_and(|stream| stream.knows(uuid))
+    pub fn has_seen(&self, key: &K, uuid: Uuid16) -> bool {
+        self.streams.get(key).is_some_and(|stream| stream.has_seen(uuid))
     }
 
     pub fn contains(&self, key: &K) -> bool {

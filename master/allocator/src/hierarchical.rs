@@ -35,13 +35,13 @@ use std::sync::Arc;
 
 use mezzo_types::{AgentId, FrameworkId, IdMap, Now, Resources};
 
-use self::agents::{AgentNo, Agents};
+use self::agents::{AgentIndex, Agents};
 use self::amounts::Amounts;
 use self::filter_budget::{FilterBudgets, Usage};
 use self::hold_back::HoldBack;
 use self::offer_cache::OfferCache;
 use self::offer_filters::OfferFilters;
-use self::preferences::{Preferences, suffices};
+use self::preferences::{Preferences, meets_minimum};
 use self::quotas::{QuotaPriority, Quotas, open_amounts};
 use self::roles::{NodeId, RoleTree};
 use self::work_queue::WorkQueue;
@@ -61,7 +61,7 @@ pub struct HierarchicalAllocator {
     /// Number of frameworks that set their own minimum offer size.
     custom_minimum_count: u64,
     agents: Agents,
-    agent_numbers: IdMap<AgentId, AgentNo>,
+    agent_numbers: IdMap<AgentId, AgentIndex>,
     work_queue: WorkQueue,
     offer_cache: OfferCache,
     hold_back: HoldBack,
@@ -119,7 +119,7 @@ impl HierarchicalAllocator {
     }
 
     /// Adds the agent to the work queue if it has resources to offer, and schedules an allocation pass.
-    fn enqueue_agent(&mut self, now: Now, agent: AgentNo) {
+    fn enqueue_agent(&mut self, now: Now, agent: AgentIndex) {
         self.work_queue.add(agent);
         self.schedule(now);
     }
@@ -185,7 +185,7 @@ impl HierarchicalAllocator {
     /// Recomputes whether the agent can be offered: it must be active and have enough free resources. Also updates the
     /// cluster-wide sum of free resources that quotas use. Call this after the agent's resources, its state or the
     /// minimum offer size changed.
-    fn reindex(&mut self, number: AgentNo) {
+    fn reindex(&mut self, number: AgentIndex) {
         let Some(agent) = self.agents.get_mut(number) else { return };
         let free = if agent.active { agent.free().open.clone() } else { Amounts::default() };
         if free != agent.counted_free {
@@ -195,7 +195,11 @@ impl HierarchicalAllocator {
         let remaining = agent.free();
         let is_candidate = agent.active
             && match self.custom_minimum_count {
-                0 => suffices(&remaining.amounts, &self.minimum, !remaining.resources.is_empty()),
+                0 => meets_minimum(
+                    &remaining.amounts,
+                    &self.minimum,
+                    !remaining.resources.is_empty(),
+                ),
                 _ => !remaining.resources.is_empty(),
             };
         self.work_queue.set_candidate(number, is_candidate);
@@ -207,7 +211,7 @@ impl HierarchicalAllocator {
         }
     }
 
-    fn deactivate(&mut self, number: AgentNo) {
+    fn deactivate(&mut self, number: AgentIndex) {
         if let Some(agent) = self.agents.get_mut(number) {
             agent.active = false;
         }
@@ -312,7 +316,7 @@ impl HierarchicalAllocator {
         &mut self,
         framework: &FrameworkId,
         role: &str,
-        number: AgentNo,
+        number: AgentIndex,
         resources: &Resources,
     ) {
         if resources.is_empty() {
@@ -330,7 +334,7 @@ impl HierarchicalAllocator {
 
     /// Recomputes the agent's free resources. `hold` records an allocation without doing that, so call this once after
     /// a series of `hold` calls.
-    fn update_free(&mut self, number: AgentNo) {
+    fn update_free(&mut self, number: AgentIndex) {
         if let Some(agent) = self.agents.get_mut(number) {
             agent.recompute();
         }
@@ -341,7 +345,7 @@ impl HierarchicalAllocator {
         &mut self,
         framework: &FrameworkId,
         role: &str,
-        number: AgentNo,
+        number: AgentIndex,
         resources: &Resources,
         refused_until: Option<u64>,
     ) -> Option<()> {

@@ -26,13 +26,13 @@ pub struct Standby {
     master: Master,
     /// The parts of the registry that `master` does not hold, such as operator settings and id counters. They are
     /// small.
-    rest: Registry,
+    cluster_state: Registry,
 }
 
 impl Standby {
     /// Creates a standby with an empty registry.
     pub fn new(config: Config, allocator: Box<dyn Allocator>) -> Self {
-        Self { master: Master::empty(config, 0, allocator), rest: Registry::default() }
+        Self { master: Master::empty(config, 0, allocator), cluster_state: Registry::default() }
     }
 
     /// Loads a complete registry.
@@ -46,7 +46,7 @@ impl Standby {
         for placement in registry.placements.values() {
             self.place(placement);
         }
-        self.rest = Registry {
+        self.cluster_state = Registry {
             operations: registry.operations.clone(),
             weights: registry.weights.clone(),
             maintenance: registry.maintenance.clone(),
@@ -99,11 +99,11 @@ impl Standby {
                 forget.tasks.iter().for_each(|task| self.forget_placement(task));
             }
             Some(Kind::PutWeights(_)) => {
-                self.rest.apply(command);
-                self.master.output.view(ViewChange::Weights(self.rest.weights.clone()));
+                self.cluster_state.apply(command);
+                self.master.output.view(ViewChange::Weights(self.cluster_state.weights.clone()));
             }
             Some(Kind::PutQuotas(put)) => self.master.adopt_quotas(now, put.quotas.clone()),
-            _ => self.rest.apply(command),
+            _ => self.cluster_state.apply(command),
         }
     }
 
@@ -117,8 +117,8 @@ impl Standby {
     }
 
     /// Returns the state other than agents, frameworks and tasks: masters, counters and operator settings.
-    pub fn rest(&self) -> &Registry {
-        &self.rest
+    pub fn cluster_state(&self) -> &Registry {
+        &self.cluster_state
     }
 
     /// Turns the standby into the leader of `term`. `info` describes this master.
@@ -127,9 +127,9 @@ impl Standby {
     /// without waiting for other agents. Agents that do not reregister within the reregister timeout are marked
     /// unreachable.
     pub fn lead(self, now: Now, term: u64, info: v1::MasterInfo) -> Master {
-        let Self { mut master, rest } = self;
+        let Self { mut master, cluster_state } = self;
         master.term = term;
-        master.ids = Ids::recover(&rest.counters, &info.id);
+        master.ids = Ids::recover(&cluster_state.counters, &info.id);
         master.config.master_info = info;
         let reregister_timeout = master.config.agent_reregister_timeout;
         let frameworks: Vec<FrameworkId> =
@@ -138,8 +138,8 @@ impl Standby {
             master.start_failover(now, &id, reregister_timeout);
         }
         master.mark_unreachable_tasks();
-        master.recover_operations(&rest);
-        master.recover_settings(now, &rest);
+        master.recover_operations(&cluster_state);
+        master.recover_settings(now, &cluster_state);
         master.agents.begin_recovery();
         master.timers.set(now.plus(reregister_timeout), Timer::Recovery);
         master.schedule_pruning(now);

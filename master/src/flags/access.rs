@@ -136,7 +136,7 @@ impl AccessFlags {
         }
         if self.allow_plaintext {
             let tls_acceptor = acceptor.ok_or(AccessError::PlaintextWithoutTls)?;
-            acceptor = Some(tls_acceptor.allowing(Plaintext::Everybody));
+            acceptor = Some(tls_acceptor.allowing(Plaintext::Allowed));
             identity = identity.allowing_plaintext();
         }
         if !self.can_authenticate() && acceptor.is_none() {

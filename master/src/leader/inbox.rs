@@ -30,7 +30,8 @@ enum Caller {
     Principal(Arc<str>),
     /// A framework that did not authenticate, identified by its event stream.
     Framework(StreamId),
-    Others,
+    /// All remaining messages, such as those of agents and of unauthenticated operators.
+    Unattributed,
 }
 
 /// Receiving side of the event loop's channels.
@@ -115,8 +116,8 @@ impl Inbox {
     /// Charges an outgoing message for an agent to the caller whose call was last taken from the inbox;
     /// see [`LinkBacklog`].
     pub(crate) fn count_unsent(&mut self, link: LinkId, bytes: usize) -> Option<Unsent> {
-        // Never pause `Others`: unrelated clients share that queue.
-        let caller = self.last_caller.as_ref().filter(|caller| **caller != Caller::Others)?;
+        // Never pause `Unattributed`: unrelated clients share that queue.
+        let caller = self.last_caller.as_ref().filter(|caller| **caller != Caller::Unattributed)?;
         Some(self.backlog.add(caller, link, bytes))
     }
 
@@ -124,7 +125,7 @@ impl Inbox {
     pub(crate) fn principal_of(&self, stream: StreamId) -> Option<&str> {
         match self.streams.get(&stream)? {
             Caller::Principal(principal) => Some(principal),
-            Caller::Framework(_) | Caller::Others => None,
+            Caller::Framework(_) | Caller::Unattributed => None,
         }
     }
 
@@ -172,7 +173,7 @@ impl Inbox {
             Message::Input(input) | Message::Request { input, .. } => input,
             Message::Stream { first, .. } => first,
             Message::Agent { .. } | Message::Link { .. } | Message::Confirm(_) => {
-                return Caller::Others;
+                return Caller::Unattributed;
             }
         };
         let stream_caller = |stream: &StreamId| {
@@ -191,9 +192,9 @@ impl Inbox {
             Input::KillTask { principal, .. }
             | Input::Teardown { principal, .. }
             | Input::Operate { principal, .. } => {
-                principal_caller(principal).unwrap_or(Caller::Others)
+                principal_caller(principal).unwrap_or(Caller::Unattributed)
             }
-            _ => Caller::Others,
+            _ => Caller::Unattributed,
         }
     }
 }

@@ -72,7 +72,7 @@ impl Leadership {
         term: u64,
     ) -> Result<Self, MasterError> {
         let SharedState { flags, clock, node, .. } = shared;
-        let info = master_info(flags, node, &standby.rest().counters.cluster_id);
+        let info = master_info(flags, node, &standby.cluster_state().counters.cluster_id);
         let (core, view, metrics) = standby.lead(term, info.clone());
 
         let (statistics, statistics_receiver) = watch::channel(core.statistics());

@@ -20,7 +20,7 @@ use crate::leader::handle::Handle;
 use crate::view::View;
 
 /// Test fixture: a master's core (its state machine) with all metrics registered, and without a network.
-struct Rig {
+struct Fixture {
     metrics: Metrics,
     core: Master,
     view: View,
@@ -31,8 +31,8 @@ struct Rig {
     _handle: Handle,
 }
 
-impl Rig {
-    fn new() -> Rig {
+impl Fixture {
+    fn new() -> Fixture {
         let (metrics, clock, view) = (Metrics::new(), Clock::start(), View::default());
         let allocator = HierarchicalAllocator::new(AllocatorConfig::default());
         let allocator = Box::new(TimedAllocator::new(allocator, &metrics));
@@ -45,7 +45,7 @@ impl Rig {
         let (handle, _inbox) = Handle::new();
         register_queues(&metrics, handle.queues());
         let meters = Meters::new(&metrics);
-        Rig { metrics, core, view, statistics, clock, meters, _handle: handle }
+        Fixture { metrics, core, view, statistics, clock, meters, _handle: handle }
     }
 
     fn input(&mut self, input: Input) {
@@ -142,10 +142,10 @@ fn expand(pattern: &str) -> Vec<String> {
 
 #[test]
 fn exports_all_metrics_that_mesos_tools_read() {
-    let mut rig = Rig::new();
-    rig.add_agent_and_framework("any", "cpus:1;mem:64");
-    rig.meters.store.observe(Duration::from_millis(2));
-    let snapshot = rig.snapshot();
+    let mut fixture = Fixture::new();
+    fixture.add_agent_and_framework("any", "cpus:1;mem:64");
+    fixture.meters.store.observe(Duration::from_millis(2));
+    let snapshot = fixture.snapshot();
     let required: Vec<String> = REQUIRED_METRICS.split_whitespace().flat_map(expand).collect();
     assert!(required.len() > 150, "{}", required.len());
     let absent: Vec<&String> =
@@ -155,9 +155,9 @@ fn exports_all_metrics_that_mesos_tools_read() {
 
 #[test]
 fn resource_metrics_follow_tasks() {
-    let mut rig = Rig::new();
-    rig.add_agent_and_framework("any", "cpus:2;mem:64");
-    let snapshot = rig.snapshot();
+    let mut fixture = Fixture::new();
+    fixture.add_agent_and_framework("any", "cpus:2;mem:64");
+    let snapshot = fixture.snapshot();
     assert_eq!(snapshot["master/cpus_total"], 2.0);
     assert_eq!((snapshot["master/cpus_used"], snapshot["master/cpus_percent"]), (0.0, 0.0));
     assert_eq!(snapshot["allocator/mesos/resources/cpus/offered_or_allocated"], 2.0);
@@ -167,7 +167,7 @@ fn resource_metrics_follow_tasks() {
     );
     assert!(snapshot["allocator/mesos/allocation_runs"] >= 1.0);
     let resources = Resources::parse("cpus:0.5", "*").expect("resources").to_proto();
-    let framework = rig.view.framework_figures(1).remove(0).id;
+    let framework = fixture.view.framework_figures(1).remove(0).id;
     let mut task = v1::Task {
         framework_id: (&framework).into(),
         task_id: v1::TaskId { value: "t".to_owned() },
@@ -176,8 +176,8 @@ fn resource_metrics_follow_tasks() {
         resources,
         ..v1::Task::default()
     };
-    rig.view.apply(ViewChange::Task(task.clone()));
-    let snapshot = rig.snapshot();
+    fixture.view.apply(ViewChange::Task(task.clone()));
+    let snapshot = fixture.snapshot();
     assert_eq!((snapshot["master/cpus_used"], snapshot["master/cpus_percent"]), (0.5, 0.25));
     assert_eq!(snapshot["master/cpus_revocable_used"], 0.0);
     let prefix = format!("master/frameworks/any/{framework}/tasks/active");
@@ -185,31 +185,31 @@ fn resource_metrics_follow_tasks() {
     assert!(snapshot[share] >= 1.0, "all resources should have been offered");
     assert_eq!(snapshot[&format!("{prefix}/task_running")], 1.0);
     task.state = TaskState::TaskFinished as i32;
-    rig.view.apply(ViewChange::Task(task));
-    let snapshot = rig.snapshot();
+    fixture.view.apply(ViewChange::Task(task));
+    let snapshot = fixture.snapshot();
     assert_eq!(snapshot["master/cpus_used"], 0.0);
     assert_eq!(snapshot[&format!("{prefix}/task_running")], 0.0);
 }
 
 #[test]
 fn messages_and_frameworks_are_counted() {
-    let mut rig = Rig::new();
-    rig.add_agent_and_framework("my app", "cpus:1;mem:64");
-    let framework = rig.view.framework_figures(1).remove(0).id;
+    let mut fixture = Fixture::new();
+    fixture.add_agent_and_framework("my app", "cpus:1;mem:64");
+    let framework = fixture.view.framework_figures(1).remove(0).id;
     let call = Call {
         framework_id: Some((&framework).into()),
         r#type: Some(call::Type::Revive as i32),
         ..Call::default()
     };
     for request in 3..5 {
-        rig.input(Input::Call {
+        fixture.input(Input::Call {
             request: RequestId(request),
             stream: Some(StreamId(2)),
             call: Box::new(call.clone()),
             task_infos: Vec::new(),
         });
     }
-    let snapshot = rig.snapshot();
+    let snapshot = fixture.snapshot();
     for (name, value) in [
         ("master/messages_register_slave", 1.0),
         ("master/messages_reregister_slave", 0.0),
@@ -232,7 +232,7 @@ fn messages_and_frameworks_are_counted() {
     ] {
         assert_eq!(snapshot[&format!("{prefix}/{name}")], value, "{name}");
     }
-    let text = rig.metrics.render_prometheus();
+    let text = fixture.metrics.render_prometheus();
     let labels = format!("framework=\"{framework}\",name=\"my app\"");
     for line in [
         format!("mezzo_master_framework_calls_total{{{labels},type=\"REVIVE\"}} 2.0"),
@@ -243,7 +243,7 @@ fn messages_and_frameworks_are_counted() {
     }
     assert!(!text.lines().any(|line| line.starts_with("mezzo_master_frameworks_any")), "{text}");
     // With more frameworks than the limit (here 0), no per-framework metrics are reported.
-    assert!(rig.view.framework_figures(0).is_empty());
+    assert!(fixture.view.framework_figures(0).is_empty());
 }
 
 #[test]
@@ -296,19 +296,19 @@ async fn queue_metrics_do_not_keep_loop_alive() {
 
 #[test]
 fn long_framework_name_is_truncated() {
-    let mut rig = Rig::new();
-    rig.add_agent_and_framework(&"€".repeat(10_000), "cpus:1;mem:64");
-    assert_eq!(rig.view.framework_figures(1).remove(0).name, "€".repeat(42));
-    assert!(rig.snapshot().keys().all(|name| name.len() < 1000));
+    let mut fixture = Fixture::new();
+    fixture.add_agent_and_framework(&"€".repeat(10_000), "cpus:1;mem:64");
+    assert_eq!(fixture.view.framework_figures(1).remove(0).name, "€".repeat(42));
+    assert!(fixture.snapshot().keys().all(|name| name.len() < 1000));
 }
 
 #[test]
 fn role_metrics_are_omitted_if_the_names_of_ancestors_are_too_long() {
     for (role, reported) in [("a/b".to_owned(), 2), (format!("{}/b/c", "a".repeat(1000)), 0)] {
-        let mut rig = Rig::new();
-        rig.add_agent_and_framework("f", &format!("cpus({role}):1"));
+        let mut fixture = Fixture::new();
+        fixture.add_agent_and_framework("f", &format!("cpus({role}):1"));
         assert_eq!(
-            rig.view.role_figures(2).iter().filter(|figures| figures.name != "*").count(),
+            fixture.view.role_figures(2).iter().filter(|figures| figures.name != "*").count(),
             reported
         );
     }
@@ -316,12 +316,14 @@ fn role_metrics_are_omitted_if_the_names_of_ancestors_are_too_long() {
 
 #[test]
 fn principal_metrics_are_omitted_if_there_are_too_many_principals() {
-    let rig = Rig::new();
+    let fixture = Fixture::new();
     for (principals, is_reported) in [(PRINCIPALS_MAX, true), (PRINCIPALS_MAX + 1, false)] {
         let messages = (0..principals).map(|number| (format!("p{number}"), Arc::default()));
-        rig.statistics.send_modify(|statistics| statistics.messages = Arc::new(messages.collect()));
-        assert_eq!(rig.snapshot().contains_key("frameworks/p0/messages_received"), is_reported);
-        assert_eq!(rig.metrics.render_prometheus().contains(r#"principal="p0""#), is_reported);
+        fixture
+            .statistics
+            .send_modify(|statistics| statistics.messages = Arc::new(messages.collect()));
+        assert_eq!(fixture.snapshot().contains_key("frameworks/p0/messages_received"), is_reported);
+        assert_eq!(fixture.metrics.render_prometheus().contains(r#"principal="p0""#), is_reported);
     }
 }
 
@@ -329,17 +331,17 @@ fn principal_metrics_are_omitted_if_there_are_too_many_principals() {
 fn deactivated_agent_counts_as_inactive() {
     use mezzo_master_core::OperatorCommand;
 
-    let mut rig = Rig::new();
-    rig.add_agent_and_framework("f", "cpus:1;mem:64");
-    let counts = |rig: &Rig| {
-        let snapshot = rig.snapshot();
+    let mut fixture = Fixture::new();
+    fixture.add_agent_and_framework("f", "cpus:1;mem:64");
+    let counts = |fixture: &Fixture| {
+        let snapshot = fixture.snapshot();
         ["connected", "active", "inactive"].map(|state| snapshot[&format!("master/slaves_{state}")])
     };
-    assert_eq!(counts(&rig), [1.0, 1.0, 0.0]);
-    let agents = rig.view.snapshot().slaves(None).concat();
+    assert_eq!(counts(&fixture), [1.0, 1.0, 0.0]);
+    let agents = fixture.view.snapshot().slaves(None).concat();
     let agents: serde_json::Value = serde_json::from_slice(&agents).expect("JSON");
     let id = agents["slaves"][0]["id"].as_str().expect("an id");
     let command = Box::new(OperatorCommand::Deactivate(id.into()));
-    rig.input(Input::Command { request: RequestId(9), command });
-    assert_eq!(counts(&rig), [1.0, 0.0, 1.0]);
+    fixture.input(Input::Command { request: RequestId(9), command });
+    assert_eq!(counts(&fixture), [1.0, 0.0, 1.0]);
 }

@@ -54,7 +54,7 @@ impl StoredMembership {
     }
 
     /// Returns advice on how to recover if this master's store is damaged.
-    pub(crate) fn remedy(&self, work_dir: &Path) -> String {
+    pub(crate) fn recovery_advice(&self, work_dir: &Path) -> String {
         let dir = work_dir.display();
         if self.is_alone() {
             return format!(
@@ -99,15 +99,17 @@ mod tests {
         let log = Inspection { node_id: Some(2), voters: vec![1, 2, 3], ..Inspection::default() };
         let membership = StoredMembership::of(&log, &masters);
         assert_eq!(membership.peers, [(1, Some("a:1".to_owned())), (3, None)]);
-        let remedy = membership.remedy(Path::new("/w"));
-        assert!(remedy.contains("`mezzo master join a:1 --work-dir /w`"), "{remedy}");
+        let advice = membership.recovery_advice(Path::new("/w"));
+        assert!(advice.contains("`mezzo master join a:1 --work-dir /w`"), "{advice}");
         // If the log has no raft configuration, the list of masters is taken from the registry.
         let log = Inspection { voters: Vec::new(), ..log };
         assert_eq!(StoredMembership::of(&log, &masters).peers.len(), 2);
         let log = Inspection { voters: vec![2], ..log };
         let alone = StoredMembership::of(&log, &masters);
         assert!(alone.is_alone() && alone.address.as_deref() == Some("b:1"));
-        assert!(alone.remedy(Path::new("/w")).contains("mezzo master repair --work-dir /w"));
+        assert!(
+            alone.recovery_advice(Path::new("/w")).contains("mezzo master repair --work-dir /w")
+        );
         assert_eq!(StoredMembership::of(&Inspection::default(), &FamilyContents::new()).node_id, 1);
     }
 }

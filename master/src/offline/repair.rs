@@ -25,7 +25,7 @@ use crate::registry::store::{APPLIED_KEY, layout, store_path};
 pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, SalvageError> {
     let RepairedStore { dir, salvage, mut report, membership } = RepairedStore::read(work_dir)?;
     if !report.is_intact() && !membership.is_alone() {
-        report.alternative = Some(membership.remedy(work_dir));
+        report.alternative = Some(membership.recovery_advice(work_dir));
     } else if replace && !report.is_intact() {
         report.replaced = Some(salvage.replace(&dir, &layout())?);
     }

@@ -155,8 +155,8 @@ impl StoreContents {
     }
 
     /// Returns advice on how to recover from faults.
-    pub fn remedy(&self) -> String {
-        self.membership.remedy(&self.work_dir)
+    pub fn recovery_advice(&self) -> String {
+        self.membership.recovery_advice(&self.work_dir)
     }
 }
 
@@ -197,6 +197,6 @@ mod tests {
         ] {
             assert!(faults.contains(part), "{part} is missing in: {faults}");
         }
-        assert!(damaged.remedy().contains("mezzo master repair"));
+        assert!(damaged.recovery_advice().contains("mezzo master repair"));
     }
 }

@@ -259,7 +259,7 @@ impl Replica {
         standby: &mut Standby,
         node: &NodeIdentity,
     ) -> Result<bool, ReplicaError> {
-        let commands = leader_record_commands(standby.rest(), node);
+        let commands = leader_record_commands(standby.cluster_state(), node);
         if commands.is_empty() {
             return Ok(true);
         }

@@ -59,8 +59,8 @@ impl Standby {
     }
 
     /// Returns the registry without its agents, frameworks and tasks.
-    pub(crate) fn rest(&self) -> &Registry {
-        self.core.rest()
+    pub(crate) fn cluster_state(&self) -> &Registry {
+        self.core.cluster_state()
     }
 
     /// Promotes the standby for `term`. Returns the leader's core, view and metrics.

@@ -55,7 +55,7 @@ impl Client {
             return Ok(None);
         }
         self.peer.encoding.decode(&body).map(Some).map_err(|problem| {
-            OperatorError::Unintelligible {
+            OperatorError::InvalidResponse {
                 server: self.peer.target.server,
                 address: self.peer.target.address.clone(),
                 call: name.to_owned(),

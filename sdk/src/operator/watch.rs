@@ -120,7 +120,7 @@ async fn receive(address: &str, backend: &mut Backend) -> Result<Option<Event>, 
         }),
         Backend::Http(records) => records.next().await.map_err(|error| match error {
             RecordsError::Broken(error) => lost_error(address, error.to_string()),
-            RecordsError::Decode(problem) => OperatorError::Unintelligible {
+            RecordsError::Decode(problem) => OperatorError::InvalidResponse {
                 server: ServerKind::Master,
                 address: address.to_owned(),
                 call: "SUBSCRIBE".to_owned(),

@@ -50,7 +50,7 @@ agent_id = launch("one")
 send_message(agent_id, b"hello")
 reply = steps.expect("message")
 if reply != encode_data(b"hello"):
-    sys.exit("the executor said %s" % reply)
+    sys.exit("the executor replied %s" % reply)
 
 driver.reviveOffers()
 launch("two")

@@ -5,18 +5,18 @@ use std::process::{Command, Stdio};
 
 use mezzo_agent_accounting::{Access, Device, Devices, Flow, Grant, PortPolicy, Usage};
 
-use crate::rig::{Rig, eventually, expect_success, ports, python, time_scale};
+use crate::fixture::{Fixture, eventually, expect_success, ports, python, time_scale};
 
 /// The CPU times from eBPF and from the cgroup controller must agree within 1 %. Steal time in a virtual machine can
 /// spoil a measurement (docs/ebpf.md), so the test retries; a systematic error fails every attempt.
 #[test]
 fn processor_time_agrees_with_the_controller() {
     const ATTEMPTS: usize = 40;
-    let rig = Rig::new("cpu");
-    let accounting = rig.open();
+    let fixture = Fixture::new("cpu");
+    let accounting = fixture.open();
     let mut ratios = Vec::new();
     for attempt in 0..ATTEMPTS {
-        let task = rig.unrestricted_task(&accounting, &format!("task{attempt}"));
+        let task = fixture.unrestricted_task(&accounting, &format!("task{attempt}"));
         let stolen_before_ns = stolen_ns();
         task.python("import time\nwhile time.process_time() < 0.3: pass\n");
         // Poll until the CPU time stops changing. eBPF counts a process's last time slice only when the process leaves
@@ -52,9 +52,9 @@ fn stolen_ns() -> f64 {
 
 #[test]
 fn histogram_counts_each_run_queue_delay() {
-    let rig = Rig::new("delay");
-    let accounting = rig.open();
-    let task = rig.unrestricted_task(&accounting, "task");
+    let fixture = Fixture::new("delay");
+    let accounting = fixture.open();
+    let task = fixture.unrestricted_task(&accounting, "task");
     // Two processes share one CPU, so one of them always waits.
     let busy = "import os, time\nos.sched_setaffinity(0, {min(os.sched_getaffinity(0))})\n\
         os.fork()\nb = time.process_time()\nwhile time.process_time() - b < 0.2: pass\n\
@@ -71,7 +71,7 @@ fn histogram_counts_each_run_queue_delay() {
     assert!(usage.delay_quantile_ns(1.0) >= usage.delay_quantile_ns(0.5));
 
     accounting.set_delay_histograms(false).expect("switches");
-    let other = rig.unrestricted_task(&accounting, "other");
+    let other = fixture.unrestricted_task(&accounting, "other");
     other.run(&["sleep", "0.01"]);
     let usage = other.usage(&accounting);
     assert_eq!(usage.delays.buckets.iter().sum::<u64>(), 0);
@@ -82,10 +82,10 @@ fn histogram_counts_each_run_queue_delay() {
 fn direct_io_is_counted_to_the_byte() {
     const BYTES: u64 = 8 << 20;
     const ATTEMPTS: usize = 10;
-    let rig = Rig::new("block");
-    let accounting = rig.open();
-    let writer = rig.unrestricted_task(&accounting, "writer");
-    let path = rig.directory.path().join("file");
+    let fixture = Fixture::new("block");
+    let accounting = fixture.open();
+    let writer = fixture.unrestricted_task(&accounting, "writer");
+    let path = fixture.directory.path().join("file");
     let (input, output) = (format!("if={}", path.display()), format!("of={}", path.display()));
     let mut dd = writer.command("a/b", &["dd", "if=/dev/zero", &output, "bs=256k", "count=32"]);
     expect_success(dd.arg("oflag=direct").output().expect("runs"));
@@ -96,7 +96,7 @@ fn direct_io_is_counted_to_the_byte() {
     // them from disk adds to the task's counts. By the next attempt they are cached.
     let mut read_counts = Vec::new();
     let exact = (0..ATTEMPTS).any(|attempt| {
-        let reader = rig.unrestricted_task(&accounting, &format!("reader{attempt}"));
+        let reader = fixture.unrestricted_task(&accounting, &format!("reader{attempt}"));
         let mut dd = reader.command("", &["dd", &input, "of=/dev/null", "bs=256k", "iflag=direct"]);
         expect_success(dd.output().expect("runs"));
         let counters = reader.usage(&accounting).counters;
@@ -115,8 +115,8 @@ fn short_tasks_leave_no_map_entries() {
     const DATAGRAM: u64 = 20 + 8 + 10;
     // Run only one round of `TASKS` tasks on a slow machine: 20 rounds take many minutes on an emulated CPU.
     let rounds: u64 = if time_scale() == 1 { 20 } else { 1 };
-    let rig = Rig::new("many");
-    let accounting = rig.open();
+    let fixture = Fixture::new("many");
+    let accounting = fixture.open();
     let grant = ports(PortPolicy::Enforce, false, &[(31000, 31010)]);
     // The script forks one process per cgroup, and each process sends one UDP datagram. Sending succeeds although no
     // process listens on the destination port.
@@ -132,7 +132,7 @@ fn short_tasks_leave_no_map_entries() {
     for round in 0..rounds {
         let name = |number| format!("task{}", round * TASKS + number);
         let tasks =
-            (0..TASKS).map(|number| rig.task_with_grant(&accounting, &name(number), &grant));
+            (0..TASKS).map(|number| fixture.task_with_grant(&accounting, &name(number), &grant));
         let tasks = Vec::from_iter(tasks);
         let groups = Vec::from_iter(tasks.iter().map(|task| task.cgroup.display().to_string()));
         let mut command = Command::new(python());
@@ -174,14 +174,14 @@ fn short_tasks_leave_no_map_entries() {
 fn admits_every_task_of_a_burst() {
     const THREADS: usize = 8;
     const TASKS: usize = 2000;
-    let rig = Rig::new("burst");
-    let accounting = rig.open();
+    let fixture = Fixture::new("burst");
+    let accounting = fixture.open();
     let grant = ports(PortPolicy::Enforce, false, &[(31000, 31010)]);
     let tasks = std::thread::scope(|scope| {
         let spawn_thread = |thread: usize| {
-            let (rig, accounting, grant) = (&rig, &accounting, &grant);
+            let (fixture, accounting, grant) = (&fixture, &accounting, &grant);
             let task = move |number: usize| {
-                rig.task_with_grant(accounting, &format!("task{number}"), grant)
+                fixture.task_with_grant(accounting, &format!("task{number}"), grant)
             };
             let numbers = thread * TASKS / THREADS..(thread + 1) * TASKS / THREADS;
             scope.spawn(move || Vec::from_iter(numbers.map(task)))
@@ -201,14 +201,14 @@ fn admits_every_task_of_a_burst() {
 #[test]
 fn removal_deletes_port_and_device_grants() {
     const TASKS: u64 = 50;
-    let rig = Rig::new("short");
-    let accounting = rig.open();
+    let fixture = Fixture::new("short");
+    let accounting = fixture.open();
     let mut grant = ports(PortPolicy::Enforce, false, &[(31000, 31010)]);
     let device = Device::character(10, 200, Access::READ_WRITE);
     grant.devices = Devices::Only(vec![device]);
     let (mut execs, mut exits) = (0, 0);
     for number in 0..TASKS {
-        let task = rig.task_with_grant(&accounting, &format!("task{number}"), &grant);
+        let task = fixture.task_with_grant(&accounting, &format!("task{number}"), &grant);
         task.run(&["true"]);
         let usage = accounting.remove(task.id).expect("removes").expect("a task");
         execs += usage.counters.execs;
@@ -223,17 +223,17 @@ fn removal_deletes_port_and_device_grants() {
 
     // Simulate a restart of the agent. The reopened maps must not list any of the removed tasks either.
     drop(accounting);
-    let accounting = rig.open();
+    let accounting = fixture.open();
     assert_eq!(accounting.tasks().expect("reads"), []);
     accounting.discard().expect("the accounting should be discarded");
-    assert_eq!(std::fs::read_dir(rig.bpffs().join("mezzo")).expect("lists").count(), 0);
+    assert_eq!(std::fs::read_dir(fixture.bpffs().join("mezzo")).expect("lists").count(), 0);
 }
 
 #[test]
 fn a_grant_is_changed_in_place() {
-    let rig = Rig::new("change");
-    let accounting = rig.open();
-    let task = rig.unrestricted_task(&accounting, "task");
+    let fixture = Fixture::new("change");
+    let accounting = fixture.open();
+    let task = fixture.unrestricted_task(&accounting, "task");
     task.run(&["true"]);
     let device = |minor| Device::character(1, minor, Access::READ);
     let grant_only =

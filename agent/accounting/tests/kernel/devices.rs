@@ -5,7 +5,7 @@ use std::path::Path;
 use mezzo_agent_accounting::{Access, Device, DeviceKind, Devices, EventKind, Grant};
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 
-use crate::rig::{Rig, eventually, python};
+use crate::fixture::{Fixture, eventually, python};
 
 const ATTEMPT: &str = "import errno, os, sys\n\
     def attempt(path, flags):\n\
@@ -20,10 +20,10 @@ fn create_node(directory: &Path, name: &str, kind: SFlag, major: u64, minor: u64
 
 #[test]
 fn allows_only_granted_devices_under_any_name() {
-    let rig = Rig::new("devices");
-    let accounting = rig.open();
+    let fixture = Fixture::new("devices");
+    let accounting = fixture.open();
     let mut events = accounting.events().expect("a stream");
-    let directory = rig.directory.path();
+    let directory = fixture.directory.path();
     // Create nodes for /dev/zero, /dev/kmsg and /dev/loop0 under other names. The test uses them in place of devices
     // such as GPUs, which the test machine may lack.
     create_node(directory, "safe", SFlag::S_IFCHR, 1, 5);
@@ -32,9 +32,9 @@ fn allows_only_granted_devices_under_any_name() {
     let granted = Device::character(1, 11, Access::READ);
     let grant =
         |devices: &[Device]| Grant { devices: Devices::Only(devices.to_vec()), ..Grant::default() };
-    let without_devices = rig.task_with_grant(&accounting, "none", &grant(&[]));
-    let with_device = rig.task_with_grant(&accounting, "some", &grant(&[granted]));
-    let unrestricted = rig.unrestricted_task(&accounting, "free");
+    let without_devices = fixture.task_with_grant(&accounting, "none", &grant(&[]));
+    let with_device = fixture.task_with_grant(&accounting, "some", &grant(&[granted]));
+    let unrestricted = fixture.unrestricted_task(&accounting, "free");
     let program = format!(
         "{ATTEMPT}print(attempt(d + '/safe', os.O_RDWR), attempt(d + '/messages', os.O_RDONLY), \
          attempt(d + '/messages', os.O_WRONLY), attempt(d + '/disk', os.O_RDONLY))\n\
@@ -43,9 +43,9 @@ fn allows_only_granted_devices_under_any_name() {
     );
     let path = directory.display().to_string();
     // The restrictions also apply in a child cgroup two levels deep.
-    let attempt = |task: &crate::rig::Task, name: &str| {
+    let attempt = |task: &crate::fixture::Task, name: &str| {
         let mut command = task.command("x/y", &[python(), "-c", &program, &path, name]);
-        crate::rig::expect_success(command.output().expect("runs"))
+        crate::fixture::expect_success(command.output().expect("runs"))
     };
     assert_eq!(attempt(&without_devices, "none"), "ok EPERM EPERM EPERM\nrefused");
     assert_eq!(attempt(&with_device, "some"), "ok ok EPERM EPERM\nrefused");

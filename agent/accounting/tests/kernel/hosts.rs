@@ -4,7 +4,7 @@ use std::process::Command;
 
 use mezzo_agent_accounting::{Accounting, AdmitError, Feature, Grant, PortPolicy};
 
-use crate::rig::{Rig, ports};
+use crate::fixture::{Fixture, ports};
 use crate::survival::hold_binary;
 
 fn open_error(options: &mezzo_agent_accounting::Options) -> String {
@@ -13,21 +13,21 @@ fn open_error(options: &mezzo_agent_accounting::Options) -> String {
 
 #[test]
 fn reports_missing_requirements() {
-    let rig = Rig::new("missing");
-    let mut options = rig.options();
-    options.pins = rig.directory.path().join("plain/agent");
+    let fixture = Fixture::new("missing");
+    let mut options = fixture.options();
+    options.pins = fixture.directory.path().join("plain/agent");
     let message = open_error(&options);
     assert!(message.ends_with("plain/agent is not in a bpffs; mount one, for instance with `mount -t bpf -o mode=0700 bpf /sys/fs/bpf`"), "{message}");
 
-    let mut options = rig.options();
-    options.root = rig.directory.path().to_owned();
+    let mut options = fixture.options();
+    options.root = fixture.directory.path().to_owned();
     assert!(open_error(&options).contains("is not in a cgroup v2 tree"));
-    options.root = rig.root.parent().expect("the tree").to_owned();
+    options.root = fixture.root.parent().expect("the tree").to_owned();
     assert!(open_error(&options).contains("give the agent a cgroup of its own"));
 
     let mut setpriv = Command::new("setpriv");
     setpriv.args(["--bounding-set=-cap_39,-cap_21", "--inh-caps=-all"]).arg(hold_binary());
-    setpriv.arg(&rig.root).arg(rig.options().pins).arg("1-2");
+    setpriv.arg(&fixture.root).arg(fixture.options().pins).arg("1-2");
     let output = setpriv.output().expect("runs");
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(
@@ -39,9 +39,9 @@ fn reports_missing_requirements() {
 
 #[test]
 fn enforces_ports_and_devices_without_btf() {
-    let rig = Rig::new("untyped");
-    let mut options = rig.options();
-    options.kernel_types = rig.directory.path().join("none");
+    let fixture = Fixture::new("untyped");
+    let mut options = fixture.options();
+    options.kernel_types = fixture.directory.path().join("none");
     let accounting = Accounting::open(&options, &[]).expect("opens");
     let state = accounting.state();
     let enabled = Feature::ALL.into_iter().filter(|feature| state.is_on(*feature));
@@ -49,7 +49,8 @@ fn enforces_ports_and_devices_without_btf() {
     let warnings = state.warnings();
     assert_eq!(warnings.len(), 6);
     assert!(warnings.iter().all(|line| line.contains("no type information")), "{warnings:?}");
-    let task = rig.task_with_grant(&accounting, "task", &ports(PortPolicy::Enforce, false, &[]));
+    let task =
+        fixture.task_with_grant(&accounting, "task", &ports(PortPolicy::Enforce, false, &[]));
     let bind = "import socket\n\
         try: socket.socket().bind(('', 31880))\n\
         except PermissionError: print('refused')\n";
@@ -57,23 +58,23 @@ fn enforces_ports_and_devices_without_btf() {
 
     // With BTF available again, the next agent enables all features.
     drop(accounting);
-    rig.open();
+    fixture.open();
 }
 
 #[test]
 fn full_map_rejects_task_without_leaving_entries() {
-    let rig = Rig::new("full");
-    let mut options = rig.options();
+    let fixture = Fixture::new("full");
+    let mut options = fixture.options();
     options.capacity = 2;
     let accounting = Accounting::open(&options, &[]).expect("opens");
-    let tasks = ["one", "two", "three"].map(|name| rig.task(name));
+    let tasks = ["one", "two", "three"].map(|name| fixture.task(name));
     accounting.admit(tasks[0].id, &Grant::default()).expect("fits");
     accounting.admit(tasks[1].id, &Grant::default()).expect("fits");
     let error = accounting.admit(tasks[2].id, &Grant::default()).expect_err("must not fit");
     assert!(matches!(error, AdmitError::Full { capacity: 2, .. }), "{error}");
     assert_eq!(accounting.tasks().expect("reads").len(), 2);
     let reopened =
-        Accounting::open(&rig.options(), &[]).expect("the pinned maps should be adopted");
+        Accounting::open(&fixture.options(), &[]).expect("the pinned maps should be adopted");
     assert_eq!(
         reopened.capacity(),
         2,

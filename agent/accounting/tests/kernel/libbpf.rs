@@ -8,8 +8,8 @@ use libbpf_rs::{MapCore, MapFlags, MapHandle, ProgramAttachType};
 use mezzo_agent_accounting::{Counters, Delays};
 use mezzo_agent_sys::{bpf_open, bpf_run_time_statistics};
 
+use crate::fixture::{Fixture, eventually};
 use crate::network::{DATAGRAMS, RECEIVER, send};
-use crate::rig::{Rig, eventually};
 
 /// Returns the ids of the eBPF programs that are attached to the cgroup with the id `root`, keyed by attach type.
 fn attached_programs(root: u64) -> BTreeMap<String, u32> {
@@ -38,10 +38,10 @@ fn run_counts(programs: &BTreeMap<String, u32>) -> BTreeMap<String, u64> {
 
 #[test]
 fn libbpf_sees_expected_programs_links_and_pins() {
-    let rig = Rig::new("witness");
-    let accounting = rig.open();
+    let fixture = Fixture::new("witness");
+    let accounting = fixture.open();
     let root =
-        std::os::unix::fs::MetadataExt::ino(&std::fs::metadata(&rig.root).expect("a cgroup"));
+        std::os::unix::fs::MetadataExt::ino(&std::fs::metadata(&fixture.root).expect("a cgroup"));
     let (links, names) = (attached_programs(root), program_names());
     let by_type: BTreeMap<&str, &str> = links
         .iter()
@@ -62,7 +62,7 @@ fn libbpf_sees_expected_programs_links_and_pins() {
     assert_eq!(by_type, expected);
 
     // Each pinned link refers to the program that it is named after.
-    let layout = std::fs::read_dir(rig.options().pins).expect("lists").flatten().next();
+    let layout = std::fs::read_dir(fixture.options().pins).expect("lists").flatten().next();
     let layout = layout.expect("a layout").path();
     let mut pinned = BTreeSet::new();
     for entry in std::fs::read_dir(&layout).expect("lists").flatten() {
@@ -85,15 +85,15 @@ fn libbpf_sees_expected_programs_links_and_pins() {
 
 #[test]
 fn libbpf_run_counts_and_map_values_match_usage() {
-    let rig = Rig::new("runs");
-    let accounting = rig.open();
+    let fixture = Fixture::new("runs");
+    let accounting = fixture.open();
     let _statistics = bpf_run_time_statistics().expect("statistics");
     let (sender, receiver) = (
-        rig.unrestricted_task(&accounting, "sender"),
-        rig.unrestricted_task(&accounting, "receiver"),
+        fixture.unrestricted_task(&accounting, "sender"),
+        fixture.unrestricted_task(&accounting, "receiver"),
     );
     let root =
-        std::os::unix::fs::MetadataExt::ino(&std::fs::metadata(&rig.root).expect("a cgroup"));
+        std::os::unix::fs::MetadataExt::ino(&std::fs::metadata(&fixture.root).expect("a cgroup"));
     let programs = attached_programs(root);
     let before = run_counts(&programs);
     let server = receiver.serve(RECEIVER);
@@ -114,7 +114,7 @@ fn libbpf_run_counts_and_map_values_match_usage() {
     );
     assert_eq!(run_count(ProgramAttachType::CgroupInet4Bind), 0);
 
-    let layout = std::fs::read_dir(rig.options().pins).expect("lists").flatten().next();
+    let layout = std::fs::read_dir(fixture.options().pins).expect("lists").flatten().next();
     let counters = layout.expect("a layout").path().join("COUNTERS");
     let map = MapHandle::from_pinned_path(counters).expect("a map");
     assert_eq!(map.value_size() as usize, size_of::<Counters>());

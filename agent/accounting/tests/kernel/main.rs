@@ -3,11 +3,11 @@
 
 mod counting;
 mod devices;
+mod fixture;
 mod hosts;
 mod libbpf;
 mod network;
 mod offered_ports;
 mod ports;
 mod processes;
-mod rig;
 mod survival;

@@ -2,7 +2,7 @@
 
 use std::process::{Child, Command, Stdio};
 
-use crate::rig::{Rig, Task, eventually, expect_success, python};
+use crate::fixture::{Fixture, Task, eventually, expect_success, python};
 
 pub const DATAGRAMS: u64 = 500;
 const PAYLOAD: u64 = 100;
@@ -30,13 +30,13 @@ pub const RECEIVER: &str = "import socket, time\n\
 
 #[test]
 fn datagrams_on_loopback_are_counted_to_the_byte_for_both_sides() {
-    let rig = Rig::new("loopback");
-    let accounting = rig.open();
+    let fixture = Fixture::new("loopback");
+    let accounting = fixture.open();
     let (sender, receiver) = (
-        rig.unrestricted_task(&accounting, "sender"),
-        rig.unrestricted_task(&accounting, "receiver"),
+        fixture.unrestricted_task(&accounting, "sender"),
+        fixture.unrestricted_task(&accounting, "receiver"),
     );
-    let other = rig.unrestricted_task(&accounting, "other");
+    let other = fixture.unrestricted_task(&accounting, "other");
     let server = receiver.serve(RECEIVER);
     send(&sender, "127.0.0.1", &server.first_line);
     send(&sender, "::1", &server.first_line);
@@ -94,11 +94,11 @@ impl Drop for Namespace {
 #[test]
 fn a_stream_over_a_veth_pair_is_counted_to_the_byte() {
     const BYTES: u64 = 4 << 20;
-    let rig = Rig::new("veth");
-    let accounting = rig.open();
+    let fixture = Fixture::new("veth");
+    let accounting = fixture.open();
     let (client, server) = (
-        rig.unrestricted_task(&accounting, "client"),
-        rig.unrestricted_task(&accounting, "server"),
+        fixture.unrestricted_task(&accounting, "client"),
+        fixture.unrestricted_task(&accounting, "server"),
     );
     let (client_netns, server_netns) = (Namespace::new(), Namespace::new());
     client_netns.ip(&format!("link add v0 type veth peer name v1 netns {}", server_netns.0.id()));
@@ -153,9 +153,9 @@ fn a_stream_over_a_veth_pair_is_counted_to_the_byte() {
 
 #[test]
 fn a_lossy_link_shows_in_retransmits() {
-    let rig = Rig::new("lossy");
-    let accounting = rig.open();
-    let client = rig.unrestricted_task(&accounting, "client");
+    let fixture = Fixture::new("lossy");
+    let accounting = fixture.open();
+    let client = fixture.unrestricted_task(&accounting, "client");
     let netns = Namespace::new();
     // No host has the destination address, so packets are retransmitted.
     netns.ip("link add v0 type veth peer name v1");

@@ -6,7 +6,7 @@ use std::process::Stdio;
 
 use mezzo_agent_accounting::{Accounting, Grant, PortPolicy, clear_offered_ports};
 
-use crate::rig::{Rig, Task, ports, python};
+use crate::fixture::{Fixture, Task, ports, python};
 
 /// Python helpers. `fate(s)` waits for a packet. It returns 'received' once `s` (or `ready`, if given) is readable, and
 /// 'dropped' once `SO_MEMINFO` (55) shows a drop on `s`. `reach(s)` sends a connection request or a datagram to `s`,
@@ -26,8 +26,8 @@ const HELPERS: &str = "import select, socket, struct, sys\n\
     \x20   if s.type == UDP: c.send(b'x')\n\
     \x20   return fate(s)\n";
 
-fn open(rig: &Rig, offered: RangeInclusive<u16>) -> Accounting {
-    let mut options = rig.options();
+fn open(fixture: &Fixture, offered: RangeInclusive<u16>) -> Accounting {
+    let mut options = fixture.options();
     options.offered_ports = offered.collect();
     let accounting = Accounting::open(&options, &[]).expect("opens");
     assert_eq!(accounting.state().warnings(), Vec::<String>::new());
@@ -75,10 +75,10 @@ fn end_task(accounting: &Accounting, task: &Task) {
 
 #[test]
 fn sockets_of_an_ended_task_receive_nothing_new() {
-    let rig = Rig::new("ended");
-    let accounting = open(&rig, 31900..=31901);
-    let creator = rig.task_with_grant(&accounting, "maker", &port_grant(&[(31900, 31901)]));
-    let holder = rig.task_with_grant(&accounting, "holder", &port_grant(&[]));
+    let fixture = Fixture::new("ended");
+    let accounting = open(&fixture, 31900..=31901);
+    let creator = fixture.task_with_grant(&accounting, "maker", &port_grant(&[(31900, 31901)]));
+    let holder = fixture.task_with_grant(&accounting, "holder", &port_grant(&[]));
     let before = "tcp, udp, idle = listener(31900), bound(UDP, 31900), bound(TCP, 31901)";
     // The task `holder` also tries to open a connection from port 31901, which belonged to the ended task.
     let after = "print(reach(tcp), reach(udp))\n\
@@ -91,10 +91,10 @@ fn sockets_of_an_ended_task_receive_nothing_new() {
 
 #[test]
 fn connection_of_an_ended_task_delivers_its_data_and_closes() {
-    let rig = Rig::new("flush");
-    let accounting = open(&rig, 31910..=31910);
-    let server = rig.task_with_grant(&accounting, "server", &port_grant(&[(31910, 31910)]));
-    let client = rig.task_with_grant(&accounting, "client", &port_grant(&[]));
+    let fixture = Fixture::new("flush");
+    let accounting = open(&fixture, 31910..=31910);
+    let server = fixture.task_with_grant(&accounting, "server", &port_grant(&[(31910, 31910)]));
+    let client = fixture.task_with_grant(&accounting, "client", &port_grant(&[]));
     // The server fills its send buffer, which then drains only if the client's acknowledgements arrive.
     let before = "l = listener(31910); c = socket.create_connection((HOST, 31910), 60)\n\
         s = l.accept()[0]; s.setblocking(False); left = s.send(bytes(64 << 20)); s.close()";
@@ -107,9 +107,9 @@ fn connection_of_an_ended_task_delivers_its_data_and_closes() {
 
 #[test]
 fn executor_receives_nothing_at_ports_that_it_lost() {
-    let rig = Rig::new("lost");
-    let accounting = open(&rig, 31920..=31922);
-    let executor = rig.task_with_grant(&accounting, "executor", &port_grant(&[(31920, 31922)]));
+    let fixture = Fixture::new("lost");
+    let accounting = open(&fixture, 31920..=31922);
+    let executor = fixture.task_with_grant(&accounting, "executor", &port_grant(&[(31920, 31922)]));
     let before = "lost = listener(31920), bound(UDP, 31920)\n\
         kept = listener(31922), bound(UDP, 31922)\n\
         peer, connected = bound(UDP, 0), bound(UDP, 31921); connected.connect(peer.getsockname())";
@@ -126,9 +126,9 @@ fn executor_receives_nothing_at_ports_that_it_lost() {
 
 #[test]
 fn nothing_arrives_at_an_offered_port_that_the_kernel_chose() {
-    let rig = Rig::new("offered");
-    let accounting = open(&rig, 1..=u16::MAX);
-    let task = rig.task_with_grant(&accounting, "task", &port_grant(&[]));
+    let fixture = Fixture::new("offered");
+    let accounting = open(&fixture, 1..=u16::MAX);
+    let task = fixture.task_with_grant(&accounting, "task", &port_grant(&[]));
     let program = format!(
         "{HELPERS}udp = socket.socket(type=UDP); udp.sendto(b'x', (HOST, 9))\n\
          print(reach(listener(0)), reach(udp))"
@@ -138,18 +138,18 @@ fn nothing_arrives_at_an_offered_port_that_the_kernel_chose() {
 
 #[test]
 fn unregistered_cgroup_receives_at_ports_that_are_not_offered() {
-    let rig = Rig::new("unregistered");
-    let _accounting = open(&rig, 31930..=31930);
-    let task = rig.task("launcher");
+    let fixture = Fixture::new("unregistered");
+    let _accounting = open(&fixture, 31930..=31930);
+    let task = fixture.task("launcher");
     let reach = |port: u16| {
         task.python(&format!("{HELPERS}print(reach(listener({port})), reach(bound(UDP, {port})))"))
     };
     assert_eq!([reach(31930), reach(31931)], ["dropped dropped", "received received"]);
     // Simulate three restarts of the agent: with `--ebpf=off`, with `--ports-policy=enforce`, and with another policy.
-    clear_offered_ports(&rig.options().pins).expect("clears");
+    clear_offered_ports(&fixture.options().pins).expect("clears");
     assert_eq!(reach(31930), "received received");
-    drop(open(&rig, 31930..=31930));
+    drop(open(&fixture, 31930..=31930));
     assert_eq!(reach(31930), "dropped dropped");
-    drop(rig.open());
+    drop(fixture.open());
     assert_eq!(reach(31930), "received received");
 }

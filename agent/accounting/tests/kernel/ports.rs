@@ -2,7 +2,7 @@
 
 use mezzo_agent_accounting::{Accounting, Denial, EventKind, PortPolicy, Transport};
 
-use crate::rig::{Rig, eventually, ports, python};
+use crate::fixture::{Fixture, eventually, ports, python};
 
 /// Prints the result of `bind` for each (family, type, port).
 const BIND: &str = "import errno, socket, sys\n\
@@ -13,10 +13,10 @@ const BIND: &str = "import errno, socket, sys\n\
     4; F = (socket.AF_INET, socket.AF_INET6); K = (socket.SOCK_STREAM, socket.SOCK_DGRAM)\n\
     for port in map(int, sys.argv[1:]): print(*[attempt(f, k, port) for f in F for k in K])\n";
 
-fn bind(task: &crate::rig::Task, port_numbers: &[&str]) -> Vec<String> {
+fn bind(task: &crate::fixture::Task, port_numbers: &[&str]) -> Vec<String> {
     let arguments = [&[python(), "-c", BIND], port_numbers].concat();
     let mut command = task.command("deep/deeper", &arguments);
-    let stdout = crate::rig::expect_success(command.output().expect("runs"));
+    let stdout = crate::fixture::expect_success(command.output().expect("runs"));
     stdout.lines().map(str::to_owned).collect()
 }
 
@@ -25,15 +25,15 @@ const ALL_REFUSED: &str = "EPERM EPERM EPERM EPERM";
 
 #[test]
 fn only_owner_can_bind_port() {
-    let rig = Rig::new("owner");
-    let accounting = rig.open();
+    let fixture = Fixture::new("owner");
+    let accounting = fixture.open();
     let mut events = accounting.events().expect("a stream");
-    let first_task = rig.task_with_grant(
+    let first_task = fixture.task_with_grant(
         &accounting,
         "one",
         &ports(PortPolicy::Enforce, false, &[(31800, 31809)]),
     );
-    let second_task = rig.task_with_grant(
+    let second_task = fixture.task_with_grant(
         &accounting,
         "two",
         &ports(PortPolicy::Enforce, false, &[(31810, 31819)]),
@@ -70,27 +70,27 @@ fn only_owner_can_bind_port() {
 
 #[test]
 fn ports_that_the_kernel_chooses_are_guarded_unless_granted() {
-    let rig = Rig::new("ephemeral");
-    let accounting = rig.open();
+    let fixture = Fixture::new("ephemeral");
+    let accounting = fixture.open();
     let mut events = accounting.events().expect("a stream");
-    let strict = rig.task_with_grant(
+    let strict = fixture.task_with_grant(
         &accounting,
         "strict",
         &ports(PortPolicy::Enforce, false, &[(31820, 31829)]),
     );
-    let lenient = rig.task_with_grant(
+    let lenient = fixture.task_with_grant(
         &accounting,
         "lenient",
         &ports(PortPolicy::Enforce, true, &[(31820, 31829)]),
     );
     let observed =
-        rig.task_with_grant(&accounting, "seen", &ports(PortPolicy::Observe, false, &[]));
-    let off = rig.task_with_grant(&accounting, "off", &ports(PortPolicy::Off, false, &[]));
+        fixture.task_with_grant(&accounting, "seen", &ports(PortPolicy::Observe, false, &[]));
+    let off = fixture.task_with_grant(&accounting, "off", &ports(PortPolicy::Off, false, &[]));
     assert_eq!(bind(&strict, &["0", "31820"]), [ALL_REFUSED, ALL_ALLOWED]);
     assert_eq!(bind(&lenient, &["0", "31830"]), [ALL_ALLOWED, ALL_REFUSED]);
     assert_eq!(bind(&observed, &["0", "31831"]), [ALL_ALLOWED, ALL_ALLOWED]);
     assert_eq!(bind(&off, &["0", "31832"]), [ALL_ALLOWED, ALL_ALLOWED]);
-    let denials = |task: &crate::rig::Task| task.usage(&accounting).counters.port_denials;
+    let denials = |task: &crate::fixture::Task| task.usage(&accounting).counters.port_denials;
     assert_eq!([&strict, &lenient, &observed, &off].map(denials), [4, 4, 8, 0]);
     let reported = std::iter::from_fn(|| events.take())
         .filter(|event| matches!(event.kind, EventKind::PortDenied { .. }));
@@ -111,8 +111,8 @@ fn ports_that_the_kernel_chooses_are_guarded_unless_granted() {
 
 #[test]
 fn daemon_ports_are_refused_under_every_policy() {
-    let rig = Rig::new("daemons");
-    let accounting = rig.open();
+    let fixture = Fixture::new("daemons");
+    let accounting = fixture.open();
     accounting.reserve_daemon_ports(&[31890]).expect("refuses");
     accounting.reserve_daemon_ports(&[31891]).expect("refuses");
     let grants = [
@@ -123,14 +123,14 @@ fn daemon_ports_are_refused_under_every_policy() {
         ("enforce", ports(PortPolicy::Enforce, true, &[(31890, 31892)])),
     ];
     for (name, grant) in &grants {
-        let task = rig.task_with_grant(&accounting, name, grant);
+        let task = fixture.task_with_grant(&accounting, name, grant);
         let results = bind(&task, &["31890", "31891", "31892"]);
         assert_eq!(results, [ALL_REFUSED, ALL_REFUSED, ALL_ALLOWED], "{name}");
     }
     // The daemon ports stay denied across an agent restart if a task is running. The restarted agent can add more
     // ports.
-    let running = rig.task("running");
-    let mut options = rig.options();
+    let running = fixture.task("running");
+    let mut options = fixture.options();
     options.daemon_ports = vec![31892];
     drop(accounting);
     let observed = ports(PortPolicy::Observe, false, &[]);
@@ -142,7 +142,7 @@ fn daemon_ports_are_refused_under_every_policy() {
     drop(accounting);
     options.daemon_ports = vec![31891];
     let accounting = Accounting::open(&options, &[]).expect("accounting should reopen");
-    let later = rig.task_with_grant(&accounting, "later", &observed);
+    let later = fixture.task_with_grant(&accounting, "later", &observed);
     assert_eq!(bind(&later, &["31890", "31891", "31892"]), [ALL_ALLOWED, ALL_REFUSED, ALL_ALLOWED]);
 }
 
@@ -153,11 +153,11 @@ fn drops_connections_to_a_daemon_port_that_the_kernel_chose() {
     const LISTEN: &str = "import socket, struct\n\
         s = socket.socket(); s.setsockopt(socket.IPPROTO_IP, 51, struct.pack('I', 45678 << 16 | 45678))\n\
         s.listen(); print(s.getsockname()[1])\nwhile True: s.accept()\n";
-    let rig = Rig::new("chosen");
-    let accounting = rig.open();
+    let fixture = Fixture::new("chosen");
+    let accounting = fixture.open();
     accounting.reserve_daemon_ports(&[45678]).expect("refuses");
-    let task = rig.task_with_grant(&accounting, "task", &ports(PortPolicy::Off, true, &[]));
-    let client = rig.unrestricted_task(&accounting, "client");
+    let task = fixture.task_with_grant(&accounting, "task", &ports(PortPolicy::Off, true, &[]));
+    let client = fixture.unrestricted_task(&accounting, "client");
     let server = task.serve(LISTEN);
     assert_eq!(server.first_line, "45678", "this test needs Linux 6.3 and the port to be free");
     let connect =
@@ -176,17 +176,17 @@ fn drops_connections_to_a_daemon_port_that_the_kernel_chose() {
 
 #[test]
 fn nothing_arrives_at_a_listener_that_never_called_bind() {
-    let rig = Rig::new("listen");
-    let accounting = rig.open();
+    let fixture = Fixture::new("listen");
+    let accounting = fixture.open();
     let mut events = accounting.events().expect("a stream");
-    let strict = rig.task_with_grant(
+    let strict = fixture.task_with_grant(
         &accounting,
         "strict",
         &ports(PortPolicy::Enforce, false, &[(31840, 31840)]),
     );
     let lenient =
-        rig.task_with_grant(&accounting, "lenient", &ports(PortPolicy::Enforce, true, &[]));
-    let client = rig.unrestricted_task(&accounting, "client");
+        fixture.task_with_grant(&accounting, "lenient", &ports(PortPolicy::Enforce, true, &[]));
+    let client = fixture.unrestricted_task(&accounting, "client");
     const LISTEN: &str = "import socket\ns = socket.socket(); s.listen(); print(s.getsockname()[1])\n\
         while True: s.accept()\n";
     let (guarded, open) = (strict.serve(LISTEN), lenient.serve(LISTEN));
@@ -226,11 +226,11 @@ fn nothing_arrives_at_a_listener_that_never_called_bind() {
 
 #[test]
 fn datagrams_to_sockets_that_the_kernel_bound_are_counted() {
-    let rig = Rig::new("autobind");
-    let accounting = rig.open();
+    let fixture = Fixture::new("autobind");
+    let accounting = fixture.open();
     let client =
-        rig.task_with_grant(&accounting, "client", &ports(PortPolicy::Enforce, false, &[]));
-    let server = rig.task_with_grant(
+        fixture.task_with_grant(&accounting, "client", &ports(PortPolicy::Enforce, false, &[]));
+    let server = fixture.task_with_grant(
         &accounting,
         "server",
         &ports(PortPolicy::Enforce, false, &[(31850, 31850)]),
@@ -248,16 +248,16 @@ fn datagrams_to_sockets_that_the_kernel_bound_are_counted() {
 
 #[test]
 fn passed_listener_stays_attributed_to_its_creator() {
-    let rig = Rig::new("handed");
-    let accounting = rig.open();
-    let creator = rig.task_with_grant(
+    let fixture = Fixture::new("handed");
+    let accounting = fixture.open();
+    let creator = fixture.task_with_grant(
         &accounting,
         "maker",
         &ports(PortPolicy::Enforce, false, &[(31860, 31860)]),
     );
     let receiver =
-        rig.task_with_grant(&accounting, "taker", &ports(PortPolicy::Enforce, false, &[]));
-    let path = rig.directory.path().join("socket");
+        fixture.task_with_grant(&accounting, "taker", &ports(PortPolicy::Enforce, false, &[]));
+    let path = fixture.directory.path().join("socket");
     let sender_script = format!(
         "import socket\nl = socket.socket(); l.bind(('127.0.0.1', 31860)); l.listen()\n\
          u = socket.socket(socket.AF_UNIX); u.bind('{path}'); u.listen(); print('up')\n\
@@ -273,7 +273,7 @@ fn passed_listener_stays_attributed_to_its_creator() {
     );
     let _sender_process = creator.serve(&sender_script);
     let _receiver_process = receiver.serve(&receiver_script);
-    let client = rig.unrestricted_task(&accounting, "client");
+    let client = fixture.unrestricted_task(&accounting, "client");
     let client_script = "import socket\ns = socket.create_connection(('127.0.0.1', 31860)); s.settimeout(60)\n\
         n = 0\nwhile n < 1000: n += len(s.recv(4096))\nprint(n)\n";
     assert_eq!(client.python(client_script), "1000");

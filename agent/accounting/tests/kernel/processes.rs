@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use mezzo_agent_accounting::{Event, EventKind, Events};
 
-use crate::rig::{Rig, Task, eventually, python};
+use crate::fixture::{Fixture, Task, eventually, python};
 
 /// Returns the command name that the kernel reports for the Python interpreter.
 fn python_comm() -> String {
@@ -19,10 +19,10 @@ fn next_event(events: &mut Events) -> Event {
 
 #[test]
 fn counts_forks_execs_and_exits_and_reports_first_process_exit() {
-    let rig = Rig::new("processes");
-    let accounting = rig.open();
+    let fixture = Fixture::new("processes");
+    let accounting = fixture.open();
     let mut events = accounting.events().expect("a stream");
-    let task = rig.unrestricted_task(&accounting, "task");
+    let task = fixture.unrestricted_task(&accounting, "task");
     // The program starts two children that exec, one child that does not, and a thread. The thread must not count as a
     // process.
     let program = "import os, subprocess, threading\n\
@@ -44,7 +44,7 @@ fn counts_forks_execs_and_exits_and_reports_first_process_exit() {
     assert_eq!(event.kind, EventKind::FirstExit { status: 7 << 8 });
     assert_eq!(events.take(), None, "only the first process is reported");
 
-    let task = rig.unrestricted_task(&accounting, "killed");
+    let task = fixture.unrestricted_task(&accounting, "killed");
     let mut sleeping = task.serve("import time; print('up'); time.sleep(600)");
     sleeping.child.kill().expect("kills");
     let event = next_event(&mut events);
@@ -58,7 +58,7 @@ struct MemoryCgroup {
 }
 
 impl MemoryCgroup {
-    fn new(rig: &Rig, task: &Task, bytes: u64) -> Self {
+    fn new(fixture: &Fixture, task: &Task, bytes: u64) -> Self {
         let v1 = Path::new("/sys/fs/cgroup/memory");
         if v1.join("memory.limit_in_bytes").exists() {
             let name = format!("mezzo-kernel-oom-{}", std::process::id());
@@ -68,7 +68,8 @@ impl MemoryCgroup {
             return MemoryCgroup { v1: Some(path) };
         }
         // Enable the controller from the root down to the test's cgroup.
-        let ancestors = rig.root.ancestors().take_while(|path| path.join("cgroup.procs").exists());
+        let ancestors =
+            fixture.root.ancestors().take_while(|path| path.join("cgroup.procs").exists());
         let mut ancestors = Vec::from_iter(ancestors);
         ancestors.reverse();
         for directory in ancestors {
@@ -107,11 +108,11 @@ impl Drop for MemoryCgroup {
 #[test]
 fn an_out_of_memory_kill_names_its_victim_and_its_size() {
     const LIMIT: u64 = 48 << 20;
-    let rig = Rig::new("oom");
-    let accounting = rig.open();
+    let fixture = Fixture::new("oom");
+    let accounting = fixture.open();
     let mut events = accounting.events().expect("a stream");
-    let task = rig.unrestricted_task(&accounting, "task");
-    let memory_cgroup = MemoryCgroup::new(&rig, &task, LIMIT);
+    let task = fixture.unrestricted_task(&accounting, "task");
+    let memory_cgroup = MemoryCgroup::new(&fixture, &task, LIMIT);
     let script = format!(
         "echo $$ > {}; exec {} -c 'x = b\"x\" * (256 << 20)'",
         memory_cgroup.procs_path(),

@@ -9,7 +9,7 @@ use mezzo_agent_accounting::{Accounting, Object, PortPolicy, ReuseOutcome};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::rig::{BackgroundProcess, Rig, Task, eventually, ports};
+use crate::fixture::{BackgroundProcess, Fixture, Task, eventually, ports};
 
 /// Tries to bind a forbidden port in a tight loop, and exits if that ever succeeds.
 const PROBER: &str = "import socket\nprint('up')\n\
@@ -59,10 +59,10 @@ pub fn hold_binary() -> PathBuf {
 struct OwnerProcess(Child);
 
 impl OwnerProcess {
-    fn start(rig: &Rig) -> (Self, String) {
-        let options = rig.options();
+    fn start(fixture: &Fixture) -> (Self, String) {
+        let options = fixture.options();
         let mut command = Command::new(hold_binary());
-        command.arg(&rig.root).arg(&options.pins).arg("31000-31010").stdout(Stdio::piped());
+        command.arg(&fixture.root).arg(&options.pins).arg("31000-31010").stdout(Stdio::piped());
         let mut child = command.spawn().expect("starts");
         let mut output = std::io::BufReader::new(child.stdout.take().expect("a pipe"));
         let mut first_line = String::new();
@@ -92,15 +92,15 @@ impl Drop for OwnerProcess {
 
 #[test]
 fn enforces_while_owner_is_stopped_killed_and_replaced() {
-    let rig = Rig::new("survival");
-    let task = rig.task("task");
-    let (owner, status_line) = OwnerProcess::start(&rig);
+    let fixture = Fixture::new("survival");
+    let task = fixture.task("task");
+    let (owner, status_line) = OwnerProcess::start(&fixture);
     assert_eq!(status_line, "Fresh []");
     let mut prober = Prober::new(&task);
     // Read the task's count of denied binds from the pinned eBPF map. `prober` tries to bind a forbidden port in a
     // loop, and only a rising count shows that it is still trying.
     let pinned_denials = |task: &Task| {
-        let path = rig.options().pins;
+        let path = fixture.options().pins;
         let layout = fs::read_dir(path).expect("lists").flatten().next().expect("a layout").path();
         let map = mezzo_agent_sys::BpfMap::open(&layout.join("COUNTERS")).expect("opens");
         let values = map.get(&task.id.0.to_ne_bytes()).expect("reads").expect("a task");
@@ -114,11 +114,11 @@ fn enforces_while_owner_is_stopped_killed_and_replaced() {
     owner.kill();
     prober.assert_still_denied(pinned_denials);
 
-    let (owner, status_line) = OwnerProcess::start(&rig);
+    let (owner, status_line) = OwnerProcess::start(&fixture);
     assert_eq!(status_line, "Reused []");
     prober.assert_still_denied(pinned_denials);
     owner.kill();
-    let accounting = rig.open();
+    let accounting = fixture.open();
     assert_eq!(accounting.state().reuse, ReuseOutcome::Reused);
     assert_eq!(accounting.tasks().expect("reads"), [task.id]);
     prober.assert_still_denied(denials(&accounting));
@@ -126,16 +126,16 @@ fn enforces_while_owner_is_stopped_killed_and_replaced() {
 
 #[test]
 fn replacing_programs_keeps_enforcement_and_counters() {
-    let rig = Rig::new("replace");
+    let fixture = Fixture::new("replace");
     let grant = ports(PortPolicy::Enforce, false, &[]);
-    let first = rig.open();
-    let task = rig.task_with_grant(&first, "task", &grant);
+    let first = fixture.open();
+    let task = fixture.task_with_grant(&first, "task", &grant);
     let mut prober = Prober::new(&task);
     prober.assert_still_denied(denials(&first));
     for round in 1..=5usize {
         // Simulate an upgrade by appending zeros to the eBPF object. The object then has a new digest and counts as a
         // new version, but its programs are unchanged.
-        let mut options = rig.options();
+        let mut options = fixture.options();
         let mut bytes = options.object.bytes().to_vec();
         bytes.extend(vec![0; round * 8]);
         options.object = Object::new(bytes);
@@ -151,17 +151,17 @@ fn replacing_programs_keeps_enforcement_and_counters() {
 
 #[test]
 fn another_layout_of_maps_is_replaced_without_a_gap() {
-    let rig = Rig::new("layout");
+    let fixture = Fixture::new("layout");
     let grant = ports(PortPolicy::Enforce, false, &[]);
-    let old = rig.open();
-    let task = rig.task_with_grant(&old, "task", &grant);
+    let old = fixture.open();
+    let task = fixture.task_with_grant(&old, "task", &grant);
     let mut prober = Prober::new(&task);
     prober.assert_still_denied(denials(&old));
-    let pins = rig.options().pins;
+    let pins = fixture.options().pins;
     let layout = fs::read_dir(&pins).expect("lists").flatten().next().expect("a layout").path();
     fs::rename(&layout, pins.join("v0")).expect("renames");
-    let new =
-        Accounting::open(&rig.options(), &[(task.id, grant)]).expect("accounting should reopen");
+    let new = Accounting::open(&fixture.options(), &[(task.id, grant)])
+        .expect("accounting should reopen");
     assert_eq!(new.state().reuse, ReuseOutcome::Renewed);
     assert!(!pins.join("v0").exists());
     prober.assert_still_denied(denials(&new));
@@ -169,13 +169,14 @@ fn another_layout_of_maps_is_replaced_without_a_gap() {
 
 #[test]
 fn renews_programs_after_root_cgroup_is_recreated() {
-    let rig = Rig::new("gone");
-    drop(rig.open());
-    fs::remove_dir(&rig.root).expect("an empty cgroup");
-    fs::create_dir(&rig.root).expect("a cgroup");
-    let accounting = rig.open();
+    let fixture = Fixture::new("gone");
+    drop(fixture.open());
+    fs::remove_dir(&fixture.root).expect("an empty cgroup");
+    fs::create_dir(&fixture.root).expect("a cgroup");
+    let accounting = fixture.open();
     assert_eq!(accounting.state().reuse, ReuseOutcome::Renewed);
-    let task = rig.task_with_grant(&accounting, "task", &ports(PortPolicy::Enforce, false, &[]));
+    let task =
+        fixture.task_with_grant(&accounting, "task", &ports(PortPolicy::Enforce, false, &[]));
     let mut prober = Prober::new(&task);
     prober.assert_still_denied(denials(&accounting));
 }

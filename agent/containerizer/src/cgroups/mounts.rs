@@ -94,7 +94,7 @@ pub enum DetectError {
         source: io::Error,
     },
     #[error("no cgroup hierarchy is mounted; mount cgroup2 at /sys/fs/cgroup")]
-    NoneMounted,
+    NotMounted,
 }
 
 impl CgroupMounts {
@@ -157,7 +157,7 @@ impl CgroupMounts {
         }
         hierarchies.extend(unified);
         if hierarchies.is_empty() {
-            return Err(DetectError::NoneMounted);
+            return Err(DetectError::NotMounted);
         }
         Ok(CgroupMounts { hierarchies })
     }

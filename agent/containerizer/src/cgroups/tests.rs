@@ -59,7 +59,7 @@ fn detects_unified_layout_and_missing_cgroups() {
     assert_eq!((v2.version, v2.own_path.as_str()), (Version::V2, "/user.slice"));
     let without_cgroups =
         CgroupMounts::parse(b"23 1 254:0 / / rw - ext4 /dev/root rw\n", "", |_| Ok(String::new()));
-    assert!(matches!(without_cgroups, Err(DetectError::NoneMounted)));
+    assert!(matches!(without_cgroups, Err(DetectError::NotMounted)));
 }
 
 #[test]

@@ -70,7 +70,7 @@ impl ExecutorSettings {
             variables.push(("LIBPROCESS_IP", ip.to_string()));
         }
         if let Some(tokens) = &self.tokens {
-            let token = tokens.mint(&ExecutorClaims {
+            let token = tokens.issue(&ExecutorClaims {
                 fid: spec.framework_id.to_string(),
                 eid: spec.executor_id.to_string(),
                 cid: spec.container_id.to_string(),

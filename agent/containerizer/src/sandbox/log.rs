@@ -107,7 +107,7 @@ impl Method {
                 return Ok(Some(Method { collapse: true, align }));
             }
         }
-        let can_punch = punch(&file, 0, block).is_ok();
+        let can_punch = punch_hole(&file, 0, block).is_ok();
         Ok(can_punch.then_some(Method { collapse: false, align: block }))
     }
 }
@@ -337,7 +337,7 @@ impl Log {
             return Err(data_removed_error());
         }
         self.shift_pieces()?;
-        punch(&self.file, head.offset, length)?;
+        punch_hole(&self.file, head.offset, length)?;
         self.rename(&draft, &self.piece_name(1))?;
         if method.collapse {
             collapse(&self.file, head.offset, length)?;
@@ -616,7 +616,7 @@ fn parse_attribute(value: &[u8]) -> Option<(u64, u64)> {
     Some((start.parse().ok()?, collapsed.parse().ok()?))
 }
 
-fn punch(file: &File, offset: u64, length: u64) -> io::Result<()> {
+fn punch_hole(file: &File, offset: u64, length: u64) -> io::Result<()> {
     let flags = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
     fallocate_range(file, flags, offset, length)
 }

@@ -199,18 +199,18 @@ mod tests {
         Resources::parse(&json, "*").unwrap()
     }
 
-    struct Rig {
+    struct Fixture {
         work: tempfile::TempDir,
         sandbox: PathBuf,
     }
 
-    impl Rig {
-        fn new() -> Rig {
+    impl Fixture {
+        fn new() -> Fixture {
             let work = tempfile::tempdir().unwrap();
             let sandbox = work.path().join("sandbox");
             fs::create_dir(&sandbox).unwrap();
             fs::create_dir_all(work.path().join("volumes/roles/web/v")).unwrap();
-            Rig { work, sandbox }
+            Fixture { work, sandbox }
         }
 
         fn link(&self, resources: &Resources, owner: FileOwner) -> Result<(), LinkError> {
@@ -226,8 +226,8 @@ mod tests {
     /// permission to enter the volume.
     #[test]
     fn path_in_a_volume_needs_permission_to_search_the_directories_above_it() {
-        let rig = Rig::new();
-        let volumes = claim(rig.work.path(), &resources("v", "data", true), NOBODY).unwrap();
+        let fixture = Fixture::new();
+        let volumes = claim(fixture.work.path(), &resources("v", "data", true), NOBODY).unwrap();
         let volume = &volumes[0];
         fs::set_permissions(&volume.path, fs::Permissions::from_mode(0o700)).unwrap();
         fs::create_dir(volume.path.join("open")).unwrap();
@@ -250,41 +250,41 @@ mod tests {
 
     #[test]
     fn links_volume_at_container_path_and_sets_owner() {
-        let rig = Rig::new();
-        rig.link(&resources("v", "data", false), NOBODY).unwrap();
-        let volume = rig.work.path().join("volumes/roles/web/v");
-        assert_eq!(fs::read_link(rig.sandbox.join("data")).unwrap(), volume);
+        let fixture = Fixture::new();
+        fixture.link(&resources("v", "data", false), NOBODY).unwrap();
+        let volume = fixture.work.path().join("volumes/roles/web/v");
+        assert_eq!(fs::read_link(fixture.sandbox.join("data")).unwrap(), volume);
         assert_eq!(fs::metadata(&volume).unwrap().uid(), 65534);
-        rig.link(&resources("v", "deep/er/data", false), NOBODY).unwrap();
-        assert_eq!(fs::read_link(rig.sandbox.join("deep/er/data")).unwrap(), volume);
-        assert_eq!(fs::metadata(rig.sandbox.join("deep/er")).unwrap().uid(), 65534);
+        fixture.link(&resources("v", "deep/er/data", false), NOBODY).unwrap();
+        assert_eq!(fs::read_link(fixture.sandbox.join("deep/er/data")).unwrap(), volume);
+        assert_eq!(fs::metadata(fixture.sandbox.join("deep/er")).unwrap().uid(), 65534);
     }
 
     #[test]
     fn a_shared_volume_keeps_its_first_user() {
-        let rig = Rig::new();
-        let volume = rig.work.path().join("volumes/roles/web/v");
-        rig.link(&resources("v", "a", true), NOBODY).unwrap();
-        rig.link(&resources("v", "b", true), FileOwner { uid: 1, gid: 1 }).unwrap();
+        let fixture = Fixture::new();
+        let volume = fixture.work.path().join("volumes/roles/web/v");
+        fixture.link(&resources("v", "a", true), NOBODY).unwrap();
+        fixture.link(&resources("v", "b", true), FileOwner { uid: 1, gid: 1 }).unwrap();
         assert_eq!(fs::metadata(&volume).unwrap().uid(), 65534);
-        rig.link(&resources("v", "c", false), FileOwner { uid: 1, gid: 1 }).unwrap();
+        fixture.link(&resources("v", "c", false), FileOwner { uid: 1, gid: 1 }).unwrap();
         assert_eq!(fs::metadata(&volume).unwrap().uid(), 1);
     }
 
     #[test]
     fn rejects_paths_that_escape_sandbox() {
-        let rig = Rig::new();
-        symlink("/etc", rig.sandbox.join("out")).unwrap();
-        fs::write(rig.sandbox.join("there"), "x").unwrap();
+        let fixture = Fixture::new();
+        symlink("/etc", fixture.sandbox.join("out")).unwrap();
+        fs::write(fixture.sandbox.join("there"), "x").unwrap();
         for path in ["out/data", "there", "there/data", "/data", "../data", "a/../../b", "."] {
-            rig.link(&resources("v", path, false), NOBODY).expect_err(path);
+            fixture.link(&resources("v", path, false), NOBODY).expect_err(path);
         }
-        assert!(!Path::new("/etc/data").exists() && !rig.work.path().join("data").exists());
+        assert!(!Path::new("/etc/data").exists() && !fixture.work.path().join("data").exists());
         // Linking also fails if the volume's directory was replaced with a symbolic link.
-        let volume = rig.work.path().join("volumes/roles/web/v");
+        let volume = fixture.work.path().join("volumes/roles/web/v");
         fs::remove_dir(&volume).unwrap();
         symlink("/etc", &volume).unwrap();
-        rig.link(&resources("v", "data", false), NOBODY).expect_err("a link");
-        rig.link(&resources("w", "data", false), NOBODY).expect_err("missing");
+        fixture.link(&resources("v", "data", false), NOBODY).expect_err("a link");
+        fixture.link(&resources("w", "data", false), NOBODY).expect_err("missing");
     }
 }

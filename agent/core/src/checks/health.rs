@@ -20,7 +20,7 @@ pub(crate) struct Health {
 /// The action to take after a health check has returned a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HealthAction {
-    Nothing,
+    Unchanged,
     /// Report the task as healthy.
     Healthy,
     /// Report the task as unhealthy.
@@ -59,11 +59,11 @@ impl Health {
             let already_reported = self.has_passed && self.failures == 0;
             self.has_passed = true;
             self.failures = 0;
-            return if already_reported { HealthAction::Nothing } else { HealthAction::Healthy };
+            return if already_reported { HealthAction::Unchanged } else { HealthAction::Healthy };
         }
         let in_grace = self.grace_end_ns.is_some_and(|end| now.mono_ns <= end);
         if !self.has_passed && in_grace {
-            return HealthAction::Nothing;
+            return HealthAction::Unchanged;
         }
         self.failures = self.failures.saturating_add(1);
         if self.failures >= self.limit { HealthAction::Kill } else { HealthAction::Unhealthy }

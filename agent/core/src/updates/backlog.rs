@@ -72,7 +72,7 @@ impl Updates {
     }
 
     pub(crate) fn is_duplicate(&self, key: &TaskKey, uuid: Uuid16) -> bool {
-        self.streams.knows(key, uuid)
+        self.streams.has_seen(key, uuid)
     }
 
     pub(crate) fn backlog_bytes(&self, framework: &FrameworkId) -> usize {

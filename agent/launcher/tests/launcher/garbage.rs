@@ -268,12 +268,12 @@ fn rejects_other_users() {
 for _ in range(300):
     s = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     try:
-        s.connect(sys.argv[1]); s.send(bytes([0, 8, 7, 0x42, 0])); said = s.recv(100)
+        s.connect(sys.argv[1]); s.send(bytes([0, 8, 7, 0x42, 0])); result = s.recv(100)
     except PermissionError:
         sys.exit('kept out')
     except (BrokenPipeError, ConnectionResetError):
-        said = b''
-    if said: sys.exit('served')";
+        result = b''
+    if result: sys.exit('served')";
         let mut command = Command::new("python3");
         command.args(["-c", script]).arg(socket).current_dir("/");
         std::os::unix::process::CommandExt::uid(&mut command, 65_534);

@@ -249,7 +249,7 @@ impl Inner {
             MasterList { has_unverified: true, .. } => {
                 Err(DetectError::Unverified { url: url.to_string() })
             }
-            _ => Err(DetectError::NobodyAnnounced { url: url.to_string() }),
+            _ => Err(DetectError::NoMasterAnnounced { url: url.to_string() }),
         }
     }
 

@@ -74,7 +74,7 @@ pub enum RaftView {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Input {
     /// The masters, sorted by the sequence numbers of their znodes; `None` if the list is unknown.
-    Order(Option<Vec<Candidate>>),
+    Candidates(Option<Vec<Candidate>>),
     Raft(RaftView),
 }
 
@@ -129,7 +129,7 @@ impl Election {
 
     pub fn handle(&mut self, now: Now, input: Input) {
         match input {
-            Input::Order(order) => {
+            Input::Candidates(order) => {
                 self.position = order.and_then(|order| {
                     Some((order.iter().position(|candidate| candidate.is_ours)?, order.len()))
                 });
@@ -245,7 +245,7 @@ mod tests {
 
     fn order(own_position: usize, count: usize) -> Input {
         let candidate = |number| Candidate { address: None, is_ours: number == own_position };
-        Input::Order(Some((0..count).map(candidate).collect()))
+        Input::Candidates(Some((0..count).map(candidate).collect()))
     }
 
     fn election() -> Election {
@@ -341,7 +341,7 @@ mod tests {
     fn does_not_campaign_while_order_is_unknown() {
         let mut election = election();
         effect_after(&mut election, 0, order(0, 3));
-        assert_eq!(effect_after(&mut election, 1, Input::Order(None)), None);
+        assert_eq!(effect_after(&mut election, 1, Input::Candidates(None)), None);
         assert_eq!(election.poll_timeout(), None);
         election.handle_timeout(at_ms(10_000));
         assert_eq!(election.poll_effect(), None);

@@ -40,7 +40,7 @@ pub enum DetectError {
         "no master has announced itself in ZooKeeper at {url}; check that the masters run with \
          this URL as --zk"
     )]
-    NobodyAnnounced { url: String },
+    NoMasterAnnounced { url: String },
     /// See [`DetectorSettings::accepts_unverified`](crate::DetectorSettings::accepts_unverified).
     #[error(
         "the masters listed in ZooKeeper at {url} may be impostors; either list the masters as \
@@ -61,7 +61,7 @@ impl DetectError {
         match self {
             DetectError::Srv { .. }
             | DetectError::ZooKeeper { .. }
-            | DetectError::NobodyAnnounced { .. }
+            | DetectError::NoMasterAnnounced { .. }
             | DetectError::Unverified { .. } => true,
             DetectError::File { .. }
             | DetectError::FileContent { .. }

@@ -1,6 +1,6 @@
 //! A bit set of agents.
 
-use super::agents::AgentNo;
+use super::agents::AgentIndex;
 
 /// A set of agents, ordered by number. Filling, clearing or iterating over 50,000 agents takes microseconds.
 #[derive(Clone, Debug, Default)]
@@ -18,13 +18,13 @@ impl AgentSet {
         self.count == 0
     }
 
-    pub(super) fn contains(&self, agent: AgentNo) -> bool {
+    pub(super) fn contains(&self, agent: AgentIndex) -> bool {
         let (word, bit) = word_and_bit(agent);
         self.words.get(word).is_some_and(|word| word & bit != 0)
     }
 
     /// Inserts the agent and returns whether it was absent.
-    pub(super) fn insert(&mut self, agent: AgentNo) -> bool {
+    pub(super) fn insert(&mut self, agent: AgentIndex) -> bool {
         let (word, bit) = word_and_bit(agent);
         if self.words.len() <= word {
             self.words.resize(word + 1, 0);
@@ -36,7 +36,7 @@ impl AgentSet {
     }
 
     /// Removes the agent and returns whether it was present.
-    pub(super) fn remove(&mut self, agent: AgentNo) -> bool {
+    pub(super) fn remove(&mut self, agent: AgentIndex) -> bool {
         let was_present = self.contains(agent);
         if was_present {
             let (word, bit) = word_and_bit(agent);
@@ -47,7 +47,7 @@ impl AgentSet {
     }
 
     /// Returns the first agent at or after `from`.
-    pub(super) fn next(&self, from: AgentNo) -> Option<AgentNo> {
+    pub(super) fn next(&self, from: AgentIndex) -> Option<AgentIndex> {
         if self.is_empty() {
             return None;
         }
@@ -57,15 +57,15 @@ impl AgentSet {
         for (index, word) in self.words.iter().enumerate().skip(begin) {
             let rest = word & std::mem::replace(&mut mask, u64::MAX);
             if rest != 0 {
-                return Some(AgentNo::from(index as u32 * u64::BITS + rest.trailing_zeros()));
+                return Some(AgentIndex::from(index as u32 * u64::BITS + rest.trailing_zeros()));
             }
         }
         None
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = AgentNo> + '_ {
-        let next = |last: &AgentNo| self.next(last.successor());
-        std::iter::successors(self.next(AgentNo::from(0)), next)
+    pub(super) fn iter(&self) -> impl Iterator<Item = AgentIndex> + '_ {
+        let next = |last: &AgentIndex| self.next(last.successor());
+        std::iter::successors(self.next(AgentIndex::from(0)), next)
     }
 
     pub(super) fn insert_all(&mut self, other: &AgentSet) {
@@ -79,7 +79,7 @@ impl AgentSet {
     }
 }
 
-fn word_and_bit(agent: AgentNo) -> (usize, u64) {
+fn word_and_bit(agent: AgentIndex) -> (usize, u64) {
     ((agent.to_u32() / u64::BITS) as usize, 1 << (agent.to_u32() % u64::BITS))
 }
 
@@ -96,7 +96,7 @@ mod tests {
         fn behaves_like_btree_set(steps in proptest::collection::vec((0..3u8, 0..300u32), 0..200)) {
             let (mut set, mut expected) = (AgentSet::default(), BTreeSet::new());
             for (step, number) in steps {
-                let agent = AgentNo::from(number);
+                let agent = AgentIndex::from(number);
                 match step {
                     0 | 1 => prop_assert_eq!(set.insert(agent), expected.insert(agent)),
                     _ => prop_assert_eq!(set.remove(agent), expected.remove(&agent)),
@@ -106,7 +106,7 @@ mod tests {
                 prop_assert!(set.iter().eq(expected.iter().copied()));
             }
             let mut both = AgentSet::default();
-            both.insert(AgentNo::from(500));
+            both.insert(AgentIndex::from(500));
             both.insert_all(&set);
             prop_assert_eq!(both.len(), expected.len() as u64 + 1);
             prop_assert!(expected.iter().all(|agent| both.contains(*agent)));

@@ -12,9 +12,9 @@ use crate::AgentOptions;
 
 /// Index of an agent. Indexes are reused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct AgentNo(u32);
+pub(super) struct AgentIndex(u32);
 
-impl AgentNo {
+impl AgentIndex {
     pub(super) fn index(self) -> usize {
         self.0 as usize
     }
@@ -23,21 +23,21 @@ impl AgentNo {
         self.0
     }
 
-    pub(super) fn successor(self) -> AgentNo {
-        AgentNo(self.0.saturating_add(1))
+    pub(super) fn successor(self) -> AgentIndex {
+        AgentIndex(self.0.saturating_add(1))
     }
 }
 
-impl From<u32> for AgentNo {
+impl From<u32> for AgentIndex {
     fn from(number: u32) -> Self {
-        AgentNo(number)
+        AgentIndex(number)
     }
 }
 
 /// Number of distinct sets of total resources that `Agents::cached_totals` holds.
 const TOTALS_CACHED_MAX: usize = 64;
 
-/// The resource accounting of all agents, indexed by [`AgentNo`].
+/// The resource accounting of all agents, indexed by [`AgentIndex`].
 #[derive(Default)]
 pub(super) struct Agents {
     slab: Slab<Agent>,
@@ -52,9 +52,9 @@ impl Agents {
         id: AgentId,
         total: Resources,
         options: AgentOptions,
-    ) -> AgentNo {
+    ) -> AgentIndex {
         let shared_total = self.intern_total(total);
-        AgentNo(self.slab.insert(Agent::new(id, shared_total, options)) as u32)
+        AgentIndex(self.slab.insert(Agent::new(id, shared_total, options)) as u32)
     }
 
     /// Returns `total` in an `Arc` that agents with the same total resources share, to save memory. A total that
@@ -74,20 +74,20 @@ impl Agents {
         shared_total
     }
 
-    pub(super) fn get(&self, agent: AgentNo) -> Option<&Agent> {
+    pub(super) fn get(&self, agent: AgentIndex) -> Option<&Agent> {
         self.slab.get(agent.index())
     }
 
-    pub(super) fn get_mut(&mut self, agent: AgentNo) -> Option<&mut Agent> {
+    pub(super) fn get_mut(&mut self, agent: AgentIndex) -> Option<&mut Agent> {
         self.slab.get_mut(agent.index())
     }
 
-    pub(super) fn remove(&mut self, agent: AgentNo) -> Option<Agent> {
+    pub(super) fn remove(&mut self, agent: AgentIndex) -> Option<Agent> {
         self.slab.try_remove(agent.index())
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (AgentNo, &Agent)> + Clone {
-        self.slab.iter().map(|(index, agent)| (AgentNo(index as u32), agent))
+    pub(super) fn iter(&self) -> impl Iterator<Item = (AgentIndex, &Agent)> + Clone {
+        self.slab.iter().map(|(index, agent)| (AgentIndex(index as u32), agent))
     }
 }
 

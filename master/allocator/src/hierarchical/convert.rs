@@ -5,7 +5,7 @@
 use mezzo_types::{AgentId, Conversion, ConversionError, FrameworkId, Now, Resources};
 
 use super::HierarchicalAllocator;
-use super::agents::AgentNo;
+use super::agents::AgentIndex;
 use super::quotas::open_amounts;
 
 impl HierarchicalAllocator {
@@ -85,7 +85,7 @@ impl HierarchicalAllocator {
         }
     }
 
-    fn requeue_agent(&mut self, now: Now, number: AgentNo) {
+    fn requeue_agent(&mut self, now: Now, number: AgentIndex) {
         self.reindex(number);
         self.enqueue_agent(now, number);
         self.recheck_quotas(now);

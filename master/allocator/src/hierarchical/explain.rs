@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use mezzo_types::{Quantities, Resources};
 
 use super::HierarchicalAllocator;
-use super::agents::{Agent, AgentNo};
+use super::agents::{Agent, AgentIndex};
 use super::filter_cache::FilterCache;
 use super::pass::RESOURCES_PER_CHECK;
 use super::roles::{Client, NodeId, ROOT};
@@ -83,7 +83,7 @@ impl HierarchicalAllocator {
         id: NodeId,
         client: &Client,
         before: u64,
-        agents: &[(AgentNo, &Agent)],
+        agents: &[(AgentIndex, &Agent)],
     ) -> Claim {
         let state = self.frameworks.get(&client.framework);
         let held = self.tree.held(id);
@@ -108,7 +108,7 @@ impl HierarchicalAllocator {
         &self,
         id: NodeId,
         client: &Client,
-        agents: &[(AgentNo, &Agent)],
+        agents: &[(AgentIndex, &Agent)],
     ) -> Vec<AgentGroup> {
         let Some(preferences) = &client.preferences else { return Vec::new() };
         let mut groups = Vec::<AgentGroup>::new();

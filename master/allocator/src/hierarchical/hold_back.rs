@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use mezzo_types::Now;
 
-use super::agents::AgentNo;
+use super::agents::AgentIndex;
 use super::roles::NodeId;
 
 /// Limits how many agents are kept out of offers for frameworks that wait for a large offer: one in every
@@ -31,9 +31,9 @@ pub(super) struct HoldBack {
     waiting: BTreeMap<NodeId, u64>,
     /// Agents that are held back, each with the client (a framework in a role) that it is held for and the time at
     /// which it is released.
-    held_back: BTreeMap<AgentNo, (NodeId, u64)>,
+    held_back: BTreeMap<AgentIndex, (NodeId, u64)>,
     /// Recently held-back agents, with the end of their cooldown.
-    cooldowns: BTreeMap<AgentNo, u64>,
+    cooldowns: BTreeMap<AgentIndex, u64>,
 }
 
 impl HoldBack {
@@ -47,7 +47,7 @@ impl HoldBack {
         &mut self,
         now: Now,
         client: NodeId,
-        agent: AgentNo,
+        agent: AgentIndex,
         agent_count: usize,
     ) -> bool {
         let Some(limit) = self.limit else { return false };
@@ -68,13 +68,13 @@ impl HoldBack {
     }
 
     /// Returns the client (a framework in a role) for which the agent is held back.
-    pub(super) fn held_for(&self, agent: AgentNo) -> Option<NodeId> {
+    pub(super) fn held_for(&self, agent: AgentIndex) -> Option<NodeId> {
         self.held_back.get(&agent).map(|(client, _)| *client)
     }
 
     /// Ends the client's wait for a large offer. Returns the agent that was held back for the client (a framework in a
     /// role), if any.
-    pub(super) fn end(&mut self, client: NodeId) -> Option<AgentNo> {
+    pub(super) fn end(&mut self, client: NodeId) -> Option<AgentIndex> {
         self.waiting.remove(&client)?;
         let agent = self.held_back.iter().find(|(_, (other, _))| *other == client)?;
         let agent = *agent.0;
@@ -82,13 +82,13 @@ impl HoldBack {
         Some(agent)
     }
 
-    pub(super) fn forget_agent(&mut self, agent: AgentNo) {
+    pub(super) fn forget_agent(&mut self, agent: AgentIndex) {
         self.held_back.remove(&agent);
         self.cooldowns.remove(&agent);
     }
 
     /// Releases and returns the agents whose hold-back deadline has passed.
-    pub(super) fn expire(&mut self, now: Now) -> Vec<AgentNo> {
+    pub(super) fn expire(&mut self, now: Now) -> Vec<AgentIndex> {
         let expired = self.held_back.iter().filter(|(_, (_, until))| *until <= now.mono_ns);
         let expired = Vec::from_iter(expired.map(|(agent, _)| *agent));
         for agent in &expired {

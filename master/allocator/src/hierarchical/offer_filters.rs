@@ -10,7 +10,7 @@ use std::sync::Arc;
 use mezzo_types::Resources;
 
 use super::agent_set::AgentSet;
-use super::agents::AgentNo;
+use super::agents::AgentIndex;
 use super::filter_budget::{DeclinedResources, Usage};
 use super::filter_cache::FilterCache;
 use super::roles::NodeId;
@@ -36,7 +36,7 @@ pub(super) struct OfferFilters {
     /// Decline filters indexed by agent, then sorted by client (a framework in a role).
     by_agent: Vec<Vec<OfferFilter>>,
     /// The earliest expiry time of a decline filter, for each agent that has decline filters.
-    expiries: BTreeSet<(u64, AgentNo)>,
+    expiries: BTreeSet<(u64, AgentIndex)>,
     /// The agents on which each client (a framework in a role) has decline filters.
     agents_by_client: BTreeMap<NodeId, AgentSet>,
 }
@@ -45,7 +45,7 @@ impl OfferFilters {
     pub(super) fn refuse(
         &mut self,
         client: NodeId,
-        agent: AgentNo,
+        agent: AgentIndex,
         declined: Resources,
         until: u64,
         usage: &Arc<Usage>,
@@ -89,7 +89,7 @@ impl OfferFilters {
     pub(super) fn blocks(
         &self,
         client: NodeId,
-        agent: AgentNo,
+        agent: AgentIndex,
         offer: &Resources,
         cache: &mut FilterCache,
     ) -> Option<u64> {
@@ -102,7 +102,7 @@ impl OfferFilters {
     }
 
     /// Removes expired decline filters and returns their agents and clients (frameworks in roles).
-    pub(super) fn expire(&mut self, now_ns: u64) -> Vec<(AgentNo, NodeId)> {
+    pub(super) fn expire(&mut self, now_ns: u64) -> Vec<(AgentIndex, NodeId)> {
         let mut expired = Vec::new();
         while let Some(&(until, agent)) = self.expiries.first()
             && until <= now_ns
@@ -147,7 +147,7 @@ impl OfferFilters {
         }
     }
 
-    pub(super) fn forget_agent(&mut self, agent: AgentNo) {
+    pub(super) fn forget_agent(&mut self, agent: AgentIndex) {
         let mut removed = Vec::new();
         self.change(agent, |filters| removed = std::mem::take(filters));
         for filter in removed {
@@ -157,7 +157,7 @@ impl OfferFilters {
 
     /// Removes `agent` from the client's list of filtered agents, unless the client still has a filter on that agent. A
     /// client is a framework in a role.
-    fn prune_client_agent(&mut self, client: NodeId, agent: AgentNo) {
+    fn prune_client_agent(&mut self, client: NodeId, agent: AgentIndex) {
         if self
             .by_agent
             .get(agent.index())
@@ -174,7 +174,7 @@ impl OfferFilters {
     }
 
     /// Changes an agent's decline filters and updates its earliest expiry.
-    fn change(&mut self, agent: AgentNo, change: impl FnOnce(&mut Vec<OfferFilter>)) {
+    fn change(&mut self, agent: AgentIndex, change: impl FnOnce(&mut Vec<OfferFilter>)) {
         let Some(filters) = self.by_agent.get_mut(agent.index()) else { return };
         let earliest_expiry =
             |filters: &[OfferFilter]| filters.iter().map(|filter| filter.until).min();

@@ -8,10 +8,10 @@ use mezzo_types::{Now, Resources};
 use smallvec::SmallVec;
 
 use super::HierarchicalAllocator;
-use super::agents::{Agent, AgentNo};
+use super::agents::{Agent, AgentIndex};
 use super::amounts::Amounts;
 use super::filter_cache::FilterCache;
-use super::preferences::{Preferences, suffices};
+use super::preferences::{Preferences, meets_minimum};
 use super::quotas::{QuotaPriority, open_amounts};
 use super::roles::{Client, NodeId, ROOT};
 use super::scan_cache::{ScanCache, scan_length};
@@ -95,7 +95,7 @@ impl HierarchicalAllocator {
     fn pick(
         &mut self,
         now: Now,
-        number: AgentNo,
+        number: AgentIndex,
         subtrees: &mut [NodeId],
         checks: &mut usize,
     ) -> Option<Pick> {
@@ -236,7 +236,7 @@ impl HierarchicalAllocator {
     /// can.
     pub(super) fn obstacle(
         &self,
-        number: AgentNo,
+        number: AgentIndex,
         agent: &Agent,
         client: NodeId,
         preferences: &Preferences,
@@ -253,7 +253,7 @@ impl HierarchicalAllocator {
             Some((resources, amounts)) => (resources, amounts),
             None => (&agent.free().resources, &agent.free().amounts),
         };
-        if !suffices(amounts, &preferences.minimum, !resources.is_empty()) {
+        if !meets_minimum(amounts, &preferences.minimum, !resources.is_empty()) {
             return Some(match eligible {
                 EligibleResources { by_limit: true, .. } => Obstacle::Limit,
                 EligibleResources { by_headroom: true, .. } => Obstacle::Headroom,
@@ -267,7 +267,7 @@ impl HierarchicalAllocator {
         Some(Obstacle::Refused { until_ns })
     }
 
-    fn grant(&mut self, number: AgentNo, pick: Pick) -> Option<Allocation> {
+    fn grant(&mut self, number: AgentIndex, pick: Pick) -> Option<Allocation> {
         let Pick { client, part } = pick;
         let agent = self.agents.get_mut(number)?;
         let client_info = self.tree.client_of(client)?;

@@ -61,7 +61,7 @@ impl Preferences {
 /// Returns whether an offer of `amounts` meets the minimum offer size. `minimum` lists alternatives, of which
 /// the offer must cover one; an empty list means no minimum. An empty offer never suffices, even if an
 /// alternative is all zeros.
-pub(super) fn suffices(amounts: &Amounts, minimum: &[Amounts], is_non_empty: bool) -> bool {
+pub(super) fn meets_minimum(amounts: &Amounts, minimum: &[Amounts], is_non_empty: bool) -> bool {
     is_non_empty
         && (minimum.is_empty() || minimum.iter().any(|alternative| amounts.covers(alternative)))
 }

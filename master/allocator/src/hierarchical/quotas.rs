@@ -20,7 +20,7 @@ use mezzo_types::{
 };
 use smallvec::SmallVec;
 
-use super::agents::{AgentNo, is_open};
+use super::agents::{AgentIndex, is_open};
 use super::amounts::Amounts;
 use super::check::require;
 use super::roles::{NodeId, RoleTree};
@@ -121,11 +121,11 @@ struct AwaitedAgent {
 struct WithheldAgents {
     /// Agents whose resources must still be withheld for quota guarantees, because nothing relevant has changed since
     /// an allocation pass last checked them.
-    checked: BTreeSet<AgentNo>,
+    checked: BTreeSet<AgentIndex>,
     /// Agents whose withheld resources may have become offerable, so that an allocation pass must check them again.
     /// They are taken round-robin, starting at `next`.
-    to_recheck: BTreeSet<AgentNo>,
-    next: AgentNo,
+    to_recheck: BTreeSet<AgentIndex>,
+    next: AgentIndex,
     /// Number of agents that may still be moved from `to_recheck` back into the work queue. For each of these
     /// agents, the next allocation pass checks whether its free resources are still needed for quota guarantees.
     /// The limit keeps that pass short, and is reset after each pass.
@@ -145,14 +145,14 @@ impl WithheldAgents {
         }
     }
 
-    fn add(&mut self, agent: AgentNo) {
+    fn add(&mut self, agent: AgentIndex) {
         self.to_recheck.remove(&agent);
         self.checked.insert(agent);
     }
 
     /// Removes and returns at most `self.rechecks_left` agents for the next allocation pass to check again. Their
     /// resources were kept free for quota guarantees. Returns an empty list if no agent needs another check.
-    fn take_batch(&mut self) -> Vec<AgentNo> {
+    fn take_batch(&mut self) -> Vec<AgentIndex> {
         let round_robin =
             self.to_recheck.range(self.next..).chain(self.to_recheck.range(..self.next));
         let batch = Vec::from_iter(round_robin.take(self.rechecks_left).copied());
@@ -165,7 +165,7 @@ impl WithheldAgents {
         batch
     }
 
-    fn forget(&mut self, agent: AgentNo) {
+    fn forget(&mut self, agent: AgentIndex) {
         self.checked.remove(&agent);
         self.to_recheck.remove(&agent);
     }
@@ -444,7 +444,7 @@ impl Quotas {
 
     /// Records that resources of the agent were withheld for quota guarantees. `open` is the agent's free unreserved,
     /// non-revocable resources.
-    pub(super) fn withhold(&mut self, agent: AgentNo, open: &Amounts) {
+    pub(super) fn withhold(&mut self, agent: AgentIndex, open: &Amounts) {
         self.withheld.add(agent);
         for (name, free) in open.iter() {
             let is_held = self.spare(None, &name).is_some_and(|spare| spare < free);
@@ -468,14 +468,14 @@ impl Quotas {
 
     /// Stops tracking that the agent's resources are kept free for quota guarantees. Call this when the agent is
     /// removed or has nothing left to offer.
-    pub(super) fn forget_agent(&mut self, agent: AgentNo) {
+    pub(super) fn forget_agent(&mut self, agent: AgentIndex) {
         self.withheld.forget(agent);
     }
 
     /// Returns the agents to put back into the work queue because resources that were withheld for quota guarantees may
     /// now be offered. That is the case if more is free than the guarantees need. It is also the case if a role's unmet
     /// guarantee grew, because that role may take the withheld resources.
-    pub(super) fn take_agents_to_recheck(&mut self) -> Vec<AgentNo> {
+    pub(super) fn take_agents_to_recheck(&mut self) -> Vec<AgentIndex> {
         let mut names = self.withheld.names.iter();
         let has_spare = names.any(|name| self.spare(None, name).is_none_or(|spare| spare > 0));
         if has_spare || self.withheld.unmet_grew { self.withheld.take_batch() } else { Vec::new() }

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use super::agent_set::AgentSet;
-use super::agents::AgentNo;
+use super::agents::AgentIndex;
 use super::roles::NodeId;
 
 /// Maximum number of concurrent rounds. A *round* checks every agent with free resources, but only for the frameworks
@@ -23,23 +23,23 @@ pub(super) struct WorkQueue {
     /// Agents whose resources changed, to be checked for every framework. They are taken round-robin, starting at the
     /// agent `next_changed`, so that a frequently changing agent cannot starve the rest.
     changed: AgentSet,
-    next_changed: AgentNo,
+    next_changed: AgentIndex,
     /// Agents to check only for the listed clients (frameworks in roles), because those clients' decline filters on the
     /// agent have expired.
-    per_client: BTreeMap<AgentNo, Vec<NodeId>>,
+    per_client: BTreeMap<AgentIndex, Vec<NodeId>>,
     /// Rounds in progress. A *round* checks every agent with free resources, but only for the frameworks in one subtree
     /// of the role tree. Each entry has the root of that subtree and the number of agents left to check.
     rounds: Vec<(NodeId, u64)>,
     /// The next agent that the entries of `rounds` check. They all share this cursor, which wraps around after the last
     /// agent.
-    next: AgentNo,
+    next: AgentIndex,
 }
 
 /// A unit of work: an agent, and the frameworks that may be offered its resources.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Item {
-    AllClients(AgentNo),
-    Subtrees(AgentNo, Vec<NodeId>),
+    AllClients(AgentIndex),
+    Subtrees(AgentIndex, Vec<NodeId>),
 }
 
 impl WorkQueue {
@@ -57,7 +57,7 @@ impl WorkQueue {
         self.candidates.is_empty()
     }
 
-    pub(super) fn set_candidate(&mut self, agent: AgentNo, is_candidate: bool) {
+    pub(super) fn set_candidate(&mut self, agent: AgentIndex, is_candidate: bool) {
         if is_candidate {
             if self.candidates.insert(agent) {
                 // A round (a scan of all candidate agents) ends after a fixed number of agents, and the new candidate
@@ -73,12 +73,12 @@ impl WorkQueue {
         }
     }
 
-    pub(super) fn is_candidate(&self, agent: AgentNo) -> bool {
+    pub(super) fn is_candidate(&self, agent: AgentIndex) -> bool {
         self.candidates.contains(agent)
     }
 
     /// Queues a changed agent for all clients (frameworks in roles).
-    pub(super) fn add(&mut self, agent: AgentNo) {
+    pub(super) fn add(&mut self, agent: AgentIndex) {
         if self.is_candidate(agent) {
             self.changed.insert(agent);
         }
@@ -92,7 +92,7 @@ impl WorkQueue {
     }
 
     /// Queues the agent for one client (a framework in a role).
-    pub(super) fn add_for_client(&mut self, agent: AgentNo, client: NodeId) {
+    pub(super) fn add_for_client(&mut self, agent: AgentIndex, client: NodeId) {
         if self.is_candidate(agent) && !self.changed.contains(agent) {
             self.per_client.entry(agent).or_default().push(client);
         }
@@ -117,7 +117,7 @@ impl WorkQueue {
 
     /// Takes the next agent to consider, with the clients (frameworks in roles) to consider it for.
     pub(super) fn next(&mut self) -> Option<Item> {
-        let first = AgentNo::default();
+        let first = AgentIndex::default();
         let changed = self.changed.next(self.next_changed).or_else(|| self.changed.next(first));
         if let Some(agent) = changed {
             self.changed.remove(agent);
@@ -155,8 +155,8 @@ impl WorkQueue {
 mod tests {
     use super::*;
 
-    fn agent(number: u32) -> AgentNo {
-        AgentNo::from(number)
+    fn agent(number: u32) -> AgentIndex {
+        AgentIndex::from(number)
     }
 
     fn work_queue(candidates: u32) -> WorkQueue {

@@ -37,27 +37,27 @@ fn capable_framework() -> v1::FrameworkInfo {
     info
 }
 
-struct Rig {
+struct Fixture {
     cluster: Cluster,
     stream: StreamId,
     id: v1::FrameworkId,
     link: LinkId,
     agent: String,
     offer: v1::Offer,
-    /// Offers that [`Rig::take_events`] set aside for [`Rig::next_offer`].
+    /// Offers that [`Fixture::take_events`] set aside for [`Fixture::next_offer`].
     offers: Vec<v1::Offer>,
 }
 
-impl Rig {
+impl Fixture {
     /// Sets up one framework and one agent, with an offer of all the agent's resources.
-    fn new() -> Rig {
+    fn new() -> Fixture {
         let mut cluster = Cluster::new();
         let (link, agent) = cluster.agent(AGENT);
         let (stream, id) = cluster.framework(capable_framework());
         let (offer, offers) = (v1::Offer::default(), Vec::new());
-        let mut rig = Rig { cluster, stream, id, link, agent, offer, offers };
-        rig.next_offer();
-        rig
+        let mut fixture = Fixture { cluster, stream, id, link, agent, offer, offers };
+        fixture.next_offer();
+        fixture
     }
 
     /// Advances the time until all decline filters have expired, and returns the next offer's resources.
@@ -149,7 +149,7 @@ impl Rig {
     }
 
     /// Fails over to a new master and resubscribes the framework.
-    fn fail_over(mut self) -> Rig {
+    fn fail_over(mut self) -> Fixture {
         self.cluster = self.cluster.fail_over();
         let info = v1::FrameworkInfo { id: Some(self.id.clone()), ..capable_framework() };
         self.stream = self.cluster.subscribe(info);
@@ -244,23 +244,23 @@ fn task_using(id: &str, agent: &str, resources: Vec<v1::Resource>) -> v1::TaskIn
 
 #[test]
 fn operation_results_are_usable_in_same_accept() {
-    let mut rig = Rig::new();
-    let log_len = rig.cluster.log.len();
+    let mut fixture = Fixture::new();
+    let log_len = fixture.cluster.log.len();
     let mut resources = reserved("cpus:1");
     resources.push(volume("v", 100));
-    rig.accept(vec![
+    fixture.accept(vec![
         reserve("cpus:1;disk:200"),
         create(volume("v", 100)),
-        launch(task_using("t", &rig.agent.clone(), resources)),
+        launch(task_using("t", &fixture.agent.clone(), resources)),
     ]);
-    let committed = &rig.cluster.log[log_len..];
+    let committed = &fixture.cluster.log[log_len..];
     let kinds: Vec<_> = committed.iter().map(|c| c.command.clone()).collect();
     let [Some(CommandKind::PlaceTasks(tasks)), Some(CommandKind::PutOperations(operations))] =
         kinds.as_slice()
     else {
         panic!("{kinds:?}")
     };
-    let sent = rig.cluster.to_agents.remove(&rig.link).expect("messages");
+    let sent = fixture.cluster.to_agents.remove(&fixture.link).expect("messages");
     let positions: Vec<u64> = sent
         .iter()
         .map(|(message, after)| {
@@ -281,17 +281,17 @@ fn operation_results_are_usable_in_same_accept() {
     assert_eq!(positions, [1, 2, 3], "operations and launches share one sequence");
     assert_eq!(tasks.placements[0].launch_sequence, 3);
     assert_eq!(operations.operations[1].launch_sequence, 2);
-    let remaining = rig.next_offer();
+    let remaining = fixture.next_offer();
     assert_eq!(remaining.to_string(), "cpus:3; disk:800; disk(dynamic web):100; mem:1024");
-    assert!(rig.take_statuses().is_empty(), "an operation without an id gets no status");
+    assert!(fixture.take_statuses().is_empty(), "an operation without an id gets no status");
 }
 
 #[test]
 fn operation_results_bypass_decline_filter() {
-    let mut rig = Rig::new();
-    rig.accept(vec![reserve("cpus:2")]);
-    rig.cluster.advance(Duration::from_millis(200));
-    let offers = rig.cluster.take_offers(rig.stream);
+    let mut fixture = Fixture::new();
+    fixture.accept(vec![reserve("cpus:2")]);
+    fixture.cluster.advance(Duration::from_millis(200));
+    let offers = fixture.cluster.take_offers(fixture.stream);
     let offered = Resources::from_proto(&offers[0].resources).expect("valid").unallocated();
     // The ACCEPT implicitly declined its unused resources. They are offered again at once, because the new offer also
     // has the reservation, and a decline filter blocks only offers that add nothing to the declined resources.
@@ -300,16 +300,16 @@ fn operation_results_bypass_decline_filter() {
 
 #[test]
 fn resized_volumes_are_unusable_in_same_accept() {
-    let mut rig = Rig::new();
-    rig.accept(vec![reserve("disk:300"), create(volume("v", 100))]);
-    rig.next_offer();
-    let agent = rig.agent.clone();
-    rig.accept(vec![
+    let mut fixture = Fixture::new();
+    fixture.accept(vec![reserve("disk:300"), create(volume("v", 100))]);
+    fixture.next_offer();
+    let agent = fixture.agent.clone();
+    fixture.accept(vec![
         grow(volume("v", 100), 50),
         with_id(destroy(volume("v", 150)), "early"),
         launch(task_using("t", &agent, vec![volume("v", 150)])),
     ]);
-    let events = rig.take_events();
+    let events = fixture.take_events();
     let refused = events.iter().find_map(|e| e.update_operation_status.clone()).expect("an event");
     assert_eq!(refused.status.state(), OperationState::OperationError);
     let task_status = events.iter().find_map(|e| e.update.clone()).expect("an event").status;
@@ -317,7 +317,7 @@ fn resized_volumes_are_unusable_in_same_accept() {
         (task_status.state(), task_status.reason()),
         (TaskState::TaskError, Reason::TaskInvalid)
     );
-    let offer = rig.next_offer();
+    let offer = fixture.next_offer();
     assert_eq!(
         offer.to_string(),
         "cpus:4; disk:700; disk(dynamic web):150; disk(dynamic web)[volume v]:150; mem:1024"
@@ -346,38 +346,38 @@ fn invalid_operations_with_id_get_specific_errors() {
         (operation_of_type(v1::offer::operation::Type::Reserve), "it has no 'reserve'"),
     ];
     for (operation, expected) in cases {
-        let mut rig = Rig::new();
-        rig.accept(vec![with_id(operation.clone(), "op")]);
-        let statuses = rig.take_statuses();
+        let mut fixture = Fixture::new();
+        fixture.accept(vec![with_id(operation.clone(), "op")]);
+        let statuses = fixture.take_statuses();
         let [status] = statuses.as_slice() else { panic!("{operation:?}: {statuses:?}") };
         assert_eq!(status.state(), OperationState::OperationError, "{status:?}");
         assert!(status.message().contains(expected), "{:?} lacks {expected}", status.message());
         assert_eq!(status.uuid, None, "the status needs no acknowledgement");
-        assert!(rig.take_sent().is_empty(), "nothing reaches the agent");
+        assert!(fixture.take_sent().is_empty(), "nothing reaches the agent");
     }
 }
 
 #[test]
 fn audits_each_operation_with_its_outcome() {
-    let mut rig = Rig::new();
-    rig.accept(vec![reserve("cpus:1"), destroy(volume("v", 10))]);
-    let audited = rig
+    let mut fixture = Fixture::new();
+    fixture.accept(vec![reserve("cpus:1"), destroy(volume("v", 10))]);
+    let audited = fixture
         .cluster
         .decisions
         .iter()
         .map(|decision| (decision.description.clone(), decision.outcome.is_ok()));
     let expected = [
-        (format!("RESERVE cpus(dynamic web):1 on {}", rig.agent), true),
-        (format!("DESTROY disk(dynamic web)[volume v]:10 on {}", rig.agent), false),
+        (format!("RESERVE cpus(dynamic web):1 on {}", fixture.agent), true),
+        (format!("DESTROY disk(dynamic web)[volume v]:10 on {}", fixture.agent), false),
     ];
     assert_eq!(Vec::from_iter(audited), expected);
 }
 
 #[test]
 fn rejects_destroying_used_volume_and_duplicate_ids() {
-    let mut rig = Rig::new();
-    let agent = rig.agent.clone();
-    rig.accept(vec![
+    let mut fixture = Fixture::new();
+    let agent = fixture.agent.clone();
+    fixture.accept(vec![
         reserve("disk:300"),
         create(shared("v", 100)),
         launch(task_using("t", &agent, vec![shared("v", 100)])),
@@ -388,21 +388,21 @@ fn rejects_destroying_used_volume_and_duplicate_ids() {
         with_id(reserve("cpus:1"), "twice"),
     ]);
     let statuses: Vec<_> =
-        rig.take_statuses().into_iter().map(|s| s.message.unwrap_or_default()).collect();
+        fixture.take_statuses().into_iter().map(|s| s.message.unwrap_or_default()).collect();
     assert_eq!(statuses.len(), 3, "{statuses:?}");
     assert!(statuses[0].contains("a task uses the persistent volume"), "{}", statuses[0]);
     assert!(statuses[1].contains("the persistence id 'v' is in use"), "{}", statuses[1]);
     assert!(statuses[2].contains("operation id 'twice' is in use"), "{}", statuses[2]);
     // A shared volume in use is still offered, as a single copy.
-    let offer = rig.next_offer();
+    let offer = fixture.next_offer();
     assert!(offer.to_string().contains("[volume v]<shared>:100"), "{offer}");
     assert!(!offer.to_string().contains("x2"), "{offer}");
     for task in ["t", "u"] {
-        rig.cluster.update(rig.link, &rig.id.clone(), task, TaskState::TaskFinished, 1);
+        fixture.cluster.update(fixture.link, &fixture.id.clone(), task, TaskState::TaskFinished, 1);
     }
-    rig.accept(vec![with_id(destroy(shared("v", 100)), "unused")]);
-    assert!(rig.take_statuses().is_empty());
-    let offer = rig.next_offer();
+    fixture.accept(vec![with_id(destroy(shared("v", 100)), "unused")]);
+    assert!(fixture.take_statuses().is_empty());
+    let offer = fixture.next_offer();
     assert_eq!(
         offer.to_string(),
         "cpus:3; cpus(dynamic web):1; disk:700; disk(dynamic web):300; mem:1024"
@@ -411,121 +411,121 @@ fn rejects_destroying_used_volume_and_duplicate_ids() {
 
 #[test]
 fn operation_status_is_resent_until_acknowledged() {
-    let mut rig = Rig::new();
-    rig.accept(vec![with_id(reserve("cpus:1"), "op")]);
-    let sent = rig.take_sent();
+    let mut fixture = Fixture::new();
+    fixture.accept(vec![with_id(reserve("cpus:1"), "op")]);
+    let sent = fixture.take_sent();
     assert_eq!(sent[0].info.as_ref().and_then(|i| i.id.clone()).expect("an id").value, "op");
-    rig.finish(&sent[0], 7);
-    let statuses = rig.take_statuses();
+    fixture.finish(&sent[0], 7);
+    let statuses = fixture.take_statuses();
     assert_eq!(statuses[0].state(), OperationState::OperationFinished);
     assert_eq!(statuses[0].operation_id.clone().expect("an id").value, "op");
     assert!(
-        rig.cluster.take_messages(rig.link).is_empty(),
+        fixture.cluster.take_messages(fixture.link).is_empty(),
         "the agent gets no acknowledgement before the framework sends it"
     );
     // The status is resent when the framework resubscribes.
-    let info = v1::FrameworkInfo { id: Some(rig.id.clone()), ..capable_framework() };
-    rig.stream = rig.cluster.subscribe(info);
-    let statuses = rig.take_statuses();
+    let info = v1::FrameworkInfo { id: Some(fixture.id.clone()), ..capable_framework() };
+    fixture.stream = fixture.cluster.subscribe(info);
+    let statuses = fixture.take_statuses();
     assert_eq!(statuses.len(), 1, "{statuses:?}");
-    rig.acknowledge("op", 8);
-    assert_eq!(rig.cluster.registry.operations.len(), 1, "a wrong uuid acknowledges nothing");
-    rig.acknowledge("op", 7);
-    assert!(rig.cluster.registry.operations.is_empty());
-    let messages = rig.cluster.to_agents.remove(&rig.link).expect("a message");
+    fixture.acknowledge("op", 8);
+    assert_eq!(fixture.cluster.registry.operations.len(), 1, "a wrong uuid acknowledges nothing");
+    fixture.acknowledge("op", 7);
+    assert!(fixture.cluster.registry.operations.is_empty());
+    let messages = fixture.cluster.to_agents.remove(&fixture.link).expect("a message");
     let (ToAgent::AcknowledgeOperation(acknowledged), after) = &messages[0] else {
         panic!("{messages:?}")
     };
     assert_eq!(acknowledged.operation_uuid, sent[0].operation_uuid);
     assert_eq!(
         after.0,
-        rig.cluster.log.len() as u64,
+        fixture.cluster.log.len() as u64,
         "the acknowledgement waits until the operation's removal is committed"
     );
     // The acknowledgement was lost, so the agent resends the status.
-    rig.finish(&sent[0], 7);
-    assert!(rig.take_statuses().is_empty());
-    let messages = rig.cluster.take_messages(rig.link);
+    fixture.finish(&sent[0], 7);
+    assert!(fixture.take_statuses().is_empty());
+    let messages = fixture.cluster.take_messages(fixture.link);
     assert!(matches!(messages.as_slice(), [ToAgent::AcknowledgeOperation(_)]), "{messages:?}");
 }
 
 #[test]
 fn master_acknowledges_operations_without_id() {
-    let mut rig = Rig::new();
-    rig.accept(vec![reserve("cpus:1")]);
-    let sent = rig.take_sent();
-    assert_eq!(rig.cluster.registry.operations.len(), 1);
-    rig.finish(&sent[0], 7);
-    assert!(rig.take_statuses().is_empty());
-    assert!(rig.cluster.registry.operations.is_empty());
-    let messages = rig.cluster.take_messages(rig.link);
+    let mut fixture = Fixture::new();
+    fixture.accept(vec![reserve("cpus:1")]);
+    let sent = fixture.take_sent();
+    assert_eq!(fixture.cluster.registry.operations.len(), 1);
+    fixture.finish(&sent[0], 7);
+    assert!(fixture.take_statuses().is_empty());
+    assert!(fixture.cluster.registry.operations.is_empty());
+    let messages = fixture.cluster.take_messages(fixture.link);
     assert!(matches!(messages.as_slice(), [ToAgent::AcknowledgeOperation(_)]), "{messages:?}");
-    let record = rig.cluster.registry.agents.values().next().expect("one agent");
+    let record = fixture.cluster.registry.agents.values().next().expect("one agent");
     let total = Resources::from_proto(&record.total_resources).expect("valid");
     assert_eq!(total.to_string(), "cpus:3; cpus(dynamic web):1; disk:1000; mem:1024");
 }
 
 #[test]
 fn failed_operation_rolls_back_agent_total() {
-    let mut rig = Rig::new();
-    let agent = rig.agent.clone();
-    rig.accept(vec![
+    let mut fixture = Fixture::new();
+    let agent = fixture.agent.clone();
+    fixture.accept(vec![
         with_id(reserve("cpus:2;disk:10"), "first"),
         with_id(create(volume("v", 10)), "second"),
         launch(task_using("t", &agent, reserved("cpus:1"))),
     ]);
-    let sent = rig.take_sent();
+    let sent = fixture.take_sent();
     let failed = OperationState::OperationFailed;
-    rig.cluster.operation_update(rig.link, &sent[0].operation_uuid, failed, 1);
-    let statuses = rig.take_statuses();
+    fixture.cluster.operation_update(fixture.link, &sent[0].operation_uuid, failed, 1);
+    let statuses = fixture.take_statuses();
     assert_eq!(statuses[0].state(), failed);
     let dropped = OperationState::OperationDropped;
-    rig.cluster.operation_update(rig.link, &sent[1].operation_uuid, dropped, 2);
+    fixture.cluster.operation_update(fixture.link, &sent[1].operation_uuid, dropped, 2);
     // The task was launched on a reservation that failed. The resources that the task holds are offered again only
     // after the agent reports that the task has ended.
-    rig.cluster.update(rig.link, &rig.id.clone(), "t", TaskState::TaskDropped, 3);
-    let offer = rig.next_offer();
+    fixture.cluster.update(fixture.link, &fixture.id.clone(), "t", TaskState::TaskDropped, 3);
+    let offer = fixture.next_offer();
     assert_eq!(offer.to_string(), "cpus:4; disk:1000; mem:1024");
 }
 
 #[test]
 fn reconciliation_reports_operation_states() {
-    let mut rig = Rig::new();
-    let agent = rig.agent.clone();
-    rig.accept(vec![with_id(reserve("cpus:1"), "op"), reserve("cpus:1")]);
+    let mut fixture = Fixture::new();
+    let agent = fixture.agent.clone();
+    fixture.accept(vec![with_id(reserve("cpus:1"), "op"), reserve("cpus:1")]);
     let states = |statuses: Vec<v1::OperationStatus>| -> Vec<String> {
         statuses.iter().map(|s| s.state().as_str_name().replace("OPERATION_", "")).collect()
     };
     assert_eq!(
-        states(rig.reconcile(&[])),
+        states(fixture.reconcile(&[])),
         ["PENDING"],
         "only operations with an id are reconciled"
     );
     let requested =
         [("op", None), ("no", Some(agent.as_str())), ("no", None), ("no", Some("c-S99"))];
-    assert_eq!(states(rig.reconcile(&requested)), ["PENDING", "UNKNOWN", "UNKNOWN", "UNKNOWN"]);
-    let sent = rig.take_sent();
-    rig.finish(&sent[0], 1);
-    assert_eq!(states(rig.reconcile(&[("op", None)])), ["FINISHED"]);
-    let mut rig = rig.fail_over();
-    assert_eq!(states(rig.reconcile(&[("op", None)])), ["RECOVERING"]);
-    assert_eq!(states(rig.reconcile(&[("no", Some(&agent))])), ["RECOVERING"]);
-    rig.cluster.advance(Duration::from_secs(601));
-    assert_eq!(states(rig.reconcile(&[("op", None)])), ["UNREACHABLE"]);
-    assert_eq!(states(rig.reconcile(&[("no", Some(&agent))])), ["UNREACHABLE"]);
+    assert_eq!(states(fixture.reconcile(&requested)), ["PENDING", "UNKNOWN", "UNKNOWN", "UNKNOWN"]);
+    let sent = fixture.take_sent();
+    fixture.finish(&sent[0], 1);
+    assert_eq!(states(fixture.reconcile(&[("op", None)])), ["FINISHED"]);
+    let mut fixture = fixture.fail_over();
+    assert_eq!(states(fixture.reconcile(&[("op", None)])), ["RECOVERING"]);
+    assert_eq!(states(fixture.reconcile(&[("no", Some(&agent))])), ["RECOVERING"]);
+    fixture.cluster.advance(Duration::from_secs(601));
+    assert_eq!(states(fixture.reconcile(&[("op", None)])), ["UNREACHABLE"]);
+    assert_eq!(states(fixture.reconcile(&[("no", Some(&agent))])), ["UNREACHABLE"]);
 }
 
 #[test]
 fn an_operation_that_never_arrived_is_dropped_once() {
-    let mut rig = Rig::new();
-    let agent = rig.agent.clone();
-    rig.accept(vec![
+    let mut fixture = Fixture::new();
+    let agent = fixture.agent.clone();
+    fixture.accept(vec![
         with_id(reserve("cpus:1"), "arrived"),
         with_id(reserve("cpus:1"), "lost"),
         with_id(reserve("cpus:1"), "stopped"),
     ]);
-    let sent = rig.take_sent();
-    let mut rig = rig.fail_over();
+    let sent = fixture.take_sent();
+    let mut fixture = fixture.fail_over();
     let finished = v1::OperationStatus {
         state: OperationState::OperationFinished as i32,
         ..v1::OperationStatus::default()
@@ -538,7 +538,7 @@ fn an_operation_that_never_arrived_is_dropped_once() {
     let mut total = super::cluster::resources("cpus:3;mem:1024;disk:1000");
     total.extend(reserved("cpus:1"));
     let last = LaunchPosition { term: 1, sequence: 1 };
-    let (link, _) = rig.cluster.register_with(
+    let (link, _) = fixture.cluster.register_with(
         Some(&agent),
         AGENT,
         last,
@@ -547,8 +547,8 @@ fn an_operation_that_never_arrived_is_dropped_once() {
         vec![reported],
         total,
     );
-    rig.link = link;
-    let statuses = rig.take_statuses();
+    fixture.link = link;
+    let statuses = fixture.take_statuses();
     let dropped: Vec<_> = statuses
         .iter()
         .map(|s| (s.operation_id.clone().unwrap_or_default().value, s.state()))
@@ -556,16 +556,16 @@ fn an_operation_that_never_arrived_is_dropped_once() {
     let state = OperationState::OperationDropped;
     assert_eq!(dropped, [("lost".to_owned(), state), ("stopped".to_owned(), state)]);
     assert_eq!(
-        rig.cluster.registry.operations.len(),
+        fixture.cluster.registry.operations.len(),
         1,
         "dropped operations are removed from the registry"
     );
-    let offer = rig.next_offer();
+    let offer = fixture.next_offer();
     assert_eq!(offer.to_string(), "cpus:3; cpus(dynamic web):1; disk:1000; mem:1024");
-    rig.finish(&sent[0], 1);
-    assert_eq!(rig.take_statuses().len(), 1);
-    rig.acknowledge("arrived", 1);
-    assert!(rig.cluster.registry.operations.is_empty());
+    fixture.finish(&sent[0], 1);
+    assert_eq!(fixture.take_statuses().len(), 1);
+    fixture.acknowledge("arrived", 1);
+    assert!(fixture.cluster.registry.operations.is_empty());
 }
 
 #[test]
@@ -591,84 +591,88 @@ fn rejects_agent_total_with_changed_quantities() {
 #[test]
 fn maintenance_ends_the_operations_of_its_agents() {
     use super::operator_commands::{assert_done, machine, schedule};
-    let mut rig = Rig::new();
-    rig.accept(vec![with_id(reserve("cpus:1"), "op")]);
-    assert_done(&mut rig.cluster, schedule(&["host"], 100));
-    assert_done(&mut rig.cluster, crate::OperatorCommand::StartMaintenance(vec![machine("host")]));
-    let states = Vec::from_iter(rig.take_statuses().iter().map(|status| status.state()));
+    let mut fixture = Fixture::new();
+    fixture.accept(vec![with_id(reserve("cpus:1"), "op")]);
+    assert_done(&mut fixture.cluster, schedule(&["host"], 100));
+    assert_done(
+        &mut fixture.cluster,
+        crate::OperatorCommand::StartMaintenance(vec![machine("host")]),
+    );
+    let states = Vec::from_iter(fixture.take_statuses().iter().map(|status| status.state()));
     assert_eq!(states, [OperationState::OperationUnknown]);
-    assert!(rig.cluster.registry.operations.is_empty());
+    assert!(fixture.cluster.registry.operations.is_empty());
 }
 
 #[test]
 fn marking_agent_gone_ends_its_operations() {
-    let mut rig = Rig::new();
-    rig.accept(vec![with_id(reserve("cpus:1"), "op"), reserve("cpus:1")]);
+    let mut fixture = Fixture::new();
+    fixture.accept(vec![with_id(reserve("cpus:1"), "op"), reserve("cpus:1")]);
     let request = crate::RequestId(9_999);
-    let agent = rig.agent.as_str().into();
-    rig.cluster.input(Input::MarkAgentGone { request, agent });
-    let statuses = rig.take_statuses();
+    let agent = fixture.agent.as_str().into();
+    fixture.cluster.input(Input::MarkAgentGone { request, agent });
+    let statuses = fixture.take_statuses();
     assert_eq!(statuses.len(), 1);
     assert_eq!(statuses[0].state(), OperationState::OperationGoneByOperator);
-    assert!(rig.cluster.registry.operations.is_empty());
+    assert!(fixture.cluster.registry.operations.is_empty());
 }
 
 #[test]
 fn master_acknowledges_operations_of_removed_framework() {
-    let mut rig = Rig::new();
-    rig.accept(vec![with_id(reserve("cpus:1"), "told"), with_id(reserve("cpus:1"), "flying")]);
-    let sent = rig.take_sent();
-    rig.finish(&sent[0], 1);
-    let result = rig.cluster.call(rig.stream, &rig.id, call::Type::Teardown, |_| {});
+    let mut fixture = Fixture::new();
+    fixture.accept(vec![with_id(reserve("cpus:1"), "told"), with_id(reserve("cpus:1"), "flying")]);
+    let sent = fixture.take_sent();
+    fixture.finish(&sent[0], 1);
+    let result = fixture.cluster.call(fixture.stream, &fixture.id, call::Type::Teardown, |_| {});
     assert_eq!(result, Ok(Answer::Accepted));
-    let messages = rig.cluster.take_messages(rig.link);
+    let messages = fixture.cluster.take_messages(fixture.link);
     assert!(messages.iter().any(|m| matches!(m, ToAgent::AcknowledgeOperation(_))), "{messages:?}");
-    rig.finish(&sent[1], 2);
-    assert!(rig.cluster.registry.operations.is_empty());
-    let messages = rig.cluster.take_messages(rig.link);
+    fixture.finish(&sent[1], 2);
+    assert!(fixture.cluster.registry.operations.is_empty());
+    let messages = fixture.cluster.take_messages(fixture.link);
     assert!(messages.iter().any(|m| matches!(m, ToAgent::AcknowledgeOperation(_))), "{messages:?}");
 }
 
 #[test]
 fn operator_operation_rescinds_needed_offers() {
-    let mut rig = Rig::new();
-    let agent = rig.agent.clone();
-    let result = rig.cluster.operate(&agent, reserve("cpus:1"));
+    let mut fixture = Fixture::new();
+    let agent = fixture.agent.clone();
+    let result = fixture.cluster.operate(&agent, reserve("cpus:1"));
     assert_eq!(result, Ok(Answer::Accepted));
-    let events = rig.take_events();
+    let events = fixture.take_events();
     assert!(events.iter().any(|event| event.rescind.is_some()), "{events:?}");
-    let sent = rig.take_sent();
+    let sent = fixture.take_sent();
     assert_eq!((sent.len(), sent[0].framework_id.as_str()), (1, ""));
-    assert_eq!(rig.cluster.registry.operations.len(), 1, "committed");
-    let offered = rig.next_offer();
+    assert_eq!(fixture.cluster.registry.operations.len(), 1, "committed");
+    let offered = fixture.next_offer();
     assert_eq!(offered.to_string(), "cpus:3; cpus(dynamic web):1; disk:1000; mem:1024");
-    rig.finish(&sent[0], 1);
+    fixture.finish(&sent[0], 1);
     assert!(
-        rig.cluster.registry.operations.is_empty(),
+        fixture.cluster.registry.operations.is_empty(),
         "the master should acknowledge the operation itself"
     );
 }
 
 #[test]
 fn invalid_operator_operations_get_specific_errors() {
-    let mut rig = Rig::new();
-    let agent = rig.agent.clone();
-    let refused = |rig: &mut Rig, agent: &str, operation| {
-        rig.cluster.operate(agent, operation).expect_err("must be refused")
+    let mut fixture = Fixture::new();
+    let agent = fixture.agent.clone();
+    let refused = |fixture: &mut Fixture, agent: &str, operation| {
+        fixture.cluster.operate(agent, operation).expect_err("must be refused")
     };
-    let unknown = refused(&mut rig, "c-S9", reserve("cpus:1"));
+    let unknown = refused(&mut fixture, "c-S9", reserve("cpus:1"));
     assert!(unknown.to_string().starts_with("No agent found with specified ID"), "{unknown}");
     assert_eq!(unknown.http_code(), 400);
-    let invalid = refused(&mut rig, &agent, operation_of_type(v1::offer::operation::Type::Reserve));
+    let invalid =
+        refused(&mut fixture, &agent, operation_of_type(v1::offer::operation::Type::Reserve));
     assert!(matches!(&invalid, Refusal::BadRequest(m) if m.contains("Invalid RESERVE operation")));
-    let too_much = refused(&mut rig, &agent, reserve("cpus:5"));
+    let too_much = refused(&mut fixture, &agent, reserve("cpus:5"));
     assert_eq!(too_much.http_code(), 409, "{too_much}");
-    let events = rig.take_events();
+    let events = fixture.take_events();
     assert!(events.is_empty(), "an impossible operation rescinds no offer: {events:?}");
     let tasks = vec![task("t", &agent, "cpus:3")];
-    let offer = rig.offer.clone();
-    rig.cluster.launch(rig.stream, &rig.id.clone(), &[&offer], tasks);
-    let in_use = refused(&mut rig, &agent, reserve("cpus:2"));
+    let offer = fixture.offer.clone();
+    fixture.cluster.launch(fixture.stream, &fixture.id.clone(), &[&offer], tasks);
+    let in_use = refused(&mut fixture, &agent, reserve("cpus:2"));
     assert_eq!(in_use.http_code(), 409);
     assert!(in_use.to_string().contains("in use by tasks or executors"), "{in_use}");
     let mut allocated = reserve("cpus:1");
@@ -676,16 +680,16 @@ fn invalid_operator_operations_get_specific_errors() {
         reserve.resources[0].allocation_info =
             Some(v1::resource::AllocationInfo { role: Some("web".to_owned()) });
     }
-    let allocated = refused(&mut rig, &agent, allocated);
+    let allocated = refused(&mut fixture, &agent, allocated);
     assert_eq!(allocated.http_code(), 400, "{allocated}");
 }
 
 #[test]
 fn rejects_launch_with_operation_id() {
-    let mut rig = Rig::new();
-    let agent = rig.agent.clone();
-    rig.accept(vec![with_id(launch(task("t", &agent, "cpus:1")), "op")]);
-    let statuses = rig.cluster.take_statuses(rig.stream);
+    let mut fixture = Fixture::new();
+    let agent = fixture.agent.clone();
+    fixture.accept(vec![with_id(launch(task("t", &agent, "cpus:1")), "op")]);
+    let statuses = fixture.cluster.take_statuses(fixture.stream);
     assert_eq!(statuses[0].state(), TaskState::TaskError);
     assert!(statuses[0].message().contains("which LAUNCH cannot have"), "{statuses:?}");
 }
@@ -700,20 +704,20 @@ fn operation_round_trips_through_protobuf() {
 /// seconds.
 #[test]
 fn limits_operations_per_accept_on_agent_with_many_volumes() {
-    let mut rig = Rig::new();
+    let mut fixture = Fixture::new();
     let mut total = super::cluster::resources("cpus:4;mem:1024;disk:100");
     total.extend((0..900).map(|number| volume(&number.to_string(), 1)));
-    let (last, agent) = (LaunchPosition { term: 1, sequence: 1 }, rig.agent.clone());
-    rig.cluster.register_with(Some(&agent), AGENT, last, vec![], "boot-1", vec![], total);
-    rig.next_offer();
+    let (last, agent) = (LaunchPosition { term: 1, sequence: 1 }, fixture.agent.clone());
+    fixture.cluster.register_with(Some(&agent), AGENT, last, vec![], "boot-1", vec![], total);
+    fixture.next_offer();
     let mut reserve_repeatedly = |times| {
         let accept = call::Accept {
-            offer_ids: vec![rig.offer.id.clone()],
+            offer_ids: vec![fixture.offer.id.clone()],
             operations: vec![reserve("cpus:0.001"); times],
             ..call::Accept::default()
         };
-        let (stream, id) = (rig.stream, rig.id.clone());
-        rig.cluster.call(stream, &id, call::Type::Accept, |call| call.accept = Some(accept))
+        let (stream, id) = (fixture.stream, fixture.id.clone());
+        fixture.cluster.call(stream, &id, call::Type::Accept, |call| call.accept = Some(accept))
     };
     let refused = reserve_repeatedly(40);
     assert!(

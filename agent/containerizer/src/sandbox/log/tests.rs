@@ -169,11 +169,11 @@ fn a_crash_at_any_step_loses_nothing_and_doubles_nothing() {
                 "gap" => log.shift_pieces().expect("shifts"),
                 "punch" => {
                     log.shift_pieces().expect("shifts");
-                    punch(&log.file, head.offset, length).expect("punches");
+                    punch_hole(&log.file, head.offset, length).expect("punches");
                 }
                 _ => {
                     log.shift_pieces().expect("shifts");
-                    punch(&log.file, head.offset, length).expect("punches");
+                    punch_hole(&log.file, head.offset, length).expect("punches");
                     log.rename(".stdout.rotating", "stdout.1").expect("renames");
                 }
             }

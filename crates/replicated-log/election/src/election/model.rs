@@ -234,7 +234,7 @@ impl World {
         self.nodes[node_index].next_read_step = self.step + 1 + self.random_below(6);
         if !self.zookeeper_is_up || !self.nodes[node_index].has_session {
             self.nodes[node_index].last_read = None;
-            self.nodes[node_index].election.handle(now, Input::Order(None));
+            self.nodes[node_index].election.handle(now, Input::Candidates(None));
             return;
         }
         let owner = |index: usize| {
@@ -265,7 +265,7 @@ impl World {
             };
             let order = self.order.iter().map(candidate).collect();
             self.nodes[node_index].last_read = Some(sequence_numbers);
-            self.nodes[node_index].election.handle(now, Input::Order(Some(order)));
+            self.nodes[node_index].election.handle(now, Input::Candidates(Some(order)));
         }
     }
 

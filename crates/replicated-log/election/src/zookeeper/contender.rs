@@ -111,7 +111,7 @@ async fn run_election(
         let inputs = tokio::select! {
             // All arms are cancel-safe: watches keep their value, and an expired deadline stays expired.
             changed = status.changed() => match changed {
-                Ok(()) => vec![Input::Order(status.borrow_and_update().order.clone())],
+                Ok(()) => vec![Input::Candidates(status.borrow_and_update().order.clone())],
                 Err(_) => break,
             },
             changed = reports.changed() => match changed {

@@ -10,29 +10,29 @@ const NO_QUOTA_UPDATES: &str =
     r#"{"update_quotas": [{"principals": {"type": "ANY"}, "roles": {"type": "NONE"}}]}"#;
 
 /// Limits the role `web` to two of the agent's four CPUs, and offers these two CPUs.
-fn rig_with_limit(acls: &str) -> Rig {
-    let mut rig = Rig::new();
+fn fixture_with_limit(acls: &str) -> Fixture {
+    let mut fixture = Fixture::new();
     let limits = [("cpus".to_owned(), v1::value::Scalar { value: 2.0 })].into();
     let quotas = vec![QuotaConfig { role: "web".to_owned(), limits, ..QuotaConfig::default() }];
-    assert_done(&mut rig.cluster, OperatorCommand::UpdateQuotas { quotas, force: false });
-    rig.set_acls(acls);
-    rig.next_offer();
-    rig
+    assert_done(&mut fixture.cluster, OperatorCommand::UpdateQuotas { quotas, force: false });
+    fixture.set_acls(acls);
+    fixture.next_offer();
+    fixture
 }
 
 /// Guarantees `web_cpus` to the role `web`, and three of the agent's four CPUs to `db`, which has no framework.
-fn rig_with_guarantees(acls: &str, web_cpus: f64) -> Rig {
-    let mut rig = Rig::new();
+fn fixture_with_guarantees(acls: &str, web_cpus: f64) -> Fixture {
+    let mut fixture = Fixture::new();
     let quota = |role: &str, value| QuotaConfig {
         role: role.to_owned(),
         guarantees: [("cpus".to_owned(), v1::value::Scalar { value })].into(),
         ..QuotaConfig::default()
     };
     let quotas = vec![quota("db", 3.0), quota("web", web_cpus)];
-    assert_done(&mut rig.cluster, OperatorCommand::UpdateQuotas { quotas, force: true });
-    rig.set_acls(acls);
-    rig.next_offer();
-    rig
+    assert_done(&mut fixture.cluster, OperatorCommand::UpdateQuotas { quotas, force: true });
+    fixture.set_acls(acls);
+    fixture.next_offer();
+    fixture
 }
 
 /// Returns a RESERVE of one CPU whose stack of reservations has one entry for each of `roles`.
@@ -49,82 +49,88 @@ pub(super) fn reserve_cpu(roles: &[&str]) -> Operation {
 
 #[test]
 fn rejects_reservation_above_quota_limit() {
-    let mut rig = rig_with_limit(NO_QUOTA_UPDATES);
-    rig.cluster.operate(&rig.agent, reserve("cpus:2")).expect("offers do not count");
+    let mut fixture = fixture_with_limit(NO_QUOTA_UPDATES);
+    fixture.cluster.operate(&fixture.agent, reserve("cpus:2")).expect("offers do not count");
     for role in ["web", "web/a"] {
-        let refusal = rig.cluster.operate(&rig.agent, reserve_cpu(&[role])).expect_err("too much");
+        let refusal =
+            fixture.cluster.operate(&fixture.agent, reserve_cpu(&[role])).expect_err("too much");
         assert_eq!(refusal.http_code(), 403);
         let expected = "role 'web' to cpus:3, above its quota limit cpus:2";
         assert!(refusal.to_string().contains(expected), "{refusal}");
     }
     let refinement = reserve_cpu(&["web", "web/a"]);
-    rig.cluster.operate(&rig.agent, refinement).expect("a refinement consumes nothing more");
+    fixture
+        .cluster
+        .operate(&fixture.agent, refinement)
+        .expect("a refinement consumes nothing more");
 }
 
 #[test]
 fn reservation_rescinds_offer_above_quota_limit() {
-    let mut rig = rig_with_limit(NO_QUOTA_UPDATES);
-    rig.cluster.operate(&rig.agent, reserve("cpus:1")).expect("within the limit");
-    let rescind = rig.take_events().into_iter().find_map(|event| event.rescind).expect("RESCIND");
-    assert_eq!(rescind.offer_id, rig.offer.id);
+    let mut fixture = fixture_with_limit(NO_QUOTA_UPDATES);
+    fixture.cluster.operate(&fixture.agent, reserve("cpus:1")).expect("within the limit");
+    let rescind =
+        fixture.take_events().into_iter().find_map(|event| event.rescind).expect("RESCIND");
+    assert_eq!(rescind.offer_id, fixture.offer.id);
 }
 
 #[test]
 fn caller_that_may_update_quota_reserves_above_limit() {
-    let mut rig = rig_with_limit("{}");
-    rig.cluster.operate(&rig.agent, reserve("cpus:3")).expect("the caller is exempt");
+    let mut fixture = fixture_with_limit("{}");
+    fixture.cluster.operate(&fixture.agent, reserve("cpus:3")).expect("the caller is exempt");
 }
 
 #[test]
 fn rejects_reservation_that_takes_guarantee_of_other_role() {
-    let mut rig = rig_with_guarantees(NO_QUOTA_UPDATES, 0.5);
-    let refusal = rig.cluster.operate(&rig.agent, reserve("cpus:2")).expect_err("too much");
+    let mut fixture = fixture_with_guarantees(NO_QUOTA_UPDATES, 0.5);
+    let refusal = fixture.cluster.operate(&fixture.agent, reserve("cpus:2")).expect_err("too much");
     assert_eq!(refusal.http_code(), 403);
     assert!(refusal.to_string().contains("guarantees of other roles"), "{refusal}");
-    assert!(!rig.saw_rescind());
+    assert!(!fixture.saw_rescind());
 }
 
 #[test]
 fn reservation_rescinds_offer_that_guarantee_needs() {
-    let mut rig = rig_with_guarantees(NO_QUOTA_UPDATES, 0.5);
-    rig.cluster.operate(&rig.agent, reserve("cpus:1")).expect("offers do not count");
-    assert!(rig.saw_rescind());
+    let mut fixture = fixture_with_guarantees(NO_QUOTA_UPDATES, 0.5);
+    fixture.cluster.operate(&fixture.agent, reserve("cpus:1")).expect("offers do not count");
+    assert!(fixture.saw_rescind());
 }
 
 #[test]
 fn role_reserves_own_guarantee_in_overcommitted_cluster() {
-    let mut rig = rig_with_guarantees(NO_QUOTA_UPDATES, 2.0);
-    rig.cluster.operate(&rig.agent, reserve("cpus:2")).expect("within the guarantee");
+    let mut fixture = fixture_with_guarantees(NO_QUOTA_UPDATES, 2.0);
+    fixture.cluster.operate(&fixture.agent, reserve("cpus:2")).expect("within the guarantee");
 }
 
 #[test]
 fn caller_that_may_update_quota_reserves_guarantee_of_other_role() {
-    let mut rig = rig_with_guarantees("{}", 0.5);
-    rig.cluster.operate(&rig.agent, reserve("cpus:4")).expect("the caller is exempt");
+    let mut fixture = fixture_with_guarantees("{}", 0.5);
+    fixture.cluster.operate(&fixture.agent, reserve("cpus:4")).expect("the caller is exempt");
 }
 
 #[test]
 fn quota_limit_does_not_let_tenant_rescind_offer_of_other_role() {
-    let mut rig = rig_with_limit(
+    let mut fixture = fixture_with_limit(
         r#"{"permissive": false,
             "reserve_resources": [{"principals": {"type": "ANY"}, "roles": {"values": ["web/a"]}}]}"#,
     );
-    let refusal = rig.cluster.operate(&rig.agent, reserve_cpu(&["web/a"])).expect_err("offered");
+    let refusal =
+        fixture.cluster.operate(&fixture.agent, reserve_cpu(&["web/a"])).expect_err("offered");
     assert_eq!(refusal.http_code(), 409);
-    assert!(!rig.saw_rescind());
+    assert!(!fixture.saw_rescind());
 }
 
 #[test]
 fn scans_no_offers_if_quotas_leave_room_for_reservation() {
-    for (mut rig, operation) in [
-        (rig_with_limit("{}"), reserve("cpus:3")),
-        (rig_with_guarantees("{}", 0.5), reserve("cpus:4")),
-        (rig_with_limit(NO_QUOTA_UPDATES), reserve("mem:1")),
-        (rig_with_guarantees(NO_QUOTA_UPDATES, 0.5), reserve_cpu(&["db"])),
+    for (mut fixture, operation) in [
+        (fixture_with_limit("{}"), reserve("cpus:3")),
+        (fixture_with_guarantees("{}", 0.5), reserve("cpus:4")),
+        (fixture_with_limit(NO_QUOTA_UPDATES), reserve("mem:1")),
+        (fixture_with_guarantees(NO_QUOTA_UPDATES, 0.5), reserve_cpu(&["db"])),
     ] {
         let operation = ResourceOperation::from_proto(&operation).expect("valid");
         let rescindable = |role: &str| -> bool { panic!("scanned an offer to '{role}'") };
-        let (now, master) = (rig.cluster.now, &mut rig.cluster.master);
+        let (now, master) = (fixture.cluster.now, &mut fixture.cluster.master);
         master.check_quotas(None, &operation, &rescindable).expect("allowed");
         master.rescind_for_reservation(now, None, &operation, &rescindable);
     }
@@ -132,11 +138,12 @@ fn scans_no_offers_if_quotas_leave_room_for_reservation() {
 
 #[test]
 fn rejects_reservation_that_takes_offered_guarantee_of_other_role() {
-    let mut rig = Rig::new();
+    let mut fixture = Fixture::new();
     let guarantees = [("cpus".to_owned(), v1::value::Scalar { value: 4.0 })].into();
     let quotas = vec![QuotaConfig { role: "web".to_owned(), guarantees, ..QuotaConfig::default() }];
-    assert_done(&mut rig.cluster, OperatorCommand::UpdateQuotas { quotas, force: false });
-    rig.set_acls(NO_QUOTA_UPDATES);
-    let refusal = rig.cluster.operate(&rig.agent, reserve_cpu(&["db"])).expect_err("guaranteed");
+    assert_done(&mut fixture.cluster, OperatorCommand::UpdateQuotas { quotas, force: false });
+    fixture.set_acls(NO_QUOTA_UPDATES);
+    let refusal =
+        fixture.cluster.operate(&fixture.agent, reserve_cpu(&["db"])).expect_err("guaranteed");
     assert!(refusal.to_string().contains("guarantees of other roles"), "{refusal}");
 }

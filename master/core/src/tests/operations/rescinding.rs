@@ -14,24 +14,25 @@ const TENANT: &str = r#"{
 
 #[test]
 fn tenant_reserves_only_after_offer_of_other_role_has_ended() {
-    let mut rig = Rig::new();
-    rig.set_acls(TENANT);
-    let refusal = rig.cluster.operate(&rig.agent, reserve_cpu(&["db"])).expect_err("offered");
+    let mut fixture = Fixture::new();
+    fixture.set_acls(TENANT);
+    let refusal =
+        fixture.cluster.operate(&fixture.agent, reserve_cpu(&["db"])).expect_err("offered");
     assert_eq!(refusal.http_code(), 409);
     assert!(refusal.to_string().contains("try again later"), "{refusal}");
-    assert!(!rig.saw_rescind());
-    rig.accept(Vec::new());
-    rig.cluster.operate(&rig.agent, reserve_cpu(&["db"])).expect("the offer was declined");
+    assert!(!fixture.saw_rescind());
+    fixture.accept(Vec::new());
+    fixture.cluster.operate(&fixture.agent, reserve_cpu(&["db"])).expect("the offer was declined");
 }
 
 #[test]
 fn call_for_used_resources_rescinds_nothing() {
-    let mut rig = Rig::new();
-    rig.accept(vec![launch(task("t", &rig.agent, "cpus:1"))]);
-    rig.next_offer();
-    let refusal = rig.cluster.operate(&rig.agent, reserve("cpus:4")).expect_err("in use");
+    let mut fixture = Fixture::new();
+    fixture.accept(vec![launch(task("t", &fixture.agent, "cpus:1"))]);
+    fixture.next_offer();
+    let refusal = fixture.cluster.operate(&fixture.agent, reserve("cpus:4")).expect_err("in use");
     assert!(refusal.to_string().contains("in use by tasks"), "{refusal}");
-    assert!(!rig.saw_rescind());
+    assert!(!fixture.saw_rescind());
 }
 
 #[test]
@@ -52,13 +53,16 @@ fn every_operation_of_tenant_rescinds_only_in_own_roles() {
 
 #[test]
 fn caller_that_may_remove_every_reservation_rescinds_in_any_role() {
-    let mut rig = Rig::new();
-    rig.accept(vec![reserve("cpus:1")]);
-    rig.next_offer();
-    rig.set_acls(
+    let mut fixture = Fixture::new();
+    fixture.accept(vec![reserve("cpus:1")]);
+    fixture.next_offer();
+    fixture.set_acls(
         r#"{"permissive": false,
             "unreserve_resources": [{"principals": {"type": "ANY"}, "reserver_principals": {"type": "ANY"}}]}"#,
     );
-    rig.cluster.operate(&rig.agent, unreserve("cpus:1")).expect("the caller is an operator");
-    assert!(rig.saw_rescind());
+    fixture
+        .cluster
+        .operate(&fixture.agent, unreserve("cpus:1"))
+        .expect("the caller is an operator");
+    assert!(fixture.saw_rescind());
 }

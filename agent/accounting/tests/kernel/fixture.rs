@@ -32,13 +32,13 @@ fn wait_timeout() -> Duration {
     Duration::from_secs(60) * time_scale()
 }
 
-pub struct Rig {
+pub struct Fixture {
     /// The cgroup that plays the agent's root cgroup in this test. The cgroups of the test's tasks are its children.
     pub root: PathBuf,
     pub directory: tempfile::TempDir,
 }
 
-impl Rig {
+impl Fixture {
     pub fn new(name: &str) -> Self {
         assert!(
             nix::unistd::geteuid().is_root(),
@@ -47,9 +47,9 @@ impl Rig {
         let root = cgroup2_mount().join(format!("mezzo-kernel-{name}-{}", std::process::id()));
         fs::create_dir(&root).expect("a cgroup");
         let directory = tempfile::tempdir().expect("a directory");
-        let rig = Rig { root, directory };
-        mount_bpffs(&rig.bpffs()).expect("a bpffs");
-        rig
+        let fixture = Fixture { root, directory };
+        mount_bpffs(&fixture.bpffs()).expect("a bpffs");
+        fixture
     }
 
     pub fn bpffs(&self) -> PathBuf {
@@ -92,7 +92,7 @@ impl Rig {
     }
 }
 
-impl Drop for Rig {
+impl Drop for Fixture {
     fn drop(&mut self) {
         let _ = fs::write(self.root.join("cgroup.kill"), "1");
         let begin = Instant::now();
