@@ -24,7 +24,7 @@ use mezzo_access::CurrentAcls;
 use mezzo_master_core::{
     Answer, Effect, Input, LinkId, Master, Refusal, RequestId, Statistics, StreamId,
 };
-use mezzo_proto::internal::v1::{MasterToAgent, agent_to_master, master_to_agent};
+use mezzo_proto::internal::v1::{MasterToAgent, master_to_agent};
 use mezzo_proto::storage::v1::Command;
 use mezzo_proto::storage::v1::command::Command as CommandKind;
 use mezzo_proto::v1::scheduler::{Event, event};
@@ -373,18 +373,7 @@ impl<L: Log> Leader<L> {
 
     /// Tells the core whether the disk is full, before an input that may add persistent state.
     fn check_disk_space(&mut self, input: &Input) {
-        let may_persist = match input {
-            Input::Call { call, .. } => {
-                call.accept.as_ref().is_some_and(|accept| !accept.operations.is_empty())
-                    || call.update_framework.is_some()
-            }
-            Input::AgentMessage { message, .. } => {
-                matches!(message.message, Some(agent_to_master::Message::Register(_)))
-            }
-            Input::Subscribe { .. } | Input::Operate { .. } | Input::Command { .. } => true,
-            _ => false,
-        };
-        if !may_persist {
+        if !input.depends_on_disk_space() {
             return;
         }
         let shortage = self.log.shortage();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use mezzo_authorization::Acls;
 use mezzo_master_allocator::Subject;
-use mezzo_proto::internal::v1::AgentToMaster;
+use mezzo_proto::internal::v1::{AgentToMaster, agent_to_master};
 use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_types::{AgentId, FrameworkId, TaskId};
@@ -74,4 +74,29 @@ pub enum Input {
     Explain { request: RequestId, subject: Subject },
     /// An operator changes weights, quotas, the maintenance schedule, the state of an agent, or the set of masters.
     Command { request: RequestId, command: Box<OperatorCommand> },
+}
+
+impl Input {
+    /// Returns whether the master may reject this input while its disk is full. Before such an input, the caller must
+    /// report any change of the free space with [`Input::DiskSpace`].
+    pub fn depends_on_disk_space(&self) -> bool {
+        match self {
+            Self::Subscribe { .. } | Self::Operate { .. } | Self::Command { .. } => true,
+            Self::Call { call, .. } => {
+                call.accept.as_ref().is_some_and(|accept| !accept.operations.is_empty())
+                    || call.update_framework.is_some()
+            }
+            Self::AgentMessage { message, .. } => {
+                matches!(message.message, Some(agent_to_master::Message::Register(_)))
+            }
+            Self::StreamClosed { .. }
+            | Self::LinkClosed { .. }
+            | Self::DiskSpace { .. }
+            | Self::Acls(_)
+            | Self::KillTask { .. }
+            | Self::Teardown { .. }
+            | Self::MarkAgentGone { .. }
+            | Self::Explain { .. } => false,
+        }
+    }
 }

@@ -12,7 +12,9 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use futures::FutureExt;
-use mezzo_proto::internal::v1::{AgentExecutor, AgentTask, AgentToMaster, Register};
+use mezzo_proto::internal::v1::{
+    AgentExecutor, AgentTask, AgentToMaster, Register, agent_to_master,
+};
 use mezzo_proto::storage::v1::Counters;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::v1::{self, master, scheduler};
