@@ -6,8 +6,10 @@ use std::path::Path;
 use mezzo_sdk::v1::TaskState;
 use mezzo_store::written_logs;
 use mezzo_tests::{Cluster, Disk, Options};
+use serde_json::{Value, json};
 
 use crate::framework::{Probe, task};
+use crate::http::{JSON, SCHEDULER, request};
 
 /// Size of the small test disks, in MiB. A daemon rejects new launches if less than an eighth of such a disk is free.
 pub(crate) const SMALL_DISK_MIB: u64 = 96;
@@ -96,13 +98,18 @@ async fn agent_without_free_inodes_rejects_launches_until_freed() {
     probe.until_seen("the sandbox is removed", || page("/health").is_empty()).await;
 }
 
-#[tokio::test]
-async fn full_master_disk_rejects_launches_and_frameworks_until_freed() {
+fn start_with_small_master_disk() -> (Cluster, Disk) {
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     let disk = Disk::mount(&cluster.master_work_dir(), SMALL_DISK_MIB)
         .expect("the test disk should mount");
     cluster.start_master().expect("the master should start");
     cluster.start_agent().expect("the agent should start");
+    (cluster, disk)
+}
+
+#[tokio::test]
+async fn full_master_disk_rejects_launches_and_frameworks_until_freed() {
+    let (cluster, disk) = start_with_small_master_disk();
     disk.fill().expect("the disk should fill up");
     let output = cluster.mezzo(&["run", "--", "true"]).expect("mezzo should run");
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -130,11 +137,7 @@ async fn copy_to_a_full_disk_names_the_destination() {
 /// the result of the last launch's check, however old it was.
 #[tokio::test]
 async fn full_master_disk_rejects_operator_changes_until_freed() {
-    let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
-    let disk = Disk::mount(&cluster.master_work_dir(), SMALL_DISK_MIB)
-        .expect("the test disk should mount");
-    cluster.start_master().expect("the master should start");
-    cluster.start_agent().expect("the agent should start");
+    let (cluster, disk) = start_with_small_master_disk();
     let mut probe = Probe::connect(&cluster).await;
     let set_weight = || cluster.mezzo(&["weights", "set", "eng=2"]).expect("mezzo should run");
 
@@ -148,6 +151,55 @@ async fn full_master_disk_rejects_operator_changes_until_freed() {
     disk.fill().expect("the disk should fill up");
     let output = set_weight();
     assert!(String::from_utf8_lossy(&output.stderr).contains("new work is rejected"), "{output:?}");
+}
+
+#[test]
+fn full_master_disk_rejects_reservations_until_freed() {
+    let (cluster, disk) = start_with_small_master_disk();
+    let agents = cluster.get(cluster.address(), "/slaves").expect("GET should succeed");
+    let agents: Value = serde_json::from_str(&agents).expect("the JSON should parse");
+    let call = json!({"type": "RESERVE_RESOURCES", "reserve_resources": {
+        "agent_id": {"value": agents["slaves"][0]["id"]},
+        "resources": [{"name": "mem", "type": "SCALAR", "scalar": {"value": 32},
+            "reservations": [{"type": "DYNAMIC", "role": "db"}]}],
+    }});
+    let reserve = || request(&cluster, "POST", "/api/v1", &[JSON], call.to_string().as_bytes());
+
+    disk.fill().expect("the disk should fill up");
+    let response = reserve();
+    assert_eq!(response.code, 503);
+    assert!(response.body().contains("new work is rejected"));
+
+    disk.free().expect("the disk space should be freed");
+    assert_eq!(reserve().code, 202);
+}
+
+#[test]
+fn full_master_disk_limits_changed_resubscriptions_until_freed() {
+    let (cluster, disk) = start_with_small_master_disk();
+    // Returns the framework's id, or `None` if the master closes the stream without an event.
+    let subscribe = |id: &Value, version: usize| {
+        let label = json!({"key": version.to_string(), "value": "x".repeat(60_000)});
+        let call = json!({"type": "SUBSCRIBE", "framework_id": id, "subscribe": {"framework_info": {
+            "id": id, "user": "root", "name": "f", "failover_timeout": 600,
+            "labels": {"labels": [label]},
+        }}});
+        let chunk =
+            request(&cluster, "POST", SCHEDULER, &[JSON], call.to_string().as_bytes()).chunk();
+        let event = chunk.splitn(2, |byte| *byte == b'\n').nth(1)?;
+        let event: Value = serde_json::from_slice(event).expect("the JSON should parse");
+        assert_eq!(event["type"], "SUBSCRIBED", "{event}");
+        Some(event["subscribed"]["framework_id"].clone())
+    };
+    let id = subscribe(&Value::Null, 0).expect("the framework should subscribe");
+
+    // On a full disk, the subscriptions of one principal may write 256 KiB.
+    disk.fill().expect("the disk should fill up");
+    let accepted = (1..=5).map(|version| subscribe(&id, version).is_some());
+    assert_eq!(Vec::from_iter(accepted), [true, true, true, true, false]);
+
+    disk.free().expect("the disk space should be freed");
+    assert_eq!(subscribe(&id, 5), Some(id));
 }
 
 /// Checks that a disk failure stops the agent with a clear message, and that its tasks survive and are recovered.
