@@ -51,6 +51,8 @@ pub mod volumes;
 
 #[cfg(test)]
 mod kernel_tests;
+#[cfg(test)]
+mod test_process;
 
 pub use config::{ContainerizerConfig, StartError};
 pub use container::Container;

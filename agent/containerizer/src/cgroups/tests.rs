@@ -1,17 +1,13 @@
 //! Tests on fixtures and on the real kernel. The kernel tests need root, and fail without it.
 
 use std::fs;
-use std::io::{self, BufRead, BufReader};
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
-
 use super::*;
+use crate::test_process::TestProcess;
 
 const HYBRID_MOUNTS: &str = "\
 23 1 254:0 / / rw,relatime - ext4 /dev/root rw
@@ -177,50 +173,13 @@ impl Drop for Root {
     }
 }
 
-/// A running shell script. Dropping it kills its process group, so that a failed test leaves no process behind.
-struct Script(Child);
-
-impl Script {
-    fn pid(&self) -> i32 {
-        i32::try_from(self.0.id()).expect("a pid should fit into an i32")
-    }
-
-    fn wait(&mut self) -> io::Result<ExitStatus> {
-        self.0.wait()
-    }
-}
-
-impl Drop for Script {
-    fn drop(&mut self) {
-        // Once the shell is reaped, its pid may belong to another process.
-        if let Ok(None) = self.0.try_wait() {
-            let _ = killpg(Pid::from_raw(self.pid()), Signal::SIGKILL);
-            let _ = self.0.wait();
-        }
-    }
-}
-
 /// Starts a shell script that joins the cgroup before it runs `script`.
-fn spawn_in_cgroup(group: &ContainerCgroup, script: &str) -> Script {
+fn spawn_in_cgroup(group: &ContainerCgroup, script: &str) -> TestProcess {
     let join_commands: String = group
         .directories()
         .map(|dir| format!("echo 0 > {}/cgroup.procs || exit 99\n", dir.display()))
         .collect();
-    Command::new("/bin/sh")
-        .arg("-c")
-        .arg(format!("{join_commands}{script}"))
-        .stdout(Stdio::piped())
-        .process_group(0)
-        .spawn()
-        .map(Script)
-        .expect("sh")
-}
-
-fn first_line(child: &mut Script) -> String {
-    let mut line = String::new();
-    let out = child.0.stdout.as_mut().expect("piped");
-    BufReader::new(out).read_line(&mut line).expect("a line");
-    line
+    TestProcess::spawn(Command::new("/bin/sh").arg("-c").arg(format!("{join_commands}{script}")))
 }
 
 #[tokio::test]
@@ -238,7 +197,7 @@ async fn check_kill(root: Root) {
         &group,
         "for i in 1 2 3; do (setsid sleep 1000 & sleep 1000) & done; echo up; wait",
     );
-    assert_eq!(first_line(&mut child), "up\n");
+    assert_eq!(child.first_line(), "up\n");
     assert!(group.populated().expect("populated"));
     assert_eq!(root.cgroups.list().expect("list"), ["tree"]);
     assert!(!group.wait_empty(Duration::from_millis(1)).await.expect("wait"));
@@ -246,7 +205,7 @@ async fn check_kill(root: Root) {
     assert!(matches!(error, CgroupError::NotFresh { .. }), "{error}");
 
     group.destroy().await.expect("destroy");
-    child.wait().expect("reap");
+    child.wait();
     assert_eq!(root.cgroups.list().expect("list"), [""; 0]);
     assert!(root.cgroups.find("tree").expect("find").is_none());
     group.destroy().await.expect("a second destroy should succeed");
@@ -257,7 +216,7 @@ async fn destroy_empties_and_removes_child_cgroups() {
     let root = Root::new();
     let group = root.create_limited("outer");
     let mut child = spawn_in_cgroup(&group, "echo up; exec sleep 1000");
-    assert_eq!(first_line(&mut child), "up\n");
+    assert_eq!(child.first_line(), "up\n");
     let pid = child.pid();
     assert_eq!(group.pids().expect("pids"), [pid]);
     for dir in group.directories() {
@@ -267,7 +226,7 @@ async fn destroy_empties_and_removes_child_cgroups() {
     assert_eq!(group.pids().expect("pids"), [pid]);
 
     group.destroy().await.expect("destroy");
-    child.wait().expect("reap");
+    child.wait();
     assert!(root.cgroups.find("outer").expect("find").is_none());
 }
 
@@ -277,7 +236,7 @@ async fn enforces_cpu_quota() {
     let group = root.cgroups.create("quota").expect("create");
     group.set_cpu(&CpuLimits::from_millis(200, Some(200))).expect("cpu");
     let mut child = spawn_in_cgroup(&group, "echo up; while :; do :; done");
-    assert_eq!(first_line(&mut child), "up\n");
+    assert_eq!(child.first_line(), "up\n");
     // Measure time in elapsed CPU quota periods instead of wall-clock time, so that the result does not depend on the
     // machine's load.
     let cpu = || group.usage().expect("usage").cpu.expect("usage should be counted");
@@ -293,7 +252,7 @@ async fn enforces_cpu_quota() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     };
     group.destroy().await.expect("destroy");
-    child.wait().expect("reap");
+    child.wait();
     let periods = end.periods - begin.periods;
     assert!(periods >= 15, "the window count did not move: {begin:?} {end:?}");
     assert!(end.throttled_periods > begin.throttled_periods, "{end:?}");
@@ -316,7 +275,7 @@ async fn oom_kill_is_reported_with_memory_statistics() {
         .expect("the wait should not time out")
         .expect("watch");
     assert!(kills >= 1);
-    assert_eq!(first_line(&mut child), "survived\n");
+    assert_eq!(child.first_line(), "survived\n");
     let report = group.oom_report().expect("report");
     assert_eq!(report.limit_bytes, 32 << 20);
     assert!(report.peak_bytes > 30 << 20 && report.peak_bytes <= 32 << 20, "{report:?}");
@@ -328,7 +287,7 @@ async fn oom_kill_is_reported_with_memory_statistics() {
         assert_eq!(victim.name, "tail");
     }
     group.destroy().await.expect("destroy");
-    child.wait().expect("reap");
+    child.wait();
     assert!(watch.next().await.is_err(), "the watch should end with its cgroup");
 }
 
@@ -342,7 +301,7 @@ async fn enforces_pids_limit() {
         "n=0; while [ $n -lt 50 ]; do sleep 1000 & n=$((n+1)); done 2>/dev/null; echo not reached",
     );
     // The shell exits when the process limit makes a fork fail. The `sleep` processes that it has started keep running.
-    child.wait().expect("reap");
+    child.wait();
     let usage = group.usage().expect("usage");
     assert!(usage.pids.is_some_and(|pids| (1..=5).contains(&pids)), "{usage:?}");
     group.destroy().await.expect("destroy");
@@ -388,10 +347,10 @@ async fn limits_the_buffers_of_tcp_sockets() {
         &group,
         &format!("exec 2>&1; sleep 1000 | python3 -c \"{FILL_TCP_BUFFERS}\""),
     );
-    assert_eq!(first_line(&mut child), "sent\n");
+    assert_eq!(child.first_line(), "sent\n");
     let used = group.usage().expect("usage").memory.expect("usage should be counted").tcp_bytes;
     group.destroy().await.expect("destroy");
-    child.wait().expect("reap");
+    child.wait();
     // The upper bound is generous: the kernel allows each connection a few pages even beyond the limit.
     assert!((1 << 20..64 << 20).contains(&used), "{used} bytes");
 }
@@ -440,9 +399,9 @@ async fn v1_controller_restricts_devices() {
             .display(),
     );
     let mut child = spawn_in_cgroup(&group, &script);
-    let line = first_line(&mut child);
+    let line = child.first_line();
     assert_eq!(line, "No such device or address,Operation not permitted,\n");
-    child.wait().expect("reap");
+    child.wait();
     group.destroy().await.expect("destroy");
     // After a restart, the agent finds the cgroups that its previous run created in the devices hierarchy, even if it
     // no longer asks for that controller.

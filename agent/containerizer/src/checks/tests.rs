@@ -1,7 +1,6 @@
 //! Tests of network checks on the real kernel. They need root to create network namespaces.
 
-use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
@@ -17,6 +16,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::{Checks, STARTS_AT_ONCE, Target, excuse_failure};
+use crate::test_process::TestProcess;
 
 /// A self-signed certificate that matches no host.
 const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----
@@ -37,50 +37,33 @@ OrObICDE3qIuO82G6RZZzVEZYy4CtTZU0TFOtpIOmcrDOvAQH6fxjD38
 -----END PRIVATE KEY-----
 ";
 
-/// A process to check; killed on drop.
-struct Task(Child);
-
-impl Task {
-    fn new(command: &mut Command) -> Task {
-        Task(command.stdout(Stdio::piped()).spawn().expect("the process should start"))
-    }
-
-    /// Starts a process in the test's own network namespace.
-    fn in_host_network() -> Task {
-        Task::new(Command::new("sleep").arg("1000"))
-    }
-
-    fn target(&self) -> Target {
-        let pid = i32::try_from(self.0.id()).expect("pid");
-        let ticks = mezzo_agent_sys::start_time(pid).expect("start time");
-        Target {
-            container: "c".into(),
-            framework: "f".into(),
-            principal: String::new(),
-            process: (pid, ticks),
-            cgroup: None,
-            sandbox: "/".into(),
-            has_image: false,
-            context_file: "/no/such/file".into(),
-            old_context_file: "/no/such/file".into(),
-        }
+fn target_of(task: &TestProcess) -> Target {
+    let pid = task.pid();
+    let ticks = mezzo_agent_sys::start_time(pid).expect("start time");
+    Target {
+        container: "c".into(),
+        framework: "f".into(),
+        principal: String::new(),
+        process: (pid, ticks),
+        cgroup: None,
+        sandbox: "/".into(),
+        has_image: false,
+        context_file: "/no/such/file".into(),
+        old_context_file: "/no/such/file".into(),
     }
 }
 
-impl Drop for Task {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-async fn run_probe(task: &Task, probe: Probe) -> CheckOutcome {
+async fn run_probe(task: &TestProcess, probe: Probe) -> CheckOutcome {
     run_probe_with_timeout(task, probe, Duration::from_secs(60)).await
 }
 
-async fn run_probe_with_timeout(task: &Task, probe: Probe, timeout: Duration) -> CheckOutcome {
+async fn run_probe_with_timeout(
+    task: &TestProcess,
+    probe: Probe,
+    timeout: Duration,
+) -> CheckOutcome {
     let checks = Arc::new(Checks::new().expect("null"));
-    checks.run_probe(task.target(), probe, Some(timeout), || None).await
+    checks.run_probe(target_of(task), probe, Some(timeout), || None).await
 }
 
 /// Starts an HTTP server and returns its port. `respond` maps the path of each request to the raw response.
@@ -107,7 +90,7 @@ fn http(port: u16, path: &str) -> Probe {
 
 #[tokio::test]
 async fn tcp_check_detects_open_and_closed_ports() {
-    let task = Task::in_host_network();
+    let task = TestProcess::sleeping();
     for (ipv6, address) in [(false, "127.0.0.1:0"), (true, "[::1]:0")] {
         let listener = TcpListener::bind(address).await.expect("bind");
         let port = listener.local_addr().expect("address").port();
@@ -139,7 +122,7 @@ async fn reports_status_and_follows_only_local_redirects() {
         )
     })
     .await;
-    let task = Task::in_host_network();
+    let task = TestProcess::sleeping();
     for (path, status) in [
         ("/ok", 200),
         ("/odd path?a=b", 204),
@@ -162,7 +145,7 @@ async fn reports_status_and_follows_only_local_redirects() {
 
 #[tokio::test]
 async fn fails_without_valid_http_response() {
-    let task = Task::in_host_network();
+    let task = TestProcess::sleeping();
     let port = server(|_| "220 smtp ready\r\n".to_owned()).await;
     let failure_reason = |outcome| match outcome {
         CheckOutcome::Failed(reason) => reason,
@@ -207,7 +190,7 @@ async fn https_check_accepts_any_certificate() {
             let _ = stream.write_all(b"HTTP/1.1 201 Created\r\nContent-Length: 0\r\n\r\n").await;
         }
     });
-    let task = Task::in_host_network();
+    let task = TestProcess::sleeping();
     let secure = Probe::Http { https: true, ipv6: false, port, path: "/".to_owned() };
     assert_eq!(run_probe(&task, secure).await, CheckOutcome::HttpStatus(201));
     let plain = run_probe(&task, http(port, "/")).await;
@@ -220,16 +203,13 @@ async fn connects_in_network_namespace_of_task() {
         s = h.HTTPServer(('127.0.0.1', 0), h.SimpleHTTPRequestHandler)\n\
         print(s.server_address[1], flush=True)\n\
         s.serve_forever()";
-    let mut isolated_task = Task::new(
+    let mut isolated_task = TestProcess::spawn(
         Command::new("unshare")
             .args(["--net", "sh", "-c", "ip link set lo up && exec python3 -c \"$0\"", SERVER])
             .current_dir("/proc/self")
             .stderr(Stdio::null()),
     );
-    let mut line = String::new();
-    let output = isolated_task.0.stdout.take().expect("piped");
-    BufReader::new(output).read_line(&mut line).expect("the server should print a line");
-    let port: u16 = line.trim().parse().expect("a port");
+    let port: u16 = isolated_task.first_line().trim().parse().expect("a port");
     assert_eq!(
         run_probe(&isolated_task, Probe::Tcp { ipv6: false, port }).await,
         CheckOutcome::Connected(true)
@@ -265,10 +245,9 @@ async fn connects_in_network_namespace_of_task() {
 
 #[tokio::test]
 async fn check_of_ended_task_is_unavailable() {
-    let mut task = Task::in_host_network();
-    let target = task.target();
-    task.0.kill().expect("kill");
-    task.0.wait().expect("reap");
+    let task = TestProcess::sleeping();
+    let target = target_of(&task);
+    drop(task);
     let checks = Arc::new(Checks::new().expect("null"));
     let outcome = checks.run_probe(target, http(1, "/"), None, || None).await;
     assert_eq!(outcome, CheckOutcome::Unavailable("the task has ended".to_owned()));
@@ -276,10 +255,10 @@ async fn check_of_ended_task_is_unavailable() {
 
 #[tokio::test]
 async fn slow_starts_of_one_framework_do_not_delay_other_frameworks() {
-    let task = Task::in_host_network();
+    let task = TestProcess::sleeping();
     let checks = Arc::new(Checks::new().expect("null"));
     let probe = |framework: &str| {
-        let target = Target { framework: framework.into(), ..task.target() };
+        let target = Target { framework: framework.into(), ..target_of(&task) };
         Box::pin(checks.run_probe(target, Probe::Command(Default::default()), None, || None))
     };
     // Simulate probes that start slowly: poll each probe only once, so that it keeps any permits that it got.
@@ -298,7 +277,7 @@ async fn http_check_stops_reading_a_flood_of_interim_responses() {
             "HTTP/1.1 100 Continue\r\n\r\n".repeat(count) + "HTTP/1.1 200 OK\r\n\r\n"
         })
         .await;
-        let outcome = run_probe(&Task::in_host_network(), http(port, "/")).await;
+        let outcome = run_probe(&TestProcess::sleeping(), http(port, "/")).await;
         assert_eq!(matches!(outcome, CheckOutcome::Failed(_)), !passes, "{outcome:?}");
     }
 }
@@ -306,9 +285,9 @@ async fn http_check_stops_reading_a_flood_of_interim_responses() {
 #[test]
 fn check_is_unavailable_without_ephemeral_ports() {
     let checks = async {
-        let task = Task::in_host_network();
+        let task = TestProcess::sleeping();
         let excuse_exit = || async {
-            excuse_failure(CheckOutcome::Exited(1), &task.target(), Arc::default()).await
+            excuse_failure(CheckOutcome::Exited(1), &target_of(&task), Arc::default()).await
         };
         assert_eq!(excuse_exit().await, CheckOutcome::Exited(1));
         std::fs::write("/proc/sys/net/ipv4/ip_local_port_range", "40000 40000").expect("range");

@@ -1,6 +1,7 @@
 //! Tests that containers keep running when the agent or the launcher dies, and that the agent can recover them.
 
 use super::*;
+use crate::test_process::TestProcess;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_outlive_the_agent() {
@@ -203,20 +204,10 @@ async fn a_launch_is_cancelled_while_it_fetches() {
     f.finish().await;
 }
 
-/// A child process that is killed and reaped on drop, so that a failed test does not leave it running.
-struct ChildGuard(Child);
-
-impl Drop for ChildGuard {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 #[test]
 fn detects_reused_pid() {
-    let child = ChildGuard(Command::new("sleep").arg("1000").spawn().expect("sleep"));
-    let pid = i32::try_from(child.0.id()).expect("pid");
+    let child = TestProcess::sleeping();
+    let pid = child.pid();
     let stale_process = super::process::Process { pid, start_time_ticks: 1 };
     assert!(stale_process.open().expect("open").is_none());
     stale_process.signal(nix::libc::SIGKILL).expect("nothing to signal");
