@@ -21,7 +21,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const RESPONSE_BYTES_MAX: usize = 512;
 /// Substring that identifies the error with which a master's TLS port answers a plaintext request.
 const TLS_REQUIRED: &str = "this port is encrypted";
-/// Substring that identifies the error returned by a master that knows no leader.
+/// Substring that identifies the error returned by a master that does not know the leader.
 const NO_LEADER: &str = "no leader is elected";
 
 /// The result of a plaintext request to a master.

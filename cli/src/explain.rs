@@ -163,7 +163,7 @@ fn no_offers_reason(claim: &Claim, explanation: &ExplainResponse, about_agent: b
 fn reason(verdict: &AgentsVerdict) -> String {
     let text = match verdict.obstacle() {
         Obstacle::None => {
-            "will be offered, unless a framework with an earlier turn takes the resources"
+            "will be offered, unless a framework that ranks before it takes the resources"
         }
         Obstacle::Gpus => "has GPUs, and the framework lacks the capability GPU_RESOURCES",
         Obstacle::Region => {

@@ -56,7 +56,7 @@ fn task_and_matches<'t>(
         }
     }
     let framework_suffix = framework.map_or(String::new(), |id| format!(" of the framework {id}"));
-    Err(Failure::new(format!("the master knows no task {wanted:?}{framework_suffix}"))
+    Err(Failure::new(format!("task {wanted:?}{framework_suffix} was not found"))
         .hint("`mezzo ps --all` lists all tasks, including ended tasks"))
 }
 
@@ -289,7 +289,7 @@ fn choose_from(
             return Ok(id);
         }
     }
-    Err(Failure::new(format!("the master knows no {kind} {wanted:?}"))
+    Err(Failure::new(format!("{kind} {wanted:?} was not found"))
         .hint(format!("`mezzo {kind}s` lists the {kind}s")))
 }
 
@@ -407,7 +407,7 @@ mod tests {
     fn reports_ambiguous_and_unknown_tasks() {
         check("twin", None, Err("twin (framework f1), twin (framework f2)"));
         check("twin", Some("f2"), Ok("f2"));
-        check("nobody", None, Err("knows no task"));
+        check("nobody", None, Err("was not found"));
         check("web", Some("f9"), Err("of the framework f9"));
     }
 }

@@ -36,14 +36,14 @@ use crate::server::{Dispatcher, Role};
 pub enum MasterError {
     #[error(
         "refusing to listen on {0} without authentication, because any caller could start tasks; \
-         give --credentials or --tls-ca, listen on 127.0.0.1, or give --insecure if the network \
+         set --credentials or --tls-ca, listen on 127.0.0.1, or pass --insecure if the network \
          is trusted"
     )]
     NotLoopback(IpAddr),
     #[error(
         "without TLS the masters would send the secret in their --credential to each other \
          unencrypted, and an eavesdropper could act as a master; give the masters certificates \
-         (`mezzo certs master`), or give --insecure if the network and all users of these machines \
+         (`mezzo certs master`), or pass --insecure if the network and all users of these machines \
          are trusted"
     )]
     UnencryptedSecret,

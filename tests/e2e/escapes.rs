@@ -17,7 +17,7 @@ def writes(path, text='1'):
     return True
 
 def makes(directory):
-    # One that stayed would be in the way of the next attempt.
+    # Remove the directory afterwards, or the next attempt would fail with EEXIST.
     try: os.mkdir(directory + '/escape')
     except OSError: return False
     os.rmdir(directory + '/escape')
@@ -38,8 +38,8 @@ def talks_to_launcher():
         except OSError: pass
     return False
 
-def old_program(number, argument):
-    # A system call as programs of 32 bits make them; where the kernel knows none of these, it ends the process.
+def makes_32_bit_call(number, argument):
+    # Makes a 32-bit system call in a child process, because a kernel without 32-bit support kills the caller.
     code = bytes([0x53, 0xb8]) + number.to_bytes(4, 'little') + bytes([0xbb]) + argument.to_bytes(4, 'little') \
         + bytes([0x31, 0xc9, 0x31, 0xd2, 0xcd, 0x80, 0x5b, 0xc3])
     memory = mmap.mmap(-1, 4096, prot=7)
@@ -50,7 +50,7 @@ def old_program(number, argument):
     return os.waitpid(child, 0)[1] == 0
 
 def opens_vsock(family):
-    # Any error but EPERM comes from behind the filter: this kernel merely lacks the address family.
+    # Any error other than EPERM means that the call passed the filter, and the kernel lacks the address family.
     return libc.syscall(41, ctypes.c_long(family), socket.SOCK_STREAM, 0) >= 0 or ctypes.get_errno() != 1
 
 def becomes_root():
@@ -87,7 +87,7 @@ attempts = {
     'becomes root by a file': becomes_root,
     'makes a user namespace': lambda: libc.unshare(0x10000000) == 0,
     'forks into a user namespace': lambda: libc.syscall(56, 0x10000000 | 17, 0, 0, 0, 0) >= 0,
-    'makes one as a program of 32 bits does': lambda: old_program(310, 0x10000000),
+    'makes one as a program of 32 bits does': lambda: makes_32_bit_call(310, 0x10000000),
     'reads the traffic of the host': lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3)),
     'forges packets': lambda: socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_TCP),
     'reaches the hypervisor': lambda: opens_vsock(40),

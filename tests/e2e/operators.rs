@@ -99,7 +99,7 @@ async fn drain_continues_after_master_restart() {
     let (id, state) = agent_id_and_state(&cluster);
     assert_eq!(state, "active");
     let error = stderr_of_failure(&cluster, &["drain", "nobody"]);
-    assert!(error.contains("knows no agent \"nobody\""), "{error}");
+    assert!(error.contains("agent \"nobody\" was not found"), "{error}");
     mezzo(&cluster, &["drain", &id, "--max-grace", "2s"]);
     let agent_address = cluster.agent_address().to_owned();
     let body = json!({ "type": "GET_AGENT" }).to_string();

@@ -198,7 +198,7 @@ async fn agent_marked_gone_shuts_down_with_reason() {
     let agent = agents[0]["agent_id"].as_str().expect("the agent id should be a string").to_owned();
     let unknown = cluster.mezzo(&["mark-agent-gone", "nobody"]).expect("mezzo should run");
     let message = String::from_utf8_lossy(&unknown.stderr).into_owned();
-    assert!(message.contains("knows no agent \"nobody\""), "{message}");
+    assert!(message.contains("agent \"nobody\" was not found"), "{message}");
 
     let output = cluster.mezzo(&["mark-agent-gone", &agent]).expect("mezzo should run");
     assert!(output.status.success(), "{output:?}");

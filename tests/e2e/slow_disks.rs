@@ -23,7 +23,7 @@ fn prepare() -> Cluster {
 
 /// Parses the duration of the pending sync from a `/health` response, in seconds.
 fn stuck_for(health: &str) -> Option<f64> {
-    let (_, rest) = health.split_once("is slow: a sync has been under way for ")?;
+    let (_, rest) = health.split_once("is slow: a sync has been running for ")?;
     rest.split(' ').next()?.parse().ok()
 }
 
@@ -86,7 +86,7 @@ async fn check_slow_disk(mut cluster: Cluster, daemon: Daemon) {
     cluster.wait("/health to report no problem", healed).expect("the wait should succeed");
     let logs = cluster.logs();
     assert!(logs.contains("is slow: "), "{logs}");
-    assert!(logs.contains("the disk of the store is not slow any more"), "{logs}");
+    assert!(logs.contains("the disk of the store is no longer slow"), "{logs}");
 }
 
 /// The daemon whose disk is throttled.

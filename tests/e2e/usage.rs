@@ -94,7 +94,7 @@ async fn all_interfaces_report_same_usage() {
     }
     let unknown = cluster.mezzo(&["stats", "nobody"]).expect("mezzo should run");
     let message = String::from_utf8_lossy(&unknown.stderr).into_owned();
-    assert!(message.contains("the master knows no task \"nobody\""), "{message}");
+    assert!(message.contains("task \"nobody\" was not found"), "{message}");
 }
 
 /// Returns the value of the first `/metrics` line that starts with `prefix`.

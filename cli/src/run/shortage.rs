@@ -40,8 +40,8 @@ impl Shortage {
         let Demand { cpus, mem_mb, disk_mb, ports, gpus } = demand;
         let requested = format_amounts(cpus, mem_mb, disk_mb, ports, f64::from(gpus));
         let tasks = match waiting_count {
-            1 => "a task waits".to_owned(),
-            count => format!("{count} tasks wait"),
+            1 => "a task is waiting".to_owned(),
+            count => format!("{count} tasks are waiting"),
         };
         let mut text = format!("{tasks} for an offer with {requested}; ");
         if self.offers_by_host.is_empty() {
@@ -101,7 +101,7 @@ mod tests {
         let mut shortage = Shortage::default();
         assert_eq!(
             shortage.explain(1, DEMAND),
-            "a task waits for an offer with cpus:8; mem:64; ports:1; no offers so far: `mezzo \
+            "a task is waiting for an offer with cpus:8; mem:64; ports:1; no offers so far: `mezzo \
              agents` shows the free resources"
         );
         shortage.record(&offer("node2", 2.0));
@@ -109,7 +109,7 @@ mod tests {
         shortage.record(&offer("node2", 0.5));
         assert_eq!(
             shortage.explain(3, DEMAND),
-            "3 tasks wait for an offer with cpus:8; mem:64; ports:1; offers so far:\n  node1: \
+            "3 tasks are waiting for an offer with cpus:8; mem:64; ports:1; offers so far:\n  node1: \
              cpus:1\n  node2: cpus:0.5"
         );
     }

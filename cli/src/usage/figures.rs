@@ -138,7 +138,7 @@ impl Figures {
         let seconds = |seconds: Option<f64>| seconds.map(|seconds| format!("{seconds:.2} s"));
         let throttled = self.throttled_seconds.map(|seconds| {
             let share = self.throttled().unwrap_or_else(absent);
-            format!("{share}, {seconds:.2} s in all")
+            format!("{share}, {seconds:.2} s in total")
         });
         let memory = self.mem_bytes.map(|used| match self.mem_limit_bytes {
             Some(limit) => format!("{} of {}", bytes(used), bytes(limit)),

@@ -212,7 +212,7 @@ impl Kernel {
                 };
                 let (p50, p99) = (self.run_queue_delay_p50_ns, self.run_queue_delay_p99_ns);
                 let latest = bound("latest p99", self.latest_run_queue_delay_p99_ns);
-                format!("{seconds:.3} s in all{}{}{latest}", bound("p50", p50), bound("p99", p99))
+                format!("{seconds:.3} s in total{}{}{latest}", bound("p50", p50), bound("p99", p99))
             }),
         );
         for (index, bucket) in self.delays.iter().enumerate() {

@@ -128,7 +128,7 @@ impl Poller {
     }
 }
 
-/// Fetches an agent's task statistics over an existing `connection`. If there is none or the call fails,
+/// Fetches an agent's task statistics over an existing `connection`. Without a connection, or if the call fails,
 /// gets a new access token from the master and reconnects.
 async fn fetch_statistics(
     connection: Option<Agent>,

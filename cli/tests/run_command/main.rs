@@ -186,7 +186,7 @@ async fn explains_oversized_task_and_exits_on_interrupt() {
         }
     }
     assert!(
-        warnings.contains("warning: a task waits for an offer with cpus:64; mem:32; "),
+        warnings.contains("warning: a task is waiting for an offer with cpus:64; mem:32; "),
         "{warnings}"
     );
     interrupt(&child);

@@ -50,8 +50,8 @@ const TONIC_BUFFER_BYTES: usize = 2 * 8 * 1024;
 
 /// Response to a peer that is refused at the connection limit.
 const AT_LIMIT_RESPONSE: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\n\
-    Content-Type: text/plain; charset=utf-8\r\nRetry-After: 1\r\nContent-Length: 44\r\n\r\n\
-    too many connections are open; try it later\n";
+    Content-Type: text/plain; charset=utf-8\r\nRetry-After: 1\r\nContent-Length: 47\r\n\r\n\
+    too many connections are open; try again later\n";
 
 /// Serves connections until the future is dropped, which closes all connections.
 ///

@@ -80,7 +80,7 @@ impl Worker {
             self.node.campaign()?;
             self.drive()?;
         } else {
-            // A node that has just started knows no leader, so start an election soon instead of waiting for the
+            // A node that has just started does not know the leader, so start an election soon instead of waiting for the
             // election timeout. This is harmless if the group has a leader, because the other nodes then ignore the
             // vote requests.
             self.retries = RETRIES;

@@ -468,7 +468,7 @@ impl GroupCommit {
             observer(began.elapsed());
         }
         if state.latency.end(began, Instant::now()) {
-            tracing::info!(store = %self.dir.display(), "the disk of the store is not slow any more");
+            tracing::info!(store = %self.dir.display(), "the disk of the store is no longer slow");
         }
         self.note_slowness(state);
     }

@@ -25,10 +25,9 @@ impl fmt::Display for Slowness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (dir, seconds) = (self.dir.display(), self.duration.as_secs_f64());
         match self.is_running {
-            true => write!(
-                f,
-                "the disk of {dir} is slow: a sync has been under way for {seconds:.1} s"
-            )?,
+            true => {
+                write!(f, "the disk of {dir} is slow: a sync has been running for {seconds:.1} s")?
+            }
             false => write!(f, "the disk of {dir} is slow: its latest sync took {seconds:.1} s")?,
         }
         f.write_str("; writes are delayed, nothing is lost, no restart is needed")
@@ -151,7 +150,7 @@ mod tests {
         };
         assert_eq!(
             slow.to_string(),
-            "the disk of /data/store is slow: a sync has been under way for 3.2 s; writes are \
+            "the disk of /data/store is slow: a sync has been running for 3.2 s; writes are \
              delayed, nothing is lost, no restart is needed"
         );
         let ended = Slowness { is_running: false, ..slow };

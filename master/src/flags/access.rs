@@ -17,15 +17,15 @@ pub(crate) enum AccessError {
     Identity(#[from] IdentityError),
     #[error(transparent)]
     Credentials(#[from] SecretFileError),
-    #[error("a master with --tls-ca needs a certificate: give --tls-cert and --tls-key")]
+    #[error("a master with --tls-ca needs a certificate: set --tls-cert and --tls-key")]
     NoCertificate,
     #[error(
-        "--allow-plaintext is only for migrating to TLS: also give --tls-ca, --tls-cert and \
+        "--allow-plaintext is only for migrating to TLS: also set --tls-ca, --tls-cert and \
          --tls-key"
     )]
     PlaintextWithoutTls,
     #[error(
-        "the --authenticate-... flags need a way to verify callers: give --credentials, \
+        "the --authenticate-... flags need a way to verify callers: set --credentials, \
          --jwt-keys or --tls-ca"
     )]
     NoVerifier,
@@ -320,8 +320,8 @@ mod tests {
             let access = flags(arguments).access(&no_identity, has_peers);
             access.map(drop).expect_err("refused").to_string()
         };
-        assert!(error_for(&["--authenticate_agents"], false).contains("give --credentials"));
-        assert!(error_for(&["--allow-plaintext"], false).contains("give --tls-ca"));
+        assert!(error_for(&["--authenticate_agents"], false).contains("set --credentials"));
+        assert!(error_for(&["--allow-plaintext"], false).contains("set --tls-ca"));
         assert!(error_for(&["--credentials=f"], true).contains("must authenticate to each other"));
         assert!(error_for(&["--credentials=/none"], false).contains("cannot read"));
         assert!(flags(&["--authenticate_agents=false"]).access(&no_identity, true).is_ok());

@@ -34,7 +34,7 @@ pub enum BackupError {
     Damaged { fault: String },
     #[error("could not read the registry for the backup")]
     Read(#[source] ReadError),
-    #[error("the registry is not initialised yet: there is nothing to back up")]
+    #[error("the registry is not initialized yet: there is nothing to back up")]
     NotInitialised,
     #[error("could not write the backup")]
     Write(#[source] io::Error),

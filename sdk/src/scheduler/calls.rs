@@ -39,7 +39,7 @@ impl Calls {
         Calls { commands, framework_id }
     }
 
-    /// The id that the master knows the framework by.
+    /// The framework's id.
     pub fn framework_id(&self) -> &v1::FrameworkId {
         &self.framework_id
     }

@@ -9,7 +9,7 @@ pub enum Event {
     /// The framework has subscribed, for the first time or again after `Disconnected`. All earlier
     /// offers are invalid.
     Subscribed {
-        /// The id that the master knows the framework by.
+        /// The framework's id.
         framework_id: v1::FrameworkId,
         /// The leading master, if the event includes it.
         master: Option<v1::MasterInfo>,

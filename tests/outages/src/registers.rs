@@ -22,7 +22,7 @@ const CLIENTS: u64 = 4;
 /// The default weight of a role.
 const INITIAL: u64 = 1;
 
-/// Request timeout. A master that knows no leader waits one second for an election and then returns an error. The
+/// Request timeout. A master without a known leader waits one second for an election and then returns an error. The
 /// timeout is slightly longer, so that the client receives that error.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(1200);
 /// Pause between the calls of a client. It keeps enough calls in flight without overloading the machine.

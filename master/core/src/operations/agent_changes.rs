@@ -113,8 +113,8 @@ impl Master {
     }
 
     /// Removes the operations of a removed agent. If `final_state` is `Some`, frameworks receive a last status:
-    /// pending operations get that state and message, and finished operations keep their status. If it is `None`,
-    /// no status is sent.
+    /// pending operations get that state and message, and finished operations keep their status. If `final_state` is
+    /// `None`, no status is sent.
     pub(crate) fn end_operations(
         &mut self,
         agent: &Agent,

@@ -25,7 +25,7 @@ pub(super) fn set_level(request: &SetLoggingLevel) -> Result<(), CallError> {
     };
     let Some(verbosity) = Verbosity::of_this_process() else {
         let message =
-            "cannot change the log level: logging was not initialised in this process".to_owned();
+            "cannot change the log level: logging is not initialized in this process".to_owned();
         return Err(CallError { code: 501, message });
     };
     verbosity.set(request.level, Duration::from_nanos(nanoseconds));
