@@ -1,7 +1,8 @@
 //! Block I/O, attributed to the submitting task.
 //!
-//! Reads and direct writes are exact. Buffered writes count only if the task flushes them (`fsync`); background
-//! writeback is not attributed. Each layer of stacked devices (LVM, dm-crypt, RAID) counts.
+//! Reads and direct writes are counted exactly. Buffered writes count only if the task flushes them (`fsync`);
+//! background writeback is not attributed to any task. On stacked devices (LVM, dm-crypt, RAID), a request is counted
+//! once per layer.
 
 use aya_ebpf::macros::raw_tracepoint;
 use aya_ebpf::programs::RawTracePointContext;
@@ -12,7 +13,9 @@ use crate::scope;
 const READ: u32 = 0;
 const WRITE: u32 = 1;
 
-/// `(struct bio *)`
+/// Counts a read or write request, and its bytes, for the current task.
+///
+/// Tracepoint arguments: `(struct bio *)`.
 #[raw_tracepoint(tracepoint = "block_bio_queue")]
 pub fn bio_queue(ctx: RawTracePointContext) -> i32 {
     let Some(counters) = scope::counters(scope::of_current()) else { return 0 };

@@ -7,7 +7,7 @@ use mezzo_agent_ebpf_common::{ANY_MINOR, DeviceKey, EVERY_TASK, kind};
 use crate::maps::{DEVICES, TASKS};
 use crate::{report, scope};
 
-const REFUSE: i32 = 0;
+const DENY: i32 = 0;
 const ALLOW: i32 = 1;
 
 #[cgroup_device]
@@ -22,8 +22,8 @@ pub fn device(ctx: DeviceContext) -> i32 {
         if (*state).guard_devices != 1 {
             return ALLOW;
         }
-        let asked = &*ctx.device;
-        (asked.access_type >> 16, asked.access_type & 0xffff, asked.major, asked.minor)
+        let request = &*ctx.device;
+        (request.access_type >> 16, request.access_type & 0xffff, request.major, request.minor)
     };
     let allowed = |task: u64, minor: u32| {
         let key = DeviceKey { task, kind: device_kind, major, minor, reserved: 0 };
@@ -46,5 +46,5 @@ pub fn device(ctx: DeviceContext) -> i32 {
             report::denial(task, counters, kind::DEVICE_DENIED, true, values);
         }
     }
-    REFUSE
+    DENY
 }

@@ -50,7 +50,7 @@ impl Pointer {
         (address != 0).then_some(Pointer(address))
     }
 
-    /// The field at `offset`; `None` if it cannot be read.
+    /// Reads the field at `offset`. Returns `None` if the address cannot be read.
     #[inline(always)]
     pub fn read<T>(self, offset: u32) -> Option<T> {
         let address = (self.0 + u64::from(offset)) as *const T;

@@ -1,15 +1,15 @@
 //! The agent's eBPF programs.
 //!
 //! - `maps`: all maps, pinned by name;
-//! - `scope`: which task something belongs to;
+//! - `scope`: finds the task of a process, a socket or a packet;
 //! - `scheduler`, `network`, `block`, `processes`, `memory`: accounting;
-//! - `ports`, `devices`: control;
-//! - `report`: events.
+//! - `ports`, `devices`: access control;
+//! - `report`: sends events to the agent.
 //!
 //! Each program is attached once, to the agent's cgroup or to a tracepoint, and identifies the task by its ancestor
 //! cgroup at the tasks' level. Processes outside the agent's cgroup or missing from the maps are neither counted nor
 //! restricted, with one exception: a cgroup that is missing from the maps counts as an ended task, and its sockets
-//! receive nothing new at the ports that the agent offers.
+//! receive no new connections or datagrams at the ports that the agent offers.
 //!
 //! The loader reads field offsets from the kernel's BTF, because rustc cannot emit CO-RE relocations.
 #![no_std]

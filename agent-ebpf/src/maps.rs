@@ -1,12 +1,12 @@
 //! All maps. They outlive the agent: each is pinned under its name.
 //!
-//! Entries for tasks are made by the agent alone, so that no task can fill a map.
+//! Only the agent creates the entries for tasks, so that no task can fill a map.
 
 use aya_ebpf::bindings::BPF_F_NO_PREALLOC;
 use aya_ebpf::macros::map;
 use aya_ebpf::maps::{Array, HashMap, PerCpuArray, PerCpuHashMap, RingBuf};
 use mezzo_agent_ebpf_common::{
-    About, Counters, Delays, DeviceKey, PortSet, Ports, Running, Settings, Task,
+    Counters, Delays, DeviceKey, PortSet, Ports, Provenance, Running, Settings, Task,
 };
 
 /// Default capacity; the loader can override it.
@@ -42,8 +42,9 @@ pub static OFFERED_PORTS: Array<PortSet> = Array::pinned(1, 0);
 #[map]
 pub static DEVICES: HashMap<DeviceKey, u32> = HashMap::pinned(DEVICES_MAX, BPF_F_NO_PREALLOC);
 
+/// The name of this map is fixed, because an agent reads the record that an earlier release has pinned.
 #[map]
-pub static ABOUT: Array<About> = Array::pinned(1, 0);
+pub static ABOUT: Array<Provenance> = Array::pinned(1, 0);
 
 #[map]
 pub static SETTINGS: Array<Settings> = Array::pinned(1, 0);

@@ -12,7 +12,10 @@ const FILE: u64 = 0;
 const ANONYMOUS: u64 = 1;
 const SHARED: u64 = 3;
 
-/// `(struct task_struct *, uid_t)` since Linux 6.9. Older kernels pass only a pid, so the loader skips this program.
+/// Counts and reports a process that the OOM killer has chosen as its victim.
+///
+/// Tracepoint arguments: `(struct task_struct *, uid_t)` since Linux 6.9. Older kernels pass only a pid, so the loader
+/// skips this program there.
 #[raw_tracepoint(tracepoint = "mark_victim")]
 pub fn mark_victim(ctx: RawTracePointContext) -> i32 {
     let Some(victim) = Pointer::new(ctx.arg(0)) else { return 0 };
@@ -22,9 +25,9 @@ pub fn mark_victim(ctx: RawTracePointContext) -> i32 {
     unsafe { scope::add(&raw mut (*counters).oom_kills, 1) };
     let memory = victim.follow(TASK_MM.load());
     let pages = |counter: u64| {
-        let at = memory.map(|memory| memory.plus(counter * u64::from(MM_COUNT_STRIDE.load())));
-        let pages: i64 = at.and_then(|counter| counter.read(MM_COUNTS.load())).unwrap_or(0);
-        // The kernel's count lags behind by a few pages per processor.
+        let address = memory.map(|memory| memory.plus(counter * u64::from(MM_COUNT_STRIDE.load())));
+        let pages: i64 = address.and_then(|counter| counter.read(MM_COUNTS.load())).unwrap_or(0);
+        // The kernel's count lags behind by a few pages per CPU, so it can be negative.
         if pages < 0 { 0 } else { pages as u64 }
     };
     let total: u64 = memory.and_then(|memory| memory.read(MM_TOTAL.load())).unwrap_or(0);

@@ -19,18 +19,19 @@ const LISTENING: u32 = 10;
 const DROP: i32 = 0;
 const PASS: i32 = 1;
 
+/// Counts an incoming packet, or drops it if the task may not receive traffic at the socket's port.
 #[cgroup_skb(ingress)]
 pub fn ingress(ctx: SkBuffContext) -> i32 {
     let packet = ctx.skb.skb;
     let task = scope::of_packet(packet);
     let socket = socket_of(packet);
     // This check precedes the lookup of the counters, because a socket can outlive its task.
-    if intercepts(task, socket) {
+    if is_traffic_of_other_task(task, socket) {
         return DROP;
     }
     let Some(counters) = scope::counters(task) else { return PASS };
     let protocol = protocol_of(socket);
-    // SAFETY: `counters` is a value of a map, `packet` the context, `socket` was checked by the kernel.
+    // SAFETY: `counters` points to a map value, `packet` is the program's context, and `socket` is not null.
     unsafe {
         if let Some(socket) = socket {
             if protocol == UDP || (*socket).state == LISTENING {
@@ -55,12 +56,13 @@ pub fn ingress(ctx: SkBuffContext) -> i32 {
     PASS
 }
 
+/// Counts an outgoing packet.
 #[cgroup_skb(egress)]
 pub fn egress(ctx: SkBuffContext) -> i32 {
     let packet = ctx.skb.skb;
     let Some(counters) = scope::counters(scope::of_packet(packet)) else { return PASS };
     let protocol = protocol_of(socket_of(packet));
-    // SAFETY: as above.
+    // SAFETY: `counters` points to a map value, and `packet` is the program's context.
     unsafe {
         if let Some(flows) = family_of(packet, counters) {
             let flow = match protocol {
@@ -74,7 +76,9 @@ pub fn egress(ctx: SkBuffContext) -> i32 {
     PASS
 }
 
-/// `(const struct sock *, const struct sk_buff *, …)`
+/// Counts a TCP retransmission for the task that created the socket.
+///
+/// Tracepoint arguments: `(const struct sock *, const struct sk_buff *, …)`.
 #[raw_tracepoint(tracepoint = "tcp_retransmit_skb")]
 pub fn tcp_retransmit(ctx: RawTracePointContext) -> i32 {
     let task = Pointer::new(ctx.arg(0)).and_then(scope::of_socket).unwrap_or(0);
@@ -88,21 +92,21 @@ pub fn tcp_retransmit(ctx: RawTracePointContext) -> i32 {
 /// Returns whether the socket would receive a datagram or a new connection that is meant for another task, and counts
 /// the packet if so. Established connections pass, so that an ended task's last data is still delivered.
 #[inline(always)]
-fn intercepts(task: u64, socket: Option<*mut bpf_sock>) -> bool {
+fn is_traffic_of_other_task(task: u64, socket: Option<*mut bpf_sock>) -> bool {
     let Some(socket) = socket else { return false };
-    // SAFETY: not null, as `socket_of` has checked.
+    // SAFETY: `socket_of` has checked that the pointer is not null.
     let (protocol, state, port) =
         unsafe { ((*socket).protocol, (*socket).state, (*socket).src_port as u16) };
     // A connecting socket accepts its peer's SYN too (simultaneous open).
-    let opens = protocol == TCP && (state == LISTENING || state == SYN_SENT);
-    let is_new = opens || protocol == UDP;
+    let accepts_syn = protocol == TCP && (state == LISTENING || state == SYN_SENT);
+    let is_new = accepts_syn || protocol == UDP;
     if !is_new || !ports::is_for_other_tasks(task, port) {
         return false;
     }
     if let Some(counters) = scope::counters(task) {
         // SAFETY: the pointer refers to a map value.
         unsafe {
-            if opens {
+            if accepts_syn {
                 scope::add(&raw mut (*counters).listen_drops, 1);
             } else {
                 scope::add(&raw mut (*counters).udp_unassigned, 1);
@@ -116,10 +120,10 @@ fn intercepts(task: u64, socket: Option<*mut bpf_sock>) -> bool {
 /// explicit binds were checked already.
 ///
 /// # Safety
-/// `counters` is a value of a map.
+/// `counters` must point to a map value.
 #[inline(always)]
 unsafe fn may_receive(task: u64, counters: *mut Counters, protocol: u32, port: u16) -> bool {
-    if protocol == TCP && ports::is_refused_to_all(task, port) {
+    if protocol == TCP && ports::is_reserved_for_daemon(task, port) {
         // SAFETY: the pointer refers to a map value.
         unsafe { scope::add(&raw mut (*counters).listen_drops, 1) };
         return false;
@@ -143,8 +147,10 @@ unsafe fn may_receive(task: u64, counters: *mut Counters, protocol: u32, port: u
     }
 }
 
+/// Adds the smoothed round-trip time of the packet's TCP connection to the task's counters.
+///
 /// # Safety
-/// `packet` is the context, `counters` a value of a map.
+/// `packet` must be the program's context, and `counters` must point to a map value.
 #[inline(always)]
 unsafe fn sample_round_trip(packet: *mut __sk_buff, counters: *mut Counters) {
     // SAFETY: the verifier checks the helpers' arguments, and their results are checked for null.
@@ -158,9 +164,9 @@ unsafe fn sample_round_trip(packet: *mut __sk_buff, counters: *mut Counters) {
             return;
         }
         // The kernel stores the smoothed round-trip time multiplied by 8; it is 0 before the first measurement.
-        let eightfold_us = (*connection).srtt_us;
-        if eightfold_us != 0 {
-            scope::add(&raw mut (*counters).tcp_rtt_sum_us, u64::from(eightfold_us >> 3));
+        let scaled_rtt_us = (*connection).srtt_us;
+        if scaled_rtt_us != 0 {
+            scope::add(&raw mut (*counters).tcp_rtt_sum_us, u64::from(scaled_rtt_us >> 3));
             scope::add(&raw mut (*counters).tcp_rtt_samples, 1);
         }
     }
@@ -168,7 +174,7 @@ unsafe fn sample_round_trip(packet: *mut __sk_buff, counters: *mut Counters) {
 
 #[inline(always)]
 fn socket_of(packet: *mut __sk_buff) -> Option<*mut bpf_sock> {
-    // SAFETY: the packet is the program's context; the kernel checks what it is given.
+    // SAFETY: the packet is the program's context; the verifier checks the helper's argument.
     unsafe {
         let socket = (*packet).__bindgen_anon_2.sk;
         if socket.is_null() {
@@ -181,12 +187,14 @@ fn socket_of(packet: *mut __sk_buff) -> Option<*mut bpf_sock> {
 
 #[inline(always)]
 fn protocol_of(socket: Option<*mut bpf_sock>) -> u32 {
-    // SAFETY: not null, as `socket_of` has checked.
+    // SAFETY: `socket_of` has checked that the pointer is not null.
     socket.map_or(0, |socket| unsafe { (*socket).protocol })
 }
 
+/// Returns the counters for the packet's address family, or `None` if the packet is neither IPv4 nor IPv6.
+///
 /// # Safety
-/// `packet` is the context, `counters` a value of a map.
+/// `packet` must be the program's context, and `counters` must point to a map value.
 #[inline(always)]
 unsafe fn family_of(packet: *mut __sk_buff, counters: *mut Counters) -> Option<*mut Flows> {
     // SAFETY: guaranteed by the caller.
@@ -199,8 +207,10 @@ unsafe fn family_of(packet: *mut __sk_buff, counters: *mut Counters) -> Option<*
     }
 }
 
+/// Adds the packet and its bytes to `flow`.
+///
 /// # Safety
-/// `flow` is in a value of a map, `packet` is the context.
+/// `flow` must point into a map value, and `packet` must be the program's context.
 #[inline(always)]
 unsafe fn count(flow: *mut Flow, packet: *mut __sk_buff) {
     // SAFETY: guaranteed by the caller.

@@ -14,7 +14,7 @@ use crate::kernel::{Pointer, SOCK_NUMBER};
 use crate::maps::{DAEMON_PORTS, OFFERED_PORTS, PORTS};
 use crate::{report, scope};
 
-const REFUSE: i32 = 0;
+const DENY: i32 = 0;
 const ALLOW: i32 = 1;
 /// State of a TCP socket.
 const LISTEN: u32 = 10;
@@ -53,7 +53,7 @@ fn bind(ctx: &SockAddrContext) -> i32 {
         return ALLOW;
     }
     let task = scope::of_current();
-    if is_refused_to_all(task, port) {
+    if is_reserved_for_daemon(task, port) {
         let values = [denial::BIND, u64::from(protocol), u64::from(port), u64::from(family)];
         return deny(task, policy::ENFORCE, values);
     }
@@ -76,10 +76,10 @@ fn post_bind(ctx: &SockContext) -> i32 {
         (socket.src_port as u16, socket.protocol, socket.family)
     };
     let task = scope::of_current();
-    if is_refused_to_all(task, port) {
+    if is_reserved_for_daemon(task, port) {
         // `bind` has already rejected explicit ports.
-        let how = denial::BIND_EPHEMERAL;
-        let values = [how, u64::from(protocol), u64::from(port), u64::from(family)];
+        let operation = denial::BIND_EPHEMERAL;
+        let values = [operation, u64::from(protocol), u64::from(port), u64::from(family)];
         return deny(task, policy::ENFORCE, values);
     }
     let Some(ports) = PORTS.get_ptr(task) else { return ALLOW };
@@ -90,11 +90,13 @@ fn post_bind(ctx: &SockContext) -> i32 {
         return ALLOW;
     }
     // Under `enforce`, `bind` has already rejected explicit ports.
-    let how = if policy == policy::ENFORCE { denial::BIND_EPHEMERAL } else { denial::BIND };
-    deny(task, policy, [how, u64::from(protocol), u64::from(port), u64::from(family)])
+    let operation = if policy == policy::ENFORCE { denial::BIND_EPHEMERAL } else { denial::BIND };
+    deny(task, policy, [operation, u64::from(protocol), u64::from(port), u64::from(family)])
 }
 
-/// `(const struct sock *, int old_state, int new_state)`
+/// Counts and reports a `listen` on an unbound socket, unless the task may use ephemeral ports.
+///
+/// Tracepoint arguments: `(const struct sock *, int old_state, int new_state)`.
 #[raw_tracepoint(tracepoint = "inet_sock_set_state")]
 pub fn set_state(ctx: RawTracePointContext) -> i32 {
     if ctx.arg::<u32>(2) != LISTEN {
@@ -115,7 +117,7 @@ pub fn set_state(ctx: RawTracePointContext) -> i32 {
 
 /// Returns whether the port belongs to a daemon and the caller is a task.
 #[inline(always)]
-pub fn is_refused_to_all(task: u64, port: u16) -> bool {
+pub fn is_reserved_for_daemon(task: u64, port: u16) -> bool {
     if task == 0 {
         return false;
     }
@@ -145,5 +147,5 @@ fn deny(task: u64, policy: u32, values: [u64; 4]) -> i32 {
             report::denial(task, counters, kind::PORT_DENIED, enforced, values);
         }
     }
-    if enforced { REFUSE } else { ALLOW }
+    if enforced { DENY } else { ALLOW }
 }

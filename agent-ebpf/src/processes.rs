@@ -14,7 +14,9 @@ use crate::{report, scope};
 /// Kernel flag: all threads of the process are exiting, with the exit code of the thread group.
 const SIGNAL_GROUP_EXIT: u32 = 4;
 
-/// `(struct task_struct *parent, struct task_struct *child)`
+/// Counts a new process. New threads are not counted.
+///
+/// Tracepoint arguments: `(struct task_struct *parent, struct task_struct *child)`.
 #[raw_tracepoint(tracepoint = "sched_process_fork")]
 pub fn fork(ctx: RawTracePointContext) -> i32 {
     let Some(counters) = scope::counters(scope::of_current()) else { return 0 };
@@ -27,7 +29,9 @@ pub fn fork(ctx: RawTracePointContext) -> i32 {
     0
 }
 
-/// `(struct task_struct *, pid_t, struct linux_binprm *)`
+/// Counts an `exec` call, and records the pid of the task's first process.
+///
+/// Tracepoint arguments: `(struct task_struct *, pid_t, struct linux_binprm *)`.
 #[raw_tracepoint(tracepoint = "sched_process_exec")]
 pub fn exec(_ctx: RawTracePointContext) -> i32 {
     let task = scope::of_current();
@@ -38,14 +42,16 @@ pub fn exec(_ctx: RawTracePointContext) -> i32 {
         if let Some(state) = TASKS.get_ptr_mut(task)
             && (*state).first_process == 0
         {
-            // The first exec in a new container is that of its init.
+            // In a new container, the init process is the first to call `exec`.
             (*state).first_process = report::current_process();
         }
     }
     0
 }
 
-/// `(struct task_struct *, …)`
+/// Counts the exit of a process, and reports the exit if it is the task's first process.
+///
+/// Tracepoint arguments: `(struct task_struct *, …)`.
 #[raw_tracepoint(tracepoint = "sched_process_exit")]
 pub fn exit(ctx: RawTracePointContext) -> i32 {
     let task = scope::of_current();
@@ -72,12 +78,12 @@ pub fn exit(ctx: RawTracePointContext) -> i32 {
     0
 }
 
-/// Returns the process' wait status if this is its last thread.
+/// Returns the wait status of the process if `thread` is its last thread.
 #[inline(always)]
 fn ended_process(thread: Pointer) -> Option<u32> {
     let signal = thread.follow(TASK_SIGNAL.load())?;
-    let others: i32 = signal.read(SIGNAL_LIVE.load())?;
-    if others != 0 {
+    let live_threads: i32 = signal.read(SIGNAL_LIVE.load())?;
+    if live_threads != 0 {
         return None;
     }
     let flags: u32 = signal.read(SIGNAL_FLAGS.load())?;

@@ -36,7 +36,7 @@ pub fn ending(event: &Event) {
 /// Reports a denial for the current process, subject to the task's rate limit.
 ///
 /// # Safety
-/// `counters` is a value of a map.
+/// `counters` must point to a map value.
 #[inline(always)]
 pub unsafe fn denial(
     task: u64,

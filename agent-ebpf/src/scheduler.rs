@@ -13,11 +13,14 @@ use crate::kernel::TASK_RUN_DELAY;
 use crate::maps::{DELAYS, RUNNING, SETTINGS};
 use crate::scope;
 
-/// `(bool preempted, struct task_struct *previous, struct task_struct *next, unsigned int previous_state)`
+/// Adds the CPU time and the run-queue delay of the descheduled thread to its task's counters.
+///
+/// Tracepoint arguments:
+/// `(bool preempted, struct task_struct *previous, struct task_struct *next, unsigned int previous_state)`.
 #[btf_tracepoint(function = "sched_switch")]
 pub fn sched_switch(ctx: BtfTracePointContext) -> i32 {
     let Some(running) = RUNNING.get_ptr_mut(0) else { return 0 };
-    // SAFETY: the value is this processor's alone, and interrupts are off while threads are switched.
+    // SAFETY: only this CPU uses the value, and interrupts are disabled during a context switch.
     let running = unsafe { &mut *running };
     // SAFETY: the helper takes no arguments.
     let now = unsafe { bpf_ktime_get_ns() };
@@ -27,7 +30,7 @@ pub fn sched_switch(ctx: BtfTracePointContext) -> i32 {
     {
         // SAFETY: as above; only this program changes these fields.
         let counters = unsafe { &mut *counters };
-        let delay = waited(&ctx, 1).wrapping_sub(running.waited_before_ns);
+        let delay = total_run_delay(&ctx, 1).wrapping_sub(running.waited_before_ns);
         counters.on_cpu_ns += now - running.since_ns;
         counters.run_delay_ns += delay;
         let preempted = ctx.arg::<u64>(0) & 0xff != 0;
@@ -49,13 +52,13 @@ pub fn sched_switch(ctx: BtfTracePointContext) -> i32 {
     }
     running.thread = ctx.arg(2);
     running.since_ns = now;
-    running.waited_before_ns = waited(&ctx, 2);
+    running.waited_before_ns = total_run_delay(&ctx, 2);
     0
 }
 
 /// Returns the total run-queue delay (`sched_info.run_delay`) of the thread in a tracepoint argument.
 #[inline(always)]
-fn waited(ctx: &BtfTracePointContext, argument: usize) -> u64 {
+fn total_run_delay(ctx: &BtfTracePointContext, argument: usize) -> u64 {
     let thread: *const u8 = ctx.arg(argument);
     // SAFETY: the verifier knows the type behind this argument and checks the offset.
     unsafe { *thread.add(TASK_RUN_DELAY.load() as usize).cast::<u64>() }

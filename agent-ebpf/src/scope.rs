@@ -66,11 +66,11 @@ pub fn counters(task: u64) -> Option<*mut Counters> {
 /// Adds atomically, because an interrupt on the same CPU may update the counter too.
 ///
 /// # Safety
-/// `counter` points into a value of a map.
+/// `counter` must point into a map value.
 #[inline(always)]
 pub unsafe fn add(counter: *mut u64, amount: u64) {
     #[cfg(target_arch = "bpf")]
-    // SAFETY: guaranteed by the caller; values of maps are aligned to 8 bytes.
+    // SAFETY: guaranteed by the caller; map values are aligned to 8 bytes.
     unsafe {
         core::arch::asm!(
             "lock *(u64 *)({counter} + 0) += {amount}",

@@ -1,6 +1,6 @@
 //! Per-task counters.
 
-/// Traffic of one direction. Bytes begin at the IP header.
+/// Traffic in one direction. The byte count includes the IP header, but not the link-layer header.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(C)]
 #[cfg_attr(feature = "bytes", derive(zerocopy::FromBytes, zerocopy::IntoBytes))]
@@ -72,8 +72,10 @@ pub struct Counters {
 /// Number of buckets of [`Delays`].
 pub const DELAY_BUCKETS: usize = 24;
 
-/// Histogram of run-queue delays of one task on one processor: bucket `n` counts delays below 2ⁿ × 1.024 µs
-/// that are not in an earlier one; the last one also everything above.
+/// Histogram of the run-queue delays of one task on one CPU.
+///
+/// Bucket 0 counts the delays below 1.024 µs. Each further bucket ends at twice the upper bound of the previous bucket.
+/// The last bucket has no upper bound.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(C)]
 #[cfg_attr(feature = "bytes", derive(zerocopy::FromBytes, zerocopy::IntoBytes))]

@@ -2,18 +2,19 @@
 
 /// Kinds of events, with the meaning of [`Event::values`].
 pub mod kind {
-    /// A port was refused: `[one of denial, protocol number, port or 0, address family]`.
+    /// A task was denied a port. The values are `[operation, protocol number, port or 0, address family]`, where the
+    /// operation is a constant of [`denial`](super::denial).
     pub const PORT_DENIED: u32 = 1;
-    /// A device was refused: `[kind, major, minor, access]`.
+    /// A task was denied a device. The values are `[device kind, major, minor, access bits]`.
     pub const DEVICE_DENIED: u32 = 2;
-    /// The kernel killed a process for lack of memory; the process of the event is the victim:
-    /// `[anonymous, file, shared memory, total virtual]`, all in pages.
+    /// The OOM killer killed the event's process. The values are the memory of that process in pages:
+    /// `[anonymous, file, shared, total virtual]`.
     pub const OOM_KILL: u32 = 3;
-    /// The first process of a container ended: `[wait status, 0, 0, 0]`.
+    /// The first process of a container ended. The values are `[wait status, 0, 0, 0]`.
     pub const FIRST_EXIT: u32 = 4;
 }
 
-/// The operation that was denied a port.
+/// Socket operations that can violate the port policy.
 pub mod denial {
     /// The task called `bind` with an explicit port.
     pub const BIND: u64 = 1;
@@ -23,13 +24,13 @@ pub mod denial {
     pub const LISTEN: u64 = 3;
 }
 
-/// One event.
+/// An entry of a ring buffer: a denied access, an OOM kill or an exit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(C)]
 #[cfg_attr(feature = "bytes", derive(zerocopy::FromBytes, zerocopy::IntoBytes))]
 #[cfg_attr(feature = "bytes", derive(zerocopy::Immutable, zerocopy::KnownLayout))]
 pub struct Event {
-    /// The task's cgroup.
+    /// Id of the task's cgroup.
     pub task: u64,
     /// `CLOCK_MONOTONIC`, in nanoseconds.
     pub time_ns: u64,

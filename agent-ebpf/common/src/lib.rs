@@ -22,7 +22,9 @@ pub use counters::{Counters, DELAY_BUCKETS, Delays, Flow, Flows, delay_bucket};
 pub use device::{ANY_MINOR, DeviceKey, EVERY_TASK, access, device_kind};
 pub use event::{Event, denial, kind};
 pub use ports::{PortSet, Ports, policy};
-pub use task::{About, DENIAL_BURST, DENIAL_INTERVAL_NS, Running, Settings, Task, UNKNOWN_PROCESS};
+pub use task::{
+    DENIAL_BURST, DENIAL_INTERVAL_NS, Provenance, Running, Settings, Task, UNKNOWN_PROCESS,
+};
 
 /// Version of all records together. Maps of different layouts are never shared.
 pub const LAYOUT: u32 = 1;

@@ -9,7 +9,7 @@ pub const DENIAL_INTERVAL_NS: u64 = 10_000_000;
 /// Placeholder pid for a task that was already running when it was registered.
 pub const UNKNOWN_PROCESS: u32 = u32::MAX;
 
-/// State of one task that all processors share.
+/// State of one task that all CPUs share.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(C)]
 #[cfg_attr(feature = "bytes", derive(zerocopy::FromBytes, zerocopy::IntoBytes))]
@@ -29,7 +29,7 @@ pub struct Task {
 #[repr(C)]
 #[cfg_attr(feature = "bytes", derive(zerocopy::FromBytes, zerocopy::IntoBytes))]
 #[cfg_attr(feature = "bytes", derive(zerocopy::Immutable, zerocopy::KnownLayout))]
-pub struct About {
+pub struct Provenance {
     /// SHA-256 of the object that the programs came from; zeros while they are being replaced.
     pub object: [u8; 32],
     /// Id of the cgroup that the programs are attached to.
