@@ -204,7 +204,7 @@ impl Volumes {
         let Removals { to_sync, to_empty, .. } = std::mem::take(&mut *self.removals());
         for path in to_sync {
             if let Err(error) = sync(&path) {
-                tracing::error!(path = %path.display(), %error, "could not sync the removal of destroyed volumes");
+                tracing::error!(path = %path.display(), %error, "could not sync the removal of destroyed volumes to disk");
             }
         }
         for removed_dir in to_empty {

@@ -171,8 +171,8 @@ impl UnreadResponses {
             let bytes = held(backlog);
             total += bytes;
             let group = by_principal.entry(backlog.principal.principal()).or_default();
-            // When ranking principals by memory, leave out one idle stream per authenticated connection. Otherwise a
-            // principal that thousands of agents share would rank first.
+            // When ranking principals by memory, subtract the memory of one idle stream from each authenticated
+            // connection. Otherwise a principal that thousands of agents share would rank first.
             let allowance = if backlog.principal.is_recorded() { STREAM_BYTES } else { 0 };
             group.push((backlog, bytes, bytes.saturating_sub(allowance)));
         }

@@ -120,7 +120,7 @@ async fn survives(memory_limit: usize, batches: &[Vec<u8>]) -> bool {
     true
 }
 
-/// Asserts that the memory limit closes the connection, and not a violation of the protocol.
+/// Asserts that the connection is closed because of the memory limit, not because of a protocol violation.
 async fn assert_exceeds_limit(batches: &[Vec<u8>]) {
     assert!(survives(100 * MEMORY_LIMIT, batches).await, "the requests should be valid");
     assert!(!survives(MEMORY_LIMIT, batches).await, "the connection should be closed");

@@ -101,7 +101,7 @@ impl Spool {
     /// Adds the next frame. Returns whether the snapshot is complete.
     pub fn add(&mut self, frame: &[u8]) -> Result<bool, StateError> {
         if self.is_complete {
-            return Err(damaged("a frame follows the last frame"));
+            return Err(damaged("the snapshot has more data after its end frame"));
         }
         if frame.len() > MAX_FRAME_BYTES {
             return Err(damaged("the frame exceeds the maximum size"));

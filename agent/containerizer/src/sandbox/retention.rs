@@ -76,7 +76,7 @@ impl<K: Ord + Clone> Collection<K> {
         Some(run)
     }
 
-    /// Returns the monotonic time, in nanoseconds, at which [`Self::take_older`] next returns a run.
+    /// Returns the monotonic time, in nanoseconds, at which the oldest run's sandbox becomes due for removal.
     pub fn poll_timeout(&self, allowed_age: Duration) -> Option<u64> {
         let (end_time, _) = self.by_time.first()?;
         Some(u64::try_from(end_time.saturating_add(nanos(allowed_age))).unwrap_or(0))

@@ -211,9 +211,9 @@ fn with_tls(builder: ClientBuilder, settings: &HostSettings) -> Option<ClientBui
         let config = https_config(&settings.certificates, identity_pem).ok()?;
         return Some(builder.tls_backend_preconfigured(config));
     }
-    // With `skip_verify`, the server's certificate chain is not verified, so the CPU limit of `https_config` is not
-    // needed. reqwest's own TLS settings need a default crypto provider. Installing the provider fails harmlessly if
-    // one is already installed.
+    // `https_config` limits the CPU time for verifying a certificate chain. With `skip_verify` no chain is verified, so
+    // use reqwest's own TLS settings. These settings need a default crypto provider. The installation fails harmlessly
+    // if a provider is already installed.
     let _ = ring::default_provider().install_default();
     let builder = builder.tls_danger_accept_invalid_certs(true);
     match identity_pem {

@@ -42,9 +42,8 @@ pub struct DetectorSettings {
     /// Name servers for SRV lookups. If empty, `/etc/resolv.conf` is used.
     pub name_servers: Vec<SocketAddr>,
     /// Returns whether a master that ZooKeeper lists at this IP address may be used without verifying it. The
-    /// default returns true for every address. If the function returns false, the master must pass verification: the
-    /// `zk://` URL must have a password, and changing the masters' path or the master's znode must require that
-    /// password.
+    /// default returns true for every address. If the function returns false, the master is used only if the `zk://`
+    /// URL has a password, and that password write-protects both the ZooKeeper path and the master's znode.
     pub accepts_unverified: fn(IpAddr) -> bool,
 }
 

@@ -22,7 +22,8 @@ pub(crate) struct ExecutorContext<'a> {
     pub(crate) existing: Option<(&'a v1::ExecutorInfo, &'a str)>,
 }
 
-/// Resources that tasks and their executor take from the offers, with the offers' allocation role.
+/// Resources that tasks and their executor take from the offers. Each resource is marked with the role to which the
+/// offers are allocated.
 #[derive(Debug, PartialEq)]
 pub(crate) struct RequiredResources {
     /// Resources of each task, in order.
