@@ -30,7 +30,7 @@ enum Caller {
     Principal(Arc<str>),
     /// A framework that did not authenticate, identified by its event stream.
     Framework(StreamId),
-    /// All remaining messages, such as those of agents and of unauthenticated operators.
+    /// Calls that are not attributed to a principal or a framework, such as operators' commands.
     Unattributed,
 }
 
