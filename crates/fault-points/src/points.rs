@@ -82,7 +82,7 @@ pub const POINTS: &[Point] = &[
     point("agent.launch.limited", "the cgroup limits are set"),
     point(
         "agent.launch.admitted",
-        "eBPF accounting and port and device control are active for the container",
+        "eBPF accounts for the container, and controls its ports and devices",
     ),
     point("agent.launch.exit_file", "the file for the container's exit status is created"),
     point("agent.launch.asking", "the launch request is about to be sent to the launcher"),
@@ -117,7 +117,7 @@ pub const POINTS: &[Point] = &[
     point("launcher.launch.forking", "a child is about to be forked"),
     point(
         "launcher.zygote.made",
-        "the zygote has forked a child that the launcher does not know yet",
+        "the zygote has forked a child that the launcher does not know about yet",
     ),
     point(
         "launcher.launch.forked",
