@@ -153,7 +153,8 @@ pub fn resume(config: ResumeConfig) -> Result<(), ServeError> {
         Err(reason) if config.rollback_reason.is_some() => {
             let source = io::Error::other(reason);
             Err(ServeError::Resume {
-                reason: "could not restore the state after a rollback".to_owned(),
+                reason: "could not restore the launcher's state after rolling back its upgrade"
+                    .to_owned(),
                 source,
             })
         }

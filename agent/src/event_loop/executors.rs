@@ -54,7 +54,8 @@ type ExecutorCallResult = Result<ExecutorAnswer, ExecutorRefusal>;
 pub(crate) enum ExecutorMessage {
     Call {
         call: QueuedMessage<Box<Call>>,
-        /// Estimated memory of the call, plus the checkpoint records and events that it can cause.
+        /// Estimated memory in bytes that the call needs, including the checkpoint records and events that it can
+        /// cause.
         bytes: usize,
         /// The container id in the executor's authentication token; see [`Input::ExecutorCall`].
         container: Option<ContainerId>,

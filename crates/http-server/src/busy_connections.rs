@@ -25,7 +25,8 @@ use tokio_util::sync::PollSemaphore;
 /// Connections between masters never count as busy.
 const LONG_POLL: Duration = Duration::from_micros(200);
 
-/// Total duration of long polls (see `LONG_POLL`) that may run back to back before every poll needs a permit.
+/// Time for which slow `Future::poll` calls (see `LONG_POLL`) may run back to back. After that, each call needs a
+/// permit.
 const BURST: Duration = Duration::from_millis(25);
 
 static BURSTS: LazyLock<Bursts> = LazyLock::new(Bursts::new);

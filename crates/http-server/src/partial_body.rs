@@ -19,8 +19,8 @@ pub(crate) struct PartialBody {
     budget: Budget,
     timeout: Duration,
     charge: Charge,
-    /// Holds the body's memory reservation (`charge`) while the reader waits for more bytes, so that another
-    /// request can reclaim the memory.
+    /// While the reader waits for more bytes, the body's memory reservation (`charge`) is lent back to the budget.
+    /// Another request may then take that memory, which aborts this body.
     loan: Option<Loan>,
     /// The body is timed in parts of [`PART`] bytes. `part_started_at` is the start time of the current
     /// part, and `part_received` is the number of its bytes received so far.

@@ -80,7 +80,8 @@ fn fork_for_check_is_killed_if_task_stops_it() {
     let launcher = fixture.launcher_pid();
     let (pid, _output) = attacker(&fixture, "while :; do kill -STOP -1; done 2>/dev/null").launch();
     fixture.expect_started("c");
-    // The task must stop the launcher's fork before its exec. That is a race, so start checks until the task wins.
+    // The task's SIGSTOP must reach the launcher's child before that child calls `exec`. That is a race, so keep
+    // running check commands until the task wins.
     let deadline = Instant::now() + WAIT_TIMEOUT;
     let stopped = loop {
         EnteredCommand::run(&fixture, pid, "true");

@@ -3,10 +3,12 @@
 //! ```text
 //!            DRAIN_AGENT               nothing runs         mark_gone
 //! in service ───────────▶ DRAINING ───────────────▶ DRAINED ─────────▶ gone
-//!     ▲  │ DEACTIVATE_AGENT                            │
-//!     │  ▼                                             │
-//!     └─ deactivated ◀───────────── REACTIVATE_AGENT ──┘
+//!     │ DEACTIVATE_AGENT
+//!     ▼
+//! deactivated
 //! ```
+//!
+//! REACTIVATE_AGENT returns a deactivated or DRAINED agent to service.
 //!
 //! The agent kills its tasks itself. The master sends `Drain` when the drain starts, and again after every registration
 //! during the drain. If no `Drain` follows a registration, the agent concludes that the drain is over.

@@ -13,7 +13,7 @@ pub(crate) const TASK_BYTES_MAX: usize = 4 << 20;
 /// Maximum size of an ExecutorInfo. The master keeps it while the executor runs.
 pub(crate) const EXECUTOR_BYTES_MAX: usize = 1 << 20;
 
-/// Maximum size of the task fields that the master keeps for GET_TASKS: name, labels, discovery, container, checks.
+/// Maximum size of the task fields that the master keeps for GET_TASKS, such as the name and the labels.
 pub(crate) const TASK_DESCRIPTION_BYTES_MAX: usize = 256 << 10;
 
 /// Maximum total size of the tasks in one ACCEPT. One agent must checkpoint them together.

@@ -19,7 +19,8 @@ pub(crate) struct Context<'a> {
     pub(crate) principal: Option<&'a str>,
     /// The agent's total resources, as they will be once all pending operations are applied.
     pub(crate) total: &'a Resources,
-    /// For a DESTROY, those of its volumes that tasks on the agent still use. The volumes have no allocation role.
+    /// Volumes that a DESTROY names and that tasks on the agent still use. They are listed without their allocation
+    /// role.
     pub(crate) used: &'a Resources,
 }
 

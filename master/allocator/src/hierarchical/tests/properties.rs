@@ -252,9 +252,9 @@ impl AllocatorHarness {
                 };
                 let steps = std::slice::from_ref(&step);
                 let allocator = &mut self.allocator;
-                // Convert (reserve or unreserve) only if this allocation contains the CPU. The allocator would also
-                // accept the call if the framework held the CPU through another allocation, but the test could then not
-                // update `self.allocations`.
+                // Convert (reserve or unreserve) only if this allocation contains the resources that `step` consumes.
+                // The allocator would also accept the call if the framework held them through another allocation, but
+                // the test could then not update `self.allocations`.
                 let is_in_allocation = held.resources.convert(steps).is_ok();
                 if is_in_allocation
                     && allocator.convert_allocated(now, &held.framework, &held.agent, steps).is_ok()
