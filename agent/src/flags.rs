@@ -18,9 +18,9 @@ use mezzo_agent_containerizer::isolators::{
 };
 use mezzo_agent_containerizer::sandbox::{LogLimits, PIECES_MAX, Retention, SandboxOptions};
 use mezzo_agent_core::ReconfigurationPolicy;
+use mezzo_discovery::ZooKeeperUrl;
 use mezzo_http_server::{PEER_TIMEOUT_MIN, PageFlags, PageRules};
 use mezzo_proto::v1;
-use mezzo_replicated_log_election::ZooKeeperUrl;
 use mezzo_types::{format_domain, format_duration, parse_domain, parse_duration};
 
 use crate::flags::access::AccessFlags;

@@ -11,12 +11,12 @@ use futures::TryFutureExt;
 use hyper_util::rt::TokioIo;
 use mezzo_access::{Identity, ServerKind};
 use mezzo_agent_core::LinkId;
-use mezzo_proto::internal::v1::MasterToAgent;
-use mezzo_proto::internal::v1::agent_link_client::AgentLinkClient;
-use mezzo_replicated_log_election::{
+use mezzo_discovery::{
     Address, Detector, DetectorSettings, LEADER_METADATA, LeaderSearch, Locator, LocatorError,
     Pauses,
 };
+use mezzo_proto::internal::v1::MasterToAgent;
+use mezzo_proto::internal::v1::agent_link_client::AgentLinkClient;
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tonic::transport::{Channel, Endpoint};

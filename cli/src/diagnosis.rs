@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use mezzo_replicated_log_election::Detector;
+use mezzo_discovery::Detector;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

@@ -8,9 +8,9 @@ use mezzo_access::{
     AclsFlag, Caller, DirectoryError, create_owner_writable, protected_directory,
     warn_unless_private,
 };
+use mezzo_discovery::ZooKeeperUrl;
 use mezzo_http_server::{Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share};
 use mezzo_master_core::Registry;
-use mezzo_replicated_log_election::ZooKeeperUrl;
 use mezzo_store::WriteError;
 use mezzo_telemetry::{Heartbeat, Metrics, Timer};
 use tokio::net::TcpListener;

@@ -1,10 +1,8 @@
 //! Finds the masters or agents to connect to, from an address string in the syntax of the `--master` flag.
 
 use mezzo_access::Identity;
-use mezzo_replicated_log_election as election;
-use mezzo_replicated_log_election::{
-    Address, DetectError, DetectorSettings, Locator, LocatorError,
-};
+use mezzo_discovery as election;
+use mezzo_discovery::{Address, DetectError, DetectorSettings, Locator, LocatorError};
 
 use crate::endpoint::Target;
 use crate::error::{ConnectError, ServerKind, UnreachableAddresses};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_replicated_log_election::Detector;
+use mezzo_discovery::Detector;
 use mezzo_tests::zookeeper::Ensemble;
 
 use crate::proxy::{Flow, PausableProxy};

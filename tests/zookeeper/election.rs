@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_replicated_log_election::{Contender, ElectionSettings, RaftView, ZooKeeperUrl};
+use mezzo_discovery::{Contender, ElectionSettings, RaftView, ZooKeeperUrl};
 use mezzo_tests::scaled_timeout;
 use mezzo_tests::zookeeper::Ensemble;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_replicated_log_election::{Announcer, Detector};
+use mezzo_discovery::{Announcer, Detector};
 use mezzo_tests::zookeeper::Ensemble;
 use nix::sys::signal::Signal;
 

@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use mezzo_replicated_log_election::Detector;
+use mezzo_discovery::Detector;
 use mezzo_tests::python;
 use mezzo_tests::zookeeper::Ensemble;
 

@@ -21,10 +21,10 @@ mod verification;
 
 use std::time::Duration;
 
-use mezzo_proto::v1;
-use mezzo_replicated_log_election::{
+use mezzo_discovery::{
     Address, Announcer, AnnouncerSettings, AnnouncerStatus, Detector, ZooKeeperUrl,
 };
+use mezzo_proto::v1;
 use mezzo_tests::scaled_timeout;
 use tokio::sync::watch;
 

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use mezzo_discovery::{Address, Announcer, Detector, ZooKeeperUrl};
 use mezzo_proto::v1;
-use mezzo_replicated_log_election::{Address, Announcer, Detector, ZooKeeperUrl};
 use mezzo_tests::zookeeper::Ensemble;
 use mezzo_tests::{Cluster, Daemon, Masters, Options, python, scaled_timeout};
 use nix::sys::signal::Signal;

@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
+use mezzo_discovery::{Address, Announcer, DetectError, Detector, DetectorSettings, ZooKeeperUrl};
 use mezzo_proto::v1;
-use mezzo_replicated_log_election::{
-    Address, Announcer, DetectError, Detector, DetectorSettings, ZooKeeperUrl,
-};
 use mezzo_tests::zookeeper::Ensemble;
 use mezzo_tests::{Cluster, Daemon, Options};
 

@@ -62,8 +62,8 @@ const IMPURE: &[&str] = &[
 const ONE_IMPORTER: &[(&str, &str)] = &[
     ("rocksdb", "mezzo-store"),
     ("raft", "mezzo-replicated-log"),
-    ("zookeeper-client", "mezzo-replicated-log-election"),
-    ("hickory-resolver", "mezzo-replicated-log-election"),
+    ("zookeeper-client", "mezzo-discovery"),
+    ("hickory-resolver", "mezzo-discovery"),
     ("cgroups-rs", "mezzo-agent-containerizer"),
     ("nvml-wrapper", "mezzo-agent-containerizer"),
     ("libseccomp", "mezzo-agent-containerizer"),

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use mezzo_access::{Identity, IdentityError};
 use mezzo_agent_core::{Config, RecoverError};
+use mezzo_discovery::{Detector, LocatorError};
 use mezzo_proto::v1;
-use mezzo_replicated_log_election::{Detector, LocatorError};
 use mezzo_types::{
     Attributes, IdSource, ParseAttributesError, ParseResourcesError, RESOURCES_SYNTAX_HINT,
     Resources,

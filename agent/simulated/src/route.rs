@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_access::{AuthChannel, Identity, ServerKind};
+use mezzo_discovery::{Address, Detector, LEADER_METADATA, LeaderSearch, Pauses};
 use mezzo_proto::internal::v1::agent_link_client::AgentLinkClient;
-use mezzo_replicated_log_election::{Address, Detector, LEADER_METADATA, LeaderSearch, Pauses};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use hyper_util::rt::TokioIo;
 use mezzo_access::{SocketAddresses, SocketOwner, TrustedUsers, is_local_address};
 use mezzo_agent_containerizer::accounts::Accounts;
-use mezzo_replicated_log_election::{Address, Detector};
+use mezzo_discovery::{Address, Detector};
 use nix::unistd::{Uid, User};
 use tokio::net::{TcpStream, lookup_host};
 use tonic::transport::{Channel, Endpoint};

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use mezzo_proto::v1::MasterInfo;
-use mezzo_replicated_log::{Leadership, Role};
-use mezzo_replicated_log_election::{
+use mezzo_discovery::{
     Announcer, AnnouncerSettings, Contender, ElectionSettings, RaftView, ZooKeeperUrl,
 };
+use mezzo_proto::v1::MasterInfo;
+use mezzo_replicated_log::{Leadership, Role};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 

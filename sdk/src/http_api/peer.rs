@@ -6,7 +6,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use mezzo_access::dial;
-use mezzo_replicated_log_election::Address;
+use mezzo_discovery::Address;
 use tokio::time::timeout;
 
 use crate::endpoint::{CONNECT_TIMEOUT, MAX_MESSAGE_BYTES, Target};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_replicated_log_election::{Address, Pauses, Search, SearchStep};
+use mezzo_discovery::{Address, Pauses, Search, SearchStep};
 use tokio::time::{sleep, timeout};
 
 use super::{Api, FIRST_SEQUENCE, Link, LinkError, ServerMessage, over_grpc, over_http};

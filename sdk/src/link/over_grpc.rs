@@ -1,7 +1,7 @@
 //! A subscription's connection over gRPC: one stream of calls to the server, and one stream of events and responses
 //! from it.
 
-use mezzo_replicated_log_election::{Address, LEADER_METADATA, MASTER_PORT};
+use mezzo_discovery::{Address, LEADER_METADATA, MASTER_PORT};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use mezzo_access::AuthChannel;
-use mezzo_replicated_log_election::{Pauses, Search, SearchStep};
+use mezzo_discovery::{Pauses, Search, SearchStep};
 use tonic::{Code, Status};
 
 use crate::backoff::random_seed;
