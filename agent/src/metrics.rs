@@ -1,4 +1,4 @@
-//! The agent's metrics, under the names that Mesos documents (`docs/monitoring.md`).
+//! The agent's metrics, under the names that Mesos documents (`docs/operations/monitoring.md`).
 
 mod kernel;
 pub(crate) mod launch_times;

@@ -1,4 +1,4 @@
-//! Metrics of the master, under the names in Mesos' `docs/monitoring.md`. Values are counted as events happen
+//! Metrics of the master, under the names in Mesos' `docs/operations/monitoring.md`. Values are counted as events happen
 //! or read on request; the cost does not depend on the cluster's size.
 //!
 //! | module | metrics |

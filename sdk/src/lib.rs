@@ -68,9 +68,9 @@
 
 #![warn(missing_docs)]
 
-/// Compiles the code samples in `docs/frameworks.md` as doctests.
+/// Compiles the code samples in `docs/frameworks/schedulers.md` as doctests.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/frameworks.md")]
+#[doc = include_str!("../../docs/frameworks/schedulers.md")]
 struct Guide;
 
 mod backoff;

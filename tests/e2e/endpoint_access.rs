@@ -1,6 +1,6 @@
 //! Calls every endpoint, call and service of master and agent three times: unauthenticated, as a principal without
 //! permissions, and as a principal with all permissions. The results must match the tables in
-//! `docs/endpoint-access.md`.
+//! `docs/security/endpoint-access.md`.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
@@ -142,7 +142,7 @@ impl Fixture {
     }
 
     /// Sends a request to the master three times: unauthenticated, as `guest` and as an authorized caller. Returns the
-    /// outcomes as a row of the access table in `docs/endpoint-access.md`.
+    /// outcomes as a row of the access table in `docs/security/endpoint-access.md`.
     fn master_row(
         &self,
         label: &str,
@@ -354,7 +354,7 @@ fn framed(message: &impl Message) -> Vec<u8> {
     [&[0], &length[..], &bytes].concat()
 }
 
-/// Calls each master endpoint and returns the rows of the access table in `docs/endpoint-access.md`. Read-only calls
+/// Calls each master endpoint and returns the rows of the access table in `docs/security/endpoint-access.md`. Read-only calls
 /// run first, because the mutating calls would change their results.
 fn master_table(fixture: &Fixture) -> Vec<String> {
     let mut rows = Vec::new();
@@ -487,7 +487,7 @@ fn master_table(fixture: &Fixture) -> Vec<String> {
     rows
 }
 
-/// Calls each agent endpoint and returns the rows of the access table in `docs/endpoint-access.md`.
+/// Calls each agent endpoint and returns the rows of the access table in `docs/security/endpoint-access.md`.
 fn agent_table(fixture: &Fixture) -> Vec<String> {
     use v1::agent::call::Type;
     let address = fixture.cluster.agent_address();
@@ -594,9 +594,9 @@ fn agent_table(fixture: &Fixture) -> Vec<String> {
     rows
 }
 
-/// Compares `table` with the table in this section of `docs/endpoint-access.md`.
+/// Compares `table` with the table in this section of `docs/security/endpoint-access.md`.
 fn assert_documented(section: &str, table: &[String]) {
-    let page = include_str!("../../docs/endpoint-access.md");
+    let page = include_str!("../../docs/security/endpoint-access.md");
     let (_, text) =
         page.split_once(&format!("## {section}\n")).expect("the page should have this section");
     let text = text.split("\n## ").next().unwrap_or_default();
@@ -604,7 +604,7 @@ fn assert_documented(section: &str, table: &[String]) {
     assert_eq!(
         rows,
         table,
-        "the table in the section '{section}' of docs/endpoint-access.md is outdated; it should be:\n{}",
+        "the table in the section '{section}' of docs/security/endpoint-access.md is outdated; it should be:\n{}",
         table.join("\n")
     );
 }

@@ -103,7 +103,7 @@ fn documentation_matches_examples() {
         .split_once("async fn keep_running")
         .expect("the example should contain the definition");
     let (function, _) = function.split_once("\n}\n").expect("the definition should have an end");
-    assert!(include_str!("../../docs/frameworks.md").contains(function));
+    assert!(include_str!("../../docs/frameworks/schedulers.md").contains(function));
     let python = include_str!("../../sdk/python/examples/service.py");
     let (_, class) =
         python.split_once("class Service").expect("the example should contain the definition");
@@ -199,7 +199,8 @@ fn executor_runs_tasks_over_http() {
 #[test]
 fn documented_executor_command_finishes_its_tasks() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let page = include_str!("../../docs/executors.md").replace("127.0.0.1:5050", cluster.address());
+    let page = include_str!("../../docs/frameworks/executors.md")
+        .replace("127.0.0.1:5050", cluster.address());
     let arguments = page
         .lines()
         .find_map(|line| line.strip_prefix("    cargo run -p mezzo-sdk --example executor "))

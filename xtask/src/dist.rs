@@ -30,7 +30,7 @@ const FILES: &[(&str, &str)] = &[
     ("packaging/mezzo-agent.default", "etc/default/mezzo-agent"),
     ("packaging/mezzo-master.default", "etc/default/mezzo-master"),
     ("packaging/debian/copyright", "usr/share/doc/mezzo/copyright"),
-    ("docs/install.md", "usr/share/doc/mezzo/install.md"),
+    ("docs/operations/install.md", "usr/share/doc/mezzo/install.md"),
 ];
 
 /// Control files for dpkg, each with its executable flag.

@@ -64,7 +64,8 @@ pub fn build(binaries: &Path) -> Result<()> {
     let pages = Vec::from_iter(between(&summary, "](", ")").map(Path::new));
     check_listed(Path::new("docs"), &pages)?;
     let generated = generate(binaries, &pages)?;
-    alerts::check(&read_source("docs/alerts.md")?).context("cannot verify docs/alerts.md")?;
+    alerts::check(&read_source("docs/operations/alerts.md")?)
+        .context("cannot verify docs/operations/alerts.md")?;
 
     let directory = cargo::target()?.join("docs");
     if directory.exists() {
@@ -95,7 +96,7 @@ pub fn build(binaries: &Path) -> Result<()> {
 fn generate(binaries: &Path, listed: &[&Path]) -> Result<BTreeMap<PathBuf, String>> {
     let (master, agent) = (Catalog::read(MASTER)?, Catalog::read(AGENT)?);
     let metrics = format!("\n## Master\n{}\n## Agent\n{}", master.table(), agent.table());
-    check_alerts(&read_source("docs/alerts.md")?, &metrics)?;
+    check_alerts(&read_source("docs/operations/alerts.md")?, &metrics)?;
     let commands = reference::commands(&binaries.join("mezzo"), &[])?;
     command_lines::check(&commands, listed)?;
     let pages = [
@@ -129,7 +130,10 @@ fn generate(binaries: &Path, listed: &[&Path]) -> Result<BTreeMap<PathBuf, Strin
 fn check_alerts(alerts: &str, metrics: &str) -> Result<()> {
     let words = alerts.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     for name in words.filter(|word| word.starts_with("mezzo_")) {
-        ensure!(metrics.contains(&format!("`{name}`")), "docs/alerts.md: unknown metric {name}");
+        ensure!(
+            metrics.contains(&format!("`{name}`")),
+            "docs/operations/alerts.md: unknown metric {name}"
+        );
     }
     Ok(())
 }

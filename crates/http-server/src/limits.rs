@@ -1,4 +1,4 @@
-//! All size, time and count limits of the HTTP server. `docs/limits.md` documents them for operators.
+//! All size, time and count limits of the HTTP server. `docs/reference/limits.md` documents them for operators.
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //!
 //! A request may have 64 MiB, but an entry of the replicated log only 16 MiB. Data that will be persisted is therefore
 //! measured before any state changes, and the error reports the size and the limit. The limits are far above what Mesos
-//! frameworks send; `docs/limits.md` lists them.
+//! frameworks send; `docs/reference/limits.md` lists them.
 
 mod calls;
 mod commands;

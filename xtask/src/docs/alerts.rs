@@ -1,4 +1,4 @@
-//! Checks the Prometheus configuration and the alert rules of `docs/alerts.md` with promtool.
+//! Checks the Prometheus configuration and the alert rules of `docs/operations/alerts.md` with promtool.
 
 use std::process::Command;
 

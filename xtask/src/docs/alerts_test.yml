@@ -1,4 +1,4 @@
-# Unit tests of the rules in docs/alerts.md, for `promtool test rules`. Each series has one value per minute.
+# Unit tests of the rules in docs/operations/alerts.md, for `promtool test rules`. Each series has one value per minute.
 rule_files: [mezzo-rules.yml]
 evaluation_interval: 1m
 tests:

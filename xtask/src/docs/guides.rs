@@ -29,25 +29,28 @@ const HOST: &str = "127.0.0.1";
 
 /// Sections in the order in which they run. A section sees the state that the earlier sections left.
 const SECTIONS: &[Section] = &[
-    Section::new("docs/tls.md", "## Certificates"),
-    Section::new("docs/secrets.md", "# Secrets of tasks"),
-    Section::new("docs/confinement.md", "# Task confinement"),
-    Section::new("docs/sandbox.md", "# Files and logs"),
-    Section::new("docs/api.md", "# Operator API"),
-    Section::new("docs/volumes.md", "# Reservations and persistent volumes"),
-    Section::new("docs/operations.md", "## Maintenance of machines"),
-    Section::new("docs/operations.md", "## Weights"),
-    Section::new("docs/operations.md", "## Quota"),
+    Section::new("docs/security/tls.md", "## Certificates"),
+    Section::new("docs/tasks/secrets.md", "# Secrets of tasks"),
+    Section::new("docs/security/confinement.md", "# Task confinement"),
+    Section::new("docs/tasks/sandbox.md", "# Files and logs"),
+    Section::new("docs/reference/api.md", "# Operator API"),
+    Section::new("docs/tasks/volumes.md", "# Reservations and persistent volumes"),
+    Section::new("docs/operations/maintenance.md", "## Maintenance of machines"),
+    Section::new("docs/operations/maintenance.md", "## Weights"),
+    Section::new("docs/operations/maintenance.md", "## Quota"),
     Section {
         replacements: &[("node7", HOST)],
-        ..Section::new("docs/operations.md", "# Drains, maintenance and quotas")
+        ..Section::new("docs/operations/maintenance.md", "# Drains, maintenance and quotas")
     },
-    Section { replacements: &[("node7", HOST)], ..Section::new("docs/operations.md", "## Agents") },
+    Section {
+        replacements: &[("node7", HOST)],
+        ..Section::new("docs/operations/maintenance.md", "## Agents")
+    },
     // The next two sections raise the log level for some minutes. Use 1 ms instead, so that the log does not flood the
     // output.
     Section {
         replacements: &[("15mins", "1ms")],
-        ..Section::new("docs/operations.md", "## Flags and log levels")
+        ..Section::new("docs/operations/maintenance.md", "## Flags and log levels")
     },
     Section {
         preparation: &[
@@ -60,16 +63,16 @@ const SECTIONS: &[Section] = &[
             ("MASTER", HOST),
             ("1mins", "1ms"),
         ],
-        ..Section::new("docs/allocation.md", "# Resource allocation")
+        ..Section::new("docs/internals/allocation.md", "# Resource allocation")
     },
     // Use the page's placeholders `FILE` and `DIR` as literal file names. The restore creates `DIR` as a master's work
     // directory, which the next section inspects.
     Section {
         preparation: &["mezzo log backup FILE"],
-        ..Section::new("docs/disaster-recovery.md", "## Restore a backup")
+        ..Section::new("docs/operations/disaster-recovery.md", "## Restore a backup")
     },
-    Section::new("docs/disaster-recovery.md", "## Inspect a log"),
-    Section::new("docs/disaster-recovery.md", "## Backups"),
+    Section::new("docs/operations/disaster-recovery.md", "## Inspect a log"),
+    Section::new("docs/operations/disaster-recovery.md", "## Backups"),
 ];
 
 /// Directory in which the guides keep their files. A temporary directory replaces it.
@@ -118,10 +121,10 @@ fn is_assignment(line: &str) -> bool {
     line.split_once('=').is_some_and(|(name, _)| name.chars().all(|c| c.is_ascii_uppercase()))
 }
 
-/// Starts a master with the command and the JSON configuration that `docs/rate-limits.md` shows. Call this function in
+/// Starts a master with the command and the JSON configuration that `docs/operations/rate-limits.md` shows. Call this function in
 /// a new network namespace.
 pub(super) fn rate_limits(binaries: &Path) -> Result<()> {
-    let lines = commands(&read_source("docs/rate-limits.md")?, "# Rate limits")?;
+    let lines = commands(&read_source("docs/operations/rate-limits.md")?, "# Rate limits")?;
     let (start, json) = lines.split_first().context("the page has no commands")?;
     let config_dir = tempfile::tempdir()?;
     std::fs::write(config_dir.path().join("rate-limits.json"), json.concat())?;

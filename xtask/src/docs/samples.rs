@@ -11,21 +11,22 @@ use crate::registry;
 /// Pages and headings of the sections whose commands run against `mezzo dev`.
 const ON_DEV_CLUSTER: [(&str, &str); 3] = [
     ("README.md", "## Quick start"),
-    ("docs/health-checks.md", "# Health checks"),
-    ("docs/tasks.md", "# Run tasks"),
+    ("docs/tasks/health-checks.md", "# Health checks"),
+    ("docs/tasks/run.md", "# Run tasks"),
 ];
 /// Page and heading of the section that starts three masters and an agent.
-const THREE_MASTERS: (&str, &str) = ("docs/high-availability.md", "### Try it on one machine");
+const THREE_MASTERS: (&str, &str) =
+    ("docs/operations/high-availability.md", "### Try it on one machine");
 
 /// Page and heading of the section whose commands pull `busybox` from Docker Hub.
-const IMAGES: (&str, &str) = ("docs/images.md", "# Container images");
+const IMAGES: (&str, &str) = ("docs/tasks/images.md", "# Container images");
 
 /// Prefixes of sample commands that are not run. They select or start a cluster, and this module provides its own
 /// cluster.
 const SKIPPED: [&str; 2] = ["export ", "mezzo dev"];
 
 /// Shell code that is appended to the documented commands that start three masters and an agent. On SIGTERM, it stops
-/// the agent with SIGUSR1 and then the masters, as `docs/high-availability.md` describes.
+/// the agent with SIGUSR1 and then the masters, as `docs/operations/high-availability.md` describes.
 const STOP_ON_SIGTERM: &str =
     "agent=$!; trap 'kill -USR1 $agent; wait $agent; kill $(jobs -p); wait; exit' TERM; wait";
 
@@ -43,7 +44,7 @@ pub fn run(binaries: &Path) -> Result<()> {
     }
     in_network_namespace(binaries, || guides::run(binaries))?;
     in_network_namespace(binaries, || guides::rate_limits(binaries))
-        .context("the sample in docs/rate-limits.md failed")?;
+        .context("the sample in docs/operations/rate-limits.md failed")?;
     let (page, heading) = IMAGES;
     let text = read_source(page)?;
     // Download the image registry's program before entering the network namespace, which has no access to the network.

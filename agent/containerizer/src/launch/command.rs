@@ -65,7 +65,7 @@ impl CommandLine {
         Ok(CommandLine { program: value.into(), arguments })
     }
 
-    /// Combines the command with the image's Entrypoint and Cmd. `docs/images.md` has the rules, which are those of Mesos'
+    /// Combines the command with the image's Entrypoint and Cmd. `docs/tasks/images.md` has the rules, which are those of Mesos'
     /// `docker/runtime` isolator and of its Docker containerizer.
     pub(crate) fn in_image(
         command: Option<&v1::CommandInfo>,

@@ -17,7 +17,7 @@ pub struct Retention {
 }
 
 impl Retention {
-    /// Returns the maximum age of a sandbox: `delay · max(0, 1 − headroom − disk_usage)` (Mesos, `docs/sandbox.md`).
+    /// Returns the maximum age of a sandbox: `delay · max(0, 1 − headroom − disk_usage)` (Mesos, `docs/tasks/sandbox.md`).
     /// `disk_usage` ranges from 0 to 1. A non-finite value counts as an empty disk, so a failed measurement deletes nothing
     /// early.
     pub fn allowed_age(&self, disk_usage: f64) -> Duration {

@@ -10,7 +10,7 @@ use super::{
 };
 
 /// Docker parameters that are accepted but ignored. They are either only descriptive, or control something that the
-/// task's resources or its framework already determine. `docs/images.md` gives the reason for each.
+/// task's resources or its framework already determine. `docs/tasks/images.md` gives the reason for each.
 const IGNORED_PARAMETERS: [&str; 10] = [
     "cpu-shares",
     "gpus",
@@ -117,7 +117,8 @@ impl ContainerRequest {
             }
             // Quote only the parameter's name in the error, because its value may be a secret.
             _ => {
-                let rule = "it is not supported; docs/images.md lists the supported parameters";
+                let rule =
+                    "it is not supported; docs/tasks/images.md lists the supported parameters";
                 return Err(ContainerError::with_value("the Docker parameter", key, rule));
             }
         }
