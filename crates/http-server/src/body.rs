@@ -10,9 +10,9 @@ use http::{HeaderMap, StatusCode, header};
 use http_body_util::BodyExt;
 use hyper::body::Body as HttpBody;
 
-use crate::budget::{Budget, BudgetExhausted, Charge};
 use crate::limits::Limits;
-use crate::partial_body::{AbortReason, PART, PartialBody};
+use crate::memory::budget::{Budget, BudgetExhausted, Charge};
+use crate::memory::partial_body::{AbortReason, PART, PartialBody};
 
 /// A body that was read.
 #[derive(Debug)]

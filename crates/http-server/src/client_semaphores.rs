@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::Semaphore;
 
-use crate::connection_limiter::lock;
+use crate::connections::connection_limiter::lock;
 
 /// One semaphore per client, such as a principal or a framework, each with the same number of permits.
 #[derive(Debug)]

@@ -20,29 +20,29 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 use tower::ServiceExt;
 
-use crate::budget::Budget;
-use crate::busy_connections::{Priority, share_threads};
-use crate::connection::{ClientStream, Connection};
-use crate::connection_limiter::ConnectionLimiter;
-use crate::connection_permit::{BusyGuard, ConnectionPermit};
-use crate::frames::Frames;
-use crate::grpc_requests::{grpc_refusal, is_grpc_path};
+use crate::browser::web_pages::PageRules;
+use crate::connections::busy_connections::{Priority, share_threads};
+use crate::connections::connection::{ClientStream, Connection};
+use crate::connections::connection_limiter::ConnectionLimiter;
+use crate::connections::connection_permit::{BusyGuard, ConnectionPermit};
+use crate::connections::metered_socket::MeteredSocket;
+use crate::grpc::frames::Frames;
+use crate::grpc::grpc_requests::{grpc_refusal, is_grpc_path};
 use crate::heavy_work;
+use crate::http2::requests::{RequestQueue, with_requests};
+use crate::http2::unread_data::{TrackedBody, UnreadData};
 use crate::limits::{
     ACCEPT_PAUSE, CONNECTION_WINDOW, ERROR_RESETS, HEADERS_MAX, HTTP1_BUFFER, HTTP2_HEAD_BYTES,
     Limits, PENDING_RESETS, SEND_BUFFER, STREAM_WINDOW, STREAMS_MAX,
 };
-use crate::metered_socket::MeteredSocket;
-use crate::request_memory::{TYPICAL_BYTES, request_bytes};
-use crate::requests::{RequestQueue, with_requests};
-use crate::response_headers::limit_headers;
-use crate::response_slots::ResponseSlots;
-use crate::unread_data::{TrackedBody, UnreadData};
-use crate::unread_responses::{
+use crate::memory::budget::Budget;
+use crate::memory::request_memory::{TYPICAL_BYTES, request_bytes};
+use crate::memory::response_headers::limit_headers;
+use crate::memory::response_slots::ResponseSlots;
+use crate::memory::unread_responses::{
     ConnectionMemory, HANDLER_BYTES, MemoryGauge, MemoryGuard, ResponseMemory, STREAM_BYTES,
     UnreadResponses, UnsentChunk,
 };
-use crate::web_pages::PageRules;
 
 /// Total size of the two buffers that tonic keeps for each open stream of the reflection and health services. The
 /// buffers count against the connection's memory, because a caller needs no permission to open such streams.

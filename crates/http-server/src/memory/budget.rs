@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use crate::limits::FREE_BYTES;
-use crate::stalled_bodies::{Loan, Loans};
+use crate::memory::stalled_bodies::{Loan, Loans};
 
 /// Number of bytes that one semaphore permit stands for. A semaphore acquires at most `u32::MAX` permits at once, too
 /// few to use a permit per byte.

@@ -7,7 +7,7 @@
 use http::Request;
 use hyper::body::Body;
 
-use crate::grpc_requests::is_grpc_path;
+use crate::grpc::grpc_requests::is_grpc_path;
 use crate::limits::FREE_BYTES;
 
 /// A request or message of up to this size is not counted, because the estimate for its stream already covers it.

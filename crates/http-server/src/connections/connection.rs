@@ -13,14 +13,14 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
-use crate::connection_permit::ConnectionPermit;
-use crate::control_frames::ControlFrames;
+use crate::connections::connection_permit::ConnectionPermit;
+use crate::connections::metered_socket::MeteredSocket;
+use crate::http2::control_frames::ControlFrames;
+use crate::http2::request_frames::RequestFrames;
+use crate::http2::stream_pacer::StreamPacer;
+use crate::http2::unread_data::UnreadData;
 use crate::limits::Limits;
-use crate::metered_socket::MeteredSocket;
-use crate::request_frames::RequestFrames;
-use crate::stream_pacer::StreamPacer;
-use crate::unread_data::UnreadData;
-use crate::unread_responses::{ConnectionMemory, MemoryGauge};
+use crate::memory::unread_responses::{ConnectionMemory, MemoryGauge};
 
 /// Start of the HTTP/2 preface; long enough to detect the protocol.
 const HTTP2_PREFIX: &[u8] = b"PRI * H";
@@ -312,8 +312,8 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
-    use crate::connection_limiter::ConnectionLimiter;
-    use crate::unread_responses::UnreadResponses;
+    use crate::connections::connection_limiter::ConnectionLimiter;
+    use crate::memory::unread_responses::UnreadResponses;
 
     #[tokio::test]
     async fn write_times_out_if_peer_does_not_read() {

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use http::uri::Authority;
 
-use crate::web_pages::PageRules;
+use crate::browser::web_pages::PageRules;
 
 /// Flags that control which requests from web browsers the server accepts.
 #[derive(Debug, Clone, Default, clap::Args)]

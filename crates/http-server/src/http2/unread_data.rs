@@ -15,9 +15,9 @@ use futures::task::AtomicWaker;
 use http::{Request, Version};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
-use crate::connection_limiter::lock;
-use crate::frame_scanner::{DATA, FrameHeader, HEAD_BYTES, HEADERS};
-use crate::unread_responses::{ConnectionMemory, MemoryGauge};
+use crate::connections::connection_limiter::lock;
+use crate::http2::frame_scanner::{DATA, FrameHeader, HEAD_BYTES, HEADERS};
+use crate::memory::unread_responses::{ConnectionMemory, MemoryGauge};
 
 /// Size of one read buffer of the `h2` crate, which is at most what one frame keeps in memory.
 const READ_BUFFER_BYTES: usize = 32 * 1024;

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 
 use tokio::io::ReadBuf;
 
-use crate::frame_scanner::{FrameScanner, HEADERS};
+use crate::http2::frame_scanner::{FrameScanner, HEADERS};
 
 /// Number of streams that a connection may open before it lets other tasks run.
 const STREAMS_PER_TURN: usize = 16;

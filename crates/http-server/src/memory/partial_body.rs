@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use crate::budget::{Budget, BudgetExhausted, Charge};
-use crate::stalled_bodies::Loan;
+use crate::memory::budget::{Budget, BudgetExhausted, Charge};
+use crate::memory::stalled_bodies::Loan;
 
 /// Size of a *part*: the number of body bytes that must arrive within each timeout period. The timer restarts after
 /// each part, so a peer cannot save up time by sending the first parts quickly.

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use http::Extensions;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 
-use crate::unread_responses::{MemoryGuard, ResponseMemory};
+use crate::memory::unread_responses::{MemoryGuard, ResponseMemory};
 
 /// A response that is still being sent after this time counts as slow. Slow responses are aborted if they hold too much
 /// memory.
@@ -137,7 +137,7 @@ mod tests {
     use http_body_util::BodyExt;
 
     use super::*;
-    use crate::unread_responses::UnreadResponses;
+    use crate::memory::unread_responses::UnreadResponses;
 
     fn parts(count: usize) -> Vec<Bytes> {
         (0..count)

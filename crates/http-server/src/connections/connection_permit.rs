@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 use mezzo_access::ConnectionPrincipal;
 use tokio::sync::Notify;
 
-use crate::connection_limiter::{ConnectionLimiter, lock};
+use crate::connections::connection_limiter::{ConnectionLimiter, lock};
 
 /// Number of open requests at which the server stops reading from an unauthenticated connection.
 const UNAUTHENTICATED_OPEN_MAX: usize = 32;
@@ -19,7 +19,7 @@ pub(crate) struct ConnectionPermit {
     /// Notified when this connection must close, even if it has requests in progress, because its principal has too
     /// many connections.
     close: Arc<Notify>,
-    /// This connection's key in [`Shares`](crate::shares::Shares), the table of connections by principal. `None` if
+    /// This connection's key in [`Shares`](crate::connections::shares::Shares), the table of connections by principal. `None` if
     /// authentication is not required.
     share_key: Option<u64>,
     principal: ConnectionPrincipal,

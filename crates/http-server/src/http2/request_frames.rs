@@ -7,8 +7,8 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::frame_scanner::{CONTINUATION, END_HEADERS, FrameHeader, FrameScanner, HEADERS};
-use crate::unread_data::UnreadData;
+use crate::http2::frame_scanner::{CONTINUATION, END_HEADERS, FrameHeader, FrameScanner, HEADERS};
+use crate::http2::unread_data::UnreadData;
 
 /// Follows the request frames of one connection.
 #[derive(Debug)]

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::frame_scanner::{CONTINUATION, DATA, FrameScanner, HEADERS, WINDOW_UPDATE};
+use crate::http2::frame_scanner::{CONTINUATION, DATA, FrameScanner, HEADERS, WINDOW_UPDATE};
 
 /// Number of control frames that a peer may send in one burst.
 const BURST: u64 = 1000;
@@ -113,7 +113,7 @@ impl ControlFrames {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frame_scanner::HEAD_BYTES;
+    use crate::http2::frame_scanner::HEAD_BYTES;
 
     const RST_STREAM: u8 = 3;
     const PING: u8 = 6;

@@ -7,11 +7,11 @@ use std::time::Instant;
 
 use tokio::sync::Notify;
 
-use crate::connection_permit::ConnectionPermit;
-use crate::eviction::EvictionQueue;
+use crate::browser::web_pages::PageError;
+use crate::connections::connection_permit::ConnectionPermit;
+use crate::connections::eviction::EvictionQueue;
+use crate::connections::shares::Shares;
 use crate::limits::REPORT_PAUSE;
-use crate::shares::Shares;
-use crate::web_pages::PageError;
 
 /// Divisor of the connection limit. Each principal may keep `limit / PROTECTED_SHARE` active connections, which are
 /// never closed to make room for new connections.

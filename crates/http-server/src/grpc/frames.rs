@@ -9,11 +9,11 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 use tonic::Status;
 
-use crate::budget::{Budget, Charge};
-use crate::connection_limiter::lock;
+use crate::connections::connection_limiter::lock;
 use crate::limits::Limits;
-use crate::partial_body::{AbortReason, PartialBody};
-use crate::unread_responses::MemoryGauge;
+use crate::memory::budget::{Budget, Charge};
+use crate::memory::partial_body::{AbortReason, PartialBody};
+use crate::memory::unread_responses::MemoryGauge;
 
 /// Size of the message prefix: the compression flag and the length.
 pub(crate) const PREFIX_BYTES: usize = 5;
@@ -243,7 +243,7 @@ mod tests {
     use http_body_util::{BodyExt, StreamBody};
 
     use super::*;
-    use crate::unread_responses::UnreadResponses;
+    use crate::memory::unread_responses::UnreadResponses;
 
     const BUDGET: usize = 1024 * 1024;
 

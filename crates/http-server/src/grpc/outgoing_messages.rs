@@ -18,8 +18,8 @@ use hyper::body::{Body as HttpBody, Frame};
 use prost::Message;
 use tonic::Status;
 
-use crate::connection_limiter::lock;
-use crate::frames::PREFIX_BYTES;
+use crate::connections::connection_limiter::lock;
+use crate::grpc::frames::PREFIX_BYTES;
 
 /// Ready messages are batched up to this size before they are sent, as in tonic.
 const BATCH_BYTES: usize = 32 * 1024;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
 
-use crate::unread_responses::{ConnectionMemory, MemoryGuard};
+use crate::memory::unread_responses::{ConnectionMemory, MemoryGuard};
 
 /// Maximum length of the percent-encoded message of a gRPC error. gRPC clients accept 8 KiB of headers by default.
 const GRPC_MESSAGE_BYTES_MAX: usize = 4096;
@@ -62,7 +62,7 @@ mod tests {
     use tonic::Status;
 
     use super::*;
-    use crate::unread_responses::UnreadResponses;
+    use crate::memory::unread_responses::UnreadResponses;
 
     fn headers_of(message: &str) -> HeaderMap {
         let mut headers = HeaderMap::new();

@@ -16,7 +16,7 @@ use http::Extensions;
 use mezzo_access::ConnectionPrincipal;
 use tokio::sync::Notify;
 
-use crate::connection_limiter::is_due;
+use crate::connections::connection_limiter::is_due;
 
 /// Estimated memory of a stream with its headers. Counted from the request's arrival until the whole response is
 /// sent.

@@ -16,7 +16,7 @@ use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::PollSemaphore;
 
-use crate::frames::takes_one_message;
+use crate::grpc::frames::takes_one_message;
 use crate::limits::RESPONSE_SLOTS;
 
 /// A semaphore that limits how many responses one connection prepares at once. Each permit is called a *slot*. Clones

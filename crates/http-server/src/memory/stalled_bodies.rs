@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::budget::Charge;
-use crate::connection_limiter::lock;
+use crate::connections::connection_limiter::lock;
+use crate::memory::budget::Charge;
 
-/// Time after which a body that has not delivered its next [`PART`](crate::partial_body::PART) counts as stalled and
+/// Time after which a body that has not delivered its next [`PART`](crate::memory::partial_body::PART) counts as stalled and
 /// can be aborted. A body that arrives at 1 MiB per second or faster never stalls.
 const STALL_TIMEOUT: Duration = Duration::from_millis(250);
 

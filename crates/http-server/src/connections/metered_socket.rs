@@ -13,8 +13,8 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-use crate::connection_permit::ConnectionPermit;
-use crate::unread_responses::{ConnectionMemory, MemoryGauge};
+use crate::connections::connection_permit::ConnectionPermit;
+use crate::memory::unread_responses::{ConnectionMemory, MemoryGauge};
 
 /// Received bytes count against the connection's memory in multiples of this size, rounded down. A TLS handshake and a
 /// few small requests therefore count as zero.
@@ -109,8 +109,8 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::connection_limiter::ConnectionLimiter;
-    use crate::unread_responses::UnreadResponses;
+    use crate::connections::connection_limiter::ConnectionLimiter;
+    use crate::memory::unread_responses::UnreadResponses;
 
     /// Regression test: thousands of unfinished TLS handshakes took memory faster than the server freed it by closing
     /// their connections.

@@ -14,8 +14,8 @@ use http::Extensions;
 use http_body_util::BodyExt;
 use tonic::Status;
 
-use crate::connection_limiter::lock;
-use crate::frames::{MessageCharge, PREFIX_BYTES};
+use crate::connections::connection_limiter::lock;
+use crate::grpc::frames::{MessageCharge, PREFIX_BYTES};
 
 /// Size limit of requests that contain little more than names or ids, such as those to the reflection and health
 /// services. tonic reads and decodes them itself.
