@@ -63,11 +63,11 @@ fn image_in_use_survives_restart_and_prune() {
         "in use",
     );
     let call = br#"{"type": "PRUNE_IMAGES", "prune_images": {}}"#;
-    let response = crate::http::request_to(
+    let response = crate::api::http::request_to(
         fixture.cluster.agent_address(),
         "POST",
         "/api/v1",
-        &[crate::http::JSON],
+        &[crate::api::http::JSON],
         call,
     );
     assert_eq!(response.code, 200);

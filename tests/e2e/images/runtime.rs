@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::{Fixture, assert_failed};
 use crate::framework::{Probe, task};
-use crate::volumes::Client;
+use crate::tasks::volumes::Client;
 
 const APP: [&str; 7] = [
     "--config.entrypoint=echo",

@@ -236,7 +236,7 @@ mod tests {
         Filter::new("{}", 0).expect_err("no default action");
     }
 
-    /// The effect of the filters is tested with real tasks in `tests/e2e/escapes.rs`.
+    /// The effect of the filters is tested with real tasks in `tests/e2e/attacks/escapes.rs`.
     #[test]
     fn built_in_profiles_are_valid() {
         let unprivileged = Filter::for_tasks(0).expect("valid");

@@ -2,7 +2,7 @@
 
 use mezzo_tests::{Cluster, Options};
 
-use crate::http::{JSON, SCHEDULER, request};
+use crate::api::http::{JSON, SCHEDULER, request};
 
 /// A size in bytes that exceeds the maximum size of a log entry.
 const HUGE: usize = 17_000_000;

@@ -15,11 +15,11 @@ use mezzo_sdk::{Calls, Event, Events, Framework, Scheduler, is_terminal};
 use mezzo_tests::{Cluster, Options, python, scaled_timeout};
 use prost::Message;
 
+use crate::api::http::{HttpResponse, JSON, PROTOBUF, request_to};
 use crate::framework::scalar;
-use crate::http::{HttpResponse, JSON, PROTOBUF, request_to};
 
 const TIMEOUT_S: u64 = 120;
-const EXECUTOR_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/pymesos_executor.py");
+const EXECUTOR_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/api/pymesos_executor.py");
 const INSTALL_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/conformance/pymesos/install.sh");
 const PATH: &str = "/api/v1/executor";
 

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use mezzo_tests::{Cluster, Options};
 use serde_json::{Value, json};
 
-use crate::http::{HttpResponse, JSON, SCHEDULER, request};
+use crate::api::http::{HttpResponse, JSON, SCHEDULER, request};
 
 /// A subscribed framework with the role `db`.
 pub(crate) struct Client {

@@ -2,7 +2,7 @@
 # Installs the package in sdk/python into a virtual environment. Dependencies are downloaded once; the package is
 # rebuilt from the source tree every time.
 set -euo pipefail
-source "$(dirname "$0")/../src/python_environment.sh"
+source "$(dirname "$0")/../../src/python_environment.sh"
 directory=$1
 package=$2
 pip="$directory/bin/pip --quiet --disable-pip-version-check"

@@ -5,7 +5,9 @@ use std::time::Duration;
 use mezzo_sdk::v1::TaskState;
 use mezzo_tests::{Cluster, Disk, Options, Speed, Throttle};
 
-use crate::disks::{SMALL_DISK_MIB, assert_expected_exit, create_go_file, script_until_go_file};
+use crate::disks::faults::{
+    SMALL_DISK_MIB, assert_expected_exit, create_go_file, script_until_go_file,
+};
 use crate::framework::{Probe, task};
 
 /// Master and agent consider each other lost after `MAX_MISSED_PINGS` missed pings at this interval.

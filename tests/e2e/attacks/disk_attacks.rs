@@ -7,7 +7,9 @@ use mezzo_sdk::v1::TaskState;
 use mezzo_sdk::{Framework, Image, Task};
 use mezzo_tests::{Cluster, Disk, Options, Registry};
 
-use crate::disks::{SMALL_DISK_MIB, assert_expected_exit, create_go_file, script_until_go_file};
+use crate::disks::faults::{
+    SMALL_DISK_MIB, assert_expected_exit, create_go_file, script_until_go_file,
+};
 use crate::framework::{Probe, task};
 
 /// Size of each `FrameworkInfo`, and the number of updates that exceeds the store's queue of 128 MiB.

@@ -12,8 +12,8 @@ use mezzo_sdk::{ConnectError, Credential, HealthCheck, Master, Transport};
 use mezzo_tests::{Cluster, Daemon, Masters, Options, binary};
 use nix::sys::signal::Signal;
 
-use crate::access::Keys;
 use crate::framework::{Probe, task};
+use crate::security::access::Keys;
 
 const NOBODY: u32 = 65_534;
 

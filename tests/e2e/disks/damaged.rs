@@ -9,11 +9,11 @@ use mezzo_sdk::v1::task_status::Reason;
 use mezzo_store::{Batch, Layout, Store};
 use mezzo_tests::{Cluster, Disk, Options};
 
-use crate::disks::{
+use crate::disks::faults::{
     SMALL_DISK_MIB, assert_expected_exit, create_go_file, damage_log, script_until_go_file,
 };
 use crate::framework::{Probe, task};
-use crate::sandbox::sandboxes;
+use crate::tasks::sandbox::sandboxes;
 
 /// Damages the directories of agent and master in several ways. Each time, the agent reports the problem or recovers
 /// silently, and its task keeps running.

@@ -3,7 +3,7 @@
 use mezzo_tests::{Cluster, Daemon, Options};
 use serde_json::{Value, json};
 
-use crate::http::{HttpResponse, JSON, PROTOBUF, SCHEDULER, request, request_to};
+use crate::api::http::{HttpResponse, JSON, PROTOBUF, SCHEDULER, request, request_to};
 
 /// A legacy framework without the MULTI_ROLE capability.
 struct OldClient<'a> {

@@ -10,8 +10,8 @@ use mezzo_sdk::v1::TaskState;
 use mezzo_tests::{Cluster, Options};
 use nix::sys::signal::Signal;
 
+use crate::api::http::{JSON, request_to};
 use crate::framework::{Probe, task};
-use crate::http::{JSON, request_to};
 
 const INLINE_SECRET: &str = "correct-horse-battery";
 const STORED_SECRET: &str = "staple-of-the-operator";

@@ -7,11 +7,11 @@ use std::sync::LazyLock;
 
 use mezzo_tests::{Cluster, Masters, Options, end_of, output};
 
-use crate::access::{Certificates, Keys};
-use crate::sdk_examples::keeps_one_task_running;
+use crate::clients::sdk_examples::keeps_one_task_running;
+use crate::security::access::{Certificates, Keys};
 
 const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sdk/python");
-const INSTALL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/python_sdk_install.sh");
+const INSTALL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/clients/python_sdk_install.sh");
 
 /// A virtual environment with the package, cached in the target directory.
 static ENVIRONMENT: LazyLock<PathBuf> = LazyLock::new(|| {

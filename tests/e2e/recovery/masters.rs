@@ -4,7 +4,7 @@ use mezzo_tests::Masters;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::http::{JSON, request_to};
+use crate::api::http::{JSON, request_to};
 
 /// Sends an operator call and follows redirects to the leader, as Mesos clients do. Returns status and body.
 fn call(masters: &Masters, index: usize, call: &Value) -> (u16, String) {
@@ -93,8 +93,9 @@ fn minority_rejects_calls_and_keeps_data() {
         .expect("the wait should succeed");
     let (code, body) = call(&masters, 2, &json!({ "type": "GET_WEIGHTS" }));
     assert_eq!((code, body.as_str()), (503, "No leader elected\n"));
-    let message =
-        crate::access::combined_output(&masters.mezzo(&["masters"]).expect("mezzo should run"));
+    let message = crate::security::access::combined_output(
+        &masters.mezzo(&["masters"]).expect("mezzo should run"),
+    );
     assert!(message.contains("no leader: 2 of 3 masters do not respond"), "{message}");
     assert!(
         message.contains(masters.address(0)) && !message.contains(masters.address(2)),

@@ -8,7 +8,7 @@ use mezzo_tests::{Cluster, Masters, Options, output, python};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
-use crate::http::{JSON, SCHEDULER, request_to};
+use crate::api::http::{JSON, SCHEDULER, request_to};
 
 /// An executor's SUBSCRIBE call.
 const EXECUTOR_SUBSCRIBE: &str = r#"{"type":"SUBSCRIBE","framework_id":{"value":"f"},"executor_id":{"value":"e"},"subscribe":{}}"#;
@@ -230,8 +230,8 @@ fn agent_authenticates_operators_and_executors() {
         );
     }
     // Executors that the agent started have valid tokens.
-    crate::sdk_examples::run_executor_example(&cluster, "grpc");
-    crate::sdk_examples::run_executor_example(&cluster, "http");
+    crate::clients::sdk_examples::run_executor_example(&cluster, "grpc");
+    crate::clients::sdk_examples::run_executor_example(&cluster, "http");
 
     let echo_args = ["run", &keys.flag("credential", "ops"), "--", "echo", "hello"];
     let echo_output = cluster.mezzo(&echo_args).expect("mezzo should run");
@@ -241,7 +241,7 @@ fn agent_authenticates_operators_and_executors() {
 /// Tests the example in the documentation, because users copy it.
 #[test]
 fn documented_acls_allow_and_deny_as_described() {
-    let documentation = include_str!("../../docs/security/acls.md");
+    let documentation = include_str!("../../../docs/security/acls.md");
     let lines = documentation.lines().skip_while(|line| !line.contains(r#""permissive": false,"#));
     let acls = format!("{{{}", Vec::from_iter(lines.take_while(|line| !line.is_empty())).concat());
     let keys = Keys::new();

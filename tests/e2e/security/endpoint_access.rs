@@ -13,7 +13,7 @@ use mezzo_tests::{Cluster, Masters, Options};
 use prost::Message;
 use tempfile::TempDir;
 
-use crate::http::{HttpResponse, JSON, request_to};
+use crate::api::http::{HttpResponse, JSON, request_to};
 
 /// Basic authentication (RFC 7617) for `ops:o1` and `guest:g1`.
 const OPS: &str = "Basic b3BzOm8x";
@@ -596,7 +596,7 @@ fn agent_table(fixture: &Fixture) -> Vec<String> {
 
 /// Compares `table` with the table in this section of `docs/security/endpoint-access.md`.
 fn assert_documented(section: &str, table: &[String]) {
-    let page = include_str!("../../docs/security/endpoint-access.md");
+    let page = include_str!("../../../docs/security/endpoint-access.md");
     let (_, text) =
         page.split_once(&format!("## {section}\n")).expect("the page should have this section");
     let text = text.split("\n## ").next().unwrap_or_default();

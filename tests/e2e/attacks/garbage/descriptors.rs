@@ -15,8 +15,8 @@ use tonic::client::Grpc;
 use tonic::transport::Endpoint;
 
 use super::{TIMEOUT, check_service, connect, read_to_end};
-use crate::access::Keys;
 use crate::framework::{Probe, task};
+use crate::security::access::Keys;
 
 const PAUSED: &str = "cannot accept connections for lack of";
 

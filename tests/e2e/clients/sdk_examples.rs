@@ -98,17 +98,17 @@ fn service_keeps_one_task_across_restart() {
 /// The code in the documentation must match the tested examples, because users copy it.
 #[test]
 fn documentation_matches_examples() {
-    let rust = include_str!("../../sdk/examples/service.rs");
+    let rust = include_str!("../../../sdk/examples/service.rs");
     let (_, function) = rust
         .split_once("async fn keep_running")
         .expect("the example should contain the definition");
     let (function, _) = function.split_once("\n}\n").expect("the definition should have an end");
-    assert!(include_str!("../../docs/frameworks/schedulers.md").contains(function));
-    let python = include_str!("../../sdk/python/examples/service.py");
+    assert!(include_str!("../../../docs/frameworks/schedulers.md").contains(function));
+    let python = include_str!("../../../sdk/python/examples/service.py");
     let (_, class) =
         python.split_once("class Service").expect("the example should contain the definition");
     let (class, _) = class.split_once("\n\n\n").expect("the definition should have an end");
-    assert!(include_str!("../../sdk/python/README.md").contains(class));
+    assert!(include_str!("../../../sdk/python/README.md").contains(class));
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn executor_runs_tasks_over_http() {
 #[test]
 fn documented_executor_command_finishes_its_tasks() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    let page = include_str!("../../docs/frameworks/executors.md")
+    let page = include_str!("../../../docs/frameworks/executors.md")
         .replace("127.0.0.1:5050", cluster.address());
     let arguments = page
         .lines()

@@ -5,8 +5,8 @@ use mezzo_sdk::v1::task_status::Reason;
 use mezzo_tests::{Cluster, Options};
 use serde_json::{Value, json};
 
+use crate::api::http::{JSON, request};
 use crate::framework::{Probe, task};
-use crate::http::{JSON, request};
 
 /// Sends an operator call as JSON. Returns status and body.
 fn call(cluster: &Cluster, call: &Value) -> (u16, String) {

@@ -23,8 +23,8 @@ use tokio_stream::Empty;
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Request, Response, Status};
 
-use crate::access::{Keys, TOKEN, combined_output};
-use crate::http::{JSON, request_to};
+use crate::api::http::{JSON, request_to};
+use crate::security::access::{Keys, TOKEN, combined_output};
 
 /// Basic authentication (RFC 7617) for `agent:a1`.
 const AGENT: &str = "Basic YWdlbnQ6YTE=";

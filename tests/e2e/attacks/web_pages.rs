@@ -11,7 +11,7 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 
-use crate::http::{HttpResponse, JSON, SCHEDULER, request, request_to};
+use crate::api::http::{HttpResponse, JSON, SCHEDULER, request, request_to};
 
 /// The attack page. It reports the result of each attempt as JSON.
 const PAGE: &str = include_str!("web_pages.html");

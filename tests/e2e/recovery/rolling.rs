@@ -10,8 +10,8 @@ use mezzo_tests::{Cluster, Masters, Options};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::failover::wait_for_agent;
 use crate::framework::{Probe, task};
+use crate::recovery::failover::wait_for_agent;
 
 /// A master of the older release.
 struct OlderRelease {

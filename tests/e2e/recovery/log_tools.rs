@@ -8,9 +8,11 @@ use mezzo_tests::{Cluster, Masters, Options};
 use nix::sys::signal::Signal::SIGKILL;
 use serde_json::Value;
 
-use crate::disks::{assert_expected_exit, create_go_file, damage_log, script_until_go_file};
+use crate::disks::faults::{
+    assert_expected_exit, create_go_file, damage_log, script_until_go_file,
+};
 use crate::framework::{Probe, task};
-use crate::masters::{set_weight, weight};
+use crate::recovery::masters::{set_weight, weight};
 
 /// Returns the exit code and the combined stdout and stderr.
 fn code_and_text(output: &Output) -> (Option<i32>, String) {

@@ -1,0 +1,9 @@
+//! The APIs of master and agent, for frameworks, executors and operators.
+
+mod allocation;
+mod executors;
+pub mod http;
+mod mesos_clients;
+mod operators;
+mod pagination;
+mod reads;

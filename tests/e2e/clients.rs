@@ -1,0 +1,7 @@
+//! The command line and the SDKs.
+
+mod cli;
+mod dev;
+mod everyday;
+mod python_sdk;
+pub mod sdk_examples;

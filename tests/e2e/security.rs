@@ -1,0 +1,7 @@
+//! Authentication, authorization and secrets.
+
+pub mod access;
+mod agent_tokens;
+mod endpoint_access;
+mod plugins;
+mod secrets;
