@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| mezzo_tests::fuzz::run("master_inputs", data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| mezzo_tests_fuzz::run("master_inputs", data));

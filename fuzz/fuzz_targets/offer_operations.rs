@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| mezzo_tests::fuzz::run("offer_operations", data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| mezzo_tests_fuzz::run("offer_operations", data));

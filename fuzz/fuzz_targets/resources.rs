@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| mezzo_tests::fuzz::run("resources", data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| mezzo_tests_fuzz::run("resources", data));

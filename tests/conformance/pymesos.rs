@@ -8,8 +8,8 @@ use std::process::Command;
 
 use mezzo_tests::{Cluster, Options, python};
 
-use crate::transcript;
-use crate::wiretap::Wiretap;
+use super::transcript;
+use super::wiretap::Wiretap;
 
 fn script(name: &str) -> PathBuf {
     [env!("CARGO_MANIFEST_DIR"), "conformance", "pymesos", name].iter().collect()

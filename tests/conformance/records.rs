@@ -18,7 +18,7 @@ use prost_reflect::{
     ReflectMessage, Value,
 };
 
-use crate::vectors::{to_hex, unhex};
+use super::vectors::{to_hex, unhex};
 
 const PACKAGE: &str = "mezzo.storage.v1";
 
@@ -219,7 +219,7 @@ fn stored_records_keep_meaning_and_encoding() {
     assert!(
         missing.is_empty(),
         "the stored records lack test cases; add these with `MEZZO_RECORD=1 cargo test -p \
-         mezzo-tests --test conformance records`:\n{}",
+         mezzo-tests conformance::records`:\n{}",
         missing.join("\n")
     );
 }

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 
-use crate::wiretap::RecordedMessage;
+use super::wiretap::RecordedMessage;
 
 /// Compares the recorded traffic with the transcript file `name`.
 pub fn check(name: &str, traffic: &[RecordedMessage]) {

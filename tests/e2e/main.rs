@@ -3,9 +3,13 @@
 mod api;
 mod attacks;
 mod clients;
+#[path = "../conformance/mod.rs"]
+mod conformance;
 mod disks;
 mod framework;
 mod images;
+mod package;
 mod recovery;
 mod security;
 mod tasks;
+mod zookeeper;

@@ -2,7 +2,6 @@
 
 mod cluster;
 mod disk;
-pub mod fuzz;
 mod leftovers;
 mod masters;
 mod network;

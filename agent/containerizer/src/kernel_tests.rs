@@ -13,9 +13,8 @@ mod survival;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use mezzo_agent_container::{
@@ -34,38 +33,13 @@ use crate::isolators::{IsolationOptions, Isolator};
 /// Maximum wait for one event before a test fails. It is long because CI machines are slow and shared.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Returns the path of the launcher binary, building it if necessary.
+/// Returns the path of the launcher binary.
 fn launcher() -> PathBuf {
-    static BUILT: OnceLock<PathBuf> = OnceLock::new();
-    BUILT
-        .get_or_init(|| {
-            // Build the launcher here, because `cargo test` does not build the binaries of other packages.
-            // `--workspace` selects the same Cargo features as in the launcher's own tests.
-            if let Some(cargo) = std::env::var_os("CARGO") {
-                let mut build = Command::new(cargo);
-                build.args(["build", "--quiet", "--workspace", "--bin", "mezzo-launcher"]);
-                // Remove the variables that `cargo test` has set for this crate. The build script of `ring` reruns when
-                // they change, so this build and the next would both recompile `ring` and its dependents.
-                for (name, _) in std::env::vars_os() {
-                    let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"];
-                    if prefixes.iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
-                        build.env_remove(name);
-                    }
-                }
-                let status = build.status().expect("cargo runs");
-                assert!(status.success(), "mezzo-launcher could not be built");
-            }
-            let test_binary = std::env::current_exe().expect("own path");
-            let path = std::env::var_os("MEZZO_LAUNCHER").map(PathBuf::from).or_else(|| {
-                test_binary
-                    .ancestors()
-                    .skip(1)
-                    .map(|dir| dir.join("mezzo-launcher"))
-                    .find(|p| p.is_file())
-            });
-            path.expect("mezzo-launcher is built beside the tests")
-        })
-        .clone()
+    let test_binary = std::env::current_exe().expect("own path");
+    let path = std::env::var_os("MEZZO_LAUNCHER").map(PathBuf::from).or_else(|| {
+        test_binary.ancestors().skip(1).map(|dir| dir.join("mezzo-launcher")).find(|p| p.is_file())
+    });
+    path.expect("mezzo-launcher should be built; run the tests with `cargo xtask test NAME`")
 }
 
 /// A containerizer with temporary directories and a cgroup root that only this test uses.

@@ -116,7 +116,7 @@ async fn new_agent_upgrades_the_running_launcher() {
     // Make a modified copy of the launcher binary, and let a subprocess write it. If this process wrote the copy, a
     // child that another test forks could inherit the open file, and executing the copy would fail with `ETXTBSY`.
     let new_launcher = f.temp_dir.path().join("mezzo-launcher");
-    let mut shell = Command::new("sh");
+    let mut shell = std::process::Command::new("sh");
     shell.args(["-c", "cp \"$1\" \"$2\" && printf later >>\"$2\"", "sh"]);
     assert!(shell.arg(launcher()).arg(&new_launcher).status().expect("sh").success());
 

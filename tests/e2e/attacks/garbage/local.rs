@@ -4,13 +4,13 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::Path;
 use std::time::Instant;
 
+use fastrand::Rng;
 use mezzo_agent_sys::send_packet;
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests::fuzz::Rng;
 use mezzo_tests::{Cluster, Options};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, UnixAddr, connect, socket};
 
-use super::{TIMEOUT, check_service, usage};
+use super::{TIMEOUT, check_service, random_bytes, usage};
 use crate::framework::{Probe, task};
 
 fn connection(path: &Path) -> OwnedFd {
@@ -36,11 +36,11 @@ async fn garbage_on_launcher_socket_does_not_affect_tasks_or_agent_restart() {
 
     let path = cluster.directory().join("run/launcher.sock");
     let idle_connections: Vec<OwnedFd> = (0..64).map(|_| connection(&path)).collect();
-    let mut rng = Rng::new(u64::from(std::process::id()));
+    let mut rng = Rng::with_seed(u64::from(std::process::id()));
     for _ in 0..300 {
-        let length = rng.below(40_000);
-        let mut packet = rng.bytes(length + 1);
-        packet[0] = u8::try_from(rng.below(3)).expect("the value should fit in u8");
+        let length = rng.usize(..40_000);
+        let mut packet = random_bytes(&mut rng, length + 1);
+        packet[0] = rng.u8(..3);
         let peer = connection(&path);
         // The launcher may have closed the connection already.
         let _ = send_packet(peer.as_fd(), &packet, &[open_dev_null().as_fd()], true);

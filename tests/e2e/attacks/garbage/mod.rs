@@ -148,3 +148,7 @@ fn read_to_end(stream: &mut TcpStream) -> Vec<u8> {
         }
     }
 }
+
+fn random_bytes(rng: &mut fastrand::Rng, length: usize) -> Vec<u8> {
+    (0..length).map(|_| rng.u8(..)).collect()
+}

@@ -1,9 +1,9 @@
 //! Malformed requests, request smuggling and random bytes.
 
-use mezzo_tests::fuzz::Rng;
+use fastrand::Rng;
 use mezzo_tests::{Cluster, Options};
 
-use super::{Baseline, check_service, exchange};
+use super::{Baseline, check_service, exchange, random_bytes};
 use crate::framework::Probe;
 
 /// The HTTP/2 connection preface and an empty SETTINGS frame.
@@ -89,7 +89,7 @@ fn check_flood(address: &str) {
 fn http2_attacks(rng: &mut Rng) -> Vec<Vec<u8>> {
     let mut attacks = vec![
         PREFACE[..10].to_vec(),
-        [PREFACE, &rng.bytes(5000)].concat(),
+        [PREFACE, &random_bytes(rng, 5000)].concat(),
         // A frame of maximum length, a zero window increment, and SETTINGS of an invalid size.
         [PREFACE, &[0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 1]].concat(),
         [PREFACE, &frame(8, 0, 0, &[0; 4])].concat(),
@@ -99,7 +99,7 @@ fn http2_attacks(rng: &mut Rng) -> Vec<Vec<u8>> {
         [PREFACE, &frame(3, 0, 7, &[0; 4])].concat(),
         [PREFACE, &frame(9, 4, 1, &[0x82])].concat(),
         // Invalid HPACK, and a header block that never ends.
-        [PREFACE, &frame(1, 5, 1, &rng.bytes(100))].concat(),
+        [PREFACE, &frame(1, 5, 1, &random_bytes(rng, 100))].concat(),
         [PREFACE, &frame(1, 0, 1, &[0x82]), &frame(9, 0, 1, &[0x86; 16_000]).repeat(200)].concat(),
         // Floods: pings, settings, streams that are opened and reset.
         [PREFACE, &frame(6, 0, 0, &[7; 8]).repeat(50_000)].concat(),
@@ -139,13 +139,13 @@ async fn malformed_requests_affect_only_their_sender() {
             check_smuggling(&address);
             check_flood(&address);
             for seed in [1, 2, 3, random_seed] {
-                let mut rng = Rng::new(seed);
+                let mut rng = Rng::with_seed(seed);
                 for bytes in http2_attacks(&mut rng) {
                     exchange(&address, &bytes, true);
                 }
                 for _ in 0..40 {
-                    let length = rng.below(20_000);
-                    exchange(&address, &rng.bytes(length), true);
+                    let length = rng.usize(..20_000);
+                    exchange(&address, &random_bytes(&mut rng, length), true);
                 }
             }
         })

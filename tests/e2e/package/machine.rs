@@ -1,0 +1,167 @@
+//! A container that boots systemd as PID 1. See `machine.sh`.
+
+use std::fs::File;
+use std::io::{Read, Seek};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Output, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use tempfile::TempDir;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// A container that runs systemd. Dropping it stops the container.
+pub struct Machine {
+    /// The host PID of the machine's init.
+    init: i32,
+    unshare: Child,
+    stderr_file: File,
+    cgroup: String,
+    _directory: TempDir,
+}
+
+impl Machine {
+    /// Starts the machine and waits until systemd has finished booting.
+    pub fn boot() -> Result<Self> {
+        ensure!(
+            nix::unistd::geteuid().is_root(),
+            "this test creates namespaces and mounts: run it as root"
+        );
+        let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let stderr_file = tempfile::tempfile().context("cannot create a temporary file")?;
+        let cgroup = format!("mezzo-package-{}", std::process::id());
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/package/machine.sh");
+        let mut command = Command::new("sh");
+        command.arg(script).arg(&cgroup).arg(directory.path());
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr_file.try_clone()?);
+        let unshare = command.spawn().context("cannot run machine.sh")?;
+        let mut machine = Self { init: 0, unshare, stderr_file, cgroup, _directory: directory };
+        machine.init = machine.wait("systemd to start", Self::find_init)?;
+        machine.wait("systemd to have booted", |machine| {
+            let output = machine.run(&["systemctl", "is-system-running"]).ok()?;
+            matches!(text(&output.stdout).as_str(), "running" | "degraded").then_some(())
+        })?;
+        Ok(machine)
+    }
+
+    /// Returns the PID of the child of `unshare`, once that child has executed systemd.
+    fn find_init(&self) -> Option<i32> {
+        let unshare_pid = self.unshare.id();
+        let children = std::fs::read_dir("/proc").ok()?.flatten().filter_map(|entry| {
+            let pid: i32 = entry.file_name().to_str()?.parse().ok()?;
+            let status = std::fs::read_to_string(entry.path().join("status")).ok()?;
+            let parent = status.lines().find_map(|line| line.strip_prefix("PPid:"))?;
+            (parent.trim().parse() == Ok(unshare_pid) && status.starts_with("Name:\tsystemd\n"))
+                .then_some(pid)
+        });
+        children.into_iter().next()
+    }
+
+    /// Runs a command in the machine and waits for it to exit.
+    pub fn run(&self, command: &[&str]) -> Result<Output> {
+        let mut nsenter = Command::new("nsenter");
+        nsenter.arg(format!("--target={}", self.init));
+        nsenter.args(["--mount", "--pid", "--cgroup", "--ipc", "--uts", "--net", "--root", "--wd"]);
+        nsenter.args(command).stdin(Stdio::null());
+        nsenter.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin").env("LC_ALL", "C.UTF-8");
+        nsenter.env("DEBIAN_FRONTEND", "noninteractive");
+        nsenter.output().with_context(|| format!("cannot run {command:?} in the machine"))
+    }
+
+    /// Runs a command that must succeed, and returns its stdout.
+    #[track_caller]
+    pub fn run_ok(&self, command: &[&str]) -> String {
+        let output = self.run(command).expect("nsenter should run");
+        let (stdout, stderr) = (text(&output.stdout), text(&output.stderr));
+        if !output.status.success() {
+            let journal =
+                self.run(&["journalctl", "--no-pager", "--lines=60"]).expect("nsenter should run");
+            panic!("{command:?}: {}\n{stdout}\n{stderr}\n{}", output.status, text(&journal.stdout));
+        }
+        stdout
+    }
+
+    /// Calls `poll` until it returns a value. Fails on timeout or if the machine exits.
+    pub fn wait<T>(&mut self, description: &str, poll: impl Fn(&Self) -> Option<T>) -> Result<T> {
+        let deadline = Instant::now() + TIMEOUT;
+        while Instant::now() < deadline {
+            if let Some(value) = poll(self) {
+                return Ok(value);
+            }
+            if let Some(status) = self.unshare.try_wait().context("cannot wait for the machine")? {
+                let mut stderr = String::new();
+                self.stderr_file
+                    .rewind()
+                    .context("cannot rewind the file with the test machine's stderr")?;
+                self.stderr_file
+                    .read_to_string(&mut stderr)
+                    .context("cannot read the test machine's stderr")?;
+                bail!("the test machine exited with {status}: {stderr}");
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        let journal = match self.init {
+            0 => String::new(),
+            _ => text(&self.run(&["journalctl", "--no-pager", "--lines=60"])?.stdout),
+        };
+        bail!("waited {} s for {description}: {journal}", TIMEOUT.as_secs())
+    }
+
+    /// Copies a file from the host into the machine.
+    pub fn put(&self, source: &Path, path: &str) -> Result<()> {
+        let target = PathBuf::from(format!("/proc/{}/root{path}", self.init));
+        std::fs::copy(source, &target).with_context(|| format!("cannot copy {source:?}"))?;
+        Ok(())
+    }
+
+    /// Writes a file in the machine.
+    pub fn write(&self, path: &str, content: &str) -> Result<()> {
+        let target = PathBuf::from(format!("/proc/{}/root{path}", self.init));
+        if let Some(parent) = target.parent() {
+            std::fs::create_dir_all(parent).with_context(|| format!("cannot create {parent:?}"))?;
+        }
+        std::fs::write(&target, content).with_context(|| format!("cannot write {path}"))
+    }
+
+    /// Reads a file in the machine.
+    pub fn read(&self, machine_path: &str) -> Result<Vec<u8>> {
+        let path = format!("/proc/{}/root{machine_path}", self.init);
+        std::fs::read(path).with_context(|| format!("cannot read {machine_path}"))
+    }
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        // Killing `unshare` kills the machine's init, and so all its processes.
+        let _ = self.unshare.kill();
+        let _ = self.unshare.wait();
+        let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
+        let groups = mounts.lines().filter_map(|line| {
+            let mut fields = line.split(' ').skip(1);
+            let (mountpoint, kind) = (fields.next()?, fields.next()?);
+            kind.starts_with("cgroup").then(|| Path::new(mountpoint).join(&self.cgroup))
+        });
+        let deadline = Instant::now() + TIMEOUT;
+        for group in groups {
+            // A cgroup is busy until its last process has exited.
+            while group.is_dir() && !remove_cgroup(&group) && Instant::now() < deadline {
+                std::thread::sleep(POLL_INTERVAL);
+            }
+        }
+    }
+}
+
+/// Removes a cgroup tree, children first. Returns true on success.
+fn remove_cgroup(group: &Path) -> bool {
+    let entries = std::fs::read_dir(group).into_iter().flatten().flatten();
+    for entry in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())) {
+        remove_cgroup(&entry.path());
+    }
+    std::fs::remove_dir(group).is_ok()
+}
+
+pub fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).trim().to_owned()
+}

@@ -1,0 +1,5 @@
+//! Runs of the simulation over ranges of seeds.
+
+mod deliberate_bugs;
+mod masters;
+mod seeds;
