@@ -218,8 +218,8 @@ fn stored_records_keep_meaning_and_encoding() {
         missing.iter().map(|m| format!("{} {{ {m} }}", m.descriptor().name())).collect();
     assert!(
         missing.is_empty(),
-        "the stored records lack test cases; add these with `MEZZO_RECORD=1 cargo test -p \
-         mezzo-tests conformance::records`:\n{}",
+        "the stored records lack test cases; add these with `MEZZO_RECORD=1 cargo xtask test \
+         conformance::records`:\n{}",
         missing.join("\n")
     );
 }

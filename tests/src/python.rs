@@ -1,4 +1,4 @@
-//! Installs third-party Python clients for tests: [`python`].
+//! Installs Python clients for tests: [`python`].
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -20,7 +20,13 @@ pub fn python(name: &str, install: &Path) -> Result<PathBuf> {
         .nth(3)
         .context("the test's executable is not in a cargo target directory")?;
     let directory = target.join(name);
-    let output = output(Command::new("bash").arg(install).arg(&directory))?;
+    let mut script = Command::new("bash");
+    // Leave the test's own network namespace (`private_network.sh`), from which no package can be downloaded.
+    if let Ok(namespace) = std::env::var("MEZZO_TEST_HOST_NETWORK") {
+        script = Command::new("nsenter");
+        script.args([&format!("--net={namespace}"), "bash"]);
+    }
+    let output = output(script.arg(install).arg(&directory))?;
     ensure!(
         output.status.success(),
         "{name} could not be installed: {}{}",

@@ -6,7 +6,6 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -33,29 +32,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Number of ensembles started by this process. Each gets its own IP addresses, which avoids races for free ports.
 static ENSEMBLES_STARTED: AtomicU8 = AtomicU8::new(0);
-
-/// Limits the number of ZooKeeper servers that this process runs at once. Each server needs 100 MB of memory, and its
-/// start keeps two CPUs busy for a second.
-static SERVER_SLOTS: Semaphore = Semaphore { free: Mutex::new(4), changed: Condvar::new() };
-
-#[derive(Debug)]
-struct Semaphore {
-    free: Mutex<usize>,
-    changed: Condvar,
-}
-
-impl Semaphore {
-    fn acquire(&self, servers: usize) {
-        let free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
-        let guard = self.changed.wait_while(free, |free| *free < servers);
-        *guard.unwrap_or_else(PoisonError::into_inner) -= servers;
-    }
-
-    fn release(&self, servers: usize) {
-        *self.free.lock().unwrap_or_else(PoisonError::into_inner) += servers;
-        self.changed.notify_all();
-    }
-}
 
 /// A group of ZooKeeper servers. Dropping it kills them.
 #[derive(Debug)]
@@ -90,7 +66,6 @@ impl Ensemble {
             configure(&directory, server, &ips)?;
             configured_servers.push(Server { ip: *ip, directory, running: None });
         }
-        SERVER_SLOTS.acquire(configured_servers.len());
         let mut ensemble = Ensemble { servers: configured_servers, _directory: directory };
         for server in 0..ensemble.servers.len() {
             ensemble.launch(server)?;
@@ -212,7 +187,6 @@ impl Drop for Ensemble {
             let _ = child.kill();
             let _ = child.wait();
         }
-        SERVER_SLOTS.release(self.servers.len());
     }
 }
 

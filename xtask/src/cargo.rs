@@ -1,5 +1,6 @@
 //! Runs child commands. `cargo` gets the same environment as when it is run from a shell.
 
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -14,8 +15,15 @@ pub fn root() -> &'static Path {
 /// Builds a `cargo` command that runs in the repository's root.
 pub fn command<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut command = Command::new(cargo);
-    command.args(arguments).current_dir(root());
+    let mut command = in_workspace(cargo);
+    command.args(arguments);
+    command
+}
+
+/// Builds a command for cargo, or for a program that calls cargo.
+pub fn in_workspace(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    command.current_dir(root());
     // Remove two kinds of variables that the outer `cargo run` has set. The first kind describes the xtask crate. Some
     // build scripts, such as ring's, read these variables. A plain `cargo build` does not set them, so alternating
     // between it and xtask would rerun those scripts. The second kind points to the prebuilt RocksDB, which may have
@@ -31,8 +39,16 @@ pub fn command<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command {
     command
 }
 
-/// Returns a [`command`] that compiles RocksDB into the programs, for builds that run on other machines or are
-/// benchmarked.
+/// Builds all programs, examples and tests. All test commands use this one selection of packages: another selection
+/// would enable other features, and compile many dependencies again.
+///
+/// # Errors
+/// When the build fails.
+pub fn build_all() -> Result<()> {
+    run(command(["build", "--workspace", "--all-targets", "--locked"]))
+}
+
+/// Returns a [`command`] that compiles RocksDB into the programs, as in the Debian package.
 pub fn release_command<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command {
     let mut command = command(arguments);
     command.env("ROCKSDB_COMPILE", "1");

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
-use crate::hangs;
+use crate::cargo;
 
 /// Flags shared by `cargo xtask kills` and `cargo xtask outages`, which pass them on to their test programs.
 #[derive(Debug, Default, clap::Args)]
@@ -22,7 +22,7 @@ pub struct Options {
 
 impl Options {
     /// # Errors
-    /// When `program` cannot be started, or the harness finds a violation. The error repeats the violation.
+    /// When `program` cannot be started, or the harness finds a violation.
     pub fn run(&self, program: &Path, arguments: &[String]) -> Result<()> {
         let mut command = std::process::Command::new(program);
         command.args(arguments);
@@ -35,6 +35,6 @@ impl Options {
         if let Some(keep) = &self.keep {
             command.arg("--keep").arg(keep);
         }
-        hangs::run_tests(command)
+        cargo::run(command)
     }
 }

@@ -59,12 +59,11 @@ pub struct Options {
 /// When a step fails.
 pub fn run(options: &Options) -> Result<()> {
     host::prepare_to_package()?;
-    cargo::run(match options.profile.as_str() {
-        // Use the same arguments as `cargo xtask test`, so that its build is reused.
-        "dev" => cargo::command(["build", "--locked", "--workspace", "--all-targets"]),
+    match options.profile.as_str() {
+        "dev" => cargo::build_all()?,
         // Build only the binaries, without test-only features.
-        profile => cargo::release_command(["build", "--locked", "--profile", profile]),
-    })?;
+        profile => cargo::run(cargo::release_command(["build", "--locked", "--profile", profile]))?,
+    }
 
     let project = Project::read(&options.profile)?;
     let output = match &options.output {
@@ -164,7 +163,9 @@ fn package(project: &Project, revision: u32, output: &Path) -> Result<PathBuf> {
     tree.write_file("DEBIAN/control", false, control.as_bytes())?;
 
     let package = output.join(format!("mezzo_{version}_{architecture}.deb"));
-    let mut build = command("dpkg-deb", &["--root-owner-group", "-Zxz", "-z3", "--build"]);
+    // xz is too slow for the large programs of a development build.
+    let compression = if project.binaries.ends_with("debug") { "-Zgzip" } else { "-Zxz" };
+    let mut build = command("dpkg-deb", &["--root-owner-group", compression, "-z3", "--build"]);
     // dpkg-deb clamps modification times to this value.
     build.env("SOURCE_DATE_EPOCH", &project.epoch).arg(tree.root()).arg(&package);
     cargo::run(build)?;

@@ -78,7 +78,7 @@ pub fn build(binaries: &Path) -> Result<()> {
         let appendix = generated.get(*page).map_or("", String::as_str);
         write(&directory.join("src").join(page), read_source(page)? + appendix)?;
     }
-    let mut mdbook = Command::new(prebuilt::mdbook()?);
+    let mut mdbook = Command::new(prebuilt::MDBOOK.install()?);
     mdbook.arg("build").arg(&directory);
     cargo::run(mdbook)?;
 

@@ -14,7 +14,7 @@ use anyhow::{Context, Result, bail};
 
 use self::manifest::{Manifest, digest};
 use self::toolchain::Toolchain;
-use crate::cargo;
+use crate::{cargo, nextest};
 
 /// Source directory of the programs, relative to the repository's root.
 const SOURCES: &str = "agent-ebpf";
@@ -78,9 +78,8 @@ pub fn check() -> Result<()> {
     );
     let path = cargo::target()?.join("ebpf/fresh.o");
     std::fs::write(&path, &object).with_context(|| format!("cannot write {path:?}"))?;
-    let mut test =
-        cargo::command(["test", "--workspace", "--locked", "--examples", "--test", "kernel"]);
-    test.env("MEZZO_EBPF_OBJECT", &path);
+    let mut test = nextest::command("run")?;
+    test.arg("--filterset=binary(kernel)").env("MEZZO_EBPF_OBJECT", &path);
     cargo::run(test)
 }
 

@@ -168,18 +168,21 @@ const TO_BUILD_IMAGES: &[Package] = &[
     Package { package: "skopeo", reason: "copies images", is_present: || on_path("skopeo") },
 ];
 
+const PODMAN: &[Package] = &[
+    Package {
+        package: "podman",
+        reason: "runs images for comparison",
+        is_present: || on_path("podman"),
+    },
+    Package { package: "runc", reason: "runs Podman's containers", is_present: || on_path("runc") },
+];
+
 const TO_BENCH: &[Package] = &[
     Package {
         package: "docker-registry",
         reason: "serves images",
         is_present: || on_path("docker-registry"),
     },
-    Package {
-        package: "podman",
-        reason: "is the baseline of the image benchmarks",
-        is_present: || on_path("podman"),
-    },
-    Package { package: "runc", reason: "runs Podman's containers", is_present: || on_path("runc") },
     Package {
         package: "crun",
         reason: "is the baseline of the launch benchmarks",
@@ -296,7 +299,16 @@ pub fn prepare_to_package() -> Result<()> {
 pub fn prepare_to_bench() -> Result<()> {
     prepare_to_build()?;
     prepare(TO_BUILD_IMAGES)?;
+    prepare(PODMAN)?;
     prepare(TO_BENCH)
+}
+
+/// Installs Podman.
+///
+/// # Errors
+/// As [`prepare_to_build`].
+pub fn prepare_podman() -> Result<()> {
+    prepare(PODMAN)
 }
 
 /// Installs the packages needed to build Mezzo and run the demo.

@@ -9,13 +9,16 @@ use crate::{cargo, chaos, host};
 /// points into the daemons.
 const RELEASE_PACKAGES: &[&str] = &["mezzo-tests-kills", "mezzo", "mezzo-agent-launcher"];
 
+/// Number of kills of `cargo xtask kills` and of the suite `kills`.
+pub const DEFAULT_COUNT: u32 = 1000;
+
 /// Flags of `cargo xtask kills`.
 #[derive(Debug, Default, clap::Args)]
 pub struct Options {
     #[command(flatten)]
     pub chaos: chaos::Options,
     /// Number of processes to kill
-    #[arg(long, default_value_t = 1000)]
+    #[arg(long, default_value_t = DEFAULT_COUNT)]
     pub kills: u32,
     /// Test the optimised binaries instead of the development build
     #[arg(long)]
@@ -26,15 +29,14 @@ pub struct Options {
 /// When building fails, or the harness finds a violation.
 pub fn run(options: &Options) -> Result<()> {
     host::prepare_to_test()?;
-    // Both builds include `mezzo-tests-kills`, which turns on the cargo feature for fault points in the daemons. The
-    // development build covers the whole workspace, so that it reuses the build of `cargo xtask test`.
+    // Both builds include `mezzo-tests-kills`, which turns on the cargo feature for fault points in the daemons.
     let binaries = if options.release {
         let mut build = cargo::release_command(["build", "--locked", "--release"]);
         build.args(RELEASE_PACKAGES.iter().flat_map(|package| ["--package", package]));
         cargo::run(build)?;
         cargo::release_binaries()?
     } else {
-        cargo::run(cargo::command(["build", "--workspace", "--all-targets"]))?;
+        cargo::build_all()?;
         cargo::binaries()?
     };
     let arguments = ["--kills".to_owned(), options.kills.to_string()];

@@ -2,13 +2,13 @@
 //!
 //! - `host`: installs missing packages.
 //! - `environment`: sets the variables of all builds, including a plain `cargo build`.
-//! - `prebuilt`: installs RocksDB and mdBook from conda-forge.
+//! - `prebuilt`: installs RocksDB, nextest and mdBook from conda-forge.
 //! - `cargo`: runs child commands.
 //! - `ebpf`: builds and checks the eBPF object.
 //! - `dependency_rules`: checks the dependencies between crates (`cargo xtask law`).
 //! - `verify`: runs the static checks.
-//! - `test`: runs all checks of CI.
-//! - `hangs`: kills tests that hang.
+//! - `test`: runs the checks of CI and the named suites.
+//! - `nextest`: runs the test programs.
 //! - `vm`: runs tests on Debian's stock kernel.
 //! - `demo`: demonstrates a single-machine cluster.
 //! - `docs`: builds and checks the documentation site.
@@ -26,10 +26,9 @@ mod dist;
 mod docs;
 mod ebpf;
 mod environment;
-mod failures;
-mod hangs;
 mod host;
 mod kills;
+mod nextest;
 mod outages;
 mod prebuilt;
 mod registry;
@@ -54,13 +53,8 @@ struct Arguments {
 enum Command {
     /// Start a master and an agent, run sample tasks, and clean up (needs root)
     Demo,
-    /// Run all checks and tests of CI (needs root)
-    Test {
-        /// Also run the virtual machine suite (docs/development/vm.md) and ten times as many outages
-        /// (docs/development/outages.md)
-        #[arg(long)]
-        full: bool,
-    },
+    /// Run the checks and tests of CI, or named suites (needs root)
+    Test(test::Options),
     /// Run tests or a command in a virtual machine with Debian's kernel and cgroup v2 (docs/development/vm.md)
     Vm {
         /// Command to run in the current directory instead of the test suite
@@ -112,7 +106,7 @@ enum Command {
 fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
         Command::Demo => demo::run(),
-        Command::Test { full } => test::run(full),
+        Command::Test(options) => test::run(&options),
         Command::Vm { command } => match vm::run(&command) {
             Ok(code) => return code,
             Err(error) => Err(error),

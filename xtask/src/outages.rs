@@ -18,8 +18,7 @@ pub struct Options {
 /// When building fails, or the harness finds a violation.
 pub fn run(options: &Options) -> Result<()> {
     host::prepare_to_test()?;
-    // Reuses the build of `cargo xtask test`.
-    cargo::run(cargo::command(["build", "--workspace", "--all-targets"]))?;
+    cargo::build_all()?;
     let count = options.count.map(|count| ["--count".to_owned(), count.to_string()]);
     let arguments: Vec<String> = count.into_iter().flatten().collect();
     options.chaos.run(&cargo::binaries()?.join("mezzo-outages"), &arguments)

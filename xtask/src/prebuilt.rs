@@ -1,4 +1,4 @@
-//! Prebuilt packages from conda-forge: mdBook, and RocksDB as a shared library for development builds.
+//! Prebuilt packages from conda-forge: nextest, mdBook, and RocksDB as a shared library for development builds.
 //!
 //! Programs load RocksDB by its absolute path. Setting `LD_LIBRARY_PATH` would also work, but every task that an agent
 //! starts would inherit that variable.
@@ -14,7 +14,10 @@ use crate::{cargo, host};
 const MANAGERS: [&str; 3] = ["micromamba", "mamba", "conda"];
 /// The crate whose version ends in the RocksDB version, as in `0.19.0+11.8.1`.
 const CRATE: &str = "librocksdb-sys";
-const MDBOOK_VERSION: &str = "0.5.2";
+
+pub const NEXTEST: Tool =
+    Tool { name: "cargo-nextest", version: "0.9.132", features: "default-no-update" };
+pub const MDBOOK: Tool = Tool { name: "mdbook", version: "0.5.2", features: "search" };
 
 /// Installs a prebuilt RocksDB below `target` if it is missing, and returns its directory, which contains `lib` and
 /// `include`. Returns `None` if no conda package manager is available or the installation fails. RocksDB must then be
@@ -47,33 +50,43 @@ pub fn rocksdb() -> Result<Option<PathBuf>> {
     }
 }
 
-/// Installs mdBook in the target directory if it is missing, and returns the path of the program. Compiles mdBook if
-/// conda-forge is not available.
-///
-/// # Errors
-/// When mdBook can be neither installed nor compiled.
-pub fn mdbook() -> Result<PathBuf> {
-    let target = cargo::target()?;
-    let directory = target.join(format!("mdbook-{MDBOOK_VERSION}"));
-    if !directory.exists() {
-        let staging = tempfile::Builder::new().prefix("mdbook-").tempdir_in(target)?;
-        let staged = staging.path().join("installed");
-        let installed = manager()
-            .context("none of micromamba, mamba and conda is on the PATH")
-            .and_then(|manager| {
-                create_environment(manager, &staged, &[&format!("mdbook={MDBOOK_VERSION}")])
-            });
-        if let Err(error) = installed {
-            eprintln!("warning: compiling mdBook, because it cannot be installed: {error:#}");
-            let mut install = cargo::command(["install", "mdbook", "--locked", "--debug"]);
-            install.args(["--no-default-features", "--features", "search"]);
-            install.args(["--version", MDBOOK_VERSION, "--root"]).arg(&staged);
-            cargo::run(install)?;
+/// A program whose crate and conda-forge package have the program's name.
+pub struct Tool {
+    name: &'static str,
+    version: &'static str,
+    /// Cargo features to enable if the program has to be compiled.
+    features: &'static str,
+}
+
+impl Tool {
+    /// Installs the program in the target directory if it is missing there, and returns its path. Compiles the program
+    /// if conda-forge is not available.
+    ///
+    /// # Errors
+    /// When the program can be neither installed nor compiled.
+    pub fn install(&self) -> Result<PathBuf> {
+        let Tool { name, version, features } = *self;
+        let target = cargo::target()?;
+        let directory = target.join(format!("{name}-{version}"));
+        if !directory.exists() {
+            let staging = tempfile::Builder::new().prefix(name).tempdir_in(target)?;
+            let staged = staging.path().join("installed");
+            let installed =
+                manager().context("none of micromamba, mamba and conda is on the PATH").and_then(
+                    |manager| create_environment(manager, &staged, &[&format!("{name}={version}")]),
+                );
+            if let Err(error) = installed {
+                eprintln!("warning: compiling {name}, because it cannot be installed: {error:#}");
+                let mut install = cargo::command(["install", name, "--locked", "--debug"]);
+                install.args(["--no-default-features", "--features", features]);
+                install.args(["--version", version, "--root"]).arg(&staged);
+                cargo::run(install)?;
+            }
+            std::fs::rename(&staged, &directory)
+                .with_context(|| format!("cannot move {name} out of its staging directory"))?;
         }
-        std::fs::rename(&staged, &directory)
-            .context("cannot move mdBook out of its staging directory")?;
+        Ok(directory.join("bin").join(name))
     }
-    Ok(directory.join("bin/mdbook"))
 }
 
 fn manager() -> Option<&'static str> {

@@ -1,56 +1,104 @@
-//! `cargo xtask test`: runs all checks and tests of CI.
+//! `cargo xtask test`: runs the first tier of checks and tests, which is what CI runs, and the named suites.
+//!
+//! `.config/nextest.toml` assigns the tests to the first tier and the suites, and says which tests run alone.
 
 use anyhow::Result;
+use clap::ValueEnum;
 
 use crate::steps::Steps;
-use crate::{cargo, chaos, docs, ebpf, hangs, host, kills, outages, verify, vm};
+use crate::{cargo, docs, ebpf, host, kills, nextest, outages, verify, vm};
 
-/// Number of outages for `--full`: ten times the default of 44. In total, the test kills the leader 200 times, pauses a
-/// master 100 times, and injects every other kind of outage ten times.
-const FULL_OUTAGE_COUNT: u32 = 440;
+/// Number of outages in the suite: ten rounds of 44. In total, the test kills the leader 200 times, pauses a master 100
+/// times, and injects every other kind of outage ten times.
+const SUITE_OUTAGE_COUNT: u32 = 440;
 
-/// Runs all steps. `full` adds the virtual machine suite and runs ten rounds of outages.
+/// Flags of `cargo xtask test`.
+#[derive(clap::Args)]
+#[group(multiple = false)]
+pub struct Options {
+    /// Run only the tests of the first tier whose names contain one of these texts, and no lints
+    #[arg(value_name = "FILTER")]
+    filters: Vec<String>,
+    /// Also run all named suites
+    #[arg(long)]
+    full: bool,
+    /// Run only this suite; can be repeated
+    #[arg(long = "suite", value_name = "NAME")]
+    suites: Vec<Suite>,
+}
+
+/// Tests that take too long for every change.
+#[derive(Clone, Copy, ValueEnum)]
+enum Suite {
+    /// Kill 1,000 processes of a cluster under load
+    Kills,
+    /// Inject 440 outages into three masters
+    Outages,
+    /// Install, upgrade and remove the Debian package under systemd
+    Package,
+    /// Test isolation on Debian's kernel with cgroup v2, in a virtual machine
+    Vm,
+    /// Check that the simulation finds known bugs
+    DeliberateBugs,
+    /// Rebuild the eBPF object and compare it with the committed object
+    Ebpf,
+    /// Compare the results of images with those of umoci and Podman
+    Comparisons,
+}
+
+impl Suite {
+    fn run(self, steps: &mut Steps) {
+        match self {
+            Suite::Kills => steps.run("kills", || {
+                kills::run(&kills::Options { kills: kills::DEFAULT_COUNT, ..Default::default() })
+            }),
+            Suite::Outages => steps.run("outages", || {
+                let count = Some(SUITE_OUTAGE_COUNT);
+                outages::run(&outages::Options { count, ..Default::default() })
+            }),
+            Suite::Package => steps.run("package", || nextest::run(["--profile=package"])),
+            Suite::Vm => steps.run("vm", vm::suite),
+            Suite::DeliberateBugs => {
+                steps.run("deliberate-bugs", || nextest::run(["--profile=deliberate-bugs"]))
+            }
+            Suite::Ebpf => steps.run("ebpf", ebpf::check),
+            Suite::Comparisons => steps.run("comparisons", || {
+                host::prepare_podman()?;
+                nextest::run(["--profile=comparisons"])
+            }),
+        };
+    }
+}
+
+/// Runs the steps that `options` select. Continues after a failure, so that a single run reports all failures.
 ///
 /// # Errors
 /// When a step fails.
-pub fn run(full: bool) -> Result<()> {
+pub fn run(options: &Options) -> Result<()> {
+    let Options { filters, full, suites } = options;
+    let is_whole_tier = filters.is_empty() && suites.is_empty();
     let mut steps = Steps::default();
     if !steps.run("host", host::prepare_to_test) {
         return steps.finish();
     }
-    verify::run_all(&mut steps);
-    // Build all binaries first: the end-to-end tests start `mezzo` and `mezzo-launcher` as processes.
-    let built = steps.run("build", || {
-        cargo::run(cargo::command(["build", "--workspace", "--all-targets", "--locked"]))
-    });
-    if built {
-        // Continue after a failure, so that a single run reports all failing tests.
-        let arguments = ["test", "--workspace", "--locked", "--no-fail-fast"];
-        steps.run("tests", || hangs::run_tests(cargo::command(arguments)));
-        steps.run("docs", || docs::build(&cargo::binaries()?));
-        if full {
-            steps.run("virtual machine", vm::suite);
-        }
-        // Run the crash test twice: with a fixed seed, so that the same kills are always tested, and with a random
-        // seed.
-        steps.run("kills", || {
-            let fixed_seed = chaos::Options { seed: Some(1), ..chaos::Options::default() };
-            kills::run(&kills::Options { chaos: fixed_seed, kills: 60, release: false })?;
-            kills::run(&kills::Options { kills: 40, ..kills::Options::default() })
-        });
-        steps.run("outages", || {
-            let count = full.then_some(FULL_OUTAGE_COUNT);
-            outages::run(&outages::Options { count, ..outages::Options::default() })
-        });
-        // The feature `deliberate-bugs` compiles in known bugs that the simulation must find. Build that test
-        // separately, so that no other binary contains these bugs.
-        let feature = ["--features", "mezzo-tests-sim/deliberate-bugs"];
-        let arguments = ["test", "--workspace", "--locked", "--test", "deliberate_bugs"];
-        steps.run("deliberate bugs", || {
-            cargo::run(cargo::command(arguments.into_iter().chain(feature)))
-        });
+    if is_whole_tier {
+        verify::run_all(&mut steps);
     }
-    // This step comes last because it may have to install a compiler.
-    steps.run("ebpf object", ebpf::check);
+    if !steps.run("build", cargo::build_all) {
+        return steps.finish();
+    }
+    if suites.is_empty() {
+        steps.run("tests", || nextest::run(filters.iter().map(String::as_str)));
+    }
+    if is_whole_tier {
+        // nextest cannot run doctests.
+        let doctests = ["test", "--workspace", "--locked", "--doc", "--no-fail-fast", "--quiet"];
+        steps.run("doctests", || cargo::run(cargo::command(doctests)));
+        steps.run("docs", || docs::build(&cargo::binaries()?));
+    }
+    let suites = if *full { Suite::value_variants() } else { suites };
+    for suite in suites {
+        suite.run(&mut steps);
+    }
     steps.finish()
 }

@@ -24,13 +24,15 @@ pub fn run_all(steps: &mut Steps) {
         cargo::run(cargo::command(ebpf))
     });
     steps.run("law", dependency_rules::run);
-    steps.run("ebpf", ebpf::verify);
+    steps.run("ebpf hash", ebpf::verify);
     steps.run("lints", || {
         let arguments = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
         cargo::run(cargo::command(arguments))
     });
     steps.run("rustdoc", || {
         let mut doc = cargo::command(["doc", "--workspace", "--no-deps", "--quiet"]);
+        // With `--examples`, cargo selects the same features as for the lints, and reuses their checked dependencies.
+        doc.args(["--lib", "--bins", "--examples"]);
         doc.env("RUSTDOCFLAGS", "-D warnings");
         cargo::run(doc)
     });

@@ -13,22 +13,9 @@ use crate::security::access::{Certificates, Keys};
 const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sdk/python");
 const INSTALL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/clients/python_sdk_install.sh");
 
-/// A virtual environment with the package, cached in the target directory.
-static ENVIRONMENT: LazyLock<PathBuf> = LazyLock::new(|| {
-    let test_binary = std::env::current_exe().expect("the test's executable should have a path");
-    let target =
-        test_binary.ancestors().nth(3).expect("the test should be in the target directory");
-    let directory = target.join("python-sdk");
-    let mut install = Command::new("bash");
-    install.args([INSTALL.as_ref(), directory.as_path(), PACKAGE.as_ref()]);
-    let output = output(&mut install).expect("bash should run");
-    assert!(
-        output.status.success(),
-        "the package could not be installed: {}{}",
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr)
-    );
-    directory
+/// The interpreter of a virtual environment with the package.
+static PYTHON: LazyLock<PathBuf> = LazyLock::new(|| {
+    mezzo_tests::python("python-sdk", INSTALL.as_ref()).expect("the package should be installed")
 });
 
 /// Runs Python, checks that it succeeds, and returns its output.
@@ -47,7 +34,7 @@ fn python_with_env(variables: &[(&str, String)], arguments: &[&str]) -> String {
 }
 
 fn command(arguments: &[&str]) -> Command {
-    let mut python = Command::new(ENVIRONMENT.join("bin/python"));
+    let mut python = Command::new(&*PYTHON);
     python.args(arguments).current_dir(PACKAGE);
     python
 }
@@ -67,7 +54,8 @@ fn package_unit_tests_pass() {
 fn installed_package_exports_every_message() {
     let install_path =
         python(&["-c", "import mezzo, mezzo.v1.task_pb2 as t; print(mezzo.__file__)"]);
-    assert!(Path::new(install_path.trim()).starts_with(&*ENVIRONMENT), "{install_path}");
+    let environment = PYTHON.ancestors().nth(2).expect("Python should be in `bin`");
+    assert!(Path::new(install_path.trim()).starts_with(environment), "{install_path}");
     let exported_names = python(&["-c", "from mezzo import v1; print('\\n'.join(v1.__all__))"]);
     let directory = Path::new(PACKAGE).join("../../proto/mezzo/v1");
     let mut checked_count = 0;
@@ -91,7 +79,7 @@ fn installed_package_exports_every_message() {
 
 #[test]
 fn example_scheduler_runs_tasks() {
-    let _ = &*ENVIRONMENT;
+    let _ = &*PYTHON;
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let out = python(&["examples/hello.py", cluster.address()]);
     assert!(out.starts_with("subscribed as "), "{out}");
@@ -104,7 +92,7 @@ fn example_scheduler_runs_tasks() {
 
 #[test]
 fn example_executor_runs_tasks() {
-    let _ = &*ENVIRONMENT;
+    let _ = &*PYTHON;
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let out = python(&["examples/sleepers.py", cluster.address(), "0.1", "0.2"]);
     for n in 1..=2 {
@@ -116,7 +104,7 @@ fn example_executor_runs_tasks() {
 
 #[test]
 fn example_service_keeps_one_task_across_restart() {
-    let _ = &*ENVIRONMENT;
+    let _ = &*PYTHON;
     keeps_one_task_running(|master, file| {
         let file = file.to_str().expect("the value should be valid text");
         command(&["examples/service.py", master, file, "sleep 1000"])
@@ -125,7 +113,7 @@ fn example_service_keeps_one_task_across_restart() {
 
 #[test]
 fn framework_authenticates_with_credential() {
-    let _ = &*ENVIRONMENT;
+    let _ = &*PYTHON;
     let keys = Keys::new();
     let cluster = keys.cluster();
     let hello = ["examples/hello.py", cluster.address()];
@@ -145,7 +133,7 @@ fn framework_authenticates_with_credential() {
 
 #[test]
 fn framework_uses_tls_and_rejects_impostor() {
-    let _ = &*ENVIRONMENT;
+    let _ = &*PYTHON;
     let certificates = Certificates::new();
     let ops_variables =
         [("MEZZO_TLS_CA", "ca"), ("MEZZO_TLS_CERT", "ops"), ("MEZZO_TLS_KEY", "ops-key")];

@@ -1,10 +1,10 @@
 #!/bin/bash
 # Installs the package in sdk/python into a virtual environment. Dependencies are downloaded once; the package is
-# rebuilt from the source tree every time.
+# rebuilt from the source tree once per test run, so that it does not change under a concurrent test.
 set -euo pipefail
 source "$(dirname "$0")/../../src/python_environment.sh"
 directory=$1
-package=$2
+package=$(dirname "$0")/../../../sdk/python
 pip="$directory/bin/pip --quiet --disable-pip-version-check"
 make_environment "$directory" "$(sha256sum < "$package/pyproject.toml")"
 if [ "$is_new" ]; then
@@ -17,5 +17,9 @@ PYTHON
   $pip install --requirement "$directory/requirements.txt"
   touch "$directory/installed"
 fi
-rm -rf "$package/build"
-$pip install --no-build-isolation --no-deps --force-reinstall "$package"
+run=${NEXTEST_RUN_ID:-$(date +%s%N)}
+if [ "$(cat "$directory/run" 2>/dev/null)" != "$run" ]; then
+  rm -rf "$package/build"
+  $pip install --no-build-isolation --no-deps --force-reinstall "$package"
+  echo "$run" > "$directory/run"
+fi

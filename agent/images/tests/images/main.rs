@@ -14,7 +14,7 @@
 //! 10. Whiteouts, parent directories or hard links are unpacked incorrectly (containerd#3017, kaniko#132).
 
 mod collection;
-mod comparison;
+mod comparisons;
 mod concurrency;
 mod containment;
 mod crashes;

@@ -1,0 +1,9 @@
+//! The outage test of the first tier. `cargo xtask test --suite outages` runs ten rounds.
+
+use std::process::Command;
+
+#[test]
+fn masters_survive_one_round_of_outages() {
+    let status = Command::new(env!("CARGO_BIN_EXE_mezzo-outages")).status();
+    assert!(status.expect("the outage test should start").success(), "see the output above");
+}

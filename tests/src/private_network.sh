@@ -1,0 +1,10 @@
+#!/bin/sh
+# Runs a test in a network namespace that has only loopback, so that concurrent tests cannot take each other's ports.
+set -eu
+
+# Only root can create the namespace. The tests that start agents need root anyway.
+[ "$(id -u)" = 0 ] || exec "$@"
+
+# Tests enter the original namespace to download Python packages (python.rs).
+export MEZZO_TEST_HOST_NETWORK=/proc/$PPID/ns/net
+exec unshare --net sh -c 'ip link set lo up && exec "$@"' sh "$@"

@@ -1,0 +1,27 @@
+//! Runs tests with nextest, which gives each test its own process, kills tests that hang and lists the failures.
+
+use std::process::Command;
+
+use anyhow::Result;
+
+use crate::{cargo, prebuilt};
+
+/// Builds the command `cargo nextest SUBCOMMAND` for the whole workspace. Installs nextest if it is missing.
+///
+/// # Errors
+/// When nextest cannot be installed.
+pub fn command(subcommand: &str) -> Result<Command> {
+    let mut command = cargo::in_workspace(prebuilt::NEXTEST.install()?);
+    command.args(["nextest", subcommand, "--workspace", "--locked"]);
+    Ok(command)
+}
+
+/// Runs the tests that `arguments` select.
+///
+/// # Errors
+/// When a test fails, or no test is selected.
+pub fn run<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Result<()> {
+    let mut command = command("run")?;
+    command.args(arguments);
+    cargo::run(command)
+}
