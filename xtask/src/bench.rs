@@ -24,6 +24,11 @@ const PROGRAMS: &[&str] = &["mezzo", "mezzo-agent-launcher", "mezzo-agent-simula
 /// Benchmarks that need no other binaries.
 const STANDALONE: [&str; 2] = ["allocator", "log"];
 
+/// The Cargo profile of the Debian package.
+const RELEASE_PROFILE: &str = "release";
+/// The Cargo profile without link-time optimisation and debug information, which builds much faster.
+const DEFAULT_PROFILE: &str = "optimized";
+
 #[derive(clap::Args)]
 pub struct Options {
     /// Benchmarks to run [default: all]
@@ -31,6 +36,9 @@ pub struct Options {
     /// Run fewer rounds and do not update docs/development/benchmarks.md
     #[arg(long)]
     quick: bool,
+    /// Build as for the Debian package, which takes much longer; needed to replace the results of a release build
+    #[arg(long)]
+    release: bool,
     /// Only compare the cost per task with another build of `mezzo`, which needs its `mezzo-launcher` beside it
     #[arg(long, value_name = "PROGRAM", conflicts_with_all = ["names", "quick"])]
     against: Option<PathBuf>,
@@ -42,10 +50,13 @@ pub struct Options {
 /// # Errors
 /// When building or a bench fails, or a result cannot be read or written.
 pub fn run(options: &Options) -> Result<()> {
-    let Options { names, quick, against, json } = options;
+    let Options { names, quick, release, against, json } = options;
     host::prepare_to_bench()?;
+    let profile = if *release { RELEASE_PROFILE } else { DEFAULT_PROFILE };
+    let arguments = ["build", "--locked", "--profile", profile];
+    let mut build =
+        if *release { cargo::release_command(arguments) } else { cargo::command(arguments) };
     // Build only these packages: a workspace build would enable test-only features.
-    let mut build = cargo::release_command(["build", "--locked", "--release"]);
     let is_standalone =
         !names.is_empty() && names.iter().all(|name| STANDALONE.contains(&name.as_str()));
     let programs = if is_standalone { &[] } else { PROGRAMS };
@@ -53,31 +64,32 @@ pub fn run(options: &Options) -> Result<()> {
     build.args(programs.iter().flat_map(|package| ["--package", package]));
     cargo::run(build)?;
 
-    let program = cargo::release_binaries()?.join("mezzo-benches");
+    let program = cargo::target()?.join(profile).join("mezzo-benches");
     let mut benches = Command::new(&program);
     match against {
         Some(other) => benches.arg("against").arg(other),
         None => benches.args(quick.then_some("--quick")).args(names),
     };
-    benches.stdout(Stdio::piped());
+    benches.env("MEZZO_BENCH_PROFILE", profile).stdout(Stdio::piped());
     let program_path = program.display();
     let mut child = benches.spawn().with_context(|| format!("cannot start {program_path}"))?;
     let output = child.stdout.take().context("the stdout of the benchmarks is not piped")?;
-    let mut lines = Vec::new();
+    let mut results = Vec::new();
     for line in BufReader::new(output).lines() {
         let line = line.context("cannot read the benchmark output")?;
-        let result: Value = serde_json::from_str(&line)
+        let mut result: Value = serde_json::from_str(&line)
             .with_context(|| format!("a benchmark printed invalid JSON: {line}"))?;
+        result["profile"] = profile.into();
         println!("{}", row(&result));
-        lines.push(line);
+        results.push(result);
     }
     let status = child.wait().context("cannot wait for the benchmarks")?;
     // Keep the results so far, even if a later benchmark failed.
     if let Some(file) = json {
-        write(file, &(lines.join("\n") + "\n"))?;
+        write(file, &json_lines(&results))?;
     }
     if !quick && against.is_none() {
-        store_results(&lines)?;
+        store_results(results)?;
     }
     if !status.success() {
         bail!("the benchmarks failed with {status}");
@@ -85,23 +97,40 @@ pub fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Stores the new results, which replace older results of the same name, and regenerates the page.
-fn store_results(lines: &[String]) -> Result<()> {
+/// Stores the new results and regenerates the page.
+fn store_results(new: Vec<Value>) -> Result<()> {
     let file = cargo::root().join(RESULTS_FILE);
     let before = match std::fs::read_to_string(&file) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
         Err(error) => return Err(error).with_context(|| format!("cannot read {RESULTS_FILE}")),
     };
-    let mut results = BTreeMap::new();
-    for line in before.lines().chain(lines.iter().map(String::as_str)) {
-        let result: Value = serde_json::from_str(line)
-            .with_context(|| format!("{RESULTS_FILE} contains invalid JSON: {line}"))?;
-        results.insert(text(&result["name"]), result);
+    let old: Result<Vec<Value>, _> =
+        serde_json::Deserializer::from_str(&before).into_iter().collect();
+    let old = old.with_context(|| format!("{RESULTS_FILE} contains invalid JSON"))?;
+    let results = latest(old.into_iter().chain(new));
+    write(&file, &json_lines(&results))?;
+    write(&cargo::root().join(PAGE), &page(results.iter()))
+}
+
+/// Returns the last result of each benchmark, sorted by name. Only a release build replaces the result of a release
+/// build.
+fn latest(results: impl IntoIterator<Item = Value>) -> Vec<Value> {
+    let is_release = |result: &Value| result["profile"] == RELEASE_PROFILE;
+    let mut latest = BTreeMap::new();
+    for result in results {
+        let name = text(&result["name"]);
+        if latest.get(&name).is_some_and(is_release) && !is_release(&result) {
+            println!("{name}: keeping the published result; use --release to replace it");
+        } else {
+            latest.insert(name, result);
+        }
     }
-    let content = results.values().map(|result| format!("{result}\n")).collect::<String>();
-    write(&file, &content)?;
-    write(&cargo::root().join(PAGE), &page(results.values()))
+    latest.into_values().collect()
+}
+
+fn json_lines(results: &[Value]) -> String {
+    results.iter().map(|result| format!("{result}\n")).collect()
 }
 
 fn page<'a>(results: impl Iterator<Item = &'a Value>) -> String {
@@ -119,18 +148,22 @@ fn page<'a>(results: impl Iterator<Item = &'a Value>) -> String {
          - Rows that compare times with and without eBPF show the median of the rounds' differences. Subtracting the\n  \
          two times in the note can give another result.\n\
          - The unit *x* is a slowdown: the time with a feature or an extra load, divided by the time without it.\n\
+         - *Profile* is the [build profile](../decisions/0002-two-profiles.md). `cargo xtask bench --release` reproduces the\n  \
+         rows of the profile `release`.\n\
          - *Class* is the benchmark's Linux CPU scheduling class. *Load* is the machine's one-minute load average when\n  \
          the measurement began, including the benchmark's own work.\n\
          - In units and notes, *us* means microseconds, *p90* and *p99* are percentiles, and *PSS* (proportional set\n  \
          size) is resident memory with shared pages divided among the processes that share them. *ACCEPT* is the call\n  \
          with which a framework launches tasks. An *allocation cycle* is one pass in which the master turns free\n  \
          resources into offers.\n\n\
-         | Bench | Value | Unit | Goal | Met | Baseline | Ratio | Class | Load | Note |\n\
-         |---|---:|---|---|---|---:|---:|---|---:|---|\n",
+         | Bench | Value | Unit | Goal | Met | Baseline | Ratio | Profile | Class | Load | Note |\n\
+         |---|---:|---|---|---|---:|---:|---|---|---:|---|\n",
     );
     for result in results {
-        let columns =
-            ["name", "value", "unit", "goal", "met", "baseline", "ratio", "class", "load", "note"];
+        let columns = [
+            "name", "value", "unit", "goal", "met", "baseline", "ratio", "profile", "class",
+            "load", "note",
+        ];
         let cells = columns.map(|column| text(&result[column]).replace('|', "\\|"));
         // Writing to a string does not fail.
         let _ = writeln!(page, "| {} |", cells.join(" | "));
@@ -141,7 +174,7 @@ fn page<'a>(results: impl Iterator<Item = &'a Value>) -> String {
 fn row(result: &Value) -> String {
     let [name, value, unit] = ["name", "value", "unit"].map(|column| text(&result[column]));
     let mut row = format!("{name:<44} {value:>10} {unit:<8}");
-    for column in ["goal", "met", "baseline", "ratio", "class", "load", "note"] {
+    for column in ["goal", "met", "baseline", "ratio", "profile", "class", "load", "note"] {
         if !result[column].is_null() {
             let _ = write!(row, "  {column} {}", text(&result[column]));
         }
@@ -176,14 +209,33 @@ mod tests {
         let result = serde_json::json!({
             "name": "launch/accept-to-running", "value": 4.25, "unit": "ms", "goal": "< 10",
             "met": true, "baseline": 1, "ratio": null, "class": "FIFO", "load": 0.5,
-            "note": "p50 | idle",
+            "note": "p50 | idle", "profile": "release",
         });
         let page = page([&result].into_iter());
         let last = page.lines().last().unwrap();
         assert_eq!(
             last,
-            "| launch/accept-to-running | 4.250 | ms | < 10 | yes | 1 |  | FIFO | 0.500 | p50 \\| idle |"
+            "| launch/accept-to-running | 4.250 | ms | < 10 | yes | 1 |  | release | FIFO | 0.500 | p50 \\| idle |"
         );
-        assert!(row(&result).contains("met yes  baseline 1  class FIFO  load 0.500  note p50"));
+        assert!(
+            row(&result)
+                .contains("met yes  baseline 1  profile release  class FIFO  load 0.500  note p50")
+        );
+    }
+
+    #[test]
+    fn only_release_result_replaces_release_result() {
+        let result =
+            |profile, value| serde_json::json!({"name": "a", "profile": profile, "value": value});
+        for (old, new, expected) in [
+            (RELEASE_PROFILE, DEFAULT_PROFILE, "old"),
+            (RELEASE_PROFILE, RELEASE_PROFILE, "new"),
+            (DEFAULT_PROFILE, RELEASE_PROFILE, "new"),
+            (DEFAULT_PROFILE, DEFAULT_PROFILE, "new"),
+        ] {
+            let results = latest([result(old, "old"), result(new, "new")]);
+            assert_eq!(results.len(), 1);
+            assert_eq!(results[0]["value"], expected, "{new} after {old}");
+        }
     }
 }

@@ -55,7 +55,9 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     unique_resources(sizes, report)?;
     quotas(sizes, report)?;
     workload_mix(report)?;
-    if sizes.quick { Ok(()) } else { growth::draw() }
+    // The published plot shows the times of a release build.
+    let is_release = std::env::var("MEZZO_BENCH_PROFILE").is_ok_and(|profile| profile == "release");
+    if is_release && !sizes.quick { growth::draw() } else { Ok(()) }
 }
 
 /// Compares the utilisation of dynamic sharing and static partitioning.
