@@ -1,10 +1,12 @@
 //! Selects the mechanism that restricts device access.
 
+use std::sync::{Arc, OnceLock};
+
 use mezzo_agent_accounting::Devices;
 
-use crate::cgroups::{CgroupError, ContainerCgroup};
+use crate::accounts::Accounts;
+use crate::cgroups::{CgroupError, Cgroups, ContainerCgroup};
 use crate::report::chain;
-use crate::shared::Shared;
 
 /// The mechanism that restricts device access.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,11 +18,27 @@ pub enum DeviceGuard {
     Unguarded,
 }
 
-impl Shared {
+/// Chooses the [`DeviceGuard`] at its first use, and applies it to containers.
+#[derive(Debug)]
+pub(crate) struct DeviceAccess {
+    accounts: Accounts,
+    cgroups: Arc<Cgroups>,
+    guard: OnceLock<DeviceGuard>,
+}
+
+impl DeviceAccess {
+    pub(crate) fn new(accounts: Accounts, cgroups: Arc<Cgroups>) -> Self {
+        DeviceAccess { accounts, cgroups, guard: OnceLock::new() }
+    }
+
+    pub(crate) fn chosen_guard(&self) -> Option<&DeviceGuard> {
+        self.guard.get()
+    }
+
     /// Returns the mechanism that restricts device access on this machine: eBPF, the devices controller of cgroup v1,
     /// or none. The first call blocks until eBPF is set up, and logs a message if eBPF cannot be used.
-    pub(crate) fn device_guard(&self) -> &DeviceGuard {
-        self.device_guard.get_or_init(|| {
+    pub(crate) fn guard(&self) -> &DeviceGuard {
+        self.guard.get_or_init(|| {
             if self.accounts.guards_devices() {
                 return DeviceGuard::Ebpf;
             }
@@ -53,7 +71,7 @@ impl Shared {
 
     /// Restricts the cgroup to `devices` if this machine uses the devices controller of cgroup v1. Does nothing if it
     /// uses eBPF, because `Accounts::admit` then applies the restriction. Blocks.
-    pub(crate) fn limit_devices(
+    pub(crate) fn limit(
         &self,
         cgroup: &ContainerCgroup,
         devices: &Devices,
@@ -67,6 +85,6 @@ impl Shared {
     /// Returns the mechanism (eBPF or cgroup v1) that restricts a container to `devices`. Returns `None` if `devices`
     /// allows all devices. May block.
     pub(crate) fn guard_for(&self, devices: &Devices) -> Option<&DeviceGuard> {
-        matches!(devices, Devices::Only(_)).then(|| self.device_guard())
+        matches!(devices, Devices::Only(_)).then(|| self.guard())
     }
 }

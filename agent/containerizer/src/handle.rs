@@ -21,7 +21,8 @@ use crate::cgroups::Usage;
 use crate::fetcher::Fetches;
 use crate::gpus::NotEnoughGpus;
 use crate::isolators::ContainerDemand;
-use crate::lifecycle::{ContainerTask, Message, State, Update};
+use crate::lifecycle::{ContainerTask, State};
+use crate::mailbox::{Message, Update};
 use crate::recover::{RecoveredContainer, recover};
 use crate::sandbox::{SandboxError, SandboxId, Sandboxes, sandbox_path};
 use crate::shared::Shared;
@@ -276,7 +277,7 @@ impl Containerizer {
         let is_needed = shared.isolators.names().contains(&"devices");
         is_needed.then(|| {
             task::spawn_blocking(move || {
-                shared.device_guard();
+                shared.device_access.guard();
             })
         })
     }
@@ -327,7 +328,7 @@ impl Containerizer {
     /// Returns the mechanism (eBPF, cgroup v1 or none) that restricts device access. Returns `None` if the agent has
     /// not determined the mechanism, for example because the `devices` isolator is not in use.
     pub fn device_guard(&self) -> Option<DeviceGuard> {
-        self.shared.device_guard.get().cloned()
+        self.shared.device_access.chosen_guard().cloned()
     }
 
     /// Returns the counter of containers whose destruction failed or took too long.

@@ -9,3 +9,4 @@ pub mod open_directory;
 pub(crate) mod path_lookup;
 pub(crate) mod proc_mounts;
 pub(crate) mod real_path;
+pub(crate) mod user_namespace;

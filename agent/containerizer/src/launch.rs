@@ -5,11 +5,13 @@
 //! 3. [`isolate`](start::isolate) creates the cgroup and lets the isolators act. [`ProvisionJob`] runs at the same time
 //!    as steps 2 and 3.
 //! 4. [`start`](start::start) sends the request to the launcher.
+//!
+//! Each step declares the services that it needs. Only this file takes them from [`Shared`].
 
 mod command;
 mod environment;
+mod error;
 mod executor;
-mod fetch_slots;
 mod mounts;
 mod prepare;
 mod provision;
@@ -19,100 +21,26 @@ mod secret_files;
 mod settings;
 mod start;
 mod user;
-mod user_namespace;
-mod visibility;
 
-use std::error::Error;
 use std::sync::{Arc, Weak};
 
-use mezzo_agent_container::{ContainerSpec, LaunchStage};
+use mezzo_agent_container::ContainerSpec;
 use mezzo_agent_launcher::LauncherClient;
-use mezzo_types::{ContainerRequest, FrameworkId};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
-use tokio::task::{self, JoinError};
+use mezzo_types::ContainerRequest;
+use tokio::task;
 use tokio_util::sync::CancellationToken;
 
-use crate::framework_permits::FrameworkPermits;
+use crate::blocking;
 use crate::shared::Shared;
-use crate::{blocking, chain};
 
 pub(crate) use command::CommandLine;
 pub(crate) use environment::plain_value;
+pub(crate) use error::LaunchError;
 pub use executor::ExecutorSettings;
-use fetch_slots::FetchSlots;
 use prepare::{ValidatedLaunch, invalid_task};
 use provision::ProvisionJob;
 pub use pull::describe_pull;
 pub use user::{User, UserError};
-pub(crate) use user_namespace::UserNamespaces;
-pub(crate) use visibility::{create_top_directory, unfetchable_paths};
-
-/// Maximum number of launches that create directories and cgroups at the same time. More would not be faster, because
-/// the kernel does most of that work under one lock.
-const LAUNCHES_AT_ONCE: usize = 8;
-
-/// Limits on concurrent launches.
-#[derive(Debug)]
-pub(crate) struct LaunchLimits {
-    total: Semaphore,
-    /// Limits how many launches of each framework and principal may hold or wait for a permit of the `total` semaphore.
-    /// Otherwise a thousand launches of one framework would delay all other frameworks.
-    per_framework: FrameworkPermits,
-    fetches: FetchSlots,
-}
-
-impl Default for LaunchLimits {
-    fn default() -> Self {
-        LaunchLimits {
-            total: Semaphore::new(LAUNCHES_AT_ONCE),
-            per_framework: FrameworkPermits::new(LAUNCHES_AT_ONCE),
-            fetches: FetchSlots::default(),
-        }
-    }
-}
-
-impl LaunchLimits {
-    /// Waits for the permits that a launch needs for a blocking step.
-    ///
-    /// A launch with volumes takes no permit of the `total` semaphore. Such a launch looks up paths and changes owners
-    /// in directories that running tasks can keep locked for hours, which must not delay other principals.
-    pub(crate) async fn acquire(
-        &self,
-        framework: &FrameworkId,
-        principal: &str,
-        has_volumes: bool,
-    ) -> (Option<[OwnedSemaphorePermit; 2]>, Option<SemaphorePermit<'_>>) {
-        // Acquiring cannot fail, because the semaphores are never closed.
-        let framework_permits = self.per_framework.acquire(framework, principal).await.ok();
-        (framework_permits, if has_volumes { None } else { self.total.acquire().await.ok() })
-    }
-}
-
-/// A failed launch, with a message for the framework.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LaunchError {
-    pub(crate) stage: LaunchStage,
-    pub(crate) message: String,
-}
-
-impl LaunchError {
-    pub(crate) fn at_stage<E: Error>(stage: LaunchStage) -> impl Fn(E) -> LaunchError {
-        move |error| LaunchError { stage, message: chain(&error) }
-    }
-
-    fn cancelled() -> LaunchError {
-        LaunchError { stage: LaunchStage::Launch, message: "the launch was cancelled".to_owned() }
-    }
-}
-
-impl From<JoinError> for LaunchError {
-    fn from(error: JoinError) -> Self {
-        LaunchError {
-            stage: LaunchStage::Task,
-            message: format!("internal error of the agent during the launch: {error}"),
-        }
-    }
-}
 
 /// Runs `future` until it ends or the launch is cancelled.
 async fn unless_cancelled<T>(
@@ -136,8 +64,14 @@ pub(crate) async fn launch(
     let spec = Arc::new(spec);
     let request = ContainerRequest::parse(spec.container()).map_err(invalid_task)?;
     settings::check_privileged(&request, shared.config.allow_privileged).map_err(invalid_task)?;
+    let services = pull::Services {
+        images: shared.provisioner.images(),
+        secrets: &shared.config.secrets,
+        fetch_slots: &shared.launch_limits.fetches,
+        events: &shared.events,
+    };
     let images =
-        unless_cancelled(&cancellation, pull::pull_images(&shared, &spec, &request)).await??;
+        unless_cancelled(&cancellation, pull::pull_images(&services, &spec, &request)).await??;
     let launch = Arc::new(ValidatedLaunch { request, images });
 
     // Wait for the container's GPUs, which a container that is being destroyed may still hold.
@@ -153,7 +87,7 @@ pub(crate) async fn launch(
             limits.fetches.acquire(&spec.framework_id, spec.framework.principal.as_deref());
         let _fetch_slot = unless_cancelled(&cancellation, acquire_slot).await?;
         let (shared, spec, launch, cancellation) = context();
-        let prepare = move || prepare::prepare(&shared, &spec, &launch, &cancellation);
+        let prepare = move || prepare::prepare(&preparing(&shared), &spec, &launch, &cancellation);
         prepared = Some(task::spawn_blocking(prepare).await??);
     }
 
@@ -162,39 +96,48 @@ pub(crate) async fn launch(
     let permits = || limits.acquire(&spec.framework_id, spec.framework.principal(), has_volumes);
     let (shared, spec, launch, cancellation) = context();
     let start = async move {
-        let mut provisioning = ProvisionJob::start(&shared, &spec.container_id, &launch);
+        let Shared { cgroups, provisioner, user_namespaces, device_access, .. } = &*shared;
+        let (id, services) = (&spec.container_id, starting(&shared, &spec));
+        // Create the cgroup in the background only if the agent has already chosen between eBPF and cgroup v1 for
+        // device access control. That choice decides whether the container needs a cgroup in the v1 devices hierarchy.
+        let cgroups = device_access.chosen_guard().map(|_| cgroups);
+        let mut provisioning =
+            ProvisionJob::start(provisioner, user_namespaces, cgroups, id, &launch);
         let isolated = async {
             let prepared = match prepared {
                 Some(prepared) => prepared,
-                None => prepare::prepare(&shared, &spec, &launch, &cancellation)?,
+                None => prepare::prepare(&preparing(&shared), &spec, &launch, &cancellation)?,
             };
             let cgroup = provisioning.cgroup().await?;
-            unless_cancelled(&cancellation, start::isolate(&shared, &spec, prepared, cgroup))
+            unless_cancelled(&cancellation, start::isolate(&services, &spec, prepared, cgroup))
                 .await?
         };
         let (isolated, user_namespace) = (isolated.await, provisioning.finish().await);
         unless_cancelled(
             &cancellation,
-            start::start(&shared, isolated?, user_namespace?, &cancellation),
+            start::start(&services, isolated?, user_namespace?, &cancellation),
         )
         .await?
     };
     blocking::run_limited(start, permits).await?
 }
 
-#[cfg(test)]
-mod tests {
-    use futures::FutureExt;
+fn preparing(shared: &Shared) -> prepare::Services<'_> {
+    let Shared { config, isolators, sandboxes, provisioner, proc_mounts, fetcher, .. } = shared;
+    prepare::Services { config, isolators, sandboxes, provisioner, proc_mounts, fetcher }
+}
 
-    use super::*;
-
-    #[test]
-    fn launches_with_volumes_delay_only_their_framework() {
-        let limits = LaunchLimits::default();
-        let (blocked, other) = (FrameworkId::from("blocked"), FrameworkId::from("other"));
-        let acquire = || limits.acquire(&blocked, "blocked", true).now_or_never();
-        let held = Vec::from_iter((0..=LAUNCHES_AT_ONCE).map_while(|_| acquire()));
-        assert_eq!(held.len(), LAUNCHES_AT_ONCE);
-        assert!(limits.acquire(&other, "other", false).now_or_never().is_some());
+fn starting<'a>(shared: &'a Shared, spec: &ContainerSpec) -> start::Services<'a> {
+    start::Services {
+        containers: &shared.containers,
+        cgroups: &shared.cgroups,
+        isolators: &shared.isolators,
+        accounts: &shared.accounts,
+        device_access: &shared.device_access,
+        link: &shared.link,
+        stdin: &shared.null,
+        bpffs: &shared.config.accounts.bpffs,
+        exit_path: shared.exit_path(&spec.container_id),
+        context_path: shared.context_path(&spec.container_id),
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use mezzo_agent_launcher::{ClientError, Event, Launcher, LauncherClient, SpawnError, Upgrade};
 
 use crate::cgroups::ContainerCgroup;
-use crate::lifecycle::Mailboxes;
+use crate::mailbox::Mailboxes;
 use crate::{ContainerizerConfig, chain};
 
 /// Maximum number of connection attempts. The pause between attempts doubles each time, and all pauses add up to 0.3 s.
@@ -20,7 +20,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(10);
 pub(crate) struct LauncherLink {
     launcher: Launcher,
     port_reservation: Option<Arc<OwnedFd>>,
-    mailboxes: Mailboxes,
+    pub(crate) mailboxes: Mailboxes,
     current: Mutex<Option<Connection>>,
 }
 

@@ -35,8 +35,10 @@ mod handle;
 pub mod host;
 pub mod isolators;
 mod launch;
+mod launch_limits;
 mod launcher_link;
 mod lifecycle;
+mod mailbox;
 mod paths;
 mod process;
 mod provisioner;
@@ -47,6 +49,7 @@ pub mod sandbox;
 pub mod seccomp;
 pub mod secrets;
 mod shared;
+mod visibility;
 pub mod volumes;
 
 #[cfg(test)]

@@ -5,7 +5,6 @@
 mod destroy;
 mod ending;
 mod launching;
-mod mailbox;
 mod output_saver;
 mod update;
 
@@ -28,12 +27,10 @@ use self::output_saver::OutputSaver;
 use crate::cgroups::RefusedForks;
 use crate::checks::{Target, excuse_failure, record_baseline};
 use crate::launch::LaunchError;
+use crate::mailbox::{Message, Update};
 use crate::process::ExitWatch;
 use crate::shared::Shared;
 use crate::{Container, Process, blocking, chain};
-
-pub(crate) use mailbox::{Mailboxes, Message};
-pub(crate) use update::Update;
 
 /// Maximum time by which a resource update delays the kill of its container.
 const UPDATE_GRACE_PERIOD: Duration = Duration::from_secs(1);

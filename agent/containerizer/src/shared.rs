@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 
 use mezzo_agent_accounting::Grant;
 use mezzo_agent_container::ContainerEvent;
@@ -16,17 +16,20 @@ use crate::accounts::{AccountOwner, Accounts};
 use crate::cgroups::{CgroupMounts, Cgroups, ContainerCgroup};
 use crate::checks::Checks;
 use crate::container::Containers;
+use crate::device_guard::DeviceAccess;
 use crate::fetcher::{self, Fetcher};
 use crate::gpus::Gpus;
 use crate::host::proc_mounts::ProcMounts;
+use crate::host::user_namespace::UserNamespaces;
 use crate::isolators::Isolators;
-use crate::launch::{LaunchLimits, UserNamespaces, create_top_directory, unfetchable_paths};
+use crate::launch_limits::LaunchLimits;
 use crate::launcher_link::LauncherLink;
-use crate::lifecycle::Mailboxes;
+use crate::mailbox::Mailboxes;
 use crate::provisioner::Provisioner;
 use crate::sandbox::{SANDBOXES, Sandboxes};
+use crate::visibility::{create_top_directory, unfetchable_paths};
 use crate::volumes::VolumeRoot;
-use crate::{ContainerizerConfig, DeviceGuard, StartError};
+use crate::{ContainerizerConfig, StartError};
 
 /// Subdirectory of the runtime directory with one file per container, in which the container's init records the exit
 /// status.
@@ -53,18 +56,18 @@ const REMOVALS_AT_ONCE: usize = 4;
 pub(crate) struct Shared {
     pub(crate) config: ContainerizerConfig,
     pub(crate) containers: Containers,
-    pub(crate) cgroups: Cgroups,
+    pub(crate) cgroups: Arc<Cgroups>,
     pub(crate) accounts: Accounts,
     /// The containers that recovery found, kept until the end of the agent's startup. eBPF accounting is then
     /// initialized with this list.
     pub(crate) recovered_accounts: Mutex<Vec<(AccountOwner, ContainerCgroup, Grant)>>,
-    pub(crate) device_guard: OnceLock<DeviceGuard>,
+    pub(crate) device_access: DeviceAccess,
     pub(crate) isolators: Isolators,
     pub(crate) proc_mounts: ProcMounts,
     pub(crate) sandboxes: Sandboxes,
     pub(crate) fetcher: Fetcher,
-    pub(crate) provisioner: Provisioner,
-    pub(crate) user_namespaces: UserNamespaces,
+    pub(crate) provisioner: Arc<Provisioner>,
+    pub(crate) user_namespaces: Arc<UserNamespaces>,
     pub(crate) checks: Arc<Checks>,
     pub(crate) link: LauncherLink,
     pub(crate) mailboxes: Mailboxes,
@@ -76,7 +79,7 @@ pub(crate) struct Shared {
     /// `/dev/null`, the standard input of all commands.
     pub(crate) null: OwnedFd,
     pub(crate) boot_id: String,
-    events: mpsc::Sender<ContainerEvent>,
+    pub(crate) events: mpsc::Sender<ContainerEvent>,
 }
 
 impl Shared {
@@ -96,6 +99,7 @@ impl Shared {
             .map_err(StartError::Isolation)?;
         let mounts = CgroupMounts::probe().map_err(StartError::DetectCgroups)?;
         let cgroups = Cgroups::open(&mounts, &config.cgroups_root, &isolators.controllers())
+            .map(Arc::new)
             .map_err(StartError::Cgroups)?;
         let exits = config.runtime_dir.join(EXITS);
         for dir in [&config.work_dir, &exits] {
@@ -128,16 +132,17 @@ impl Shared {
         );
         let images = Images::new(config.images.clone());
         let unfetchable = unfetchable_paths(&config, is_confined);
+        let accounts = Accounts::new(config.accounts.clone(), &cgroups);
         Ok(Shared {
             containers: Containers::default(),
-            accounts: Accounts::new(config.accounts.clone(), &cgroups),
             recovered_accounts: Mutex::default(),
-            device_guard: OnceLock::new(),
+            device_access: DeviceAccess::new(accounts.clone(), Arc::clone(&cgroups)),
+            accounts,
             fetcher: Fetcher::new(fetcher::Limits::default(), unfetchable)
                 .with_cache(images.clone()),
-            provisioner: Provisioner::new(&config.work_dir, images),
+            provisioner: Arc::new(Provisioner::new(&config.work_dir, images)),
             proc_mounts: ProcMounts::open().map_err(StartError::MountTable)?,
-            user_namespaces: UserNamespaces::default(),
+            user_namespaces: Arc::default(),
             launch_limits: LaunchLimits::default(),
             destroy_permits: Semaphore::new(DESTROYS_AT_ONCE),
             removal_permits: Semaphore::new(REMOVALS_AT_ONCE),

@@ -9,12 +9,14 @@ use mezzo_agent_launcher::SECRETS;
 use mezzo_agent_sys::FileAccess;
 use mezzo_types::{ContainerRequest, VolumeRequest, VolumeSource};
 
-use super::visibility::private_paths;
+use crate::ContainerizerConfig;
 use crate::host::device_node::{device_at, is_in_device_directory};
+use crate::host::proc_mounts::ProcMounts;
 use crate::host::real_path::real_path;
 use crate::isolators::BoxError;
+use crate::provisioner::Provisioner;
 use crate::sandbox::FileOwner;
-use crate::shared::Shared;
+use crate::visibility::private_paths;
 use crate::volumes::{self, HostPath, HostPathError, PersistentVolume};
 
 /// A volume that cannot be mounted.
@@ -28,7 +30,9 @@ pub(super) struct MountError {
 
 /// Everything that the volumes of one container can refer to.
 pub(super) struct Sources<'a> {
-    pub(super) shared: &'a Shared,
+    pub(super) config: &'a ContainerizerConfig,
+    pub(super) provisioner: &'a Provisioner,
+    pub(super) proc_mounts: &'a ProcMounts,
     pub(super) spec: &'a ContainerSpec,
     pub(super) request: &'a ContainerRequest,
     /// The images of those volumes whose source is an image, in the order in which the request lists the volumes.
@@ -88,7 +92,7 @@ impl Sources<'_> {
     }
 
     fn host_path(&self, path: &str, read_only: bool) -> Result<HostPath, BoxError> {
-        let config = &self.shared.config;
+        let config = self.config;
         let forbidden_paths =
             if self.request.privileged { Vec::new() } else { private_paths(config) };
         let host_path = config.allowed_host_paths.resolve(
@@ -98,7 +102,7 @@ impl Sources<'_> {
             self.user(),
         )?;
         // A task with an image cannot read other processes itself, but can pass the directory to a task that can.
-        if !self.request.privileged && self.shared.proc_mounts.shows_processes(&host_path.path)? {
+        if !self.request.privileged && self.proc_mounts.shows_processes(&host_path.path)? {
             return Err(HostPathError::ShowsProcesses(path.into()).into());
         }
         Ok(host_path)
@@ -133,7 +137,7 @@ impl Sources<'_> {
     }
 
     fn named_volume(&self, name: &str) -> Result<MountSource, BoxError> {
-        let work_dir = &self.shared.config.work_dir;
+        let work_dir = &self.config.work_dir;
         let path = volumes::open_named(work_dir, &self.spec.role(), name, self.owner)?;
         Ok(MountSource::Path(path_bytes(path)))
     }
@@ -156,9 +160,7 @@ impl Sources<'_> {
     fn image(&self, image: Option<(usize, &Image)>) -> Result<MountSource, BoxError> {
         let (number, image) = image.ok_or("the volume's image was not pulled")?;
         let id = &self.spec.container_id;
-        Ok(MountSource::Overlay(
-            self.shared.provisioner.volume_overlay(id, number, image, self.owner)?,
-        ))
+        Ok(MountSource::Overlay(self.provisioner.volume_overlay(id, number, image, self.owner)?))
     }
 }
 

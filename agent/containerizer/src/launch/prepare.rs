@@ -13,11 +13,24 @@ use tokio_util::sync::CancellationToken;
 use super::environment::{environment, image_variables};
 use super::mounts::Sources;
 use super::settings::{self, Policy};
-use super::{CommandLine, LaunchError, User, rootfs, secret_files, visibility};
-use crate::isolators::{ContainerDemand, IsolationPlan, SystemCalls};
-use crate::sandbox::{FileOwner, Sandbox, SandboxId};
-use crate::shared::Shared;
-use crate::volumes;
+use super::{CommandLine, LaunchError, User, rootfs, secret_files};
+use crate::fetcher::Fetcher;
+use crate::gpus::Gpus;
+use crate::host::proc_mounts::ProcMounts;
+use crate::isolators::{ContainerDemand, IsolationPlan, Isolators, SystemCalls};
+use crate::provisioner::Provisioner;
+use crate::sandbox::{FileOwner, Sandbox, SandboxId, Sandboxes};
+use crate::{ContainerizerConfig, visibility, volumes};
+
+/// The services that [`prepare`] needs.
+pub(super) struct Services<'a> {
+    pub(super) config: &'a ContainerizerConfig,
+    pub(super) isolators: &'a Isolators,
+    pub(super) sandboxes: &'a Sandboxes,
+    pub(super) provisioner: &'a Provisioner,
+    pub(super) proc_mounts: &'a ProcMounts,
+    pub(super) fetcher: &'a Fetcher,
+}
 
 /// A validated launch whose images are in the store.
 pub(super) struct ValidatedLaunch {
@@ -45,12 +58,12 @@ pub(super) struct PreparedLaunch {
 
 /// Validates the task, creates its sandbox and its writable layers, and fetches its URIs. Blocks.
 pub(super) fn prepare(
-    shared: &Shared,
+    services: &Services<'_>,
     spec: &ContainerSpec,
     launch: &ValidatedLaunch,
     cancellation: &CancellationToken,
 ) -> Result<PreparedLaunch, LaunchError> {
-    let (config, request, (image, _)) = (&shared.config, &launch.request, launch.split_images());
+    let (config, request, (image, _)) = (services.config, &launch.request, launch.split_images());
     let (command, user) = match image {
         Some(image) => (
             CommandLine::in_image(spec.command(), request, image.config()),
@@ -62,8 +75,8 @@ pub(super) fn prepare(
         ),
     };
     let (command, user) = (command.map_err(invalid_task)?, user.map_err(invalid_task)?);
-    let demand = demand(shared, spec, request, &user)?;
-    let mut plan = shared.isolators.prepare(&demand).map_err(invalid_task)?;
+    let demand = demand(&config.isolation_options.gpus, spec, request, &user)?;
+    let mut plan = services.isolators.prepare(&demand).map_err(invalid_task)?;
     let process = &mut plan.process;
     let policy = Policy { allow_privileged: config.allow_privileged, is_root: user.is_root() };
     settings::apply(request, policy, process).map_err(invalid_task)?;
@@ -73,10 +86,10 @@ pub(super) fn prepare(
     (process.uid, process.gid, process.groups) = (user.uid, user.gid, user.groups.clone());
 
     let owner = FileOwner { uid: user.uid, gid: user.gid };
-    let sandbox = create_sandbox(shared, spec, owner)?;
+    let sandbox = create_sandbox(services.sandboxes, spec, owner)?;
     // Set up the volumes before fetching files. A fetched archive could otherwise put a symbolic link at a volume's
     // path that leads out of the sandbox.
-    add_file_systems(shared, spec, launch, &sandbox, owner, &mut plan)?;
+    add_file_systems(services, spec, launch, &sandbox, owner, &mut plan)?;
     let visible_path = if image.is_some() { Path::new(SANDBOX_IN_IMAGE) } else { &sandbox.path };
     plan.process.secrets = secret_files::set_up(
         spec,
@@ -102,7 +115,7 @@ pub(super) fn prepare(
     if !spec.uris().is_empty() {
         let access = FileAccess { uid: user.uid, gid: user.gid, groups: &user.groups };
         let principal = spec.framework.principal.as_deref();
-        shared
+        services
             .fetcher
             .fetch(spec.uris(), &sandbox.path, Some(access), principal, cancellation)
             .map_err(|e| LaunchError { stage: LaunchStage::Fetch, message: e.to_string() })?;
@@ -112,7 +125,7 @@ pub(super) fn prepare(
 }
 
 fn demand(
-    shared: &Shared,
+    gpus: &Gpus,
     spec: &ContainerSpec,
     request: &ContainerRequest,
     user: &User,
@@ -121,7 +134,7 @@ fn demand(
     // container `limits` is empty, so its limits equal its requests.
     let limits = spec.task().map(|task| task.limits.clone()).unwrap_or_default();
     let demand = ContainerDemand::new(spec.resources.clone(), &limits)
-        .and_then(|demand| demand.with_gpus(shared.gpus().gpus_of(&spec.container_id)))
+        .and_then(|demand| demand.with_gpus(gpus.gpus_of(&spec.container_id)))
         .map_err(invalid_task)?;
     let system_calls = match &request.seccomp {
         _ if request.privileged => SystemCalls::All,
@@ -135,7 +148,7 @@ fn demand(
 }
 
 fn create_sandbox(
-    shared: &Shared,
+    sandboxes: &Sandboxes,
     spec: &ContainerSpec,
     owner: FileOwner,
 ) -> Result<Sandbox, LaunchError> {
@@ -146,7 +159,7 @@ fn create_sandbox(
         container: spec.container_id.clone(),
     };
     let principal = short_principal(&spec.framework);
-    let sandbox = shared.sandboxes.create(&ids, principal, Some(owner)).map_err(sandbox_error)?;
+    let sandbox = sandboxes.create(&ids, principal, Some(owner)).map_err(sandbox_error)?;
     mezzo_fault_points::hit!("agent.launch.sandboxed");
     Ok(sandbox)
 }
@@ -154,14 +167,14 @@ fn create_sandbox(
 /// Adds the container's file systems to the plan: its volumes, and either its image or a restricted view of the host's
 /// file system.
 fn add_file_systems(
-    shared: &Shared,
+    services: &Services<'_>,
     spec: &ContainerSpec,
     launch: &ValidatedLaunch,
     sandbox: &Sandbox,
     owner: FileOwner,
     plan: &mut IsolationPlan,
 ) -> Result<(), LaunchError> {
-    let Shared { config, provisioner, .. } = shared;
+    let Services { config, provisioner, proc_mounts, .. } = *services;
     let (id, request, (image, images)) =
         (&spec.container_id, &launch.request, launch.split_images());
     let persistent_volumes =
@@ -175,14 +188,31 @@ fn add_file_systems(
         (None, confinement) => {
             volumes::link(&sandbox.directory, &persistent_volumes, owner).map_err(sandbox_error)?;
             if let Some(confinement) = confinement {
-                visibility::restrict(confinement, shared, &spec.resources, &sandbox.path)?;
+                visibility::restrict(
+                    confinement,
+                    config,
+                    proc_mounts,
+                    &spec.resources,
+                    &sandbox.path,
+                )
+                .map_err(|error| sandbox_error(&*error))?;
             }
         }
     }
     let (persistent_volumes, devices, groups) =
         (&persistent_volumes, &plan.grant.devices, &plan.process.groups);
-    let sources =
-        Sources { shared, spec, request, images, persistent_volumes, devices, owner, groups };
+    let sources = Sources {
+        config,
+        provisioner,
+        proc_mounts,
+        spec,
+        request,
+        images,
+        persistent_volumes,
+        devices,
+        owner,
+        groups,
+    };
     let mounts = sources.mounts().map_err(invalid_task)?;
     plan.process.mounts.extend(mounts);
     Ok(())

@@ -15,9 +15,10 @@ use tokio::task;
 
 use super::LaunchError;
 use super::prepare::ValidatedLaunch;
-use crate::cgroups::ContainerCgroup;
+use crate::cgroups::{Cgroups, ContainerCgroup};
+use crate::host::user_namespace::UserNamespaces;
+use crate::provisioner::Provisioner;
 use crate::sandbox::FileOwner;
-use crate::shared::Shared;
 
 /// A result that the background job will send; `None` if the job does not produce this result.
 type PendingResult<T> = Option<oneshot::Receiver<Result<T, LaunchError>>>;
@@ -32,29 +33,31 @@ pub(super) struct ProvisionJob {
 }
 
 impl ProvisionJob {
+    /// Starts the job. The job creates the container's cgroup only if it is given `cgroups`.
     pub(super) fn start(
-        shared: &Arc<Shared>,
+        provisioner: &Arc<Provisioner>,
+        user_namespaces: &Arc<UserNamespaces>,
+        cgroups: Option<&Arc<Cgroups>>,
         id: &ContainerId,
         launch: &Arc<ValidatedLaunch>,
     ) -> Self {
         if launch.images.is_empty() {
             return ProvisionJob::default();
         }
-        // Create the cgroup in the background only if the agent has already chosen between eBPF and cgroup v1 for
-        // device access control. That choice decides whether the container needs a cgroup in the v1 devices hierarchy.
-        let (cgroup_sender, cgroup) = shared.device_guard.get().map(|_| oneshot::channel()).unzip();
+        let (cgroup_sender, cgroup) = cgroups.map(|_| oneshot::channel()).unzip();
         let (namespace_sender, user_namespace) = oneshot::channel();
-        let (shared, id, launch) = (Arc::clone(shared), id.clone(), Arc::clone(launch));
+        let (provisioner, user_namespaces) = (Arc::clone(provisioner), Arc::clone(user_namespaces));
+        let (cgroups, id, launch) = (cgroups.cloned(), id.clone(), Arc::clone(launch));
         task::spawn_blocking(move || {
             // Ignore failed sends: if the agent is stopping, the launch no longer waits for the results.
-            if let Some(cgroup_sender) = cgroup_sender {
-                let cgroup = shared.cgroups.create(id.as_str());
+            if let Some((cgroups, cgroup_sender)) = cgroups.zip(cgroup_sender) {
+                let cgroup = cgroups.create(id.as_str());
                 let _ =
                     cgroup_sender.send(cgroup.map_err(LaunchError::at_stage(LaunchStage::Isolate)));
             }
-            let _ = namespace_sender.send(provision(&shared, &id, &launch));
+            let _ = namespace_sender.send(provision(&provisioner, &user_namespaces, &id, &launch));
             if launch.request.has_user_namespace() {
-                shared.user_namespaces.refill();
+                user_namespaces.refill();
             }
         });
         ProvisionJob { cgroup, user_namespace: Some(user_namespace) }
@@ -81,7 +84,8 @@ async fn receive<T>(pending: PendingResult<T>) -> Result<Option<T>, LaunchError>
 }
 
 fn provision(
-    Shared { provisioner, user_namespaces, .. }: &Shared,
+    provisioner: &Provisioner,
+    user_namespaces: &UserNamespaces,
     id: &ContainerId,
     ValidatedLaunch { request, images }: &ValidatedLaunch,
 ) -> Result<Option<OwnedFd>, LaunchError> {

@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use mezzo_agent_container::{ContainerEvent, ContainerSpec, LaunchStage};
-use mezzo_agent_images::{Image, Progress, PullRequest, Reference};
+use mezzo_agent_images::{Image, Images, Progress, PullRequest, Reference};
 use mezzo_proto::v1::container_status::ResolvedImage;
 use mezzo_types::{ContainerRequest, ImageRequest};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::LaunchError;
 use crate::chain;
-use crate::secrets::Recipient;
-use crate::shared::Shared;
+use crate::launch_limits::FetchSlots;
+use crate::secrets::{Recipient, Secrets};
 
 /// Delay before the first progress report of a pull. An image that is already in the store is ready sooner, and causes
 /// no report.
@@ -26,25 +26,37 @@ const FIRST_REPORT_DELAY: Duration = Duration::from_millis(100);
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
+/// The services that a pull needs.
+pub(super) struct Services<'a> {
+    pub(super) images: &'a Images,
+    pub(super) secrets: &'a Secrets,
+    pub(super) fetch_slots: &'a FetchSlots,
+    pub(super) events: &'a mpsc::Sender<ContainerEvent>,
+}
+
 /// Returns the images in the order of [`ContainerRequest::images`]. Dropping the future cancels the pulls.
 pub(super) async fn pull_images(
-    shared: &Shared,
+    services: &Services<'_>,
     spec: &Arc<ContainerSpec>,
     request: &ContainerRequest,
 ) -> Result<Vec<Image>, LaunchError> {
-    let images = try_join_all(request.images().map(|image| pull(shared, spec, image))).await?;
+    let images = try_join_all(request.images().map(|image| pull(services, spec, image))).await?;
     if let Some(first) = images.first() {
         let image = request.image.as_ref().map(|_| ResolvedImage {
             name: Some(first.reference().to_string()),
             digest: Some(first.digest().to_owned()),
         });
-        shared.emit(ContainerEvent::Pulled { container: spec.container_id.clone(), image }).await;
+        // The send fails only if the agent is stopping.
+        let _ = services
+            .events
+            .send(ContainerEvent::Pulled { container: spec.container_id.clone(), image })
+            .await;
     }
     Ok(images)
 }
 
 async fn pull(
-    shared: &Shared,
+    services: &Services<'_>,
     spec: &Arc<ContainerSpec>,
     image: &ImageRequest,
 ) -> Result<Image, LaunchError> {
@@ -54,15 +66,15 @@ async fn pull(
     let request = PullRequest {
         reference: reference.clone(),
         always_pull: image.always_pull,
-        credentials: credentials(shared, spec, image).await?,
+        credentials: credentials(services, spec, image).await?,
         owner: spec.framework.principal.clone().unwrap_or_else(|| spec.framework_id.to_string()),
         progress: Some(progress),
     };
-    let mut pull = pin!(shared.provisioner.images().pull(request));
+    let mut pull = pin!(services.images.pull(request));
     let pulled = tokio::select! {
         biased;
         pulled = &mut pull => pulled,
-        () = report_progress(shared, spec, &reference, updates) => pull.await,
+        () = report_progress(services, spec, &reference, updates) => pull.await,
     };
     pulled.map_err(|error| LaunchError {
         stage: LaunchStage::Image,
@@ -71,15 +83,15 @@ async fn pull(
 }
 
 async fn credentials(
-    shared: &Shared,
+    services: &Services<'_>,
     spec: &Arc<ContainerSpec>,
     image: &ImageRequest,
 ) -> Result<Option<Vec<u8>>, LaunchError> {
     let Some(secret) = image.credentials.clone() else { return Ok(None) };
     // Count this lookup towards the limit on concurrent downloads, because a secret resolver may be just as slow.
-    let slots = &shared.launch_limits.fetches;
+    let slots = services.fetch_slots;
     let _fetch_slot = slots.acquire(&spec.framework_id, spec.framework.principal.as_deref()).await;
-    let (secrets, spec) = (shared.config.secrets.clone(), Arc::clone(spec));
+    let (secrets, spec) = (services.secrets.clone(), Arc::clone(spec));
     // End the lookup when this future is dropped. Otherwise the lookup would occupy a thread without holding a slot.
     let cancellation = CancellationToken::new();
     let _cancel_on_drop = cancellation.clone().drop_guard();
@@ -95,7 +107,7 @@ async fn credentials(
 
 /// Emits an event when the pull has begun, and then whenever it has made progress, at growing intervals.
 async fn report_progress(
-    shared: &Shared,
+    services: &Services<'_>,
     spec: &ContainerSpec,
     reference: &Reference,
     mut updates: watch::Receiver<Progress>,
@@ -105,9 +117,8 @@ async fn report_progress(
     updates.mark_changed();
     while updates.changed().await.is_ok() {
         let progress = describe_pull(reference, &updates.borrow_and_update());
-        shared
-            .emit(ContainerEvent::Pulling { container: spec.container_id.clone(), progress })
-            .await;
+        let event = ContainerEvent::Pulling { container: spec.container_id.clone(), progress };
+        let _ = services.events.send(event).await;
         sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
     }

@@ -1,9 +1,12 @@
 //! Last steps of a launch: creates the container's cgroup, runs the isolators, and asks the launcher to start the
 //! process.
 
+use std::ffi::OsStr;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 use mezzo_agent_container::{ContainerSpec, LaunchStage, OVERLAY_UPPER, short_principal};
@@ -12,16 +15,31 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
+use super::LaunchError;
 use super::prepare::PreparedLaunch;
-use super::{LaunchError, visibility};
-use crate::accounts::AccountOwner;
-use crate::cgroups::ContainerCgroup;
-use crate::container::HOST_ROOTFS;
-use crate::isolators::IsolationPlan;
-use crate::lifecycle::Message;
+use crate::accounts::{AccountOwner, Accounts};
+use crate::cgroups::{Cgroups, ContainerCgroup};
+use crate::container::{Containers, HOST_ROOTFS};
+use crate::device_guard::DeviceAccess;
+use crate::isolators::{IsolationPlan, Isolators};
+use crate::launcher_link::LauncherLink;
+use crate::mailbox::Message;
 use crate::sandbox::Sandbox;
-use crate::shared::Shared;
-use crate::{Container, Process};
+use crate::{Container, Process, visibility};
+
+/// The services and files that [`isolate`] and [`start`] need.
+pub(super) struct Services<'a> {
+    pub(super) containers: &'a Containers,
+    pub(super) cgroups: &'a Cgroups,
+    pub(super) isolators: &'a Isolators,
+    pub(super) accounts: &'a Accounts,
+    pub(super) device_access: &'a DeviceAccess,
+    pub(super) link: &'a LauncherLink,
+    pub(super) stdin: &'a OwnedFd,
+    pub(super) bpffs: &'a Path,
+    pub(super) exit_path: PathBuf,
+    pub(super) context_path: PathBuf,
+}
 
 /// A container whose cgroup exists and whose isolators have run their `isolate` step. Its process has not been started
 /// yet.
@@ -34,7 +52,7 @@ pub(super) struct IsolatedContainer {
 /// Asks the launcher to start the container's command. Makes short blocking calls. Also awaits the `attach` step of the
 /// isolators if an isolator has asked for that step.
 pub(super) async fn start(
-    shared: &Shared,
+    services: &Services<'_>,
     IsolatedContainer { container, plan, sandbox }: IsolatedContainer,
     user_namespace: Option<OwnedFd>,
     cancellation: &CancellationToken,
@@ -44,9 +62,9 @@ pub(super) async fn start(
     }
     let sockets = plan.process.pause.then(UnixStream::pair).transpose();
     let (agent_end, container_end) = sockets.map_err(isolation_error)?.unzip();
-    let client = shared.link.client().map_err(LaunchError::at_stage(LaunchStage::Launch))?;
+    let client = services.link.client().map_err(LaunchError::at_stage(LaunchStage::Launch))?;
     let pid_receiver = send_launch_request(
-        shared,
+        services,
         &client,
         &container,
         plan,
@@ -55,7 +73,7 @@ pub(super) async fn start(
         user_namespace,
     )?;
     if let Some(socket) = agent_end {
-        attach(shared, &container, pid_receiver, socket).await?;
+        attach(services.isolators, &container, pid_receiver, socket).await?;
     }
     Ok(Arc::downgrade(&client))
 }
@@ -64,47 +82,50 @@ pub(super) async fn start(
 /// `cgroup` is `None`. If the task has a command check, also writes the task's user and restrictions to the context
 /// file, so that the check can run with the same settings.
 pub(super) async fn isolate(
-    shared: &Shared,
+    services: &Services<'_>,
     spec: &ContainerSpec,
     PreparedLaunch { demand, mut plan, sandbox }: PreparedLaunch,
     cgroup: Option<ContainerCgroup>,
 ) -> Result<IsolatedContainer, LaunchError> {
     // Decide between eBPF and cgroup v1 for device access control before creating the container's cgroup. If cgroup v1
     // is chosen, the cgroup must also be created in the v1 devices hierarchy.
-    shared.guard_for(&plan.grant.devices);
-    let cgroup = cgroup.map_or_else(|| shared.cgroups.create(spec.container_id.as_str()), Ok);
-    let container = shared.containers.insert(Container {
+    services.device_access.guard_for(&plan.grant.devices);
+    let cgroup = cgroup.map_or_else(|| services.cgroups.create(spec.container_id.as_str()), Ok);
+    let container = services.containers.insert(Container {
         id: spec.container_id.clone(),
         principal: short_principal(&spec.framework),
         demand,
         cgroup: cgroup.map_err(isolation_error)?,
         sandbox: Some(sandbox.path.clone()),
-        rootfs: match plan.process.rootfs {
-            Some(_) => shared.provisioner.directory_of(&spec.container_id).join(OVERLAY_UPPER),
+        rootfs: match &plan.process.rootfs {
+            Some(root) => Path::new(OsStr::from_bytes(&root.overlay.directory)).join(OVERLAY_UPPER),
             None => HOST_ROOTFS.into(),
         },
         namespaces: plan.process.namespaces(),
         process: None,
     });
     mezzo_fault_points::hit!("agent.launch.grouped");
-    shared.isolators.isolate(&container, &mut plan).await.map_err(isolation_error)?;
-    shared.limit_devices(&container.cgroup, &plan.grant.devices).map_err(isolation_error)?;
+    services.isolators.isolate(&container, &mut plan).await.map_err(isolation_error)?;
+    services
+        .device_access
+        .limit(&container.cgroup, &plan.grant.devices)
+        .map_err(isolation_error)?;
     mezzo_fault_points::hit!("agent.launch.limited");
     let owner = AccountOwner {
         framework: spec.framework_id.clone(),
         task: spec.executor_id.as_str().into(),
         container: spec.container_id.clone(),
     };
-    shared.accounts.admit(owner, &container.cgroup, &plan.grant).map_err(isolation_error)?;
+    services.accounts.admit(owner, &container.cgroup, &plan.grant).map_err(isolation_error)?;
     // Hide the agent's pinned eBPF objects from the container. This must come after `admit`, which waits until the
     // bpffs is mounted: `hide_pins` does nothing for a directory that is not a bpffs.
     if let Some(confinement) = &mut plan.process.confinement {
-        visibility::hide_pins(confinement, &shared.config.accounts.bpffs);
+        visibility::hide_pins(confinement, services.bpffs);
     }
     mezzo_fault_points::hit!("agent.launch.admitted");
     if spec.has_command_check() {
-        let path = shared.context_path(&spec.container_id);
-        write_context_file(&path, &plan.process).map_err(|error| LaunchError {
+        let path = &services.context_path;
+        write_context_file(path, &plan.process).map_err(|error| LaunchError {
             stage: LaunchStage::Isolate,
             message: format!(
                 "could not store the settings for the task's command checks in {}: {error}",
@@ -117,7 +138,7 @@ pub(super) async fn isolate(
 
 /// Sends the launch request to the launcher. The returned channel gets the pid if the launcher creates the process.
 fn send_launch_request(
-    shared: &Shared,
+    services: &Services<'_>,
     client: &LauncherClient,
     container: &Container,
     plan: IsolationPlan,
@@ -126,8 +147,8 @@ fn send_launch_request(
     user_namespace: Option<OwnedFd>,
 ) -> Result<oneshot::Receiver<i32>, LaunchError> {
     let cgroup_procs = container.cgroup.procs_files().map_err(isolation_error)?;
-    let path = shared.exit_path(&container.id);
-    let exit_file = create_exit_file(&path).map_err(|error| LaunchError {
+    let path = &services.exit_path;
+    let exit_file = create_exit_file(path).map_err(|error| LaunchError {
         stage: LaunchStage::Isolate,
         message: format!(
             "could not create the container's exit status file {}: {error}",
@@ -137,14 +158,14 @@ fn send_launch_request(
     mezzo_fault_points::hit!("agent.launch.exit_file");
     let files = LaunchFiles {
         directory: sandbox.directory.as_fd(),
-        stdio: [shared.null.as_fd(), sandbox.stdout.as_fd(), sandbox.stderr.as_fd()],
+        stdio: [services.stdin.as_fd(), sandbox.stdout.as_fd(), sandbox.stderr.as_fd()],
         exit_file: exit_file.as_fd(),
         cgroup_procs: cgroup_procs.iter().map(AsFd::as_fd).collect(),
         late_limit: plan.late_limit_file.as_ref().map(AsFd::as_fd),
         pause: pause_socket.as_ref().map(AsFd::as_fd),
         user_namespace: user_namespace.as_ref().map(AsFd::as_fd),
     };
-    let (mailboxes, id) = (shared.mailboxes.clone(), container.id.clone());
+    let (mailboxes, id) = (services.link.mailboxes.clone(), container.id.clone());
     let (sender, receiver) = oneshot::channel();
     mezzo_fault_points::hit!("agent.launch.asking");
     client.launch_then(plan.process, &files, move |response| match response {
@@ -163,7 +184,7 @@ fn send_launch_request(
 /// Runs the isolators' `attach` step while the container's first process is paused, then tells that process through
 /// `socket` to continue. If `socket` is dropped before that, the process exits without running the command.
 async fn attach(
-    shared: &Shared,
+    isolators: &Isolators,
     container: &Container,
     pid: oneshot::Receiver<i32>,
     socket: UnixStream,
@@ -174,7 +195,7 @@ async fn attach(
     // the launcher reports the failure as an event.
     let Ok(process) = wait_until_paused(pid, &mut socket).await else { return Ok(()) };
     let container = Container { process: Some(process), ..container.clone() };
-    shared.isolators.attach(&container).await.map_err(isolation_error)?;
+    isolators.attach(&container).await.map_err(isolation_error)?;
     socket.write_u8(0).await.map_err(isolation_error)
 }
 

@@ -6,26 +6,17 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use mezzo_types::{ContainerId, ExecutorId, FrameworkId, Resources};
+use mezzo_types::{ContainerId, Resources};
 use nix::fcntl::{OFlag, open};
 use nix::sys::stat::Mode;
 
 use crate::accounts::AccountOwner;
 use crate::isolators::{BoxError, ContainerDemand};
+use crate::mailbox::Update;
 use crate::sandbox::FileOwner;
 use crate::shared::Shared;
 use crate::volumes;
 use crate::{Container, Process, chain};
-
-/// The resources that a container may use from now on.
-#[derive(Clone, Debug)]
-pub(crate) struct Update {
-    pub(crate) framework: FrameworkId,
-    pub(crate) executor: ExecutorId,
-    pub(crate) resources: Resources,
-    /// Sequence number of the update, which `ContainerEvent::Updated` repeats.
-    pub(crate) resize_seq: u64,
-}
 
 impl Update {
     pub(super) fn has_volumes(&self) -> bool {
@@ -56,7 +47,7 @@ impl Update {
         let grant = shared.isolators.prepare(&demand)?.grant;
         let container = Container { demand, ..Arc::unwrap_or_clone(container) };
         shared.isolators.update(&container).await?;
-        shared.limit_devices(&container.cgroup, &grant.devices)?;
+        shared.device_access.limit(&container.cgroup, &grant.devices)?;
         let owner = AccountOwner {
             framework: self.framework,
             task: self.executor.as_str().into(),

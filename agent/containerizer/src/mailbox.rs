@@ -5,11 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use mezzo_agent_container::{Check, CommandExit};
 use mezzo_agent_launcher::{ClientError, Event, Failure};
-use mezzo_types::ContainerId;
+use mezzo_types::{ContainerId, ExecutorId, FrameworkId, Resources};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::Update;
 use crate::Process;
 
 /// A message to the async task that supervises a container: a request from the agent, or an event from the launcher.
@@ -26,6 +25,16 @@ pub(crate) enum Message {
     Failed(Failure),
     Exited(CommandExit),
     LauncherLost,
+}
+
+/// The resources that a container may use from now on.
+#[derive(Clone, Debug)]
+pub(crate) struct Update {
+    pub(crate) framework: FrameworkId,
+    pub(crate) executor: ExecutorId,
+    pub(crate) resources: Resources,
+    /// Sequence number of the update, which `ContainerEvent::Updated` repeats.
+    pub(crate) resize_seq: u64,
 }
 
 /// Capacity of a mailbox. The launcher sends only a few events per container, but a framework can cause any number of

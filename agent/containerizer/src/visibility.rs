@@ -6,13 +6,13 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use mezzo_agent_accounting::is_bpffs;
-use mezzo_agent_container::{Confinement, LaunchStage, path_bytes};
+use mezzo_agent_container::{Confinement, path_bytes};
 use mezzo_types::Resources;
 
-use super::LaunchError;
 use crate::ContainerizerConfig;
+use crate::host::proc_mounts::ProcMounts;
+use crate::isolators::BoxError;
 use crate::sandbox::{REMOVING, SANDBOXES};
-use crate::shared::Shared;
 use crate::volumes::Visibility;
 
 /// Directories with the sockets of the D-Bus system bus and of each user's systemd instance. Over the bus, any user can
@@ -36,7 +36,7 @@ pub(crate) fn unfetchable_paths(config: &ContainerizerConfig, is_confined: bool)
 }
 
 /// Returns the agent's files and directories, which tasks must neither fetch nor mount.
-pub(super) fn private_paths(config: &ContainerizerConfig) -> Vec<PathBuf> {
+pub(crate) fn private_paths(config: &ContainerizerConfig) -> Vec<PathBuf> {
     // Include the directory of the sandboxes although it is inside `work_dir`. It may be a separate disk with a second
     // mount point, and a path through that mount point would not pass through `work_dir`.
     let agent_dirs =
@@ -58,23 +58,22 @@ pub(crate) fn create_top_directory(path: &Path, is_confined: bool) -> io::Result
 
 /// Makes `/sys` read-only for the container. Hides the agent's files, the sandboxes and volumes of other containers,
 /// the host's additional mounts of procfs, and [`SYSTEMD_SOCKETS`].
-pub(super) fn restrict(
+pub(crate) fn restrict(
     confinement: &mut Confinement,
-    Shared { config, proc_mounts, .. }: &Shared,
+    config: &ContainerizerConfig,
+    proc_mounts: &ProcMounts,
     resources: &Resources,
     sandbox: &Path,
-) -> Result<(), LaunchError> {
+) -> Result<(), BoxError> {
     let work_dir = &config.work_dir;
-    let volumes = Visibility::new(work_dir, &config.volume_roots, resources)
-        .map_err(LaunchError::at_stage(LaunchStage::Sandbox))?;
+    let volumes = Visibility::new(work_dir, &config.volume_roots, resources)?;
     // Hide `/sys/fs/bpf`, although `/sys` is read-only: a process that can open a pinned eBPF map can change the map
     // even on a read-only mount.
     let agent_dirs = ["/sys/fs/bpf".into(), config.runtime_dir.clone(), work_dir.join(REMOVING)];
     confinement
         .hidden
         .extend(agent_dirs.iter().chain(&config.hidden).chain(&volumes.hidden).map(path_bytes));
-    let proc_mounts =
-        proc_mounts.mount_points().map_err(LaunchError::at_stage(LaunchStage::Sandbox))?;
+    let proc_mounts = proc_mounts.mount_points()?;
     confinement.hidden.extend(proc_mounts.iter().map(path_bytes));
     confinement.hidden.extend(hidden_sockets(work_dir).map(path_bytes));
     confinement.read_only.push(path_bytes("/sys"));
@@ -85,7 +84,7 @@ pub(super) fn restrict(
 }
 
 /// Hides the agent's pinned eBPF programs and maps in the directory that `--bpffs` names.
-pub(super) fn hide_pins(confinement: &mut Confinement, bpffs: &Path) {
+pub(crate) fn hide_pins(confinement: &mut Confinement, bpffs: &Path) {
     // Hide the directory only if it is a bpffs. Any other file system has no pinned objects, and tasks may need its
     // files.
     if is_bpffs(bpffs)

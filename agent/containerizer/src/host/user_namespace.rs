@@ -18,7 +18,7 @@ pub(crate) struct UserNamespaces {
 
 impl UserNamespaces {
     /// Returns a user namespace that no container has used.
-    pub(super) fn take(&self) -> io::Result<OwnedFd> {
+    pub(crate) fn take(&self) -> io::Result<OwnedFd> {
         // Do not wait for a refill in progress, so that concurrent launches create their namespaces in parallel.
         let spare = self.spare.try_lock().ok().and_then(|mut spare| spare.take());
         spare.map_or_else(create, Ok)
@@ -26,7 +26,7 @@ impl UserNamespaces {
 
     /// Creates the user namespace for the next container, unless it exists or another thread is creating it. Ignores a
     /// failure, because [`take`](Self::take) then tries again and reports the error.
-    pub(super) fn refill(&self) {
+    pub(crate) fn refill(&self) {
         if let Ok(mut spare) = self.spare.try_lock()
             && spare.is_none()
         {

@@ -117,7 +117,7 @@ impl Queue {
 /// Limits how many launches may download files or resolve secrets at the same time. Each such launch takes a slot, or
 /// queues until a slot is free. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(super) struct FetchSlots(Arc<Mutex<State>>);
+pub(crate) struct FetchSlots(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -137,7 +137,7 @@ impl State {
 
 /// A launch's claim on a download slot, either granted or still queued. Dropping it frees the slot or leaves the queue.
 #[derive(Debug)]
-pub(super) struct Slot {
+pub(crate) struct Slot {
     slots: FetchSlots,
     framework: FrameworkId,
     ticket: Ticket,
@@ -146,7 +146,7 @@ pub(super) struct Slot {
 impl FetchSlots {
     /// Waits until a launch of this framework may start a download or call a secret resolver. Dropping the result frees
     /// the slot for another launch. Cancel-safe.
-    pub(super) async fn acquire(&self, framework: &FrameworkId, principal: Option<&str>) -> Slot {
+    pub(crate) async fn acquire(&self, framework: &FrameworkId, principal: Option<&str>) -> Slot {
         let (grant_sender, grant_receiver) = oneshot::channel();
         let slot = {
             let mut state = self.state();

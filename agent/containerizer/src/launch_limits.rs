@@ -1,0 +1,68 @@
+//! Limits on concurrent launches.
+
+mod fetch_slots;
+
+use mezzo_types::FrameworkId;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+
+use crate::framework_permits::FrameworkPermits;
+
+pub(crate) use fetch_slots::FetchSlots;
+
+/// Maximum number of launches that create directories and cgroups at the same time. More would not be faster, because
+/// the kernel does most of that work under one lock.
+const LAUNCHES_AT_ONCE: usize = 8;
+
+/// Limits on concurrent launches.
+#[derive(Debug)]
+pub(crate) struct LaunchLimits {
+    total: Semaphore,
+    /// Limits how many launches of each framework and principal may hold or wait for a permit of the `total` semaphore.
+    /// Otherwise a thousand launches of one framework would delay all other frameworks.
+    per_framework: FrameworkPermits,
+    pub(crate) fetches: FetchSlots,
+}
+
+impl Default for LaunchLimits {
+    fn default() -> Self {
+        LaunchLimits {
+            total: Semaphore::new(LAUNCHES_AT_ONCE),
+            per_framework: FrameworkPermits::new(LAUNCHES_AT_ONCE),
+            fetches: FetchSlots::default(),
+        }
+    }
+}
+
+impl LaunchLimits {
+    /// Waits for the permits that a launch needs for a blocking step.
+    ///
+    /// A launch with volumes takes no permit of the `total` semaphore. Such a launch looks up paths and changes owners
+    /// in directories that running tasks can keep locked for hours, which must not delay other principals.
+    pub(crate) async fn acquire(
+        &self,
+        framework: &FrameworkId,
+        principal: &str,
+        has_volumes: bool,
+    ) -> (Option<[OwnedSemaphorePermit; 2]>, Option<SemaphorePermit<'_>>) {
+        // Acquiring cannot fail, because the semaphores are never closed.
+        let framework_permits = self.per_framework.acquire(framework, principal).await.ok();
+        (framework_permits, if has_volumes { None } else { self.total.acquire().await.ok() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn launches_with_volumes_delay_only_their_framework() {
+        let limits = LaunchLimits::default();
+        let (blocked, other) = (FrameworkId::from("blocked"), FrameworkId::from("other"));
+        let acquire = || limits.acquire(&blocked, "blocked", true).now_or_never();
+        let held = Vec::from_iter((0..=LAUNCHES_AT_ONCE).map_while(|_| acquire()));
+        assert_eq!(held.len(), LAUNCHES_AT_ONCE);
+        assert!(limits.acquire(&other, "other", false).now_or_never().is_some());
+    }
+}
