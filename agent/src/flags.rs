@@ -136,6 +136,11 @@ pub struct Flags {
     #[arg(help_heading = "Resources")]
     pub gpu_devices: Vec<PathBuf>,
 
+    /// Comma-separated directories with CDI specifications, which list the driver files for tasks with GPUs and an image.
+    #[arg(long, env = "MEZZO_CDI_SPEC_DIRS", value_name = "DIR,…", value_delimiter = ',')]
+    #[arg(default_value = "/etc/cdi,/var/run/cdi", help_heading = "Resources")]
+    pub cdi_spec_dirs: Vec<PathBuf>,
+
     /// Path of the NVIDIA Management Library, used to detect GPUs if `gpus` is in --isolation [default:
     /// libnvidia-ml.so.1 in the library search path]
     #[arg(long, alias = "nvml_library", env = "MEZZO_NVML_LIBRARY", value_name = "PATH")]
@@ -440,6 +445,11 @@ fn ebpf(text: &str) -> Result<bool, String> {
     }
 }
 
+fn path_list(paths: &[PathBuf]) -> Option<String> {
+    let texts = Vec::from_iter(paths.iter().map(|path| path.to_string_lossy()));
+    (!texts.is_empty()).then(|| texts.join(","))
+}
+
 impl Flags {
     pub(crate) fn isolation_options(
         &self,
@@ -452,6 +462,7 @@ impl Flags {
             ports_ephemeral: self.ports_allow_ephemeral,
             allowed_devices: allowed_devices(self.allowed_devices.as_deref().unwrap_or_default())?,
             gpus,
+            cdi_spec_dirs: self.cdi_spec_dirs.clone(),
             capabilities: self.bounding_capabilities,
             allow_privilege_escalation: self.allow_privilege_escalation,
             profiles: Profiles {
@@ -532,11 +543,6 @@ impl Flags {
         GpuOptions { devices: self.gpu_devices.clone(), nvml_library: self.nvml_library.clone() }
     }
 
-    fn gpu_devices_text(&self) -> String {
-        let paths = self.gpu_devices.iter().map(|path| path.display().to_string());
-        paths.collect::<Vec<_>>().join(",")
-    }
-
     /// Returns the flags that are set, for GET_FLAGS. `master` is the redacted value of `--master`.
     pub(crate) fn flag_values(&self, master: &str) -> Vec<v1::Flag> {
         let policy = match self.reconfiguration_policy {
@@ -563,7 +569,8 @@ impl Flags {
             ("domain", self.domain.as_ref().map(format_domain)),
             ("reconfiguration_policy", Some(policy.to_owned())),
             ("isolation", Some(self.isolation.clone())),
-            ("gpu_devices", (!self.gpu_devices.is_empty()).then(|| self.gpu_devices_text())),
+            ("gpu_devices", path_list(&self.gpu_devices)),
+            ("cdi_spec_dirs", path_list(&self.cdi_spec_dirs)),
             ("nvml_library", path(&self.nvml_library)),
             ("cgroups_root", Some(self.cgroups_root.clone())),
             ("cgroups_enable_cfs", Some(self.cgroups_enable_cfs.to_string())),

@@ -81,6 +81,11 @@ impl Volume {
         Volume(v1::Volume { source: Some(source), ..writable(target) })
     }
 
+    /// Mounts a directory that starts with the image's files at `target`, and ends with the task.
+    pub fn anonymous(target: impl Into<String>) -> Self {
+        Volume(writable(target))
+    }
+
     /// Mounts the files of an image. Changes are private to the task.
     pub fn image(name: impl Into<String>, target: impl Into<String>) -> Self {
         let image = v1::Image {
@@ -89,6 +94,17 @@ impl Volume {
             ..Default::default()
         };
         Volume(v1::Volume { image: Some(image), ..writable(target) })
+    }
+
+    /// Stops the agent from copying the image's files into an empty [named](Self::named) volume.
+    pub fn no_copy(mut self) -> Self {
+        if let Some(volume) =
+            self.0.source.as_mut().and_then(|source| source.docker_volume.as_mut())
+        {
+            let parameter = vec![v1::Parameter { key: "nocopy".into(), value: "true".into() }];
+            volume.driver_options = Some(v1::Parameters { parameter });
+        }
+        self
     }
 
     /// Forbids writing.

@@ -2,6 +2,9 @@
 //! enables it.
 
 mod confinement;
+mod docker_defaults;
+mod docker_volumes;
+mod gpus;
 mod pulls;
 mod runtime;
 mod volumes;
@@ -32,6 +35,15 @@ impl Fixture {
         let cluster =
             Cluster::start(Options { agent_flags, ..options }).expect("the cluster should start");
         Fixture { cluster, registry, busybox }
+    }
+
+    /// Replaces the image that scripts run in. The arguments are those of [`Registry::push_busybox`].
+    fn with_image(self, script: &str, config: &[&str]) -> Fixture {
+        let busybox = self
+            .registry
+            .push_busybox("custom", script, config)
+            .expect("the image should be pushed");
+        Fixture { busybox, ..self }
     }
 
     /// Runs `mezzo` and returns its stdout. The command must succeed.

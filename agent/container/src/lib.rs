@@ -32,7 +32,7 @@ pub use id_map::{
 pub use observed::ObservedState;
 pub use process::{Namespaces, ProcessSpec, ResourceLimit};
 pub use rootfs::{
-    Mount, MountSource, OVERLAY_UPPER, OVERLAY_WORK, Overlay, Rootfs, SANDBOX_IN_IMAGE,
+    Link, Mount, MountSource, OVERLAY_UPPER, OVERLAY_WORK, Overlay, Rootfs, SANDBOX_IN_IMAGE,
 };
 pub use signal::signal_name;
 pub use spec::{ContainerSpec, Workload, short_principal};

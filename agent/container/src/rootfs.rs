@@ -24,6 +24,19 @@ pub struct Rootfs {
     /// Gives the container all devices of the host and a writable `/sys`.
     #[prost(bool, tag = "4")]
     pub privileged: bool,
+    /// Links to create before the volumes are mounted.
+    #[prost(message, repeated, tag = "5")]
+    pub links: Vec<Link>,
+}
+
+/// A symbolic link in a container. It replaces a file of the image.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Link {
+    /// Absolute path of the link. Missing parents are created.
+    #[prost(bytes = "vec", tag = "1")]
+    pub path: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    pub target: Vec<u8>,
 }
 
 /// Read-only layers below a writable layer.
@@ -49,12 +62,25 @@ pub struct Mount {
     pub target: Vec<u8>,
     #[prost(bool, tag = "2")]
     pub read_only: bool,
-    #[prost(oneof = "MountSource", tags = "3, 4, 5, 6, 7")]
+    #[prost(oneof = "MountSource", tags = "3, 4, 5, 6, 7, 9")]
     pub source: Option<MountSource>,
     /// Inode number that the source path must have, or 0 for any. A mismatch shows that a task replaced the source
     /// directory after the agent checked the path.
     #[prost(uint64, tag = "8")]
     pub source_inode: u64,
+    /// Options of tmpfs(5) that override the defaults of a [`MountSource::Tmpfs`]. Ids are those of the host.
+    #[prost(string, repeated, tag = "10")]
+    pub tmpfs_options: Vec<String>,
+    /// Forbids executing the files of a [`MountSource::Tmpfs`].
+    #[prost(bool, tag = "11")]
+    pub tmpfs_no_exec: bool,
+}
+
+impl Mount {
+    /// Returns a mount without further options.
+    pub fn new(target: impl Into<Vec<u8>>, source: MountSource, read_only: bool) -> Mount {
+        Mount { target: target.into(), source: Some(source), read_only, ..Mount::default() }
+    }
 }
 
 /// The content of a [`Mount`].
@@ -78,4 +104,8 @@ pub enum MountSource {
     Tmpfs(u64),
     #[prost(message, tag = "7")]
     Overlay(Overlay),
+    /// A bind mount of an absolute path of the [`Rootfs`], as it is before any volume is mounted. The mount stays writable
+    /// if the root is read-only. The path may contain symbolic links, and a missing directory is created.
+    #[prost(bytes, tag = "9")]
+    RootfsPath(Vec<u8>),
 }

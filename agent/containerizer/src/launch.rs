@@ -12,7 +12,9 @@ mod command;
 mod environment;
 mod error;
 mod executor;
+mod logs;
 mod mounts;
+mod network_files;
 mod prepare;
 mod provision;
 mod pull;
@@ -22,10 +24,9 @@ mod settings;
 mod start;
 mod user;
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use mezzo_agent_container::ContainerSpec;
-use mezzo_agent_launcher::LauncherClient;
 use mezzo_types::ContainerRequest;
 use tokio::task;
 use tokio_util::sync::CancellationToken;
@@ -40,6 +41,7 @@ pub use executor::ExecutorSettings;
 use prepare::{ValidatedLaunch, invalid_task};
 use provision::ProvisionJob;
 pub use pull::describe_pull;
+pub(crate) use start::SentRequest;
 pub use user::{User, UserError};
 
 /// Runs `future` until it ends or the launch is cancelled.
@@ -54,13 +56,13 @@ async fn unless_cancelled<T>(
     }
 }
 
-/// Launches a container. Returns the connection to the launcher that received the request; that launcher later reports
+/// Launches a container. The launcher that received the request later reports
 /// whether the command started. If this function fails, the command never starts.
 pub(crate) async fn launch(
     shared: Arc<Shared>,
     spec: ContainerSpec,
     cancellation: CancellationToken,
-) -> Result<Weak<LauncherClient>, LaunchError> {
+) -> Result<SentRequest, LaunchError> {
     let spec = Arc::new(spec);
     let request = ContainerRequest::parse(spec.container()).map_err(invalid_task)?;
     settings::check_privileged(&request, shared.config.allow_privileged).map_err(invalid_task)?;

@@ -10,14 +10,13 @@ mod update;
 
 use std::future;
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use mezzo_agent_container::{
     Check, CheckKind, CheckOutcome, ContainerEvent, LaunchStage, Limitation,
 };
-use mezzo_agent_launcher::LauncherClient;
 use mezzo_types::ContainerId;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -26,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use self::output_saver::OutputSaver;
 use crate::cgroups::RefusedForks;
 use crate::checks::{Target, excuse_failure, record_baseline};
-use crate::launch::LaunchError;
+use crate::launch::{LaunchError, SentRequest};
 use crate::mailbox::{Message, Update};
 use crate::process::ExitWatch;
 use crate::shared::Shared;
@@ -55,8 +54,7 @@ pub(crate) struct ContainerTask {
     /// Cancelled as soon as a destroy request is sent to the mailbox.
     destroy_requested: CancellationToken,
     state: State,
-    /// The connection to the launcher over which this container's launch request was sent.
-    launcher: Weak<LauncherClient>,
+    request: SentRequest,
     /// Resolves when the running command breaches a limit.
     breach: BoxFuture<'static, Limitation>,
     /// Detects the exit of the container's process if its launcher has died and cannot report it.
@@ -88,7 +86,7 @@ impl ContainerTask {
             id,
             sandbox,
             state: State::NotStarted,
-            launcher: Weak::new(),
+            request: SentRequest::default(),
             breach: Box::pin(future::pending()),
             exit_watch: ExitWatch::none(),
             limitation_reported: false,
@@ -131,7 +129,7 @@ impl ContainerTask {
             // Ignore the loss of a launcher if the connection that carried this container's launch request is still
             // open. The message is then about an earlier launcher, which died while the launch was being prepared.
             (Message::LauncherLost, _)
-                if self.launcher.upgrade().is_some_and(|client| client.is_connected()) => {}
+                if self.request.launcher.upgrade().is_some_and(|client| client.is_connected()) => {}
             (Message::Signal(signal), Running(process)) => self.signal(process, signal),
             (Message::Signal(signal), Requested) => self.defer_signal(signal),
             (Message::Check(check), Running(process)) => self.check(process, *check),
@@ -143,9 +141,7 @@ impl ContainerTask {
             (Message::Update(update), Requested | Running(_)) => self.update(*update).await,
             (Message::Started(process), Requested) => self.handle_start(process).await,
             (Message::Failed(failure), Requested) => {
-                let message = failure.to_string();
-                self.handle_launch_failure(LaunchError { stage: LaunchStage::Launch, message })
-                    .await;
+                self.handle_launch_failure(self.request.error(failure)).await;
             }
             (Message::RequestFailed(error), Requested) if !error.is_uncertain() => {
                 self.handle_launch_failure(LaunchError::at_stage(LaunchStage::Launch)(error)).await;

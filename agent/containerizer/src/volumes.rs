@@ -45,7 +45,7 @@ pub use self::host_paths::AllowedHostPaths;
 pub(crate) use self::host_paths::{HostPath, HostPathError};
 pub(crate) use self::link::{PersistentVolume, claim, link, put_link};
 pub(crate) use self::live_mount::mount_into_container;
-pub(crate) use self::named::open_named;
+pub(crate) use self::named::{fill_named, open_named};
 use self::remover::Remover;
 pub(crate) use self::visible::Visibility;
 pub use self::visible::VolumeRoot;

@@ -1,5 +1,8 @@
 //! The configuration document of an image.
 
+use std::collections::BTreeMap;
+
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
@@ -20,6 +23,9 @@ pub struct ImageConfig {
     pub entrypoint: Vec<String>,
     /// The default arguments, or the default command if there is no entrypoint.
     pub cmd: Vec<String>,
+    /// The paths of the image's `VOLUME` lines, sorted.
+    #[serde(default)]
+    pub volumes: Vec<String>,
     /// The working directory inside the image.
     pub working_dir: String,
 }
@@ -50,6 +56,7 @@ struct Defaults {
     env: Option<Vec<String>>,
     entrypoint: Option<Vec<String>>,
     cmd: Option<Vec<String>>,
+    volumes: Option<BTreeMap<String, IgnoredAny>>,
     working_dir: Option<String>,
 }
 
@@ -93,6 +100,7 @@ impl ImageConfig {
             env: defaults.env.unwrap_or_default(),
             entrypoint: defaults.entrypoint.unwrap_or_default(),
             cmd: defaults.cmd.unwrap_or_default(),
+            volumes: defaults.volumes.unwrap_or_default().into_keys().collect(),
             working_dir: defaults.working_dir.unwrap_or_default(),
         };
         config.check()?;
@@ -100,7 +108,7 @@ impl ImageConfig {
     }
 
     fn strings(&self) -> impl Iterator<Item = &String> {
-        let lists = [&self.env, &self.entrypoint, &self.cmd].into_iter().flatten();
+        let lists = [&self.env, &self.entrypoint, &self.cmd, &self.volumes].into_iter().flatten();
         lists.chain([&self.user, &self.working_dir])
     }
 

@@ -63,5 +63,5 @@ pub use pull::{Progress, PullError, PullRequest};
 pub use reference::{Reference, ReferenceError};
 pub use registry::{CredentialsError, HostsError, RegistryError, RegistryFault};
 pub use store::{CacheError, CachedFile, ImageSummary, PruneSummary, RemoveError, StoreError};
-pub use unpack::{UnpackError, UnpackLimits, unpack};
+pub use unpack::{DirectoryCopy, UnpackError, UnpackLimits, unpack};
 pub use users::{ImageUser, UserError};

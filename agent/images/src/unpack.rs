@@ -6,8 +6,10 @@
 //! - Reading: `stream` (decompression and digests), `tar_reader`, `pax`, `sparse`.
 //! - Writing: `layer` (the rules for each kind of entry), `directory`, `attributes`, `whiteouts`.
 //! - Lower layers: `merged_view`, `path`.
+//! - Volumes: `copy`.
 
 mod attributes;
+mod copy;
 mod directory;
 mod error;
 mod layer;
@@ -22,6 +24,7 @@ mod whiteouts;
 use std::io::{self, BufRead};
 use std::path::{Path, PathBuf};
 
+pub use copy::DirectoryCopy;
 pub use error::UnpackError;
 pub(crate) use merged_view::MergedView;
 pub(crate) use path::clean;

@@ -7,7 +7,7 @@
 
 use std::fmt;
 
-use mezzo_agent_container::ProcessSpec;
+use mezzo_agent_container::{Mount, MountSource, ProcessSpec};
 
 /// Error text for an unknown request type. A launcher that predates [`Features`] returns it for every launch of a newer
 /// agent. Agents compare this text, so it must not change.
@@ -18,7 +18,7 @@ pub(crate) const UNKNOWN_REQUEST: &str = "the request asks for nothing that this
 pub(crate) struct Features(pub u64);
 
 /// Feature names in the order of their bits. Add new names only at the end.
-const NAMES: [&str; 12] = [
+const NAMES: [&str; 13] = [
     "confinement",
     "secret files",
     "system call filters",
@@ -31,6 +31,7 @@ const NAMES: [&str; 12] = [
     "images and volumes",
     "resource limits and ambient capabilities",
     "terminals",
+    "anonymous volumes, tmpfs options and links in images",
 ];
 
 impl Features {
@@ -47,8 +48,16 @@ impl Features {
     pub const IMAGES: Features = Features(1 << 9);
     pub const LIMITS: Features = Features(1 << 10);
     pub const TERMINAL: Features = Features(1 << 11);
+    pub const MOUNT_OPTIONS: Features = Features(1 << 12);
 
     pub fn required_by(spec: &ProcessSpec) -> Features {
+        let has_options = |mount: &Mount| match mount.source {
+            Some(MountSource::Tmpfs(_)) => {
+                mount.read_only || mount.tmpfs_no_exec || !mount.tmpfs_options.is_empty()
+            }
+            Some(MountSource::RootfsPath(_)) => true,
+            _ => false,
+        };
         let confinement = spec.confinement.as_ref();
         Features::of([
             (Features::CONFINEMENT, confinement.is_some()),
@@ -64,6 +73,8 @@ impl Features {
             (Features::PAUSE, spec.pause),
             (Features::IMAGES, spec.rootfs.is_some() || !spec.mounts.is_empty()),
             (Features::IMAGES, spec.user_namespace || spec.network_namespace || spec.shm_bytes > 0),
+            (Features::MOUNT_OPTIONS, spec.mounts.iter().any(has_options)),
+            (Features::MOUNT_OPTIONS, spec.rootfs.iter().any(|root| !root.links.is_empty())),
             (Features::TERMINAL, spec.terminal),
             (Features::LIMITS, !spec.rlimits.is_empty() || spec.ambient_capabilities != 0),
         ])

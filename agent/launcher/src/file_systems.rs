@@ -14,7 +14,7 @@ use crate::child::errno_of;
 use crate::confinement::protect_proc;
 use crate::failure::{Failure, Step};
 use crate::launch::ExecPlan;
-use crate::mounts::{OpenMount, Owners, path};
+use crate::mounts::{OpenMount, Owners, create_link, path};
 use crate::overlay::Overlays;
 use crate::rootfs::NewRoot;
 
@@ -33,7 +33,7 @@ pub(crate) fn set_up(plan: &ExecPlan) -> Result<(), Failure> {
         let opened = OpenMount::new(mount, &mut overlays, user_namespace, owners);
         volumes.push(opened.map_err(|error| volume_failure(plan, path(&mount.target), &error))?);
     }
-    let attach_volumes = || {
+    let attach_volumes = |volumes: &[OpenMount<'_>]| {
         volumes.iter().try_for_each(|volume| {
             volume.attach(owners).map_err(|error| volume_failure(plan, volume.target(), &error))
         })
@@ -47,13 +47,24 @@ pub(crate) fn set_up(plan: &ExecPlan) -> Result<(), Failure> {
         if let Some(confinement) = confinement {
             confinement.apply().map_err(failed_at(Step::Confinement))?;
         }
-        return attach_volumes();
+        return attach_volumes(&volumes);
     };
     let new_root = NewRoot::open(rootfs, &mut overlays, !spec.ipc_namespace)
         .map_err(failed_at(Step::Image))?;
     new_root.enter(plan.devices.as_ref(), owners).map_err(failed_at(Step::Rootfs))?;
     mount_shared_memory(spec)?;
-    attach_volumes()?;
+    for link in &rootfs.links {
+        create_link(link, owners).map_err(|errno| {
+            print_error(plan, format_args!("cannot create {:?}: {errno}", path(&link.path)));
+            Failure::new(Step::Rootfs, errno)
+        })?;
+    }
+    for volume in &mut volumes {
+        volume
+            .open_in_rootfs(owners)
+            .map_err(|error| volume_failure(plan, volume.target(), &error))?;
+    }
+    attach_volumes(&volumes)?;
     mount_proc()?;
     if !rootfs.privileged {
         protect_proc().map_err(failed_at(Step::Confinement))?;

@@ -10,7 +10,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use mezzo_agent_container::{Mount, MountSource};
+use mezzo_agent_container::{Link, Mount, MountSource};
 use mezzo_agent_sys::{
     MountRestriction, attach_mount_at, copy_mount, forbid_at, map_ids, seal_read_only,
 };
@@ -18,7 +18,9 @@ use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, OpenHow, ResolveFlag, openat2};
 use nix::mount::{MsFlags, mount};
 use nix::sys::stat::{Mode, SFlag, fstat, fstatat, mkdirat, mknodat, stat};
-use nix::unistd::{Gid, Uid, fchdir, fchownat, setfsgid, setfsuid, setgroups};
+use nix::unistd::{
+    Gid, Uid, UnlinkatFlags, fchdir, fchownat, setfsgid, setfsuid, setgroups, symlinkat, unlinkat,
+};
 
 use crate::overlay::Overlays;
 
@@ -73,7 +75,9 @@ impl<'a> OpenMount<'a> {
         owners: Owners,
     ) -> io::Result<Self> {
         let source = match &mount.source {
-            None | Some(MountSource::Tmpfs(_)) => return Ok(OpenMount { mount, source: None }),
+            None | Some(MountSource::Tmpfs(_) | MountSource::RootfsPath(_)) => {
+                return Ok(OpenMount { mount, source: None });
+            }
             Some(MountSource::Device(node)) => {
                 let node = copy_mounts_at(path(node))?;
                 return match file_type(&node)? {
@@ -108,6 +112,23 @@ impl<'a> OpenMount<'a> {
         Ok(OpenMount { mount, source: Some(source) })
     }
 
+    /// Opens the source if it is in the image. Call it inside the container's root, before any volume is attached.
+    pub fn open_in_rootfs(&mut self, owners: Owners) -> io::Result<()> {
+        let Some(MountSource::RootfsPath(source)) = &self.mount.source else { return Ok(()) };
+        let is_new = open_path(path(source), ResolveFlag::RESOLVE_NO_MAGICLINKS).is_err();
+        let directory = open_or_create(path(source), true, owners)?;
+        if is_new && is_in_image(&directory)? {
+            let (uid, gid) = owners.user;
+            fchownat(&directory, "", Some(uid.into()), Some(gid.into()), AtFlags::AT_EMPTY_PATH)?;
+        }
+        let source = copy_mount(directory.as_fd())?;
+        if self.mount.read_only {
+            seal_read_only(source.as_fd())?;
+        }
+        self.source = Some(source);
+        Ok(())
+    }
+
     pub fn target(&self) -> &'a Path {
         path(&self.mount.target)
     }
@@ -118,14 +139,25 @@ impl<'a> OpenMount<'a> {
         if let Some(source) = &self.source {
             let is_directory = file_type(source)? == SFlag::S_IFDIR;
             let target = self.open_target(is_directory, owners)?;
+            // The check of the working directory stops at the image's files, so it would miss the directories above this
+            // mount.
+            if is_directory && matches!(self.mount.source, Some(MountSource::RootfsPath(_))) {
+                as_user(owners.user, || check_search_permission(&target, true))?;
+            }
             return attach_mount_at(source.as_fd(), target.as_fd());
         }
-        let size = match self.mount.source {
-            Some(MountSource::Tmpfs(bytes @ 1..)) => format!(",size={bytes}"),
-            _ => String::new(),
-        };
-        let options = format!("mode=1777,uid={0},gid={0}{size}", owners.root);
-        mount_tmpfs_at(&self.open_target(true, owners)?, &options)
+        // As in Docker, a tmpfs takes the mode of the directory that it covers.
+        let covered = open_path(self.target(), ResolveFlag::RESOLVE_NO_MAGICLINKS).and_then(fstat);
+        let mode = covered.map_or(0o1777, |directory| directory.st_mode & 0o7777);
+        let mut options = vec![format!("mode={mode:o},uid={0},gid={0}", owners.root)];
+        if let Some(MountSource::Tmpfs(bytes @ 1..)) = self.mount.source {
+            options.push(format!("size={bytes}"));
+        }
+        options.extend_from_slice(&self.mount.tmpfs_options);
+        let mut flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+        flags.set(MsFlags::MS_RDONLY, self.mount.read_only);
+        flags.set(MsFlags::MS_NOEXEC, self.mount.tmpfs_no_exec);
+        mount_tmpfs_at(&self.open_target(true, owners)?, flags, &options.join(","))
     }
 
     /// Opens the mount point, and refuses a link to the container's root directory. A process that joins the container
@@ -142,10 +174,9 @@ impl<'a> OpenMount<'a> {
 
 /// Mounts a tmpfs at `target`. mount(2) needs a path, and `/proc/self/fd` may not exist in the container yet, so this
 /// temporarily changes to `target` and mounts at `.`.
-fn mount_tmpfs_at(target: &OwnedFd, options: &str) -> io::Result<()> {
+fn mount_tmpfs_at(target: &OwnedFd, flags: MsFlags, options: &str) -> io::Result<()> {
     let sandbox = open_without_links(Path::new("."))?;
     fchdir(target)?;
-    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     mount(Some("tmpfs"), ".", Some("tmpfs"), flags, Some(options))?;
     Ok(fchdir(sandbox)?)
 }
@@ -204,7 +235,7 @@ pub(crate) fn open_or_create(
         };
         if path.is_relative() {
             as_user(owners.user, create)?;
-        } else if fstat(&opened)?.st_dev == stat("/")?.st_dev {
+        } else if is_in_image(&opened)? {
             // The parent directory is in the container's own image, not on a volume of the host. So it is safe to
             // create the path as root, bypassing permission checks.
             create()?;
@@ -216,6 +247,29 @@ pub(crate) fn open_or_create(
         opened = open(next)?;
     }
     Ok(opened)
+}
+
+/// Creates a symbolic link. Call it inside the container's root.
+pub(crate) fn create_link(link: &Link, owners: Owners) -> Result<(), Errno> {
+    let location = path(&link.path);
+    let (parent, name) = location.parent().zip(location.file_name()).ok_or(Errno::EINVAL)?;
+    let parent = open_or_create(parent, true, owners)?;
+    let create = || symlinkat(path(&link.target), &parent, name);
+    match is_in_image(&parent)? {
+        true => match unlinkat(&parent, name, UnlinkatFlags::NoRemoveDir) {
+            Ok(()) | Err(Errno::ENOENT) => create(),
+            failed => failed,
+        },
+        // Replace nothing outside the image: a privileged container has the host's `/dev`.
+        false => match as_user((owners.root, owners.root), create) {
+            Err(Errno::EEXIST) => Ok(()),
+            created => created,
+        },
+    }
+}
+
+fn is_in_image(file: &OwnedFd) -> Result<bool, Errno> {
+    Ok(fstat(file)?.st_dev == stat("/")?.st_dev)
 }
 
 /// Checks that this process has search permission on `directory` and each directory above it. The check stops at the

@@ -2,6 +2,10 @@
 
 use mezzo_sdk::{Image, Secret, Task, Volume};
 
+/// Options of `docker run --volume`. Only `ro` and `nocopy` have an effect.
+const VOLUME_OPTIONS: &[&str] =
+    &["ro", "rw", "nocopy", "z", "Z", "cached", "delegated", "consistent", "rprivate", "rslave"];
+
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Image and volumes")]
 pub(crate) struct ContainerArguments {
@@ -33,8 +37,9 @@ pub(crate) struct ContainerArguments {
     /// Mount a volume; may be repeated.
     ///
     /// SOURCE is an absolute path on the agent, ./PATH in the sandbox, image://IMAGE, or the name of a volume that the
-    /// agent keeps. A relative TARGET is in the sandbox; an absolute TARGET needs --image.
-    #[arg(short, long, value_name = "SOURCE:TARGET[:ro]", value_parser = parse_volume)]
+    /// agent keeps. A relative TARGET is in the sandbox; an absolute TARGET needs --image. Without SOURCE, the
+    /// volume ends with the task. OPTIONS are ro and nocopy, separated by commas.
+    #[arg(short, long, value_name = "[SOURCE:]TARGET[:OPTIONS]", value_parser = parse_volume)]
     volume: Vec<Volume>,
 }
 
@@ -76,7 +81,13 @@ fn parse_option(text: &str) -> Result<(String, String), String> {
 }
 
 fn parse_volume(text: &str) -> Result<Volume, String> {
-    let paths = text.strip_suffix(":ro").or_else(|| text.strip_suffix(":rw")).unwrap_or(text);
+    if text.starts_with('/') && !text.contains(':') {
+        return Ok(Volume::anonymous(text));
+    }
+    let are_options = |list: &str| list.split(',').all(|option| VOLUME_OPTIONS.contains(&option));
+    let (paths, options) =
+        text.rsplit_once(':').filter(|(_, list)| are_options(list)).unwrap_or((text, ""));
+    let has = |wanted| options.split(',').any(|option| option == wanted);
     // The source `image://IMAGE` may itself contain colons.
     let (source, target) = paths
         .rsplit_once(':')
@@ -84,10 +95,14 @@ fn parse_volume(text: &str) -> Result<Volume, String> {
         .ok_or("use SOURCE:TARGET, for example /srv/data:/data")?;
     let volume = match source.strip_prefix("image://") {
         Some(image) => Volume::image(image, target),
+        None if source.contains(":/") => {
+            return Err(format!("unknown option in '{target}'; use ro, rw or nocopy"));
+        }
         None if source.starts_with(['/', '.']) => Volume::path(source, target),
         None => Volume::named(source, target),
     };
-    Ok(if text.ends_with(":ro") { volume.read_only() } else { volume })
+    let volume = if has("nocopy") { volume.no_copy() } else { volume };
+    Ok(if has("ro") { volume.read_only() } else { volume })
 }
 
 #[cfg(test)]
@@ -112,7 +127,8 @@ mod tests {
             parse_volume("image://host:5000/a:1:/b"),
             Ok(Volume::image("host:5000/a:1", "/b"))
         );
-        for text in ["/a", "/a:ro", ":/b", "/a:"] {
+        assert_eq!(parse_volume("/a"), Ok(Volume::anonymous("/a")));
+        for text in ["a", "/a:/b:rshared", "/a:ro", ":/b", "/a:"] {
             parse_volume(text).expect_err(text);
         }
     }

@@ -5,7 +5,11 @@
 //! task. An unsupported setting is refused with an error that names the setting.
 
 mod capabilities;
+mod dns;
 mod docker;
+mod docker_mounts;
+mod docker_values;
+mod logs;
 mod rlimits;
 mod volumes;
 
@@ -18,8 +22,10 @@ use mezzo_proto::v1::linux_info::IpcMode;
 use mezzo_proto::v1::r_limit_info::r_limit::Type as RlimitType;
 
 pub use capabilities::{CapabilityRequest, capability_bit};
+pub use dns::DnsRequest;
+pub use logs::LogRequest;
 pub use rlimits::Rlimit;
-pub use volumes::{VolumeRequest, VolumeSource};
+pub use volumes::{TmpfsRequest, VolumeRequest, VolumeSource};
 
 /// Maximum length of a value in an error, in bytes.
 const QUOTED_BYTES_MAX: usize = 200;
@@ -42,6 +48,8 @@ pub struct ContainerRequest {
     pub hostname: Option<String>,
     /// The container has only a loopback interface.
     pub no_network: bool,
+    pub dns: DnsRequest,
+    pub logs: LogRequest,
     pub host_pid_namespace: bool,
     pub host_ipc_namespace: bool,
     /// Size of `/dev/shm`. Without it, only the container's memory limit applies.
@@ -121,7 +129,8 @@ impl ContainerRequest {
     pub fn parse(info: Option<&v1::ContainerInfo>) -> Result<Self, ContainerError> {
         let mut request = ContainerRequest::default();
         let Some(info) = info else { return Ok(request) };
-        if !info.network_infos.is_empty() {
+        // Mesos' Docker containerizer reads `network_infos` only for the network USER.
+        if !info.network_infos.is_empty() && info.r#type != Type::Docker as i32 {
             return Err(ContainerError::new("container.network_infos", NO_NETWORKS_RULE));
         }
         if info.tty_info.is_some() {

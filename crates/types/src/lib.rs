@@ -42,8 +42,9 @@ pub use attributes::{
     Attribute, AttributeError, AttributeFault, AttributeValue, Attributes, ParseAttributesError,
 };
 pub use container::{
-    CapabilityRequest, CommandOverrides, ContainerError, ContainerRequest, ImageRequest, Rlimit,
-    SeccompRequest, VolumeRequest, VolumeSource, capability_bit,
+    CapabilityRequest, CommandOverrides, ContainerError, ContainerRequest, DnsRequest,
+    ImageRequest, LogRequest, Rlimit, SeccompRequest, TmpfsRequest, VolumeRequest, VolumeSource,
+    capability_bit,
 };
 pub use duration::{DurationError, format_duration, parse_duration};
 pub use fault_domain::{DomainError, format_domain, parse_domain};

@@ -12,6 +12,7 @@ use super::{Fixture, assert_failed};
 /// Shell script that tries to reach the host from inside a container, and prints each attempt that succeeds. `$WORK` is
 /// the agent's work directory.
 const ATTEMPTS: &str = r#"
+cd $MESOS_SANDBOX
 try() { if (eval "$1") >/dev/null 2>&1; then echo "$1"; fi; }
 try 'ls $WORK'
 try 'ls /proc/1/root/ /proc/1/cwd/'
@@ -48,7 +49,10 @@ fn root_in_image_has_no_host_privileges() {
     let status_script = "grep -E '^(Seccomp|NoNewPrivs):' /proc/self/status | xargs";
     assert_eq!(fixture.shell(&["--user", "app"], status_script), "NoNewPrivs: 1 Seccomp: 2");
 
-    fixture.shell(&["--name", "setuid"], "cp /bin/busybox shell; chmod 4755 shell; chmod 777 .");
+    fixture.shell(
+        &["--name", "setuid"],
+        "cd $MESOS_SANDBOX; cp /bin/busybox shell; chmod 4755 shell; chmod 777 .",
+    );
     let sandboxes = fixture.cluster.sandboxes();
     let shell = sandboxes.iter().find_map(|sandbox| sandbox.join("shell").metadata().ok());
     assert_eq!(shell.expect("the file should exist").uid(), HOST_ID_OF_ROOT);
@@ -123,7 +127,7 @@ fn privileged_container_needs_consent_of_master_and_agent() {
 #[test]
 fn sandbox_is_open_to_the_users_of_the_image_but_not_of_the_host() {
     let fixture = Fixture::start(&[]);
-    assert_eq!(fixture.shell(&[], "su app -c ls"), "stderr\nstdout");
+    assert_eq!(fixture.shell(&[], "cd $MESOS_SANDBOX; su app -c ls"), "stderr\nstdout");
     let stdout = fixture.cluster.sandboxes().pop().expect("a sandbox should exist").join("stdout");
     let output =
         Command::new("cat").arg(stdout).uid(65534).gid(65534).output().expect("cat should run");

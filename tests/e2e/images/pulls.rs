@@ -45,7 +45,8 @@ fn image_in_use_survives_restart_and_prune() {
         .push_busybox("unused", "touch other", &[])
         .expect("the image should be pushed");
     fixture.mezzo(&["images", "pull", &unused]);
-    let script = "until [ -e go ]; do sleep 0.05; done; cat /etc/group >seen; sleep 1000";
+    let script =
+        "cd $MESOS_SANDBOX; until [ -e go ]; do sleep 0.05; done; cat /etc/group >seen; sleep 1000";
     fixture.shell(&["--detach", "--name=web"], script);
     let digest = list_json(&fixture, "ps")[0]["image_digest"]
         .as_str()

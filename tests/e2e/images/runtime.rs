@@ -41,7 +41,7 @@ fn image_provides_defaults_for_unset_task_fields() {
     // Container user ids map to host user ids by adding an offset. For this id the sum would wrap around to 0, the
     // host's root.
     fixture.assert_refused(&["--user", "2415919104"], "2415919104");
-    assert_eq!(fixture.shell(&[], "pwd"), "/mnt/mesos/sandbox");
+    assert_eq!(fixture.shell(&[], "pwd"), "/");
 
     let empty =
         fixture.registry.push_busybox("no-command", "", &[]).expect("the image should be pushed");
@@ -84,7 +84,7 @@ fn docker_parameters_take_effect() {
     assert_ne!(shell_with_option("network=none", "readlink /proc/self/ns/net"), host);
     assert_eq!(fixture.shell(&[], "readlink /proc/self/ns/net"), host);
 
-    let script = "touch /tmp/a ./b; ! touch /c 2>/dev/null && stat -f -c '%T %b' /tmp";
+    let script = "touch /tmp/a $MESOS_SANDBOX/b; ! touch /c 2>/dev/null && stat -f -c '%T %b' /tmp";
     assert_eq!(
         fixture.shell(&["--read-only", "--docker-option", "tmpfs=/tmp:size=1m"], script),
         "tmpfs 256"

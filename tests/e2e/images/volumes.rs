@@ -37,6 +37,10 @@ fn working_directory_cannot_be_below_a_closed_directory_of_a_host_path() {
         &[&mount, "--docker-option=workdir=/host/closed/inner"],
         "cannot enter the working directory",
     );
+    fixture.assert_refused(
+        &[&mount, "--volume=/host/closed/inner", "--docker-option=workdir=/host/closed/inner"],
+        "Permission denied",
+    );
 }
 
 /// A task must not start in a working directory if its user may not enter the parent directory. Regression test: the
@@ -269,7 +273,7 @@ async fn secrets_are_files_anywhere_in_an_image() {
         .user("app")
         .secret_file("creds/a", Secret::value("one"))
         .secret_file("/run/secrets/b", Secret::value("two"))
-        .shell(r#"[ "$(cat creds/a /run/secrets/b) $(stat -f -c %T /run/secrets/b)" = "onetwo ramfs" ]"#);
+        .shell(r#"[ "$(cat $MESOS_SANDBOX/creds/a /run/secrets/b) $(stat -f -c %T /run/secrets/b)" = "onetwo ramfs" ]"#);
     let status = probe.run(with_secrets).await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
 }
@@ -289,7 +293,7 @@ async fn persistent_volume_keeps_data_between_tasks_in_an_image() {
     };
     let mut tasks = vec![
         with_volume("reads", "grep row /var/lib/db/table"),
-        with_volume("writes", "echo row >data/table"),
+        with_volume("writes", "echo row >$MESOS_SANDBOX/data/table"),
     ];
     let mut creation =
         Some(vec![operation::reserve(vec![disk]), operation::create(vec![data.clone()])]);

@@ -1,19 +1,22 @@
 //! `gpus`: gives a container exclusive access to its assigned GPUs.
 
+use std::path::PathBuf;
+
 use mezzo_agent_accounting::Device;
 
 use super::{BoxError, ContainerDemand, IsolationPlan, Isolator};
-use crate::gpus::{Gpu, Gpus, Vendor, control_devices};
+use crate::gpus::{CdiSelection, Gpu, Gpus, Vendor, control_devices};
 
 /// Adds the devices and environment variables of a container's GPUs to its plan.
 #[derive(Debug)]
 pub struct GpusIsolator {
     gpus: Gpus,
+    cdi_spec_dirs: Vec<PathBuf>,
 }
 
 impl GpusIsolator {
-    pub fn new(gpus: Gpus) -> Self {
-        GpusIsolator { gpus }
+    pub fn new(gpus: Gpus, cdi_spec_dirs: Vec<PathBuf>) -> Self {
+        GpusIsolator { gpus, cdi_spec_dirs }
     }
 }
 
@@ -33,6 +36,8 @@ impl Isolator for GpusIsolator {
         if gpus.iter().any(|gpu| gpu.is_nvidia()) {
             devices.extend(control_devices());
         }
+        plan.cdi = CdiSelection::read(&self.cdi_spec_dirs, &gpus);
+        devices.extend(plan.cdi.devices());
         plan.allow_devices(&devices);
         plan.environment.extend(variables(&gpus));
         Ok(())

@@ -5,6 +5,8 @@ use std::os::fd::OwnedFd;
 use mezzo_agent_accounting::{Device, Devices, Grant};
 use mezzo_agent_container::ProcessSpec;
 
+use crate::gpus::{CdiSelection, DriverFiles};
+
 /// Settings that the isolators request for the launch of one container.
 #[derive(Debug, Default)]
 pub struct IsolationPlan {
@@ -19,6 +21,10 @@ pub struct IsolationPlan {
     pub grant: Grant,
     /// Environment variables that the command gets unless it sets them itself. Only `prepare` can add variables.
     pub environment: Vec<(String, String)>,
+    /// The entries of the host's CDI specifications for the container's GPUs.
+    pub(crate) cdi: CdiSelection,
+    /// The files that those entries add to a container with an image.
+    pub(crate) driver: DriverFiles,
 }
 
 impl IsolationPlan {

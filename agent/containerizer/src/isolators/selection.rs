@@ -1,5 +1,6 @@
 //! The isolators that `--isolation` names.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use mezzo_agent_accounting::{Device, PortPolicy};
@@ -38,6 +39,8 @@ pub struct IsolationOptions {
     pub allowed_devices: Vec<Device>,
     /// GPUs available to containers.
     pub gpus: Gpus,
+    /// Directories with CDI specifications, in ascending priority.
+    pub cdi_spec_dirs: Vec<PathBuf>,
     /// Capability bounding set of confined containers: bit N for capability N.
     pub capabilities: u64,
     /// Let confined containers gain privileges by programs such as `sudo`.
@@ -57,6 +60,7 @@ impl Default for IsolationOptions {
             ports_ephemeral: false,
             allowed_devices: Vec::new(),
             gpus: Gpus::default(),
+            cdi_spec_dirs: Vec::new(),
             capabilities: parse_capabilities(DEFAULT_CAPABILITIES).unwrap_or_default(),
             allow_privilege_escalation: false,
             profiles: Profiles::default(),
@@ -112,7 +116,9 @@ impl Isolators {
                     let isolator = SeccompIsolator::new(options.profiles.clone(), capabilities);
                     Arc::new(isolator.map_err(IsolationError::Seccomp)?)
                 }
-                "gpus" | "gpu/nvidia" => Arc::new(GpusIsolator::new(options.gpus.clone())),
+                "gpus" | "gpu/nvidia" => {
+                    Arc::new(GpusIsolator::new(options.gpus.clone(), options.cdi_spec_dirs.clone()))
+                }
                 name => {
                     let set = namespaces.get_or_insert_default();
                     match name {

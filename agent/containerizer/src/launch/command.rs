@@ -81,6 +81,7 @@ impl CommandLine {
         let (entrypoint, default_cmd) = match &request.overrides.entrypoint {
             Some(program) if program.is_empty() => (&[][..], &[][..]),
             Some(program) => (std::slice::from_ref(program), &[][..]),
+            None if image.entrypoint == [""] => (&[][..], &image.cmd[..]),
             None => (&image.entrypoint[..], &image.cmd[..]),
         };
         let task_arguments = Vec::from_iter(value.into_iter().chain(&info.arguments));

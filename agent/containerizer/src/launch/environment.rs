@@ -5,11 +5,12 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::Path;
 
-use mezzo_agent_container::ContainerSpec;
+use mezzo_agent_container::{ContainerSpec, ProcessSpec};
 use mezzo_agent_images::Image;
 use mezzo_proto::v1;
 use mezzo_proto::v1::environment::variable::Type;
 use nix::sys::resource::{Resource, getrlimit};
+use nix::unistd::gethostname;
 use tokio_util::sync::CancellationToken;
 
 use super::user::User;
@@ -159,11 +160,24 @@ pub(super) fn environment(
     Ok(variables.into_iter().map(|(name, value)| (name.into(), value)).collect())
 }
 
-/// Returns the variables that an image sets. Entries that are not `NAME=value` are skipped.
-pub(super) fn image_variables(image: &Image) -> impl Iterator<Item = (String, String)> {
+/// Returns the variables that Docker sets, followed by those of the image. Entries that are not `NAME=value` are skipped.
+pub(super) fn image_variables(image: &Image, process: &ProcessSpec) -> Vec<(String, String)> {
+    let hostname = process.hostname.clone().or_else(|| gethostname().ok()?.into_string().ok());
+    let hostname = hostname.as_deref().map(|name| ("HOSTNAME", name));
+    let defaults = hostname.into_iter().chain(process.terminal.then_some(("TERM", "xterm")));
     let variables = image.config().env.iter().filter_map(|entry| entry.split_once('='));
-    let valid = variables.filter(|(name, _)| !name.is_empty());
-    valid.map(|(name, value)| (name.to_owned(), value.to_owned()))
+    let valid = defaults.chain(variables).filter(|(name, _)| !name.is_empty());
+    valid.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+}
+
+/// Appends `directory` to `LD_LIBRARY_PATH`.
+pub(super) fn add_library_directory(variables: &mut Vec<(OsString, OsString)>, directory: &str) {
+    const NAME: &str = "LD_LIBRARY_PATH";
+    match variables.iter_mut().find(|(name, _)| name == NAME) {
+        Some((_, value)) if value.is_empty() => value.push(directory),
+        Some((_, value)) => value.push(format!(":{directory}")),
+        None => variables.push((NAME.into(), directory.into())),
+    }
 }
 
 /// Checks the kernel's size limits in advance, to give a clearer error than `E2BIG`.

@@ -3,11 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use mezzo_agent_accounting::{Access, Device, Devices, SAFE_DEVICES};
-use mezzo_agent_container::{ContainerSpec, Mount, MountSource, path_bytes};
-use mezzo_agent_images::Image;
+use mezzo_agent_container::{
+    ContainerSpec, HOST_ID_OF_ROOT, Mount, MountSource, host_id, path_bytes,
+};
+use mezzo_agent_images::{DirectoryCopy, Image};
 use mezzo_agent_launcher::SECRETS;
 use mezzo_agent_sys::FileAccess;
-use mezzo_types::{ContainerRequest, VolumeRequest, VolumeSource};
+use mezzo_types::{ContainerRequest, TmpfsRequest, VolumeRequest, VolumeSource};
+use tokio_util::sync::CancellationToken;
 
 use crate::ContainerizerConfig;
 use crate::host::device_node::{device_at, is_in_device_directory};
@@ -18,6 +21,9 @@ use crate::provisioner::Provisioner;
 use crate::sandbox::FileOwner;
 use crate::visibility::private_paths;
 use crate::volumes::{self, HostPath, HostPathError, PersistentVolume};
+
+/// Host id of the user `nobody` of a container.
+const OVERFLOW_ID: u32 = HOST_ID_OF_ROOT + 65_534;
 
 /// A volume that cannot be mounted.
 #[derive(Debug, thiserror::Error)]
@@ -35,6 +41,9 @@ pub(super) struct Sources<'a> {
     pub(super) proc_mounts: &'a ProcMounts,
     pub(super) spec: &'a ContainerSpec,
     pub(super) request: &'a ContainerRequest,
+    pub(super) cancellation: &'a CancellationToken,
+    /// The image of the root file system.
+    pub(super) image: Option<&'a Image>,
     /// The images of those volumes whose source is an image, in the order in which the request lists the volumes.
     pub(super) images: &'a [Image],
     pub(super) persistent_volumes: &'a [PersistentVolume],
@@ -46,7 +55,7 @@ pub(super) struct Sources<'a> {
 }
 
 impl Sources<'_> {
-    /// Returns the container's mounts, parents first: `/a` comes before `/a/b`. Blocks briefly.
+    /// Returns the container's mounts, parents first: `/a` comes before `/a/b`. Blocks.
     pub(super) fn mounts(&self) -> Result<Vec<Mount>, MountError> {
         let mut mounts = Vec::new();
         // Mount persistent volumes only in a container with an image. Other containers reach their volumes through
@@ -71,10 +80,14 @@ impl Sources<'_> {
                         self.sandbox_path(path)
                     })
                 }
-                VolumeSource::Named(name) => self.named_volume(name),
+                VolumeSource::Named { name, copy } => self.named_volume(name, target, *copy),
+                VolumeSource::Anonymous => Ok(MountSource::RootfsPath(path_bytes(target))),
                 VolumeSource::Device(path) => self.device(path),
                 VolumeSource::Image(_) => self.image(images.next()),
-                VolumeSource::Tmpfs { bytes } => Ok(MountSource::Tmpfs(bytes.unwrap_or(0))),
+                VolumeSource::Tmpfs(tmpfs) => {
+                    mounts.push(self.tmpfs(tmpfs, target, read_only));
+                    continue;
+                }
                 VolumeSource::Secret(_) => {
                     let file = format!("{SECRETS}/{}", secrets.next().unwrap_or(0));
                     // A secret with a relative target needs no mount: a symbolic link in the sandbox points to its
@@ -95,12 +108,15 @@ impl Sources<'_> {
         let config = self.config;
         let forbidden_paths =
             if self.request.privileged { Vec::new() } else { private_paths(config) };
-        let host_path = config.allowed_host_paths.resolve(
-            Path::new(path),
-            read_only,
-            &forbidden_paths,
-            self.user(),
-        )?;
+        let allowed = &config.allowed_host_paths;
+        let resolve = || allowed.resolve(Path::new(path), read_only, &forbidden_paths, self.user());
+        let host_path = match resolve() {
+            Err(error) if error.is_missing() && self.request.is_docker => {
+                allowed.create(Path::new(path), &forbidden_paths, self.user())?;
+                resolve()?
+            }
+            resolved => resolved?,
+        };
         // A task with an image cannot read other processes itself, but can pass the directory to a task that can.
         if !self.request.privileged && self.proc_mounts.shows_processes(&host_path.path)? {
             return Err(HostPathError::ShowsProcesses(path.into()).into());
@@ -136,9 +152,35 @@ impl Sources<'_> {
         Ok(MountSource::Path(path_bytes(path)))
     }
 
-    fn named_volume(&self, name: &str) -> Result<MountSource, BoxError> {
+    /// Converts a user or group id of the container. An id that is too large appears there as `nobody`.
+    fn host_id(&self, id: u32) -> u32 {
+        if self.request.has_user_namespace() { host_id(id).unwrap_or(OVERFLOW_ID) } else { id }
+    }
+
+    fn tmpfs(&self, tmpfs: &TmpfsRequest, target: &str, read_only: bool) -> Mount {
+        let owner = [("uid", tmpfs.uid), ("gid", tmpfs.gid)].into_iter();
+        let owner = owner.filter_map(|(name, id)| Some(format!("{name}={}", self.host_id(id?))));
+        let options = tmpfs.options.iter().map(|(name, value)| format!("{name}={value}"));
+        Mount {
+            tmpfs_options: options.chain(owner).collect(),
+            tmpfs_no_exec: tmpfs.no_exec,
+            ..Mount::new(target, MountSource::Tmpfs(tmpfs.bytes.unwrap_or(0)), read_only)
+        }
+    }
+
+    fn named_volume(&self, name: &str, target: &str, copy: bool) -> Result<MountSource, BoxError> {
         let work_dir = &self.config.work_dir;
         let path = volumes::open_named(work_dir, &self.spec.role(), name, self.owner)?;
+        if let Some(image) = self.image.filter(|_| copy && target.starts_with('/')) {
+            let store = self.provisioner.images().layers_dir();
+            let directory = DirectoryCopy {
+                layers: image.layers().iter().map(|layer| store.join(layer.to_string())).collect(),
+                source: Path::new(target),
+                map_id: &|id| self.host_id(id),
+                is_cancelled: &|| self.cancellation.is_cancelled(),
+            };
+            volumes::fill_named(&path, |destination| directory.write_to(destination))?;
+        }
         Ok(MountSource::Path(path_bytes(path)))
     }
 
@@ -191,7 +233,7 @@ fn mount(
     source: Result<MountSource, BoxError>,
 ) -> Result<Mount, MountError> {
     let source = source.map_err(|source| MountError { target: target.to_owned(), source })?;
-    Ok(Mount { target: target.into(), read_only, source: Some(source), source_inode: 0 })
+    Ok(Mount::new(target, source, read_only))
 }
 
 #[cfg(test)]

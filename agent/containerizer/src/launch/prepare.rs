@@ -10,12 +10,12 @@ use mezzo_agent_sys::FileAccess;
 use mezzo_types::{ContainerRequest, SeccompRequest};
 use tokio_util::sync::CancellationToken;
 
-use super::environment::{environment, image_variables};
+use super::environment::{add_library_directory, environment, image_variables};
 use super::mounts::Sources;
 use super::settings::{self, Policy};
-use super::{CommandLine, LaunchError, User, rootfs, secret_files};
+use super::{CommandLine, LaunchError, User, logs, rootfs, secret_files};
 use crate::fetcher::Fetcher;
-use crate::gpus::Gpus;
+use crate::gpus::{DriverFiles, Gpus};
 use crate::host::proc_mounts::ProcMounts;
 use crate::isolators::{ContainerDemand, IsolationPlan, Isolators, SystemCalls};
 use crate::provisioner::Provisioner;
@@ -87,9 +87,15 @@ pub(super) fn prepare(
 
     let owner = FileOwner { uid: user.uid, gid: user.gid };
     let sandbox = create_sandbox(services.sandboxes, spec, owner)?;
+    logs::configure(&request.logs, config.sandboxes.logs, &sandbox);
+    if image.is_some() {
+        plan.cdi.warnings.iter().for_each(|warning| logs::warn(&sandbox, warning));
+        plan.driver = DriverFiles::resolve(&plan.cdi.edits)
+            .map_err(LaunchError::at_stage(LaunchStage::Isolate))?;
+    }
     // Set up the volumes before fetching files. A fetched archive could otherwise put a symbolic link at a volume's
     // path that leads out of the sandbox.
-    add_file_systems(services, spec, launch, &sandbox, owner, &mut plan)?;
+    add_file_systems(services, spec, launch, &sandbox, owner, &mut plan, cancellation)?;
     let visible_path = if image.is_some() { Path::new(SANDBOX_IN_IMAGE) } else { &sandbox.path };
     plan.process.secrets = secret_files::set_up(
         spec,
@@ -102,11 +108,15 @@ pub(super) fn prepare(
     )
     .map_err(invalid_task)?;
 
-    let added = image.into_iter().flat_map(image_variables);
+    let added = image.into_iter().flat_map(|image| image_variables(image, &plan.process));
+    let added = added.chain(std::mem::take(&mut plan.driver.environment));
     let added = added.chain(plan.environment.iter().chain(&request.overrides.environment).cloned());
-    let variables =
+    let mut variables =
         environment(spec, &user, visible_path, config, &Vec::from_iter(added), cancellation)
             .map_err(invalid_task)?;
+    if let Some(directory) = plan.driver.library_directory {
+        add_library_directory(&mut variables, directory);
+    }
     plan.process.environment = variables
         .iter()
         .map(|(name, value)| [name.as_bytes(), b"=", value.as_bytes()].concat())
@@ -173,6 +183,7 @@ fn add_file_systems(
     sandbox: &Sandbox,
     owner: FileOwner,
     plan: &mut IsolationPlan,
+    cancellation: &CancellationToken,
 ) -> Result<(), LaunchError> {
     let Services { config, provisioner, proc_mounts, .. } = *services;
     let (id, request, (image, images)) =
@@ -207,6 +218,8 @@ fn add_file_systems(
         proc_mounts,
         spec,
         request,
+        cancellation,
+        image,
         images,
         persistent_volumes,
         devices,

@@ -9,6 +9,7 @@ use mezzo_agent_container::{Mount, MountSource, Rootfs, SANDBOX_IN_IMAGE, path_b
 use mezzo_agent_images::Image;
 use mezzo_types::{ContainerId, ContainerRequest};
 
+use super::network_files::generated_content;
 use crate::host::device_node::nodes_of;
 use crate::isolators::IsolationPlan;
 use crate::provisioner::{NETWORK_FILES, ProvisionError, Provisioner, create_error};
@@ -16,8 +17,6 @@ use crate::provisioner::{NETWORK_FILES, ProvisionError, Provisioner, create_erro
 /// Length of the default host name of a container with its own network. As in Docker, the host name is the beginning of
 /// the container id.
 const HOSTNAME_LENGTH: usize = 12;
-
-const LOOPBACK_HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n";
 
 /// Adds the root file system to `plan`.
 pub(super) fn add(
@@ -29,60 +28,49 @@ pub(super) fn add(
 ) -> Result<(), ProvisionError> {
     let process = &mut plan.process;
     let directory = request.overrides.working_dir.as_ref().unwrap_or(&image.config().working_dir);
-    let directory = if directory.is_empty() { SANDBOX_IN_IMAGE } else { directory };
+    let directory =
+        if directory.is_empty() && !request.is_docker { SANDBOX_IN_IMAGE } else { directory };
     process.rootfs = Some(Rootfs {
         overlay: provisioner.root_overlay(id, image),
         read_only: request.read_only_root,
         working_directory: path_bytes(Path::new("/").join(directory)),
         privileged: request.privileged,
+        links: std::mem::take(&mut plan.driver.links),
     });
+    // These mounts come first, so that the task's own volumes cover them.
+    process.mounts.extend(declared_volumes(image));
 
     if request.no_network {
         process.hostname.get_or_insert_with(|| id.as_str().chars().take(HOSTNAME_LENGTH).collect());
     }
     for target in NETWORK_FILES {
-        let source =
-            match generated_content(target, process.hostname.as_deref(), request.no_network) {
-                Some(content) => write(&provisioner.create_directory(id)?, target, &content)?,
-                None => target.into(),
-            };
+        let source = match generated_content(target, process.hostname.as_deref(), request) {
+            Some(content) => write(&provisioner.create_directory(id)?, target, &content)?,
+            None => target.into(),
+        };
         // If the host lacks the file, skip the mount. The container then sees the empty file that is the mount point.
         if let Ok(source) = source.canonicalize() {
-            let source = Some(MountSource::Path(path_bytes(source)));
-            process.mounts.push(Mount {
-                target: target.into(),
-                read_only: true,
-                source,
-                source_inode: 0,
-            });
+            process.mounts.push(Mount::new(target, MountSource::Path(path_bytes(source)), true));
         }
     }
 
+    process.mounts.append(&mut plan.driver.mounts);
     if let Devices::Only(devices) = &plan.grant.devices {
-        process.mounts.extend(nodes_of(devices).into_iter().map(path_bytes).map(|node| Mount {
-            target: node.clone(),
-            read_only: false,
-            source: Some(MountSource::Device(node)),
-            source_inode: 0,
-        }));
+        for node in nodes_of(devices).into_iter().map(path_bytes) {
+            if process.mounts.iter().all(|mount| mount.target != node) {
+                process.mounts.push(Mount::new(node.clone(), MountSource::Device(node), false));
+            }
+        }
     }
     Ok(())
 }
 
-/// Returns the content of one of the [`NETWORK_FILES`], or `None` if the host's file is right for the container.
-fn generated_content(path: &str, hostname: Option<&str>, has_own_network: bool) -> Option<String> {
-    let hostname = hostname?;
-    match path {
-        "/etc/hostname" => Some(format!("{hostname}\n")),
-        "/etc/hosts" => {
-            let host_file = (!has_own_network).then(|| fs::read_to_string(path).ok()).flatten();
-            let entries = host_file.as_deref().unwrap_or(LOOPBACK_HOSTS).trim_end();
-            Some(format!("{entries}\n127.0.0.1\t{hostname}\n"))
-        }
-        // The remaining file is `/etc/resolv.conf`. Leave it empty for a container with its own network, which has only
-        // a loopback interface and can reach no name server.
-        _ => has_own_network.then(String::new),
-    }
+/// Returns the anonymous volumes of the image's `VOLUME` lines.
+fn declared_volumes(image: &Image) -> impl Iterator<Item = Mount> {
+    let paths = image.config().volumes.iter().map(|path| Path::new("/").join(path));
+    // A volume above the sandbox would cover the volumes in the sandbox.
+    let paths = paths.filter(|path| !Path::new(SANDBOX_IN_IMAGE).starts_with(path));
+    paths.map(path_bytes).map(|path| Mount::new(path.clone(), MountSource::RootfsPath(path), false))
 }
 
 fn write(directory: &Path, target: &str, content: &str) -> Result<PathBuf, ProvisionError> {

@@ -10,7 +10,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 use mezzo_agent_container::{ContainerSpec, LaunchStage, OVERLAY_UPPER, short_principal};
-use mezzo_agent_launcher::{LaunchFiles, LauncherClient, create_exit_file, write_context_file};
+use mezzo_agent_launcher::{
+    Failure, LaunchFiles, LauncherClient, Step, create_exit_file, write_context_file,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -49,6 +51,26 @@ pub(super) struct IsolatedContainer {
     sandbox: Sandbox,
 }
 
+/// A launch request that has been sent.
+#[derive(Default)]
+pub(crate) struct SentRequest {
+    /// The connection that carried the request.
+    pub(crate) launcher: Weak<LauncherClient>,
+    /// The program and the working directory, if an image had a part in choosing them.
+    command: Option<String>,
+}
+
+impl SentRequest {
+    /// Describes a failure that the launcher has reported.
+    pub(crate) fn error(&self, failure: Failure) -> LaunchError {
+        let message = match (failure.step, &self.command) {
+            (Step::Exec | Step::Directory, Some(command)) => format!("{failure} ({command})"),
+            _ => failure.to_string(),
+        };
+        LaunchError { stage: LaunchStage::Launch, message }
+    }
+}
+
 /// Asks the launcher to start the container's command. Makes short blocking calls. Also awaits the `attach` step of the
 /// isolators if an isolator has asked for that step.
 pub(super) async fn start(
@@ -56,13 +78,18 @@ pub(super) async fn start(
     IsolatedContainer { container, plan, sandbox }: IsolatedContainer,
     user_namespace: Option<OwnedFd>,
     cancellation: &CancellationToken,
-) -> Result<Weak<LauncherClient>, LaunchError> {
+) -> Result<SentRequest, LaunchError> {
     if cancellation.is_cancelled() {
         return Err(LaunchError::cancelled());
     }
     let sockets = plan.process.pause.then(UnixStream::pair).transpose();
     let (agent_end, container_end) = sockets.map_err(isolation_error)?.unzip();
     let client = services.link.client().map_err(LaunchError::at_stage(LaunchStage::Launch))?;
+    let command = plan.process.rootfs.as_ref().map(|root| {
+        let [program, directory] =
+            [&plan.process.program, &root.working_directory].map(|path| OsStr::from_bytes(path));
+        format!("program {program:?}, working directory {directory:?}")
+    });
     let pid_receiver = send_launch_request(
         services,
         &client,
@@ -75,7 +102,7 @@ pub(super) async fn start(
     if let Some(socket) = agent_end {
         attach(services.isolators, &container, pid_receiver, socket).await?;
     }
-    Ok(Arc::downgrade(&client))
+    Ok(SentRequest { launcher: Arc::downgrade(&client), command })
 }
 
 /// Applies all limits that can be set before the container has a process. Creates the container's cgroup first if

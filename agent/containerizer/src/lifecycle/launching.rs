@@ -53,7 +53,7 @@ impl ContainerTask {
             // Both branches are cancel-safe.
             tokio::select! {
                 result = &mut pipeline => {
-                    self.launcher = result?;
+                    self.request = result?;
                     return Ok(launcher_events);
                 }
                 Some(message) = self.mailbox.recv() => match message {

@@ -62,6 +62,26 @@ pub struct LogLimits {
     pub pieces: u32,
 }
 
+impl LogLimits {
+    /// Extended attribute of an output file that has limits of its own. It outlives a restart of the agent.
+    const ATTRIBUTE: &std::ffi::CStr = c"trusted.mezzo.log_limits";
+
+    /// Gives an output file these limits instead of the agent's.
+    pub(crate) fn store(self, file: &OwnedFd) -> io::Result<()> {
+        set_xattr(file, Self::ATTRIBUTE, attribute(self.max_bytes, self.pieces.into()).as_bytes())
+    }
+
+    /// Lowers these limits to those that were [stored](Self::store) for `file`.
+    fn lowered_for(self, file: &File) -> LogLimits {
+        let stored = get_xattr(file, Self::ATTRIBUTE).ok().flatten();
+        let Some((max_bytes, pieces)) = stored.and_then(|value| parse_attribute(&value)) else {
+            return self;
+        };
+        let pieces = u32::try_from(pieces).unwrap_or(u32::MAX);
+        LogLimits { max_bytes: self.max_bytes.min(max_bytes), pieces: self.pieces.min(pieces) }
+    }
+}
+
 /// The method by which rotation removes bytes from the start of a file: collapsing the range if the file system
 /// supports that, or else punching a hole; see fallocate(2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -275,6 +295,7 @@ impl Log {
     /// Returns whether the file exceeds its size limit. Reports no I/O errors: if the file is long enough but its
     /// unrotated part cannot be measured, returns `true`, so that the rotation runs and reports the error.
     pub fn exceeds_limit(&self, limits: LogLimits) -> bool {
+        let limits = limits.lowered_for(&self.file);
         // Check the file's length first, because that is cheap. The data that has not been rotated yet cannot be longer
         // than the file.
         let length = self.file.metadata().map_or(0, |metadata| metadata.len());
@@ -288,6 +309,7 @@ impl Log {
     ///
     /// Fails with `UnexpectedEof` if the task removed data while it was being copied. The copy is then discarded.
     pub(crate) fn rotate(&self, limits: LogLimits, method: Method) -> io::Result<u32> {
+        let limits = limits.lowered_for(&self.file);
         let mut rotations = 0;
         // Limit the number of rotations, so that a task that writes faster than the agent copies cannot starve other
         // files.

@@ -1,15 +1,18 @@
 //! `--allowed-host-paths`: the files of the host that tasks may mount.
 
+use std::ffi::OsStr;
 use std::fmt;
+use std::fs::File;
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Component, Path, PathBuf};
 use std::str::FromStr;
 
 use mezzo_agent_container::{MountSource, id_in_container, path_bytes};
 use mezzo_agent_sys::{FileAccess, with_file_access};
+use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
-use nix::sys::stat::{Mode, fstat};
+use nix::sys::stat::{Mode, fstat, mkdirat};
 
 use crate::host::path_lookup::{Links, open_path};
 use crate::host::real_path::real_path;
@@ -39,6 +42,27 @@ pub(crate) struct HostPath {
 }
 
 impl HostPath {
+    fn create_below<'a>(
+        &self,
+        mut names: impl Iterator<Item = &'a OsStr> + Send,
+        user: FileAccess<'_>,
+    ) -> io::Result<()> {
+        let relative = self.path.strip_prefix("/").map_err(io::Error::other)?;
+        let top = open_path(File::open("/")?.as_fd(), relative, Links::Never)?;
+        if fstat(&top)?.st_ino != self.inode {
+            return Err(Errno::ESTALE.into());
+        }
+        let create = |parent: OwnedFd, name: &OsStr| match mkdirat(
+            &parent,
+            name,
+            Mode::from_bits_truncate(0o755),
+        ) {
+            Ok(()) | Err(Errno::EEXIST) => open_path(parent.as_fd(), Path::new(name), Links::Never),
+            Err(errno) => Err(errno),
+        };
+        as_user(user, self.maps_ids, || names.try_fold(top, create)).map(drop)
+    }
+
     pub(crate) fn into_source(self) -> MountSource {
         let source = if self.maps_ids { MountSource::IdMappedPath } else { MountSource::Path };
         source(path_bytes(self.path))
@@ -59,6 +83,12 @@ pub(crate) enum HostPathError {
          path, or use a privileged container"
     )]
     ShowsProcesses(PathBuf),
+    #[error("the host path {path} does not exist, and the task's user cannot create it")]
+    Create {
+        path: PathBuf,
+        #[source]
+        source: io::Error,
+    },
     #[error("could not open the host path {path}")]
     Open {
         path: PathBuf,
@@ -67,7 +97,36 @@ pub(crate) enum HostPathError {
     },
 }
 
+impl HostPathError {
+    pub(crate) fn is_missing(&self) -> bool {
+        matches!(self, Self::Open { source, .. } if source.kind() == io::ErrorKind::NotFound)
+    }
+}
+
 impl AllowedHostPaths {
+    /// Creates the missing directory `path` and its parents with the permissions of `user`. Does nothing unless the task may
+    /// write below the closest existing directory. The arguments are those of [`resolve`](Self::resolve).
+    pub(crate) fn create(
+        &self,
+        path: &Path,
+        private_paths: &[PathBuf],
+        user: FileAccess<'_>,
+    ) -> Result<(), HostPathError> {
+        let mut ancestors =
+            path.ancestors().map(|ancestor| (ancestor, self.resolve(ancestor, false, &[], user)));
+        let existing =
+            ancestors.find(|(_, found)| !found.as_ref().is_err_and(HostPathError::is_missing));
+        let Some((ancestor, Ok(parent))) = existing else { return Ok(()) };
+        let mut private = private_paths.iter().filter_map(|private| private.canonicalize().ok());
+        if private.any(|private| parent.path.starts_with(private)) {
+            return Err(HostPathError::Private(path.to_owned()));
+        }
+        let names = path.iter().skip(ancestor.iter().count());
+        parent
+            .create_below(names, user)
+            .map_err(|source| HostPathError::Create { path: path.to_owned(), source })
+    }
+
     /// Checks that a task may mount the absolute host path `path`, and resolves its symbolic links.
     ///
     /// `private_paths` lists paths that tasks must not see. `path` must be neither above nor below any of them. `user`
@@ -135,13 +194,22 @@ impl Entry {
         if rest.as_os_str().is_empty() {
             return Ok(fstat(&allowed_fd)?.st_ino);
         }
-        let id_on_mount = |id: u32| id_in_container(id).filter(|_| self.maps_ids).unwrap_or(id);
-        let groups = Vec::from_iter(user.groups.iter().copied().map(id_on_mount));
-        let user =
-            FileAccess { uid: id_on_mount(user.uid), gid: id_on_mount(user.gid), groups: &groups };
-        let opened = with_file_access(user, || open_path(allowed_fd.as_fd(), rest, links))??;
+        let opened = as_user(user, self.maps_ids, || open_path(allowed_fd.as_fd(), rest, links))?;
         Ok(fstat(&opened)?.st_ino)
     }
+}
+
+/// Runs `open` with the permissions that `user` has on a mount with or without an id mapping.
+fn as_user(
+    user: FileAccess<'_>,
+    maps_ids: bool,
+    open: impl FnOnce() -> Result<OwnedFd, Errno> + Send,
+) -> io::Result<OwnedFd> {
+    let id_on_mount = |id: u32| id_in_container(id).filter(|_| maps_ids).unwrap_or(id);
+    let groups = Vec::from_iter(user.groups.iter().copied().map(id_on_mount));
+    let user =
+        FileAccess { uid: id_on_mount(user.uid), gid: id_on_mount(user.gid), groups: &groups };
+    Ok(with_file_access(user, open)??)
 }
 
 /// Parses `PATH[:ro][:idmap],…`.

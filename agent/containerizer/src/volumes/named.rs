@@ -1,12 +1,19 @@
 //! Named volumes, like those of Docker's `local` driver: directories that are created at their first use and never removed.
 
-use std::fs::DirBuilder;
+use std::fs::{self, DirBuilder, File};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
 use std::path::{Path, PathBuf};
+
+use nix::errno::Errno;
+use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+use nix::unistd::syncfs;
 
 use super::link::set_owner;
 use crate::sandbox::FileOwner;
+
+/// Directory beside a role's volumes in which their first content is prepared. No volume's name begins with a dot.
+const STAGING: &str = ".staging";
 
 /// Returns the canonical path of a named volume, and creates the directory if necessary. Volume names are scoped to the
 /// role. The volume belongs to the user of the first task that uses it.
@@ -23,4 +30,74 @@ pub(crate) fn open_named(
     DirBuilder::new().recursive(true).mode(0o755).create(&path)?;
     set_owner(&path, true, owner)?;
     path.canonicalize()
+}
+
+/// Gives an empty volume the content, owner and mode of the directory that `write` creates at the path that it is given.
+/// `write` returns false if it has nothing to write. Blocks.
+///
+/// Other tasks may have mounted the volume, so the content is prepared out of their reach, and then moved entry by entry.
+/// After a crash, the next call discards partial content, or finishes moving complete content.
+pub(crate) fn fill_named(
+    volume: &Path,
+    write: impl FnOnce(&Path) -> io::Result<bool>,
+) -> io::Result<()> {
+    let staging = volume.with_file_name(STAGING).join(volume.file_name().unwrap_or_default());
+    fs::create_dir_all(&staging)?;
+    let lock = File::open(&staging)?;
+    lock.lock()?;
+    let (partial, complete) = (staging.join("partial"), staging.join("complete"));
+    if partial.try_exists()? {
+        fs::remove_dir_all(&partial)?;
+    }
+    if !complete.try_exists()? {
+        // Free the space at once if the copy fails. If that fails too, the next call tries again.
+        let discard = |_: &io::Error| drop(fs::remove_dir_all(&partial));
+        if !is_empty(volume)? || !write(&partial).inspect_err(discard)? {
+            return Ok(());
+        }
+        if !is_empty(&partial)? {
+            syncfs(&lock)?;
+        }
+        fs::rename(&partial, &complete)?;
+    }
+    let metadata = fs::metadata(&complete)?;
+    chown(volume, Some(metadata.uid()), Some(metadata.gid()))?;
+    fs::set_permissions(volume, metadata.permissions())?;
+    for entry in fs::read_dir(&complete)? {
+        let name = entry?.file_name();
+        let (from, to) = (complete.join(&name), volume.join(&name));
+        match renameat2(AT_FDCWD, &from, AT_FDCWD, &to, RenameFlags::RENAME_NOREPLACE) {
+            // Keep a file that a running task has created meanwhile.
+            Err(Errno::EEXIST) => {}
+            moved => moved?,
+        }
+    }
+    fs::remove_dir_all(complete)
+}
+
+fn is_empty(directory: &Path) -> io::Result<bool> {
+    Ok(fs::read_dir(directory)?.next().is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn interrupted_copy_is_discarded_or_finished() {
+        for (left_behind, expected) in [
+            (&["v", ".staging/v/partial/old"][..], &["new"][..]),
+            (&["v/moved", ".staging/v/complete/rest"], &["moved", "rest"]),
+        ] {
+            let role = tempfile::tempdir().unwrap();
+            left_behind.iter().for_each(|path| fs::create_dir_all(role.path().join(path)).unwrap());
+            let volume = role.path().join("v");
+            fill_named(&volume, |to| fs::create_dir_all(to.join("new")).map(|()| true)).unwrap();
+            let mut names = Vec::from_iter(
+                fs::read_dir(volume).unwrap().map(|entry| entry.unwrap().file_name()),
+            );
+            names.sort();
+            assert_eq!(names, expected);
+        }
+    }
 }

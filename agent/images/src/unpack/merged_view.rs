@@ -85,6 +85,22 @@ impl<'a> Node<'a> {
         self.search(name, [self.layer].into_iter().chain(self.merged.iter().copied()))
     }
 
+    /// Calls `visit` for each entry of this directory.
+    pub(super) fn for_each_child(
+        &self,
+        mut visit: impl FnMut(&OsStr, Node<'a>) -> io::Result<()>,
+    ) -> io::Result<()> {
+        for layer in [&self.layer].into_iter().chain(&self.merged) {
+            for entry in fs::read_dir(layer.join(&self.path))? {
+                let name = entry?.file_name();
+                if let Some(child) = self.child(&name)?.filter(|child| child.layer == *layer) {
+                    visit(&name, child)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Like [`Node::child`], but ignores the layer `top`.
     pub(super) fn child_below(&self, name: &OsStr, top: &Path) -> io::Result<Option<Node<'a>>> {
         if self.layer == top {

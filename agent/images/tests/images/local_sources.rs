@@ -47,6 +47,7 @@ async fn reads_the_configuration_of_a_layout() {
         env: vec!["A=1".into()],
         entrypoint: vec![],
         cmd: vec!["sh".into()],
+        volumes: vec![],
         working_dir: "/w".into(),
     };
     assert_eq!((image.config(), image.layers()), (&expected, &[1, 2, 3][..]));

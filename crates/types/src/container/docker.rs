@@ -3,16 +3,19 @@
 use mezzo_proto::v1::container_info::DockerInfo;
 use mezzo_proto::v1::container_info::docker_info::Network;
 
-use super::volumes::{is_local_driver, normalized};
+use super::docker_mounts::{parse_device, parse_mount, parse_tmpfs, parse_volume};
+use super::docker_values::{SIZE_RULE, parse_boolean, parse_size};
+use super::volumes::is_local_driver;
 use super::{
     ContainerError, ContainerRequest, ImageRequest, NO_NETWORKS_RULE, Rlimit, SeccompRequest,
-    VolumeRequest, VolumeSource, capability_bit,
+    capability_bit,
 };
 
 /// Docker parameters that are accepted but ignored. They are either only descriptive, or control something that the
 /// task's resources or its framework already determine. `docs/tasks/images.md` gives the reason for each.
-const IGNORED_PARAMETERS: [&str; 10] = [
+const IGNORED_PARAMETERS: &[&str] = &[
     "cpu-shares",
+    "expose",
     "gpus",
     "init",
     "label",
@@ -20,7 +23,9 @@ const IGNORED_PARAMETERS: [&str; 10] = [
     "name",
     "net-alias",
     "network-alias",
+    "no-healthcheck",
     "restart",
+    "rm",
     "storage-opt",
 ];
 
@@ -84,6 +89,11 @@ impl ContainerRequest {
             ("tty", _) => self.terminal = boolean()?,
             ("net" | "network", "host" | "none") => self.no_network = value == "none",
             ("net" | "network", _) => return refuse(NO_NETWORKS_RULE),
+            ("dns" | "dns-search" | "dns-option" | "dns-opt" | "add-host", _) => {
+                self.dns.read_parameter(key, value).map_err(invalid)?
+            }
+            ("log-driver", _) => self.logs.read_driver(value),
+            ("log-opt", _) => self.logs.read_option(value).map_err(invalid)?,
             ("pid", "host" | "private" | "") => self.host_pid_namespace = value == "host",
             ("ipc", "host" | "private" | "shareable" | "") => {
                 self.host_ipc_namespace = value == "host"
@@ -104,6 +114,7 @@ impl ContainerRequest {
             }
             ("security-opt", _) => self.read_security_option(value).map_err(invalid)?,
             ("volume", _) => self.add_volume(parse_volume(value, invalid)?)?,
+            ("mount", _) => self.add_volume(parse_mount(value, invalid)?)?,
             ("tmpfs", _) => self.add_volume(parse_tmpfs(value, invalid)?)?,
             ("device", _) => self.add_volume(parse_device(value, invalid)?)?,
             ("volume-driver", _) if !is_local_driver(value) => return refuse(LOCAL_DRIVER_RULE),
@@ -141,83 +152,10 @@ impl ContainerRequest {
 }
 
 const LOCAL_DRIVER_RULE: &str = "only the volume driver 'local' is supported";
-const SIZE_RULE: &str = "use a positive size in bytes, or with the suffix k, m or g";
-
-/// Parses the value of a boolean option. An empty value means true.
-fn parse_boolean(text: &str) -> Option<bool> {
-    match text {
-        "" | "true" | "1" => Some(true),
-        "false" | "0" => Some(false),
-        _ => None,
-    }
-}
-
-/// Parses a size such as `64m` or `1GB`. The suffixes are powers of 1024.
-fn parse_size(text: &str) -> Option<u64> {
-    let (number, unit) =
-        text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-    let shift = match unit.to_ascii_lowercase().as_str() {
-        "" | "b" => 0,
-        "k" | "kb" | "kib" => 10,
-        "m" | "mb" | "mib" => 20,
-        "g" | "gb" | "gib" => 30,
-        _ => return None,
-    };
-    number.parse::<u64>().ok()?.checked_mul(1 << shift).filter(|bytes| *bytes > 0)
-}
 
 fn parse_capability(name: &str) -> Result<u64, &'static str> {
     match name.to_ascii_uppercase().as_str() {
         "ALL" => Ok(u64::MAX),
         name => capability_bit(name).ok_or("use a capability such as NET_ADMIN, or ALL"),
     }
-}
-
-/// Parses `SOURCE:TARGET[:ro|rw]`. The source is an absolute path or the name of a volume.
-fn parse_volume(
-    text: &str,
-    invalid: impl Fn(&str) -> ContainerError,
-) -> Result<VolumeRequest, ContainerError> {
-    let (source, target, read_only) = match Vec::from_iter(text.splitn(4, ':'))[..] {
-        [source, target] | [source, target, "rw"] => (source, target, false),
-        [source, target, "ro"] => (source, target, true),
-        _ => return Err(invalid("use SOURCE:TARGET, optionally followed by :ro or :rw")),
-    };
-    let source = if source.starts_with('/') {
-        VolumeSource::path(source)
-    } else {
-        VolumeSource::named(source)
-    };
-    VolumeRequest::new(target, source?, read_only)
-}
-
-/// Parses `TARGET[:OPTION,…]`.
-fn parse_tmpfs(
-    text: &str,
-    invalid: impl Fn(&str) -> ContainerError,
-) -> Result<VolumeRequest, ContainerError> {
-    let (target, options) = text.split_once(':').unwrap_or((text, ""));
-    let mut bytes = None;
-    for option in options.split(',') {
-        match option.strip_prefix("size=") {
-            Some(size) => bytes = Some(parse_size(size).ok_or_else(|| invalid(SIZE_RULE))?),
-            // Accept options that match how Mezzo mounts every tmpfs volume anyway.
-            None if matches!(option, "" | "rw" | "exec" | "nosuid" | "nodev" | "mode=1777") => {}
-            None => return Err(invalid("use TARGET or TARGET:size=SIZE")),
-        }
-    }
-    VolumeRequest::new(target, VolumeSource::Tmpfs { bytes }, false)
-}
-
-/// Parses `SOURCE[:TARGET][:rwm]`. The agent's `--allowed-devices` decides which access is possible.
-fn parse_device(
-    text: &str,
-    invalid: impl Fn(&str) -> ContainerError,
-) -> Result<VolumeRequest, ContainerError> {
-    let paths = text.strip_suffix(":rwm").or_else(|| text.strip_suffix(":rw")).unwrap_or(text);
-    let (source, target) = paths.split_once(':').unwrap_or((paths, paths));
-    if !source.starts_with("/dev/") || !target.starts_with('/') || target.contains(':') {
-        return Err(invalid("use /dev/NAME or /dev/NAME:TARGET"));
-    }
-    VolumeRequest::new(target, VolumeSource::Device(normalized("the device", source)?), false)
 }

@@ -82,8 +82,12 @@ fn docker_parameters_become_settings() {
     assert_eq!(request.seccomp, SeccompRequest::Unconfined);
     let volume = |target, source, read_only| VolumeRequest::new(target, source, read_only).unwrap();
     let volumes = [
-        volume("/data", VolumeSource::Named("data".into()), true),
-        volume("/tmp", VolumeSource::Tmpfs { bytes: Some(1 << 20) }, false),
+        volume("/data", VolumeSource::Named { name: "data".into(), copy: true }, true),
+        volume(
+            "/tmp",
+            VolumeSource::Tmpfs(TmpfsRequest { bytes: Some(1 << 20), ..Default::default() }),
+            false,
+        ),
         volume("/dev/fuse", VolumeSource::Device("/dev/fuse".into()), false),
     ];
     assert_eq!(request.volumes, volumes);
@@ -107,9 +111,29 @@ fn errors_name_the_docker_parameter() {
         ("volume", "/a:/proc/sys", "cannot be mounted in /proc"),
         ("volume", "/a://.", "the root directory"),
         ("device", "/dev/../etc/shadow", "'..' component"),
-        ("tmpfs", "/x:noexec", "TARGET:size=SIZE"),
+        ("tmpfs", "/x:bind", "options of tmpfs(5)"),
+        ("tmpfs", "/x:mode=8", "options of tmpfs(5)"),
+        ("volume", "/a:/b:rshared", "use the options"),
+        ("volume", "/a:ro", "use TARGET"),
+        ("mount", "type=bind,src=a,dst=/b", "source=/PATH"),
+        ("dns", "example.org", "use an IP address"),
+        ("dns-search", "a\nnameserver", "without spaces"),
+        ("add-host", "db", "NAME:IP_ADDRESS"),
+        ("log-opt", "max-file=0", "positive number"),
     ] {
         assert_refused(&docker_info(&[(key, value)]), fragment);
+    }
+}
+
+#[test]
+fn mount_parameter_equals_the_short_forms() {
+    for (mount, short) in [
+        ("type=bind,src=/a,dst=/b,readonly", ("volume", "/a:/b:z,ro,rslave")),
+        ("source=a,target=/b,volume-nocopy", ("volume", "a:/b:nocopy")),
+        ("target=/b", ("volume", "/b")),
+        ("type=tmpfs,dst=/b,tmpfs-size=1024,tmpfs-mode=0700", ("tmpfs", "/b:size=1k,mode=700")),
+    ] {
+        assert_eq!(docker(&[("mount", mount)]), docker(&[short]));
     }
 }
 
@@ -199,7 +223,7 @@ proptest! {
         };
         let VolumeRequest { target, source, .. } = &request.volumes[0];
         let source = match source {
-            VolumeSource::HostPath(path) | VolumeSource::Device(path) | VolumeSource::Named(path) => path,
+            VolumeSource::HostPath(path) | VolumeSource::Device(path) | VolumeSource::Named { name: path, .. } => path,
             _ => target,
         };
         for path in [target, source] {

@@ -1,5 +1,7 @@
 //! Volumes of a container.
 
+use std::collections::BTreeMap;
+
 use mezzo_proto::v1;
 use mezzo_proto::v1::volume::source::{Type, sandbox_path};
 
@@ -32,16 +34,31 @@ pub enum VolumeSource {
     /// A relative path in the sandbox. It may refer to a persistent volume. A missing directory is created.
     SandboxPath(String),
     /// A directory that the agent keeps under this name for the task's role, like a volume of Docker's `local` driver.
-    Named(String),
+    /// With `copy`, an empty volume first receives the image's files at the target.
+    Named { name: String, copy: bool },
+    /// A writable directory that starts with the image's files at the target, and ends with the container.
+    Anonymous,
     /// The absolute path of a device node of the host.
     Device(String),
     /// The file system of an image. Writes to it are visible only in this container, and are lost when the container
     /// ends.
     Image(ImageRequest),
     /// An empty file system in memory. Without a size, only the container's memory limit applies.
-    Tmpfs { bytes: Option<u64> },
+    Tmpfs(TmpfsRequest),
     /// An in-memory file that contains the secret's value.
     Secret(v1::Secret),
+}
+
+/// Options of a tmpfs volume.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TmpfsRequest {
+    pub bytes: Option<u64>,
+    pub no_exec: bool,
+    /// Owner of the top directory, as the container sees it.
+    pub uid: Option<u32>,
+    pub gid: Option<u32>,
+    /// Further options of tmpfs(5), with validated values.
+    pub options: BTreeMap<&'static str, String>,
 }
 
 impl VolumeRequest {
@@ -65,11 +82,8 @@ impl VolumeRequest {
             (Some(path), None, None) => VolumeSource::path(path)?,
             (None, Some(image), None) => VolumeSource::Image(ImageRequest::parse(image)?),
             (None, None, Some(source)) => VolumeSource::parse(source, invalid)?,
-            // For a volume without a source, Mesos' Docker containerizer creates an anonymous volume. Use a
-            // directory in the sandbox instead.
-            (None, None, None) => {
-                VolumeSource::path(&format!(".volumes/{}", target.trim_start_matches('/')))?
-            }
+            // For a volume without a source, Mesos' Docker containerizer creates an anonymous volume.
+            (None, None, None) => VolumeSource::anonymous(target)?,
             _ => return Err(invalid("set only one of host_path, image and source")),
         };
         VolumeRequest::new(target, source, volume.mode == v1::volume::Mode::Ro as i32)
@@ -83,8 +97,17 @@ impl VolumeSource {
         Ok(if path.starts_with('/') { Self::HostPath(path) } else { Self::SandboxPath(path) })
     }
 
+    /// Returns the source of a volume that names only its target. A target in the sandbox gets a directory there.
+    pub(super) fn anonymous(target: &str) -> Result<Self, ContainerError> {
+        if target.starts_with('/') {
+            Ok(Self::Anonymous)
+        } else {
+            Self::path(&format!(".volumes/{target}"))
+        }
+    }
+
     /// Returns a named volume. The rules for the name are the same as in Docker.
-    pub(super) fn named(name: &str) -> Result<Self, ContainerError> {
+    pub(super) fn named(name: &str, copy: bool) -> Result<Self, ContainerError> {
         let is_valid = name.len() <= NAME_BYTES_MAX
             && name.starts_with(|first: char| first.is_ascii_alphanumeric())
             && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
@@ -92,7 +115,7 @@ impl VolumeSource {
             let rule = "use letters, digits, '_', '.' and '-', and begin with a letter or digit";
             return Err(ContainerError::with_value("the volume name", name, rule));
         }
-        Ok(VolumeSource::Named(name.to_owned()))
+        Ok(VolumeSource::Named { name: name.to_owned(), copy })
     }
 
     fn parse(
@@ -137,17 +160,16 @@ impl VolumeSource {
             Type::DockerVolume => {
                 let docker =
                     source.docker_volume.as_ref().ok_or_else(|| missing("docker_volume"))?;
-                let has_options = docker
-                    .driver_options
-                    .as_ref()
-                    .is_some_and(|options| !options.parameter.is_empty());
+                let options =
+                    || docker.driver_options.iter().flat_map(|options| &options.parameter);
+                let has_options = options().any(|option| option.key != "nocopy");
                 if has_options || !is_local_driver(docker.driver()) {
                     return Err(invalid(
                         "only the Docker volume driver 'local' is supported, without driver \
-                         options",
+                         options other than nocopy",
                     ));
                 }
-                Self::named(&docker.name)
+                Self::named(&docker.name, options().all(|option| option.value == "false"))
             }
             Type::CsiVolume | Type::Unknown => {
                 Err(invalid("source.type must be HOST_PATH, SANDBOX_PATH, SECRET or DOCKER_VOLUME"))

@@ -1,0 +1,41 @@
+//! Name resolution in a container.
+
+use std::net::IpAddr;
+
+/// Changes to a container's `/etc/resolv.conf` and `/etc/hosts`. An empty list keeps the host's setting. No string
+/// contains white space.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DnsRequest {
+    pub servers: Vec<IpAddr>,
+    /// Search domains. The domain `.` only removes those of the host.
+    pub search: Vec<String>,
+    /// Options of resolv.conf(5), such as `ndots:2`.
+    pub options: Vec<String>,
+    /// Additional entries of `/etc/hosts`.
+    pub hosts: Vec<(String, IpAddr)>,
+}
+
+impl DnsRequest {
+    pub(super) fn read_parameter(&mut self, key: &str, value: &str) -> Result<(), &'static str> {
+        if value.is_empty() || value.contains(|c: char| !c.is_ascii_graphic()) {
+            return Err("use one value of ASCII characters without spaces");
+        }
+        match key {
+            "dns" => self.servers.push(value.parse().map_err(|_| "use an IP address")?),
+            "dns-search" => self.search.push(value.to_owned()),
+            "add-host" => self.hosts.push(parse_host(value).ok_or("use NAME:IP_ADDRESS")?),
+            _ => self.options.push(value.to_owned()),
+        }
+        Ok(())
+    }
+}
+
+fn parse_host(text: &str) -> Option<(String, IpAddr)> {
+    let (name, address) = text.split_once(['=', ':']).filter(|(name, _)| !name.is_empty())?;
+    let address = match address {
+        // A container that can reach its host shares the host's network.
+        "host-gateway" => IpAddr::from([127, 0, 0, 1]),
+        address => address.trim_matches(['[', ']']).parse().ok()?,
+    };
+    Some((name.to_owned(), address))
+}
