@@ -21,6 +21,7 @@ use crate::cargo;
 const PURE: &[&str] = &[
     "mezzo-types",
     "mezzo-authorization",
+    "mezzo-limits",
     "mezzo-status-updates",
     "mezzo-master-allocator",
     "mezzo-master-core",

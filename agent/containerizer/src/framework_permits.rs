@@ -1,10 +1,8 @@
 //! Concurrency limits per framework and per principal, for example for checks.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
-
-use mezzo_types::FrameworkId;
-use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
+use mezzo_permits::Permits;
+use mezzo_types::{FrameworkId, Principal};
+use tokio::sync::OwnedSemaphorePermit;
 
 /// Number of frameworks of one principal that can use all their permits at the same time.
 const FRAMEWORKS_PER_PRINCIPAL: usize = 2;
@@ -14,15 +12,15 @@ const FRAMEWORKS_PER_PRINCIPAL: usize = 2;
 /// cannot get unlimited permits by registering many frameworks.
 #[derive(Debug)]
 pub(crate) struct FrameworkPermits {
-    frameworks: Semaphores,
-    principals: Semaphores,
+    frameworks: Permits<FrameworkId>,
+    principals: Permits<Option<Principal>>,
 }
 
 impl FrameworkPermits {
     pub(crate) fn new(per_framework: usize) -> Self {
         FrameworkPermits {
-            frameworks: Semaphores::new(per_framework),
-            principals: Semaphores::new(FRAMEWORKS_PER_PRINCIPAL * per_framework),
+            frameworks: Permits::new(per_framework),
+            principals: Permits::new(FRAMEWORKS_PER_PRINCIPAL * per_framework),
         }
     }
 
@@ -32,31 +30,9 @@ impl FrameworkPermits {
         &self,
         framework: &FrameworkId,
         principal: &str,
-    ) -> Result<[OwnedSemaphorePermit; 2], AcquireError> {
-        let framework_permit = self.frameworks.get(framework.as_str()).acquire_owned().await?;
-        let principal_permit = self.principals.get(principal).acquire_owned().await?;
-        Ok([framework_permit, principal_permit])
-    }
-}
-
-/// One semaphore per name, each with the same number of permits.
-#[derive(Debug)]
-struct Semaphores {
-    permits: usize,
-    by_name: Mutex<BTreeMap<String, Arc<Semaphore>>>,
-}
-
-impl Semaphores {
-    fn new(permits: usize) -> Self {
-        Semaphores { permits, by_name: Mutex::default() }
-    }
-
-    fn get(&self, name: &str) -> Arc<Semaphore> {
-        let mut by_name = self.by_name.lock().unwrap_or_else(PoisonError::into_inner);
-        // Drop the semaphores that are neither held nor awaited.
-        by_name.retain(|_, semaphore| Arc::strong_count(semaphore) > 1);
-        let semaphore = by_name.entry(name.to_owned());
-        Arc::clone(semaphore.or_insert_with(|| Arc::new(Semaphore::new(self.permits))))
+    ) -> [OwnedSemaphorePermit; 2] {
+        let framework_permit = self.frameworks.acquire(framework.clone(), 1).await;
+        [framework_permit, self.principals.acquire(Principal::non_empty(principal), 1).await]
     }
 }
 
@@ -76,14 +52,9 @@ mod tests {
         };
         let held = [permits.acquire(&slow, "").await, permits.acquire(&slow, "").await];
         try_acquire(&slow).await.expect_err("no permit should be free");
-        let other_permit =
-            try_acquire(&other).await.expect("another framework should get a permit").unwrap();
+        let _other = try_acquire(&other).await.expect("another framework should get a permit");
         drop(held);
-        let slow_permit =
-            try_acquire(&slow).await.expect("the permits should be released").unwrap();
-        drop((other_permit, slow_permit));
-        let _last = permits.acquire(&other, "").await;
-        assert_eq!(permits.frameworks.by_name.lock().unwrap().len(), 1);
+        let _slow = try_acquire(&slow).await.expect("the permits should be released");
     }
 
     #[tokio::test]

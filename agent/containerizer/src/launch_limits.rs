@@ -43,9 +43,9 @@ impl LaunchLimits {
         framework: &FrameworkId,
         principal: &str,
         has_volumes: bool,
-    ) -> (Option<[OwnedSemaphorePermit; 2]>, Option<SemaphorePermit<'_>>) {
+    ) -> ([OwnedSemaphorePermit; 2], Option<SemaphorePermit<'_>>) {
         // Acquiring cannot fail, because the semaphores are never closed.
-        let framework_permits = self.per_framework.acquire(framework, principal).await.ok();
+        let framework_permits = self.per_framework.acquire(framework, principal).await;
         (framework_permits, if has_volumes { None } else { self.total.acquire().await.ok() })
     }
 }

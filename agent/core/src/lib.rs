@@ -85,6 +85,6 @@ pub use executors::{ExecutorPhase, ExecutorRefusal, REPLAYED_UPDATES_MAX, valida
 pub use identity::compatibility::RecoverError;
 pub use input::{ExecutorStreamId, Input, LinkId, RequestId};
 pub use invariants::Violation;
-pub use memory_budget::{FrameworkBudget, MemoryBudget};
+pub use memory_budget::FrameworkBudget;
 pub use recovery::Checkpoint;
 pub use statistics::Statistics;

@@ -39,7 +39,7 @@ impl Images {
             config: Arc::new(config),
             store: OnceLock::new(),
             opening: Mutex::default(),
-            flights: Flights::default(),
+            flights: Flights::new(),
             budgets: Budgets::default(),
         }))
     }

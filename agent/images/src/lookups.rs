@@ -5,10 +5,10 @@
 
 use std::net::ToSocketAddrs;
 
+use mezzo_permits::Permits;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-use tokio::sync::Semaphore;
 
-use crate::sync::{WeakMap, blocking, with_permit};
+use crate::sync::{blocking, with_permit};
 
 /// Maximum number of concurrent requests per principal. A request counts while it waits for a response, and a cancelled
 /// request counts until its lookup ends. The limit is twice the number of fetches that a principal may run, so only
@@ -31,19 +31,18 @@ impl Resolve for NameResolver {
 }
 
 /// Limits the lookups of each principal's file downloads. Image pulls have their own limit.
-#[derive(Default)]
-pub struct LookupLimits(WeakMap<Option<String>, Semaphore>);
+pub struct LookupLimits<P>(Permits<P>);
 
-impl LookupLimits {
+impl<P: Ord> Default for LookupLimits<P> {
+    fn default() -> Self {
+        LookupLimits(Permits::new(REQUESTS_PER_PRINCIPAL))
+    }
+}
+
+impl<P: Ord> LookupLimits<P> {
     /// Waits until `principal` is below its limit, and then runs `request`, whose client must use [`NameResolver`].
-    pub async fn run<F: Future>(&self, principal: Option<&str>, request: F) -> F::Output {
-        let create = || Semaphore::new(REQUESTS_PER_PRINCIPAL);
-        let permits = self.0.share(principal.map(str::to_owned), |_| true, create);
-        match permits.acquire_owned().await {
-            Ok(permit) => with_permit(permit, request).await,
-            // This cannot happen: the semaphore is never closed.
-            Err(_) => request.await,
-        }
+    pub async fn run<F: Future>(&self, principal: P, request: F) -> F::Output {
+        with_permit(self.0.acquire(principal, 1).await, request).await
     }
 }
 

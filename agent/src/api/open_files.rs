@@ -6,8 +6,8 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use mezzo_access::Caller;
-use mezzo_agent_core::MemoryBudget;
+use mezzo_access::{Caller, Principal};
+use mezzo_limits::Budget;
 
 /// Divisors for the agent's file descriptor limit. All API callers together may use an eighth of the descriptors, and a
 /// single principal may use a sixteenth.
@@ -16,13 +16,13 @@ const PRINCIPAL_DIVISOR: u64 = 16;
 
 /// Counts files by the principal that reads them. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct OpenFiles(Arc<Mutex<MemoryBudget<Option<String>>>>);
+pub(crate) struct OpenFiles(Arc<Mutex<Budget<Option<Principal>>>>);
 
 /// A file that a caller has open. Dropping it releases the slot.
 #[derive(Debug)]
 pub(crate) struct OpenFile {
     files: OpenFiles,
-    principal: Option<String>,
+    principal: Option<Principal>,
 }
 
 /// The caller has too many files open.
@@ -37,24 +37,23 @@ impl OpenFiles {
     /// Creates the limit. `descriptors` is the number of files that the agent may have open.
     pub(crate) fn new(descriptors: u64) -> Self {
         let part = |part| usize::try_from(descriptors / part).unwrap_or(usize::MAX);
-        OpenFiles(Arc::new(Mutex::new(MemoryBudget::new(
+        OpenFiles(Arc::new(Mutex::new(Budget::shared(
             part(TOTAL_DIVISOR),
             part(PRINCIPAL_DIVISOR),
         ))))
     }
 
     pub(super) fn open(&self, caller: &Caller) -> Result<OpenFile, TooManyFiles> {
-        let principal = caller.principal();
+        let principal = caller.name().map(Principal::new);
         let mut budget = self.budget();
-        if !budget.fits(&principal, 1) {
+        if !budget.try_take(&principal, 1) {
             return Err(TooManyFiles(budget.usage(&principal)));
         }
-        budget.take(&principal, 1);
         drop(budget);
         Ok(OpenFile { files: self.clone(), principal })
     }
 
-    fn budget(&self) -> MutexGuard<'_, MemoryBudget<Option<String>>> {
+    fn budget(&self) -> MutexGuard<'_, Budget<Option<Principal>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -74,8 +73,7 @@ mod tests {
     #[test]
     fn limits_open_files_per_principal() {
         let files = OpenFiles::new(1600);
-        let caller =
-            |name: &str| Caller::new(Some(mezzo_access::Principal(name.into())), Arc::default());
+        let caller = |name: &str| Caller::new(Some(Principal::new(name)), Arc::default());
         let (greedy, other) = (caller("greedy"), caller("other"));
         let mut open = Vec::from_iter((0..1000).map_while(|_| files.open(&greedy).ok()));
         assert_eq!(open.len(), 100);

@@ -6,9 +6,8 @@
 
 use std::sync::Arc;
 
-use mezzo_access::Caller;
-use mezzo_http_server::ClientSemaphores;
-use tokio::sync::Semaphore;
+use mezzo_access::{Caller, Principal};
+use mezzo_permits::Permits;
 use tokio::task::{JoinError, spawn_blocking};
 
 /// Maximum number of threads that read files for one principal: a small part of the runtime's 512 blocking threads.
@@ -16,19 +15,19 @@ const THREADS_PER_PRINCIPAL: usize = 16;
 
 /// The limits of all principals. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(super) struct ReadThreads(Arc<ClientSemaphores<Option<String>>>);
+pub(super) struct ReadThreads(Arc<Permits<Option<Principal>>>);
 
 /// The limit of one principal. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(super) struct PrincipalThreads(Arc<Semaphore>);
+pub(super) struct PrincipalThreads(ReadThreads, Option<Principal>);
 
 impl ReadThreads {
     pub(super) fn new() -> Self {
-        ReadThreads(Arc::new(ClientSemaphores::new(THREADS_PER_PRINCIPAL)))
+        ReadThreads(Arc::new(Permits::new(THREADS_PER_PRINCIPAL)))
     }
 
     pub(super) fn of(&self, caller: &Caller) -> PrincipalThreads {
-        PrincipalThreads(self.0.for_client(caller.principal()))
+        PrincipalThreads(self.clone(), caller.name().map(Principal::new))
     }
 }
 
@@ -39,8 +38,8 @@ impl PrincipalThreads {
         &self,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, JoinError> {
-        // Acquiring cannot fail, because the semaphore is never closed.
-        let permit = Arc::clone(&self.0).acquire_owned().await.ok();
+        let PrincipalThreads(ReadThreads(permits), principal) = self;
+        let permit = permits.acquire(principal.clone(), 1).await;
         spawn_blocking(move || {
             let _permit = permit;
             read()
@@ -55,7 +54,6 @@ mod tests {
     use std::time::Duration;
 
     use futures::FutureExt;
-    use mezzo_access::Principal;
     use tokio::runtime::Builder;
 
     use super::*;

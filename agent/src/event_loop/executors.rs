@@ -8,7 +8,7 @@ use mezzo_agent_core::{
     ExecutorAnswer, ExecutorEvent, ExecutorRefusal, ExecutorStreamId, Input, REPLAYED_UPDATES_MAX,
     RequestId,
 };
-use mezzo_http_server::ClientSemaphores;
+use mezzo_permits::Permits;
 use mezzo_proto::v1::executor::{Call, call};
 use mezzo_proto::{MAX_DECODED_BYTES, memory_of};
 use mezzo_types::{ContainerId, FrameworkId};
@@ -88,7 +88,7 @@ pub(crate) struct ExecutorHandle {
     next_stream: Arc<AtomicU64>,
     memory: WaitingMemory,
     /// The free queue slots of each framework that has made calls recently.
-    slots: Arc<ClientSemaphores<FrameworkId>>,
+    slots: Arc<Permits<FrameworkId>>,
 }
 
 impl ExecutorHandle {
@@ -97,7 +97,7 @@ impl ExecutorHandle {
         let (inbox, messages) = mpsc::channel(CALLS_MAX);
         let memory = WaitingMemory::new(CALL_BYTES_MAX, MAX_DECODED_BYTES);
         let next_stream = Arc::new(AtomicU64::new(1));
-        let slots = Arc::new(ClientSemaphores::new(FRAMEWORK_SLOTS));
+        let slots = Arc::new(Permits::new(FRAMEWORK_SLOTS));
         (ExecutorHandle { inbox, next_stream, memory, slots }, messages)
     }
 
@@ -141,8 +141,7 @@ impl ExecutorHandle {
         let call = self.memory.hold(&framework, None, call_bytes, Box::new(call));
         let call = call.ok_or(DispatchError::Busy)?;
         let count = (1 + updates).min(FRAMEWORK_SLOTS) as u32;
-        let slots = self.slots.for_client(framework).acquire_many_owned(count).await;
-        let slots = slots.map_err(|_| DispatchError::ShuttingDown)?;
+        let slots = self.slots.acquire(framework, count).await;
         let (answer, receiver) = oneshot::channel();
         let message =
             ExecutorMessage::Call { call, bytes, container, answer, stream, _slots: slots };

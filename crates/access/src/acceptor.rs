@@ -1,8 +1,8 @@
 //! The server's end of an encrypted connection.
 
 use std::io;
-use std::sync::Arc;
 
+use mezzo_types::Principal;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
@@ -12,7 +12,6 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 use x509_parser::parse_x509_certificate;
 
-use crate::authenticator::Principal;
 use crate::tls::Tls;
 use crate::{Credential, Identity};
 
@@ -127,5 +126,5 @@ impl Identity {
 fn common_name(certificate: &CertificateDer<'_>) -> Option<Principal> {
     let (_, certificate) = parse_x509_certificate(certificate).ok()?;
     let name = certificate.subject().iter_common_name().next()?.as_str().ok()?;
-    (!name.is_empty()).then(|| Principal(Arc::from(name)))
+    Principal::non_empty(name)
 }

@@ -10,9 +10,9 @@ use http::HeaderValue;
 use jsonwebtoken::{
     Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, encode, get_current_timestamp,
 };
+use mezzo_types::Principal;
 use serde::{Deserialize, Serialize};
 
-use crate::authenticator::Principal;
 use crate::token_keys::TOKEN_BYTES_MAX;
 
 /// Token lifetime. Callers use a token immediately, so the lifetime is this long only to allow for clock skew.

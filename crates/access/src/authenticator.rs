@@ -14,6 +14,7 @@ use axum::response::{IntoResponse, Response};
 use http::header::{AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use http_body_util::BodyExt;
+use mezzo_types::Principal;
 use tonic::Status;
 
 use crate::audit::truncated;
@@ -26,17 +27,6 @@ use crate::{
 /// The only gRPC method of masters and agents that needs no authentication. The health `Watch` method and gRPC
 /// reflection do need it: they are streams, so an anonymous client could keep them open and tie up memory indefinitely.
 pub const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
-
-/// The authenticated sender of a request, stored in the request's extensions. The server initialises it from
-/// the client certificate.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Principal(pub Arc<str>);
-
-impl fmt::Display for Principal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
 
 /// The authentication requirement of a group of endpoints.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -88,7 +88,7 @@ impl Caller {
     }
 
     pub fn name(&self) -> Option<&str> {
-        self.principal.as_ref().map(|principal| &*principal.0)
+        self.principal.as_deref()
     }
 
     /// Returns whether the caller may perform `action` on `object`. `None` means all objects.

@@ -4,17 +4,18 @@
 use std::sync::{Arc, OnceLock};
 
 use http::Extensions;
+use mezzo_types::Principal;
 
 /// The first principal that authenticated on a connection, if any. The server adds this to each request's
 /// extensions.
 #[derive(Debug, Clone, Default)]
-pub struct ConnectionPrincipal(Arc<OnceLock<Arc<str>>>);
+pub struct ConnectionPrincipal(Arc<OnceLock<Principal>>);
 
 impl ConnectionPrincipal {
     /// Records that the caller of the request with these extensions has authenticated as `principal`.
     pub fn record(extensions: &Extensions, principal: &str) {
         if let Some(Self(first)) = extensions.get() {
-            first.get_or_init(|| principal.into());
+            first.get_or_init(|| Principal::new(principal));
         }
     }
 
@@ -22,7 +23,7 @@ impl ConnectionPrincipal {
         self.0.get().is_some()
     }
 
-    pub fn principal(&self) -> Option<&Arc<str>> {
+    pub fn principal(&self) -> Option<&Principal> {
         self.0.get()
     }
 }

@@ -10,11 +10,11 @@ use std::thread::available_parallelism;
 use argon2::Argon2;
 use argon2::password_hash::phc::PasswordHash;
 use argon2::password_hash::{PasswordHasher, PasswordVerifier};
+use mezzo_types::Principal;
 use serde::Deserialize;
 use subtle::ConstantTimeEq;
 use tokio::sync::oneshot;
 
-use crate::authenticator::Principal;
 use crate::credential::Credential;
 use crate::secret_file::{self, SecretFileError};
 use crate::verification_queue::{VerificationQueue, digest};

@@ -81,9 +81,7 @@ pub use agent_tokens::{AgentKey, OwnAgentKey};
 pub use audit::AuditGuard;
 pub use auth_header::{AuthChannel, AuthHeader};
 #[cfg(feature = "server")]
-pub use authenticator::{
-    Authenticator, HEALTH_CHECK, Principal, Realm, Verifiers, discard, is_grpc,
-};
+pub use authenticator::{Authenticator, HEALTH_CHECK, Realm, Verifiers, discard, is_grpc};
 #[cfg(feature = "server")]
 pub use caller::Caller;
 #[cfg(feature = "server")]
@@ -103,6 +101,8 @@ pub use identity::{
 };
 pub use local_address::is_local_address;
 pub use local_server::is_untrusted_peer;
+#[cfg(feature = "server")]
+pub use mezzo_types::Principal;
 #[cfg(feature = "server")]
 pub use protected_directory::{
     DirectoryError, create_and_check, create_owner_writable, protected_directory,

@@ -10,9 +10,9 @@ use jsonwebtoken::jwk::{Jwk, JwkSet, KeyOperations, PublicKeyUse};
 use jsonwebtoken::{
     Algorithm, DecodingKey, Validation, decode, decode_header, get_current_timestamp,
 };
+use mezzo_types::Principal;
 use serde_json::{Map, Value};
 
-use crate::authenticator::Principal;
 use crate::secret_file::{self, SecretFileError};
 
 const EXAMPLE: &str = r#"{"keys": [{"kty": "RSA", "kid": "1", "n": "…", "e": "AQAB"}]}"#;

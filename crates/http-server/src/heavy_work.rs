@@ -4,11 +4,10 @@
 use std::sync::{Arc, LazyLock};
 use std::thread::available_parallelism;
 
-use mezzo_access::ConnectionPrincipal;
+use mezzo_access::{ConnectionPrincipal, Principal};
+use mezzo_permits::Permits;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{JoinError, spawn_blocking};
-
-use crate::client_semaphores::ClientSemaphores;
 
 /// Size from which a body is parsed on a blocking thread. The threshold is low, because a malicious protobuf body can
 /// decode to a hundred times its size.
@@ -23,8 +22,8 @@ tokio::task_local! {
 }
 
 /// Semaphores of the principals that have heavy work queued or running.
-static PRINCIPALS: LazyLock<ClientSemaphores<Arc<str>>> =
-    LazyLock::new(|| ClientSemaphores::new(cpus_divided_by(4)));
+static PRINCIPALS: LazyLock<Permits<Principal>> =
+    LazyLock::new(|| Permits::new(cpus_divided_by(4)));
 
 /// The state that limits the CPU-intensive work of one connection. All requests of the connection share it.
 #[derive(Debug, Clone)]
@@ -117,7 +116,7 @@ async fn acquire_permits() -> Option<WorkPermits> {
     // Acquiring cannot fail, because the semaphores are never closed.
     let connection_permit = connection.semaphore.acquire_owned().await.ok();
     let principal_permit = match connection.principal.principal() {
-        Some(principal) => PRINCIPALS.for_client(Arc::clone(principal)).acquire_owned().await.ok(),
+        Some(principal) => Some(PRINCIPALS.acquire(principal.clone(), 1).await),
         None => None,
     };
     Some(WorkPermits { _connection: connection_permit, _principal: principal_permit })

@@ -14,13 +14,11 @@
 //! | `grpc` | gRPC requests and messages |
 //! | `browser` | protection against DNS rebinding and cross-site requests |
 //! | `body` | reading a request body within limits |
-//! | `client_semaphores` | limits on the concurrent requests of each client |
 //! | `heavy_work` | CPU-intensive requests |
 //! | `query` | query string parsing |
 
 mod body;
 mod browser;
-mod client_semaphores;
 mod connections;
 mod grpc;
 mod heavy_work;
@@ -34,7 +32,6 @@ mod serve;
 pub use body::{BodyError, BufferedBody, read_body};
 pub use browser::page_flags::PageFlags;
 pub use browser::web_pages::{PageError, PageRules};
-pub use client_semaphores::ClientSemaphores;
 pub use connections::busy_connections::Priority;
 pub use connections::connection_limiter::ConnectionLimiter;
 pub use connections::open_files::{

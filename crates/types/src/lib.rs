@@ -20,6 +20,7 @@ mod message;
 mod now;
 mod operation;
 mod position;
+mod principal;
 mod quantities;
 mod ranges;
 mod resource;
@@ -61,6 +62,7 @@ pub use operation::{
     Conversion, ConversionError, OperationFault, ResourceOperation, validate_container_path,
 };
 pub use position::Position;
+pub use principal::Principal;
 pub use quantities::Quantities;
 pub use ranges::{RangeError, Ranges};
 pub use resource::{

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_types::{
-    AgentId, Attributes, Conversion, ConversionError, FrameworkId, Now, Quantities, ResourceName,
-    Resources, Scalar,
+    AgentId, Attributes, Conversion, ConversionError, FrameworkId, Now, Principal, Quantities,
+    ResourceName, Resources, Scalar,
 };
 
 use crate::{Constraints, Explanation, Subject};
@@ -177,7 +177,7 @@ pub trait Allocator: Send {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FrameworkOptions {
     /// The framework's principal. The frameworks of one principal share a memory budget for decline filters.
-    pub principal: Option<String>,
+    pub principal: Option<Principal>,
     /// Roles to which the framework is subscribed.
     pub roles: BTreeSet<String>,
     /// Roles in which offers are suppressed.

@@ -25,7 +25,6 @@ mod registration;
 mod table;
 mod unreachable;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_proto::internal::v1::agent_to_master::Message as FromAgent;
@@ -33,7 +32,7 @@ use mezzo_proto::internal::v1::{AgentToMaster, Ping, Refused, master_to_agent};
 use mezzo_proto::storage::v1::command::Command as CommandKind;
 use mezzo_proto::storage::v1::{AgentRecord, PutAgent, agent_record};
 use mezzo_proto::v1::scheduler::{Event, event};
-use mezzo_types::{AgentId, Now, Position};
+use mezzo_types::{AgentId, Now, Position, Principal};
 
 pub(crate) use self::departure::machine_down_message;
 pub(crate) use self::description::Descriptions;
@@ -49,7 +48,7 @@ impl Master {
         &mut self,
         now: Now,
         link: LinkId,
-        principal: Option<Arc<str>>,
+        principal: Option<Principal>,
         message: AgentToMaster,
     ) {
         let agent = self.agents.of_link(link).cloned();

@@ -4,7 +4,6 @@
 //! |---|---|
 //! | `table` | all known frameworks, with their indexes and budgets |
 //! | `subscribe` | subscription, resubscription and updates |
-//! | `full_disk` | the limit on resubscriptions while the disk is full |
 //! | `calls` | validation and dispatch of scheduler calls |
 //! | `throttle` | rate limits for calls |
 //! | `heartbeat` | heartbeats to connected frameworks |
@@ -15,7 +14,6 @@
 
 mod calls;
 mod disconnected;
-mod full_disk;
 mod heartbeat;
 mod removal;
 mod subscribe;
@@ -24,7 +22,7 @@ mod throttle;
 mod unattended;
 mod unclaimed;
 
-pub(crate) use self::full_disk::FullDiskWrites;
+pub(crate) use self::subscribe::FULL_DISK_BYTES_MAX;
 pub(crate) use self::subscribe::allocator_options;
 #[cfg(test)]
 pub(crate) use self::table::DISCONNECTED_MAX;

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use mezzo_authorization::Acls;
+use mezzo_limits::Budget;
 use mezzo_master_allocator::Allocator;
 use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::{Event, event};
-use mezzo_types::{AgentId, FrameworkId, Now, Position, TaskId};
+use mezzo_types::{AgentId, FrameworkId, Now, Position, Principal, TaskId};
 
 use crate::agents::{Agents, Descriptions, RemovalRate};
 use crate::config::Config;
 use crate::effect::{AuditRecord, Effect, ViewChange};
-use crate::frameworks::{Frameworks, FullDiskWrites, Throttle};
+use crate::frameworks::{FULL_DISK_BYTES_MAX, Frameworks, Throttle};
 use crate::ids::Ids;
 use crate::input::{Input, StreamId};
 use crate::offers::{InverseOffers, Offers};
@@ -51,7 +52,8 @@ pub struct Master {
     pub(crate) statistics: Statistics,
     /// Set while the master's disk is full: the error message with which launches and new agents are rejected.
     pub(crate) shortage: Option<String>,
-    pub(crate) full_disk_writes: FullDiskWrites,
+    /// The bytes that the subscriptions of each principal have written since the disk became full.
+    pub(crate) full_disk_writes: Budget<Option<Principal>>,
     pub(crate) output: Output,
 }
 
@@ -80,7 +82,7 @@ impl Master {
             throttle,
             statistics: Statistics::default(),
             shortage: None,
-            full_disk_writes: FullDiskWrites::default(),
+            full_disk_writes: Budget::per_holder(FULL_DISK_BYTES_MAX),
             output: Output::default(),
         }
     }
@@ -98,12 +100,12 @@ impl Master {
             }
             Input::StreamClosed { stream } => self.stream_closed(now, stream),
             Input::AgentMessage { link, principal, message } => {
-                self.agent_message(now, link, principal, *message);
+                self.agent_message(now, link, principal.map(Principal), *message);
             }
             Input::LinkClosed { link } => self.link_closed(now, link),
             Input::DiskSpace { shortage } => {
                 if shortage.is_none() {
-                    self.full_disk_writes = FullDiskWrites::default();
+                    self.full_disk_writes = Budget::per_holder(FULL_DISK_BYTES_MAX);
                 }
                 self.shortage = shortage;
             }

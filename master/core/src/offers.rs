@@ -1,7 +1,6 @@
 //! Creates offers from allocations, and rescinds offers that become invalid.
 
 mod accept;
-mod budget;
 mod inverse;
 mod table;
 
@@ -12,7 +11,7 @@ use mezzo_master_allocator::{Allocation, FILTER_DURATION_MAX};
 use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability::Type as Capability;
 use mezzo_proto::v1::scheduler::{Event, event};
-use mezzo_types::{AgentId, FrameworkId, Now, OfferId, Position, Resources};
+use mezzo_types::{AgentId, FrameworkId, Now, OfferId, Position, Principal, Resources};
 use prost::Message;
 
 pub(crate) use self::inverse::InverseOffers;
@@ -89,7 +88,7 @@ impl Master {
             };
             let encoded = offer.encode_to_vec();
             let excess_bytes = encoded.len().saturating_sub(TYPICAL_OFFER_BYTES);
-            let principal = framework.principal().unwrap_or_default().to_owned();
+            let principal = framework.principal().map(Principal::new);
             if excess_bytes > 0
                 && (framework.offers().excess_bytes() + excess_bytes > EXCESS_BYTES_MAX
                     || !self.offers.fits_budget(&principal, excess_bytes))

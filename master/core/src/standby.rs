@@ -7,7 +7,7 @@ use mezzo_proto::storage::v1::{
     AgentRecord, Command, FrameworkRecord, Placement, TaskKey, agent_record, framework_record,
 };
 use mezzo_proto::v1;
-use mezzo_types::{AgentId, FrameworkId, Now, Resources, TaskId};
+use mezzo_types::{AgentId, FrameworkId, Now, Principal, Resources, TaskId};
 
 use crate::agents::{Agent, identifying_info};
 use crate::config::Config;
@@ -153,7 +153,7 @@ impl Standby {
             // the framework claimed.
             info.principal = Some(record.principal.clone());
         }
-        let principal = (!record.principal.is_empty()).then(|| record.principal.clone());
+        let principal = Principal::non_empty(&record.principal);
         if record.state() == framework_record::State::Completed {
             self.complete_framework(now, id);
             self.master.frameworks.ban(id.clone(), principal);
@@ -208,7 +208,7 @@ impl Standby {
         let total =
             Master::registered_total(&configured, &record.total_resources).unwrap_or(configured);
         let total_resources = if unreachable { &[][..] } else { &record.total_resources };
-        let principal = (!record.principal.is_empty()).then(|| record.principal.as_str().into());
+        let principal = Principal::non_empty(&record.principal);
         let mut agent = Agent::new(id.clone(), info, total, total_resources, principal);
         agent.restore(record);
         if let Some(before) = before {

@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use mezzo_limits::Budget;
 use mezzo_master_core::{Input, LinkId, Refusal, StreamId};
+use mezzo_types::Principal;
 use tokio::sync::mpsc;
 
 use crate::leader::fair_queue::FairQueue;
@@ -27,7 +29,7 @@ const CALL_BYTES: usize = 1024;
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 enum Caller {
     /// All connections that authenticated with this principal.
-    Principal(Arc<str>),
+    Principal(Principal),
     /// A framework that did not authenticate, identified by its event stream.
     Framework(StreamId),
     /// Calls that are not attributed to a principal or a framework, such as operators' commands.
@@ -43,7 +45,7 @@ pub(crate) struct Inbox {
     /// Waiting messages of frameworks and operators.
     fair_queue: FairQueue<Caller, Message>,
     /// Memory of each caller's calls in `fair_queue`; see [`CALLER_BYTES_MAX`].
-    waiting_bytes: HashMap<Caller, usize>,
+    waiting_bytes: Budget<Caller>,
     /// Number of messages in `fair_queue`, for the metrics.
     fair_queue_len: Arc<AtomicUsize>,
     /// The caller that opened each framework stream.
@@ -59,16 +61,14 @@ impl Inbox {
         agents: mpsc::Receiver<Message>,
         fair_queue_len: Arc<AtomicUsize>,
     ) -> Self {
-        let (fair_queue, waiting_bytes, streams) =
-            (FairQueue::default(), HashMap::new(), HashMap::new());
         Self {
             calls,
             agents,
             agents_next: false,
-            fair_queue,
-            waiting_bytes,
+            fair_queue: FairQueue::default(),
+            waiting_bytes: Budget::default(),
             fair_queue_len,
-            streams,
+            streams: HashMap::new(),
             last_caller: None,
             backlog: LinkBacklog::default(),
         }
@@ -139,12 +139,7 @@ impl Inbox {
         self.backlog.resume_callers();
         let (caller, message) = self.fair_queue.pop(|caller| self.backlog.is_paused(caller))?;
         self.fair_queue_len.fetch_sub(1, Ordering::Relaxed);
-        if let Some(waiting) = self.waiting_bytes.get_mut(&caller) {
-            *waiting -= bytes_of(&message);
-            if *waiting == 0 {
-                self.waiting_bytes.remove(&caller);
-            }
-        }
+        self.waiting_bytes.release(&caller, bytes_of(&message));
         self.last_caller = Some(caller);
         Some(message)
     }
@@ -152,13 +147,10 @@ impl Inbox {
     /// Queues a message, or refuses it if its caller has too many waiting calls.
     fn enqueue(&mut self, message: Message) {
         let (caller, bytes) = (self.caller_of(&message), bytes_of(&message));
-        if bytes > 0 {
-            let waiting = self.waiting_bytes.entry(caller.clone()).or_default();
-            if *waiting >= CALLER_BYTES_MAX {
-                return refuse(message);
-            }
-            *waiting += bytes;
+        if bytes > 0 && self.waiting_bytes.usage(&caller) >= CALLER_BYTES_MAX {
+            return refuse(message);
         }
+        self.waiting_bytes.take(&caller, bytes);
         match &message {
             Message::Stream { stream, .. } => drop(self.streams.insert(*stream, caller.clone())),
             Message::Input(Input::StreamClosed { stream }) => drop(self.streams.remove(stream)),
@@ -180,7 +172,7 @@ impl Inbox {
             self.streams.get(stream).cloned().unwrap_or(Caller::Framework(*stream))
         };
         let principal_caller = |principal: &Option<String>| {
-            principal.as_deref().map(|principal| Caller::Principal(principal.into()))
+            principal.as_deref().map(|principal| Caller::Principal(Principal::new(principal)))
         };
         match input {
             Input::Subscribe { stream, principal, .. } => {
@@ -253,7 +245,7 @@ mod tests {
         assert_eq!(queued, CALLER_BYTES_MAX.div_ceil(CALL_BYTES + FREE_BYTES));
         assert!(!is_refused("modest"));
         while inbox.try_recv().is_some() {}
-        assert!(inbox.waiting_bytes.is_empty());
+        assert_eq!(inbox.waiting_bytes.holders(), 0);
     }
 
     /// Simulates an attack: a principal causes messages to an agent faster than the agent reads them.

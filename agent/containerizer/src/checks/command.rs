@@ -49,11 +49,9 @@ pub(super) async fn run_probe(
 ) -> CheckOutcome {
     let start_result = {
         let shared = Arc::clone(&checks);
-        let framework_permit =
+        let _framework_permits =
             shared.framework_starts.acquire(&target.framework, &target.principal).await;
-        let (Ok(_framework_permit), Ok(_start_permit)) =
-            (framework_permit, shared.starts.acquire().await)
-        else {
+        let Ok(_start_permit) = shared.starts.acquire().await else {
             return CheckOutcome::Unavailable("the agent is shutting down".to_owned());
         };
         task::spawn_blocking(move || enter(&checks, &target, &command, permits, launcher)).await

@@ -113,9 +113,7 @@ impl Checks {
             Probe::Command(_) => &self.commands,
             Probe::Http { .. } | Probe::Tcp { .. } => &self.connections,
         };
-        let Ok(permits) = limiter.acquire(&target.framework, &target.principal).await else {
-            return CheckOutcome::Unavailable("the agent is shutting down".to_owned());
-        };
+        let permits = limiter.acquire(&target.framework, &target.principal).await;
         match probe {
             Probe::Command(command) => {
                 command::run_probe(Arc::clone(self), target, command, timeout, permits, launcher)

@@ -14,6 +14,7 @@ use bzip2::read::MultiBzDecoder;
 use flate2::read::MultiGzDecoder;
 use liblzma::read::XzDecoder;
 use liblzma::stream::{CONCATENATED, Stream};
+use mezzo_types::Principal;
 
 use super::Context;
 use super::error::FetchFault;
@@ -143,12 +144,12 @@ pub(super) struct LargeArchives(Arc<PermitHolders>);
 
 #[derive(Debug, Default)]
 struct PermitHolders {
-    principals: Mutex<BTreeSet<Option<String>>>,
+    principals: Mutex<BTreeSet<Option<Principal>>>,
     released: Condvar,
 }
 
 impl PermitHolders {
-    fn principals(&self) -> MutexGuard<'_, BTreeSet<Option<String>>> {
+    fn principals(&self) -> MutexGuard<'_, BTreeSet<Option<Principal>>> {
         self.principals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -157,7 +158,7 @@ impl LargeArchives {
     /// Waits until the framework's principal has no other archive open with the higher memory limits, then returns the
     /// permit to use those limits.
     fn acquire(&self, context: &Context<'_>) -> Result<Permit, FetchFault> {
-        let principal = context.principal.map(str::to_owned);
+        let principal = context.principal.map(Principal::new);
         let mut principals = self.0.principals();
         while !principals.insert(principal.clone()) {
             context.check_cancelled()?;
@@ -172,7 +173,7 @@ impl LargeArchives {
 /// permit at a time. Dropping the permit releases it.
 struct Permit {
     archives: LargeArchives,
-    principal: Option<String>,
+    principal: Option<Principal>,
 }
 
 impl Drop for Permit {

@@ -12,7 +12,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use mezzo_types::FrameworkId;
+use mezzo_limits::Budget;
+use mezzo_types::{FrameworkId, Principal};
 use tokio::sync::oneshot;
 
 /// A framework that already has a download slot gets another slot only while fewer than this many are in use.
@@ -33,7 +34,7 @@ type Ticket = u64;
 #[derive(Debug, Default)]
 struct Launches {
     /// The framework's principal. All unauthenticated frameworks have `None`, and so count as one principal.
-    principal: Option<String>,
+    principal: Option<Principal>,
     running: usize,
     waiting: BTreeSet<Ticket>,
 }
@@ -45,16 +46,15 @@ struct Queue {
     frameworks: BTreeMap<FrameworkId, Launches>,
     /// Frameworks with queued launches, least recently served first.
     order: VecDeque<FrameworkId>,
-    running: usize,
     /// Number of slots of each principal that has any.
-    principals: BTreeMap<Option<String>, usize>,
+    principals: Budget<Option<Principal>>,
 }
 
 impl Queue {
     /// Adds a launch to the queue.
     fn enqueue(&mut self, framework: &FrameworkId, principal: Option<&str>, ticket: Ticket) {
         let launches = self.frameworks.entry(framework.clone()).or_insert_with(|| Launches {
-            principal: principal.map(str::to_owned),
+            principal: principal.map(Principal::new),
             ..Launches::default()
         });
         if launches.waiting.is_empty() {
@@ -68,13 +68,7 @@ impl Queue {
         let Some(launches) = self.frameworks.get_mut(framework) else { return };
         if !launches.waiting.remove(&ticket) {
             launches.running = launches.running.saturating_sub(1);
-            self.running = self.running.saturating_sub(1);
-            if let Some(running) = self.principals.get_mut(&launches.principal) {
-                *running -= 1;
-                if *running == 0 {
-                    self.principals.remove(&launches.principal);
-                }
-            }
+            self.principals.release(&launches.principal, 1);
         } else if launches.waiting.is_empty() {
             self.order.retain(|queued| queued != framework);
         }
@@ -87,7 +81,7 @@ impl Queue {
     fn poll_start(&mut self) -> Option<Ticket> {
         let priority = |framework: &FrameworkId| {
             let launches = self.frameworks.get(framework)?;
-            let principal_slots = self.principals.get(&launches.principal).copied().unwrap_or(0);
+            let principal_slots = self.principals.usage(&launches.principal);
             (principal_slots < PRINCIPAL_SLOTS).then_some((principal_slots > 0, launches.running))
         };
         let waiting = self.order.iter().enumerate();
@@ -98,15 +92,14 @@ impl Queue {
             (true, 0) => FRAMEWORK_SLOTS,
             (true, _) => SHARED_SLOTS,
         };
-        if self.running >= slot_limit {
+        if self.principals.total() >= slot_limit {
             return None;
         }
         let framework = self.order.remove(index)?;
         let launches = self.frameworks.get_mut(&framework)?;
         let ticket = launches.waiting.pop_first()?;
         launches.running += 1;
-        self.running += 1;
-        *self.principals.entry(launches.principal.clone()).or_default() += 1;
+        self.principals.take(&launches.principal, 1);
         if !launches.waiting.is_empty() {
             self.order.push_back(framework);
         }
@@ -246,7 +239,7 @@ mod tests {
                 let principals = BTreeSet::from_iter(running.iter().copied().map(principal));
                 let running = running.len();
                 prop_assert!(running <= TOTAL_SLOTS);
-                prop_assert_eq!(running, queue.running);
+                prop_assert_eq!(running, queue.principals.total());
                 for (_, framework, _) in launches.iter().filter(|(.., runs)| !*runs) {
                     prop_assert!(running >= SHARED_SLOTS, "a slot is free");
                     let has_slot = frameworks.contains(framework);
@@ -256,7 +249,7 @@ mod tests {
                 }
                 if launches.is_empty() {
                     prop_assert!(queue.frameworks.is_empty() && queue.order.is_empty());
-                    prop_assert!(queue.principals.is_empty());
+                    prop_assert_eq!(queue.principals.holders(), 0);
                 }
             }
         }

@@ -384,10 +384,8 @@ impl Rotator {
     async fn rotate_with_permits(self: Arc<Self>, key: u64, watched: Arc<WatchedFile>) {
         tokio::time::sleep(watched.backoff()).await;
         let LogOwner { framework, principal } = &watched.owner;
-        // The semaphores are never closed.
-        let Ok(_framework_permits) = self.per_framework.acquire(framework, principal).await else {
-            return;
-        };
+        let _framework_permits = self.per_framework.acquire(framework, principal).await;
+        // The semaphore is never closed.
         let Ok(_permit) = Arc::clone(&self.rotation_permits).acquire_owned().await else { return };
         let file = Arc::clone(&watched);
         if let Some(ended) = start_thread(move || self.rotate(key, &file)) {

@@ -12,6 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mezzo_limits::Budget;
 use mezzo_proto::internal::v1::master_to_agent::Message;
 use mezzo_proto::internal::v1::{LaunchPosition, MasterToAgent};
 use mezzo_types::{FrameworkId, Resources};
@@ -51,9 +52,9 @@ pub(super) struct DeferredMessages {
     /// [`Self::pop`].
     current: Option<Dependencies>,
     /// Number of messages for each framework. The key `None` counts the messages that concern the whole agent.
-    frameworks: BTreeMap<Option<FrameworkId>, usize>,
+    frameworks: Budget<Option<FrameworkId>>,
     /// Number of operations that change the reservations or volumes of each role.
-    roles: BTreeMap<String, usize>,
+    roles: Budget<String>,
     headroom: Headroom,
     last_position: LaunchPosition,
 }
@@ -80,9 +81,9 @@ impl DeferredMessages {
         used: impl FnOnce() -> Resources,
     ) -> bool {
         if dependencies.framework.is_none()
-            || self.frameworks.contains_key(&None)
-            || self.frameworks.contains_key(&dependencies.framework)
-            || dependencies.roles.iter().any(|role| self.roles.contains_key(role))
+            || self.frameworks.usage(&None) > 0
+            || self.frameworks.usage(&dependencies.framework) > 0
+            || dependencies.roles.iter().any(|role| self.roles.usage(role) > 0)
         {
             return false;
         }
@@ -104,9 +105,9 @@ impl DeferredMessages {
             self.headroom = Headroom::new(total);
         }
         self.headroom.add(&dependencies.usage);
-        *self.frameworks.entry(dependencies.framework.clone()).or_default() += 1;
+        self.frameworks.take(&dependencies.framework, 1);
         for role in changed_roles(&dependencies) {
-            *self.roles.entry(role.clone()).or_default() += 1;
+            self.roles.take(role, 1);
         }
         self.last_position = position_of(message).unwrap_or(self.last_position);
         if let Some(task) = task_to_kill(message) {
@@ -126,7 +127,7 @@ impl DeferredMessages {
             self.kills.remove(kill);
             if let Some(entry) = self.queue.remove(number) {
                 self.bytes -= entry.bytes;
-                decrement(&mut self.frameworks, &entry.dependencies.framework);
+                self.frameworks.release(&entry.dependencies.framework, 1);
             }
         }
     }
@@ -135,9 +136,9 @@ impl DeferredMessages {
     pub(super) fn pop(&mut self) -> Option<MasterToAgent> {
         if let Some(handled) = self.current.take() {
             self.headroom.remove(&handled.usage);
-            decrement(&mut self.frameworks, &handled.framework);
+            self.frameworks.release(&handled.framework, 1);
             for role in changed_roles(&handled) {
-                decrement(&mut self.roles, role);
+                self.roles.release(role, 1);
             }
         }
         let (number, Entry { encoded, dependencies, bytes }) = self.queue.pop_first()?;
@@ -168,12 +169,4 @@ fn task_to_kill(message: &MasterToAgent) -> Option<TaskKey> {
 fn changed_roles(dependencies: &Dependencies) -> impl Iterator<Item = &String> {
     let is_operation = matches!(dependencies.usage, ResourceUse::Operation { .. });
     dependencies.roles.iter().filter(move |_| is_operation)
-}
-
-fn decrement<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K) {
-    let Some(count) = counts.get_mut(key) else { return };
-    *count -= 1;
-    if *count == 0 {
-        counts.remove(key);
-    }
 }

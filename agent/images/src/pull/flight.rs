@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use mezzo_permits::Permits;
+use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -32,12 +33,11 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 type Outcome = Shared<BoxFuture<'static, Result<Image, PullError>>>;
 
 /// The image pulls that are running or waiting to start. Concurrent requests for the same image share one pull.
-#[derive(Default)]
 pub(crate) struct Flights {
     /// Requests share a pull if they have the same reference, the same credentials ([`Access`]) and the same
     /// `always_pull`.
     flights: WeakMap<(Arc<Reference>, Access, bool), Flight>,
-    permits_by_owner: WeakMap<String, Semaphore>,
+    permits_by_owner: Permits<String>,
 }
 
 #[derive(Default)]
@@ -49,6 +49,10 @@ struct Flight {
 }
 
 impl Flights {
+    pub(crate) fn new() -> Flights {
+        Flights { flights: WeakMap::default(), permits_by_owner: Permits::new(PULLS_PER_OWNER) }
+    }
+
     /// Waits for the result of `pull`, or of an equal pull that is already waiting or running.
     pub(crate) async fn join(
         &self,
@@ -58,12 +62,11 @@ impl Flights {
     ) -> Result<Image, PullError> {
         let key = (pull.reference.clone(), pull.access, pull.always_pull);
         let flight = self.flights.share(key, |flight| !flight.is_finished(), Flight::default);
-        let permits =
-            self.permits_by_owner.share(owner, |_| true, || Semaphore::new(PULLS_PER_OWNER));
-        let Some(progress) = progress else { return flight.result(pull, permits).await };
+        let permit = self.permits_by_owner.acquire(owner, 1);
+        let Some(progress) = progress else { return flight.result(pull, permit).await };
         let mut updates = flight.reporter.subscribe();
         let result = tokio::select! {
-            result = flight.result(pull, permits) => result,
+            result = flight.result(pull, permit) => result,
             never = forward_progress(&mut updates, &progress) => match never {},
         };
         report_progress(&mut updates, &progress);
@@ -77,14 +80,18 @@ impl Flight {
     }
 
     /// Waits for the result of the shared pull. If no other request has started the pull yet, starts it once
-    /// `permits`, the semaphore that limits this tenant's concurrent pulls, grants a permit.
-    async fn result(&self, pull: Pull, permits: Arc<Semaphore>) -> Result<Image, PullError> {
+    /// this tenant gets its `permit`.
+    async fn result(
+        &self,
+        pull: Pull,
+        permit: impl Future<Output = OwnedSemaphorePermit>,
+    ) -> Result<Image, PullError> {
         let mut outcome = self.outcome.subscribe();
         let started = async { outcome.wait_for(Option::is_some).await.is_ok() };
         tokio::select! {
             biased;
             true = started => {}
-            Ok(permit) = permits.acquire_owned() => self.start(pull, permit),
+            permit = permit => self.start(pull, permit),
         }
         let outcome = self.outcome.borrow().clone();
         outcome.ok_or(PullError::Interrupted)?.await

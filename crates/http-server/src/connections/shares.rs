@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use mezzo_access::ConnectionPrincipal;
+use mezzo_access::{ConnectionPrincipal, Principal};
 use tokio::sync::Notify;
 
 /// All connections of a port, grouped by principal. Each connection is stored as a notifier that closes it, under a
@@ -13,7 +13,7 @@ pub(crate) struct Shares {
     /// Connections that are not in `by_principal` yet. Authenticated connections are moved there only when the server
     /// must choose a connection to close.
     unsorted: BTreeMap<u64, (ConnectionPrincipal, Arc<Notify>)>,
-    by_principal: HashMap<Arc<str>, BTreeMap<u64, Arc<Notify>>>,
+    by_principal: HashMap<Principal, BTreeMap<u64, Arc<Notify>>>,
     last_key: u64,
 }
 
@@ -46,10 +46,7 @@ impl Shares {
     pub(crate) fn take_from_largest(&mut self, protected: usize) -> Option<Arc<Notify>> {
         self.unsorted.retain(|key, (connection_principal, close)| {
             let Some(principal) = connection_principal.principal() else { return true };
-            self.by_principal
-                .entry(Arc::clone(principal))
-                .or_default()
-                .insert(*key, Arc::clone(close));
+            self.by_principal.entry(principal.clone()).or_default().insert(*key, Arc::clone(close));
             false
         });
         let largest = self.by_principal.values_mut().max_by_key(|connections| connections.len())?;

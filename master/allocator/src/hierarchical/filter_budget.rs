@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mezzo_types::Resources;
+use mezzo_types::{Principal, Resources};
 
 use super::memory::list_bytes;
 use crate::FILTER_DURATION_MAX;
@@ -40,7 +40,7 @@ impl Usage {
 
 /// The memory that decline filters use, per principal. Covers every principal that has frameworks or filters.
 pub(super) struct FilterBudgets {
-    by_principal: BTreeMap<Option<String>, Weak<Usage>>,
+    by_principal: BTreeMap<Option<Principal>, Weak<Usage>>,
     pub(super) bytes_max: usize,
 }
 
@@ -52,7 +52,7 @@ impl Default for FilterBudgets {
 
 impl FilterBudgets {
     /// Returns the counter that all frameworks of the principal share.
-    pub(super) fn usage_of(&mut self, principal: &Option<String>) -> Arc<Usage> {
+    pub(super) fn usage_of(&mut self, principal: &Option<Principal>) -> Arc<Usage> {
         if let Some(usage) = self.by_principal.get(principal).and_then(Weak::upgrade) {
             return usage;
         }

@@ -1,13 +1,12 @@
 //! Registration of new, disconnected and unreachable agents.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use mezzo_proto::internal::v1::{ListTasks, Register, Registered, master_to_agent};
 use mezzo_proto::storage::v1::agent_record;
 use mezzo_types::deliberate_bug::{Bug, is_on};
-use mezzo_types::{AgentId, FrameworkId, Now, Position, Resources, validate_role};
+use mezzo_types::{AgentId, FrameworkId, Now, Position, Principal, Resources, validate_role};
 
 use super::departure::gone_message;
 use super::reconciliation::{Reconciliation, RegistrationContext};
@@ -26,7 +25,7 @@ impl Master {
         &mut self,
         now: Now,
         link: LinkId,
-        principal: Option<Arc<str>>,
+        principal: Option<Principal>,
         mut register: Register,
     ) {
         let Some(info) = register.agent_info.clone() else {
@@ -246,7 +245,7 @@ impl Master {
         &mut self,
         now: Now,
         claimed_id: Option<&AgentId>,
-        principal: &Option<Arc<str>>,
+        principal: &Option<Principal>,
         bytes: usize,
     ) -> Result<(), String> {
         match claimed_id.and_then(|id| self.agents.get(id)) {

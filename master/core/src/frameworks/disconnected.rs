@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use mezzo_types::{FrameworkId, Now, is_terminal};
+use mezzo_types::{FrameworkId, Now, Principal, is_terminal};
 
 use super::Framework;
 use crate::input::StreamId;
@@ -16,7 +16,7 @@ impl Master {
         let Some(id) = self.frameworks.of_stream(stream).cloned() else { return };
         self.disconnect(now, &id);
         let principal = self.frameworks.get(&id).and_then(|framework| framework.principal());
-        let principal = principal.map(str::to_owned);
+        let principal = principal.map(Principal::new);
         self.start_failover(now, &id, Duration::ZERO);
         self.remove_surplus_disconnected(now, &principal);
         self.manage_unattended(now, &id);
@@ -58,13 +58,17 @@ impl Master {
     }
 
     /// Removes idle, disconnected frameworks of the principal until it is within the limit on disconnected frameworks.
-    fn remove_surplus_disconnected(&mut self, now: Now, principal: &Option<String>) {
+    fn remove_surplus_disconnected(&mut self, now: Now, principal: &Option<Principal>) {
         while let Some(id) = self.disconnected_to_remove(now, principal) {
             self.remove_framework(now, &id);
         }
     }
 
-    fn disconnected_to_remove(&self, now: Now, principal: &Option<String>) -> Option<FrameworkId> {
+    fn disconnected_to_remove(
+        &self,
+        now: Now,
+        principal: &Option<Principal>,
+    ) -> Option<FrameworkId> {
         let mut surplus = self.frameworks.surplus_disconnected(principal);
         let is_removable = |framework: &&Framework| {
             self.is_framework_idle(framework) && !self.is_awaited(now, framework)

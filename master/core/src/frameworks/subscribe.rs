@@ -12,7 +12,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability::Type as Capability;
 use mezzo_proto::v1::scheduler::{Call, Event, call, event};
 use mezzo_types::deliberate_bug::{Bug, is_on};
-use mezzo_types::{FrameworkId, Now, Position, Quantities, ResourceName, Scalar};
+use mezzo_types::{FrameworkId, Now, Position, Principal, Quantities, ResourceName, Scalar};
 use prost::Message;
 
 use super::unclaimed::NEVER_SUBSCRIBED;
@@ -22,6 +22,16 @@ use crate::input::StreamId;
 use crate::master::Master;
 use crate::timers::Timer;
 use crate::validation::{self, ConstraintsOfRoles};
+
+/// Number of bytes that the subscriptions of one principal may write while the master's disk is full.
+///
+/// A full disk must not keep a framework from resubscribing, even with a changed `FrameworkInfo`. Otherwise its
+/// failover timeout would expire and its tasks would be killed. But the store keeps only a little space in reserve.
+pub(crate) const FULL_DISK_BYTES_MAX: usize = 256 << 10;
+
+/// Estimated bytes that a subscription writes besides the `FrameworkInfo`: the rest of its log entry and of the
+/// framework's registry record.
+const RECORD_OVERHEAD_BYTES: usize = 256;
 
 impl Master {
     /// Handles SUBSCRIBE for a new or known framework. Errors are sent as ERROR events, because the stream is already
@@ -76,9 +86,10 @@ impl Master {
     /// Returns whether a subscription with this `FrameworkInfo` may proceed, given the free space of the master's disk.
     fn has_space_for(&mut self, info: &v1::FrameworkInfo, principal: Option<&str>) -> bool {
         let existing = info.id.as_ref().and_then(|id| self.frameworks.get(id.value.as_str()));
+        let bytes = RECORD_OVERHEAD_BYTES + info.encoded_len();
         self.shortage.is_none()
             || existing.is_some_and(|existing| existing.info() == info)
-            || self.full_disk_writes.try_charge(principal, info.encoded_len())
+            || self.full_disk_writes.try_take(&principal.map(Principal::new), bytes)
     }
 
     /// Keeps the previous `user` and `checkpoint` of a resubscribing framework, as Mesos does. Rejecting the
@@ -156,7 +167,7 @@ impl Master {
         let mut info = subscribe.framework_info;
         info.id = Some((&id).into());
         let admitted_position = self.persist_framework(since_unix_ns, &info, principal.as_deref());
-        let mut framework = Framework::new(id, info, principal, &constraints);
+        let mut framework = Framework::new(id, info, principal.map(Principal::new), &constraints);
         framework.admitted_position = admitted_position;
         let options = allocator_options(framework.info(), &subscribe.suppressed_roles, constraints);
         self.allocator.add_framework(now, &framework.id, options);
@@ -347,7 +358,7 @@ pub(crate) fn allocator_options(
     constraints: ConstraintsOfRoles,
 ) -> FrameworkOptions {
     FrameworkOptions {
-        principal: info.principal.clone(),
+        principal: info.principal.as_deref().map(Principal::new),
         constraints: constraints.by_role,
         roles: roles_of(info),
         suppressed: suppressed.iter().cloned().collect(),

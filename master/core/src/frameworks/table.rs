@@ -14,7 +14,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_proto::v1;
-use mezzo_types::{AgentId, FrameworkId, Now, TaskId};
+use mezzo_types::{AgentId, FrameworkId, Now, Principal, TaskId};
 
 use self::bans::Bans;
 use self::budget::FrameworkBudgets;
@@ -113,7 +113,7 @@ impl Frameworks {
     }
 
     /// Bans the id of a framework that the registry lists as removed.
-    pub(crate) fn ban(&mut self, id: FrameworkId, principal: Option<String>) {
+    pub(crate) fn ban(&mut self, id: FrameworkId, principal: Option<Principal>) {
         self.completed.insert(id, principal);
     }
 

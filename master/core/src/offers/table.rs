@@ -2,18 +2,23 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_types::{AgentId, FrameworkId, IdMap, OfferId, Resources};
+use mezzo_limits::Budget;
+use mezzo_types::{AgentId, FrameworkId, IdMap, OfferId, Principal, Resources};
 
-use super::budget::OfferBudgets;
+use super::EXCESS_BYTES_MAX;
 use crate::agents::{Agent, Agents};
 use crate::frameworks::{Framework, Frameworks};
+
+/// Limit on the sum of [`Offer::excess_bytes`] over the offers to all frameworks of one principal. The limit per
+/// framework does not bound that memory, because a principal can subscribe thousands of frameworks.
+const PRINCIPAL_BYTES_MAX: usize = 8 * EXCESS_BYTES_MAX;
 
 /// An outstanding offer.
 #[derive(Debug)]
 pub(crate) struct Offer {
     pub(crate) framework: FrameworkId,
-    /// The principal that is charged for the offer; empty if the framework is not authenticated.
-    pub(crate) principal: String,
+    /// The principal that is charged for the offer; `None` if the framework is not authenticated.
+    pub(crate) principal: Option<Principal>,
     pub(crate) agent: AgentId,
     pub(crate) role: String,
     /// The offered resources, with `role` as their allocation role.
@@ -25,11 +30,16 @@ pub(crate) struct Offer {
 }
 
 /// Offers by id. Each offer is also listed with its agent and with its framework.
-#[derive(Default)]
 pub(crate) struct Offers {
     by_id: IdMap<OfferId, Offer>,
     next: u64,
-    budgets: OfferBudgets,
+    budgets: Budget<Option<Principal>>,
+}
+
+impl Default for Offers {
+    fn default() -> Self {
+        Self { by_id: IdMap::default(), next: 0, budgets: Budget::per_holder(PRINCIPAL_BYTES_MAX) }
+    }
 }
 
 /// Offers of one agent, or to one framework. Only [`Offers`] changes this list.
@@ -61,13 +71,13 @@ impl OfferIds {
 
 impl Offers {
     /// Returns whether `principal` may get another offer with these [`Offer::excess_bytes`].
-    pub(super) fn fits_budget(&self, principal: &str, excess_bytes: usize) -> bool {
+    pub(super) fn fits_budget(&self, principal: &Option<Principal>, excess_bytes: usize) -> bool {
         self.budgets.fits(principal, excess_bytes)
     }
 
     #[cfg(test)]
     pub(crate) fn set_principal_limit(&mut self, bytes: usize) {
-        self.budgets.bytes_max = bytes;
+        self.budgets.max_per_holder = bytes;
     }
 
     /// Returns a new id for an offer or an inverse offer. The id starts with `master_id`.
@@ -101,7 +111,7 @@ impl Offers {
             list.ids.insert(id.clone());
             list.excess_bytes += offer.excess_bytes;
         }
-        self.budgets.add(&offer);
+        self.budgets.take(&offer.principal, offer.excess_bytes);
         self.by_id.insert(id, offer);
     }
 
@@ -112,7 +122,7 @@ impl Offers {
         id: &OfferId,
     ) -> Option<Offer> {
         let offer = self.by_id.swap_remove(id)?;
-        self.budgets.remove(&offer);
+        self.budgets.release(&offer.principal, offer.excess_bytes);
         if let Some(framework) = frameworks.get_mut(&offer.framework) {
             framework.offers_mut().forget(id, &offer);
         }

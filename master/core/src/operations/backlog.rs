@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 
+use mezzo_limits::Budget;
 use mezzo_proto::memory_of;
 use mezzo_proto::v1::offer::operation::Type;
-use mezzo_types::Uuid16;
+use mezzo_types::{Principal, Uuid16};
 
 use super::Operation;
 
@@ -26,19 +27,11 @@ const PENDING_VOLUMES_MAX: usize = 256;
 /// The operations that this master sent to one agent and that have not ended yet.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
-    /// The principal of each operation, and the amounts that the operation counts towards the limits. The empty name
-    /// stands for callers without a principal.
-    by_uuid: BTreeMap<Uuid16, (String, Load)>,
-    /// The total load of each principal that has pending operations.
-    by_principal: BTreeMap<String, Load>,
-}
-
-/// The amounts that count towards the limits.
-#[derive(Debug, Default)]
-struct Load {
-    operations: usize,
-    bytes: usize,
-    volumes: usize,
+    /// The principal, the size in bytes and the number of volumes of each operation.
+    by_uuid: BTreeMap<Uuid16, (Option<Principal>, usize, usize)>,
+    operations: Budget<Option<Principal>>,
+    bytes: Budget<Option<Principal>>,
+    volumes: Budget<Option<Principal>>,
 }
 
 impl Backlog {
@@ -46,13 +39,11 @@ impl Backlog {
     /// already pending count towards the limits. The new operation does not, so it can succeed even if it exceeds a
     /// limit on its own.
     pub(crate) fn check(&self, principal: Option<&str>, kind: Type) -> Result<(), String> {
-        let Some(load) = self.by_principal.get(principal.unwrap_or_default()) else {
-            return Ok(());
-        };
-        let volumes = if creates_or_destroys(kind) { load.volumes } else { 0 };
+        let principal = principal.and_then(Principal::non_empty);
+        let volumes = if creates_or_destroys(kind) { self.volumes.usage(&principal) } else { 0 };
         for (amount, unit, limit) in [
-            (load.operations, "operations", PENDING_OPERATIONS_MAX),
-            (load.bytes, "bytes of operations", PENDING_BYTES_MAX),
+            (self.operations.usage(&principal), "operations", PENDING_OPERATIONS_MAX),
+            (self.bytes.usage(&principal), "bytes of operations", PENDING_BYTES_MAX),
             (volumes, "volumes to create or destroy", PENDING_VOLUMES_MAX),
         ] {
             if amount >= limit {
@@ -69,25 +60,20 @@ impl Backlog {
         // CREATE and DESTROY have one step for each volume.
         let volumes =
             if creates_or_destroys(operation.info.r#type()) { operation.steps.len() } else { 0 };
-        let load = Load { operations: 1, bytes: memory_of(&operation.info), volumes };
-        let principal = principal.unwrap_or_default().to_owned();
-        let total = self.by_principal.entry(principal.clone()).or_default();
-        total.operations += load.operations;
-        total.bytes += load.bytes;
-        total.volumes += load.volumes;
-        self.by_uuid.insert(operation.uuid, (principal, load));
+        let bytes = memory_of(&operation.info);
+        let principal = principal.and_then(Principal::non_empty);
+        self.operations.take(&principal, 1);
+        self.bytes.take(&principal, bytes);
+        self.volumes.take(&principal, volumes);
+        self.by_uuid.insert(operation.uuid, (principal, bytes, volumes));
     }
 
     /// Stops counting the operation, if it is still counted.
     pub(super) fn remove(&mut self, uuid: &Uuid16) {
-        let Some((principal, load)) = self.by_uuid.remove(uuid) else { return };
-        let Some(total) = self.by_principal.get_mut(&principal) else { return };
-        total.operations -= load.operations;
-        total.bytes -= load.bytes;
-        total.volumes -= load.volumes;
-        if total.operations == 0 {
-            self.by_principal.remove(&principal);
-        }
+        let Some((principal, bytes, volumes)) = self.by_uuid.remove(uuid) else { return };
+        self.operations.release(&principal, 1);
+        self.bytes.release(&principal, bytes);
+        self.volumes.release(&principal, volumes);
     }
 }
 
@@ -125,6 +111,6 @@ mod tests {
         for uuid in &uuids {
             backlog.remove(uuid);
         }
-        assert!(backlog.by_principal.is_empty());
+        assert_eq!(backlog.operations.holders() + backlog.bytes.holders(), 0);
     }
 }

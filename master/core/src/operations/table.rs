@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use mezzo_limits::Budget;
 use mezzo_proto::memory_of;
-use mezzo_types::Uuid16;
+use mezzo_types::{Principal, Uuid16};
 
 use super::Operation;
 use super::backlog::Backlog;
@@ -29,9 +30,9 @@ pub(crate) struct Operations {
 pub(crate) struct OperationsOfAgent {
     /// The UUID of each operation, and the principal that is charged for it. The principal is stored here because an
     /// operation can outlive its framework.
-    uuids: BTreeMap<LaunchPosition, (Uuid16, String)>,
-    /// Memory that the operations use, in bytes, by principal. The empty name stands for callers without a principal.
-    bytes: BTreeMap<String, usize>,
+    uuids: BTreeMap<LaunchPosition, (Uuid16, Option<Principal>)>,
+    /// Memory that the operations use, in bytes, by principal.
+    bytes: Budget<Option<Principal>>,
     pub(crate) backlog: Backlog,
 }
 
@@ -45,17 +46,17 @@ pub(crate) struct OperationsOfFramework {
 impl OperationsOfAgent {
     /// Returns the total size of these operations in bytes, counting each once. The master stores [`COPIES`] copies.
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes.values().sum()
+        self.bytes.total()
     }
 
     pub(crate) fn bytes_of(&self, principal: Option<&str>) -> usize {
-        self.bytes.get(principal.unwrap_or_default()).copied().unwrap_or(0)
+        self.bytes.usage(&principal.and_then(Principal::non_empty))
     }
 
     fn insert(&mut self, operation: &Operation, principal: Option<&str>, bytes: usize) {
         let (uuid, _) = self.uuids.entry(operation.order).or_insert_with(|| {
-            let principal = principal.unwrap_or_default().to_owned();
-            *self.bytes.entry(principal.clone()).or_default() += bytes;
+            let principal = principal.and_then(Principal::non_empty);
+            self.bytes.take(&principal, bytes);
             (operation.uuid, principal)
         });
         *uuid = operation.uuid;
@@ -64,11 +65,8 @@ impl OperationsOfAgent {
     fn remove(&mut self, operation: &Operation, bytes: usize) {
         // An operation can be forgotten while it is still pending.
         self.backlog.remove(&operation.uuid);
-        if let Some((_, principal)) = self.uuids.remove(&operation.order)
-            && let Some(used) = self.bytes.remove(&principal)
-            && used > bytes
-        {
-            self.bytes.insert(principal, used - bytes);
+        if let Some((_, principal)) = self.uuids.remove(&operation.order) {
+            self.bytes.release(&principal, bytes);
         }
     }
 

@@ -573,7 +573,7 @@ fn decline_filters_beyond_the_budget_of_their_principal_are_short() {
     let mut a = allocator();
     a.filter_budgets.bytes_max = 1;
     let options_for = |principal: &str| FrameworkOptions {
-        principal: Some(principal.to_owned()),
+        principal: Some(mezzo_types::Principal::new(principal)),
         ..in_roles(&["r"])
     };
     let decline = |a: &mut HierarchicalAllocator, now: Now, framework: &str| {

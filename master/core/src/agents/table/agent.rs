@@ -1,11 +1,12 @@
 //! The master's record of an agent.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use mezzo_master_allocator::AgentOptions;
 use mezzo_proto::v1;
-use mezzo_types::{AgentId, Attributes, Conversion, FrameworkId, Position, Resources, TaskId};
+use mezzo_types::{
+    AgentId, Attributes, Conversion, FrameworkId, Position, Principal, Resources, TaskId,
+};
 
 use super::Ticket;
 use crate::input::LinkId;
@@ -70,7 +71,7 @@ pub(crate) struct Agent {
     /// True if an operator deactivated the agent, so that its resources are not offered.
     pub(in crate::agents) deactivated: bool,
     /// Principal that registered the agent, if it is known. No other principal can register under this id.
-    pub(super) principal: Option<Arc<str>>,
+    pub(super) principal: Option<Principal>,
     /// Drain state and start time of the drain, in nanoseconds since the epoch.
     pub(in crate::agents) drain: Option<(v1::DrainInfo, i64)>,
 }
@@ -84,7 +85,7 @@ impl Agent {
         info: v1::AgentInfo,
         total: Resources,
         total_resources: &[v1::Resource],
-        principal: Option<Arc<str>>,
+        principal: Option<Principal>,
     ) -> Self {
         Self {
             id,
@@ -160,7 +161,7 @@ impl Agent {
     }
 
     /// Returns the principal that registered the agent, if it is known.
-    pub(crate) fn principal(&self) -> Option<&Arc<str>> {
+    pub(crate) fn principal(&self) -> Option<&Principal> {
         self.principal.as_ref()
     }
 

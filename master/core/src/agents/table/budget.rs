@@ -6,10 +6,11 @@
 //! known agent that runs tasks is not dropped, and its record may grow until its principal uses twice the budget.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::num::NonZeroU64;
 
+use mezzo_limits::{Budget, Rate, TokenBucket};
 use mezzo_proto::v1;
-use mezzo_types::{AgentId, Now, ResourceName};
+use mezzo_types::{AgentId, Now, Principal, ResourceName};
 
 use super::{Agent, Agents};
 use crate::frameworks::describe_owner;
@@ -28,7 +29,7 @@ const BYTES_MAX: usize = 1000 << 20;
 
 /// Rate limit for registering new agents of one principal, measured in bytes of memory budget per second. It allows
 /// about 700 agents per second. The limit is a token bucket whose burst size is the whole budget.
-const NEW_BYTES_PER_SECOND: u64 = 12 << 20;
+const NEW_BYTES_PER_SECOND: NonZeroU64 = NonZeroU64::new(12 << 20).unwrap();
 
 /// Maximum number of different custom scalar resource names among the agents of one principal. Each name slows down
 /// every allocation pass, because the allocator scans lists that hold a cluster-wide sum for each name.
@@ -44,20 +45,19 @@ fn custom_names(info: &v1::AgentInfo) -> BTreeSet<ResourceName> {
 /// Memory budgets of agents, by the principal that registered them. Unauthenticated agents share one budget.
 #[derive(Debug)]
 pub(super) struct AgentBudgets {
-    by_principal: BTreeMap<Option<Arc<str>>, Budget>,
+    by_principal: BTreeMap<Option<Principal>, Account>,
     bytes_max: usize,
 }
 
-#[derive(Debug, Default, PartialEq)]
-struct Budget {
+#[derive(Debug, Default)]
+struct Account {
     bytes: usize,
     /// Disconnected agents whose records may be dropped to make room, with the time of disconnection, oldest first.
     droppable: BTreeSet<(i64, AgentId)>,
-    /// State of the token bucket that limits how fast the principal registers new agents: the monotonic time at which
-    /// the bucket will be full again.
-    bucket_full_at_ns: u64,
+    /// Limits how fast the principal registers new agents.
+    registrations: TokenBucket,
     /// For each custom scalar resource name (see [`custom_names`]), the number of the principal's agents that have it.
-    names: BTreeMap<ResourceName, usize>,
+    names: Budget<ResourceName>,
 }
 
 impl Default for AgentBudgets {
@@ -71,7 +71,7 @@ impl AgentBudgets {
         let budget = self.by_principal.entry(agent.principal.clone()).or_default();
         budget.bytes += agent.bytes;
         for name in custom_names(&agent.info) {
-            *budget.names.entry(name).or_default() += 1;
+            budget.names.take(&name, 1);
         }
         budget
             .droppable
@@ -83,11 +83,7 @@ impl AgentBudgets {
         let Some(budget) = self.by_principal.get_mut(&agent.principal) else { return };
         budget.bytes = budget.bytes.saturating_sub(agent.bytes);
         for name in custom_names(&agent.info) {
-            let Some(agents) = budget.names.get_mut(&name) else { continue };
-            *agents -= 1;
-            if *agents == 0 {
-                budget.names.remove(&name);
-            }
+            budget.names.release(&name, 1);
         }
         if let Some(since) = agent.droppable_since_unix_ns {
             budget.droppable.remove(&(since, agent.id.clone()));
@@ -137,21 +133,18 @@ impl Agents {
     pub(crate) fn check_registration_rate(
         &mut self,
         now: Now,
-        principal: &Option<Arc<str>>,
+        principal: &Option<Principal>,
         bytes: usize,
     ) -> Result<(), String> {
-        let duration_ns =
-            |bytes: usize| (bytes as u64).saturating_mul(1_000_000_000) / NEW_BYTES_PER_SECOND;
+        let rate = Rate { per_second: NEW_BYTES_PER_SECOND, burst: self.budgets.bytes_max as u64 };
         let budget = self.budgets.by_principal.entry(principal.clone()).or_default();
-        let bucket_full_at_ns = budget.bucket_full_at_ns.max(now.mono_ns) + duration_ns(bytes);
-        if bucket_full_at_ns > now.mono_ns + duration_ns(self.budgets.bytes_max) {
+        if !budget.registrations.try_take(now.mono_ns, rate, bytes as u64) {
             return Err(format!(
                 "new agents of {principal} are registering too fast: this agent will retry until it is \
                  admitted",
                 principal = describe_owner(principal.as_deref())
             ));
         }
-        budget.bucket_full_at_ns = bucket_full_at_ns;
         Ok(())
     }
 
@@ -161,7 +154,7 @@ impl Agents {
     pub(crate) fn next_to_forget(
         &mut self,
         claimed_id: Option<&AgentId>,
-        principal: &Option<Arc<str>>,
+        principal: &Option<Principal>,
         bytes: usize,
     ) -> Result<Option<AgentId>, String> {
         let existing = claimed_id.and_then(|id| self.by_id.get(id));
@@ -213,12 +206,12 @@ impl Agents {
     /// different names among the principal's agents, and the length of each name.
     pub(crate) fn check_resource_names(
         &self,
-        principal: &Option<Arc<str>>,
+        principal: &Option<Principal>,
         info: &v1::AgentInfo,
     ) -> Result<(), String> {
         let known_names = self.budgets.by_principal.get(principal).map(|budget| &budget.names);
         let mut new_names = custom_names(info);
-        new_names.retain(|name| known_names.is_none_or(|known| !known.contains_key(name)));
+        new_names.retain(|name| known_names.is_none_or(|known| known.usage(name) == 0));
         let Some(longest) = new_names.iter().map(|name| name.as_str().len()).max() else {
             return Ok(());
         };
@@ -228,7 +221,7 @@ impl Agents {
                  {RESOURCE_NAME_BYTES_MAX}"
             ));
         }
-        let count = known_names.map_or(0, BTreeMap::len) + new_names.len();
+        let count = known_names.map_or(0, Budget::holders) + new_names.len();
         if count <= NAMES_MAX {
             return Ok(());
         }
@@ -241,7 +234,8 @@ impl Agents {
 
     /// Removes the budgets of principals that have no agents and have not registered any recently.
     pub(crate) fn prune_budgets(&mut self, now: Now) {
-        let is_used = |budget: &Budget| budget.bytes > 0 || budget.bucket_full_at_ns > now.mono_ns;
+        let is_used =
+            |budget: &Account| budget.bytes > 0 || !budget.registrations.is_full(now.mono_ns);
         self.budgets.by_principal.retain(|_, budget| is_used(budget));
     }
 

@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_types::FrameworkId;
+use mezzo_types::{FrameworkId, Principal};
 
 /// Maximum number of removed frameworks whose ids cannot be used again (Mesos: `--max_completed_frameworks`, default
 /// 50).
@@ -18,11 +18,11 @@ const COMPLETED_MAX: usize = 10_000;
 pub(super) struct Bans {
     ids: BTreeSet<FrameworkId>,
     /// For each banned id: the principal of the removed framework, and the ban's sequence number.
-    details: BTreeMap<FrameworkId, (Option<String>, u64)>,
+    details: BTreeMap<FrameworkId, (Option<Principal>, u64)>,
     by_number: BTreeMap<u64, FrameworkId>,
     /// The sequence numbers of the bans, grouped by the principal of the removed framework. Unauthenticated frameworks
     /// count as one principal.
-    by_principal: BTreeMap<Option<String>, BTreeSet<u64>>,
+    by_principal: BTreeMap<Option<Principal>, BTreeSet<u64>>,
     next_number: u64,
 }
 
@@ -36,7 +36,7 @@ impl Bans {
         self.by_number.values().rev()
     }
 
-    pub(super) fn insert(&mut self, id: FrameworkId, principal: Option<String>) {
+    pub(super) fn insert(&mut self, id: FrameworkId, principal: Option<Principal>) {
         self.remove(&id);
         let number = self.next_number;
         self.next_number += 1;
@@ -78,10 +78,10 @@ mod tests {
     #[test]
     fn principal_with_the_most_bans_loses_its_oldest_ban() {
         let mut bans = Bans::default();
-        bans.insert("a".into(), Some("ann".to_owned()));
+        bans.insert("a".into(), Some(Principal::new("ann")));
         for number in (0..COMPLETED_MAX).rev() {
             assert_eq!(bans.pop_surplus(), None);
-            bans.insert(format!("z{number}").into(), Some("bob".to_owned()));
+            bans.insert(format!("z{number}").into(), Some(Principal::new("bob")));
         }
         let oldest = FrameworkId::from(format!("z{}", COMPLETED_MAX - 1));
         assert_eq!(bans.pop_surplus(), Some(oldest));

@@ -7,10 +7,9 @@
 //!
 //! A second budget limits the work that the frameworks of one principal cause in the allocator.
 
-use std::collections::BTreeMap;
-
+use mezzo_limits::Budget;
 use mezzo_proto::{memory_of, v1};
-use mezzo_types::{FrameworkId, TaskId};
+use mezzo_types::{FrameworkId, Principal, TaskId};
 
 use super::{Framework, Frameworks, roles_of};
 use crate::invariants::Violation;
@@ -66,10 +65,9 @@ fn allocation_work(info: &v1::FrameworkInfo, constraints: &ConstraintsOfRoles) -
 /// Memory that frameworks use, by the principal that subscribed them. Unauthenticated frameworks share one budget.
 #[derive(Debug)]
 pub(super) struct FrameworkBudgets {
-    by_principal: BTreeMap<Option<String>, usize>,
-    bytes_max: usize,
+    bytes: Budget<Option<Principal>>,
     /// Estimated allocator cost ([`allocation_work`]) of all frameworks of each principal.
-    work_by_principal: BTreeMap<Option<String>, usize>,
+    work: Budget<Option<Principal>>,
 }
 
 /// Number of bytes that a framework counts against the memory budget of its principal.
@@ -104,32 +102,20 @@ impl FrameworkBytes {
 
 impl Default for FrameworkBudgets {
     fn default() -> Self {
-        Self {
-            by_principal: BTreeMap::new(),
-            bytes_max: BYTES_MAX,
-            work_by_principal: BTreeMap::new(),
-        }
+        Self { bytes: Budget::per_holder(BYTES_MAX), work: Budget::per_holder(WORK_MAX) }
     }
 }
 
 impl FrameworkBudgets {
     pub(super) fn add(&mut self, framework: &Framework) {
-        *self.by_principal.entry(framework.principal.clone()).or_default() +=
-            framework.bytes.total();
-        *self.work_by_principal.entry(framework.principal.clone()).or_default() +=
-            framework.bytes.work;
+        self.bytes.take(&framework.principal, framework.bytes.total());
+        self.work.take(&framework.principal, framework.bytes.work);
     }
 
     /// Subtracts a framework from its principal's budget. The framework must not have changed since it was added.
     pub(super) fn remove(&mut self, framework: &Framework) {
-        let Some(used) = self.by_principal.get_mut(&framework.principal) else { return };
-        *used = used.saturating_sub(framework.bytes.total());
-        if *used == 0 {
-            self.by_principal.remove(&framework.principal);
-            self.work_by_principal.remove(&framework.principal);
-        } else if let Some(work) = self.work_by_principal.get_mut(&framework.principal) {
-            *work = work.saturating_sub(framework.bytes.work);
-        }
+        self.bytes.release(&framework.principal, framework.bytes.total());
+        self.work.release(&framework.principal, framework.bytes.work);
     }
 
     /// Updates the budget after the framework's description changed.
@@ -142,59 +128,52 @@ impl FrameworkBudgets {
     /// Adds the size of a task or executor to the memory usage of its principal and of its framework.
     pub(super) fn charge(
         &mut self,
-        principal: &Option<String>,
+        principal: &Option<Principal>,
         framework_bytes: &mut FrameworkBytes,
         bytes: usize,
     ) {
         framework_bytes.tasks += bytes;
-        if let Some(used) = self.by_principal.get_mut(principal) {
-            *used += bytes;
-        }
+        self.bytes.take(principal, bytes);
     }
 
     /// Subtracts the size of a task or executor from the memory usage of its principal and of its framework.
     pub(super) fn discharge(
         &mut self,
-        principal: &Option<String>,
+        principal: &Option<Principal>,
         framework_bytes: &mut FrameworkBytes,
         bytes: usize,
     ) {
         framework_bytes.tasks = framework_bytes.tasks.saturating_sub(bytes);
-        if let Some(used) = self.by_principal.get_mut(principal) {
-            *used = used.saturating_sub(bytes);
-        }
+        self.bytes.release(principal, bytes);
     }
 
     /// Checks that the principal's frameworks stay within `WORK_MAX` if their estimated allocator cost
     /// ([`allocation_work`]) grows by `extra`.
-    fn check_work(&self, principal: Option<&str>, extra: usize) -> Result<(), String> {
-        let used = self.work_by_principal.get(&principal.map(str::to_owned)).copied();
-        let total = used.unwrap_or_default() + extra;
-        if extra == 0 || total <= WORK_MAX {
+    fn check_work(&self, principal: &Option<Principal>, extra: usize) -> Result<(), String> {
+        if extra == 0 || self.work.fits(principal, extra) {
             return Ok(());
         }
+        let total = self.work.usage(principal) + extra;
         Err(format!(
             "the frameworks of {} would have too many roles, offer filters and offer constraints: \
              the allocator would need {total} checks per agent, but the limit is {WORK_MAX}; \
              remove frameworks, or use fewer roles, filters or constraints",
-            describe_owner(principal)
+            describe_owner(principal.as_deref())
         ))
     }
 
     /// Checks that `extra` bytes fit into the principal's budget.
-    pub(super) fn check(&self, principal: Option<&str>, extra: usize) -> Result<(), String> {
-        let used =
-            self.by_principal.get(&principal.map(str::to_owned)).copied().unwrap_or_default();
-        let total = used + extra;
-        if total <= self.bytes_max {
+    pub(super) fn check(&self, principal: &Option<Principal>, extra: usize) -> Result<(), String> {
+        if self.bytes.fits(principal, extra) {
             return Ok(());
         }
+        let total = self.bytes.usage(principal) + extra;
         Err(format!(
             "the frameworks of {}, with their tasks and executors, would take {total} bytes of \
              the master's memory, but the limit is {} bytes: remove frameworks or tasks, or \
              shorten their labels",
-            describe_owner(principal),
-            self.bytes_max
+            describe_owner(principal.as_deref()),
+            self.bytes.max_per_holder
         ))
     }
 }
@@ -217,10 +196,11 @@ impl Frameworks {
         bytes: FrameworkBytes,
     ) -> Result<(), String> {
         let extra = bytes.base.saturating_sub(known.map_or(0, |known| known.bytes.base));
-        let owner = known.and_then(|known| known.principal.as_deref()).or(principal);
+        let owner =
+            known.and_then(|known| known.principal.clone()).or(principal.map(Principal::new));
         let extra_work = bytes.work.saturating_sub(known.map_or(0, |known| known.bytes.work));
-        self.budgets.check_work(owner, extra_work)?;
-        if extra == 0 { Ok(()) } else { self.budgets.check(owner, extra) }
+        self.budgets.check_work(&owner, extra_work)?;
+        if extra == 0 { Ok(()) } else { self.budgets.check(&owner, extra) }
     }
 
     /// Checks that the principal's memory budget has room for the tasks to be launched, and for their executor if it is
@@ -234,7 +214,7 @@ impl Frameworks {
         let Some(framework) = self.by_id.get(framework) else { return Ok(()) };
         let tasks: usize = tasks.into_iter().map(size::of_task).sum();
         let extra = tasks + executor.map_or(0, memory_of);
-        self.budgets.check(framework.principal.as_deref(), extra)
+        self.budgets.check(&framework.principal, extra)
     }
 
     /// Returns whether the master may store `bytes` more for a task or executor that an agent reports. The limit here
@@ -242,8 +222,8 @@ impl Frameworks {
     /// used up the budget while the agent was disconnected.
     pub(crate) fn has_room_for_report(&self, framework: &FrameworkId, bytes: usize) -> bool {
         let Some(framework) = self.by_id.get(framework) else { return false };
-        let used = self.budgets.by_principal.get(&framework.principal).copied().unwrap_or_default();
-        used + bytes <= self.budgets.bytes_max.saturating_mul(2)
+        let used = self.budgets.bytes.usage(&framework.principal);
+        used + bytes <= self.budgets.bytes.max_per_holder.saturating_mul(2)
     }
 
     /// Charges the principal's budget for storing a task status of `bytes` bytes. Only the excess over the task's
@@ -257,7 +237,7 @@ impl Frameworks {
         let Some(framework) = self.by_id.get_mut(framework) else { return false };
         let Some(mut task) = framework.tasks.get_mut(id) else { return false };
         let extra = bytes.saturating_sub(task.status_bytes);
-        if extra > 0 && self.budgets.check(framework.principal.as_deref(), extra).is_err() {
+        if extra > 0 && self.budgets.check(&framework.principal, extra).is_err() {
             return false;
         }
         task.status_bytes += extra;
@@ -300,7 +280,7 @@ impl Frameworks {
         }
         let extra: usize =
             unknown.map(|info| FRAMEWORK_BYTES + roles_bytes(info) + memory_of(info)).sum();
-        if extra == 0 { Ok(()) } else { self.budgets.check(None, extra) }
+        if extra == 0 { Ok(()) } else { self.budgets.check(&None, extra) }
     }
 
     /// Checks that each budget equals the sum over the stored frameworks, tasks and executors. `executor_bytes` returns
@@ -310,7 +290,7 @@ impl Frameworks {
         executor_bytes: impl Fn(&Framework) -> usize,
     ) -> Result<(), Violation> {
         let violation = |detail: String| Err(Violation { name: "bounded", detail });
-        let mut sums: BTreeMap<_, usize> = BTreeMap::new();
+        let mut sums = Budget::per_holder(self.budgets.bytes.max_per_holder);
         for framework in self.iter() {
             let tasks: usize = framework.tasks.iter().map(Task::bytes).sum();
             let actual = tasks + executor_bytes(framework) + framework.operations.charge();
@@ -321,9 +301,9 @@ impl Frameworks {
                     framework.id, framework.bytes.tasks
                 ));
             }
-            *sums.entry(framework.principal.clone()).or_default() += framework.bytes.total();
+            sums.take(&framework.principal, framework.bytes.total());
         }
-        match sums == self.budgets.by_principal {
+        match sums == self.budgets.bytes {
             true => Ok(()),
             false => violation(format!(
                 "the frameworks take {sums:?} bytes by principal, but the memory budgets record \
@@ -336,6 +316,6 @@ impl Frameworks {
     /// Returns the size of each principal's budget, in bytes, so that tests can change it.
     #[cfg(test)]
     pub(crate) fn budget_bytes_max(&mut self) -> &mut usize {
-        &mut self.budgets.bytes_max
+        &mut self.budgets.bytes.max_per_holder
     }
 }

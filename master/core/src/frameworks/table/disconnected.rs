@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_types::FrameworkId;
+use mezzo_types::{FrameworkId, Principal};
 
 use super::{Framework, Frameworks};
 
@@ -17,7 +17,7 @@ pub(crate) const DISCONNECTED_MAX: usize = 1000;
 /// share one list.
 #[derive(Debug, Default)]
 pub(super) struct DisconnectedFrameworks {
-    by_principal: BTreeMap<Option<String>, BTreeSet<(u64, FrameworkId)>>,
+    by_principal: BTreeMap<Option<Principal>, BTreeSet<(u64, FrameworkId)>>,
     /// Frameworks that are known only from the reports of agents. They do not count towards the limit, so that an agent
     /// cannot evict other frameworks by inventing frameworks.
     unclaimed: BTreeSet<FrameworkId>,
@@ -57,7 +57,7 @@ impl Frameworks {
     /// disconnection. Otherwise returns nothing.
     pub(crate) fn surplus_disconnected(
         &self,
-        principal: &Option<String>,
+        principal: &Option<Principal>,
     ) -> impl Iterator<Item = &Framework> {
         let disconnected = self.disconnected.by_principal.get(principal);
         let surplus = disconnected.filter(|disconnected| disconnected.len() > DISCONNECTED_MAX);

@@ -7,7 +7,7 @@ use mezzo_proto::storage::v1::FrameworkRecord;
 use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability::Type as Capability;
 use mezzo_proto::v1::scheduler::OfferConstraints;
-use mezzo_types::{AgentId, ExecutorId, FrameworkId, Position, TaskId};
+use mezzo_types::{AgentId, ExecutorId, FrameworkId, Position, Principal, TaskId};
 
 use super::{FrameworkBytes, Frameworks};
 use crate::effect::ViewChange;
@@ -23,7 +23,7 @@ use crate::validation::ConstraintsOfRoles;
 pub(crate) struct Framework {
     pub(in crate::frameworks) id: FrameworkId,
     pub(super) info: v1::FrameworkInfo,
-    pub(super) principal: Option<String>,
+    pub(super) principal: Option<Principal>,
     /// Number of bytes that the framework counts against the memory budget of its principal.
     pub(super) bytes: FrameworkBytes,
     /// The roles to which the framework is subscribed, derived from `info`.
@@ -57,7 +57,7 @@ impl Framework {
     pub(crate) fn new(
         id: FrameworkId,
         info: v1::FrameworkInfo,
-        principal: Option<String>,
+        principal: Option<Principal>,
         constraints: &ConstraintsOfRoles,
     ) -> Self {
         Self {
@@ -238,7 +238,7 @@ impl Frameworks {
         let since = framework.disconnected_ns;
         self.disconnected.remove(framework);
         self.budgets.remove(framework);
-        framework.principal = Some(principal.to_owned());
+        framework.principal = Some(Principal::new(principal));
         framework.info.principal = Some(principal.to_owned());
         self.budgets.add(framework);
         if let Some(since) = since {

@@ -1,0 +1,37 @@
+//! Rate limits that allow bursts.
+
+use std::num::NonZeroU64;
+
+/// The settings of a [`TokenBucket`]. They are separate from the bucket, because all tenants have the same settings.
+#[derive(Debug, Clone, Copy)]
+pub struct Rate {
+    /// Number of tokens that are added per second.
+    pub per_second: NonZeroU64,
+    /// Number of tokens in a full bucket.
+    pub burst: u64,
+}
+
+/// The state of one tenant's rate limit. The default bucket is full. Times are monotonic nanoseconds.
+#[derive(Debug, Default)]
+pub struct TokenBucket {
+    full_at_ns: u64,
+}
+
+impl TokenBucket {
+    /// Takes `tokens` if the bucket has that many. Otherwise returns false.
+    pub fn try_take(&mut self, now_ns: u64, rate: Rate, tokens: u64) -> bool {
+        let refill_ns =
+            |tokens| u128::from(tokens) * 1_000_000_000 / u128::from(rate.per_second.get());
+        let full_at_ns = u128::from(self.full_at_ns.max(now_ns)) + refill_ns(tokens);
+        let fits = full_at_ns <= u128::from(now_ns) + refill_ns(rate.burst);
+        if fits {
+            self.full_at_ns = full_at_ns.try_into().unwrap_or(u64::MAX);
+        }
+        fits
+    }
+
+    /// Returns whether the bucket is full, so that the caller may forget it.
+    pub fn is_full(&self, now_ns: u64) -> bool {
+        self.full_at_ns <= now_ns
+    }
+}
