@@ -7,6 +7,7 @@
 //!   [`Images::hold`] adds a lease that survives a restart.
 //! - [`Images::collect`] and [`Images::prune`] remove data without a lease.
 //! - [`Images::cached_file`] caches files downloaded for tasks' URIs, with the same leases and garbage collection.
+//! - [`TarReader`] reads untrusted tar archives, also those of tasks' URIs.
 //!
 //! # Directory
 //! | Path | Content |
@@ -63,5 +64,8 @@ pub use pull::{Progress, PullError, PullRequest};
 pub use reference::{Reference, ReferenceError};
 pub use registry::{CredentialsError, HostsError, RegistryError, RegistryFault};
 pub use store::{CacheError, CachedFile, ImageSummary, PruneSummary, RemoveError, StoreError};
-pub use unpack::{DirectoryCopy, UnpackError, UnpackLimits, unpack};
+pub use unpack::{
+    DirectoryCopy, Entry as TarEntry, Kind as TarEntryKind, TarReader, UnpackError, UnpackLimits,
+    unpack,
+};
 pub use users::{ImageUser, UserError};

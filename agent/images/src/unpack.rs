@@ -29,7 +29,7 @@ pub use error::UnpackError;
 pub(crate) use merged_view::MergedView;
 pub(crate) use path::clean;
 pub(crate) use stream::{LayerExpectations, check_cancelled, read_layer};
-pub(crate) use tar_reader::{Kind, TarReader};
+pub use tar_reader::{Entry, Kind, TarReader};
 
 use layer::LayerWriter;
 

@@ -2,10 +2,12 @@
 
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use flate2::read::MultiGzDecoder;
+use mezzo_agent_images::{TarEntryKind, TarReader, UnpackError};
 use tokio_util::sync::CancellationToken;
 
 use super::Context;
@@ -14,7 +16,6 @@ use super::error::FetchFault;
 use super::input::Input;
 use super::page_cache::Evictor;
 use super::sparse::SparseWriter;
-use super::tar_reader::{EntryKind, TarReader};
 use super::tree::{Tree, confined_path};
 use super::zip_list;
 
@@ -103,29 +104,37 @@ fn unpack_tar(
     evictor: &mut Evictor<'_>,
     context: &Context<'_>,
 ) -> Result<(), FetchFault> {
-    let mut reader = TarReader::new(content);
+    let mut reader = TarReader::new(BufReader::new(content));
     let mut entries = 0;
-    while let Some(entry) = reader.next()? {
+    while let Some(entry) = reader.next_entry().map_err(tar_fault)? {
         count_entry(&mut entries, context)?;
-        let path = entry_path(&entry.path)?;
+        let raw_path = entry.path.as_os_str().as_bytes();
+        let path = entry_path(raw_path)?;
         if path.as_os_str().is_empty() {
             // Skip the entry `./`, with which many archives begin.
             continue;
         }
+        let refuse = |rule| Err(FetchFault::Entry { path: entry.path.display().to_string(), rule });
         match entry.kind {
-            EntryKind::Directory => tree.make_directory(&path, entry.mode)?,
-            EntryKind::Symlink { target } => {
-                tree.make_symlink(&path, &link_target(&entry.path, target)?)?
+            TarEntryKind::Directory => tree.make_directory(&path, entry.mode())?,
+            TarEntryKind::Symlink { target } => {
+                let target = link_target(raw_path, target.into_os_string().into_vec())?;
+                tree.make_symlink(&path, &target)?
             }
-            EntryKind::HardLink { existing } => {
-                tree.make_hard_link(&path, &entry_path(&existing)?)?
+            TarEntryKind::HardLink { target } => {
+                tree.make_hard_link(&path, &entry_path(target.as_os_str().as_bytes())?)?
             }
-            EntryKind::File => {
+            TarEntryKind::Special { file_type, .. } if file_type.is_fifo() => {
+                return refuse("is a pipe; pipes are not unpacked");
+            }
+            TarEntryKind::Special { .. } => return refuse("is a device; devices are not unpacked"),
+            TarEntryKind::File { size, .. } if size > reader.unread_bytes() => {
+                return refuse("is a sparse file; pack it without --sparse");
+            }
+            TarEntryKind::File { .. } => {
                 let file = tree.create_file(&path)?;
                 copy(&mut reader, &file, &path)?;
-                let modified =
-                    SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(entry.modified));
-                tree.finish_file(&file, &path, entry.mode, modified.filter(is_storable))?;
+                tree.finish_file(&file, &path, entry.mode(), entry.modified().filter(is_storable))?;
                 evictor.add(file, &path)?;
             }
         }
@@ -280,10 +289,20 @@ impl<R: Read> Read for LimitedDecoder<R> {
 }
 
 /// Extracts a wrapped `FetchFault`. Any other error means that the archive is corrupt.
-pub(super) fn read_fault(error: io::Error) -> FetchFault {
+fn read_fault(error: io::Error) -> FetchFault {
     match error.downcast::<WrappedFault>() {
         Ok(WrappedFault(fault)) => fault,
         Err(error) => FetchFault::BadArchive(error.to_string()),
+    }
+}
+
+/// Rewords an error of the tar reader, whose own messages speak of images.
+fn tar_fault(error: UnpackError) -> FetchFault {
+    match error {
+        UnpackError::Read(error) => read_fault(error),
+        UnpackError::Damaged(reason) => FetchFault::BadArchive(reason.to_owned()),
+        UnpackError::Refused { path, rule } => FetchFault::Entry { path, rule },
+        other => FetchFault::BadArchive(other.to_string()),
     }
 }
 

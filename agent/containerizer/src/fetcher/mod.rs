@@ -7,7 +7,7 @@
 //! | `cache` | downloads a URI with `cache: true` once for all tasks of a user |
 //! | `local` | opens local files, as the task's user |
 //! | `web`, `pace` | makes HTTP requests, and aborts downloads that are too slow |
-//! | `archive`, `decoder`, `tar_reader` | unpacks what was fetched |
+//! | `archive`, `decoder` | unpacks what was fetched |
 //! | `tree`, `sparse` | the only code that writes: it never writes outside of the sandbox |
 //! | `page_cache` | evicts the written files from the page cache |
 //!
@@ -32,7 +32,6 @@ mod pace;
 mod page_cache;
 mod source;
 mod sparse;
-mod tar_reader;
 mod tree;
 mod web;
 mod zip_list;

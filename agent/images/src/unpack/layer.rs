@@ -95,6 +95,10 @@ impl<'a> LayerWriter<'a> {
         if is_too_long(&path) {
             return Err(Fault::Refused("has a path of more than 128 components or 3072 bytes"));
         }
+        // Refuse `u32::MAX`, which chown(2) interprets as "leave the owner unchanged".
+        if entry.attributes.uid.max(entry.attributes.gid) == u32::MAX {
+            return Err(Fault::Refused("has a uid or gid above the maximum of 4294967294"));
+        }
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
             return match entry.kind {
                 Kind::Directory => self.set_root_attributes(&entry.attributes),

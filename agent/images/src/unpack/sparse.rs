@@ -19,7 +19,7 @@ const BAD_MAP: UnpackError =
 
 /// A range of a file that contains data.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Extent {
+pub struct Extent {
     pub(super) offset: u64,
     pub(super) length: u64,
 }

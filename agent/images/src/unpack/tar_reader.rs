@@ -8,6 +8,7 @@ use std::io::{self, BufRead, ErrorKind, Read, Seek, Take};
 use std::ops::Range;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
 
 use rustix::fs::{FileType, Timespec, makedev};
 use tar::{EntryType, Header};
@@ -19,11 +20,11 @@ use super::sparse::{self, Extent};
 
 pub(super) const BLOCK_BYTES: u64 = 512;
 
-/// Size limit of an extension header, which holds long names, extended attributes or a sparse map.
+/// Size limit of all extension headers of an entry, which hold long names, extended attributes or a sparse map.
 const EXTENSION_BYTES_MAX: u64 = 1 << 20;
 
 /// Maximum number of extension headers per entry. The usual tools write three at most.
-const EXTENSIONS_MAX: usize = 8;
+const EXTENSIONS_MAX: usize = 16;
 
 const CHECKSUM_FIELD: Range<usize> = 148..156;
 
@@ -32,19 +33,37 @@ pub(super) const BAD_NUMBER: UnpackError =
     UnpackError::Damaged("a tar header has an invalid numeric field");
 
 /// An archive, entry by entry. Reading from it returns the content of the current entry.
-pub(crate) struct TarReader<R> {
+pub struct TarReader<R> {
     /// The input, limited to the unread content of the current entry.
     content: Take<R>,
     padding: u64,
+    /// Size of the extension headers of the current entry.
+    extension_bytes: u64,
 }
 
-pub(crate) struct Entry {
-    pub(crate) path: PathBuf,
-    pub(crate) kind: Kind,
+/// The header of an entry of a tar archive.
+pub struct Entry {
+    /// The path as stored. It may be absolute or contain `..`.
+    pub path: PathBuf,
+    pub kind: Kind,
     pub(super) attributes: Attributes,
 }
 
-pub(crate) enum Kind {
+impl Entry {
+    /// Returns the permission bits.
+    pub fn mode(&self) -> u32 {
+        self.attributes.mode
+    }
+
+    /// Returns the modification time in whole seconds, or `None` if it is before 1970.
+    pub fn modified(&self) -> Option<SystemTime> {
+        let seconds = self.attributes.modified.tv_sec.try_into().ok()?;
+        SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
+    }
+}
+
+/// The type of an entry of a tar archive.
+pub enum Kind {
     /// A regular file. The archive contains the data of the extents, in order; the rest are holes.
     File {
         size: u64,
@@ -65,13 +84,23 @@ pub(crate) enum Kind {
 }
 
 impl<R: BufRead> TarReader<R> {
-    pub(crate) fn new(archive: R) -> TarReader<R> {
-        TarReader { content: archive.take(0), padding: 0 }
+    /// Starts to read an uncompressed archive.
+    pub fn new(archive: R) -> TarReader<R> {
+        TarReader { content: archive.take(0), padding: 0, extension_bytes: 0 }
+    }
+
+    /// Returns the length of the content that is left in the current entry. Holes of a sparse file do not count.
+    pub fn unread_bytes(&self) -> u64 {
+        self.content.limit()
     }
 
     /// Skips the rest of the current entry and returns the next entry, if any.
-    pub(crate) fn next_entry(&mut self) -> Result<Option<Entry>, UnpackError> {
+    ///
+    /// # Errors
+    /// Fails if the current entry is truncated, or if the next header is damaged or unsupported.
+    pub fn next_entry(&mut self) -> Result<Option<Entry>, UnpackError> {
         let mut overrides = Overrides::default();
+        self.extension_bytes = 0;
         for _ in 0..=EXTENSIONS_MAX {
             self.skip_rest()?;
             let Some(header) = self.read_header()? else { return Ok(None) };
@@ -123,12 +152,8 @@ impl<R: BufRead> TarReader<R> {
         };
         let fields = header.as_old();
         let id = |id: Option<u64>, field: &[u8], value: io::Result<u64>| {
-            let id = id.map_or_else(|| number_or_zero(field, value), Ok)?;
-            // Refuse `u32::MAX`, which chown(2) interprets as "leave the owner unchanged".
-            let id = u32::try_from(id).ok().filter(|id| *id != u32::MAX);
-            id.ok_or_else(|| {
-                UnpackError::refused(&path, "has a uid or gid above the maximum of 4294967294")
-            })
+            let id = id.map_or_else(|| number_or_zero(field, value), Ok);
+            id.map(|id| u32::try_from(id).unwrap_or(u32::MAX))
         };
         let seconds = header.mtime().unwrap_or(0).cast_signed();
         let attributes = Attributes {
@@ -188,8 +213,11 @@ impl<R: BufRead> TarReader<R> {
 
     fn read_extension(&mut self, header: &Header) -> Result<Vec<u8>, UnpackError> {
         let size = stored_size(header)?;
-        if size > EXTENSION_BYTES_MAX {
-            return Err(UnpackError::Damaged("a PAX or GNU extension header is larger than 1 MiB"));
+        self.extension_bytes = self.extension_bytes.saturating_add(size);
+        if self.extension_bytes > EXTENSION_BYTES_MAX {
+            return Err(UnpackError::Damaged(
+                "the extension headers of an entry are larger than 1 MiB",
+            ));
         }
         self.set_content(size);
         let mut bytes = vec![0; size as usize];

@@ -209,6 +209,7 @@ fn refuses_damaged_and_oversized_layers() {
         (archive([file("f", vec![0; 2 << 20])]), "more than 1048576 bytes"),
         (archive([file(&"d/".repeat(129), "")]), "more than 128 components"),
         (archive([file(&"n".repeat(2 << 20), "")]), "larger than 1 MiB"),
+        (archive([file(&"n".repeat(600 << 10), "")])[..601 << 10].repeat(2), "larger than 1 MiB"),
         (archive([file("f", "").owner(1 << 32, 0)]), "uid or gid above the maximum"),
         (archive([file("f", "").owner(0, u32::MAX.into())]), "uid or gid above the maximum"),
         (archive([symlink("..", "/")]), "would replace the root directory"),

@@ -207,6 +207,13 @@ fn hostile_archives_are_refused_and_nothing_outside_is_touched() {
         ),
         (node(EntryType::Char), "the archive's entry `n` is a device; devices are not unpacked"),
         (node(EntryType::Block), "the archive's entry `n` is a device; devices are not unpacked"),
+        (
+            TarBuilder::new()
+                .entry("x", EntryType::XHeader, 0, "", b"21 GNU.sparse.size=9\n")
+                .file("s", b"")
+                .finish(),
+            "the archive's entry `s` is a sparse file; pack it without --sparse",
+        ),
         (node(EntryType::Fifo), "the archive's entry `n` is a pipe; pipes are not unpacked"),
         (
             TarBuilder::new().symlink("s", "").finish(),
@@ -288,14 +295,18 @@ fn decompression_bombs_are_stopped_at_the_limits() {
         (
             "c.tar",
             header.as_bytes().to_vec(),
-            "the archive cannot be read: a tar header of 2147483648 bytes exceeds the limit of 1048576 bytes",
+            "the archive cannot be read: the extension headers of an entry are larger than 1 MiB",
         ),
         (
             "d.tar",
             global,
-            "the archive cannot be read: a tar header of 2147483648 bytes exceeds the limit of 1048576 bytes",
+            "the archive cannot be read: the extension headers of an entry are larger than 1 MiB",
         ),
-        ("e.tar", headers, "the archive cannot be read: a tar entry has more than 16 headers"),
+        (
+            "e.tar",
+            headers,
+            "the archive cannot be read: an entry has too many PAX or GNU extension headers",
+        ),
     ];
     for (name, bytes, message) in cases {
         let fixture = Fixture::with_limits(limits);
@@ -312,13 +323,13 @@ fn damaged_archives_are_refused() {
         (
             "a.tar",
             b"no archive at all".to_vec(),
-            "the archive cannot be read: the archive ends in the middle of a tar header",
+            "the archive cannot be read: it ends in the middle of an entry",
         ),
         ("b.tar", flipped, "the archive cannot be read: a tar header does not match its checksum"),
         (
             "c.tar",
             tar[..3 * 512 + 1].to_vec(),
-            "the archive cannot be read: the archive ends in the middle of a file",
+            "the archive cannot be read: it ends in the middle of an entry",
         ),
         ("d.tar", Vec::new(), "the archive cannot be read: the file is empty or not a tar archive"),
     ];
