@@ -1,6 +1,7 @@
 //! Tasks in container images, with a real registry. The master runs with `--root-submissions` disabled, unless a test
 //! enables it.
 
+mod appc;
 mod confinement;
 mod docker_defaults;
 mod docker_volumes;

@@ -20,6 +20,8 @@ pub struct ImagesConfig {
     /// Directories that may contain `oci:`, `oci-archive:` and `docker-archive:` sources. The agent reads as root, so
     /// all other paths are refused.
     pub local_dirs: Vec<PathBuf>,
+    /// Source of App Container images: an absolute directory, or the beginning of an HTTP or HTTPS URL.
+    pub appc_prefix: String,
     /// Fraction of the file system, from 0 to 1, that garbage collection keeps free.
     pub disk_headroom: f64,
     /// References of images that garbage collection never removes.
@@ -48,6 +50,7 @@ impl ImagesConfig {
             docker_config: None,
             hosts_dir: None,
             local_dirs: Vec::new(),
+            appc_prefix: "http://".to_owned(),
             disk_headroom: 0.1,
             excluded_images: Vec::new(),
             allow_devices: false,

@@ -57,6 +57,7 @@ impl Image {
 
     /// Returns the digest that pins this image as `NAME@DIGEST`. It is the digest of the image index, or of the
     /// manifest if there is no index. A `docker-archive:` has neither, so its digest is that of the configuration.
+    /// The digest of an ACI is that of its uncompressed archive.
     pub fn digest(&self) -> &str {
         &self.content.digest
     }

@@ -116,7 +116,7 @@ impl ImageConfig {
         self.strings().map(|text| size_of::<String>() + text.len()).sum()
     }
 
-    fn check(&self) -> Result<(), ManifestError> {
+    pub(crate) fn check(&self) -> Result<(), ManifestError> {
         if self.strings().any(|text| text.contains('\0')) {
             return Err(ManifestError::Invalid("its configuration contains a NUL byte"));
         }

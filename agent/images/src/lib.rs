@@ -31,9 +31,10 @@
 //!
 //! # Modules
 //! - Names and documents: `reference`, `digest`, `manifest`, `image_config`, `users`.
-//! - Sources: `registry`, `local`, `lookups` (of host names), `https`.
+//! - Sources: `registry`, `local`, `appc`, `lookups` (of host names), `https`.
 //! - Work: `pull`, `unpack`, `store`.
 
+mod appc;
 mod budget;
 mod config;
 mod digest;
@@ -52,6 +53,7 @@ mod sync;
 mod unpack;
 mod users;
 
+pub use appc::AppcError;
 pub use config::ImagesConfig;
 pub use https::https_config;
 pub use image::Image;

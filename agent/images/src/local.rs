@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 
 pub use error::LocalError;
-pub(crate) use files::LocalFiles;
+pub(crate) use files::{LocalFile, LocalFiles};
 
 use crate::config::ImagesConfig;
 use crate::digest::Digest;

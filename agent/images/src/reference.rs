@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::Ipv6Addr;
 use std::str::FromStr;
 
+use crate::appc::{self, AppcName};
 use crate::digest::Digest;
 
 /// The normalized host of Docker Hub.
@@ -24,6 +25,7 @@ const TAG_MAX: usize = 128;
 /// - `oci:/DIRECTORY[:TAG][@DIGEST]`
 /// - `oci-archive:/FILE[:TAG][@DIGEST]`
 /// - `docker-archive:/FILE[:NAME:TAG][@DIGEST]`
+/// - `appc://NAME[,version=VERSION][,os=OS][,arch=ARCH][,id=ID][@DIGEST]`
 ///
 /// If a reference has both a digest and a tag, the digest selects the image. `Display` prints the normalized form,
 /// which parses to an equal reference. A name without a host stays without one, because each agent has its own
@@ -41,6 +43,7 @@ pub(crate) enum Location {
     Registry { host: String, repository: String },
     DefaultRegistry { repository: String },
     Local { format: LocalFormat, path: String },
+    Appc(AppcName),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -93,6 +96,10 @@ impl Reference {
             }
             _ => (text, None),
         };
+        if let Some(name) = name.strip_prefix(appc::SCHEME) {
+            let location = Location::Appc(AppcName::parse(name)?);
+            return Ok(Reference { location, tag: None, digest });
+        }
         for format in LocalFormat::ALL {
             let Some(rest) = name.strip_prefix(format.prefix()) else { continue };
             let (path, tag) = rest.split_once(':').unwrap_or((rest, ""));
@@ -195,6 +202,7 @@ impl FromStr for Reference {
 impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = match self {
+            Location::Appc(name) => return name.fmt(f),
             Location::Local { format, path } => return write!(f, "{}{path}", format.prefix()),
             Location::Registry { host, repository } => &format!("{host}/{repository}"),
             Location::DefaultRegistry { repository } => repository,

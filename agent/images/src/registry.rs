@@ -19,6 +19,8 @@ use std::sync::Arc;
 use reqwest::Method;
 use reqwest::header::{ACCEPT, HeaderMap, HeaderValue};
 
+pub(crate) use download::CHUNKS_AHEAD;
+pub(crate) use endpoint::client_builder;
 pub use error::{CredentialsError, HostsError, RegistryError, RegistryFault};
 
 use crate::config::ImagesConfig;

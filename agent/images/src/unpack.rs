@@ -62,7 +62,7 @@ pub fn unpack(
     lower: &[PathBuf],
     limits: UnpackLimits,
 ) -> Result<u64, UnpackError> {
-    unpack_guarded(archive, target, lower, limits, &mut |_| Ok(()))
+    unpack_guarded(archive, None, target, lower, limits, &mut |_| Ok(()))
 }
 
 /// Unpacks like [`unpack`], and calls `reserve` with the approximate disk usage of each write before making it.
@@ -70,8 +70,11 @@ pub fn unpack(
 ///
 /// Counting the bytes of the archive would not be enough: a tiny entry can make the unpacker copy a huge file from a
 /// lower layer, or create many parent directories.
+///
+/// A `subdirectory` of the archive becomes the root of the layer, and all entries outside it are skipped.
 pub(crate) fn unpack_guarded(
     archive: impl BufRead,
+    subdirectory: Option<&str>,
     target: &Path,
     lower: &[PathBuf],
     limits: UnpackLimits,
@@ -79,7 +82,16 @@ pub(crate) fn unpack_guarded(
 ) -> Result<u64, UnpackError> {
     let mut archive = TarReader::new(archive);
     let mut layer = LayerWriter::new(target, lower, limits, reserve)?;
-    while let Some(entry) = archive.next_entry()? {
+    while let Some(mut entry) = archive.next_entry()? {
+        if let Some(root) = subdirectory {
+            let relative = |path: &Path| clean(path).strip_prefix(root).map(Path::to_owned).ok();
+            let Some(path) = relative(&entry.path) else { continue };
+            if let Kind::HardLink { target } = &mut entry.kind {
+                let rule = "is a hard link to a file outside the root file system";
+                *target = relative(target).ok_or_else(|| UnpackError::refused(&path, rule))?;
+            }
+            entry.path = path;
+        }
         layer.add(&entry, &mut archive)?;
     }
     layer.finish()
@@ -116,7 +128,7 @@ mod tests {
             };
             let (target, limits) = (TempDir::new().unwrap(), UnpackLimits::default());
             let archive = &header.as_bytes()[..];
-            let result = unpack_guarded(archive, target.path(), &lower, limits, &mut reserve);
+            let result = unpack_guarded(archive, None, target.path(), &lower, limits, &mut reserve);
             let Err(UnpackError::Entry { source, .. }) = &result else { panic!("{result:?}") };
             assert_eq!(source.kind(), ErrorKind::StorageFull);
             assert_eq!(fs::metadata(target.path().join("sparse")).map_or(0, |file| file.len()), 0);

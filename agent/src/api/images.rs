@@ -13,6 +13,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::agent::{
     ListImagesResponse, PruneImagesResponse, PullImageProgress, StoredImage,
 };
+use mezzo_types::ImageRequest;
 use tokio::sync::{mpsc, watch};
 use tokio::task;
 
@@ -116,7 +117,9 @@ pub(super) async fn prune(
 
 /// Returns the names in the `excluded_images` of PRUNE_IMAGES.
 pub(super) fn image_names(images: &[v1::Image]) -> Vec<String> {
-    images.iter().filter_map(|image| Some(image.docker.as_ref()?.name.clone())).collect()
+    let docker = images.iter().filter_map(|image| Some(image.docker.as_ref()?.name.clone()));
+    let appc = images.iter().filter_map(|image| ImageRequest::appc_name(image.appc.as_ref()?).ok());
+    docker.chain(appc).collect()
 }
 
 fn authorize_and_parse(caller: &Caller, name: &str) -> Result<Reference, HttpError> {

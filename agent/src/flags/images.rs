@@ -42,6 +42,16 @@ pub struct ImageFlags {
     #[arg(help_heading = "Images and volumes")]
     pub image_local_dirs: Vec<PathBuf>,
 
+    /// Source of images of type APPC: the beginning of an HTTP or HTTPS URL, or the absolute path of a directory.
+    #[arg(
+        long,
+        alias = "appc_simple_discovery_uri_prefix",
+        env = "MEZZO_APPC_SIMPLE_DISCOVERY_URI_PREFIX"
+    )]
+    #[arg(value_name = "URL|DIRECTORY", default_value = "http://", value_parser = appc_prefix)]
+    #[arg(help_heading = "Images and volumes")]
+    pub appc_simple_discovery_uri_prefix: String,
+
     /// Fraction of the work directory's disk, from 0 to 1, to keep free by removing unused images and cached files.
     #[arg(long, env = "MEZZO_IMAGE_DISK_HEADROOM", default_value_t = 0.1, value_parser = parse_fraction)]
     #[arg(help_heading = "Images and volumes")]
@@ -80,6 +90,7 @@ impl ImageFlags {
             docker_config: self.docker_config.clone(),
             hosts_dir: Some(self.registry_hosts_dir.clone()),
             local_dirs: self.image_local_dirs.clone(),
+            appc_prefix: self.appc_simple_discovery_uri_prefix.clone(),
             disk_headroom: self.image_disk_headroom,
             excluded_images: self.excluded_images.clone(),
             ..default
@@ -87,7 +98,7 @@ impl ImageFlags {
     }
 
     /// Returns the name and the value of each flag, for `/flags`.
-    pub(super) fn flag_values(&self) -> [(&'static str, Option<String>); 8] {
+    pub(super) fn flag_values(&self) -> [(&'static str, Option<String>); 9] {
         let text = |path: &PathBuf| path.display().to_string();
         let list = |items: &[String]| (!items.is_empty()).then(|| items.join(","));
         [
@@ -95,6 +106,10 @@ impl ImageFlags {
             ("docker_config", self.docker_config.as_ref().map(text)),
             ("registry_hosts_dir", Some(text(&self.registry_hosts_dir))),
             ("image_local_dirs", list(&Vec::from_iter(self.image_local_dirs.iter().map(text)))),
+            (
+                "appc_simple_discovery_uri_prefix",
+                Some(self.appc_simple_discovery_uri_prefix.clone()),
+            ),
             ("image_disk_headroom", Some(self.image_disk_headroom.to_string())),
             ("excluded_images", list(&self.excluded_images)),
             ("allowed_host_paths", self.allowed_host_paths.as_ref().map(ToString::to_string)),
@@ -113,6 +128,11 @@ fn file_path(text: &str) -> Result<PathBuf, String> {
         );
     }
     Ok(text.strip_prefix("file://").unwrap_or(text).into())
+}
+
+fn appc_prefix(text: &str) -> Result<String, &'static str> {
+    let is_valid = ["http://", "https://", "/"].iter().any(|start| text.starts_with(start));
+    is_valid.then(|| text.to_owned()).ok_or("must begin with http://, https:// or /")
 }
 
 fn image_name(text: &str) -> Result<String, String> {

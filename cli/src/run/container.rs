@@ -66,9 +66,9 @@ impl ContainerArguments {
         )
     }
 
-    /// Returns the last part of the image's name, without tag and digest.
+    /// Returns the last part of the image's name, without tag, labels and digest.
     pub(crate) fn short_name(&self) -> Option<&str> {
-        self.image.as_deref()?.rsplit('/').next()?.split([':', '@']).next()
+        self.image.as_deref()?.rsplit('/').next()?.split([':', '@', ',']).next()
     }
 }
 

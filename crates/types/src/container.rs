@@ -4,6 +4,7 @@
 //! [`ContainerRequest`] has one form for both. Masters parse it to refuse a task early, and agents parse it to launch the
 //! task. An unsupported setting is refused with an error that names the setting.
 
+mod appc;
 mod capabilities;
 mod dns;
 mod docker;
@@ -238,8 +239,11 @@ const IMAGE_NAME_BYTES_MAX: usize = 4096;
 impl ImageRequest {
     fn parse(image: &v1::Image) -> Result<Self, ContainerError> {
         let is_docker = image.r#type == v1::image::Type::Docker as i32;
+        if let Some(appc) = image.appc.as_ref().filter(|_| !is_docker) {
+            return ImageRequest::new(&ImageRequest::appc_name(appc)?, !image.cached(), None);
+        }
         let Some(docker) = image.docker.as_ref().filter(|_| is_docker) else {
-            let rule = "only Docker and OCI images are supported; set type DOCKER and docker.name";
+            let rule = "set type DOCKER and docker.name, or type APPC and appc.name";
             return Err(ContainerError::new("the type of an image", rule));
         };
         #[expect(deprecated, reason = "the deprecated field must be refused, not silently ignored")]

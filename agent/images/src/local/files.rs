@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
 use rustix::io::Errno;
@@ -36,16 +37,17 @@ enum Member {
     Link(Digest),
 }
 
-/// A file of a directory or an archive.
+/// A file of a directory or an archive. Each clone has its own read position.
+#[derive(Clone)]
 pub(crate) struct LocalFile {
-    file: File,
+    file: Arc<File>,
     /// The byte range of `file` that has not been read yet.
     range: Range<u64>,
 }
 
 impl LocalFiles {
     /// Opens a directory or an archive, if it is below an `allowed` directory after resolving links.
-    pub(super) fn open(
+    pub(crate) fn open(
         path: &Path,
         allowed: &[PathBuf],
         is_directory: bool,
@@ -81,7 +83,7 @@ impl LocalFiles {
         if let Some(members) = &self.members {
             let range = find_member(members, name).ok_or_else(missing)?;
             let file = self.source.try_clone().map_err(LocalError::read(&self.path))?;
-            return Ok(LocalFile { file, range });
+            return Ok(LocalFile::new(file, range));
         }
         let file = match open(&self.source, name, OFlags::empty(), ResolveFlags::BENEATH) {
             Err(Errno::NOENT) => return Err(missing()),
@@ -94,7 +96,7 @@ impl LocalFiles {
         if !metadata.is_file() {
             return Err(self.invalid(name, "is not a regular file"));
         }
-        Ok(LocalFile { file, range: 0..metadata.len() })
+        Ok(LocalFile::new(file, 0..metadata.len()))
     }
 
     pub(crate) fn invalid(&self, name: &Path, what_is_wrong: &'static str) -> LocalError {
@@ -104,6 +106,10 @@ impl LocalFiles {
 }
 
 impl LocalFile {
+    pub(crate) fn new(file: File, range: Range<u64>) -> LocalFile {
+        LocalFile { file: Arc::new(file), range }
+    }
+
     /// Returns the number of unread bytes.
     pub(crate) fn len(&self) -> u64 {
         self.range.end - self.range.start

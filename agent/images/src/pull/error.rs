@@ -4,6 +4,7 @@ use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use crate::appc::AppcError;
 use crate::local::LocalError;
 use crate::manifest::ManifestError;
 use crate::registry::{HostsError, RegistryError};
@@ -23,6 +24,9 @@ pub enum PullError {
 
     #[error(transparent)]
     Local(#[from] LocalError),
+
+    #[error(transparent)]
+    Appc(#[from] AppcError),
 
     #[error(transparent)]
     Manifest(#[from] ManifestError),

@@ -12,9 +12,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::source::{LayerSource, PullPlan, Step};
 use super::{Pull, PullError, Reporter};
+use crate::appc::ROOTFS;
 use crate::digest::Digest;
 use crate::image_config::LayerIds;
-use crate::local::{LocalFiles, LocalLayer};
+use crate::local::{LocalFile, LocalFiles, LocalLayer};
 use crate::store::{Blob, ImageStore, Layer, Origin, SpaceGuard, StoreError};
 use crate::sync::blocking;
 use crate::unpack::{LayerExpectations, UnpackLimits, check_cancelled, read_layer, unpack_guarded};
@@ -38,6 +39,9 @@ enum Input {
         files: Arc<LocalFiles>,
         layer: LocalLayer,
     },
+    Appc {
+        archive: LocalFile,
+    },
     /// The layer is already stored, and the registry has confirmed that the requester may read it.
     Stored {
         layer: Arc<Layer>,
@@ -49,6 +53,8 @@ struct UnpackJob {
     store: Arc<ImageStore>,
     ids: LayerIds,
     lower: Vec<Arc<Layer>>,
+    /// The directory of the archive to unpack, or `None` for the whole archive.
+    subdirectory: Option<&'static str>,
     limits: UnpackLimits,
     cancellation: CancellationToken,
 }
@@ -61,6 +67,7 @@ impl<'a> Pipeline<'a> {
             &LayerSource::Registry { origin, .. } => {
                 Input::Download { blob: pull.store.blob(origin), origin }
             }
+            LayerSource::Appc { archive } => Input::Appc { archive: archive.clone() },
             LayerSource::Local { files, layer } => {
                 Input::Local { files: files.clone(), layer: layer.clone() }
             }
@@ -130,12 +137,17 @@ impl<'a> Pipeline<'a> {
                 store: self.pull.store.clone(),
                 ids: step.ids,
                 lower: layers.clone(),
+                subdirectory: matches!(step.source, LayerSource::Appc { .. }).then_some(ROOTFS),
                 limits: UnpackLimits { allow_devices, ..UnpackLimits::default() },
                 cancellation: cancellation.clone(),
             };
             layers.push(match input.await.map_err(|_| PullError::Interrupted)? {
                 Input::Stored { layer } => layer,
                 Input::Download { blob, origin } => job.unpack_download(blob, origin).await?,
+                Input::Appc { archive } => {
+                    self.reporter.meter().advance_to(step.size());
+                    blocking(move || job.run(archive, None)).await?
+                }
                 Input::Local { files, layer } => {
                     let layer = blocking(move || job.unpack_local(&files, &layer)).await?;
                     self.reporter.meter().advance_to(step.size());
@@ -179,16 +191,20 @@ impl UnpackJob {
     }
 
     fn run(&self, blob: impl Read + Send, digest: Option<Digest>) -> Result<Arc<Layer>, PullError> {
-        let UnpackJob { store, ids, lower, limits, cancellation } = self;
-        let expected =
-            LayerExpectations { blob: digest, diff_id: ids.diff_id, bytes_max: limits.bytes_max };
+        let UnpackJob { store, ids, lower, subdirectory, limits, cancellation } = self;
+        let expected = LayerExpectations {
+            blob: digest,
+            diff_id: Some(ids.diff_id),
+            bytes_max: limits.bytes_max,
+        };
         let layer_error =
             |error| PullError::Layer { number: lower.len() + 1, source: Arc::new(error) };
         if let Some(layer) = store.layer(ids.chain_id) {
             // The layer is already stored, but came from another registry or archive. Read the blob anyway and verify
             // its digests, to prove that this source really has the content. Otherwise a requester could obtain another
             // tenant's private layer just by knowing its digest.
-            return read_layer(blob, &expected, cancellation, |_| Ok(layer)).map_err(layer_error);
+            read_layer(blob, &expected, cancellation, |_| Ok(())).map_err(layer_error)?;
+            return Ok(layer);
         }
         let lower = store.layer_paths(lower);
         store.create_layer(ids.chain_id, |target| {
@@ -198,9 +214,11 @@ impl UnpackJob {
                 space.take(bytes)
             };
             let unpack = |archive: &mut dyn BufRead| {
-                unpack_guarded(archive, target, &lower, *limits, &mut reserve)
+                unpack_guarded(archive, *subdirectory, target, &lower, *limits, &mut reserve)
             };
-            read_layer(blob, &expected, cancellation, unpack).map_err(layer_error)
+            let (size_bytes, _) =
+                read_layer(blob, &expected, cancellation, unpack).map_err(layer_error)?;
+            Ok(size_bytes)
         })
     }
 }

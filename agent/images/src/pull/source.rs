@@ -4,10 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::{Pull, PullError, Reporter};
+use crate::appc::AppcImage;
 use crate::config::ImagesConfig;
 use crate::digest::Digest;
 use crate::image_config::{ImageConfig, LayerIds};
-use crate::local::{LocalFiles, LocalImage, LocalLayer};
+use crate::local::{LocalFile, LocalFiles, LocalImage, LocalLayer};
 use crate::manifest::{Descriptor, INDEX_DEPTH_MAX, Manifest, ManifestError, Platform};
 use crate::reference::{DEFAULT_TAG, Location};
 use crate::registry::Repository;
@@ -18,6 +19,7 @@ use crate::sync::blocking;
 pub(super) enum Source {
     Registry { repository: Arc<Repository>, manifest: Vec<u8> },
     Local(LocalImage),
+    Appc(AppcImage),
 }
 
 /// The configuration and the list of layers of an image that is not stored yet.
@@ -37,6 +39,7 @@ pub(super) struct Step {
 pub(super) enum LayerSource {
     Registry { repository: Arc<Repository>, blob: Descriptor, origin: Origin },
     Local { files: Arc<LocalFiles>, layer: LocalLayer },
+    Appc { archive: LocalFile },
 }
 
 impl Source {
@@ -61,6 +64,7 @@ impl Source {
                 let open = move || LocalImage::open_saved(&config, &repository, &reference);
                 Ok(Source::Local(blocking(open).await?))
             }
+            Location::Appc(name) => Ok(Source::Appc(AppcImage::open(pull, &name).await?)),
             Location::Local { format, path } => {
                 let open = move || LocalImage::open(&config, format, Path::new(&path), &reference);
                 Ok(Source::Local(blocking(open).await?))
@@ -72,6 +76,7 @@ impl Source {
         match self {
             Source::Registry { manifest, .. } => Digest::of(manifest),
             Source::Local(image) => image.digest,
+            Source::Appc(image) => image.ids.diff_id,
         }
     }
 
@@ -86,6 +91,10 @@ impl Source {
                     blob,
                 };
                 (repository.document(&config).await?, layers.into_iter().map(source).collect())
+            }
+            Source::Appc(AppcImage { archive, ids, config }) => {
+                let steps = vec![Step { ids, source: LayerSource::Appc { archive } }];
+                return Ok(PullPlan { config, steps });
             }
             Source::Local(LocalImage { files, config, layers, .. }) => {
                 let files = Arc::new(files);
@@ -146,13 +155,14 @@ impl Step {
         match &self.source {
             LayerSource::Registry { blob, .. } => blob.size,
             LayerSource::Local { layer, .. } => layer.size,
+            LayerSource::Appc { archive } => archive.len(),
         }
     }
 
     pub(super) fn origin(&self) -> Option<Origin> {
         match self.source {
             LayerSource::Registry { origin, .. } => Some(origin),
-            LayerSource::Local { .. } => None,
+            LayerSource::Local { .. } | LayerSource::Appc { .. } => None,
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::store::{Blob, BlobFile, ImageStore, SpaceGuard, StoreError};
 use crate::sync::blocking;
 
 /// Number of received chunks, of up to 400 KiB each, that may wait for the thread that hashes and writes them.
-const CHUNKS_AHEAD: usize = 8;
+pub(crate) const CHUNKS_AHEAD: usize = 8;
 
 type LockedFile = OwnedMutexGuard<BlobFile>;
 

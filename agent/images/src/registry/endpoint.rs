@@ -43,13 +43,7 @@ impl Endpoint {
         keychain: &Arc<Keychain>,
         stall_timeout: Duration,
     ) -> Result<Endpoint, HostsError> {
-        let builder = Client::builder()
-            .dns_resolver(NameResolver)
-            .redirect(Policy::none())
-            .connect_timeout(stall_timeout)
-            .read_timeout(stall_timeout)
-            .user_agent(concat!("mezzo-agent/", env!("CARGO_PKG_VERSION")));
-        let builder = if is_loopback(&settings.url) { builder.no_proxy() } else { builder };
+        let builder = client_builder(&settings.url, stall_timeout).redirect(Policy::none());
         let client = with_tls(builder, &settings).and_then(|builder| builder.build().ok());
         let client = client.ok_or_else(|| HostsError {
             host: settings.host.clone(),
@@ -202,6 +196,16 @@ impl Endpoint {
         }
         url
     }
+}
+
+/// Returns the settings, except for TLS, of a client that downloads images from `url`.
+pub(crate) fn client_builder(url: &Url, stall_timeout: Duration) -> ClientBuilder {
+    let builder = Client::builder()
+        .dns_resolver(NameResolver)
+        .connect_timeout(stall_timeout)
+        .read_timeout(stall_timeout)
+        .user_agent(concat!("mezzo-agent/", env!("CARGO_PKG_VERSION")));
+    if is_loopback(url) { builder.no_proxy() } else { builder }
 }
 
 /// Applies the host's TLS settings. Returns `None` if a configured certificate is invalid.

@@ -1,7 +1,7 @@
 //! Downloaded blobs. A blob stays on disk until it is unpacked, so that an interrupted download can resume.
 
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Write};
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -112,6 +112,25 @@ fn hash(file: File) -> io::Result<Hasher> {
 }
 
 impl ImageStore {
+    /// Writes a download whose digest is unknown, and which therefore cannot be shared or resumed. Returns the file and
+    /// its length. The file has no name, so closing it frees its space.
+    pub(crate) fn unnamed_file(
+        &self,
+        chunks: impl Iterator<Item = impl AsRef<[u8]>>,
+    ) -> Result<(File, u64), StoreError> {
+        let path = self.paths.blobs.join(self.file_numbers.next().to_string());
+        let written = File::create_new(&path).and_then(|mut file| {
+            fs::remove_file(&path)?;
+            let mut space = SpaceGuard::new(self);
+            for chunk in chunks {
+                space.take(chunk.as_ref().len() as u64)?;
+                file.write_all(chunk.as_ref())?;
+            }
+            file.stream_position().map(|length| (file, length))
+        });
+        written.map_err(StoreError::io("write", &path))
+    }
+
     /// Returns the handle to a blob's download file, which protects the file from garbage collection. Does no I/O: the
     /// file is created on first use.
     pub(crate) fn blob(&self, origin: Origin) -> Blob {

@@ -22,18 +22,20 @@ const CHUNKS_AHEAD: usize = 16;
 pub(crate) struct LayerExpectations {
     /// Digest of the compressed blob; `None` if it is unknown or has already been verified.
     pub(crate) blob: Option<Digest>,
-    pub(crate) diff_id: Digest,
+    /// Digest of the uncompressed archive; `None` if it is unknown.
+    pub(crate) diff_id: Option<Digest>,
     /// Size limit of the uncompressed archive.
     pub(crate) bytes_max: u64,
 }
 
-/// Passes the uncompressed content of `blob` to `consume`. Returns the result only if all digests match.
+/// Passes the uncompressed content of `blob` to `consume`. Returns the result and the diff ID, but only if all
+/// digests match.
 pub(crate) fn read_layer<T>(
     blob: impl Read + Send,
     expected: &LayerExpectations,
     cancellation: &CancellationToken,
     consume: impl FnOnce(&mut dyn BufRead) -> Result<T, UnpackError>,
-) -> Result<T, UnpackError> {
+) -> Result<(T, Digest), UnpackError> {
     thread::scope(|scope| {
         let (sender, chunks) = sync_channel(CHUNKS_AHEAD);
         let producer = thread::Builder::new()
@@ -52,7 +54,7 @@ pub(crate) fn read_layer<T>(
         // archive.
         producer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
         let value = consumed?;
-        check_digest(diff_id, expected.diff_id).map(|()| value)
+        check_digest(diff_id, expected.diff_id.unwrap_or(diff_id)).map(|()| (value, diff_id))
     })
 }
 

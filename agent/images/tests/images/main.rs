@@ -13,6 +13,7 @@
 //! 9. A layer reads or writes outside its root (CVE-2022-23648, CVE-2025-47290).
 //! 10. Whiteouts, parent directories or hard links are unpacked incorrectly (containerd#3017, kaniko#132).
 
+mod appc;
 mod collection;
 mod comparisons;
 mod concurrency;

@@ -24,6 +24,8 @@ fn normalizes_references() {
         (&format!("app:1@{digest}"), &format!("app:1@{digest}")),
         ("oci:/srv/a@b/layout:v1", "oci:/srv/a@b/layout:v1"),
         ("docker-archive:/a.tar:team/app:1", "docker-archive:/a.tar:team/app:1"),
+        ("appc:1", "appc:1"),
+        ("appc://a.org/b,os=linux,version=1", "appc://a.org/b,version=1,os=linux"),
         ("docker://oci", "docker://oci:latest"),
     ] {
         assert_eq!(normalize(text).as_deref(), Ok(expected));
@@ -42,6 +44,16 @@ fn explains_invalid_references() {
         ("app:", "the tag"),
         ("app:a?b", "the tag"),
         ("app@sha256:abc", "64 lowercase hexadecimal digits"),
+        ("appc://", "begin with a letter"),
+        ("appc:///etc/a", "begin with a letter"),
+        ("appc://a/../../b", "begin with a letter"),
+        ("appc://a/%2e%2e/b", "begin with a letter"),
+        ("appc://user@host/a", "begin with a letter"),
+        ("appc://host/secret?", "begin with a letter"),
+        ("appc://a,version=1/../../b", "begin with a letter"),
+        ("appc://a,arch=b#", "begin with a letter"),
+        ("appc://a,id=sha512-0", "128 lowercase"),
+        ("appc://a,color=red", "only version="),
         ("oci:relative", "absolute"),
         ("oci:/a\nb", "control characters"),
     ] {
@@ -56,6 +68,7 @@ proptest! {
     fn printed_reference_parses_to_an_equal_reference(
         parts in prop::collection::vec(prop::sample::select(vec![
             "a", "B", "1", "/", ":", "@", ".", "-", "é", "oci", "oci:/", "docker://", "docker.io/", "localhost",
+            "appc://", ",os=",
             "@sha256:0000000000000000000000000000000000000000000000000000000000000000",
         ]), 0..7),
     ) {
