@@ -5,6 +5,7 @@ mod disk;
 mod leftovers;
 mod masters;
 mod network;
+mod podman;
 mod processes;
 mod python;
 mod registry;
@@ -15,8 +16,9 @@ pub mod zookeeper;
 
 pub use cluster::{Cluster, Options, binary, http_get};
 pub use disk::Disk;
-pub use masters::Masters;
+pub use masters::{Masters, reserve_port};
 pub use network::Network;
+pub use podman::Podman;
 pub use processes::{Daemon, Init, Programs};
 pub use python::python;
 pub use registry::Registry;

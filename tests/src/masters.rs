@@ -33,7 +33,7 @@ pub struct Masters {
 /// Reserves a free port for a server by binding a socket to the port without listening. The kernel then gives the port
 /// to no other test, even while the server is down. The server can still bind the port, because its socket and the
 /// returned socket both have `SO_REUSEADDR`.
-pub(crate) fn reserve_port() -> std::io::Result<TcpSocket> {
+pub fn reserve_port() -> std::io::Result<TcpSocket> {
     let socket = TcpSocket::new_v4()?;
     socket.set_reuseaddr(true)?;
     socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
