@@ -2,12 +2,15 @@
 //! enables it.
 
 mod appc;
+mod cgroups;
 mod confinement;
 mod docker_defaults;
 mod docker_volumes;
 mod gpus;
+mod no_init;
 mod pulls;
 mod runtime;
+mod stopping;
 mod volumes;
 
 use std::path::PathBuf;
@@ -87,7 +90,7 @@ impl Fixture {
 }
 
 #[track_caller]
-fn succeeded(output: &Output) -> String {
+pub(crate) fn succeeded(output: &Output) -> String {
     let stdout = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{stdout}{}", String::from_utf8_lossy(&output.stderr));
     stdout.trim_end().to_owned()

@@ -99,6 +99,13 @@ pub struct ProcessSpec {
     /// the container's stdout file.
     #[prost(bool, tag = "28")]
     pub terminal: bool,
+    /// Number of the signal that the command gets when `mezzo-init` receives SIGTERM. `None` means SIGTERM.
+    #[prost(uint32, optional, tag = "29")]
+    pub stop_signal: Option<u32>,
+    /// Makes the command process 1 of a second pid namespace, inside the namespace of `mezzo-init`. Needs `rootfs` and
+    /// `pid_namespace`.
+    #[prost(bool, tag = "30")]
+    pub nested_pid_namespace: bool,
 }
 
 /// Arguments of setrlimit(2).

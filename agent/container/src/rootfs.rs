@@ -27,6 +27,9 @@ pub struct Rootfs {
     /// Links to create before the volumes are mounted.
     #[prost(message, repeated, tag = "5")]
     pub links: Vec<Link>,
+    /// Shows the host's `/sys/fs/cgroup`. Otherwise the container has a cgroup namespace, and sees its own cgroups there.
+    #[prost(bool, tag = "6")]
+    pub host_cgroups: bool,
 }
 
 /// A symbolic link in a container. It replaces a file of the image.

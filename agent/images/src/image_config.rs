@@ -26,6 +26,9 @@ pub struct ImageConfig {
     /// The paths of the image's `VOLUME` lines, sorted.
     #[serde(default)]
     pub volumes: Vec<String>,
+    /// Name or number of the signal that asks the command to stop. The records of earlier versions lack this field.
+    #[serde(default)]
+    pub stop_signal: String,
     /// The working directory inside the image.
     pub working_dir: String,
 }
@@ -57,6 +60,7 @@ struct Defaults {
     entrypoint: Option<Vec<String>>,
     cmd: Option<Vec<String>>,
     volumes: Option<BTreeMap<String, IgnoredAny>>,
+    stop_signal: Option<String>,
     working_dir: Option<String>,
 }
 
@@ -101,6 +105,7 @@ impl ImageConfig {
             entrypoint: defaults.entrypoint.unwrap_or_default(),
             cmd: defaults.cmd.unwrap_or_default(),
             volumes: defaults.volumes.unwrap_or_default().into_keys().collect(),
+            stop_signal: defaults.stop_signal.unwrap_or_default(),
             working_dir: defaults.working_dir.unwrap_or_default(),
         };
         config.check()?;
@@ -109,7 +114,7 @@ impl ImageConfig {
 
     fn strings(&self) -> impl Iterator<Item = &String> {
         let lists = [&self.env, &self.entrypoint, &self.cmd, &self.volumes].into_iter().flatten();
-        lists.chain([&self.user, &self.working_dir])
+        lists.chain([&self.user, &self.stop_signal, &self.working_dir])
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {

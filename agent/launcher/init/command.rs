@@ -1,6 +1,8 @@
 //! Starts the command with vfork and searches `PATH`.
 
+use crate::options::Options;
 use crate::output::Output;
+use crate::protocol::{CAP_KILL, PROC_FD};
 use crate::syscall;
 
 const ENOENT: i32 = 2;
@@ -11,6 +13,10 @@ const ENOTDIR: i32 = 20;
 const ENAMETOOLONG: i32 = 36;
 const ETIMEDOUT: i32 = 110;
 const ESTALE: i32 = 116;
+const ECANCELED: i32 = 125;
+
+/// Number of the socket `PROC_FD` after `move_proc_socket`: the first number above the output pipes and the signalfd.
+const MOVED_PROC_FD: i32 = 9;
 
 /// Search path if the environment has no `PATH`, as in execvp(3).
 const DEFAULT_PATH: &[u8] = b"/bin:/usr/bin";
@@ -30,6 +36,7 @@ static mut CANDIDATE: [u8; PATH_MAX] = [0; PATH_MAX];
 /// Arguments and result of the vfork child. Both processes share this memory.
 pub struct Command<'o> {
     output: &'o Output,
+    options: Options,
     argv: *mut *const u8,
     environment: *const *const u8,
     errno: i32,
@@ -44,10 +51,11 @@ impl<'o> Command<'o> {
     /// overwritten. Call this function only once.
     pub unsafe fn spawn(
         output: &'o Output,
+        options: Options,
         argv: *mut *const u8,
         environment: *const *const u8,
     ) -> Result<i32, i32> {
-        let mut command = Command { output, argv, environment, errno: 0 };
+        let mut command = Command { output, options, argv, environment, errno: 0 };
         let shared: *mut Command<'_> = &raw mut command;
         // SAFETY: the child has its own stack and shares all other memory. This thread is suspended until the child
         // calls exec or exits, so the two never access the memory at the same time.
@@ -73,11 +81,36 @@ impl<'o> Command<'o> {
         // child calls exec or exits. The caller of `spawn` guarantees that `argv` and `environment` are valid.
         unsafe {
             (*command).output.redirect();
-            let errno = execute((*command).argv, (*command).environment);
+            let errno = match prepare((*command).options) {
+                Ok(()) => execute((*command).argv, (*command).environment),
+                Err(errno) => errno,
+            };
             (&raw mut (*command).errno).write_volatile(errno);
         }
         syscall::exit(crate::EXIT_NOT_EXECUTED)
     }
+}
+
+/// Frees the number `PROC_FD`, so that the output pipes get the same descriptor numbers in every container.
+pub fn move_proc_socket() {
+    syscall::duplicate(PROC_FD, MOVED_PROC_FD);
+    syscall::set_close_on_exec(MOVED_PROC_FD);
+    syscall::close(PROC_FD);
+}
+
+/// Applies the options in the child. Returns the errno if the command must not run.
+fn prepare(options: Options) -> Result<(), i32> {
+    if options.nested_namespace {
+        syscall::write(MOVED_PROC_FD, &[0]);
+        let mut byte = 0;
+        // SAFETY: `byte` has room for one byte.
+        let mut read = || unsafe { syscall::read(MOVED_PROC_FD, &raw mut byte, 1) };
+        // Wait for the end of the stream too, so that the privileged peer is gone before the command runs.
+        if (read(), read()) != (1, 0) {
+            return Err(ECANCELED);
+        }
+    }
+    if options.drop_kill { syscall::drop_capabilities(CAP_KILL as u32) } else { Ok(()) }
 }
 
 /// Works like execvpe(3). Returns only on failure, with the most relevant errno.

@@ -8,6 +8,8 @@
 //! After a termination request, other processes may need time to exit too, such as a server that a shell started. Init
 //! signals them and waits until all have exited. The agent kills any processes that remain after the grace period.
 //!
+//! A command that must be process 1 gets a nested pid namespace; see `src/nested_namespace.rs`.
+//!
 //! Init runs as the task's user, but the agent and the launcher trust its reports, so the task must not be able to
 //! trace it. To prevent tracing, the launcher executes init from a file that the user cannot read, and init makes
 //! itself non-dumpable as its first action.
@@ -23,7 +25,7 @@
 //!             v child runs:   report started                v
 //!    copy output until a signal comes <------------- the command
 //!             | SIGCHLD: reap; the command ended: write the exit file, wait for terminating processes, exit
-//!             | other:   send to the command's process group
+//!             | other:   forward to the command
 //! ```
 
 #![no_std]
@@ -32,19 +34,20 @@
 
 mod check;
 mod command;
+mod forwarder;
+mod options;
 mod output;
 mod processes;
 mod protocol;
 mod syscall;
 
 use command::Command;
+use forwarder::Forwarder;
+use options::Options;
 use output::Output;
-use protocol::{
-    CHECK_NAME, EXIT_FD, INIT_NAME, KIND_FAILED, KIND_STARTED, STATUS_FD, STEP_EXEC, STEP_INIT, TERMINAL_NAME,
-};
+use protocol::{CHECK_NAME, EXIT_FD, INIT_NAME, KIND_FAILED, KIND_STARTED, STATUS_FD, STEP_EXEC, STEP_INIT};
 
 const SIGPIPE: i32 = 13;
-const SIGTERM: i32 = 15;
 const SIGCHLD: i32 = 17;
 /// Exit code that shells and Mesos use for a command that could not be executed.
 const EXIT_NOT_EXECUTED: i32 = 127;
@@ -62,21 +65,20 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
         let argv = stack.add(1).cast::<*const u8>();
         (argc, argv, argv.add(argc + 1).cast_const())
     };
-    // The launcher always passes at least three arguments: init's own name, the program to run, and that program's
-    // `argv[0]`.
-    if argc < 3 {
+    // The launcher always passes at least four arguments: init's own name, its options, the program to run, and that
+    // program's `argv[0]`.
+    if argc < 4 {
         syscall::exit(EXIT_NOT_EXECUTED);
     }
     // Block all signals, so that the kernel queues them for the signalfd. Otherwise it would discard them, because
     // process 1 of a pid namespace receives no signal for which it has no handler. To cover the time before this line,
     // the launcher has already blocked them before the exec.
     syscall::block_all_signals();
-    // SAFETY: argv[0] is a C string.
-    let name = unsafe { command::bytes(*argv) };
+    // SAFETY: argv[0] and argv[1] are C strings.
+    let (name, options) = unsafe { (command::bytes(*argv), Options::parse(command::bytes(*argv.add(1)))) };
     let is_check = name == CHECK_NAME.to_bytes();
     syscall::set_name(if is_check { CHECK_NAME } else { INIT_NAME });
-    let has_namespace = syscall::own_pid() == 1;
-    if !has_namespace {
+    if syscall::own_pid() != 1 {
         // Without a pid namespace this process is not pid 1, so it adopts orphaned descendants only as a subreaper.
         syscall::become_subreaper();
     }
@@ -85,9 +87,12 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     // check) has no exit file, because it reports the status on a socket.
     let record = if is_check { Ok(core::ptr::null_mut()) } else { syscall::map_record(EXIT_FD) };
     syscall::close(EXIT_FD);
+    if options.nested_namespace {
+        command::move_proc_socket();
+    }
     // Open the output pipes before the signalfd, because the order determines their descriptor numbers. The agent opens
     // the pipes by those numbers to save the last output of a killed container (see `src/last_output.rs`).
-    let output = if name == TERMINAL_NAME.to_bytes() { Output::open_terminal() } else { Output::open() };
+    let output = if options.terminal { Output::open_terminal() } else { Output::open() };
     let (record, mut output, signals) =
         match (record, output, syscall::signal_descriptor()) {
             (Ok(record), Ok(output), signals @ 0..) => (record, output, signals),
@@ -96,8 +101,8 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
         };
 
     // SAFETY: argv and environment are null-terminated arrays of C strings that live for ever;
-    // argc >= 3.
-    let command = match unsafe { Command::spawn(&output, argv, environment) } {
+    // argc >= 4.
+    let command = match unsafe { Command::spawn(&output, options, argv.add(1), environment) } {
         Ok(pid) => pid,
         Err(errno) => {
             syscall::write(STATUS_FD, &protocol::record(KIND_FAILED, STEP_EXEC, 0, errno));
@@ -121,9 +126,7 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     }
     syscall::close(STATUS_FD);
 
-    // When SIGTERM arrives, `last_pid_at_sigterm` is set to the most recently allocated pid. Processes with a
-    // higher pid started after the signal was forwarded, so they have not received it.
-    let mut last_pid_at_sigterm = None;
+    let mut forwarder = Forwarder::new(command, options);
     let mut command_status = None;
     loop {
         output.copy_until(signals, -1);
@@ -132,28 +135,23 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
                 SIGCHLD => {
                     // Signals coalesce: one SIGCHLD may stand for many children.
                     while let Some((pid, status)) = syscall::reap() {
-                        if pid == command {
+                        if pid == command && command_status.is_none() {
                             command_status = Some(status);
-                            if let Some(newest_pid) = last_pid_at_sigterm {
+                            if forwarder.is_waiting() {
                                 // Write the exit file now, before waiting for the remaining processes, because the
                                 // agent may kill init during that wait.
                                 write_exit_status(record, status);
-                                processes::signal_others(command, newest_pid, SIGTERM);
                             }
+                            forwarder.handle_end_of_command();
                         }
                     }
                 }
-                signal @ 1.. => {
-                    if signal == SIGTERM && has_namespace {
-                        last_pid_at_sigterm = Some(processes::last_pid().unwrap_or(i32::MAX));
-                    }
-                    syscall::signal_group(command, signal);
-                }
+                signal @ 1.. => forwarder.forward(signal),
                 _ => break,
             }
         }
         if let Some(status) = command_status
-            && !(last_pid_at_sigterm.is_some() && syscall::has_children())
+            && !forwarder.is_waiting()
         {
             output.copy_rest();
             write_exit_status(record, status);

@@ -17,6 +17,12 @@ pub fn last_pid() -> Option<i32> {
     parse_pid(text.trim_ascii_end().rsplit(|&byte| byte == b' ').next()?)
 }
 
+/// Returns whether the command, which is process 2 of init's pid namespace, currently runs a shell.
+pub fn command_is_shell() -> bool {
+    let mut name = MaybeUninit::<[u8; 16]>::uninit();
+    matches!(syscall::read_file(c"/proc/2/comm", &mut name), Some(b"sh\n" | b"ash\n" | b"bash\n" | b"dash\n"))
+}
+
 /// Sends `signal` to the processes in this pid namespace, except for init. Skips the members of the process group
 /// `group` whose pid is at most `last`. The caller has already signalled that group, and `last` was the newest pid at
 /// that time, so those members have received the signal.

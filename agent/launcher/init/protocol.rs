@@ -3,8 +3,8 @@
 //! Besides the standard streams, `mezzo-init` inherits `EXIT_FD`, the exit file open for reading and writing, and
 //! `STATUS_FD`, the write end of a pipe. One record on that pipe reports the outcome of the launch.
 //!
-//! Arguments: `argv[0]` is `INIT_NAME`, `argv[1]` is the program to run, and `argv[2..]` is the command's own argument
-//! vector. A program name without a slash is looked up in `PATH`.
+//! Arguments: `argv[0]` is `INIT_NAME`, `argv[1]` holds the options, `argv[2]` is the program to run, and `argv[3..]`
+//! is the command's own argument vector. A program name without a slash is looked up in `PATH`.
 //!
 //! The exit file receives the command's raw status of wait(2), as decimal text and a line feed, in its first
 //! `EXIT_RECORD_SIZE` bytes. The file is filled with spaces in advance, so that the status can be written on a full
@@ -14,8 +14,20 @@
 /// The `argv[0]` of a container's init, and its name in process lists.
 pub const INIT_NAME: &core::ffi::CStr = c"mezzo-init";
 
-/// The `argv[0]` that makes `mezzo-init` give its command a pseudo-terminal. The process name is still `INIT_NAME`.
-pub const TERMINAL_NAME: &core::ffi::CStr = c"mezzo-init-tty";
+/// Letters in `argv[1]`. They follow the decimal number of the signal that the command gets in place of SIGTERM.
+pub mod option {
+    /// Gives the command a pseudo-terminal.
+    pub const TERMINAL: u8 = b't';
+    /// Forwards signals to the command instead of its process group.
+    pub const SIGNAL_COMMAND_ONLY: u8 = b'c';
+    /// The command will be process 1 of a nested pid namespace, and `PROC_FD` is open.
+    pub const NESTED_NAMESPACE: u8 = b'n';
+    /// Init has `CAP_KILL`, but the command must not inherit it.
+    pub const DROP_KILL: u8 = b'k';
+}
+
+/// The bit of `CAP_KILL` in a capability set.
+pub const CAP_KILL: u64 = 1 << 5;
 
 /// The `argv[0]` that makes `mezzo-init` supervise a check, such as a health check; also its process name then. In this
 /// mode there is no exit file. `STATUS_FD` is a socket that also carries the command's wait status, and the agent kills
@@ -30,6 +42,10 @@ pub const EXIT_RECORD_SIZE: usize = size_of::<u64>();
 
 /// Descriptor number of the pipe on which init reports the outcome of the launch.
 pub const STATUS_FD: i32 = 4;
+
+/// Descriptor number of a socket on which process 1 of a nested pid namespace sends a byte to ask for its `/proc`. The
+/// peer replies with a byte if the mount has succeeded, and exits.
+pub const PROC_FD: i32 = 5;
 
 /// Size of a report on `STATUS_FD` (see `record`): the bytes `[kind, step, index, 0]`, then the errno in little-endian
 /// order.

@@ -43,6 +43,7 @@ const TIOCGPTPEER: usize = 0x5441;
 const POLLIN: i16 = 1;
 const CLONE_VM: usize = 0x100;
 const CLONE_VFORK: usize = 0x4000;
+const CAPABILITY_VERSION_3: u32 = 0x2008_0522;
 /// The kernel's signal set: 64 bits.
 const SIGNAL_SET_SIZE: usize = 8;
 
@@ -161,6 +162,23 @@ pub fn change_directory(path: &CStr) {
 pub fn forbid_tracing() {
     // SAFETY: no pointer arguments.
     unsafe { call(number::PRCTL, [PR_SET_DUMPABLE, 0, 0, 0]) };
+}
+
+/// Removes capabilities from the effective, permitted and inheritable sets, and thereby from the ambient set. Bit N of
+/// `dropped` stands for capability N. Returns the errno on failure.
+pub fn drop_capabilities(dropped: u32) -> Result<(), i32> {
+    let transfer = |number, halves: &mut [[u32; 3]; 2]| {
+        let mut header = [CAPABILITY_VERSION_3, 0];
+        // SAFETY: the kernel accesses the header, and the lower and upper halves of the three sets.
+        match unsafe { call(number, [&raw mut header as usize, halves.as_mut_ptr() as usize, 0, 0]) } {
+            0 => Ok(()),
+            errno => Err(-errno as i32),
+        }
+    };
+    let mut halves = [[0; 3]; 2];
+    transfer(number::CAPGET, &mut halves)?;
+    halves[0] = halves[0].map(|set| set & !dropped);
+    transfer(number::CAPSET, &mut halves)
 }
 
 pub fn set_name(name: &CStr) {

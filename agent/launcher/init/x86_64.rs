@@ -19,6 +19,8 @@ pub mod number {
     pub const FCHMOD: usize = 91;
     pub const SETSID: usize = 112;
     pub const GETPGID: usize = 121;
+    pub const CAPGET: usize = 125;
+    pub const CAPSET: usize = 126;
     pub const RT_SIGTIMEDWAIT: usize = 128;
     pub const PRCTL: usize = 157;
     pub const GETDENTS64: usize = 217;

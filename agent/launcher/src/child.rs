@@ -2,13 +2,13 @@
 
 use std::ffi::{CStr, CString};
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
-use std::path::{Path, PathBuf};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::path::Path;
 
 use mezzo_agent_container::Namespaces;
 use mezzo_agent_sys::{
     KeptFds, Parent, bring_loopback_up, execute, fork, fork_into_namespaces,
-    kill_unless_exec_within,
+    kill_unless_exec_within, proc_directory,
 };
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
@@ -22,8 +22,8 @@ use nix::unistd::{chdir, fchdir, read, sethostname, setsid, write};
 use crate::enter::{BaseEnvironment, EnterPlan, merge_environments};
 use crate::failure::{Failure, Step, failure_record};
 use crate::launch::ExecPlan;
-use crate::protocol::{EXIT_FD, STATUS_FD};
-use crate::{file_systems, rootfs, secrets};
+use crate::protocol::{EXIT_FD, PROC_FD, STATUS_FD};
+use crate::{file_systems, nested_namespace, rootfs, secrets};
 
 /// File mode mask of a command: by default, only the owner can write the files that it creates.
 const UMASK: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);
@@ -75,15 +75,19 @@ pub(crate) fn clone_flags(namespaces: Namespaces) -> CloneFlags {
 /// Sets up the container and executes `mezzo-init`. Runs in the forked child, which is already in the new namespaces
 /// that [`clone_flags`] selects. Returns only after a failure, which it writes to the pipe `status`.
 pub(crate) fn run(plan: &ExecPlan, child_context: &ChildContext, status: BorrowedFd<'_>) -> i32 {
-    if let Err(failure) = prepare(plan, child_context) {
-        report(status, failure);
-        return 255;
-    }
+    let proc_socket = match prepare(plan, child_context, status) {
+        Ok(socket) => socket,
+        Err(failure) => {
+            report(status, failure);
+            return 255;
+        }
+    };
     // Each descriptor's index in this array becomes its number in `mezzo-init`.
-    const _: () = assert!(EXIT_FD == 3 && STATUS_FD == 4);
+    const _: () = assert!(EXIT_FD == 3 && STATUS_FD == 4 && PROC_FD == 5);
     let [stdin, stdout, stderr] = &plan.files.stdio;
-    let descriptors =
-        [stdin.as_fd(), stdout.as_fd(), stderr.as_fd(), plan.files.exit_file.as_fd(), status];
+    let mut descriptors =
+        vec![stdin.as_fd(), stdout.as_fd(), stderr.as_fd(), plan.files.exit_file.as_fd(), status];
+    descriptors.extend(proc_socket.as_ref().map(AsFd::as_fd));
     execute(
         child_context.init.as_fd(),
         &plan.arguments,
@@ -96,7 +100,7 @@ pub(crate) fn run(plan: &ExecPlan, child_context: &ChildContext, status: Borrowe
     )
 }
 
-fn report(status: BorrowedFd<'_>, failure: Failure) {
+pub(crate) fn report(status: BorrowedFd<'_>, failure: Failure) {
     // If the write fails, the launcher has died and only the exit code reports the failure.
     let _ = write(status, &failure_record(&failure));
 }
@@ -107,11 +111,20 @@ fn report(status: BorrowedFd<'_>, failure: Failure) {
 /// The order of the steps matters. The process joins its cgroups first, so that the container's limits apply to all
 /// later work. Mounts need root. The user and group ids change last, because that gives up the privileges that the
 /// earlier steps need.
-fn prepare(plan: &ExecPlan, child_context: &ChildContext) -> Result<(), Failure> {
+///
+/// Returns the socket for [`PROC_FD`] if the command gets a nested pid namespace.
+fn prepare(
+    plan: &ExecPlan,
+    child_context: &ChildContext,
+    status: BorrowedFd<'_>,
+) -> Result<Option<OwnedFd>, Failure> {
     let ExecPlan { spec, files, .. } = plan;
     let failed_at = |step| move |errno| Failure::new(step, errno);
     setsid().map_err(failed_at(Step::Session))?;
     join_cgroups(&files.cgroup_procs)?;
+    let proc_socket = spec.nested_pid_namespace.then(|| nested_namespace::create(spec, status));
+    let proc_socket =
+        proc_socket.transpose().map_err(|error| Failure::new(Step::Fork, errno_of(&error)))?;
     // Enter the sandbox before `unshare`, which carries the working directory over into the new mount namespace.
     // Afterwards it would be too late, because the descriptor refers to the mount in the host's namespace.
     fchdir(&files.directory).map_err(failed_at(Step::Directory))?;
@@ -147,7 +160,7 @@ fn prepare(plan: &ExecPlan, child_context: &ChildContext) -> Result<(), Failure>
     if let Some(file) = &files.late_limit {
         write(file, &spec.late_limit).map_err(failed_at(Step::Limits))?;
     }
-    Ok(())
+    Ok(proc_socket)
 }
 
 /// Moves this process into a network with only a loopback interface.
@@ -239,14 +252,6 @@ pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
             255
         }
     }
-}
-
-/// Returns the directory in `/proc` of the process that `pidfd` refers to.
-fn proc_directory(pidfd: BorrowedFd<'_>) -> io::Result<PathBuf> {
-    let info = std::fs::read_to_string(format!("/proc/self/fdinfo/{}", pidfd.as_raw_fd()))?;
-    // For a process that has ended, the kernel shows the pid -1, which fails to parse and so results in `ESRCH`.
-    let pid = info.lines().find_map(|line| line.strip_prefix("Pid:")?.trim().parse::<u32>().ok());
-    pid.map(|pid| PathBuf::from(format!("/proc/{pid}"))).ok_or_else(|| Errno::ESRCH.into())
 }
 
 /// Returns the OOM score adjustment of the process with this directory in `/proc`, or 0 if it is negative.

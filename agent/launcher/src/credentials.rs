@@ -5,10 +5,10 @@
 
 use std::os::fd::BorrowedFd;
 
-use mezzo_agent_container::{ResourceLimit, id_in_container};
+use mezzo_agent_container::{HOST_ID_OF_ROOT, ProcessSpec, ResourceLimit, id_in_container};
 use mezzo_agent_sys::{
     bound_capabilities, filter_system_calls, join_new_session_keyring,
-    keep_capabilities_across_exec, set_resource_limit,
+    keep_capabilities_across_exec, set_inheritable_capabilities, set_resource_limit,
 };
 use nix::errno::Errno;
 use nix::sched::{CloneFlags, setns};
@@ -17,8 +17,25 @@ use nix::unistd::{Gid, Uid, setgroups, setresgid, setresuid};
 
 use crate::child::errno_of;
 use crate::failure::{Failure, Step};
+use crate::protocol::CAP_KILL;
 
-/// Identity and restrictions of a process. The fields are those of [`ProcessSpec`](mezzo_agent_container::ProcessSpec).
+/// The bit of `CAP_SETUID` in a capability set.
+const CAP_SETUID: u64 = 1 << 7;
+
+/// Returns whether init needs `CAP_KILL` in addition to the capabilities of its command. Without that capability, init
+/// cannot signal a command that has changed its user.
+///
+/// Setuid programs count only in an image. A task must not be able to signal the host's setuid programs through init.
+pub(crate) fn init_needs_kill(spec: &ProcessSpec) -> bool {
+    if spec.uid == if spec.user_namespace { HOST_ID_OF_ROOT } else { 0 } {
+        return spec.capabilities() & CAP_KILL == 0;
+    }
+    let can_change_user = spec.ambient_capabilities & CAP_SETUID != 0
+        || (spec.rootfs.is_some() && !spec.no_new_privileges());
+    can_change_user && spec.ambient_capabilities & CAP_KILL == 0
+}
+
+/// Identity and restrictions of a process. The fields are those of [`ProcessSpec`].
 #[derive(Debug)]
 pub(crate) struct Credentials<'a> {
     pub uid: u32,
@@ -29,6 +46,7 @@ pub(crate) struct Credentials<'a> {
     pub rlimits: &'a [ResourceLimit],
     /// Capability bounding set: bit N for capability N.
     pub capabilities: u64,
+    /// May exceed the bounding set; see [`init_needs_kill`].
     pub ambient_capabilities: u64,
     pub system_calls: &'a [u8],
     pub no_new_privileges: bool,
@@ -52,6 +70,10 @@ impl Credentials<'_> {
         }
         if let Some(namespace) = self.user_namespace {
             setns(namespace, CloneFlags::CLONE_NEWUSER).map_err(failed_at(Step::UserNamespace))?;
+        }
+        if self.ambient_capabilities & !self.capabilities != 0 {
+            set_inheritable_capabilities(self.ambient_capabilities)
+                .map_err(io_failed_at(Step::Confinement))?;
         }
         // Limit the capabilities only now, because entering a user namespace resets the bounding set to all
         // capabilities.

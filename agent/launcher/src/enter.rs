@@ -208,7 +208,9 @@ impl EnterPlan {
         let [pidfd, stdin, report] = fixed.map_err(|_| {
             "the request to run a command in a container has too few file descriptors".to_owned()
         })?;
-        let mut arguments = vec![CHECK_NAME.to_owned(), c_string("the program", call.program)?];
+        let no_options = CString::default();
+        let mut arguments =
+            vec![CHECK_NAME.to_owned(), no_options, c_string("the program", call.program)?];
         arguments.extend(c_strings("an argument", call.arguments)?);
         Ok(EnterPlan {
             arguments,

@@ -41,7 +41,7 @@ pub(crate) fn set_up(plan: &ExecPlan) -> Result<(), Failure> {
 
     let Some(rootfs) = &spec.rootfs else {
         if spec.pid_namespace {
-            mount_proc()?;
+            mount_proc(spec)?;
         }
         mount_shared_memory(spec)?;
         if let Some(confinement) = confinement {
@@ -65,9 +65,10 @@ pub(crate) fn set_up(plan: &ExecPlan) -> Result<(), Failure> {
             .map_err(|error| volume_failure(plan, volume.target(), &error))?;
     }
     attach_volumes(&volumes)?;
-    mount_proc()?;
-    if !rootfs.privileged {
-        protect_proc().map_err(failed_at(Step::Confinement))?;
+    // A nested pid namespace gets its `/proc` later. A mount of init's `/proc` must not exist below it, because the
+    // command could reach init through a working directory in that mount.
+    if !spec.nested_pid_namespace {
+        mount_proc(spec)?;
     }
     new_root
         .enter_working_directory(owners)
@@ -75,10 +76,15 @@ pub(crate) fn set_up(plan: &ExecPlan) -> Result<(), Failure> {
     new_root.finish().map_err(|errno| Failure::new(Step::Rootfs, errno))
 }
 
-fn mount_proc() -> Result<(), Failure> {
+/// Mounts the `/proc` of this process's pid namespace. In an unprivileged image, its host-wide parts are read-only.
+pub(crate) fn mount_proc(spec: &ProcessSpec) -> Result<(), Failure> {
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     mount(Some("proc"), "/proc", Some("proc"), flags, None::<&str>)
-        .map_err(|errno| Failure::new(Step::Proc, errno))
+        .map_err(|errno| Failure::new(Step::Proc, errno))?;
+    if spec.rootfs.as_ref().is_some_and(|rootfs| !rootfs.privileged) {
+        protect_proc().map_err(failed_at(Step::Confinement))?;
+    }
+    Ok(())
 }
 
 /// Mounts a private `/dev/shm`. Files in the host's `/dev/shm` would keep using memory after the container ends.

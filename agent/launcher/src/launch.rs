@@ -6,13 +6,14 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use mezzo_agent_container::ProcessSpec;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::libc::SIGTERM;
 use nix::sys::stat::{SFlag, fstat};
 
 use crate::confinement::ConfinementPlan;
-use crate::credentials::Credentials;
+use crate::credentials::{Credentials, init_needs_kill};
 use crate::launch_files::LaunchFiles;
 use crate::mounts;
-use crate::protocol::{EXIT_RECORD_SIZE, INIT_NAME, TERMINAL_NAME};
+use crate::protocol::{CAP_KILL, EXIT_RECORD_SIZE, INIT_NAME, option};
 
 /// Maximum length of a container id in bytes. The id is also used as a directory name.
 const MAX_ID: usize = 255;
@@ -45,9 +46,11 @@ impl ExecPlan {
         check_spec(&spec)?;
         let files = LaunchFiles::from_descriptors(&spec, descriptors)?;
         check_exit_file(&files.exit_file)?;
-        let init_name = if spec.terminal { TERMINAL_NAME } else { INIT_NAME };
-        let mut arguments =
-            vec![init_name.to_owned(), c_string("the program", take(&mut spec.program))?];
+        let mut arguments = vec![
+            INIT_NAME.to_owned(),
+            c_string("the options", init_options(&spec))?,
+            c_string("the program", take(&mut spec.program))?,
+        ];
         arguments.extend(c_strings("an argument", take(&mut spec.arguments))?);
         let environment = c_strings("the environment", take(&mut spec.environment))?;
         let confinement = spec.confinement.as_ref().filter(|_| spec.rootfs.is_none());
@@ -64,6 +67,7 @@ impl ExecPlan {
 
     pub fn credentials(&self) -> Credentials<'_> {
         let spec = &self.spec;
+        let kill = if init_needs_kill(spec) { CAP_KILL } else { 0 };
         Credentials {
             uid: spec.uid,
             gid: spec.gid,
@@ -71,11 +75,24 @@ impl ExecPlan {
             user_namespace: self.files.user_namespace.as_ref().map(AsFd::as_fd),
             rlimits: &spec.rlimits,
             capabilities: spec.capabilities(),
-            ambient_capabilities: spec.ambient_capabilities,
+            ambient_capabilities: spec.ambient_capabilities | kill,
             system_calls: &spec.system_calls,
             no_new_privileges: spec.no_new_privileges(),
         }
     }
+}
+
+/// Returns the argument of `mezzo-init` that holds its [options](option).
+fn init_options(spec: &ProcessSpec) -> Vec<u8> {
+    let letters = [
+        (option::TERMINAL, spec.terminal),
+        (option::SIGNAL_COMMAND_ONLY, spec.rootfs.is_some() && spec.pid_namespace),
+        (option::NESTED_NAMESPACE, spec.nested_pid_namespace),
+        (option::DROP_KILL, init_needs_kill(spec)),
+    ];
+    let mut options = spec.stop_signal.unwrap_or(SIGTERM as u32).to_string().into_bytes();
+    options.extend(letters.into_iter().filter_map(|(letter, is_set)| is_set.then_some(letter)));
+    options
 }
 
 fn check_spec(spec: &ProcessSpec) -> Result<(), String> {
@@ -92,6 +109,12 @@ fn check_spec(spec: &ProcessSpec) -> Result<(), String> {
     if spec.pid_namespace && !spec.mount_namespace {
         return Err(
             "a container with a PID namespace also needs a mount namespace, to mount its own /proc"
+                .to_owned(),
+        );
+    }
+    if spec.nested_pid_namespace && !(spec.pid_namespace && spec.rootfs.is_some()) {
+        return Err(
+            "a command can be process 1 only in a container with an image and a PID namespace"
                 .to_owned(),
         );
     }
@@ -214,6 +237,7 @@ mod tests {
         check(|call| call.uid = u32::MAX, "not a valid user or group id");
         check(|call| call.groups = vec![u32::MAX], "not a valid user or group id");
         check(|call| call.mount_namespace = false, "mount namespace");
+        check(|call| call.nested_pid_namespace = true, "process 1 only");
         check(|call| call.hostname = Some("h".into()), "UTS namespace");
         check(|call| call.environment = vec![b"A".to_vec()], "entry \"A\" is not");
         check(|call| call.environment = vec![b"=A".to_vec()], "entry \"=A\" is not");

@@ -31,6 +31,7 @@
 //! containers. The state is passed in a memfd, descriptors stay open, and children that exit meanwhile are reaped
 //! afterwards. A new binary that cannot read the state rolls back by executing the old binary.
 
+mod cgroup_view;
 mod channel;
 mod child;
 mod client;
@@ -53,6 +54,7 @@ mod launch;
 mod launch_files;
 mod log;
 mod mounts;
+mod nested_namespace;
 mod overlay;
 #[path = "../init/protocol.rs"]
 mod protocol;

@@ -16,6 +16,7 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::stat::{fstatat, stat};
 use nix::unistd::{chdir, chroot, fchdir, pivot_root};
 
+use crate::cgroup_view::CgroupView;
 use crate::mounts::{Owners, copy_mounts_at, open_or_create, path};
 use crate::overlay::Overlays;
 use crate::terminals::mount_terminals;
@@ -29,8 +30,7 @@ pub(crate) struct NewRoot<'a> {
     spec: &'a Rootfs,
     root: OwnedFd,
     sandbox: OwnedFd,
-    /// The host's cgroup mounts, from which runtimes such as Java and Go read their limits.
-    cgroups: OwnedFd,
+    cgroups: CgroupView,
     host_devices: Option<OwnedFd>,
     host_shared_memory: Option<OwnedFd>,
 }
@@ -50,14 +50,14 @@ impl<'a> NewRoot<'a> {
             spec,
             root: overlays.mount(&spec.overlay)?,
             sandbox: copy_mounts_at(Path::new("."))?,
-            cgroups: copy_mounts_at(Path::new("/sys/fs/cgroup"))?,
+            cgroups: match spec.host_cgroups {
+                true => CgroupView::of_host()?,
+                false => CgroupView::in_new_namespace()?,
+            },
             host_devices: copy_if(spec.privileged, "/dev")?,
             host_shared_memory: copy_if(shares_ipc, "/dev/shm")?,
         };
         forbid_at(new.sandbox.as_fd(), MountRestriction::Privileges)?;
-        if !spec.privileged {
-            forbid_at(new.cgroups.as_fd(), MountRestriction::Writing)?;
-        }
         Ok(new)
     }
 
@@ -80,7 +80,7 @@ impl<'a> NewRoot<'a> {
         let mut flags = NOSUID_NOEXEC | MsFlags::MS_NODEV;
         flags.set(MsFlags::MS_RDONLY, !self.spec.privileged);
         mount(Some("sysfs"), "/sys", Some("sysfs"), flags, NONE)?;
-        attach_mount(self.cgroups.as_fd(), c"/sys/fs/cgroup")?;
+        self.cgroups.attach(self.spec.privileged)?;
         attach_mount(self.sandbox.as_fd(), &CString::new(SANDBOX_IN_IMAGE)?)?;
         Ok(chdir(SANDBOX_IN_IMAGE)?)
     }

@@ -285,7 +285,7 @@ impl Server {
     /// Reads a status pipe, and closes it when no further report can arrive.
     fn read_status(&mut self, token: u64) {
         let Some(Source::Launching { pipe, container }) = self.sources.get(&token) else { return };
-        // The pipe carries at most one record, and a write of this size is atomic, so a single read is enough.
+        // Only the first record on the pipe counts, and a write of this size is atomic, so a single read is enough.
         let mut record = [0; protocol::RECORD_SIZE];
         let report = match read(pipe, &mut record) {
             Err(Errno::EAGAIN | Errno::EINTR) => return,

@@ -23,8 +23,10 @@ use nix::sys::time::TimeVal;
 
 use crate::channel::{PACKET_BUFFER, parse_packet, receive_raw_packet};
 use crate::child::{self, ChildContext, errno_of};
+use crate::credentials::init_needs_kill;
 use crate::devices::needs_devices;
 use crate::launch::ExecPlan;
+use crate::protocol::CAP_KILL;
 use crate::wire::{Call, Request};
 
 /// The set of all capabilities.
@@ -44,7 +46,9 @@ impl ZygoteConfinement {
     /// Returns the capabilities and the seccomp filter that the container would inherit from a zygote. Returns `None`
     /// if the container cannot be forked from a zygote.
     pub fn of(spec: &ProcessSpec) -> Option<ZygoteConfinement> {
-        let is_eligible = spec.use_zygote && spec.namespaces() == Namespaces::ALL;
+        // Init cannot keep a capability that is missing from the zygote's bounding set.
+        let lacks_kill = init_needs_kill(spec) && spec.capabilities() & CAP_KILL == 0;
+        let is_eligible = spec.use_zygote && !lacks_kill && spec.namespaces() == Namespaces::ALL;
         (is_eligible && !spec.system_calls.is_empty()).then(|| ZygoteConfinement {
             capabilities: spec.capabilities(),
             system_calls: spec.system_calls.clone(),

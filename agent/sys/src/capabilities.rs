@@ -51,10 +51,16 @@ pub fn limit_capabilities(kept: u64) -> io::Result<()> {
     })
 }
 
+/// Sets the inheritable set. A capability in this set can be [made ambient](keep_capabilities_across_exec) even after
+/// it has left the bounding set.
+pub fn set_inheritable_capabilities(set: u64) -> io::Result<()> {
+    change_sets(set, |half, set| half.inheritable = set)
+}
+
 /// Makes `kept` ambient, so that programs executed from now on have these capabilities even if they do not run as root.
 /// This thread must have them in its permitted set.
 pub fn keep_capabilities_across_exec(kept: u64) -> io::Result<()> {
-    change_sets(kept, |half, kept| half.inheritable = kept)?;
+    set_inheritable_capabilities(kept)?;
     for number in (0..CAPABILITY_LIMIT).filter(|number| kept >> number & 1 == 1) {
         let (raise, number) =
             (libc::PR_CAP_AMBIENT_RAISE as libc::c_ulong, libc::c_ulong::from(number));

@@ -61,7 +61,10 @@ pub use bpf::{
     BpfLink, BpfMap, bpf_link_cgroup, bpf_link_info, bpf_link_tracepoint, bpf_link_update,
     bpf_open, bpf_pin, bpf_run_time_statistics,
 };
-pub use capabilities::{bound_capabilities, keep_capabilities_across_exec, limit_capabilities};
+pub use capabilities::{
+    bound_capabilities, keep_capabilities_across_exec, limit_capabilities,
+    set_inheritable_capabilities,
+};
 pub use exec::execute;
 pub use file_access::{FileAccess, with_file_access};
 pub use fork::{KeptFds, Parent, fork};
@@ -76,7 +79,7 @@ pub use mounts::{
     copy_mount, create_tmpfs, forbid, forbid_at, in_mount_namespace, map_ids, seal_read_only,
 };
 pub use net::{bring_loopback_up, tcp_socket_in_namespace};
-pub use nsenter::fork_into_namespaces;
+pub use nsenter::{fork_into_namespaces, proc_directory};
 pub use open_files::limit_open_files;
 pub use packet::{MAX_DESCRIPTORS, Packet, receive_packet, send_packet};
 pub use pidfd::PidFd;

@@ -12,6 +12,7 @@ mod docker_mounts;
 mod docker_values;
 mod logs;
 mod rlimits;
+mod stop_signal;
 mod volumes;
 
 #[cfg(test)]
@@ -26,6 +27,7 @@ pub use capabilities::{CapabilityRequest, capability_bit};
 pub use dns::DnsRequest;
 pub use logs::LogRequest;
 pub use rlimits::Rlimit;
+pub use stop_signal::parse_stop_signal;
 pub use volumes::{TmpfsRequest, VolumeRequest, VolumeSource};
 
 /// Maximum length of a value in an error, in bytes.
@@ -53,6 +55,10 @@ pub struct ContainerRequest {
     pub logs: LogRequest,
     pub host_pid_namespace: bool,
     pub host_ipc_namespace: bool,
+    /// The container sees all cgroups of the host, although it has an image.
+    pub host_cgroup_namespace: bool,
+    /// The command is process 1 of the container.
+    pub no_init: bool,
     /// Size of `/dev/shm`. Without it, only the container's memory limit applies.
     pub shm_bytes: Option<u64>,
     /// Resource limits, at most one of each kind.
@@ -97,6 +103,8 @@ pub struct CommandOverrides {
     pub working_dir: Option<String>,
     /// The program that replaces the image's entrypoint. The empty string removes the entrypoint.
     pub entrypoint: Option<String>,
+    /// Number of the signal that asks the command to stop.
+    pub stop_signal: Option<u8>,
     pub environment: Vec<(String, String)>,
 }
 

@@ -80,6 +80,7 @@ pub(super) fn prepare(
     let process = &mut plan.process;
     let policy = Policy { allow_privileged: config.allow_privileged, is_root: user.is_root() };
     settings::apply(request, policy, process).map_err(invalid_task)?;
+    process.stop_signal = settings::stop_signal(request, image).map_err(invalid_task)?;
     process.container = spec.container_id.to_string();
     process.program = command.program.into_vec();
     process.arguments = command.arguments.into_iter().map(OsStringExt::into_vec).collect();

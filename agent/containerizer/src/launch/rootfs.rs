@@ -36,6 +36,7 @@ pub(super) fn add(
         working_directory: path_bytes(Path::new("/").join(directory)),
         privileged: request.privileged,
         links: std::mem::take(&mut plan.driver.links),
+        host_cgroups: request.host_cgroup_namespace,
     });
     // These mounts come first, so that the task's own volumes cover them.
     process.mounts.extend(declared_volumes(image));

@@ -1,9 +1,10 @@
 //! Applies the namespaces, capabilities and resource limits that a container asks for, within the agent's policy.
 
 use mezzo_agent_container::{Confinement, Namespaces, ProcessSpec, ResourceLimit};
+use mezzo_agent_images::Image;
 use mezzo_agent_sys::hard_resource_limit;
 use mezzo_proto::v1::r_limit_info::r_limit::Type;
-use mezzo_types::{ContainerError, ContainerRequest, Rlimit, SeccompRequest};
+use mezzo_types::{ContainerError, ContainerRequest, Rlimit, SeccompRequest, parse_stop_signal};
 use nix::libc;
 
 const NEEDS_PRIVILEGED: &str = "it needs an agent that was started with --allow-privileged";
@@ -50,6 +51,18 @@ pub(super) fn check_privileged(
     }
 }
 
+/// Returns the stop signal that the task sets, or else the stop signal of its image.
+pub(super) fn stop_signal(
+    request: &ContainerRequest,
+    image: Option<&Image>,
+) -> Result<Option<u32>, ContainerError> {
+    let name = image.map(|image| &image.config().stop_signal).filter(|name| !name.is_empty());
+    Ok(match (request.overrides.stop_signal, name) {
+        (None, Some(name)) => Some(parse_stop_signal("the image's STOPSIGNAL", name)?.into()),
+        (signal, _) => signal.map(u32::from),
+    })
+}
+
 fn set_namespaces(
     request: &ContainerRequest,
     policy: Policy,
@@ -78,6 +91,7 @@ fn set_namespaces(
         return Err(needs_isolator("the size of /dev/shm", "namespaces"));
     }
     process.set_namespaces(namespaces);
+    process.nested_pid_namespace = request.no_init && namespaces.pid;
     process.user_namespace = request.has_user_namespace();
     process.network_namespace = request.no_network;
     process.hostname.clone_from(&request.hostname);

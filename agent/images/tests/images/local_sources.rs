@@ -39,6 +39,7 @@ async fn reads_the_configuration_of_a_layout() {
     let source = sample().configure(|config| {
         config["config"] = json!({
             "User": "app", "Env": ["A=1"], "Entrypoint": null, "Cmd": ["sh"], "WorkingDir": "/w",
+            "StopSignal": "SIGINT",
         });
     });
     let image = agent.load("image", &source).await.unwrap();
@@ -48,6 +49,7 @@ async fn reads_the_configuration_of_a_layout() {
         entrypoint: vec![],
         cmd: vec!["sh".into()],
         volumes: vec![],
+        stop_signal: "SIGINT".into(),
         working_dir: "/w".into(),
     };
     assert_eq!((image.config(), image.layers()), (&expected, &[1, 2, 3][..]));

@@ -67,8 +67,10 @@ fn default_containers_inherit_restrictions_from_zygote() {
     assert_eq!(zygote_pid(&fixture), first, "the zygote should be reused");
     // The restrictions apply only to the zygote, not to the launcher. So the launcher can still start a container with
     // other capabilities ("c") or without a seccomp filter ("d"). For "c", the launcher starts a new zygote.
-    launch_and_check(&fixture, "c", 1);
+    launch_and_check(&fixture, "c", 1 << 5);
     wait_gone(first);
+    // A container without `CAP_KILL` cannot use a zygote, because its init needs that capability.
+    launch_and_check(&fixture, "without-kill", 1);
     let (_, mut output) = fixture.shell("d", "grep -E '^Seccomp:' /proc/self/status").launch();
     assert_eq!(next_line(&mut output), "Seccomp:\t0");
     fixture.expect_started("d");

@@ -8,7 +8,7 @@ use super::docker_values::{SIZE_RULE, parse_boolean, parse_size};
 use super::volumes::is_local_driver;
 use super::{
     ContainerError, ContainerRequest, ImageRequest, NO_NETWORKS_RULE, Rlimit, SeccompRequest,
-    capability_bit,
+    capability_bit, parse_stop_signal,
 };
 
 /// Docker parameters that are accepted but ignored. They are either only descriptive, or control something that the
@@ -17,7 +17,6 @@ const IGNORED_PARAMETERS: &[&str] = &[
     "cpu-shares",
     "expose",
     "gpus",
-    "init",
     "label",
     "memory-swap",
     "name",
@@ -86,6 +85,10 @@ impl ContainerRequest {
             }
             ("read-only", _) => self.read_only_root = boolean()?,
             ("privileged", _) => self.privileged = boolean()?,
+            ("init", _) => self.no_init = !boolean()?,
+            ("stop-signal", _) => {
+                overrides.stop_signal = Some(parse_stop_signal("the stop signal", value)?)
+            }
             ("tty", _) => self.terminal = boolean()?,
             ("net" | "network", "host" | "none") => self.no_network = value == "none",
             ("net" | "network", _) => return refuse(NO_NETWORKS_RULE),
@@ -98,7 +101,10 @@ impl ContainerRequest {
             ("ipc", "host" | "private" | "shareable" | "") => {
                 self.host_ipc_namespace = value == "host"
             }
-            ("pid" | "ipc", _) => return refuse("the value must be 'host' or 'private'"),
+            ("cgroupns", "host" | "private" | "") => self.host_cgroup_namespace = value == "host",
+            ("pid" | "ipc" | "cgroupns", _) => {
+                return refuse("the value must be 'host' or 'private'");
+            }
             ("shm-size", _) => {
                 self.shm_bytes = Some(parse_size(value).ok_or_else(|| invalid(SIZE_RULE))?)
             }
@@ -118,8 +124,7 @@ impl ContainerRequest {
             ("tmpfs", _) => self.add_volume(parse_tmpfs(value, invalid)?)?,
             ("device", _) => self.add_volume(parse_device(value, invalid)?)?,
             ("volume-driver", _) if !is_local_driver(value) => return refuse(LOCAL_DRIVER_RULE),
-            ("volume-driver", _) | ("cgroupns", "host") | ("runtime", "runc" | "nvidia") => {}
-            ("cgroupns", _) => return refuse("only the value 'host' is supported"),
+            ("volume-driver", _) | ("runtime", "runc" | "nvidia") => {}
             ("runtime", _) => {
                 return refuse(
                     "other runtimes are not supported, because Mezzo runs containers itself; \
