@@ -3,6 +3,7 @@
 mod api;
 mod attacks;
 mod clients;
+mod comparisons;
 #[path = "../conformance/mod.rs"]
 mod conformance;
 mod disks;
