@@ -17,6 +17,11 @@ pub fn generate(schema: &Schema) -> String {
         let mut fields: Vec<&Field> = message.fields.iter().collect();
         // The decoder finds fields by binary search.
         fields.sort_by_key(|field| field.number);
+        let singular: Vec<_> = fields
+            .iter()
+            .filter(|field| !matches!(field.label, Cardinality::Repeated | Cardinality::Map))
+            .map(|field| field.number)
+            .collect();
         for field in fields {
             let required = field.label == Cardinality::Required;
             let inner = match &field.kind {
@@ -50,7 +55,7 @@ pub fn generate(schema: &Schema) -> String {
                 );
             }
         }
-        out.push_str("] };\n");
+        let _ = writeln!(out, "], singular: &{singular:?} }};");
     }
     out
 }

@@ -29,7 +29,7 @@ mod roundtrip;
 
 pub use required::{
     DecodeError, MAX_DECODED_BYTES, Required, decode_checked, decoded_size, json_escape_bytes,
-    memory_of,
+    memory_of, merge_duplicate_fields,
 };
 
 /// Maximum nesting depth of a JSON or protobuf message. The v1 API needs about a dozen levels, plus

@@ -16,10 +16,12 @@ use crate::MAX_DEPTH;
 use crate::json::quoted;
 use crate::wire::{Fields, Wire};
 
+mod duplicates;
 mod escapes;
 #[cfg(test)]
 mod tests;
 
+pub use duplicates::merge_duplicate_fields;
 pub use escapes::json_escape_bytes;
 
 /// Maximum memory of one decoded message, in bytes. An ordinary request (at most 64 MiB) can grow about tenfold when
@@ -106,6 +108,8 @@ pub fn memory_of<T: Required>(message: &T) -> usize {
 #[doc(hidden)]
 pub struct Shape {
     pub(crate) fields: &'static [FieldShape],
+    /// The numbers of all fields that are neither lists nor maps, for `merge_duplicate_fields`.
+    singular: &'static [u32],
 }
 
 pub(crate) struct FieldShape {

@@ -1,7 +1,7 @@
 //! Fills in fields that frameworks may omit: allocation roles, and the framework id of an executor.
 
 use bytes::Bytes;
-use mezzo_proto::v1;
+use mezzo_proto::{merge_duplicate_fields, v1};
 use mezzo_types::FrameworkId;
 use prost::encoding;
 
@@ -28,7 +28,7 @@ const EXECUTOR: u32 = 5;
 const FRAMEWORK_ID: u32 = 8;
 
 /// Adds the framework id to the executor of an encoded task, as Mesos' master does. Appends a second `executor` field
-/// with only the id to the original bytes. A protobuf decoder merges the two `executor` fields.
+/// with only the id to the original bytes, and merges the two `executor` fields.
 pub(crate) fn with_framework(info: &v1::TaskInfo, raw: Bytes, framework: &FrameworkId) -> Bytes {
     if info.executor.as_ref().is_none_or(|executor| executor.framework_id.is_some()) {
         return raw;
@@ -36,7 +36,7 @@ pub(crate) fn with_framework(info: &v1::TaskInfo, raw: Bytes, framework: &Framew
     let (mut executor, mut encoded) = (Vec::new(), raw.to_vec());
     encoding::message::encode(FRAMEWORK_ID, &v1::FrameworkId::from(framework), &mut executor);
     encoding::bytes::encode(EXECUTOR, &executor, &mut encoded);
-    encoded.into()
+    merge_duplicate_fields::<v1::TaskInfo>(&encoded).into()
 }
 
 #[cfg(test)]
@@ -69,12 +69,12 @@ mod tests {
         };
         let mut info = v1::TaskInfo { executor: Some(executor), ..v1::TaskInfo::default() };
         let sent = Bytes::from(info.encode_to_vec());
-        let raw = with_framework(&info, sent.clone(), &"f".into());
-        assert!(raw.starts_with(&sent));
+        let raw = with_framework(&info, sent, &"f".into());
         if let Some(executor) = &mut info.executor {
             executor.framework_id = Some(v1::FrameworkId { value: "f".to_owned() });
         }
         assert_eq!(v1::TaskInfo::decode(raw.clone()).expect("valid"), info);
+        assert_eq!(raw.len(), info.encoded_len(), "no field should occur twice");
         assert_eq!(with_framework(&info, raw.clone(), &"g".into()), raw);
     }
 }

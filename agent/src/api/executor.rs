@@ -7,9 +7,8 @@ use futures::Stream;
 use http::{HeaderValue, StatusCode};
 use mezzo_access::ExecutorClaims;
 use mezzo_agent_core::{ExecutorEvent, TaskForExecutor};
-use mezzo_proto::json;
-use mezzo_proto::v1;
 use mezzo_proto::v1::executor::{Call, Event, event};
+use mezzo_proto::{json, merge_duplicate_fields, v1};
 use mezzo_types::ContainerId;
 use prost::Message;
 
@@ -102,22 +101,27 @@ fn to_proto(event: &ExecutorEvent) -> Event {
     }
 }
 
-/// Encodes an event as protobuf. Each `TaskInfo` is copied byte for byte as the framework sent it, which preserves
+/// Encodes an event as protobuf. Each `TaskInfo` is copied from the bytes that the framework sent, which preserves
 /// unknown fields.
 fn encode_protobuf(event: &ExecutorEvent) -> Bytes {
     match event {
         ExecutorEvent::Launch(task) => {
-            let launch = field(LAUNCH_TASK, &task.raw);
+            let launch = task_field(LAUNCH_TASK, task);
             with_event_type(event::Type::Launch, &field(EVENT_LAUNCH, &launch))
         }
         ExecutorEvent::LaunchGroup(tasks) => {
-            let task_field = |task: &TaskForExecutor| field(TASK_GROUP_TASKS, &task.raw);
-            let group: Vec<u8> = tasks.iter().flat_map(task_field).collect();
+            let group: Vec<u8> =
+                tasks.iter().flat_map(|task| task_field(TASK_GROUP_TASKS, task)).collect();
             let launch = field(LAUNCH_GROUP_TASK_GROUP, &group);
             with_event_type(event::Type::LaunchGroup, &field(EVENT_LAUNCH_GROUP, &launch))
         }
         ExecutorEvent::Other(event) => event.encode_to_vec().into(),
     }
+}
+
+/// Encodes a task as the field `number`. The framework may have repeated a singular field, which some executors reject.
+fn task_field(number: u32, task: &TaskForExecutor) -> Bytes {
+    field(number, &merge_duplicate_fields::<v1::TaskInfo>(&task.raw))
 }
 
 fn with_event_type(kind: event::Type, body: &[u8]) -> Bytes {
@@ -153,7 +157,8 @@ mod tests {
             agent_id: v1::AgentId { value: "S0".to_owned() },
             ..v1::TaskInfo::default()
         };
-        let mut raw = info.encode_to_vec();
+        // Encode every field twice, as a framework may.
+        let mut raw = info.encode_to_vec().repeat(2);
         // Append a field that this release does not know (number 900, a varint), to test that unknown fields are
         // preserved.
         raw.extend([0xa0, 0x38, 0x07]);
@@ -205,6 +210,7 @@ mod tests {
                     .map(|group| group.task_group.tasks.len())
                     .sum::<usize>();
             assert_eq!(unknown, tasks);
+            assert_eq!(protobuf.len(), decoded_event.encoded_len() + 3 * unknown);
         }
     }
 }

@@ -247,3 +247,29 @@ fn memory_of_message_above_limit_exceeds_limit() {
     let group = crate::v1::TaskGroupInfo { tasks: vec![Default::default(); count] };
     assert!(super::memory_of(&group) > super::MAX_DECODED_BYTES);
 }
+
+#[test]
+fn merges_only_singular_fields_at_every_depth() {
+    let text = |value: &str| field(1, value.as_bytes());
+    let twice = [text("old"), text("new")].concat();
+    let unknown = field(900, b"?").repeat(2);
+    let (resource, executor, limits) = (4, 5, 15);
+    let sent = [
+        twice.clone(),
+        field(executor, &field(1, &text("old"))),
+        field(resource, &twice).repeat(2),
+        field(executor, &[field(1, &text("new")), unknown.clone()].concat()),
+        field(limits, &twice),
+    ]
+    .concat();
+    let merged = [
+        text("new"),
+        field(resource, &text("new")).repeat(2),
+        field(executor, &[field(1, &text("new")), unknown].concat()),
+        field(limits, &text("new")),
+    ]
+    .concat();
+    assert_eq!(TaskInfo::decode(&*sent).unwrap(), TaskInfo::decode(&*merged).unwrap());
+    assert_eq!(super::merge_duplicate_fields::<TaskInfo>(&sent), merged);
+    assert_eq!(super::merge_duplicate_fields::<TaskInfo>(&sent[..3]), sent[..3]);
+}

@@ -420,8 +420,12 @@ async fn executor_endpoint_responds_like_mesos() {
         None,
         "an executor's subscription should have no stream id"
     );
-    let mut next_event =
-        || ExecutorEvent::decode(stream.record().as_slice()).expect("the event should decode");
+    let mut next_event = || {
+        let record = stream.record();
+        let event = ExecutorEvent::decode(record.as_slice()).expect("the event should decode");
+        assert_eq!(record.len(), event.encoded_len(), "no singular field should occur twice");
+        event
+    };
     let first = next_event();
     assert_eq!(first.r#type(), event::Type::Subscribed);
     let subscribed = first.subscribed.expect("the event should be SUBSCRIBED");

@@ -165,10 +165,12 @@ fn unknown_task_fields_reach_executor() {
         _ => None,
     });
     let launched = launched.unwrap();
-    assert!(launched.starts_with(&raw));
-    let executor = v1::TaskInfo::decode(launched).unwrap().executor.unwrap();
+    assert!(launched.windows(3).any(|part| part == [0xa0, 0x38, 0x07]));
+    let mut info = v1::TaskInfo::decode(launched).unwrap();
+    let framework_id = info.executor.as_mut().unwrap().framework_id.take();
+    assert_eq!(info, v1::TaskInfo::decode(&*raw).unwrap());
     assert_eq!(
-        executor.framework_id.unwrap().value,
+        framework_id.unwrap().value,
         "f",
         "the agent must fill in the framework id, as Mesos does"
     );
