@@ -158,6 +158,9 @@ pub(crate) enum Command {
     /// Print a shell completion script.
     #[command(args(hidden_global_flags()))]
     Completion(CompletionArguments),
+    /// Print the version of this program.
+    #[command(args(hidden_global_flags()))]
+    Version,
 }
 
 /// Adds the corrected command to two common usage errors: `mezzo run echo` and `mezzo log TASK`. `line` is the command

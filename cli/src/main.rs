@@ -58,7 +58,7 @@ use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 
 use crate::arguments::{Arguments, Command};
 use crate::failure::Failure;
@@ -151,6 +151,7 @@ async fn dispatch(arguments: Arguments) -> Result<u8, Failure> {
         Command::CanI(arguments) => return can_i::can_i(&global, arguments).await,
         Command::Certs(arguments) => certs::certs(&arguments),
         Command::HashSecret => secret::hash(),
+        Command::Version => output::print_raw(&Arguments::command().render_version()),
         Command::Completion(arguments) => completion::print(&arguments),
     };
     result.map(|()| 0)

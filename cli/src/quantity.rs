@@ -13,6 +13,23 @@ pub(crate) fn parse_amount(text: &str) -> Result<f64, String> {
     }
 }
 
+/// Parses a size such as `512M`, `1.5GB` or `2Gi` into megabytes; a bare number means megabytes. As in Mesos and Docker,
+/// all units are powers of 1024.
+pub(crate) fn parse_megabytes(text: &str) -> Result<f64, String> {
+    let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let unit = &text[number.len()..];
+    let exponent = match unit.to_ascii_lowercase().as_str() {
+        "b" => -2,
+        "k" | "kb" | "ki" | "kib" => -1,
+        "" | "m" | "mb" | "mi" | "mib" => 0,
+        "g" | "gb" | "gi" | "gib" => 1,
+        "t" | "tb" | "ti" | "tib" => 2,
+        _ => return Err(format!("unknown unit {unit:?}; use K, M, G or T, as in 512M")),
+    };
+    let megabytes = parse_amount(number.trim())? * 1024_f64.powi(exponent);
+    megabytes.is_finite().then_some(megabytes).ok_or_else(|| "the size is too large".to_owned())
+}
+
 /// Parses a duration such as `500ms`, `30s`, `1.5m`, `2h` or `1d`; a bare number means seconds. Also accepts Mesos'
 /// units, as in `5secs` and `10mins`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
@@ -121,6 +138,16 @@ mod tests {
         ] {
             let error = parse_duration(text).expect_err(text);
             assert!(error.contains(part), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn parses_sizes() {
+        for text in ["1536", "1536m", "1.5G", "1.5GB", "1.5 GiB", "1572864Ki", "1610612736b"] {
+            assert_eq!(parse_megabytes(text), Ok(1536.0), "{text}");
+        }
+        for text in ["", "G", "0G", "-1G", "1X", "inf", "1e308T"] {
+            assert!(parse_megabytes(text).is_err(), "{text}");
         }
     }
 

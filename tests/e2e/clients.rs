@@ -2,6 +2,6 @@
 
 mod cli;
 mod dev;
-mod everyday;
+pub mod everyday;
 mod python_sdk;
 pub mod sdk_examples;

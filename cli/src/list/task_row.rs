@@ -1,5 +1,6 @@
 //! A line of `mezzo ps`.
 
+use mezzo_sdk::v1::task_status::Reason;
 use mezzo_sdk::v1::{CheckStatusInfo, FrameworkInfo, Task, TaskState};
 use mezzo_sdk::{ProcessExit, is_terminal, state_name};
 use serde::Serialize;
@@ -136,10 +137,11 @@ impl TaskRow {
         }
     }
 
-    /// Returns the sort key: active tasks first, then by id.
-    pub(crate) fn sort_key(&self) -> (bool, &str, &str) {
+    /// Returns the sort key: active tasks by id, then ended tasks in the order in which they ended.
+    pub(crate) fn sort_key(&self) -> (Option<u64>, &str, &str) {
         let has_ended = TaskState::from_str_name(self.state).is_some_and(is_terminal);
-        (has_ended, &self.task_id, &self.framework_id)
+        let ended_us = has_ended.then(|| (self.since.unwrap_or_default() * 1e6) as u64);
+        (ended_us, &self.task_id, &self.framework_id)
     }
 
     /// Formats the result of the health check: `healthy`, `unhealthy` or, before the first result, `starting`. Appends
@@ -155,17 +157,27 @@ impl TaskRow {
         parts.join(", ")
     }
 
+    /// Returns why the agent killed the task. The exit status of such a task shows only how it reacted to the signal.
+    fn kill_cause(&self) -> Option<&'static str> {
+        match self.reason.and_then(Reason::from_str_name) {
+            Some(Reason::ContainerLimitationMemory) => Some("out of memory"),
+            Some(Reason::AgentDraining) => Some("agent drained"),
+            Some(Reason::MaxCompletionTimeReached) => Some("time limit reached"),
+            _ if self.state == "TASK_KILLED" && self.healthy == Some(false) => {
+                Some("health check failed")
+            }
+            _ => None,
+        }
+    }
+
     /// Returns why the task waits, which image it runs, or how it ended.
     fn details(&self) -> String {
         let message = || shortened(self.message.as_deref().unwrap_or_default());
         let has_ended = TaskState::from_str_name(self.state).is_some_and(is_terminal);
+        if let Some(cause) = self.kill_cause() {
+            return cause.to_owned();
+        }
         match (self.exit_code, self.signal) {
-            _ if self.reason == Some("REASON_CONTAINER_LIMITATION_MEMORY") => {
-                "out of memory".to_owned()
-            }
-            _ if self.state == "TASK_KILLED" && self.healthy == Some(false) => {
-                "health check failed".to_owned()
-            }
             (Some(code), _) => format!("exit {code}"),
             (None, Some(signal)) => format!("signal {signal}"),
             (None, None) if has_ended || matches!(self.state, "waiting" | "TASK_STARTING") => {

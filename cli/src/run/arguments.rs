@@ -7,7 +7,7 @@ use mezzo_sdk::v1::command_info::Uri;
 use mezzo_sdk::{Secret, Task};
 
 use crate::failure::Failure;
-use crate::quantity::{parse_amount, parse_duration};
+use crate::quantity::{parse_amount, parse_duration, parse_megabytes};
 use crate::run::container::ContainerArguments;
 use crate::run::health::HealthArguments;
 
@@ -37,12 +37,13 @@ pub(crate) struct RunArguments {
     #[arg(long, value_name = "N", value_parser = parse_amount)]
     pub(crate) cpus: Option<f64>,
 
-    /// Megabytes of memory per instance, at least 32. An instance that uses more is killed.
-    #[arg(long, value_name = "MB", default_value = "32", value_parser = parse_memory)]
+    /// Memory per instance, in megabytes or with a unit, such as 1G; at least 32M. An instance that uses more is killed.
+    #[arg(long, value_name = "SIZE", default_value = "32", value_parser = parse_memory)]
     pub(crate) mem: f64,
 
-    /// Megabytes of disk to allocate per instance. Used for scheduling only; an instance can write more.
-    #[arg(long, value_name = "MB", value_parser = parse_amount)]
+    /// Disk to allocate per instance, in megabytes or with a unit, such as 10G. Used for scheduling only;
+    /// an instance can write more.
+    #[arg(long, value_name = "SIZE", value_parser = parse_megabytes)]
     pub(crate) disk: Option<f64>,
 
     /// Number of ports per instance, passed in the variables PORT0, PORT1 and so on.
@@ -66,7 +67,7 @@ pub(crate) struct RunArguments {
     pub(crate) role: String,
 
     /// Set an environment variable; may be repeated.
-    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_variable)]
+    #[arg(short, long, value_name = "NAME=VALUE", value_parser = parse_variable)]
     pub(crate) env: Vec<(String, String)>,
 
     /// Set an environment variable to a secret from the agent's --secrets; may be repeated.
@@ -207,7 +208,7 @@ impl RunArguments {
 }
 
 fn parse_memory(text: &str) -> Result<f64, String> {
-    match parse_amount(text)? {
+    match parse_megabytes(text)? {
         amount if amount < MEMORY_MIN => {
             Err(format!("a task needs at least {MEMORY_MIN} MB of memory"))
         }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::framework::{Probe, task};
 
 /// Runs a command that has to succeed, and returns its output.
-fn mezzo(cluster: &Cluster, arguments: &[&str]) -> String {
+pub(crate) fn mezzo(cluster: &Cluster, arguments: &[&str]) -> String {
     let output = cluster.mezzo(arguments).expect("mezzo should run");
     let (stdout, stderr) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
@@ -24,7 +24,7 @@ fn stderr_of_failure(cluster: &Cluster, arguments: &[&str]) -> String {
 }
 
 /// Waits until a command's output contains `text`.
-fn wait_for_output(cluster: &mut Cluster, arguments: &[&str], text: &str) -> String {
+pub(crate) fn wait_for_output(cluster: &mut Cluster, arguments: &[&str], text: &str) -> String {
     let poll = |cluster: &Cluster| {
         let output = cluster.mezzo(arguments).ok()?;
         let printed = [output.stdout, output.stderr].concat();
@@ -144,4 +144,34 @@ fn runs_fetched_program() {
     let mode = std::os::unix::fs::PermissionsExt::from_mode(0o755);
     std::fs::set_permissions(&program, mode).expect("chmod should succeed");
     assert_eq!(run("--uri").stdout, b"it runs\n");
+}
+
+#[test]
+fn ps_lists_ended_tasks_in_order_with_their_cause() {
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
+    mezzo(&cluster, &["run", "-d", "--name=a", "--", "sleep", "1000"]);
+    let run = "run --name=b --health-cmd=false --health-delay=0 --health-start-period=0 \
+               --health-retries=1 -- sleep 1000";
+    stderr_of_failure(&cluster, &Vec::from_iter(run.split(' ')));
+    mezzo(&cluster, &["drain", "127.0.0.1"]);
+    wait_for_output(&mut cluster, &["explain", "task", "a"], "killed");
+    let listed = mezzo(&cluster, &["ps", "-a"]);
+    let rows: Vec<&str> = listed.lines().collect();
+    assert!(
+        rows[1].contains("health check failed") && rows[2].contains("agent drained"),
+        "{listed}"
+    );
+}
+
+#[test]
+fn accepts_familiar_spellings() {
+    let options =
+        Options { resources: "cpus:1;mem:1024;disk:512".to_owned(), ..Options::default() };
+    let cluster = Cluster::start(options).expect("the cluster should start");
+    let run = ["run", "--mem", "1G", "--disk", "0.5g", "-e", "A=b", "--", "printenv", "A"];
+    assert!(mezzo(&cluster, &run).starts_with("b\n"));
+    let tasks: Value =
+        serde_json::from_str(&mezzo(&cluster, &["ps", "-a", "--output=json"])).expect("JSON");
+    assert_eq!([&tasks[0]["mem_mb"], &tasks[0]["disk_mb"]], [1024.0, 512.0]);
+    assert_eq!(mezzo(&cluster, &["version"]), mezzo(&cluster, &["--version"]));
 }
