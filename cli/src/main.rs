@@ -76,7 +76,7 @@ fn main() -> ExitCode {
     if let Err(problem) = mezzo_fault_points::arm() {
         return Failure::new(problem).report();
     }
-    daemon::restrict_umask(&arguments.command);
+    daemon::set_umask(&arguments.command);
     daemon::lower_oom_score(&arguments.command);
     // Drop privileges before any thread starts, because existing threads would keep theirs.
     if let Err(failure) = daemon::give_up_privileges(&arguments.command) {

@@ -37,6 +37,8 @@ pub struct Options {
     /// A file that the agent sees as the kernel's boot id. The agent runs in its own mount namespace, where this file
     /// is mounted over `/proc/sys/kernel/random/boot_id`.
     pub boot_id: Option<PathBuf>,
+    /// The umask that both daemons inherit, in octal.
+    pub umask: Option<&'static str>,
     /// Environment variables for both daemons.
     pub environment: Vec<(String, String)>,
 }
@@ -50,6 +52,7 @@ impl Default for Options {
             master_flags: Vec::new(),
             agent_flags: Vec::new(),
             boot_id: None,
+            umask: None,
             environment: Vec::new(),
         }
     }
@@ -467,6 +470,11 @@ impl Cluster {
                 command
             }
         };
+        if let Some(umask) = self.options.umask {
+            let inner = std::mem::replace(&mut command, Command::new("sh"));
+            command.args(["-c", r#"umask "$0" && exec "$@""#, umask]);
+            command.arg(inner.get_program()).args(inner.get_args());
+        }
         command.arg(daemon).args(flags).stdin(Stdio::null()).stdout(Stdio::piped());
         // Require no free disk space. Otherwise the agent would remove a test's images when the disk is nearly full.
         command.env("MEZZO_IMAGE_DISK_HEADROOM", "0");

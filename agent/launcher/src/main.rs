@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use mezzo_agent_launcher::{ResumeConfig, ServeError, ServerConfig, formats_line, resume, serve};
+use nix::sys::stat::{Mode, umask};
 
 const USAGE: &str = "\
 usage: mezzo-launcher --socket PATH [--log PATH] [--cgroup-procs PATH]... [--foreground]
@@ -46,6 +47,8 @@ fn main() -> ExitCode {
             return ExitCode::from(EXIT_USAGE);
         }
     };
+    // The modes of mount points and other files must not depend on the umask of the parent process.
+    umask(Mode::S_IWGRP | Mode::S_IWOTH);
     match command.run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

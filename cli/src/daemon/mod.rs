@@ -14,19 +14,18 @@ use crate::failure::Failure;
 /// Same value as `OOMScoreAdjust` in the packaged systemd units.
 const DAEMON_OOM_SCORE: &str = "-900";
 
-/// Permissions that a daemon removes from new files, even if the umask that it inherited allows them.
-const UMASK_MIN: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);
+/// Permissions that a daemon removes from new files. Private files and directories are created with stricter modes.
+const UMASK: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);
 
 fn is_daemon(command: &Command) -> bool {
     matches!(command, Command::Master(_) | Command::Agent(_) | Command::Dev(_))
 }
 
-/// Adds [`UMASK_MIN`] to the umask if this process is a daemon, so that other users cannot write to its files and
-/// cgroups. Tasks are not affected, because the launcher sets their umask.
-pub(crate) fn restrict_umask(command: &Command) {
+/// Replaces the inherited umask if this process is a daemon. A looser umask would let other users write to its files
+/// and cgroups, and a stricter umask would lock tasks out of their sandboxes and volumes.
+pub(crate) fn set_umask(command: &Command) {
     if is_daemon(command) {
-        let inherited = umask(UMASK_MIN);
-        umask(inherited | UMASK_MIN);
+        umask(UMASK);
     }
 }
 

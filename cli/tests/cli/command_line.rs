@@ -178,8 +178,8 @@ fn master_prefers_its_own_variable_to_a_shared_one() {
 }
 
 #[test]
-fn daemon_adds_022_to_inherited_umask() {
-    for (inherited, expected) in [("000", "Umask:\t0022"), ("007", "Umask:\t0027")] {
+fn daemon_replaces_inherited_umask() {
+    for inherited in ["000", "007", "077"] {
         let directory = tempfile::tempdir().expect("a directory");
         let mut master = Command::new("sh")
             .args(["-c", &format!("umask {inherited} && exec \"$@\""), "sh"])
@@ -194,7 +194,7 @@ fn daemon_adds_022_to_inherited_umask() {
         master.kill().expect("runs");
         master.wait().expect("ends");
         let status = status.expect("reads");
-        assert!(status.contains(expected), "{ready}{status}");
+        assert!(status.contains("Umask:\t0022"), "{ready}{status}");
     }
 }
 

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::{AT_FDCWD, FcntlArg, RenameFlags, fcntl, renameat2};
@@ -373,7 +374,7 @@ fn remove_leftover(dir: &Path) -> Result<(), SalvageError> {
 /// Copies the SST files of a store, but not its write-ahead logs. The logs are replayed separately, because RocksDB's
 /// repair drops column families that have no SST file.
 fn copy_tables(from: &Path, to: &Path) -> io::Result<()> {
-    fs::create_dir(to)?;
+    fs::DirBuilder::new().mode(0o700).create(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();

@@ -1,14 +1,17 @@
 //! Sandboxes: log rotation, file access over HTTP and the CLI, and garbage collection.
 
+use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use mezzo_sdk::v1::TaskState;
 use mezzo_tests::{Cluster, Options, output_of};
 use nix::sys::signal::Signal;
 
+use crate::clients::everyday::mezzo;
 use crate::framework::{Probe, task};
 
 fn options(agent_flags: &[&str]) -> Options {
@@ -416,5 +419,27 @@ async fn cli_lists_prints_and_copies_files() {
     ] {
         let (code, _, error) = mezzo(&arguments);
         assert!(code == Some(1) && error.contains(fragment), "{arguments:?}: {error}");
+    }
+}
+
+#[test]
+fn no_mode_depends_on_umask_of_daemons() {
+    let modes = |umask| {
+        let options = Options { umask: Some(umask), ..Options::default() };
+        let cluster = Cluster::start(options).expect("the cluster should start");
+        let script = "umask > f; cat $MESOS_SANDBOX/f";
+        let printed = mezzo(&cluster, &["run", "--user=nobody", "--", "sh", "-c", script]);
+        assert!(printed.starts_with("0022\n"), "{umask}: {printed}");
+        // Names differ between runs, so compare the modes by depth and file type.
+        let mut find = Command::new("find");
+        find.args([cluster.agent_work_dir(), cluster.master_work_dir()]);
+        find.args(["-path", "*/.contexts/*", "-o", "-printf", "%d %M\n"]);
+        let found = find.output().expect("find should run").stdout;
+        BTreeSet::from_iter(String::from_utf8_lossy(&found).lines().map(str::to_owned))
+    };
+    let usual = modes("022");
+    assert!(!usual.is_empty());
+    for umask in ["000", "027"] {
+        assert_eq!(modes(umask), usual, "{umask}");
     }
 }
