@@ -5,6 +5,7 @@
 //! | `agent` | `identity` | `AgentIdentity` |
 //! | `agent` | `last_launch` | `LastLaunch` |
 //! | `agent` | `drain` | `DrainRecord`, while the agent is drained |
+//! | `agent` | `completed/`, number in 20 digits | `CompletedTaskRecord` |
 //! | `tasks` | framework id, a zero byte, task id | `TaskRecord` |
 //! | `updates` | framework id, a zero byte, task id, a zero byte, number in 8 bytes | `UpdateRecord` |
 //! | `containers` | container id | `ContainerRecord` |
@@ -21,8 +22,8 @@ use std::path::{Path, PathBuf};
 
 use mezzo_agent_core::{Change, Checkpoint, DescriptionKey};
 use mezzo_proto::storage::v1::{
-    AgentIdentity, ContainerRecord, DescriptionRecord, DrainRecord, ExecutorRecord, LastLaunch,
-    OperationRecord, ResourcesRecord, TaskRecord, UpdateRecord,
+    AgentIdentity, CompletedTaskRecord, ContainerRecord, DescriptionRecord, DrainRecord,
+    ExecutorRecord, LastLaunch, OperationRecord, ResourcesRecord, TaskRecord, UpdateRecord,
 };
 use mezzo_store::{Batch, Layout, OpenError, Progress, ReadError, Shortage, Store, WriteError};
 use mezzo_types::{ExecutorId, FrameworkId, TaskId};
@@ -40,6 +41,7 @@ pub(crate) const IDENTITY: &[u8] = b"identity";
 pub(crate) const LAST_LAUNCH: &[u8] = b"last_launch";
 pub(crate) const RESOURCES: &[u8] = b"resources";
 pub(crate) const DRAIN: &[u8] = b"drain";
+pub(crate) const COMPLETED: &[u8] = b"completed/";
 
 /// Storage format version. Increase it when an older agent could no longer read the records.
 const FORMAT: u32 = 1;
@@ -202,6 +204,13 @@ impl CheckpointStore {
                 }
             }
         }
+        for entry in self.store.scan(AGENT, COMPLETED) {
+            let (key, value) = entry?;
+            match CompletedTaskRecord::decode(&*value) {
+                Ok(record) => checkpoint.completed_tasks.push(record),
+                Err(error) => skip_unreadable(&mut checkpoint, &record_name(AGENT, &key), &error),
+            }
+        }
         Ok(checkpoint)
     }
 
@@ -261,6 +270,10 @@ pub(crate) fn add_change(batch: &mut Batch, change: Change) {
         Change::DeleteTask(framework, task) => {
             batch.add_delete(TASKS, task_key(&framework, &task));
         }
+        Change::PutCompletedTask(record) => {
+            batch.add_put(AGENT, completed_key(record.number), record.encode_to_vec());
+        }
+        Change::DeleteCompletedTask(number) => batch.add_delete(AGENT, completed_key(number)),
         Change::PutUpdate(record) => {
             batch.add_put(UPDATES, key_of_update(&record), record.encode_to_vec());
         }
@@ -293,6 +306,10 @@ pub(crate) fn add_change(batch: &mut Batch, change: Change) {
 
 pub(crate) fn task_key(framework: &FrameworkId, task: &TaskId) -> Vec<u8> {
     [framework.as_str().as_bytes(), b"\0", task.as_str().as_bytes()].concat()
+}
+
+pub(crate) fn completed_key(number: u64) -> Vec<u8> {
+    [COMPLETED, format!("{number:020}").as_bytes()].concat()
 }
 
 pub(crate) fn update_key(framework: &FrameworkId, task: &TaskId, number: u64) -> Vec<u8> {

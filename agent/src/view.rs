@@ -15,7 +15,8 @@ use mezzo_proto::v1::agent::response::{
 };
 use mezzo_proto::{memory_of, v1};
 use mezzo_types::{
-    ContainerId, ExecutorId, FrameworkId, Resources, TaskId, Uuid16, status_bytes, user_of,
+    ContainerId, EARLIER_STATUSES_BYTES_MAX, ExecutorId, FrameworkId, Resources, STATUSES_MAX,
+    TaskId, Uuid16, status_bytes, user_of,
 };
 use tokio::sync::watch;
 
@@ -36,11 +37,6 @@ const COMPLETED_EXECUTORS_MAX: usize = 150;
 const COMPLETED_EXECUTORS_BYTES_MAX: usize = 32 << 20;
 /// Maximum number of completed frameworks that the view keeps for the API. Mesos also keeps 50.
 const COMPLETED_FRAMEWORKS_MAX: usize = 50;
-/// Maximum number of statuses kept per task. Usually only a task whose health keeps changing has more.
-const STATUSES_MAX: usize = 16;
-/// Memory limit for the older statuses of one task, that is, all except the newest. They need their own limit, because
-/// the agent core counts only a task's newest status against its memory budget.
-const EARLIER_STATUSES_BYTES_MAX: usize = 8 << 10;
 
 /// A read-only copy of the agent's state, from which the API answers GET_TASKS and similar calls.
 #[derive(Clone, Debug, Default)]

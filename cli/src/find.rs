@@ -132,7 +132,7 @@ pub(crate) async fn sandbox(
 }
 
 /// Finds a task as [`task`] does, and asks the agents if the master does not know the task. Agents remember ended tasks
-/// that the master forgot in a failover. If an agent knew the task, that agent is returned too. If several tasks match,
+/// that the master's history has dropped. If an agent knew the task, that agent is returned too. If several tasks match,
 /// prints a note that names the chosen task.
 pub(crate) async fn task_in_cluster(
     master: &Master,

@@ -40,7 +40,7 @@ records! {
     AgentIdentity LastLaunch TaskRecord UpdateRecord ContainerRecord ResourcesRecord OperationRecord ExecutorRecord DrainRecord
     CommandBatch Command PutAgent RemoveAgent PutFramework RemoveFramework PlaceTasks ForgetTasks PutCounters AgentRecord
     FrameworkRecord TaskKey Placement Counters PutOperations ForgetOperations OperationPlacement PutWeights PutQuotas
-    PutMaintenance PutMasters RemoveMaster MasterRecord PutFormat DescriptionRecord LimitationRecord
+    PutMaintenance PutMasters RemoveMaster MasterRecord PutFormat DescriptionRecord LimitationRecord CompletedTaskRecord
 }
 
 struct Case {

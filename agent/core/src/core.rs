@@ -11,6 +11,7 @@ use crate::drain::DrainState;
 use crate::effect::{Effect, ViewChange};
 use crate::executors::Executors;
 use crate::frameworks::Frameworks;
+use crate::history::History;
 use crate::identity::IdentityState;
 use crate::input::Input;
 use crate::link::Link;
@@ -31,6 +32,7 @@ pub struct Core {
     pub(crate) link: Link,
     pub(crate) frameworks: Frameworks,
     pub(crate) tasks: Tasks,
+    pub(crate) history: History,
     pub(crate) executors: Executors,
     pub(crate) descriptions: Descriptions,
     pub(crate) containers: Containers,
@@ -62,6 +64,7 @@ impl Core {
             link: Link::default(),
             frameworks: Frameworks::new(),
             tasks: Tasks::default(),
+            history: History::default(),
             executors: Executors::default(),
             descriptions: Descriptions::default(),
             containers: Containers::default(),

@@ -4,7 +4,7 @@
 //! that record. A large description is written only once, in the same batch as the first record that needs it. The task
 //! or executor record then holds only a summary.
 
-mod summary;
+pub(crate) mod summary;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use mezzo_agent_container::{Check, ContainerSpec};
 use mezzo_proto::internal::v1::{AgentToMaster, LaunchPosition};
 use mezzo_proto::storage::v1::{
-    AgentIdentity, ContainerRecord, DescriptionRecord, DrainRecord, ExecutorRecord,
-    OperationRecord, ResourcesRecord, TaskRecord, UpdateRecord,
+    AgentIdentity, CompletedTaskRecord, ContainerRecord, DescriptionRecord, DrainRecord,
+    ExecutorRecord, OperationRecord, ResourcesRecord, TaskRecord, UpdateRecord,
 };
 use mezzo_proto::v1;
 use mezzo_types::{ContainerId, ExecutorId, FrameworkId, Position, Resources, TaskId, Uuid16};
@@ -144,6 +144,9 @@ pub enum Change {
     PutLastLaunch(LaunchPosition),
     PutTask(FrameworkId, TaskId, Box<TaskRecord>),
     DeleteTask(FrameworkId, TaskId),
+    PutCompletedTask(Box<CompletedTaskRecord>),
+    /// Deletes the record of the completed task with this number.
+    DeleteCompletedTask(u64),
     PutUpdate(Box<UpdateRecord>),
     /// Deletes the task's stored status update with this sequence number.
     DeleteUpdate(FrameworkId, TaskId, u64),

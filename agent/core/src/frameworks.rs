@@ -41,7 +41,7 @@ impl Core {
         self.shut_down_executors(now, |key| key.0 == *id);
         for key in self.tasks.keys_where(|key, _| key.0 == *id) {
             if self.tasks.live(&key).is_none() {
-                self.forget_task(&key);
+                self.forget_task(now, &key);
                 continue;
             }
             self.update_task(&key, Task::abandon);

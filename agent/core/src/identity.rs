@@ -18,6 +18,8 @@ pub(crate) struct IdentityState {
     /// The agent's description; `id` is set once a master has admitted the agent.
     info: v1::AgentInfo,
     boot_id: String,
+    /// The id that the agent gave up at this start, if any.
+    former_id: Option<v1::AgentId>,
     highest_term: u64,
     last_launch: LaunchPosition,
 }
@@ -45,6 +47,7 @@ impl IdentityState {
         let mut identity = IdentityState {
             info: config.info.clone(),
             boot_id: config.boot_id.clone(),
+            former_id: None,
             highest_term: record.as_ref().map_or(0, |old| old.highest_term),
             last_launch,
         };
@@ -57,7 +60,8 @@ impl IdentityState {
                 let same_boot = old.boot_id == config.boot_id || is_on(Bug::AgentIgnoresReboots);
                 if same_boot { Startup::Restart } else { Startup::Reboot }
             }
-            _ => {
+            old => {
+                identity.former_id = old.and_then(|old| old.info?.id);
                 if identity.highest_term > 0 || last_launch != LaunchPosition::default() {
                     identity.delete(output);
                 }
@@ -83,6 +87,7 @@ impl IdentityState {
             boot_id: self.boot_id.clone(),
             highest_term: self.highest_term,
             last_launch: Some(self.last_launch),
+            former_agent_id: self.former_id.clone().unwrap_or_default().value,
             ..Register::default()
         }
     }

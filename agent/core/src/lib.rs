@@ -17,6 +17,7 @@
 //! | `executors` | executors, their calls and their task queues |
 //! | `containers` | containers, their events, and orphans |
 //! | `updates` | status updates until they are acknowledged |
+//! | `history` | completed tasks |
 //! | `descriptions` | large descriptions, checkpointed once |
 //! | `operations` | reservations and volumes |
 //! | `drain`, `departure` | draining, and leaving the cluster |
@@ -53,6 +54,7 @@ mod drain;
 mod effect;
 mod executors;
 mod frameworks;
+mod history;
 mod identity;
 mod input;
 mod invariants;

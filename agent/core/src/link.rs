@@ -123,7 +123,7 @@ impl Core {
                 self.handle_registered(now, id, confirmation)
             }
             Some(Message::Refused(refused)) => self.handle_refused(now, id, refused),
-            Some(Message::ListTasks(_)) => self.list_tasks(id),
+            Some(Message::ListTasks(request)) => self.list_tasks(now, id, request),
             _ if !registered => {
                 self.close_link(
                     id,

@@ -12,16 +12,17 @@ use std::collections::BTreeMap;
 use mezzo_agent_container::ObservedState;
 use mezzo_proto::internal::v1::LaunchPosition;
 use mezzo_proto::storage::v1::{
-    AgentIdentity, ContainerRecord, DescriptionRecord, DrainRecord, ExecutorRecord,
-    OperationRecord, ResourcesRecord, TaskRecord, UpdateRecord,
+    AgentIdentity, CompletedTaskRecord, ContainerRecord, DescriptionRecord, DrainRecord,
+    ExecutorRecord, OperationRecord, ResourcesRecord, TaskRecord, UpdateRecord,
 };
 use mezzo_types::{ContainerId, Now};
 
 use crate::config::Config;
 use crate::core::Core;
 use crate::descriptions::{DescriptionKey, Descriptions};
-use crate::identity::IdentityState;
+use crate::history::History;
 use crate::identity::compatibility::RecoverError;
+use crate::identity::{IdentityState, Startup};
 use crate::operations::Operations;
 use crate::output::Output;
 use crate::updates::UpdateRecords;
@@ -32,6 +33,8 @@ pub struct Checkpoint {
     pub identity: Option<AgentIdentity>,
     pub last_launch: LaunchPosition,
     pub tasks: Vec<TaskRecord>,
+    /// The completed tasks, ordered by number.
+    pub completed_tasks: Vec<CompletedTaskRecord>,
     pub updates: Vec<UpdateRecord>,
     pub containers: Vec<ContainerRecord>,
     pub executors: Vec<ExecutorRecord>,
@@ -66,6 +69,7 @@ impl Core {
         )?;
         let mut core = Core::empty(config, identity, operations, seed, output);
         core.statistics.recovery_errors = checkpoint.unreadable;
+        core.history = History::recover(checkpoint.completed_tasks, startup, &mut core.output);
 
         let mut stale = Vec::new();
         core.descriptions = Descriptions::recover(
@@ -92,6 +96,11 @@ impl Core {
         let mut updates = UpdateRecords::new(checkpoint.updates);
         for record in checkpoint.tasks {
             core.recover_task(now, record, &mut updates, startup, observed);
+        }
+        if startup == Startup::Reboot {
+            for key in core.tasks.keys_where(|_, task| !task.has_ended()) {
+                core.forget_task(now, &key);
+            }
         }
         core.delete_unused_records(updates);
 

@@ -7,9 +7,11 @@
 //! | `command` | the start, the checks and the end of a command task |
 //! | `kill` | kills and their grace periods |
 //! | `status`, `ending` | the statuses that the agent generates |
+//! | `completed` | the records of tasks for the history |
 //! | `recovery` | tasks after a restart of the agent |
 
 mod command;
+mod completed;
 mod ending;
 mod kill;
 mod launch;
@@ -101,7 +103,7 @@ impl Core {
     /// Reports a task's terminal status. If the task's framework was removed, forgets the task without a report.
     pub(crate) fn end_task(&mut self, now: Now, key: &TaskKey, status: v1::TaskStatus) {
         if self.tasks.get(key).is_some_and(Task::is_abandoned) {
-            self.forget_task(key);
+            self.forget_task(now, key);
         } else {
             self.report(now, key, status, Vec::new());
         }
@@ -111,11 +113,15 @@ impl Core {
         self.end_task(now, key, self.failure_status(now, key, failure));
     }
 
-    /// Removes a task from memory and from the checkpoint.
-    pub(crate) fn forget_task(&mut self, key: &TaskKey) {
-        let deletions = self.remove_task(key);
-        if !deletions.is_empty() {
-            self.output.persist(deletions);
+    /// Moves a task to the history, in memory and in the checkpoint.
+    pub(crate) fn forget_task(&mut self, now: Now, key: &TaskKey) {
+        let record = self.completed_record(now, key);
+        let mut changes = self.remove_task(key);
+        if let Some(record) = record {
+            self.history.add(record, &mut changes);
+        }
+        if !changes.is_empty() {
+            self.output.persist(changes);
             self.finish_departure_if_idle();
         }
     }

@@ -145,7 +145,7 @@ impl Core {
                 // would answer the kill with TASK_DROPPED, and the master would apply that answer to a new task that
                 // reuses the id.
                 self.link.discard_deferred_kills(&key);
-                self.forget_task(&key);
+                self.forget_task(now, &key);
             }
         }
     }

@@ -8,17 +8,17 @@ use std::path::Path;
 use mezzo_agent_core::DescriptionKey;
 use mezzo_proto::internal::v1::LaunchPosition;
 use mezzo_proto::storage::v1::{
-    AgentIdentity, ContainerRecord, DescriptionRecord, ExecutorRecord, LastLaunch, OperationRecord,
-    ResourcesRecord, TaskRecord, UpdateRecord,
+    AgentIdentity, CompletedTaskRecord, ContainerRecord, DescriptionRecord, ExecutorRecord,
+    LastLaunch, OperationRecord, ResourcesRecord, TaskRecord, UpdateRecord,
 };
 use mezzo_proto::v1;
 use mezzo_store::{FamilyContents, RepairReport, Salvage, SalvageError};
 use prost::Message;
 
 use crate::checkpoint::{
-    AGENT, CONTAINERS, DESCRIPTIONS, EXECUTORS, IDENTITY, LAST_LAUNCH, OPERATIONS, RESOURCES,
-    TASKS, UPDATES, description_key, executor_key, key_of_update, layout, record_name, store_path,
-    task_key,
+    AGENT, COMPLETED, CONTAINERS, DESCRIPTIONS, EXECUTORS, IDENTITY, LAST_LAUNCH, OPERATIONS,
+    RESOURCES, TASKS, UPDATES, completed_key, description_key, executor_key, key_of_update, layout,
+    record_name, store_path, task_key,
 };
 
 const FAMILIES: [&str; 7] =
@@ -95,6 +95,11 @@ fn repair_records(
     retain_valid(descriptions, DESCRIPTIONS, report, |key, value| {
         let record = DescriptionRecord::decode(value).ok()?;
         (description_key(&DescriptionKey::of(&record)) == key).then_some(())
+    });
+    retain_valid(agent, AGENT, report, |key, value| {
+        let is_valid = !key.starts_with(COMPLETED)
+            || completed_key(CompletedTaskRecord::decode(value).ok()?.number) == key;
+        is_valid.then_some(())
     });
     if lost_executors > 0 {
         report.consequences.push(

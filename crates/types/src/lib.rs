@@ -80,7 +80,9 @@ pub use secrets::HasSecrets;
 pub use syntax::SyntaxError;
 pub use task_digest::TaskDigest;
 pub use task_state::is_terminal;
-pub use task_status::{essential_status, status_bytes};
+pub use task_status::{
+    EARLIER_STATUSES_BYTES_MAX, STATUSES_MAX, essential_status, push_status, status_bytes,
+};
 pub use unattended::UNATTENDED;
 pub use user::user_of;
 pub use value::Value;

@@ -3,6 +3,28 @@
 use mezzo_proto::v1::{Labels, TaskStatus};
 use mezzo_proto::{Required, memory_of};
 
+/// Maximum number of stored statuses per task. Only a flapping task exceeds the limit. Its oldest statuses are then
+/// dropped.
+pub const STATUSES_MAX: usize = 16;
+
+/// Maximum total size of a task's stored statuses, excluding the newest status. These older statuses need their own
+/// limit, because the memory budgets of principals do not count them.
+pub const EARLIER_STATUSES_BYTES_MAX: usize = 8 << 10;
+
+/// Appends a status to a task's history, and drops the oldest statuses beyond the limits. As in Mesos, the status
+/// replaces the last status if both have the same state.
+pub fn push_status(history: &mut Vec<TaskStatus>, status: TaskStatus) {
+    history.pop_if(|last| last.state == status.state);
+    while history.len() >= STATUSES_MAX
+        || history.iter().map(status_bytes).sum::<usize>() > EARLIER_STATUSES_BYTES_MAX
+    {
+        history.remove(0);
+    }
+    // A status takes hundreds of bytes, so avoid spare capacity.
+    history.reserve_exact(1);
+    history.push(status);
+}
+
 /// Returns the status without the fields that can be large, such as message, data and labels.
 pub fn essential_status(status: &TaskStatus) -> TaskStatus {
     TaskStatus {

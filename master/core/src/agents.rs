@@ -81,7 +81,7 @@ impl Master {
             }
             (Some(FromAgent::TaskList(mut list)), Some(agent)) => {
                 match crate::size::reported_tasks([&mut list.tasks]) {
-                    Ok(()) => self.describe_tasks(now, &agent, &list.tasks),
+                    Ok(()) => self.describe_tasks(now, &agent, list),
                     Err(message) => self.refuse_link(link, &message, false),
                 }
             }

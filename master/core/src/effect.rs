@@ -191,12 +191,16 @@ pub enum ViewChange {
     },
     /// An agent unregistered, or was unreachable or gone for so long that it was pruned from the registry.
     AgentRemoved(AgentId),
-    /// A task was added, or its details became known.
+    /// A task was added, or its details became known. A single status is appended to the task's history; several
+    /// statuses replace the history.
     Task(v1::Task),
     /// A known task changed state or received a status.
     TaskDelta(TaskDelta),
     /// The task's terminal update was acknowledged; the task is completed.
     TaskCompleted(FrameworkId, TaskId),
+    /// An agent reported its completed tasks of a framework, oldest first. They replace the agent's completed tasks with
+    /// the same ids. They are ignored unless the view has the framework, with `user` as its user.
+    CompletedTasks { framework: FrameworkId, user: String, agent: AgentId, tasks: Vec<v1::Task> },
     /// A task's framework was removed, but the task keeps running and holds its resources until the agent has shut it
     /// down. If the view already has the task, the view keeps the name and the user that it has stored.
     OrphanTask(v1::Task),

@@ -1,6 +1,8 @@
 //! A follower's up-to-date copy of the leader's data structures. With this copy, the time to become the leader does not
 //! grow with the size of the cluster.
 
+use std::sync::Arc;
+
 use mezzo_master_allocator::Allocator;
 use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::storage::v1::{
@@ -40,6 +42,7 @@ impl Standby {
         for (id, record) in &registry.frameworks {
             self.put_framework(now, id, record);
         }
+        self.view_completed_frameworks(registry);
         for (id, record) in &registry.agents {
             self.put_agent(now, id, record);
         }
@@ -178,6 +181,32 @@ impl Standby {
         }
         master.frameworks.insert(framework);
         master.view_framework(id);
+    }
+
+    /// Adds the most recently removed frameworks to the API view, so that it can list their tasks. Skips records without
+    /// a user, such as those of earlier releases, because the ACLs cannot be applied to them.
+    fn view_completed_frameworks(&mut self, registry: &Registry) {
+        let mut completed: Vec<_> = registry
+            .frameworks
+            .iter()
+            .filter(|(_, record)| record.state() == framework_record::State::Completed)
+            .filter_map(|(id, record)| Some((record.since_unix_ns, id, record.info.as_ref()?)))
+            .filter(|(.., info)| !info.user.is_empty())
+            .collect();
+        completed.sort_by_key(|(unix_ns, ..)| *unix_ns);
+        let excess = completed.len().saturating_sub(self.master.config.completed_frameworks);
+        for (unix_ns, id, info) in completed.into_iter().skip(excess) {
+            self.master.output.view(ViewChange::Framework {
+                info: info.clone(),
+                offer_constraints: Arc::default(),
+                connected: false,
+                active: false,
+                recovered: true,
+                registered_unix_ns: unix_ns,
+                reregistered_unix_ns: None,
+            });
+            self.master.output.view(ViewChange::FrameworkCompleted { id: id.clone(), unix_ns });
+        }
     }
 
     /// Removes a completed framework and its tasks.

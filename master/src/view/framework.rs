@@ -1,5 +1,6 @@
 //! A framework's entry in the view, with its tasks, executors and offers.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use mezzo_proto::json;
@@ -107,12 +108,46 @@ impl FrameworkEntry {
         }
     }
 
-    /// Removes and returns the framework's oldest completed tasks, until the total size of its completed tasks has at
-    /// least halved.
-    pub(super) fn forget_older_half(&mut self) -> Vec<TaskEntry> {
+    fn completed_oldest_first(&self) -> Vec<TaskEntry> {
         let mut tasks: Vec<TaskEntry> = self.completed.iter().cloned().collect();
         let oldest = self.next_completed.min(tasks.len());
         tasks.rotate_left(oldest);
+        tasks
+    }
+
+    /// Inserts an agent's completed tasks by their end time. Removes and returns the agent's previous entries for the same
+    /// task ids, and the oldest tasks beyond `capacity`.
+    pub(super) fn merge_completed(
+        &mut self,
+        agent: &str,
+        reported: &[TaskEntry],
+        capacity: usize,
+    ) -> Vec<TaskEntry> {
+        let ids: BTreeSet<&str> = reported.iter().map(TaskEntry::task_id).collect();
+        let is_replaced =
+            |task: &TaskEntry| ids.contains(task.task_id()) && task.agent_id() == agent;
+        let (mut forgotten, mut tasks): (Vec<_>, Vec<_>) =
+            self.completed_oldest_first().into_iter().partition(is_replaced);
+        for task in reported {
+            let end_time = task.end_time();
+            tasks.insert(tasks.partition_point(|other| other.end_time() <= end_time), task.clone());
+            self.completed_bytes += task.size();
+            adjust_count(&mut self.counts, task.state(), true);
+        }
+        forgotten.extend(tasks.drain(..tasks.len().saturating_sub(capacity)));
+        for task in &forgotten {
+            self.completed_bytes -= task.size();
+            adjust_count(&mut self.counts, task.state(), false);
+        }
+        self.completed = tasks.into_iter().collect();
+        self.next_completed = 0;
+        forgotten
+    }
+
+    /// Removes and returns the framework's oldest completed tasks, until the total size of its completed tasks has at
+    /// least halved.
+    pub(super) fn forget_older_half(&mut self) -> Vec<TaskEntry> {
+        let mut tasks = self.completed_oldest_first();
         let kept_bytes = self.completed_bytes / 2;
         let mut older_count = 0;
         while self.completed_bytes > kept_bytes {

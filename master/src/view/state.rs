@@ -197,6 +197,9 @@ impl State {
             ViewChange::Task(task) => self.put_task(task),
             ViewChange::TaskDelta(delta) => self.apply_delta(&delta),
             ViewChange::TaskCompleted(framework, task) => self.complete_task(&framework, &task),
+            ViewChange::CompletedTasks { framework, user, agent, tasks } => {
+                self.restore_history(&framework, &user, &agent, tasks);
+            }
             ViewChange::OrphanTask(task) => self.put_orphan_task(task),
             ViewChange::OrphanTasksRemoved { framework, agent } => {
                 self.remove_orphan_tasks(framework, agent);

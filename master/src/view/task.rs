@@ -8,7 +8,7 @@ use bytes::Bytes;
 use mezzo_master_core::{STATUS_BYTES_MAX, TaskDelta, truncated_status};
 use mezzo_proto::json;
 use mezzo_proto::v1;
-use mezzo_types::{Resources, is_terminal};
+use mezzo_types::{EARLIER_STATUSES_BYTES_MAX, Resources, STATUSES_MAX, is_terminal};
 use prost::Message;
 
 use super::pages::{Entry, Form};
@@ -28,14 +28,6 @@ const STATUS_UPDATE_UUID: u64 = 10;
 const USER: u64 = 14;
 const STATUS_STATE: u64 = 2;
 const STATUS_TIMESTAMP: u64 = 6;
-
-/// Maximum number of stored statuses per task. One status is stored per state change, so only a flapping task exceeds
-/// the limit. Its oldest statuses are then dropped.
-const STATUSES_MAX: usize = 16;
-
-/// Maximum total size of a task's stored statuses, excluding the newest status. These older statuses need their own
-/// limit, because the master's per-principal memory limit does not count them.
-const EARLIER_STATUSES_BYTES_MAX: usize = 8 << 10;
 
 /// Returns the part of a status to store. Drops `data`, and reduces a very large status to its essential fields
 /// and the start of its message.
@@ -197,6 +189,13 @@ impl TaskEntry {
     /// infinity without a status.
     pub(super) fn start_time(&self) -> f64 {
         self.start_time
+    }
+
+    /// Returns the time of the last status in seconds since 1970, or 0 without a status.
+    pub(super) fn end_time(&self) -> f64 {
+        let last = scan::fields(&self.bytes).filter(|field| field.number == STATUSES).last();
+        last.and_then(|field| scan::double(&self.bytes[field.content], STATUS_TIMESTAMP))
+            .unwrap_or_default()
     }
 
     /// Decodes only the task's resources. The rest of the task can have tens of thousands of labels.

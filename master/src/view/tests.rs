@@ -1,6 +1,7 @@
 //! Tests of the view: against a simple model, under load, and against handwritten JSON.
 
 mod events;
+mod history;
 mod json;
 mod load;
 mod model;
@@ -116,6 +117,8 @@ fn read(view: &View, read: Read) -> Response {
     let bytes = body.bytes;
     let encoded = body.concat();
     assert_eq!(encoded.len(), bytes, "the length should match the announced length");
+    let merged = mezzo_proto::merge_duplicate_fields::<Response>(&encoded);
+    assert_eq!(merged, encoded, "no singular field should occur twice");
     let response = Response::decode(encoded).expect("a response");
     let json = view.snapshot_with_roles().response(read, Encoding::Json).concat();
     let json: serde_json::Value = serde_json::from_slice(&json).expect("JSON");

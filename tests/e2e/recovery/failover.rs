@@ -5,6 +5,7 @@ use mezzo_sdk::v1::TaskState;
 use mezzo_tests::{Cluster, Masters, Options};
 use nix::sys::signal::Signal;
 
+use crate::clients::everyday::{mezzo, wait_for_output};
 use crate::framework::{Probe, task};
 
 fn start_masters() -> Masters {
@@ -66,7 +67,6 @@ async fn clients_find_new_leader_from_master_list() {
         let status = probe.run_on_new_offers(&format!("round-{round}"), "true").await;
         assert_eq!(status.state(), TaskState::TaskFinished, "{}", masters.logs());
         assert_output_contains(&cluster, &["ps"], "sleeper");
-        // A new leader does not know tasks that ended before the failover, but `mezzo logs` finds them on the agent.
         assert_output_contains(&cluster, &["logs", "ended"], "kept");
         operator.agents().await.expect("the new leader should list the agents");
         masters.start(leader, &founder_flags(&addresses)).expect("the master should restart");
@@ -84,4 +84,51 @@ async fn clients_find_new_leader_from_master_list() {
         &["--master", &format!("file://{}", file.display()), "ps"],
         "sleeper",
     );
+}
+
+/// Returns the output of `ps` and `explain task`, with all times, or `None` while a command fails.
+fn task_reports(cluster: &Cluster) -> Option<String> {
+    let report = |command: &[&str]| {
+        let output = cluster.mezzo(&[command, &["--output=json"]].concat()).ok()?;
+        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+    };
+    let histories = ["web", "crashed"].map(|task| report(&["explain", "task", task]));
+    histories.into_iter().chain([report(&["ps", "-a"])]).collect()
+}
+
+#[test]
+fn new_leader_knows_running_and_ended_tasks() {
+    let mut masters = start_masters();
+    let addresses = masters.addresses();
+    let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
+    cluster.set_master(&addresses);
+    cluster.start_agent_alone().expect("the agent should start");
+    wait_for_agent(&mut masters);
+    let crash = ["run", "--name=crashed", "--", "sh", "-c", "echo last words; exit 3"];
+    assert_eq!(cluster.mezzo(&crash).expect("mezzo should run").status.code(), Some(3));
+    let run = "run -d --name=web --health-cmd=true --health-delay=0 -- sleep 1000";
+    mezzo(&cluster, &Vec::from_iter(run.split(' ')));
+    wait_for_output(&mut cluster, &["ps"], "healthy");
+    let before = task_reports(&cluster).expect("the leader should know the tasks");
+    let assert_unchanged = |cluster: &mut Cluster, masters: &mut Masters| {
+        wait_for_agent(masters);
+        let same = |cluster: &Cluster| task_reports(cluster).filter(|after| *after == before);
+        let after = cluster.wait("the same reports", same).ok().or_else(|| task_reports(cluster));
+        assert_eq!(after.as_ref(), Some(&before));
+        assert_output_contains(cluster, &["logs", "crashed"], "last words");
+        let leader = masters.leader().expect("a master should be leader");
+        let state = cluster.get(masters.address(leader), "/state").expect("the state");
+        assert_eq!(state.matches(r#""ip_address":"#).count(), 5, "one for each status: {state}");
+    };
+
+    mezzo(&cluster, &["master", "hand-over"]);
+    assert_unchanged(&mut cluster, &mut masters);
+
+    cluster.kill_agent().expect("the agent should exit");
+    for index in 0..3 {
+        masters.signal_and_wait(index, Signal::SIGKILL).expect("the master should exit");
+        masters.start(index, &founder_flags(&addresses)).expect("the master should restart");
+    }
+    cluster.start_agent_alone().expect("the agent should restart");
+    assert_unchanged(&mut cluster, &mut masters);
 }

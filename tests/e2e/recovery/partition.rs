@@ -216,3 +216,21 @@ async fn agent_marked_gone_shuts_down_with_reason() {
     let status = probe.run(task("next").shell("true")).await;
     assert_eq!(status.state(), TaskState::TaskFinished);
 }
+
+#[tokio::test]
+async fn reboot_with_another_host_name_ends_tasks_of_old_agent() {
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
+    let mut probe = Probe::connect(&cluster).await;
+    probe.launch(task("dead").shell("sleep 1000"));
+    probe.until_running("dead").await;
+    cluster.kill_host().expect("the host's processes should be killed");
+    let boot_id = cluster.directory().join("boot_id");
+    std::fs::write(&boot_id, "6f1f2f5e-0000-4000-8000-000000000002\n")
+        .expect("the write should succeed");
+    cluster.options().boot_id = Some(boot_id);
+    cluster.set_agent_flags(&["--hostname=localhost"]);
+    cluster.start_agent().expect("the agent should restart");
+    let status = probe.until_state("dead", TaskState::TaskGone).await;
+    assert_eq!(status.reason(), Reason::AgentRestarted);
+    assert!(status.message().contains("joined as agent"), "{status:?}");
+}

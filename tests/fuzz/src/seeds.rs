@@ -429,6 +429,7 @@ pub(super) fn master_inputs() -> Vec<Vec<u8>> {
             framework_id: "f".to_owned(),
             task_info: task("t").encode_to_vec().into(),
             latest: Some(status("t")),
+            acknowledged: Vec::new(),
         }],
         frameworks: vec![framework_info(Some("f"))],
         ..Register::default()

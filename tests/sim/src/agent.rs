@@ -112,7 +112,7 @@ impl World {
         }
         let config = Config {
             reconfiguration_policy: ReconfigurationPolicy::Additive,
-            ..Config::new(agent.info.clone(), "sim", &boot_id, "10.0.0.1")
+            ..Config::new(agent.info.clone(), "sim", &boot_id, &format!("10.0.0.{}", number + 1))
         };
         let now = Now { mono_ns: 0, unix_ns: EPOCH_NS + self.now_ns as i64 };
         let seed = [agent.rng.draw(), agent.rng.draw()];

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, VecDeque};
 use mezzo_agent_core::{Change, Checkpoint, DescriptionKey};
 use mezzo_proto::internal::v1::LaunchPosition;
 use mezzo_proto::storage::v1::{
-    AgentIdentity, ContainerRecord, DescriptionRecord, DrainRecord, ExecutorRecord,
-    OperationRecord, ResourcesRecord, TaskRecord, UpdateRecord,
+    AgentIdentity, CompletedTaskRecord, ContainerRecord, DescriptionRecord, DrainRecord,
+    ExecutorRecord, OperationRecord, ResourcesRecord, TaskRecord, UpdateRecord,
 };
 use mezzo_types::Uuid16;
 
@@ -26,6 +26,7 @@ pub struct Records {
     pub descriptions: BTreeMap<DescriptionKey, DescriptionRecord>,
     pub resources: Option<ResourcesRecord>,
     pub operations: BTreeMap<Uuid16, OperationRecord>,
+    pub completed_tasks: BTreeMap<u64, CompletedTaskRecord>,
     pub drain: Option<DrainRecord>,
 }
 
@@ -41,6 +42,12 @@ impl Records {
             }
             Change::DeleteTask(framework, task) => {
                 self.tasks.remove(&(framework.to_string(), task.to_string()));
+            }
+            Change::PutCompletedTask(record) => {
+                self.completed_tasks.insert(record.number, *record);
+            }
+            Change::DeleteCompletedTask(number) => {
+                self.completed_tasks.remove(&number);
             }
             Change::PutUpdate(record) => {
                 let task = record.status.as_ref().map(|status| status.task_id.value.clone());
@@ -142,6 +149,7 @@ impl Store {
             resources: records.resources,
             operations: records.operations.into_values().collect(),
             drain: records.drain,
+            completed_tasks: records.completed_tasks.into_values().collect(),
             unreadable: 0,
         }
     }

@@ -13,7 +13,7 @@ const FIELD_BYTES_MAX: usize = 2 << 10;
 /// Maximum number of capabilities in a summary; Mesos defines fewer than ten.
 const CAPABILITIES_MAX: usize = 32;
 
-pub(super) fn of_task(info: &v1::TaskInfo) -> v1::TaskInfo {
+pub(crate) fn of_task(info: &v1::TaskInfo) -> v1::TaskInfo {
     let limit = |name: &str| Some((name.to_owned(), *info.limits.get(name)?));
     v1::TaskInfo {
         name: truncated(&info.name),
@@ -45,7 +45,7 @@ pub(super) fn of_executor(info: &v1::ExecutorInfo) -> v1::ExecutorInfo {
     }
 }
 
-pub(super) fn of_framework(info: &v1::FrameworkInfo) -> v1::FrameworkInfo {
+pub(crate) fn of_framework(info: &v1::FrameworkInfo) -> v1::FrameworkInfo {
     v1::FrameworkInfo {
         id: info.id.clone(),
         name: truncated(&info.name),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use mezzo_proto::v1::executor::{call, event};
+use mezzo_proto::v1::task_status::Reason;
 use mezzo_types::{Now, TaskId};
 
 use super::queue::Batch;
@@ -27,7 +28,8 @@ impl Core {
             // not restart the executor's shutdown grace period.
             return self.send_event(key, event::Type::Shutdown, |_| {});
         }
-        if executor.must_subscribe() {
+        let is_first_since_start = executor.must_subscribe();
+        if is_first_since_start {
             self.executors.update(key, Executor::subscribe);
             self.persist_executor(key, Vec::new());
         }
@@ -43,7 +45,12 @@ impl Core {
         for task in self.undeliverable_tasks(key, &received.collect()) {
             let message = "The task was not delivered: the agent's connection to the executor broke before \
                  the task arrived";
-            self.end_interrupted_launch(now, &task, message);
+            // Only a restart makes a task undeliverable that is still queued.
+            let restarted =
+                is_first_since_start || self.tasks.get(&task).is_some_and(Task::is_undelivered);
+            let reason =
+                if restarted { Reason::AgentRestarted } else { Reason::ExecutorUnregistered };
+            self.end_interrupted_launch(now, &task, reason, message);
         }
         if self.executors.get(key).is_some_and(Executor::is_unneeded) {
             return self.shut_down_executor(now, key);

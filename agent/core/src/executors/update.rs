@@ -49,7 +49,7 @@ impl Core {
                 self.complete_status(now, &task_key, &mut status);
                 self.report_with_uuid(now, &task_key, uuid, status, Vec::new());
             } else if is_new && is_terminal(status.state()) {
-                self.forget_task(&task_key);
+                self.forget_task(now, &task_key);
             }
         } else {
             self.statistics.updates_invalid += 1;

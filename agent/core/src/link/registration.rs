@@ -1,6 +1,8 @@
 //! Registration with the master.
 
-use mezzo_proto::internal::v1::{Refused, Register, Registered, TaskList, agent_to_master};
+use mezzo_proto::internal::v1::{
+    ListTasks, Refused, Register, Registered, TaskList, agent_to_master,
+};
 use mezzo_types::{Now, TaskDigest};
 
 use super::listing::{self, Entry};
@@ -40,7 +42,7 @@ impl Core {
         // could mistake a later report for the exit of a new executor with the same id.
         self.link.take_held_exits();
         let all_operations = self.operations.list();
-        let tasks = self.tasks.iter().map(|(key, task)| Entry::Task(key, task));
+        let tasks = self.tasks.iter().map(|(key, task)| Entry::Task(key, task, &self.updates));
         let frameworks = self.frameworks.infos().map(Entry::Framework);
         let mut entries: Vec<_> = match digest {
             Some(_) => Vec::new(),
@@ -61,6 +63,7 @@ impl Core {
             operations,
             task_digest: digest.map(|digest| digest.as_bytes().to_vec().into()).unwrap_or_default(),
             reports_ended_frameworks: true,
+            lists_completed_tasks: true,
             ..self.identity.registration()
         };
         self.output.send(id, agent_to_master::Message::Register(Box::new(register)));
@@ -68,12 +71,14 @@ impl Core {
 
     /// Sends the full task list. The master requests it if the hash of the tasks in `Register` was not sufficient. The
     /// request can arrive before or after the master confirms the registration.
-    pub(super) fn list_tasks(&mut self, id: LinkId) {
+    pub(super) fn list_tasks(&mut self, now: Now, id: LinkId, request: ListTasks) {
         if self.link.registered_id().is_some() {
             let tasks = self.tasks.iter().filter(|(_, task)| !task.is_abandoned());
-            let entries: Vec<_> = tasks.map(|(key, task)| Entry::Task(key, task)).collect();
+            let entries: Vec<_> =
+                tasks.map(|(key, task)| Entry::Task(key, task, &self.updates)).collect();
             let tasks = listing::build_lists(&entries).tasks;
-            self.output.send(id, agent_to_master::Message::TaskList(TaskList { tasks }));
+            let completed = self.list_completed(now, request.completed_max as usize);
+            self.output.send(id, agent_to_master::Message::TaskList(TaskList { tasks, completed }));
         } else if self.link.has_sent_register() {
             self.send_register(id, None);
         }

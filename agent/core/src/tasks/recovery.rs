@@ -52,10 +52,14 @@ impl Core {
             self.statistics.recovery_errors += 1;
             return;
         }
-        if startup == Startup::NewAgent || (startup == Startup::Reboot && !task.has_ended()) {
+        if startup == Startup::NewAgent {
             return self.output.persist(vec![Change::DeleteTask(key.0, key.1)]);
         }
         self.insert_task(key.clone(), task, self.descriptions.framework_or(&key.0, framework));
+        if startup == Startup::Reboot && self.tasks.live(&key).is_some() {
+            // The caller moves the task to the history, after the other tasks of its framework are recovered.
+            return self.publish_task(&key);
+        }
         let principal = self.frameworks.principal(&key.0);
         let invalid_updates = self.updates.recover(now, &key, principal, record.updates, updates);
         let lost_description = record.summarized;
@@ -88,6 +92,7 @@ impl Core {
                 self.end_interrupted_launch(
                     now,
                     key,
+                    Reason::AgentRestarted,
                     "The agent was restarted before it started the command",
                 );
                 self.containers.destroy(id, &mut self.output);
@@ -135,11 +140,17 @@ impl Core {
     }
 
     /// Ends a task that never reached its container or its executor.
-    pub(crate) fn end_interrupted_launch(&mut self, now: Now, key: &TaskKey, message: &str) {
+    pub(crate) fn end_interrupted_launch(
+        &mut self,
+        now: Now,
+        key: &TaskKey,
+        reason: Reason,
+        message: &str,
+    ) {
         if self.tasks.get(key).is_some_and(Task::is_being_killed) {
             self.end_task(now, key, self.killed_during_launch(now, key));
         } else {
-            self.fail_task(now, key, &Failure::dropped(Reason::AgentRestarted, message));
+            self.fail_task(now, key, &Failure::dropped(reason, message));
         }
     }
 }

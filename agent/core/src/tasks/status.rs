@@ -29,6 +29,11 @@ impl Failure {
         Failure { state: TaskState::TaskFailed, reason, message: message.into() }
     }
 
+    /// Creates a `TASK_KILLED`.
+    pub(crate) fn killed(reason: Reason, message: impl Into<String>) -> Self {
+        Failure { state: TaskState::TaskKilled, reason, message: message.into() }
+    }
+
     /// Creates a failure with `REASON_AGENT_DRAINING`.
     pub(crate) fn drained(state: TaskState, message: impl Into<String>) -> Self {
         Failure { state, reason: Reason::AgentDraining, message: message.into() }

@@ -9,7 +9,7 @@ use mezzo_proto::internal::v1::LaunchPosition;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::network_info::IpAddress;
 use mezzo_proto::{memory_of, v1};
-use mezzo_types::{ContainerId, ExecutorId, essential_status, is_terminal};
+use mezzo_types::{ContainerId, ExecutorId, essential_status, is_terminal, push_status};
 
 use self::kill::Kill;
 pub(crate) use self::kill::KillCause;
@@ -32,8 +32,8 @@ pub(crate) struct Task {
     /// Pid of the container's first process.
     pid: Option<i32>,
     stage: TaskStage,
-    /// The latest status, without its data.
-    latest: Option<Box<v1::TaskStatus>>,
+    /// One status per change of state, oldest first and without data.
+    statuses: Vec<v1::TaskStatus>,
     latest_bytes: usize,
     kill: Option<Kill>,
     /// Start time of the command.
@@ -76,7 +76,7 @@ impl Task {
             container: None,
             pid: None,
             stage: TaskStage::Launching,
-            latest: None,
+            statuses: Vec::new(),
             latest_bytes: 0,
             kill: None,
             started_unix_ns: None,
@@ -112,7 +112,11 @@ impl Task {
     }
 
     pub(crate) fn latest(&self) -> Option<&v1::TaskStatus> {
-        self.latest.as_deref()
+        self.statuses.last()
+    }
+
+    pub(crate) fn statuses(&self) -> &[v1::TaskStatus] {
+        &self.statuses
     }
 
     pub(super) fn is_running(&self) -> bool {
@@ -198,7 +202,7 @@ impl Task {
             latest = essential_status(&latest);
             self.latest_bytes = memory_of(&latest);
         }
-        self.latest = Some(Box::new(latest));
+        push_status(&mut self.statuses, latest);
     }
 
     pub(super) fn container_status(
@@ -227,7 +231,7 @@ impl Task {
             pid: self.pid,
             stage: self.stage,
             waiting: self.is_undelivered(),
-            status: self.latest.clone(),
+            status: self.latest().cloned().map(Box::new),
         }
     }
 }

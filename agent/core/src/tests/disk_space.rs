@@ -31,7 +31,7 @@ fn full_disk_rejects_launches_and_keeps_running_tasks() {
         assert_eq!((status.message(), status.reason()), (SHORTAGE, Reason::ContainerLaunchFailed));
         assert_eq!(status.source(), Source::Agent);
         world.acknowledge("u");
-        assert_eq!(world.transcript(), "persist no u");
+        assert_eq!(world.transcript(), "persist no u, completed 0");
 
         for reported in ["TASK_STARTING", "TASK_RUNNING"] {
             assert_eq!(world.acknowledge("t").as_deref(), Some(reported));

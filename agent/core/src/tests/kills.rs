@@ -140,10 +140,10 @@ fn framework_shutdown_leaves_no_records() {
         world.transcript(),
         "persist t RUNNING []\npersist t KILLING []\nsignal 15 after 10\n\
          persist u LAUNCHING []\npersist u KILLING []\ndestroy after 12\n\
-         persist no v"
+         persist no v, completed 0"
     );
     world.exited(&running, 15);
-    assert_eq!(world.transcript(), "persist no t\ndestroy after 14");
+    assert_eq!(world.transcript(), "persist no t, completed 1\ndestroy after 14");
     world.destroyed(&running);
     world.destroyed(&launching);
     assert!(world.records.tasks.is_empty() && world.records.containers.is_empty());

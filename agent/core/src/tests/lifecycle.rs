@@ -37,7 +37,7 @@ fn task_runs_from_launch_to_acknowledgement() {
     world.destroyed(&container);
     assert_eq!(world.transcript(), "persist no container");
     world.acknowledge("t");
-    assert_eq!(world.transcript(), "persist no t");
+    assert_eq!(world.transcript(), "persist no t, completed 0");
     assert!(world.records.tasks.is_empty() && world.records.containers.is_empty());
     assert_eq!(world.core.poll_timeout(), Some(world.now.plus(std::time::Duration::from_secs(90))));
 }

@@ -72,7 +72,7 @@ fn reregistration_uses_digest_if_master_accepts_it() {
         "close link 2: a newer link to the master is in use\n\
          send register of term 7 by digest after 3"
     );
-    let list = master_to_agent::Message::ListTasks(ListTasks {});
+    let list = master_to_agent::Message::ListTasks(ListTasks::default());
     world.send_as_master_on(third, list.clone());
     assert_eq!(world.transcript(), "send register of term 7 [RUNNING] after 3");
     world.send_as_master_on(third, master_to_agent::Message::Registered(registered));

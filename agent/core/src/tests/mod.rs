@@ -6,6 +6,7 @@ mod disk_space;
 mod drains;
 mod endings;
 mod executors;
+mod history;
 mod images;
 mod kills;
 mod lifecycle;
@@ -24,8 +25,8 @@ use mezzo_proto::internal::v1::{
     RunTask, ShutdownFramework, StatusUpdate, agent_to_master, master_to_agent,
 };
 use mezzo_proto::storage::v1::{
-    AgentIdentity, ContainerRecord, DescriptionRecord, DrainRecord, ExecutorRecord,
-    OperationRecord, ResourcesRecord, TaskRecord, UpdateRecord,
+    AgentIdentity, CompletedTaskRecord, ContainerRecord, DescriptionRecord, DrainRecord,
+    ExecutorRecord, OperationRecord, ResourcesRecord, TaskRecord, UpdateRecord,
 };
 use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability;
@@ -49,6 +50,7 @@ pub(super) struct FakeCheckpoint {
     pub descriptions: BTreeMap<DescriptionKey, DescriptionRecord>,
     pub resources: Option<ResourcesRecord>,
     pub operations: BTreeMap<Uuid16, OperationRecord>,
+    pub completed_tasks: BTreeMap<u64, CompletedTaskRecord>,
     pub drain: Option<DrainRecord>,
 }
 
@@ -65,6 +67,12 @@ impl FakeCheckpoint {
                 }
                 Change::DeleteTask(framework, task) => {
                     self.tasks.remove(&(framework.to_string(), task.to_string()));
+                }
+                Change::PutCompletedTask(record) => {
+                    self.completed_tasks.insert(record.number, *record);
+                }
+                Change::DeleteCompletedTask(number) => {
+                    self.completed_tasks.remove(&number);
                 }
                 Change::PutUpdate(record) => {
                     let task = record.status.as_ref().map(|status| status.task_id.value.clone());
@@ -116,6 +124,7 @@ impl FakeCheckpoint {
             resources: self.resources.clone(),
             operations: self.operations.values().cloned().collect(),
             drain: self.drain,
+            completed_tasks: self.completed_tasks.values().cloned().collect(),
             unreadable: 0,
         }
     }
@@ -413,6 +422,8 @@ fn change_text(change: &Change) -> String {
             format!("{id} {} [{}]", record.phase().as_str_name(), updates.join(" "))
         }
         Change::DeleteTask(_, id) => format!("no {id}"),
+        Change::PutCompletedTask(record) => format!("completed {}", record.number),
+        Change::DeleteCompletedTask(number) => format!("no completed {number}"),
         Change::PutUpdate(record) => format!("update {}", record.number),
         Change::DeleteUpdate(_, id, number) => format!("no update {number} of {id}"),
         Change::PutContainer(record) => format!("container with pid {}", record.pid),

@@ -22,9 +22,7 @@ impl Master {
     pub(crate) fn unregister(&mut self, now: Now, id: &AgentId) {
         let link = self.agents.get(id).and_then(|agent| agent.link());
         let message = format!("Agent '{id}' left the cluster");
-        let Some(position) = self.remove_with_tasks(now, id, &message) else { return };
-        self.send_agent_lost(id, position);
-        self.output.view(ViewChange::AgentRemoved(id.clone()));
+        let Some(position) = self.remove_with_tasks(now, id, &message, lost) else { return };
         if let Some(link) = link {
             self.output.close_link(link, position);
         }
@@ -80,25 +78,39 @@ impl Master {
     pub(crate) fn remove_for_maintenance(&mut self, now: Now, id: &AgentId) {
         let link = self.agents.get(id).and_then(|agent| agent.link());
         let message = format!("The machine of agent '{id}' is down for maintenance");
-        let Some(position) = self.remove_with_tasks(now, id, &message) else { return };
-        self.send_agent_lost(id, position);
-        self.output.view(ViewChange::AgentRemoved(id.clone()));
+        let Some(position) = self.remove_with_tasks(now, id, &message, lost) else { return };
         if let Some(link) = link {
             self.refuse_link_after(link, &machine_down_message(id), true, position);
         }
     }
 
-    /// Removes an agent, marks its tasks TASK_LOST and ends its operations. Returns the log position of its removal.
-    fn remove_with_tasks(&mut self, now: Now, id: &AgentId, message: &str) -> Option<Position> {
+    /// Removes an agent whose host has rebooted and joined as the agent `successor`. Its tasks end as after any reboot.
+    pub(super) fn remove_replaced(&mut self, now: Now, id: &AgentId, successor: &AgentId) {
+        let message = format!("the agent's host was restarted and joined as agent '{successor}'");
+        let gone = |partition_aware| {
+            (lost_or(partition_aware, TaskState::TaskGone), Reason::AgentRestarted)
+        };
+        self.remove_with_tasks(now, id, &message, gone);
+    }
+
+    /// Removes an agent, and ends its tasks and operations. Returns the log position of its removal.
+    fn remove_with_tasks(
+        &mut self,
+        now: Now,
+        id: &AgentId,
+        message: &str,
+        final_state: impl Fn(bool) -> (TaskState, Reason),
+    ) -> Option<Position> {
         let agent = self.take_agent(now, id)?;
         self.statistics.removals += 1;
         self.statistics.removals_unregistered += 1;
         let position =
             self.output.persist(CommandKind::RemoveAgent(RemoveAgent { agent_id: id.to_string() }));
-        let lost = (TaskState::TaskLost, Reason::AgentRemoved);
-        self.end_tasks(now, &agent, position, message, |_| lost);
+        self.end_tasks(now, &agent, position, message, final_state);
         self.end_operations(&agent, Some((OperationState::OperationUnknown, message)));
         self.prune_unclaimed_frameworks(now);
+        self.send_agent_lost(id, position);
+        self.output.view(ViewChange::AgentRemoved(id.clone()));
         Some(position)
     }
 
@@ -191,6 +203,10 @@ impl Master {
         self.output.view(ViewChange::AgentRemoved(id.clone()));
         self.manage_all_unattended(now, agent.tasks());
     }
+}
+
+fn lost(_partition_aware: bool) -> (TaskState, Reason) {
+    (TaskState::TaskLost, Reason::AgentRemoved)
 }
 
 /// Returns the rejection message for an agent that was marked gone.

@@ -2,23 +2,28 @@
 //!
 //! If the digest matches the tasks in the registry, the agent's resources are offered immediately. The master requests
 //! the task details later, from a few agents at a time, so that a new leader of a large cluster serves its frameworks
-//! first.
+//! first. The same request asks for the tasks that completed under earlier leaders.
 
 use std::collections::BTreeSet;
 
-use mezzo_proto::internal::v1::{AgentTask, ListTasks, Register, master_to_agent};
+use mezzo_proto::internal::v1::{ListTasks, Register, TaskList, master_to_agent};
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, ExecutorId, FrameworkId, Now, Position, TaskDigest, TaskId};
 use prost::Message;
 
 use super::registration::last_launch;
-use crate::effect::ViewChange;
 use crate::invariants::Violation;
 use crate::master::Master;
-use crate::tasks::ExecutorKey;
+use crate::tasks::{ExecutorKey, completed_views, described_view};
 
 /// Maximum number of outstanding requests for task lists.
 const REQUESTS_MAX: usize = 64;
+
+/// Maximum number of completed tasks that a new leader requests from all agents together. About as many fit into its
+/// history.
+const COMPLETED_MAX: usize = 100_000;
+/// Maximum number of completed tasks that a new leader requests from one agent. An agent keeps no more.
+const COMPLETED_PER_AGENT_MAX: usize = 1000;
 
 /// Connected agents whose task details the master still lacks: `queued` are yet to be asked for their task
 /// list, and `requested` have not answered. An agent is in at most one of the two sets.
@@ -71,11 +76,13 @@ impl Master {
         all_launches_arrived && digest.as_bytes() == register.task_digest
     }
 
-    /// Queues a request for the agent's task list if the details of any task are missing.
+    /// Queues a request for the agent's task list if the details of any task, or its completed tasks, are missing.
     pub(super) fn queue_task_list_request(&mut self, id: &AgentId) {
         let Some(agent) = self.agents.get(id) else { return };
         let task = |(owner, id): &(FrameworkId, TaskId)| self.frameworks.task(owner, id);
-        if agent.tasks().iter().filter_map(task).any(|task| !task.described) {
+        if agent.owes_completed_tasks
+            || agent.tasks().iter().filter_map(task).any(|task| !task.described)
+        {
             self.descriptions.queued.insert(id.clone());
         }
     }
@@ -84,10 +91,17 @@ impl Master {
     pub(crate) fn request_task_lists(&mut self) {
         while self.descriptions.requested.len() < REQUESTS_MAX {
             let Some(id) = self.descriptions.queued.pop_first() else { return };
-            let Some(link) = self.agents.get(&id).and_then(|agent| agent.link()) else { continue };
+            let Some(agent) = self.agents.get(&id) else { continue };
+            let Some(link) = agent.link() else { continue };
+            let share = COMPLETED_MAX.div_ceil(self.agents.initially_recovered().max(1));
+            let completed_max = if agent.owes_completed_tasks {
+                share.min(COMPLETED_PER_AGENT_MAX) as u32
+            } else {
+                0
+            };
             self.output.send_agent(
                 link,
-                master_to_agent::Message::ListTasks(ListTasks {}),
+                master_to_agent::Message::ListTasks(ListTasks { completed_max }),
                 Position(0),
             );
             self.descriptions.requested.insert(id);
@@ -96,11 +110,17 @@ impl Master {
 
     /// Fills in task details from an agent's task list. Tasks whose details are already known, such as tasks launched
     /// after the registration, are skipped.
-    pub(super) fn describe_tasks(&mut self, now: Now, id: &AgentId, reported: &[AgentTask]) {
+    pub(super) fn describe_tasks(&mut self, now: Now, id: &AgentId, mut list: TaskList) {
         if !self.descriptions.requested.remove(id) {
             return;
         }
-        for reported in reported {
+        if let Some(agent) = self.agents.get_mut(id)
+            && std::mem::take(&mut agent.owes_completed_tasks)
+        {
+            list.completed.truncate(COMPLETED_PER_AGENT_MAX);
+            completed_views(agent, list.completed).for_each(|change| self.output.view(change));
+        }
+        for reported in list.tasks {
             let Ok(info) = v1::TaskInfo::decode(reported.task_info.as_ref()) else { continue };
             let owner = FrameworkId::from(reported.framework_id.as_str());
             let task_id = TaskId::from(&info.task_id);
@@ -117,8 +137,8 @@ impl Master {
             if let Some(latest) = &reported.latest {
                 self.set_task_state(now, &owner, &task_id, latest.state());
             }
-            let task = self.frameworks.task(&owner, &task_id);
-            let change = task.map(|task| ViewChange::Task(task.to_view(Some(&info))));
+            let key = (owner, task_id);
+            let change = described_view(&mut self.frameworks, &key, &info, &reported.acknowledged);
             change.into_iter().for_each(|change| self.output.view(change));
         }
     }

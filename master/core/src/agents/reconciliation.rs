@@ -13,9 +13,10 @@ use mezzo_types::deliberate_bug::{Bug, is_on};
 use mezzo_types::{AgentId, ExecutorId, FrameworkId, Now, Position, Resources, TaskId};
 use prost::Message;
 
-use crate::effect::ViewChange;
 use crate::master::Master;
-use crate::tasks::{LaunchPosition, Task, from_master, lost_or, reported_resources, reported_role};
+use crate::tasks::{
+    LaunchPosition, Task, described_view, from_master, lost_or, reported_resources, reported_role,
+};
 
 /// Facts about a registration that decide how the agent's tasks are reported to frameworks.
 pub(super) struct RegistrationContext {
@@ -106,6 +107,9 @@ impl Master {
         // Take the executor from the TaskInfo, not from the status: a command task has no executor, although its
         // statuses carry an executor id.
         let executor = info.executor.as_ref().map(|e| ExecutorId::from(&e.executor_id));
+        // If this leader has followed the task, its own history is more complete than the agent's.
+        let is_known = framework.tasks().get(id).is_some_and(|task| task.described);
+        let acknowledged = if is_known { &[][..] } else { &reported.acknowledged };
         if let Some(mut task) = self.frameworks.describe_task(framework_id, id, &info) {
             task.executor = executor;
             // The master ignores a task's updates if its launch has a higher sequence number than the last launch that
@@ -115,9 +119,10 @@ impl Master {
             task.holds_resources = !mezzo_types::is_terminal(state);
             task.state = state;
             task.count(&mut self.statistics);
-            let view = task.to_view(Some(&info));
             self.send_reregistered_status(now, agent, key, &latest, context);
-            self.output.view(ViewChange::Task(view));
+            if let Some(view) = described_view(&mut self.frameworks, key, &info, acknowledged) {
+                self.output.view(view);
+            }
             return None;
         }
         let resources = reported_resources(&info.resources, &context.reportable, &role);
@@ -137,11 +142,12 @@ impl Master {
         task.state = state;
         task.holds_resources = !mezzo_types::is_terminal(state);
         task.count(&mut self.statistics);
-        let view = task.to_view(Some(&info));
         self.frameworks.insert_task(task);
         self.agents.insert_task(agent, key.clone());
         self.send_reregistered_status(now, agent, key, &latest, context);
-        self.output.view(ViewChange::Task(view));
+        if let Some(view) = described_view(&mut self.frameworks, key, &info, acknowledged) {
+            self.output.view(view);
+        }
         Some(placement)
     }
 

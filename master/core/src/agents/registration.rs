@@ -87,7 +87,7 @@ impl Master {
         }
         if !register.task_digest.is_empty() && !self.digest_matches(claimed_id.as_ref(), &register)
         {
-            let list_tasks = master_to_agent::Message::ListTasks(ListTasks {});
+            let list_tasks = master_to_agent::Message::ListTasks(ListTasks::default());
             return self.output.send_agent(link, list_tasks, Position(0));
         }
         let is_reregistration = claimed_id.is_some();
@@ -200,6 +200,11 @@ impl Master {
         self.add_to_allocator(now, &id);
         self.view_agent(&id);
         self.queue_task_list_request(&id);
+        if !is_reregistration
+            && let Some(old) = self.agents.predecessor(&id, &register.former_agent_id)
+        {
+            self.remove_replaced(now, &old, &id);
+        }
     }
 
     /// Returns how long an agent should wait for a ping before it considers the connection dead.
@@ -232,6 +237,7 @@ impl Master {
         agent.boot_id = register.boot_id.clone();
         agent.ip = register.ip.clone();
         agent.reports_ended_frameworks = register.reports_ended_frameworks;
+        agent.owes_completed_tasks &= register.lists_completed_tasks;
         agent.registered_unix_ns = now.unix_ns;
         agent.ping_due_ns = now.plus(self.config.agent_ping_timeout);
         self.timers.set(agent.ping_due_ns, Timer::Ping(link));

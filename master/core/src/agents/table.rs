@@ -21,6 +21,7 @@ mod tests;
 mod transitions;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 use mezzo_types::{AgentId, FrameworkId, IdMap, Now, TaskId};
 
@@ -37,6 +38,8 @@ pub(crate) struct Agents {
     /// Agents by id. They are boxed to save memory, because the hash table can have twice as many slots as entries.
     by_id: IdMap<AgentId, Box<Agent>>,
     by_link: BTreeMap<LinkId, AgentId>,
+    /// The agent that disconnected last at each address, until it returns or is removed.
+    vacated: BTreeMap<SocketAddr, AgentId>,
     /// The connections of deactivated agents: those whose resources an operator has excluded from offers.
     deactivated_links: BTreeSet<LinkId>,
     /// Agents that are known from the registry and have not reregistered since the master failover.
@@ -82,6 +85,18 @@ impl Agents {
     /// Returns the agent that uses this connection.
     pub(crate) fn of_link(&self, link: LinkId) -> Option<&AgentId> {
         self.by_link.get(&link)
+    }
+
+    /// Returns the disconnected agent that ran on the host of the new agent `id` before a reboot. That agent has the id
+    /// `former_id` or, if the work directory was lost, the new agent's address. It must have the same principal, so that
+    /// an agent cannot end the tasks on another principal's hosts.
+    pub(crate) fn predecessor(&self, id: &AgentId, former_id: &str) -> Option<AgentId> {
+        let new = self.get(id)?;
+        let old = self.get(former_id).or_else(|| self.get(self.vacated.get(&new.address()?)?))?;
+        // A clone of a host names the original's id, but has another IP address. The registry has no addresses.
+        let is_same_host = old.ip.is_empty() || old.ip == new.ip;
+        let has_rebooted = old.link.is_none() && old.boot_id != new.boot_id;
+        (is_same_host && has_rebooted && old.principal == new.principal).then(|| old.id.clone())
     }
 
     pub(crate) fn counts(&self) -> AgentCounts {
@@ -131,6 +146,11 @@ impl Agents {
             self.by_link.remove(&link);
             self.deactivated_links.remove(&link);
         }
+        if let Some(address) = agent.address()
+            && self.vacated.get(&address) == Some(id)
+        {
+            self.vacated.remove(&address);
+        }
         if let Some(ticket) = agent.removal {
             self.removals.remove(ticket);
         }
@@ -146,6 +166,7 @@ impl Agents {
     pub(crate) fn disconnect(&mut self, now: Now, id: &AgentId) -> Option<LinkId> {
         let agent = self.by_id.get_mut(id)?;
         let link = agent.link.take()?;
+        self.vacated.extend(agent.address().map(|address| (address, id.clone())));
         self.by_link.remove(&link);
         self.deactivated_links.remove(&link);
         agent.since_unix_ns = now.unix_ns;
@@ -309,6 +330,13 @@ impl Agents {
             return violation(
                 "the index of agent connections does not match the agent records".to_owned(),
             );
+        }
+        let is_vacated = |(address, id): (&SocketAddr, &AgentId)| {
+            self.get(id)
+                .is_some_and(|agent| agent.link.is_none() && agent.address() == Some(*address))
+        };
+        if !self.vacated.iter().all(is_vacated) {
+            return violation("the index of addresses does not match the agent records".to_owned());
         }
         if self.unreachable != expected.unreachable {
             return violation(

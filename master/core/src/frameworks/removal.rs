@@ -104,12 +104,18 @@ impl Master {
 }
 
 /// Returns the part of `FrameworkInfo` that the replicated log keeps for a removed framework: the id, to prevent its
-/// reuse, and the name, for display.
+/// reuse, the name, for display, and the user, for the ACLs. An overlong user is omitted, because a shortened name could
+/// belong to another user.
 fn completed_info(info: &v1::FrameworkInfo) -> v1::FrameworkInfo {
     const NAME_CHARACTERS_MAX: usize = 255;
     v1::FrameworkInfo {
         name: info.name.chars().take(NAME_CHARACTERS_MAX).collect(),
         id: info.id.clone(),
+        user: if info.user.len() <= NAME_CHARACTERS_MAX {
+            info.user.clone()
+        } else {
+            String::new()
+        },
         ..v1::FrameworkInfo::default()
     }
 }

@@ -19,7 +19,7 @@ use crate::tasks::{LaunchPosition, STATUS_BYTES_MAX, truncated_status};
 
 /// Size up to which a stored status does not count against the principal's memory budget, so that ordinary updates need
 /// no budget check.
-const UNCHARGED_STATUS_BYTES: usize = 1024;
+pub(super) const UNCHARGED_STATUS_BYTES: usize = 1024;
 
 impl Master {
     /// Handles a status update from an agent, and forwards it to the framework. The message also carries the task's

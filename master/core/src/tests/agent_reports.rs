@@ -21,7 +21,12 @@ pub(super) fn report(cluster: &mut Cluster, number: u64, mut register: Register)
 
 pub(super) fn agent_task(framework: &str, info: &v1::TaskInfo) -> AgentTask {
     let task_info = info.encode_to_vec().into();
-    AgentTask { framework_id: framework.to_owned(), task_info, latest: None }
+    AgentTask {
+        framework_id: framework.to_owned(),
+        task_info,
+        latest: None,
+        acknowledged: Vec::new(),
+    }
 }
 
 fn executor(framework: &str, id: &str, resources: Vec<v1::Resource>) -> AgentExecutor {

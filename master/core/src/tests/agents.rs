@@ -39,6 +39,7 @@ pub(super) fn reported_task(id: &v1::FrameworkId, agent: &str, state: TaskState)
             ..v1::TaskStatus::default()
         }),
         task_info: info.encode_to_vec().into(),
+        acknowledged: Vec::new(),
     }
 }
 

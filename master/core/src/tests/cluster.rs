@@ -39,6 +39,8 @@ pub(crate) struct Cluster {
     pub(crate) replies: BTreeMap<RequestId, Result<Answer, Refusal>>,
     /// The tasks of removed frameworks that the view lists.
     pub(crate) orphan_tasks: Vec<v1::Task>,
+    /// The completed tasks that the master accepted from agents.
+    pub(crate) completed_tasks: Vec<v1::Task>,
     /// Audit records.
     pub(crate) decisions: Vec<AuditRecord>,
     /// The reason for halting, if the master halted.
@@ -154,6 +156,7 @@ impl Cluster {
             closed_links: Vec::new(),
             replies: BTreeMap::new(),
             orphan_tasks: Vec::new(),
+            completed_tasks: Vec::new(),
             decisions: Vec::new(),
             halted: None,
             standby,
@@ -223,6 +226,7 @@ impl Cluster {
                     );
                 }
                 Effect::View(change) => match *change {
+                    ViewChange::CompletedTasks { tasks, .. } => self.completed_tasks.extend(tasks),
                     ViewChange::OrphanTask(task) => self.orphan_tasks.push(task),
                     ViewChange::OrphanTasksRemoved { framework, agent } => {
                         self.orphan_tasks.retain(|task| {

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use mezzo_proto::internal::v1::agent_to_master::Message as ToMaster;
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
-use mezzo_proto::internal::v1::{LaunchPosition, Register, TaskList};
+use mezzo_proto::internal::v1::{AgentTask, CompletedTask, LaunchPosition, Register, TaskList};
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::scheduler::call;
 use mezzo_types::{FrameworkId, TaskDigest, TaskId};
 
 use super::agents::{RESOURCES, reported_task, with_task};
-use super::cluster::{Cluster, framework_info, resources};
+use super::cluster::{Cluster, framework_info, resources, task};
 use crate::{LinkId, StreamId};
 
 const LINK: LinkId = LinkId(77);
@@ -66,12 +66,15 @@ fn new_leader_offers_agent_before_receiving_task_list() {
     assert_eq!(reconcile(&mut cluster, stream, &id), [], "the task's state is not known yet");
 
     let tasks = vec![reported_task(&id, &agent, TaskState::TaskRunning)];
-    cluster.send_from_agent(LINK, ToMaster::TaskList(TaskList { tasks: tasks.clone() }));
+    cluster.send_from_agent(
+        LINK,
+        ToMaster::TaskList(TaskList { tasks: tasks.clone(), completed: vec![] }),
+    );
     assert_eq!(reconcile(&mut cluster, stream, &id), [TaskState::TaskRunning]);
     assert_eq!(cluster.master.statistics().tasks_now[TaskState::TaskRunning as usize], 1);
     // The master ignores a task list that it has not requested.
     cluster.update(LINK, &id, "t", TaskState::TaskFinished, 1);
-    cluster.send_from_agent(LINK, ToMaster::TaskList(TaskList { tasks }));
+    cluster.send_from_agent(LINK, ToMaster::TaskList(TaskList { tasks, completed: vec![] }));
     assert_eq!(reconcile(&mut cluster, stream, &id)[1..], [TaskState::TaskFinished]);
 }
 
@@ -88,7 +91,7 @@ fn terminal_tasks_in_list_release_resources() {
         ToMaster::Register(Box::new(digest_registration(&id, &agent, &["t"]))),
     );
     let tasks = vec![reported_task(&id, &agent, TaskState::TaskFinished)];
-    cluster.send_from_agent(LINK, ToMaster::TaskList(TaskList { tasks }));
+    cluster.send_from_agent(LINK, ToMaster::TaskList(TaskList { tasks, completed: vec![] }));
     cluster.advance(Duration::from_secs(1));
     let offers = cluster.take_offers(stream);
     let free = offers.iter().map(|offer| {
@@ -129,4 +132,55 @@ fn digest_mismatch_requests_task_list() {
         matches!(&messages[..], [ToAgent::Registered(_)]),
         "the full task list is accepted: {messages:?}"
     );
+}
+
+#[test]
+fn new_leader_takes_only_valid_history_under_the_agents_own_id() {
+    let (cluster, _, id, _, agent) = with_task(true);
+    let mut cluster = cluster.fail_over();
+    let (stream, _) =
+        cluster.framework(v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) });
+    let status = |state: TaskState| v1::TaskStatus {
+        state: state as i32,
+        healthy: Some(true),
+        agent_id: Some(v1::AgentId { value: "victim".to_owned() }),
+        message: Some("m".repeat(1 << 20)),
+        ..v1::TaskStatus::default()
+    };
+    let completed = |task_id, state| CompletedTask {
+        framework_id: id.value.clone(),
+        task_info: Some(task(task_id, "victim", "cpus:1")),
+        statuses: vec![status(state)],
+        ..CompletedTask::default()
+    };
+    let acknowledged = vec![status(TaskState::TaskRunning)];
+    let list = TaskList {
+        tasks: vec![AgentTask {
+            acknowledged,
+            ..reported_task(&id, &agent, TaskState::TaskRunning)
+        }],
+        completed: vec![
+            completed("t", TaskState::TaskFailed),
+            completed("live", TaskState::TaskRunning),
+            completed("../invalid", TaskState::TaskFailed),
+        ],
+    };
+    for link in [LINK, LinkId(78)] {
+        let register =
+            Register { lists_completed_tasks: true, ..digest_registration(&id, &agent, &["t"]) };
+        cluster.send_from_agent(link, ToMaster::Register(Box::new(register)));
+        cluster.send_from_agent(link, ToMaster::TaskList(list.clone()));
+    }
+    let [task] = &cluster.completed_tasks[..] else { panic!("one task should be accepted once") };
+    assert_eq!(task.agent_id.value, agent);
+    assert_eq!(task.statuses[0].agent_id.as_ref(), Some(&task.agent_id));
+    assert!(task.statuses[0].message().len() <= crate::STATUS_BYTES_MAX);
+
+    cluster.take_events(stream);
+    let reconcile = Some(call::Reconcile::default());
+    cluster
+        .call(stream, &id, call::Type::Reconcile, |c| c.reconcile = reconcile)
+        .expect("accepted");
+    let answer = cluster.take_statuses(stream).remove(0);
+    assert_eq!((answer.state(), answer.healthy), (TaskState::TaskRunning, Some(true)));
 }

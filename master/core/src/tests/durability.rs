@@ -83,6 +83,7 @@ fn shutdown_and_acknowledgement_wait_for_commit_of_framework_removal() {
         framework_id: id.value.clone(),
         task_info: info.encode_to_vec().into(),
         latest: Some(latest.clone()),
+        acknowledged: Vec::new(),
     };
     let reregistration = agent_message(LinkId(9), register(Some(&agent), vec![reported]));
     let shutdown_after =

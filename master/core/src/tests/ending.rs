@@ -75,6 +75,7 @@ fn an_agent_that_returns_with_tasks_of_a_removed_framework_keeps_their_resources
             framework_id: id.value.clone(),
             task_info: task("t", &agent, "cpus:1").encode_to_vec().into(),
             latest: None,
+            acknowledged: Vec::new(),
         };
         let (link, _) = cluster.register(
             Some(&agent),

@@ -468,6 +468,7 @@ fn reregistration_reconciles_executors() {
             framework_id: world.id.value.clone(),
             task_info: raw.clone(),
             latest: None,
+            acknowledged: Vec::new(),
         }];
         let agent_info = v1::AgentInfo {
             hostname: "host".to_owned(),

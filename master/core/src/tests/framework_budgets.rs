@@ -114,6 +114,7 @@ fn refuses_agents_whose_unknown_frameworks_exceed_budget() {
             framework_id: id(framework).value,
             task_info: task("t", "", "cpus:1").encode_to_vec().into(),
             latest: None,
+            acknowledged: Vec::new(),
         };
         let agent_info = v1::AgentInfo {
             hostname: "host".to_owned(),

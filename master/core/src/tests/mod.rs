@@ -22,6 +22,7 @@ mod operations;
 mod operator_commands;
 mod principals;
 mod random;
+mod replacement;
 mod reused_ids;
 mod sizes;
 mod statistics;

@@ -219,6 +219,7 @@ fn ignores_frameworks_and_tasks_reported_by_new_agent() {
         framework_id: "ghost".to_owned(),
         task_info: task("t", "", "cpus:1").encode_to_vec().into(),
         latest: None,
+        acknowledged: Vec::new(),
     };
     let register = Register {
         agent_info: Some(v1::AgentInfo { hostname: "host".to_owned(), ..Default::default() }),
@@ -243,6 +244,7 @@ fn rejects_registration_with_too_many_port_ranges() {
             .encode_to_vec()
             .into(),
         latest: None,
+        acknowledged: Vec::new(),
     };
     let tasks = (1..=5001).map(task).collect();
     let agent_info = v1::AgentInfo {

@@ -150,6 +150,7 @@ fn running_agent_task(placement: &Placement) -> AgentTask {
             state: TaskState::TaskRunning as i32,
             ..Default::default()
         }),
+        acknowledged: Vec::new(),
     }
 }
 

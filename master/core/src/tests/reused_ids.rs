@@ -59,6 +59,7 @@ fn accepts_update_from_agent_that_lost_its_launch_position() {
         framework_id: id.value.clone(),
         task_info: task("t", &agent, "cpus:1").encode_to_vec().into(),
         latest: None,
+        acknowledged: Vec::new(),
     };
     let lost_position = LaunchPosition::default();
     let (link, _) =

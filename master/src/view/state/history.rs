@@ -1,12 +1,46 @@
-//! Limits the total size of completed tasks.
+//! Restores completed tasks after a change of leader, and limits their total size.
 
 use std::sync::Arc;
 
-use mezzo_types::AgentId;
+use mezzo_proto::v1;
+use mezzo_types::{AgentId, FrameworkId};
 
 use super::{State, with_load};
+use crate::view::task::TaskEntry;
 
 impl State {
+    /// Adds the completed tasks that an agent reports for a current or completed framework of `user`.
+    pub(super) fn restore_history(
+        &mut self,
+        framework: &FrameworkId,
+        user: &str,
+        agent: &AgentId,
+        tasks: Vec<v1::Task>,
+    ) {
+        let position = self.framework_index.get(framework).map(|index| index.position);
+        let entry = match position {
+            Some(position) => self.frameworks.get_mut(position),
+            None => self.completed.iter_mut().find(|entry| entry.id() == framework.as_str()),
+        };
+        let Some(entry) = entry.filter(|entry| entry.facts.info.user == user) else { return };
+        let tasks: Vec<_> = tasks.into_iter().map(|task| TaskEntry::new(task, None)).collect();
+        let capacity = self.history_limits.completed_tasks_per_framework;
+        self.history_bytes -= entry.completed_bytes;
+        let forgotten = Arc::make_mut(entry).merge_completed(agent.as_str(), &tasks, capacity);
+        self.history_bytes += entry.completed_bytes;
+        // The agents' task counts exclude the tasks of completed frameworks.
+        if position.is_some() {
+            for task in tasks {
+                self.update_load(agent, |load| load.add_task(framework, task.state()));
+            }
+            for task in forgotten {
+                let agent = AgentId::from(task.agent_id());
+                self.update_load(&agent, |load| load.remove_task(framework, task.state()));
+            }
+        }
+        self.shorten_history();
+    }
+
     /// Drops completed tasks until their total size is within the limit. Each step drops the older half of the
     /// completed tasks of the framework with the largest history. A step visits every framework, but frees so much that
     /// steps are rare.

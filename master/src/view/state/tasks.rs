@@ -27,7 +27,9 @@ impl State {
             Some(_) => {
                 let status = task.statuses.last().cloned().map(Arc::new);
                 let change = TaskChange { framework: &framework, id: &id, state, status };
-                return self.change_task(change, |before| TaskEntry::new(task, Some(before)));
+                let appends = task.statuses.len() <= 1;
+                return self
+                    .change_task(change, |before| TaskEntry::new(task, appends.then_some(before)));
             }
             None => {}
         }

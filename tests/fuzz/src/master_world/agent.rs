@@ -160,6 +160,7 @@ impl World {
                 framework_id: framework_id.clone(),
                 task_info: info.encode_to_vec().into(),
                 latest: Some(status),
+                acknowledged: Vec::new(),
             }
         });
         let register = Register {

@@ -7,6 +7,7 @@ use prost::Message;
 
 use crate::descriptions::merged_resources;
 use crate::tasks::{Task, TaskKey};
+use crate::updates::Updates;
 
 /// Maximum size of the resources in a minimal entry. Ordinary CPUs, memory and disk fit.
 const MINIMAL_RESOURCES_BYTES_MAX: usize = 256;
@@ -24,7 +25,7 @@ pub(super) enum Detail {
 }
 
 pub(in crate::link) enum Entry<'a> {
-    Task(&'a TaskKey, &'a Task),
+    Task(&'a TaskKey, &'a Task, &'a Updates),
     Executor(&'a v1::ExecutorInfo),
     Operation(&'a AgentOperation),
     Framework(&'a v1::FrameworkInfo),
@@ -34,8 +35,8 @@ impl Entry<'_> {
     /// Appends the entry to its list. Returns the number of ranges in the entry's resources.
     pub(super) fn add_to(&self, register: &mut Register, detail: Detail) -> usize {
         match *self {
-            Entry::Task(key, task) => {
-                let (listed, ranges) = listed_task(key, task, detail);
+            Entry::Task(key, task, updates) => {
+                let (listed, ranges) = listed_task(key, task, updates, detail);
                 let list = match task.is_abandoned() {
                     true => &mut register.ending_tasks,
                     false => &mut register.tasks,
@@ -65,12 +66,23 @@ impl Entry<'_> {
 }
 
 /// Returns the entry of a task, and the number of ranges (such as port ranges) in its resources.
-fn listed_task(key: &TaskKey, task: &Task, detail: Detail) -> (AgentTask, usize) {
+fn listed_task(
+    key: &TaskKey,
+    task: &Task,
+    updates: &Updates,
+    detail: Detail,
+) -> (AgentTask, usize) {
     let framework_id = key.0.to_string();
     let (mut info, latest) = match detail {
         Detail::Full => {
             let task_info = task.spec().encoded_without_data();
-            let listed = AgentTask { framework_id, task_info, latest: task.latest().cloned() };
+            let is_acknowledged = |status: &&v1::TaskStatus| {
+                updates.pending(key).all(|pending| pending.uuid != status.uuid)
+            };
+            let acknowledged =
+                task.statuses().iter().take_while(is_acknowledged).cloned().collect();
+            let listed =
+                AgentTask { framework_id, task_info, latest: task.latest().cloned(), acknowledged };
             return (listed, range_count(&task.info().resources));
         }
         Detail::Brief => (task.spec().identification(), task.latest().map(essential_status)),
@@ -89,7 +101,10 @@ fn listed_task(key: &TaskKey, task: &Task, detail: Detail) -> (AgentTask, usize)
     };
     info.resources = listed_resources(&task.info().resources, detail);
     let task_info = info.encode_to_vec().into();
-    (AgentTask { framework_id, task_info, latest }, range_count(&info.resources))
+    (
+        AgentTask { framework_id, task_info, latest, acknowledged: Vec::new() },
+        range_count(&info.resources),
+    )
 }
 
 fn listed_executor(info: &v1::ExecutorInfo, detail: Detail) -> v1::ExecutorInfo {

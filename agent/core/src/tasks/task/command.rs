@@ -71,13 +71,13 @@ impl Task {
         kind: CheckKind,
         pending: usize,
     ) -> Option<v1::TaskStatus> {
-        self.checks.as_mut()?.update(now, kind, self.latest.as_deref()?, pending)
+        self.checks.as_mut()?.update(now, kind, self.statuses.last()?, pending)
     }
 
     /// Takes the check whose status update was postponed because the task had too many unacknowledged updates. Returns
     /// `None` if the update is no longer needed.
     pub(crate) fn take_postponed_check(&mut self) -> Option<CheckKind> {
-        let kind = self.checks.as_mut()?.take_postponed(self.latest.as_deref()?)?;
+        let kind = self.checks.as_mut()?.take_postponed(self.statuses.last()?)?;
         (!self.is_being_killed()).then_some(kind)
     }
 }

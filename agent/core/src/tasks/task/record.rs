@@ -28,7 +28,7 @@ impl Task {
         descriptions: &mut Descriptions,
         changes: &mut Vec<Change>,
     ) -> TaskRecord {
-        let newly_queued = self.is_undelivered() && self.latest.is_none() && !self.abandoned;
+        let newly_queued = self.is_undelivered() && self.latest().is_none() && !self.abandoned;
         let summary =
             descriptions.store_task(key, self.info(), self.spec.raw(), newly_queued, changes);
         let phase = match (self.stage, self.kill) {
@@ -44,6 +44,7 @@ impl Task {
             container_id: self.container().map(ContainerId::to_string).unwrap_or_default(),
             phase: phase as i32,
             latest: self.latest().cloned(),
+            earlier_statuses: self.statuses[..self.statuses.len().saturating_sub(1)].to_vec(),
             started_unix_ns: self.started_unix_ns.unwrap_or_default(),
             health_check_failures: failures.unwrap_or(self.recovered_health_failures),
             role: role_of(&self.info().resources).to_owned(),
@@ -100,8 +101,8 @@ impl Task {
         if task.has_ended() || !task.is_undelivered() {
             task.spec.drop_data_and_secrets();
         }
-        if let Some(latest) = &record.latest {
-            task.remember_status(latest);
+        for status in record.earlier_statuses.iter().chain(&record.latest) {
+            task.remember_status(status);
         }
         Some(task)
     }

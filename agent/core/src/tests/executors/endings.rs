@@ -67,7 +67,8 @@ fn reports_exit_during_registration_only_if_registration_lists_executor() {
         world.exited(&container, 256);
         assert!(world.executor_exit_statuses().is_empty());
         if registers_again {
-            world.send_as_master_on(link, master_to_agent::Message::ListTasks(ListTasks {}));
+            world
+                .send_as_master_on(link, master_to_agent::Message::ListTasks(ListTasks::default()));
         }
         let registered = Registered { agent_id: "S0".into(), term: TERM, ..Registered::default() };
         world.send_as_master_on(link, master_to_agent::Message::Registered(registered));

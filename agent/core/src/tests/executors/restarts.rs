@@ -195,3 +195,13 @@ fn drops_queued_task_whose_secrets_were_lost() {
     world.executor_call(Some(STREAM), subscribe_call(&["t", "u"], Vec::new()));
     assert_eq!(world.latest("v").reason(), Reason::AgentRestarted);
 }
+
+#[test]
+fn launch_lost_without_restart_does_not_blame_restart() {
+    let mut world = World::registered();
+    let container = world.run_in_new_executor("t");
+    world.started(&container);
+    world.subscribe(STREAM);
+    world.executor_call(Some(crate::ExecutorStreamId(2)), subscribe_call(&[], Vec::new()));
+    assert_eq!(world.latest("t").reason(), Reason::ExecutorUnregistered);
+}

@@ -1,6 +1,7 @@
 //! The master's record of an agent.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 
 use mezzo_master_allocator::AgentOptions;
 use mezzo_proto::v1;
@@ -64,6 +65,8 @@ pub(crate) struct Agent {
     pub(in crate::agents) ending_resources: BTreeMap<FrameworkId, Resources>,
     /// True if the agent reports when the tasks of a removed framework have ended. Agents of earlier releases do not.
     pub(in crate::agents) reports_ended_frameworks: bool,
+    /// True if the agent joined under an earlier leader and has not listed its completed tasks yet.
+    pub(in crate::agents) owes_completed_tasks: bool,
     pub(in crate::agents) offers: OfferIds,
     /// Address that the agent reports. Together with the hostname it identifies the machine in the maintenance
     /// schedule. Empty until the agent has registered.
@@ -113,6 +116,7 @@ impl Agent {
             executors: BTreeMap::new(),
             ending_resources: BTreeMap::new(),
             reports_ended_frameworks: false,
+            owes_completed_tasks: false,
             offers: OfferIds::default(),
             ip: String::new(),
             deactivated: false,
@@ -129,6 +133,7 @@ impl Agent {
         self.last_launch = previous.last_launch;
         self.deactivated = previous.deactivated;
         self.drain = previous.drain;
+        self.owes_completed_tasks = previous.owes_completed_tasks;
     }
 
     /// Moves the tasks from `before`, the agent's previous record, into this record. A follower master needs this when
@@ -140,6 +145,13 @@ impl Agent {
     /// Returns the connection, if the agent is connected.
     pub(crate) fn link(&self) -> Option<LinkId> {
         self.link
+    }
+
+    /// Returns the agent's address, if the address identifies a host. A loopback address does not: every agent that
+    /// listens on all interfaces reports it.
+    pub(super) fn address(&self) -> Option<SocketAddr> {
+        let ip = self.ip.parse().ok().filter(|ip: &IpAddr| !ip.is_loopback())?;
+        Some(SocketAddr::new(ip, self.info.port?.try_into().ok()?))
     }
 
     pub(crate) fn is_unreachable(&self) -> bool {

@@ -13,6 +13,7 @@ use crate::tasks::{Executor, ExecutorKey, LaunchPosition};
 impl Agent {
     /// Restores the boot id, the registration time and the operator-set state from the registry.
     pub(crate) fn restore(&mut self, record: &AgentRecord) {
+        self.owes_completed_tasks = true;
         self.boot_id = record.boot_id.clone();
         self.registered_unix_ns = record.since_unix_ns;
         self.deactivated = record.deactivated;
