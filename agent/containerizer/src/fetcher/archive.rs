@@ -104,7 +104,7 @@ fn unpack_tar(
     evictor: &mut Evictor<'_>,
     context: &Context<'_>,
 ) -> Result<(), FetchFault> {
-    let mut reader = TarReader::new(BufReader::new(content));
+    let mut reader = TarReader::new(BufReader::new(content)).without_sparse_files();
     let mut entries = 0;
     while let Some(entry) = reader.next_entry().map_err(tar_fault)? {
         count_entry(&mut entries, context)?;
@@ -116,7 +116,7 @@ fn unpack_tar(
         }
         let refuse = |rule| Err(FetchFault::Entry { path: entry.path.display().to_string(), rule });
         match entry.kind {
-            TarEntryKind::Directory => tree.make_directory(&path, entry.mode())?,
+            TarEntryKind::Directory => tree.make_directory(&path, entry.mode)?,
             TarEntryKind::Symlink { target } => {
                 let target = link_target(raw_path, target.into_os_string().into_vec())?;
                 tree.make_symlink(&path, &target)?
@@ -128,13 +128,10 @@ fn unpack_tar(
                 return refuse("is a pipe; pipes are not unpacked");
             }
             TarEntryKind::Special { .. } => return refuse("is a device; devices are not unpacked"),
-            TarEntryKind::File { size, .. } if size > reader.unread_bytes() => {
-                return refuse("is a sparse file; pack it without --sparse");
-            }
             TarEntryKind::File { .. } => {
                 let file = tree.create_file(&path)?;
                 copy(&mut reader, &file, &path)?;
-                tree.finish_file(&file, &path, entry.mode(), entry.modified().filter(is_storable))?;
+                tree.finish_file(&file, &path, entry.mode, entry.modified().filter(is_storable))?;
                 evictor.add(file, &path)?;
             }
         }

@@ -25,7 +25,8 @@ pub(super) struct Overrides {
 impl Overrides {
     /// Adds records of the form `LENGTH KEY=VALUE\n`. A value may contain any byte.
     pub(super) fn parse(&mut self, mut records: &[u8]) -> Result<(), UnpackError> {
-        while !records.is_empty() {
+        // Some tools pad the records with NUL bytes.
+        while records.iter().any(|byte| *byte != 0) {
             let (digits, _) = split_once(records, b' ').ok_or(BAD_RECORD)?;
             let length = usize::try_from(parse_decimal(digits)?).map_err(|_| BAD_RECORD)?;
             let (record, rest) = records.split_at_checked(length).ok_or(BAD_RECORD)?;
@@ -51,8 +52,8 @@ impl Overrides {
             b"path" => self.path = Some(value.to_vec()),
             b"linkpath" => self.link = Some(value.to_vec()),
             b"size" => self.size = Some(parse_decimal(value)?),
-            b"uid" => self.uid = Some(parse_decimal(value)?),
-            b"gid" => self.gid = Some(parse_decimal(value)?),
+            b"uid" => self.uid = Some(parse_decimal(value).unwrap_or(u64::MAX)),
+            b"gid" => self.gid = Some(parse_decimal(value).unwrap_or(u64::MAX)),
             b"mtime" => self.modified = Some(parse_time(value)?),
             _ => {}
         }

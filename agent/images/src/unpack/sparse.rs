@@ -50,6 +50,10 @@ pub(super) struct PaxSparse {
 }
 
 impl PaxSparse {
+    pub(super) fn is_set(&self) -> bool {
+        self.size.is_some() || self.has_inline_map || !self.numbers.is_empty()
+    }
+
     pub(super) fn set(&mut self, key: &[u8], value: &[u8]) -> Result<(), UnpackError> {
         match key {
             b"name" => self.name = Some(value.to_vec()),

@@ -39,6 +39,7 @@ pub struct TarReader<R> {
     padding: u64,
     /// Size of the extension headers of the current entry.
     extension_bytes: u64,
+    refuses_sparse_files: bool,
 }
 
 /// The header of an entry of a tar archive.
@@ -46,15 +47,12 @@ pub struct Entry {
     /// The path as stored. It may be absolute or contain `..`.
     pub path: PathBuf,
     pub kind: Kind,
+    /// The permission bits, or 0644 if the archive has none.
+    pub mode: u32,
     pub(super) attributes: Attributes,
 }
 
 impl Entry {
-    /// Returns the permission bits.
-    pub fn mode(&self) -> u32 {
-        self.attributes.mode
-    }
-
     /// Returns the modification time in whole seconds, or `None` if it is before 1970.
     pub fn modified(&self) -> Option<SystemTime> {
         let seconds = self.attributes.modified.tv_sec.try_into().ok()?;
@@ -86,7 +84,17 @@ pub enum Kind {
 impl<R: BufRead> TarReader<R> {
     /// Starts to read an uncompressed archive.
     pub fn new(archive: R) -> TarReader<R> {
-        TarReader { content: archive.take(0), padding: 0, extension_bytes: 0 }
+        TarReader {
+            content: archive.take(0),
+            padding: 0,
+            extension_bytes: 0,
+            refuses_sparse_files: false,
+        }
+    }
+
+    /// Refuses sparse files before reading their maps, which can take megabytes.
+    pub fn without_sparse_files(self) -> TarReader<R> {
+        TarReader { refuses_sparse_files: true, ..self }
     }
 
     /// Returns the length of the content that is left in the current entry. Holes of a sparse file do not count.
@@ -136,6 +144,10 @@ impl<R: BufRead> TarReader<R> {
             }
             _ => Err(BAD_NUMBER),
         };
+        let is_sparse = header.entry_type() == EntryType::GNUSparse || overrides.sparse.is_set();
+        if is_sparse && self.refuses_sparse_files {
+            return Err(UnpackError::refused(&path, "is a sparse file; pack it without --sparse"));
+        }
         let kind = match header.entry_type() {
             // The oldest tar format stores a directory as a regular file whose name ends with a slash.
             EntryType::Regular if has_slash => Kind::Directory,
@@ -151,19 +163,20 @@ impl<R: BufRead> TarReader<R> {
             _ => return Err(UnpackError::refused(&path, "has an unsupported tar entry type")),
         };
         let fields = header.as_old();
+        // An invalid owner becomes `u32::MAX`. Layers refuse that id, and fetched archives ignore their owners.
         let id = |id: Option<u64>, field: &[u8], value: io::Result<u64>| {
             let id = id.map_or_else(|| number_or_zero(field, value), Ok);
-            id.map(|id| u32::try_from(id).unwrap_or(u32::MAX))
+            id.ok().and_then(|id| id.try_into().ok()).unwrap_or(u32::MAX)
         };
         let seconds = header.mtime().unwrap_or(0).cast_signed();
         let attributes = Attributes {
-            uid: id(overrides.uid, &fields.uid, header.uid())?,
-            gid: id(overrides.gid, &fields.gid, header.gid())?,
+            uid: id(overrides.uid, &fields.uid, header.uid()),
+            gid: id(overrides.gid, &fields.gid, header.gid()),
             mode: number_or_zero(&fields.mode, header.mode())?,
             modified: overrides.modified.unwrap_or(Timespec { tv_sec: seconds, tv_nsec: 0 }),
             xattrs: overrides.xattrs,
         };
-        Ok(Entry { path, kind, attributes })
+        Ok(Entry { path, kind, mode: header.mode().unwrap_or(0o644), attributes })
     }
 
     fn read_file_kind(

@@ -41,14 +41,20 @@ impl LayerWriter<'_> {
                 FileType::RegularFile => {
                     let kind = Kind::File { size, extents: vec![Extent::whole(size)] };
                     let mut content = BufReader::with_capacity(COPY_BUFFER_BYTES, node.open()?);
-                    self.write(&Entry { path, kind, attributes }, &mut content)?;
+                    self.write(
+                        &Entry { path, kind, mode: attributes.mode, attributes },
+                        &mut content,
+                    )?;
                 }
                 file_type => {
                     let kind = match file_type {
                         FileType::Symlink => Kind::Symlink { target: node.link_target()? },
                         _ => Kind::Special { file_type, device: node.metadata.rdev() },
                     };
-                    self.write(&Entry { path, kind, attributes }, &mut std::io::empty())?;
+                    self.write(
+                        &Entry { path, kind, mode: attributes.mode, attributes },
+                        &mut std::io::empty(),
+                    )?;
                 }
             }
         }
