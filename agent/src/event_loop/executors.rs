@@ -140,8 +140,7 @@ impl ExecutorHandle {
         let bytes = call_bytes + (1 + updates.min(REPLAYED_UPDATES_MAX)) * EFFECT_BYTES;
         let call = self.memory.hold(&framework, None, call_bytes, Box::new(call));
         let call = call.ok_or(DispatchError::Busy)?;
-        let count = (1 + updates).min(FRAMEWORK_SLOTS) as u32;
-        let slots = self.slots.acquire(framework, count).await;
+        let slots = self.slots.acquire(framework, 1 + updates).await;
         let (answer, receiver) = oneshot::channel();
         let message =
             ExecutorMessage::Call { call, bytes, container, answer, stream, _slots: slots };

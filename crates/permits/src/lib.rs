@@ -18,8 +18,10 @@ impl<K: Ord> Permits<K> {
         Self { per_holder, by_holder: Mutex::default() }
     }
 
-    /// Waits for `count` of the holder's permits, in the order of the calls. Cancel-safe.
-    pub async fn acquire(&self, holder: K, count: u32) -> OwnedSemaphorePermit {
+    /// Waits for `count` of the holder's permits, in the order of the calls. Takes all permits if `count` is
+    /// larger. Cancel-safe.
+    pub async fn acquire(&self, holder: K, count: usize) -> OwnedSemaphorePermit {
+        let count = count.min(self.per_holder).try_into().unwrap_or(u32::MAX);
         let permit = self.semaphore(holder).acquire_many_owned(count).await;
         permit.unwrap_or_else(|_| unreachable!("the semaphores are never closed"))
     }
@@ -41,7 +43,7 @@ mod tests {
     async fn forgets_only_idle_holders() {
         let permits = super::Permits::new(1);
         let _held = permits.acquire("busy", 1).await;
-        drop(permits.acquire("idle", 1).await);
+        drop(permits.acquire("idle", 2).await);
         drop(permits.acquire("new", 1).await);
         assert!(permits.by_holder.lock().unwrap().keys().eq(&["busy", "new"]));
     }
