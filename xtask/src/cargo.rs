@@ -103,14 +103,6 @@ pub fn binaries() -> Result<PathBuf> {
         .context("cannot find the directory that contains this executable")
 }
 
-/// Returns the directory of release binaries.
-///
-/// # Errors
-/// As [`binaries`].
-pub fn release_binaries() -> Result<PathBuf> {
-    Ok(target()?.join("release"))
-}
-
 /// Cargo's target directory, which `CARGO_TARGET_DIR` may have moved.
 ///
 /// # Errors

@@ -6,6 +6,10 @@ use anyhow::Result;
 
 use crate::cargo;
 
+/// Time after which a run counts as hung: `BASE_LIMIT_S`, plus `LIMIT_PER_FAULT_S` for each fault.
+const BASE_LIMIT_S: u64 = 20 * 60;
+const LIMIT_PER_FAULT_S: u64 = 10;
+
 /// Flags shared by `cargo xtask kills` and `cargo xtask outages`, which pass them on to their test programs.
 #[derive(Debug, Default, clap::Args)]
 pub struct Options {
@@ -21,11 +25,15 @@ pub struct Options {
 }
 
 impl Options {
+    /// Runs `program`, whose flag `count_flag` sets the number of faults.
+    ///
     /// # Errors
-    /// When `program` cannot be started, or the harness finds a violation.
-    pub fn run(&self, program: &Path, arguments: &[String]) -> Result<()> {
-        let mut command = std::process::Command::new(program);
-        command.args(arguments);
+    /// When `program` cannot be started, hangs (exit status 124), or finds a violation.
+    pub fn run(&self, program: &Path, count_flag: &str, count: Option<u32>) -> Result<()> {
+        let limit_s = BASE_LIMIT_S + LIMIT_PER_FAULT_S * u64::from(count.unwrap_or(0));
+        let mut command = std::process::Command::new("timeout");
+        command.args(["--foreground", &limit_s.to_string()]).arg(program);
+        command.args(count.map(|count| format!("{count_flag}={count}")));
         if let Some(seed) = self.seed {
             command.args(["--seed", &seed.to_string()]);
         }

@@ -34,11 +34,10 @@ pub fn run(options: &Options) -> Result<()> {
         let mut build = cargo::release_command(["build", "--locked", "--release"]);
         build.args(RELEASE_PACKAGES.iter().flat_map(|package| ["--package", package]));
         cargo::run(build)?;
-        cargo::release_binaries()?
+        cargo::target()?.join("release")
     } else {
         cargo::build_all()?;
         cargo::binaries()?
     };
-    let arguments = ["--kills".to_owned(), options.kills.to_string()];
-    options.chaos.run(&binaries.join("mezzo-kills"), &arguments)
+    options.chaos.run(&binaries.join("mezzo-kills"), "--kills", Some(options.kills))
 }

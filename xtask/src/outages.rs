@@ -19,7 +19,5 @@ pub struct Options {
 pub fn run(options: &Options) -> Result<()> {
     host::prepare_to_test()?;
     cargo::build_all()?;
-    let count = options.count.map(|count| ["--count".to_owned(), count.to_string()]);
-    let arguments: Vec<String> = count.into_iter().flatten().collect();
-    options.chaos.run(&cargo::binaries()?.join("mezzo-outages"), &arguments)
+    options.chaos.run(&cargo::binaries()?.join("mezzo-outages"), "--count", options.count)
 }

@@ -32,13 +32,23 @@ const SELECTIONS: &[TestSelection] = &[
     // Tests of limits, kills and usage, with all controllers in the cgroup v2 hierarchy.
     TestSelection {
         binary_id: "mezzo-agent-containerizer",
-        names: &["accounts::", "cgroups::", "isolators::", "kernel_tests::", "launch::"],
+        names: &[
+            "accounts::",
+            "cgroups::",
+            "isolators::",
+            "kernel_tests::",
+            "launch::",
+            "launch_limits::",
+            "user_namespace::",
+            "visibility::",
+        ],
     },
     // End-to-end tests, except those with many tasks, which take minutes under emulation.
     TestSelection {
         binary_id: "mezzo-tests::e2e",
         names: &[
             "gpus::",
+            "images::cgroups::",
             "guards::",
             "survival::",
             "lifecycle::cpu_limit",
