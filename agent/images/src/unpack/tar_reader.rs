@@ -27,6 +27,7 @@ const EXTENSION_BYTES_MAX: u64 = 1 << 20;
 const EXTENSIONS_MAX: usize = 16;
 
 const CHECKSUM_FIELD: Range<usize> = 148..156;
+const DEVICE_FIELDS: Range<usize> = 329..345;
 
 const TRUNCATED: UnpackError = UnpackError::Damaged("it ends in the middle of an entry");
 pub(super) const BAD_NUMBER: UnpackError =
@@ -138,11 +139,15 @@ impl<R: BufRead> TarReader<R> {
             link.map(to_path)
                 .ok_or_else(|| UnpackError::refused(&path, "is a link without a target"))
         };
-        let device = |file_type| match (header.device_major(), header.device_minor()) {
-            (Ok(Some(major)), Ok(Some(minor))) => {
-                Ok(Kind::Special { file_type, device: makedev(major, minor) })
+        let device = |file_type| {
+            let number = |value| number_or_zero(&header.as_bytes()[DEVICE_FIELDS], value);
+            match (number(header.device_major()), number(header.device_minor())) {
+                (Ok(major), Ok(minor)) => {
+                    let device = makedev(major.unwrap_or(0), minor.unwrap_or(0));
+                    Ok(Kind::Special { file_type, device })
+                }
+                _ => Err(BAD_NUMBER),
             }
-            _ => Err(BAD_NUMBER),
         };
         let is_sparse = header.entry_type() == EntryType::GNUSparse || overrides.sparse.is_set();
         if is_sparse && self.refuses_sparse_files {
