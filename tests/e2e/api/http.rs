@@ -48,11 +48,35 @@ impl HttpResponse {
         chunk[end + 1..].to_vec()
     }
 
-    pub(crate) fn body(mut self) -> String {
+    /// Reads the body to its end, even if it is chunked.
+    pub(crate) fn bytes(mut self) -> Vec<u8> {
+        if self.header("transfer-encoding") != Some("chunked") {
+            return self.sized_body();
+        }
+        let chunks = std::iter::repeat_with(|| self.chunk());
+        chunks.take_while(|chunk| !chunk.is_empty()).flatten().collect()
+    }
+
+    fn sized_body(mut self) -> Vec<u8> {
         let length = self.header("content-length").and_then(|v| v.parse().ok()).unwrap_or(0);
         let mut body = vec![0; length];
         self.reader.read_exact(&mut body).expect("the body should be complete");
-        String::from_utf8_lossy(&body).into_owned()
+        body
+    }
+
+    /// Reads a body that has a Content-Length. Does not wait for a chunked body, which may be an endless stream.
+    pub(crate) fn body(self) -> String {
+        String::from_utf8_lossy(&self.sized_body()).into_owned()
+    }
+
+    pub(crate) fn text(self) -> String {
+        String::from_utf8_lossy(&self.bytes()).into_owned()
+    }
+
+    pub(crate) fn json(self) -> serde_json::Value {
+        assert_eq!((self.code, self.header("content-type")), (200, Some("application/json")));
+        let body = self.text();
+        serde_json::from_str(&body).unwrap_or_else(|error| panic!("{error}: {body}"))
     }
 }
 

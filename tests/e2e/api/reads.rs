@@ -1,9 +1,6 @@
 //! The read-only APIs of master and agent: v1 calls, Mesos' legacy endpoints and the event stream.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
-use std::time::Duration;
 
 use mezzo_proto::recordio::Decoder;
 use mezzo_proto::v1::TaskState;
@@ -13,104 +10,16 @@ use mezzo_tests::{Cluster, Options};
 use prost::Message;
 use serde_json::{Value, json};
 
-/// An HTTP response whose body has not been read yet.
-struct HttpResponse {
-    code: u16,
-    headers: BTreeMap<String, String>,
-    reader: BufReader<TcpStream>,
-}
-
-impl HttpResponse {
-    fn header(&self, name: &str) -> &str {
-        self.headers.get(name).map_or("", String::as_str)
-    }
-
-    /// Reads the next chunk of a chunked body. The chunk is empty at the end of the body.
-    fn chunk(&mut self) -> Vec<u8> {
-        let mut line = String::new();
-        self.reader.read_line(&mut line).expect("a chunk size should arrive");
-        let size =
-            usize::from_str_radix(line.trim(), 16).expect("the chunk size should be hexadecimal");
-        let mut chunk = vec![0; size + 2];
-        self.reader.read_exact(&mut chunk).expect("the chunk should be complete");
-        chunk.truncate(size);
-        chunk
-    }
-
-    fn body(mut self) -> Vec<u8> {
-        let mut body = Vec::new();
-        if self.header("transfer-encoding") == "chunked" {
-            loop {
-                let chunk = self.chunk();
-                if chunk.is_empty() {
-                    return body;
-                }
-                body.extend(chunk);
-            }
-        }
-        let length: usize =
-            self.header("content-length").parse().expect("Content-Length should be a number");
-        body.resize(length, 0);
-        self.reader.read_exact(&mut body).expect("the body should be complete");
-        body
-    }
-
-    fn json(self) -> Value {
-        assert_eq!(self.code, 200);
-        assert_eq!(self.header("content-type"), "application/json");
-        let body = self.body();
-        serde_json::from_slice(&body)
-            .unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&body)))
-    }
-
-    fn text(self) -> String {
-        String::from_utf8_lossy(&self.body()).into_owned()
-    }
-}
-
-fn send_request(
-    address: &str,
-    method: &str,
-    path: &str,
-    headers: &[(&str, &str)],
-    body: &[u8],
-) -> HttpResponse {
-    let mut stream = TcpStream::connect(address).expect("connect should succeed");
-    stream.set_read_timeout(Some(Duration::from_secs(60))).expect("the timeout should be set");
-    let mut head = format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\n");
-    for (name, value) in headers {
-        head.push_str(&format!("{name}: {value}\r\n"));
-    }
-    head.push_str(&format!("Content-Length: {}\r\n\r\n", body.len()));
-    stream.write_all(head.as_bytes()).expect("the bytes should be sent");
-    stream.write_all(body).expect("the bytes should be sent");
-    let mut reader = BufReader::new(stream);
-    let mut line = String::new();
-    reader.read_line(&mut line).expect("a status line should arrive");
-    let code = line
-        .split(' ')
-        .nth(1)
-        .expect("the response should have a status code")
-        .parse()
-        .expect("the text should be a number");
-    let mut headers = BTreeMap::new();
-    loop {
-        let mut line = String::new();
-        reader.read_line(&mut line).expect("a header should arrive");
-        let Some((name, value)) = line.trim_end().split_once(": ") else { break };
-        headers.insert(name.to_ascii_lowercase(), value.to_owned());
-    }
-    HttpResponse { code, headers, reader }
-}
+use super::http::{HttpResponse, request_to};
 
 fn get(address: &str, path: &str) -> HttpResponse {
-    send_request(address, "GET", path, &[], b"")
+    request_to(address, "GET", path, &[], b"")
 }
 
 /// Sends a v1 call as JSON.
 fn call(address: &str, call: Value) -> HttpResponse {
     let headers = [("Content-Type", "application/json"), ("Accept", "application/json")];
-    send_request(address, "POST", "/api/v1", &headers, call.to_string().as_bytes())
+    request_to(address, "POST", "/api/v1", &headers, call.to_string().as_bytes())
 }
 
 /// Sends a v1 call as protobuf.
@@ -118,9 +27,9 @@ fn call_protobuf(address: &str, kind: call::Type) -> Response {
     let call = Call { r#type: Some(kind as i32), ..Call::default() };
     let content_type = "application/x-protobuf";
     let headers = [("Content-Type", content_type), ("Accept", content_type)];
-    let response = send_request(address, "POST", "/api/v1", &headers, &call.encode_to_vec());
-    assert_eq!((response.code, response.header("content-type")), (200, content_type));
-    Response::decode(&*response.body()).expect("the response should decode")
+    let response = request_to(address, "POST", "/api/v1", &headers, &call.encode_to_vec());
+    assert_eq!((response.code, response.header("content-type")), (200, Some(content_type)));
+    Response::decode(&*response.bytes()).expect("the response should decode")
 }
 
 /// Starts a cluster and runs the task `web` on it.
@@ -240,14 +149,14 @@ fn master_serves_legacy_endpoints() {
     let root = root.text();
     assert!(root.contains("no endpoint at '/'") && root.contains("try GET /state"), "{root}");
     let script = get(address, "/state?jsonp=show");
-    assert_eq!(script.header("content-type"), "text/javascript");
+    assert_eq!(script.header("content-type"), Some("text/javascript"));
     let script = script.text();
     assert!(script.starts_with("show({") && script.ends_with("});"), "{script}");
     assert_eq!(get(address, "/state?jsonp=alert(1)").code, 400);
-    assert_eq!(send_request(address, "POST", "/state", &[], b"").code, 200);
-    let compressed = send_request(address, "GET", "/state", &[("Accept-Encoding", "gzip")], b"");
-    assert_eq!(compressed.header("content-encoding"), "gzip");
-    assert!(compressed.body().starts_with(&[0x1f, 0x8b]));
+    assert_eq!(request_to(address, "POST", "/state", &[], b"").code, 200);
+    let compressed = request_to(address, "GET", "/state", &[("Accept-Encoding", "gzip")], b"");
+    assert_eq!(compressed.header("content-encoding"), Some("gzip"));
+    assert!(compressed.bytes().starts_with(&[0x1f, 0x8b]));
 }
 
 #[test]
@@ -327,10 +236,9 @@ fn subscribers_receive_events_in_json_protobuf_and_grpc() {
     let address = cluster.address().to_owned();
     let streams = ["application/json", "application/x-protobuf"].map(|content_type| {
         let headers = [("Content-Type", "application/json"), ("Accept", content_type)];
-        let stream =
-            send_request(&address, "POST", "/api/v1", &headers, br#"{"type":"SUBSCRIBE"}"#);
-        assert_eq!((stream.code, stream.header("content-type")), (200, content_type));
-        assert_eq!(stream.header("transfer-encoding"), "chunked");
+        let stream = request_to(&address, "POST", "/api/v1", &headers, br#"{"type":"SUBSCRIBE"}"#);
+        assert_eq!((stream.code, stream.header("content-type")), (200, Some(content_type)));
+        assert_eq!(stream.header("transfer-encoding"), Some("chunked"));
         stream
     });
     let subscribers = cluster.master_metric("master/operator_event_stream_subscribers");
@@ -340,7 +248,7 @@ fn subscribers_receive_events_in_json_protobuf_and_grpc() {
     let output = cluster.mezzo(&["kill", "db"]).expect("mezzo should run");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     for mut stream in streams {
-        let is_json = stream.header("content-type") == "application/json";
+        let is_json = stream.header("content-type") == Some("application/json");
         let (mut decoder, mut mirror) = (Decoder::new(1 << 20), Mirror::default());
         while !mirror.has_state("db", TaskState::TaskKilled) {
             decoder.push(&stream.chunk());
@@ -415,7 +323,7 @@ fn subscriber_limit_disconnects_oldest() {
     let subscribe = || {
         let headers = [("Content-Type", "application/json")];
         let body = br#"{"type":"SUBSCRIBE"}"#;
-        let mut stream = send_request(cluster.address(), "POST", "/api/v1", &headers, body);
+        let mut stream = request_to(cluster.address(), "POST", "/api/v1", &headers, body);
         assert!(String::from_utf8_lossy(&stream.chunk()).contains("SUBSCRIBED"));
         stream
     };
