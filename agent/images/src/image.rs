@@ -1,11 +1,12 @@
 //! A pulled image.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use crate::budget::Charge;
 use crate::digest::Digest;
-use crate::image_config::ImageConfig;
+use crate::image_config::{CONFIG_VERSION, ImageConfig};
 use crate::reference::Reference;
 use crate::store::Layer;
 use crate::users::{Accounts, ImageUser, UserError};
@@ -36,7 +37,12 @@ pub(crate) struct ImageKey {
 /// The data of a stored image. All tags and other references that resolve to the image share this data.
 pub(crate) struct Content {
     pub(crate) key: ImageKey,
-    pub(crate) config: ImageConfig,
+    config: ImageConfig,
+    config_version: u32,
+    /// Supersedes an outdated `config`. The `Content` cannot be replaced, because its reference count tracks its leases.
+    pub(crate) refreshed_config: OnceLock<ImageConfig>,
+    /// Keeps an unreachable source from delaying every launch.
+    pub(crate) has_refresh_failed: AtomicBool,
     pub(crate) accounts: Accounts,
     pub(crate) layers: Vec<Arc<Layer>>,
     /// Approximate memory that the image takes in the store's in-memory index.
@@ -64,7 +70,7 @@ impl Image {
 
     /// Returns the defaults for the image's containers.
     pub fn config(&self) -> &ImageConfig {
-        &self.content.config
+        self.content.config()
     }
 
     /// Returns the layers, bottom first. Each number is the name of a directory in
@@ -102,6 +108,7 @@ impl Content {
     pub(crate) fn new(
         key: ImageKey,
         config: ImageConfig,
+        config_version: u32,
         accounts: Accounts,
         layers: Vec<Arc<Layer>>,
     ) -> Content {
@@ -114,11 +121,31 @@ impl Content {
             digest: key.digest.to_string(),
             key,
             config,
+            config_version,
+            refreshed_config: OnceLock::new(),
+            has_refresh_failed: AtomicBool::new(false),
             accounts,
             layers,
             memory_bytes,
             layer_numbers,
         }
+    }
+
+    pub(crate) fn config(&self) -> &ImageConfig {
+        self.refreshed_config.get().unwrap_or(&self.config)
+    }
+
+    /// Returns whether an earlier version stored the configuration, which may therefore lack fields.
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.config_version() < CONFIG_VERSION
+    }
+
+    pub(crate) fn config_version(&self) -> u32 {
+        self.refreshed_config.get().map_or(self.config_version, |_| CONFIG_VERSION)
+    }
+
+    pub(crate) fn wants_refresh(&self) -> bool {
+        self.is_outdated() && !self.has_refresh_failed.load(Ordering::Relaxed)
     }
 }
 

@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 use crate::digest::Digest;
 use crate::manifest::{LAYERS_MAX, ManifestError, Platform, parse_json};
 
+/// Increase this number when [`ImageConfig`] gains a field, so that the configurations of stored images are read again.
+pub(crate) const CONFIG_VERSION: u32 = 1;
+
 /// Memory limit of an [`ImageConfig`], which stays in memory for as long as its image is cached.
 const CONFIG_BYTES_MAX: usize = 256 << 10;
 

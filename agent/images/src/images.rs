@@ -66,7 +66,10 @@ impl Images {
         };
         let reference = Arc::new(self.qualify(reference));
         let access = Access::of(credentials.as_deref());
-        if !always_pull && let Some(image) = store.cached_image(&reference, access) {
+        if !always_pull
+            && let Some(image) = store.cached_image(&reference, access)
+            && !image.content.wants_refresh()
+        {
             return self.0.budgets.charge(owner, image);
         }
         let config = self.0.config.clone();

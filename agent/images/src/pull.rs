@@ -11,6 +11,8 @@ mod request;
 mod source;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 pub use error::PullError;
 pub(crate) use flight::Flights;
@@ -20,12 +22,16 @@ pub use request::PullRequest;
 
 use crate::config::ImagesConfig;
 use crate::image::{Content, Image, ImageKey};
+use crate::image_config::CONFIG_VERSION;
 use crate::reference::Reference;
 use crate::store::{Access, ImageStore, Layer};
 use crate::sync::blocking;
 use crate::users::Accounts;
 use pipeline::Pipeline;
 use source::{PullPlan, Source};
+
+/// Maximum time for which a cached image waits for its configuration to be read again.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One pull of an image. Concurrent requests for the same image wait for the same pull.
 pub(crate) struct Pull {
@@ -44,11 +50,17 @@ impl Pull {
         if !self.always_pull
             && let Some(image) = self.store.cached_image(&self.reference, self.access)
         {
+            if image.content.wants_refresh() {
+                self.refresh_cached(&image.content, &reporter).await;
+            }
             return Ok(image);
         }
         let source = Source::open(&self, &reporter).await?;
         let key = ImageKey::new(&self.reference, source.digest());
         if let Some(content) = self.store.content(&key) {
+            if content.is_outdated() {
+                self.refresh(source).await?;
+            }
             return self.commit(content).await;
         }
         let plan = source.plan(&self.config).await?;
@@ -77,6 +89,33 @@ impl Pull {
             Err(_) => {}
         }
         result
+    }
+
+    /// Tries to replace the outdated configuration of a cached image, which stays usable without its source.
+    async fn refresh_cached(mut self, content: &Content, reporter: &Reporter) {
+        // The tag may point to another image by now.
+        Arc::make_mut(&mut self.reference).digest = Some(content.key.digest);
+        let refresh = async {
+            let source = Source::open(&self, reporter).await?;
+            self.refresh(source).await
+        };
+        let result = tokio::time::timeout(REFRESH_TIMEOUT, refresh).await;
+        if content.is_outdated() {
+            content.has_refresh_failed.store(true, Ordering::Relaxed);
+            tracing::warn!(
+                image = %content.key, ?result,
+                "could not read the configuration of an image that an earlier version stored; \
+                 run it with --always-pull to apply all its settings"
+            );
+        }
+    }
+
+    /// Reads the configuration of a stored image again, and keeps its layers.
+    async fn refresh(&self, source: Source) -> Result<(), PullError> {
+        let key = ImageKey::new(&self.reference, source.digest());
+        let config = source.plan(&self.config).await?.config;
+        let store = self.store.clone();
+        Ok(blocking(move || store.refresh_config(&key, config)).await?)
     }
 
     /// Downloads, unpacks and stores a new image. If the disk runs out of space or inodes, removes all unused data and
@@ -115,7 +154,8 @@ impl Pull {
         let pipeline = Pipeline::new(self, plan, reporter);
         let layers = pipeline.run().await?;
         let accounts = self.read_accounts(&layers).await?;
-        let content = Content::new(key.clone(), plan.config.clone(), accounts, layers);
+        let content =
+            Content::new(key.clone(), plan.config.clone(), CONFIG_VERSION, accounts, layers);
         self.commit(Arc::new(content)).await
     }
 

@@ -11,6 +11,7 @@ use super::records::{IMAGES, ImageRecord, LAYERS, LayerRecord, USES, encode};
 use super::{ImageStore, StoreError};
 use crate::digest::Digest;
 use crate::image::{Content, Image, ImageKey};
+use crate::image_config::ImageConfig;
 use crate::reference::Reference;
 
 /// Maximum number of tags, and of accepted task credentials, to remember per image. Beyond this limit the oldest are
@@ -89,6 +90,23 @@ impl ImageStore {
         }
         let ticket = (!batch.is_empty()).then(|| self.records.write_synced(batch)).transpose()?;
         Ok((Image::new(reference, content), ticket))
+    }
+
+    /// Replaces an outdated configuration. The record is not synced, because the configuration can be read again.
+    pub(crate) fn refresh_config(
+        &self,
+        key: &ImageKey,
+        config: ImageConfig,
+    ) -> Result<(), StoreError> {
+        let index = self.index();
+        if let Some(entry) = index.images.get(key)
+            && entry.content.refreshed_config.set(config).is_ok()
+        {
+            let mut batch = Batch::new();
+            entry.record(&mut batch);
+            self.records.write_derived(batch)?;
+        }
+        Ok(())
     }
 
     pub(crate) fn list(&self) -> Vec<ImageSummary> {
@@ -176,14 +194,15 @@ impl ImageEntry {
     }
 
     pub(super) fn record(&self, batch: &mut Batch) {
-        let Content { key, config, accounts, layers, .. } = &*self.content;
+        let Content { key, accounts, layers, .. } = &*self.content;
         let record = ImageRecord {
             location: key.location.clone(),
             digest: key.digest,
             tags: self.tags.clone(),
             is_public: self.is_public,
             layers: layers.iter().map(|layer| layer.chain_id).collect(),
-            config: config.clone(),
+            config: self.content.config().clone(),
+            config_version: self.content.config_version(),
             accounts: accounts.clone(),
         };
         batch.add_put(IMAGES, key.to_string(), encode(&record));

@@ -42,6 +42,8 @@ pub(super) struct ImageRecord {
     /// The ChainIDs, bottom first.
     pub(super) layers: Vec<Digest>,
     pub(super) config: ImageConfig,
+    #[serde(default)]
+    pub(super) config_version: u32,
     pub(super) accounts: Accounts,
 }
 

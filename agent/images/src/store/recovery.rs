@@ -19,6 +19,7 @@ use super::records::{
 use super::{Counter, ImageStore, Layer, StoreError};
 use crate::config::ImagesConfig;
 use crate::image::{Content, Image, ImageKey};
+use crate::image_config::CONFIG_VERSION;
 use crate::reference::Reference;
 
 /// Reserves the directory `layers/0` for the containerizer, which creates a layer with the containers' mount points
@@ -108,11 +109,22 @@ impl Recovery<'_> {
     }
 
     fn restore_image(&mut self, record: ImageRecord) -> Option<()> {
-        let ImageRecord { location, digest, tags, is_public, layers, config, accounts } = record;
+        let ImageRecord {
+            location,
+            digest,
+            tags,
+            is_public,
+            layers,
+            config,
+            config_version,
+            accounts,
+        } = record;
         let layer = |chain_id| Some(self.index.layers.get(chain_id)?.layer.clone());
         let layers = layers.iter().map(layer).collect::<Option<_>>()?;
         let key = ImageKey { location, digest };
-        let content = Arc::new(Content::new(key.clone(), config, accounts, layers));
+        // The fields of a later version were dropped in decoding.
+        let config_version = config_version.min(CONFIG_VERSION);
+        let content = Arc::new(Content::new(key.clone(), config, config_version, accounts, layers));
         let credentials = Vec::new();
         let entry = ImageEntry { content, tags, is_public, credentials, last_used_micros: 0 };
         self.index.images.insert(key, entry);

@@ -6,7 +6,8 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::process::Command;
 
 use mezzo_agent_images::ImageConfig;
-use serde_json::json;
+use mezzo_store::{Batch, Layout, Store};
+use serde_json::{Value, json};
 
 use crate::support::image::TestImage;
 use crate::support::{Agent, always_pull_request, assert_fails, run};
@@ -150,4 +151,41 @@ async fn refuses_unusable_images_with_a_reason() {
         assert_fails(agent.load("image", &image).await, expected);
         agent.assert_empty();
     }
+}
+
+/// Restarts the agent with the record of its only image in the format that had no stop signal.
+fn restart_with_old_record(agent: &mut Agent) {
+    agent.restart();
+    let layout = Layout::new("image-store", 1, ["layers", "images", "uses", "leases", "files"]);
+    let path = agent.config.directory.join("records");
+    let store = Store::open(&path, &layout).unwrap();
+    let (key, value) = store.scan("images", []).next().unwrap().unwrap();
+    let mut record: Value = serde_json::from_slice(&value).unwrap();
+    record.as_object_mut().unwrap().remove("config_version").unwrap();
+    record["config"].as_object_mut().unwrap().remove("stop_signal").unwrap();
+    store
+        .write_and_sync(Batch::new().put("images", key, serde_json::to_vec(&record).unwrap()))
+        .unwrap();
+}
+
+#[tokio::test]
+async fn completes_the_configuration_that_an_earlier_version_stored() {
+    let mut agent = Agent::new();
+    let source = sample().configure(|config| config["config"] = json!({"StopSignal": "INT"}));
+    let reference = source.write_layout(&agent.path("image"));
+    agent.pull(&reference).await.unwrap();
+    restart_with_old_record(&mut agent);
+    assert_eq!(agent.pull(&reference).await.unwrap().config().stop_signal, "INT");
+    fs::remove_dir_all(agent.path("image")).unwrap();
+    agent.restart();
+    assert_eq!(agent.pull(&reference).await.unwrap().config().stop_signal, "INT");
+
+    restart_with_old_record(&mut agent);
+    let offline = agent.pull(&reference).await.unwrap();
+    assert_eq!(offline.config().stop_signal, "");
+    source.write_layout(&agent.path("image"));
+    let image = agent.send(always_pull_request(&reference)).await.unwrap();
+    assert_eq!((image.config().stop_signal.as_str(), image.layers()), ("INT", offline.layers()));
+    drop(image);
+    assert_eq!(agent.images.prune(&[]).unwrap().images, 0, "the earlier lease still counts");
 }
