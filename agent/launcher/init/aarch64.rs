@@ -16,6 +16,7 @@ pub mod number {
     pub const WRITE: usize = 64;
     pub const PPOLL: usize = 73;
     pub const SIGNALFD4: usize = 74;
+    pub const READLINKAT: usize = 78;
     pub const CAPGET: usize = 90;
     pub const CAPSET: usize = 91;
     pub const EXIT_GROUP: usize = 94;

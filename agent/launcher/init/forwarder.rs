@@ -48,7 +48,11 @@ impl Forwarder {
     /// Returns whether the command is a shell that would neither exit on `signal` nor pass it on. A shell assumes that
     /// a terminal has sent such a signal to the whole process group, and keeps waiting for its child.
     fn would_be_lost_in_shell(&self, signal: i32) -> bool {
-        matches!(signal, SIGINT | SIGQUIT | SIGWINCH) && self.owns_namespace && processes::command_is_shell()
+        // Shells catch SIGINT even without a trap, but a script that traps SIGINT usually traps SIGTERM too.
+        let has_trap = || processes::command_catches(if signal == SIGINT { SIGTERM } else { signal });
+        matches!(signal, SIGINT | SIGQUIT | SIGWINCH)
+            && self.owns_namespace
+            && (processes::command_is_shell() || (processes::command_is_script() && !has_trap()))
     }
 
     /// After a stop request, sends the stop signal to the remaining processes that have not received it.

@@ -23,6 +23,29 @@ pub fn command_is_shell() -> bool {
     matches!(syscall::read_file(c"/proc/2/comm", &mut name), Some(b"sh\n" | b"ash\n" | b"bash\n" | b"dash\n"))
 }
 
+/// Returns whether the command's executable is a shell, whatever the name of the process. `/proc/2/cmdline` would tell
+/// the programs of BusyBox apart, but reading it waits for the command's memory, so a task could block init.
+pub fn command_is_script() -> bool {
+    let mut buffer = MaybeUninit::<[u8; 128]>::uninit();
+    let Some(path) = syscall::read_link(c"/proc/2/exe", &mut buffer) else { return false };
+    matches!(path.rsplit(|&byte| byte == b'/').next(), Some(b"sh" | b"ash" | b"bash" | b"dash" | b"busybox"))
+}
+
+/// Returns whether the command has a handler for `signal`.
+// Inlining would add the buffer to the stack of every idle init.
+#[inline(never)]
+pub fn command_catches(signal: i32) -> bool {
+    let mut buffer = MaybeUninit::<[u8; 2048]>::uninit();
+    let Some(status) = syscall::read_file(c"/proc/2/status", &mut buffer) else { return false };
+    for line in status.split(|&byte| byte == b'\n') {
+        if let [b'S', b'i', b'g', b'C', b'g', b't', b':', mask @ ..] = line {
+            let digits = mask.iter().filter_map(|&digit| char::from(digit).to_digit(16));
+            return digits.fold(0u64, |set, digit| set << 4 | u64::from(digit)) >> (signal - 1) & 1 == 1;
+        }
+    }
+    false
+}
+
 /// Sends `signal` to the processes in this pid namespace, except for init. Skips the members of the process group
 /// `group` whose pid is at most `last`. The caller has already signalled that group, and `last` was the newest pid at
 /// that time, so those members have received the signal.

@@ -294,6 +294,16 @@ pub fn read_file<'b, const N: usize>(
     Some(unsafe { core::slice::from_raw_parts(start, length) })
 }
 
+/// Returns the first N bytes of the target of a symbolic link.
+pub fn read_link<'b, const N: usize>(path: &CStr, buffer: &'b mut MaybeUninit<[u8; N]>) -> Option<&'b [u8]> {
+    let start = buffer.as_mut_ptr().cast::<u8>();
+    // SAFETY: the kernel reads a C string, and the buffer has N bytes.
+    let length = unsafe { call(number::READLINKAT, [AT_FDCWD as usize, path.as_ptr() as usize, start as usize, N]) };
+    let length = usize::try_from(length).ok()?;
+    // SAFETY: the kernel has initialised `length` bytes, at most N.
+    Some(unsafe { core::slice::from_raw_parts(start, length) })
+}
+
 /// Discards a pending signal.
 pub fn discard_signal(signal: i32) {
     let signal_set = 1u64 << (signal - 1);

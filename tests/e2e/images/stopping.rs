@@ -118,3 +118,18 @@ fn server_below_shell_keeps_its_grace_period() {
         assert!(output.starts_with(&format!("ready {signal} stopped ")), "{signal}: {output}");
     }
 }
+
+#[test]
+fn server_below_script_gets_the_signal_unless_the_script_traps_it() {
+    let mut fixture = Fixture::start(&[]);
+    let scripts = r#"printf '#!/bin/sh\nserver; exit' >plain.sh
+        printf '#!/bin/sh\ntrap "exit 3" INT TERM; sh -c "echo ready; sleep 3; echo undisturbed"; while :; do sleep 0.05; done' >trap.sh
+        chmod +x plain.sh trap.sh"#;
+    let image = fixture
+        .registry
+        .push_busybox("scripts", &format!("{SERVER}\n{scripts}"), &["--config.stopsignal=SIGINT"])
+        .expect("the image should be pushed");
+    let output = fixture.run_and_kill(&image, &["--", "/plain.sh"], |_| ());
+    assert!(output.starts_with("ready INT stopped "), "{output}");
+    assert_eq!(fixture.run_and_kill(&image, &["--", "/trap.sh"], |_| ()), "ready undisturbed 3");
+}
