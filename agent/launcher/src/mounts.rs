@@ -10,7 +10,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use mezzo_agent_container::{Link, Mount, MountSource};
+use mezzo_agent_container::{Link, Mount, MountSource, SANDBOX_IN_IMAGE};
 use mezzo_agent_sys::{
     MountRestriction, attach_mount_at, copy_mount, forbid_at, map_ids, seal_read_only,
 };
@@ -61,7 +61,7 @@ pub(crate) fn check_mounts(mounts: &[Mount], has_rootfs: bool) -> Result<(), Str
 /// A volume whose source has been opened, but which is not yet mounted in the container.
 pub(crate) struct OpenMount<'a> {
     mount: &'a Mount,
-    /// A detached copy of the source; `None` for a tmpfs.
+    /// A detached copy of the source; `None` for a tmpfs, and for an anonymous volume that is skipped.
     source: Option<OwnedFd>,
 }
 
@@ -116,7 +116,15 @@ impl<'a> OpenMount<'a> {
     pub fn open_in_rootfs(&mut self, owners: Owners) -> io::Result<()> {
         let Some(MountSource::RootfsPath(source)) = &self.mount.source else { return Ok(()) };
         let is_new = open_path(path(source), ResolveFlag::RESOLVE_NO_MAGICLINKS).is_err();
-        let directory = open_or_create(path(source), true, owners)?;
+        let directory = match open_or_create(path(source), true, owners) {
+            // A dangling symbolic link has no files to show.
+            Err(Errno::EEXIST) => return Ok(()),
+            opened => opened?,
+        };
+        // A mount here would hide the volumes in the sandbox.
+        if contains_sandbox(&directory)? {
+            return Ok(());
+        }
         if is_new && is_in_image(&directory)? {
             let (uid, gid) = owners.user;
             fchownat(&directory, "", Some(uid.into()), Some(gid.into()), AtFlags::AT_EMPTY_PATH)?;
@@ -139,12 +147,10 @@ impl<'a> OpenMount<'a> {
         if let Some(source) = &self.source {
             let is_directory = file_type(source)? == SFlag::S_IFDIR;
             let target = self.open_target(is_directory, owners)?;
-            // The check of the working directory stops at the image's files, so it would miss the directories above this
-            // mount.
-            if is_directory && matches!(self.mount.source, Some(MountSource::RootfsPath(_))) {
-                as_user(owners.user, || check_search_permission(&target, true))?;
-            }
             return attach_mount_at(source.as_fd(), target.as_fd());
+        }
+        if matches!(self.mount.source, Some(MountSource::RootfsPath(_))) {
+            return Ok(());
         }
         // As in Docker, a tmpfs takes the mode of the directory that it covers.
         let covered = open_path(self.target(), ResolveFlag::RESOLVE_NO_MAGICLINKS).and_then(fstat);
@@ -266,6 +272,13 @@ pub(crate) fn create_link(link: &Link, owners: Owners) -> Result<(), Errno> {
             created => created,
         },
     }
+}
+
+/// Returns whether `directory` is the sandbox or one of its ancestors. Call it inside the container's root.
+fn contains_sandbox(directory: &OwnedFd) -> Result<bool, Errno> {
+    let found = fstat(directory)?;
+    let mut ancestors = Path::new(SANDBOX_IN_IMAGE).ancestors().flat_map(stat);
+    Ok(ancestors.any(|ancestor| (ancestor.st_dev, ancestor.st_ino) == (found.st_dev, found.st_ino)))
 }
 
 fn is_in_image(file: &OwnedFd) -> Result<bool, Errno> {

@@ -11,10 +11,9 @@ use std::path::{Path, PathBuf};
 use mezzo_agent_container::{Rootfs, SANDBOX_IN_IMAGE};
 use mezzo_agent_sys::{MountRestriction, attach_beneath_root, attach_mount, copy_mount, forbid_at};
 use nix::errno::Errno;
-use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use nix::sys::stat::{fstatat, stat};
 use nix::unistd::{chdir, chroot, fchdir, pivot_root};
+use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 
 use crate::cgroup_view::CgroupView;
 use crate::mounts::{Owners, copy_mounts_at, open_or_create, path};
@@ -108,14 +107,20 @@ impl<'a> NewRoot<'a> {
 /// The check follows `..` instead of resolving the original path again, because the task controls the symbolic links in
 /// that path. If a volume covers the image's root, the walk never reaches the image and fails with `ENAMETOOLONG`.
 pub(crate) fn check_working_directory() -> Result<(), Errno> {
-    let image = stat("/")?.st_dev;
+    // Compare mounts, because an anonymous volume has the device of the image, and can lie inside another volume.
+    let image = mount_id(Path::new("/"))?;
     // Start with the empty path, because looking up `.` needs search permission on the working directory. As in Docker,
     // the user does not need that permission if the working directory is part of the image.
     let mut directory = PathBuf::new();
-    while fstatat(AT_FDCWD, &directory, AtFlags::AT_EMPTY_PATH)?.st_dev != image {
+    while mount_id(&directory)? != image {
         directory.push("..");
     }
     Ok(())
+}
+
+fn mount_id(path: &Path) -> Result<u64, Errno> {
+    let status = statx(CWD, path, AtFlags::EMPTY_PATH, StatxFlags::MNT_ID);
+    status.map(|status| status.stx_mnt_id).map_err(|errno| Errno::from_raw(errno.raw_os_error()))
 }
 
 /// Makes `root` the root directory and the working directory, and detaches the host's mounts.

@@ -49,6 +49,29 @@ fn anonymous_volumes_are_writable_and_show_the_image() {
         fixture.shell(&["-v", "./source:/data", "-v", "/data/sub"], "ls /data; cat /data/sub/file"),
         "sub\nseed"
     );
+    // Root needs its capabilities to enter `/data`.
+    assert_eq!(
+        fixture.shell(
+            &["-v", "v:/data", "-v", "/data/sub", "--docker-option=workdir=/data/sub"],
+            "cat file"
+        ),
+        "seed"
+    );
+}
+
+#[test]
+fn anonymous_volumes_hide_no_other_mounts_and_tolerate_dangling_links() {
+    let fixture = Fixture::start(&[]).with_image(
+        "ln -s /mnt m; ln -s /missing dangling",
+        &["--config.volume=/m", "--config.volume=/dangling"],
+    );
+    fixture.shell(&["-v", "keep:d"], "echo kept >$MESOS_SANDBOX/d/file");
+    let mount = "--docker-option=mount=type=volume,source=keep,target=/keep,readonly";
+    assert_eq!(fixture.shell(&[mount], "touch /keep/new || cat /keep/file"), "kept");
+    fixture.shell(
+        &["-v", "/etc", "--docker-option=dns=192.0.2.1"],
+        "test -s /etc/hosts; grep 192.0.2.1 /etc/resolv.conf",
+    );
 }
 
 #[test]

@@ -228,7 +228,7 @@ fn add_file_systems(
         groups,
     };
     let mounts = sources.mounts().map_err(invalid_task)?;
-    plan.process.mounts.extend(mounts);
+    rootfs::add_volumes(&mut plan.process.mounts, mounts);
     Ok(())
 }
 

@@ -66,11 +66,26 @@ pub(super) fn add(
     Ok(())
 }
 
+/// Appends the task's `volumes`, which are sorted parents first. An anonymous volume shows only the image, so the network
+/// files, driver files and devices below it are moved behind it.
+pub(super) fn add_volumes(mounts: &mut Vec<Mount>, volumes: Vec<Mount>) {
+    let is_anonymous = |mount: &Mount| matches!(mount.source, Some(MountSource::RootfsPath(_)));
+    for volume in volumes {
+        let mut covered = Vec::new();
+        if is_anonymous(&volume) {
+            covered.extend(mounts.extract_if(.., |mount| {
+                let rest = mount.target.strip_prefix(&volume.target[..]);
+                matches!(rest, Some([b'/', ..])) && !is_anonymous(mount)
+            }));
+        }
+        mounts.push(volume);
+        mounts.append(&mut covered);
+    }
+}
+
 /// Returns the anonymous volumes of the image's `VOLUME` lines.
 fn declared_volumes(image: &Image) -> impl Iterator<Item = Mount> {
     let paths = image.config().volumes.iter().map(|path| Path::new("/").join(path));
-    // A volume above the sandbox would cover the volumes in the sandbox.
-    let paths = paths.filter(|path| !Path::new(SANDBOX_IN_IMAGE).starts_with(path));
     paths.map(path_bytes).map(|path| Mount::new(path.clone(), MountSource::RootfsPath(path), false))
 }
 
