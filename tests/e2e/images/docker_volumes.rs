@@ -29,6 +29,10 @@ fn empty_named_volume_receives_the_files_of_the_image() -> anyhow::Result<()> {
     fixture.shell(&["-v", "a:/data"], "test ! -e /data/hard");
     assert_eq!(fixture.shell(&["-v", "b:/data:nocopy"], "ls -A /data"), "");
     fixture.shell(&["--instances=4", "-v", "b:/alias"], "grep seed /data/sub/file");
+    // A reader leaves the empty volume of another user alone.
+    fixture.shell(&["--user=app", "-v", "c:/new"], "true");
+    assert_eq!(fixture.shell(&["-v", "c:/home:ro"], "ls -A /home"), "");
+    fixture.shell(&["--user=app", "-v", "c:/new"], "touch /new/file");
     Ok(())
 }
 
@@ -91,18 +95,22 @@ fn tmpfs_options_take_effect() {
 fn missing_host_directory_is_created_only_where_the_task_may_write() -> anyhow::Result<()> {
     let host = tempfile::tempdir()?;
     let closed = ["plain", "read", "outside"];
-    for name in closed.iter().chain(&["open"]) {
+    for name in closed.iter().chain(&["open", "open/ro"]) {
         fs::create_dir(host.path().join(name))?;
     }
     symlink("../outside", host.path().join("open/link"))?;
     let path = host.path().display();
-    let allowed = format!("{path}/open:idmap,{path}/plain,{path}/read:ro:idmap");
+    let allowed =
+        format!("{path}/open:idmap,{path}/open/ro:ro:idmap,{path}/plain,{path}/read:ro:idmap");
     let fixture = Fixture::start(&["--allowed-host-paths", &allowed]);
     fixture.shell(&["-v", &format!("{path}/open/a/b:/data:Z")], "touch /data/file");
     assert!(host.path().join("open/a/b/file").exists());
-    for (parent, error) in
-        [("plain", "cannot create it"), ("read", "No such file"), ("open/link", "No such file")]
-    {
+    for (parent, error) in [
+        ("plain", "cannot create it"),
+        ("read", "No such file"),
+        ("open/ro", "No such file"),
+        ("open/link", "No such file"),
+    ] {
         fixture.assert_refused(&["-v", &format!("{path}/{parent}/new:/data:ro")], error);
     }
     assert!(closed.iter().all(|name| !host.path().join(name).join("new").exists()));

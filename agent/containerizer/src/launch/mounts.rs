@@ -1,5 +1,6 @@
 //! Translates the volumes of a container into mounts for the launcher.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use mezzo_agent_accounting::{Access, Device, Devices, SAFE_DEVICES};
@@ -80,7 +81,9 @@ impl Sources<'_> {
                         self.sandbox_path(path)
                     })
                 }
-                VolumeSource::Named { name, copy } => self.named_volume(name, target, *copy),
+                VolumeSource::Named { name, copy } => {
+                    self.named_volume(name, target, *copy, read_only)
+                }
                 VolumeSource::Anonymous => Ok(MountSource::RootfsPath(path_bytes(target))),
                 VolumeSource::Device(path) => self.device(path),
                 VolumeSource::Image(_) => self.image(images.next()),
@@ -168,7 +171,13 @@ impl Sources<'_> {
         }
     }
 
-    fn named_volume(&self, name: &str, target: &str, copy: bool) -> Result<MountSource, BoxError> {
+    fn named_volume(
+        &self,
+        name: &str,
+        target: &str,
+        copy: bool,
+        read_only: bool,
+    ) -> Result<MountSource, BoxError> {
         let work_dir = &self.config.work_dir;
         let path = volumes::open_named(work_dir, &self.spec.role(), name, self.owner)?;
         if let Some(image) = self.image.filter(|_| copy && target.starts_with('/')) {
@@ -179,7 +188,13 @@ impl Sources<'_> {
                 map_id: &|id| self.host_id(id),
                 is_cancelled: &|| self.cancellation.is_cancelled(),
             };
-            volumes::fill_named(&path, |destination| directory.write_to(destination))?;
+            volumes::fill_named(&path, |destination| {
+                // The copy changes the volume's owner and mode, which a reader must not do to another user.
+                if read_only && path.metadata()?.uid() != self.owner.uid {
+                    return Ok(false);
+                }
+                directory.write_to(destination)
+            })?;
         }
         Ok(MountSource::Path(path_bytes(path)))
     }

@@ -113,10 +113,17 @@ impl AllowedHostPaths {
         user: FileAccess<'_>,
     ) -> Result<(), HostPathError> {
         let mut ancestors =
-            path.ancestors().map(|ancestor| (ancestor, self.resolve(ancestor, false, &[], user)));
+            path.ancestors().map(|ancestor| (ancestor, self.resolve(ancestor, true, &[], user)));
         let existing =
             ancestors.find(|(_, found)| !found.as_ref().is_err_and(HostPathError::is_missing));
         let Some((ancestor, Ok(parent))) = existing else { return Ok(()) };
+        // Only the closest entry counts: a read-only entry elsewhere below `parent` does not contain the new directory.
+        let containing =
+            self.real_entries().filter(|(allowed, _)| parent.path.starts_with(allowed));
+        let closest = containing.max_by_key(|(allowed, _)| allowed.as_os_str().len());
+        if closest.is_none_or(|(_, entry)| entry.read_only) {
+            return Ok(());
+        }
         let mut private = private_paths.iter().filter_map(|private| private.canonicalize().ok());
         if private.any(|private| parent.path.starts_with(private)) {
             return Err(HostPathError::Private(path.to_owned()));
@@ -149,10 +156,8 @@ impl AllowedHostPaths {
         // files that the user cannot see.
         matching.look_up(&matching.path, path, user, Links::Anywhere).map_err(open_error)?;
         let resolved_path = real_path(path).map_err(open_error)?;
-        let entries =
-            self.0.iter().filter_map(|entry| Some((entry.path.canonicalize().ok()?, entry)));
         let (entries, other_entries): (Vec<_>, Vec<_>) =
-            entries.partition(|(allowed, _)| resolved_path.starts_with(allowed));
+            self.real_entries().partition(|(allowed, _)| resolved_path.starts_with(allowed));
         let Some((allowed_path, closest)) =
             entries.iter().max_by_key(|(allowed, _)| allowed.as_os_str().len())
         else {
@@ -174,6 +179,11 @@ impl AllowedHostPaths {
             .look_up(allowed_path, &resolved_path, user, Links::Never)
             .map_err(open_error)?;
         Ok(HostPath { path: resolved_path, maps_ids: closest.maps_ids, inode })
+    }
+
+    /// Returns the entries that exist, each with its path without symbolic links.
+    fn real_entries(&self) -> impl Iterator<Item = (PathBuf, &Entry)> {
+        self.0.iter().filter_map(|entry| Some((entry.path.canonicalize().ok()?, entry)))
     }
 }
 

@@ -1,6 +1,5 @@
 //! Copies a directory out of an image.
 
-use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, symlink};
@@ -14,8 +13,6 @@ use super::merged_view::{MergedView, Node};
 
 /// Bytes to copy between two checks for cancellation.
 const CHUNK_BYTES: u64 = 8 << 20;
-/// Maximum number of files whose hard links are preserved, which limits memory. Further links become copies.
-const LINKED_FILES_MAX: usize = 4096;
 
 /// A directory of an image that is to be copied.
 pub struct DirectoryCopy<'a> {
@@ -38,46 +35,52 @@ impl DirectoryCopy<'_> {
     pub fn write_to(&self, destination: &Path) -> io::Result<bool> {
         match MergedView::new(self.layers.clone()).resolve(self.source)? {
             Some(node) if node.metadata.is_dir() && node.path.parent().is_some() => {
-                self.copy(&node, destination, &mut HashMap::new()).map(|()| true)
+                let linked = destination.with_extension("links");
+                // A crash leaves this directory behind.
+                if linked.try_exists()? {
+                    fs::remove_dir_all(&linked)?;
+                }
+                fs::create_dir(&linked)?;
+                let copied = self.copy(&node, destination, &linked);
+                copied.and(fs::remove_dir_all(&linked)).map(|()| true)
             }
             _ => Ok(false),
         }
     }
 
-    /// Copies recursively; the unpacker has limited the depth. `linked` maps inodes with several names to their copy.
-    fn copy(
-        &self,
-        node: &Node<'_>,
-        to: &Path,
-        linked: &mut HashMap<u64, PathBuf>,
-    ) -> io::Result<()> {
+    /// Copies recursively; the unpacker has limited the depth. For each inode with several names, the directory `linked`
+    /// gets a hard link to its copy, named by the inode number. A table in memory would be unbounded.
+    fn copy(&self, node: &Node<'_>, to: &Path, linked: &Path) -> io::Result<()> {
         self.check_cancelled()?;
         let (metadata, mut attributes) = (&node.metadata, Attributes::of(node)?);
         [attributes.uid, attributes.gid] = [attributes.uid, attributes.gid].map(self.map_id);
         // ACLs contain ids, which would name users of the host. File capabilities have no effect on a volume.
         attributes.xattrs.retain(|(name, _)| name.starts_with(b"user."));
+        let has_links = !metadata.is_dir() && metadata.nlink() > 1;
+        let first = has_links.then(|| linked.join(metadata.ino().to_string()));
         if metadata.is_dir() {
             fs::create_dir(to)?;
             node.for_each_child(|name, child| self.copy(&child, &to.join(name), linked))?;
             attributes.apply(File::open(to)?)?;
-        } else if let Some(first) = linked.get(&metadata.ino()) {
-            fs::hard_link(first, to)?;
+        } else if let Some(first) = &first
+            && first.symlink_metadata().is_ok()
+        {
+            return fs::hard_link(first, to);
         } else if metadata.is_file() {
             let file = File::create_new(to)?;
             file.set_len(metadata.len())?;
             self.copy_data(&node.open()?, &file)?;
             attributes.apply(file)?;
-            if metadata.nlink() > 1 && linked.len() < LINKED_FILES_MAX {
-                linked.insert(metadata.ino(), to.to_owned());
-            }
         } else if metadata.is_symlink() {
             symlink(node.link_target()?, to)?;
             attributes.apply_at(CWD, to.as_os_str(), true)?;
         } else if metadata.file_type().is_fifo() {
             mknodat(CWD, to, FileType::Fifo, Mode::empty(), 0)?;
             attributes.apply_at(CWD, to.as_os_str(), false)?;
+        } else {
+            return Ok(());
         }
-        Ok(())
+        first.map_or(Ok(()), |first| fs::hard_link(to, first))
     }
 
     /// Skips holes, which do not count towards the size limit of a layer.
@@ -98,5 +101,31 @@ impl DirectoryCopy<'_> {
 
     fn check_cancelled(&self) -> Result<(), Errno> {
         if (self.is_cancelled)() { Err(Errno::CANCELED) } else { Ok(()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn preserves_the_hard_links_of_many_files() {
+        let root = tempfile::tempdir().unwrap();
+        let (data, copy) = (root.path().join("data"), root.path().join("copy"));
+        fs::create_dir(&data).unwrap();
+        for number in 0..4200 {
+            let file = data.join(number.to_string());
+            fs::write(&file, "").unwrap();
+            fs::hard_link(&file, file.with_extension("link")).unwrap();
+        }
+        let directory = DirectoryCopy {
+            layers: vec![root.path().to_owned()],
+            source: Path::new("/data"),
+            map_id: &|id| id,
+            is_cancelled: &|| false,
+        };
+        assert!(directory.write_to(&copy).unwrap());
+        let files = fs::read_dir(copy).unwrap().map(|entry| entry.unwrap().metadata().unwrap());
+        assert_eq!(files.filter(|file| file.nlink() == 2).count(), 8400);
     }
 }
