@@ -50,7 +50,7 @@ impl ImagesConfig {
             docker_config: None,
             hosts_dir: None,
             local_dirs: Vec::new(),
-            appc_prefix: "http://".to_owned(),
+            appc_prefix: "https://".to_owned(),
             disk_headroom: 0.1,
             excluded_images: Vec::new(),
             allow_devices: false,

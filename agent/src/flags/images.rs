@@ -48,7 +48,7 @@ pub struct ImageFlags {
         alias = "appc_simple_discovery_uri_prefix",
         env = "MEZZO_APPC_SIMPLE_DISCOVERY_URI_PREFIX"
     )]
-    #[arg(value_name = "URL|DIRECTORY", default_value = "http://", value_parser = appc_prefix)]
+    #[arg(value_name = "URL|DIRECTORY", default_value = "https://", value_parser = appc_prefix)]
     #[arg(help_heading = "Images and volumes")]
     pub appc_simple_discovery_uri_prefix: String,
 

@@ -129,3 +129,8 @@ async fn refuses_invalid_and_hostile_images() {
     assert_fails(agent.pull("appc://app").await, "outside the image directory");
     agent.assert_empty();
 }
+
+#[test]
+fn default_source_uses_tls() {
+    assert_eq!(Agent::new().config.appc_prefix, "https://");
+}
