@@ -438,6 +438,9 @@ impl<L: Log> Leader<L> {
                 Effect::LogUnreachable { agent, hostname } => {
                     tracing::warn!(%agent, ?hostname, "marking an agent unreachable");
                 }
+                Effect::LogReplaced { agent, successor } => {
+                    tracing::warn!(%agent, %successor, "removing the old agent of a rebooted host");
+                }
                 Effect::Halt(reason) => anyhow::bail!(reason),
             }
         }

@@ -89,6 +89,7 @@ impl Placements {
             let message = Box::new(AgentToMaster { message });
             placements.handle_input(Input::AgentMessage {
                 link: LinkId(number + 1),
+                peer: None,
                 principal: None,
                 message,
             })?;

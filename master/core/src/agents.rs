@@ -25,6 +25,7 @@ mod registration;
 mod table;
 mod unreachable;
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use mezzo_proto::internal::v1::agent_to_master::Message as FromAgent;
@@ -48,6 +49,7 @@ impl Master {
         &mut self,
         now: Now,
         link: LinkId,
+        peer: Option<IpAddr>,
         principal: Option<Principal>,
         message: AgentToMaster,
     ) {
@@ -60,7 +62,7 @@ impl Master {
         }
         match (message.message, agent) {
             (Some(FromAgent::Register(register)), None) => {
-                self.register(now, link, principal, *register);
+                self.register(now, link, peer, principal, *register);
             }
             (Some(FromAgent::StatusUpdate(update)), Some(agent)) => {
                 self.status_update(now, link, &agent, *update);
@@ -116,6 +118,7 @@ impl Master {
         let Some(agent) = self.agents.get_mut(id) else { return };
         agent.received_since_ping = true;
         agent.silent_intervals = 0;
+        agent.successor = None;
         let is_offerable = !agent.deactivated;
         if agent.awaits_removal() {
             self.cancel_removal(id);
@@ -167,6 +170,7 @@ impl Master {
         self.unlink(now, &id);
         let timeout = self.config.agent_reregister_timeout;
         self.await_reregistration(now, &id, timeout);
+        self.remove_if_replaced(now, &id);
     }
 
     fn await_reregistration(&mut self, now: Now, id: &AgentId, timeout: Duration) {

@@ -36,6 +36,8 @@ pub enum Effect {
     Audit(Box<AuditRecord>),
     /// Log that an agent is being marked unreachable.
     LogUnreachable { agent: AgentId, hostname: String },
+    /// Log that an agent is being removed, because its host rebooted and joined as `successor`.
+    LogReplaced { agent: AgentId, successor: AgentId },
     /// Stop leading and exit with this error message. Used after a failover if so many agents have not reregistered
     /// that marking them all unreachable would be unsafe.
     Halt(String),

@@ -1,5 +1,6 @@
 //! Inputs of the master's state machine.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -39,8 +40,13 @@ pub enum Input {
     /// The framework closed its event stream, or was disconnected for reading too slowly.
     StreamClosed { stream: StreamId },
     /// A message from an agent. The first message on a connection must be `Register`. `principal` is the authenticated
-    /// sender, if any.
-    AgentMessage { link: LinkId, principal: Option<Arc<str>>, message: Box<AgentToMaster> },
+    /// sender, if any. `peer` is the connection's source address, if it is known.
+    AgentMessage {
+        link: LinkId,
+        peer: Option<IpAddr>,
+        principal: Option<Arc<str>>,
+        message: Box<AgentToMaster>,
+    },
     /// The agent's connection ended.
     LinkClosed { link: LinkId },
     /// The master's disk became full, or has space again. While it is full, `shortage` is the error message for

@@ -99,8 +99,8 @@ impl Master {
                 self.throttle_call(now, request, stream, call, task_infos);
             }
             Input::StreamClosed { stream } => self.stream_closed(now, stream),
-            Input::AgentMessage { link, principal, message } => {
-                self.agent_message(now, link, principal.map(Principal), *message);
+            Input::AgentMessage { link, peer, principal, message } => {
+                self.agent_message(now, link, peer, principal.map(Principal), *message);
             }
             Input::LinkClosed { link } => self.link_closed(now, link),
             Input::DiskSpace { shortage } => {

@@ -89,6 +89,11 @@ impl Output {
         self.effects.push_back(Effect::LogUnreachable { agent, hostname });
     }
 
+    /// Queues the log line for an agent whose host rebooted and joined as `successor`.
+    pub(crate) fn log_replaced(&mut self, agent: AgentId, successor: AgentId) {
+        self.effects.push_back(Effect::LogReplaced { agent, successor });
+    }
+
     /// Queues the effect that stops the master with this reason.
     pub(crate) fn halt(&mut self, reason: String) {
         self.effects.push_back(Effect::Halt(reason));

@@ -4,7 +4,7 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use futures::stream::Stream;
-use mezzo_access::{AuditGuard, Caller, may_log_refusal};
+use mezzo_access::{AuditGuard, Caller, SocketAddresses, may_log_refusal};
 use mezzo_authorization::Action;
 use mezzo_http_server::{Charge, Messages, for_same_connection, send_messages};
 use mezzo_proto::decoded_size;
@@ -50,7 +50,9 @@ impl AgentLink for Api {
             Status::permission_denied(denied.to_string())
         })?;
         let incoming = Messages::from_extensions(request.extensions(), MAX_MESSAGE_BYTES)?;
-        let link = self.handle.link(caller.name()).await.map_err(unavailable)?;
+        let peer =
+            request.extensions().get::<SocketAddresses>().map(|addresses| addresses.peer.ip());
+        let link = self.handle.link(peer, caller.name()).await.map_err(unavailable)?;
         let principal = caller.name().map(str::to_owned);
         let (reject, rejection) = oneshot::channel();
         tokio::spawn(for_same_connection(read_messages(

@@ -1,5 +1,6 @@
 //! The handle through which connections talk to the leader loop. It hides the channels and is cheap to clone.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -294,12 +295,16 @@ impl Handle {
 
     /// Opens a link for an agent. `principal` is the agent's authenticated principal, if any. Messages for the agent
     /// arrive on the link's receiver until it closes.
-    pub(crate) async fn link(&self, principal: Option<&str>) -> Result<Link, LeaderGone> {
+    pub(crate) async fn link(
+        &self,
+        peer: Option<IpAddr>,
+        principal: Option<&str>,
+    ) -> Result<Link, LeaderGone> {
         let link = LinkId(self.next_id());
         let (messages, receiver) = queue(LINK_QUEUE);
         self.agents.send(Message::Link { link, messages }).await.map_err(|_| LeaderGone)?;
         let principal = principal.map(Arc::from);
-        let sender = LinkSender { link, principal, handle: self.clone() };
+        let sender = LinkSender { link, peer, principal, handle: self.clone() };
         Ok(Link { messages: receiver, sender })
     }
 
@@ -343,6 +348,8 @@ pub(crate) struct Link {
 #[derive(Debug)]
 pub(crate) struct LinkSender {
     link: LinkId,
+    /// The connection's source address.
+    peer: Option<IpAddr>,
     /// The agent's principal, if it authenticated.
     principal: Option<Arc<str>>,
     handle: Handle,
@@ -365,7 +372,12 @@ impl LinkSender {
         memory: OwnedSemaphorePermit,
     ) -> Result<(), LeaderGone> {
         let principal = self.principal.clone();
-        let input = Input::AgentMessage { link: self.link, principal, message: Box::new(message) };
+        let input = Input::AgentMessage {
+            link: self.link,
+            peer: self.peer,
+            principal,
+            message: Box::new(message),
+        };
         self.handle.agents.send(Message::Agent { input, memory }).await.map_err(|_| LeaderGone)
     }
 }
@@ -396,7 +408,7 @@ mod tests {
     #[tokio::test]
     async fn agent_waits_while_queued_messages_fill_memory() {
         let (handle, mut inbox) = Handle::new();
-        let link = handle.link(None).await.expect("queued");
+        let link = handle.link(None, None).await.expect("queued");
         let memory = link.sender.reserve(AGENT_INPUT_BYTES_MAX as usize).await.expect("room");
         link.sender.send(AgentToMaster::default(), memory).await.expect("queued");
         let mut next = Box::pin(link.sender.reserve(1));

@@ -65,7 +65,7 @@ impl Fixture {
         let register = Register { agent_info, ..Register::default() };
         let message = Some(agent_to_master::Message::Register(Box::new(register)));
         let message = Box::new(AgentToMaster { message });
-        self.input(Input::AgentMessage { link: LinkId(1), principal: None, message });
+        self.input(Input::AgentMessage { link: LinkId(1), peer: None, principal: None, message });
         let framework_info = v1::FrameworkInfo {
             user: "nobody".to_owned(),
             name: framework.to_owned(),
@@ -284,7 +284,7 @@ async fn queue_metrics_do_not_keep_loop_alive() {
     let metrics = Metrics::new();
     let (handle, mut inbox) = Handle::new();
     register_queues(&metrics, handle.queues());
-    let link = handle.link(None).await.expect("the inbox should be open");
+    let link = handle.link(None, None).await.expect("the inbox should be open");
     let snapshot = metrics.snapshot();
     assert_eq!(snapshot["master/event_queue_messages"], 1.0);
     assert_eq!(snapshot["master/event_queue_http_requests"], 0.0);

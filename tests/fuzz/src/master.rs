@@ -51,7 +51,12 @@ pub(super) fn inputs(data: &[u8]) {
     let (link, stream) = (LinkId(1), StreamId(2));
     master.handle(
         now,
-        Input::AgentMessage { link, principal: None, message: Box::new(registration) },
+        Input::AgentMessage {
+            link,
+            peer: Some([10, 0, 0, 1].into()),
+            principal: None,
+            message: Box::new(registration),
+        },
     );
     let subscribe =
         Call::decode(seeds::subscribe().as_slice()).expect("the seed input should decode");
@@ -77,7 +82,12 @@ pub(super) fn inputs(data: &[u8]) {
                 let link = LinkId(1 + u64::from(kind / 4 % 2) * 100);
                 master.handle(
                     now,
-                    Input::AgentMessage { link, principal: None, message: Box::new(message) },
+                    Input::AgentMessage {
+                        link,
+                        peer: Some([10, 0, 0, 1].into()),
+                        principal: None,
+                        message: Box::new(message),
+                    },
                 );
             }
             _ => {

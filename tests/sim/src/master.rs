@@ -203,7 +203,7 @@ impl World {
                     let master = process.number;
                     self.monitor.observe(&Fact::View { master, change: &change });
                 }
-                Effect::Audit(_) | Effect::LogUnreachable { .. } => {}
+                Effect::Audit(_) | Effect::LogUnreachable { .. } | Effect::LogReplaced { .. } => {}
                 // A master halts if it would otherwise remove a larger share of its agents than the configured limit
                 // allows. The simulation sets that limit to 100%, so a halt is a bug.
                 Effect::Halt(reason) => panic!("the master halts: {reason}"),

@@ -333,7 +333,12 @@ impl World {
         }
         self.master_input(
             master,
-            Input::AgentMessage { link: LinkId(conn), principal: None, message },
+            Input::AgentMessage {
+                link: LinkId(conn),
+                peer: Some([10, 0, 0, 1].into()),
+                principal: None,
+                message,
+            },
         );
     }
 

@@ -84,9 +84,13 @@ impl Master {
         }
     }
 
-    /// Removes an agent whose host has rebooted and joined as the agent `successor`. Its tasks end as after any reboot.
-    pub(super) fn remove_replaced(&mut self, now: Now, id: &AgentId, successor: &AgentId) {
+    /// Removes a disconnected agent if its host has rebooted and joined as a new agent. Its tasks end as after any
+    /// reboot. A host that crashes does not close its connection, so the new agent can join before the disconnection.
+    pub(super) fn remove_if_replaced(&mut self, now: Now, id: &AgentId) {
+        let agent = self.agents.get(id).filter(|agent| agent.link().is_none());
+        let Some(successor) = agent.and_then(|agent| agent.successor.clone()) else { return };
         let message = format!("the agent's host was restarted and joined as agent '{successor}'");
+        self.output.log_replaced(id.clone(), successor);
         let gone = |partition_aware| {
             (lost_or(partition_aware, TaskState::TaskGone), Reason::AgentRestarted)
         };

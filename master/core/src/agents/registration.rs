@@ -1,6 +1,7 @@
 //! Registration of new, disconnected and unreachable agents.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use bytes::Bytes;
 use mezzo_proto::internal::v1::{ListTasks, Register, Registered, master_to_agent};
@@ -25,6 +26,7 @@ impl Master {
         &mut self,
         now: Now,
         link: LinkId,
+        peer: Option<IpAddr>,
         principal: Option<Principal>,
         mut register: Register,
     ) {
@@ -146,7 +148,8 @@ impl Master {
         let has_new_principal = principal != old_principal;
         let mut info = info;
         info.id = Some((&id).into());
-        let agent = Agent::new(id.clone(), info, total, &register.total_resources, principal);
+        let mut agent = Agent::new(id.clone(), info, total, &register.total_resources, principal);
+        agent.peer = peer;
         self.connect_agent(now, link, agent, &register);
         let agent = self.agents.get(&id);
         let changed = agent.map(|a| &a.info) != old_info.as_ref()
@@ -200,10 +203,13 @@ impl Master {
         self.add_to_allocator(now, &id);
         self.view_agent(&id);
         self.queue_task_list_request(&id);
+        let displaced = self.agents.claim_address(&id);
         if !is_reregistration
-            && let Some(old) = self.agents.predecessor(&id, &register.former_agent_id)
+            && let Some(old) = self.agents.predecessor(&id, &register.former_agent_id, displaced)
+            && let Some(agent) = self.agents.get_mut(&old)
         {
-            self.remove_replaced(now, &old, &id);
+            agent.successor = Some(id);
+            self.remove_if_replaced(now, &old);
         }
     }
 

@@ -38,8 +38,8 @@ pub(crate) struct Agents {
     /// Agents by id. They are boxed to save memory, because the hash table can have twice as many slots as entries.
     by_id: IdMap<AgentId, Box<Agent>>,
     by_link: BTreeMap<LinkId, AgentId>,
-    /// The agent that disconnected last at each address, until it returns or is removed.
-    vacated: BTreeMap<SocketAddr, AgentId>,
+    /// The agent that registered last at each address.
+    by_address: BTreeMap<SocketAddr, AgentId>,
     /// The connections of deactivated agents: those whose resources an operator has excluded from offers.
     deactivated_links: BTreeSet<LinkId>,
     /// Agents that are known from the registry and have not reregistered since the master failover.
@@ -87,15 +87,27 @@ impl Agents {
         self.by_link.get(&link)
     }
 
-    /// Returns the disconnected agent that ran on the host of the new agent `id` before a reboot. That agent has the id
-    /// `former_id` or, if the work directory was lost, the new agent's address. It must have the same principal, so that
+    /// Records that the agent registered at its address. Returns the agent that had the address before.
+    pub(crate) fn claim_address(&mut self, id: &AgentId) -> Option<AgentId> {
+        let address = self.get(id)?.address()?;
+        self.by_address.insert(address, id.clone())
+    }
+
+    /// Returns the agent that ran on the host of the new agent `id` before a reboot. That agent has the id `former_id`
+    /// or, if the work directory was lost, was `displaced` from its address. It must have the same principal, so that
     /// an agent cannot end the tasks on another principal's hosts.
-    pub(crate) fn predecessor(&self, id: &AgentId, former_id: &str) -> Option<AgentId> {
+    pub(crate) fn predecessor(
+        &self,
+        id: &AgentId,
+        former_id: &str,
+        displaced: Option<AgentId>,
+    ) -> Option<AgentId> {
         let new = self.get(id)?;
-        let old = self.get(former_id).or_else(|| self.get(self.vacated.get(&new.address()?)?))?;
-        // A clone of a host names the original's id, but has another IP address. The registry has no addresses.
-        let is_same_host = old.ip.is_empty() || old.ip == new.ip;
-        let has_rebooted = old.link.is_none() && old.boot_id != new.boot_id;
+        let old = self.get(former_id).or_else(|| self.get(displaced?))?;
+        // A clone of a host also names the original's id, so only the address tells them apart.
+        let is_same_host = old.peer.is_some()
+            && (old.peer, &old.ip, old.info.port) == (new.peer, &new.ip, new.info.port);
+        let has_rebooted = old.boot_id != new.boot_id;
         (is_same_host && has_rebooted && old.principal == new.principal).then(|| old.id.clone())
     }
 
@@ -147,9 +159,9 @@ impl Agents {
             self.deactivated_links.remove(&link);
         }
         if let Some(address) = agent.address()
-            && self.vacated.get(&address) == Some(id)
+            && self.by_address.get(&address) == Some(id)
         {
-            self.vacated.remove(&address);
+            self.by_address.remove(&address);
         }
         if let Some(ticket) = agent.removal {
             self.removals.remove(ticket);
@@ -166,7 +178,6 @@ impl Agents {
     pub(crate) fn disconnect(&mut self, now: Now, id: &AgentId) -> Option<LinkId> {
         let agent = self.by_id.get_mut(id)?;
         let link = agent.link.take()?;
-        self.vacated.extend(agent.address().map(|address| (address, id.clone())));
         self.by_link.remove(&link);
         self.deactivated_links.remove(&link);
         agent.since_unix_ns = now.unix_ns;
@@ -331,11 +342,10 @@ impl Agents {
                 "the index of agent connections does not match the agent records".to_owned(),
             );
         }
-        let is_vacated = |(address, id): (&SocketAddr, &AgentId)| {
-            self.get(id)
-                .is_some_and(|agent| agent.link.is_none() && agent.address() == Some(*address))
+        let has_address = |(address, id): (&SocketAddr, &AgentId)| {
+            self.get(id).is_some_and(|agent| agent.address() == Some(*address))
         };
-        if !self.vacated.iter().all(is_vacated) {
+        if !self.by_address.iter().all(has_address) {
             return violation("the index of addresses does not match the agent records".to_owned());
         }
         if self.unreachable != expected.unreachable {

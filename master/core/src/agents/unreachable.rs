@@ -125,6 +125,7 @@ impl Master {
         self.drop_executors_of_agent(id);
         self.send_agent_lost(id, position);
         self.view_agent(id);
+        self.remove_if_replaced(now, id);
     }
 
     fn task_unreachable(

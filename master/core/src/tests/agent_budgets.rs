@@ -50,7 +50,7 @@ pub(super) fn register(
     let register = Register { agent_info, ..Register::default() };
     let message = Box::new(AgentToMaster { message: Some(ToMaster::Register(Box::new(register))) });
     let (link, principal) = (LinkId(link), Some(principal.into()));
-    cluster.input(Input::AgentMessage { link, principal, message });
+    cluster.input(Input::AgentMessage { link, peer: None, principal, message });
     match cluster.take_messages(link).remove(0) {
         ToAgent::Registered(registered) => Ok(registered.agent_id),
         ToAgent::Refused(refused) => Err(refused.message),
@@ -206,7 +206,7 @@ fn limits_the_resource_names_of_a_principal() {
         let register = Box::new(Register { agent_info, ..Register::default() });
         let message = Box::new(AgentToMaster { message: Some(ToMaster::Register(register)) });
         let (link, principal) = (LinkId(link), Some(principal.into()));
-        cluster.input(Input::AgentMessage { link, principal, message });
+        cluster.input(Input::AgentMessage { link, peer: None, principal, message });
         matches!(cluster.take_messages(link).remove(0), ToAgent::Registered(_))
     };
     assert!(join(1, "bob", 0..500) && join(2, "bob", 500..1000));

@@ -237,7 +237,7 @@ impl Cluster {
                     _ => {}
                 },
                 Effect::Audit(decision) => self.decisions.push(*decision),
-                Effect::LogUnreachable { .. } => {}
+                Effect::LogUnreachable { .. } | Effect::LogReplaced { .. } => {}
                 Effect::Halt(reason) => self.halted = Some(reason),
             }
         }
@@ -337,7 +337,7 @@ impl Cluster {
 
     pub(crate) fn send_from_agent(&mut self, link: LinkId, message: ToMaster) {
         let message = Box::new(AgentToMaster { message: Some(message) });
-        self.input(Input::AgentMessage { link, principal: None, message });
+        self.input(Input::AgentMessage { link, peer: None, principal: None, message });
     }
 
     /// Registers a new agent with these resources, and returns its connection and id.

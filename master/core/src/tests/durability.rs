@@ -20,6 +20,7 @@ fn effects(cluster: &mut Cluster, input: Input) -> Vec<Effect> {
 
 fn agent_message(link: LinkId, message: ToMaster) -> Input {
     Input::AgentMessage {
+        peer: None,
         principal: None,
         link,
         message: Box::new(AgentToMaster { message: Some(message) }),

@@ -128,7 +128,7 @@ fn register(
     let register = Register { agent_info: Some(agent_info), ..Register::default() };
     let message = AgentToMaster { message: Some(ToMaster::Register(Box::new(register))) };
     let (link, principal) = (LinkId(1_000_000 + link), principal.map(Into::into));
-    cluster.input(Input::AgentMessage { link, principal, message: Box::new(message) });
+    cluster.input(Input::AgentMessage { link, peer: None, principal, message: Box::new(message) });
     match cluster.take_messages(link).remove(0) {
         ToAgent::Registered(registered) => Ok(registered.agent_id),
         ToAgent::Refused(refused) => Err(refused.message),
@@ -255,7 +255,7 @@ fn rejects_registration_with_too_many_port_ranges() {
     let register = Register { agent_info: Some(agent_info), tasks, ..Register::default() };
     let message = AgentToMaster { message: Some(ToMaster::Register(Box::new(register))) };
     let (link, message) = (LinkId(1000), Box::new(message));
-    cluster.input(Input::AgentMessage { link, principal: None, message });
+    cluster.input(Input::AgentMessage { link, peer: None, principal: None, message });
     let answer = cluster.take_messages(link).remove(0);
     assert!(
         matches!(&answer, ToAgent::Refused(refused) if refused.message.contains("5001 ranges"))
@@ -287,7 +287,7 @@ fn rejects_registration_with_too_many_unknown_roles() {
         let link = LinkId(1000 + frameworks as u64);
         let message = AgentToMaster { message: Some(ToMaster::Register(Box::new(register))) };
         let message = Box::new(message);
-        cluster.input(Input::AgentMessage { link, principal: None, message });
+        cluster.input(Input::AgentMessage { link, peer: None, principal: None, message });
         cluster.take_messages(link).remove(0)
     };
     let refused = register(21);

@@ -219,6 +219,7 @@ impl World {
         let message = Box::new(register(None, Vec::new(), Vec::new()));
         world.handle_message(Message::Input(Input::AgentMessage {
             link,
+            peer: None,
             principal: None,
             message,
         }));
@@ -298,7 +299,12 @@ impl World {
         let (messages, _received) = queue::queue(queue::QueueLimits::messages(100));
         self.handle_message(Message::Link { link, messages });
         let message = Box::new(message);
-        self.handle_message(Message::Input(Input::AgentMessage { link, principal: None, message }));
+        self.handle_message(Message::Input(Input::AgentMessage {
+            link,
+            peer: None,
+            principal: None,
+            message,
+        }));
         self.leader.links.contains_key(&link)
     }
 

@@ -174,7 +174,12 @@ impl World {
         };
         let message =
             Box::new(AgentToMaster { message: Some(ToMaster::Register(Box::new(register))) });
-        self.handle_input(Input::AgentMessage { link, principal: None, message });
+        self.handle_input(Input::AgentMessage {
+            link,
+            peer: Some([10, 0, 0, 1].into()),
+            principal: None,
+            message,
+        });
         let ids: Vec<v1::AgentId> = self
             .agents
             .iter()
@@ -218,7 +223,12 @@ impl World {
             }
         };
         let message = Box::new(AgentToMaster { message: Some(message) });
-        self.handle_input(Input::AgentMessage { link, principal: None, message });
+        self.handle_input(Input::AgentMessage {
+            link,
+            peer: Some([10, 0, 0, 1].into()),
+            principal: None,
+            message,
+        });
     }
 }
 

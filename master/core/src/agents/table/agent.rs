@@ -71,6 +71,11 @@ pub(crate) struct Agent {
     /// Address that the agent reports. Together with the hostname it identifies the machine in the maintenance
     /// schedule. Empty until the agent has registered.
     pub(in crate::agents) ip: String,
+    /// Source address of the agent's last connection to this leader.
+    pub(in crate::agents) peer: Option<IpAddr>,
+    /// The new agent that seems to run on this agent's host after a reboot. Any later message from this agent
+    /// disproves the reboot.
+    pub(in crate::agents) successor: Option<AgentId>,
     /// True if an operator deactivated the agent, so that its resources are not offered.
     pub(in crate::agents) deactivated: bool,
     /// Principal that registered the agent, if it is known. No other principal can register under this id.
@@ -119,6 +124,8 @@ impl Agent {
             owes_completed_tasks: false,
             offers: OfferIds::default(),
             ip: String::new(),
+            peer: None,
+            successor: None,
             deactivated: false,
             principal,
             drain: None,
