@@ -115,6 +115,13 @@ impl FrameworkEntry {
         tasks
     }
 
+    /// Returns whether the history has room for `task`, or an older task to drop for it.
+    pub(super) fn would_keep(&self, task: &TaskEntry, capacity: usize) -> bool {
+        let oldest = self.completed.get(self.next_completed);
+        self.completed.len() < capacity
+            || oldest.is_some_and(|oldest| oldest.end_time() <= task.end_time())
+    }
+
     /// Inserts an agent's completed tasks by their end time. Removes and returns the agent's previous entries for the same
     /// task ids, and the oldest tasks beyond `capacity`.
     pub(super) fn merge_completed(

@@ -25,6 +25,10 @@ impl State {
         let Some(entry) = entry.filter(|entry| entry.facts.info.user == user) else { return };
         let tasks: Vec<_> = tasks.into_iter().map(|task| TaskEntry::new(task, None)).collect();
         let capacity = self.history_limits.completed_tasks_per_framework;
+        // Merging rebuilds the history. In a large cluster, most agents have no task that is recent enough for it.
+        if !tasks.iter().any(|task| entry.would_keep(task, capacity)) {
+            return;
+        }
         self.history_bytes -= entry.completed_bytes;
         let forgotten = Arc::make_mut(entry).merge_completed(agent.as_str(), &tasks, capacity);
         self.history_bytes += entry.completed_bytes;

@@ -44,3 +44,13 @@ fn reported_statuses_replace_update_that_arrived_first() {
     view.apply(ViewChange::Task(running.clone()));
     assert_eq!(read(&view, Read::Tasks).get_tasks.expect("tasks").tasks, [running]);
 }
+
+#[test]
+fn ignores_report_that_is_older_than_full_history() {
+    let limits = HistoryLimits { completed_tasks_per_framework: 2, ..HistoryLimits::default() };
+    let view = View::new(limits, 10);
+    view.apply(framework("f"));
+    report(&view, "root", "a", &[("u", 3.0)]);
+    assert_eq!(report(&view, "root", "a", &[("t", 2.0)]), ["t@a", "u@a"]);
+    assert_eq!(report(&view, "root", "a", &[("u", 1.0)]), ["t@a", "u@a"]);
+}
