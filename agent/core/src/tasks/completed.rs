@@ -63,6 +63,36 @@ impl Core {
 /// confidential, so they do not stay on disk.
 fn description(task: &Task) -> v1::TaskInfo {
     let v1::TaskInfo { command, executor, .. } = task.spec().identification();
-    let info = v1::TaskInfo { command, executor, data: None, ..task.info().clone() };
+    let mut info = v1::TaskInfo { command, executor, data: None, ..task.info().clone() };
+    remove_confidential(&mut info);
     if memory_of(&info) <= INLINE_BYTES_MAX { info } else { summary::of_task(&info) }
+}
+
+/// Removes the fields of checks and containers that can hold passwords as plain text. The values of `Secret` messages
+/// were already removed when the task arrived.
+#[expect(deprecated, reason = "frameworks can still set an image's `credential`")]
+fn remove_confidential(info: &mut v1::TaskInfo) {
+    info.check = None;
+    if let Some(check) = &mut info.health_check {
+        check.command = None;
+    }
+    let Some(v1::ContainerInfo { docker, mesos, volumes, .. }) = &mut info.container else {
+        return;
+    };
+    if let Some(docker) = docker {
+        docker.parameters.clear();
+    }
+    for source in volumes.iter_mut().filter_map(|volume| volume.source.as_mut()) {
+        if let Some(volume) = &mut source.docker_volume {
+            volume.driver_options = None;
+        }
+        if let Some(volume) = &mut source.csi_volume {
+            volume.static_provisioning = None;
+        }
+    }
+    let root_image = mesos.as_mut().and_then(|mesos| mesos.image.as_mut());
+    let images = volumes.iter_mut().filter_map(|volume| volume.image.as_mut()).chain(root_image);
+    for image in images.filter_map(|image| image.docker.as_mut()) {
+        image.credential = None;
+    }
 }

@@ -55,3 +55,26 @@ fn newest_tasks_survive_reboot_but_not_new_id() {
     world.restart(config(), &[]);
     assert!(world.records.completed_tasks.is_empty());
 }
+
+#[test]
+#[expect(deprecated, reason = "frameworks can still set an image's `credential`")]
+fn completed_task_has_no_passwords() {
+    let password = || "hunter2".to_owned();
+    let mut info = task("t");
+    info.health_check.get_or_insert_default().command.get_or_insert_default().value =
+        Some(password());
+    info.check.get_or_insert_default().command.get_or_insert_default().command.value =
+        Some(password());
+    let container = info.container.get_or_insert_default();
+    let parameter = v1::Parameter { key: "env".to_owned(), value: password() };
+    container.docker.get_or_insert_default().parameters.push(parameter);
+    let image = container.mesos.get_or_insert_default().image.get_or_insert_default();
+    let image = image.docker.get_or_insert_default();
+    image.name = "alpine".to_owned();
+    image.credential.get_or_insert_default().secret = Some(password());
+    let mut world = World::registered();
+    world.run(&info, framework(&[]));
+    world.shutdown_framework();
+    let listed = format!("{:?}", list(&mut world, 1).completed);
+    assert!(listed.contains("alpine") && !listed.contains("hunter2"), "{listed}");
+}
