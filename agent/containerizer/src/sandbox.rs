@@ -30,7 +30,7 @@ use nix::errno::Errno;
 use nix::fcntl::{OFlag, open, openat};
 use nix::sys::stat::{Mode, fchmod};
 
-use crate::host::open_directory::create_traversable;
+use crate::host::open_directory::{create_traversable, make_traversable};
 
 pub(crate) use collector::{REMOVING, SANDBOXES};
 pub use log::LogLimits;
@@ -175,6 +175,12 @@ impl Sandbox {
         let runs = path.parent().unwrap_or(work_dir);
         create_traversable(runs)
             .map_err(|source| SandboxError::Create { path: runs.to_owned(), source })?;
+        // Earlier releases applied the inherited umask. Only `runs` and the top directory can be closed on purpose.
+        let top = work_dir.join(SANDBOXES);
+        for parent in runs.ancestors().skip(1).take_while(|parent| *parent != top.as_path()) {
+            make_traversable(parent)
+                .map_err(|source| SandboxError::Create { path: parent.to_owned(), source })?;
+        }
         // Create the sandbox non-recursively, so that an existing directory is an error. The mode gives the group no
         // access, because other users may be in the same group as the task's user.
         DirBuilder::new()
@@ -286,6 +292,18 @@ mod tests {
 
         let error = Sandbox::create(work.path(), &sandbox_id("c1"), None).expect_err("must be new");
         assert!(matches!(error, SandboxError::Create { .. }), "{error}");
+    }
+
+    #[test]
+    fn repairs_directories_that_a_umask_closed() {
+        let work = tempfile::tempdir().expect("tempdir");
+        let path = sandbox_path(work.path(), &sandbox_id("c1")).expect("a path");
+        let runs = path.parent().expect("parent");
+        DirBuilder::new().recursive(true).mode(0o700).create(runs).expect("create");
+        Sandbox::create(work.path(), &sandbox_id("c1"), None).expect("create");
+        let mode = |path: &Path| fs::metadata(path).expect("metadata").mode() & 0o777;
+        let modes: Vec<u32> = runs.ancestors().take(7).map(mode).collect();
+        assert_eq!(modes, [0o700, 0o711, 0o711, 0o711, 0o711, 0o711, 0o700]);
     }
 
     #[test]

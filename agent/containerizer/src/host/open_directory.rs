@@ -25,6 +25,14 @@ pub fn create_traversable(path: &Path) -> io::Result<()> {
     }
 }
 
+/// Lets all users traverse an existing directory, if they cannot already.
+pub(crate) fn make_traversable(path: &Path) -> io::Result<()> {
+    if fs::metadata(path)?.permissions().mode() & MODE != MODE {
+        fs::set_permissions(path, Permissions::from_mode(MODE))?;
+    }
+    Ok(())
+}
+
 /// Returns the first directory on the way to `path` that other users have no permission to traverse.
 pub fn untraversable_ancestor(path: &Path) -> Option<PathBuf> {
     let ancestors: Vec<&Path> = path.ancestors().collect();
