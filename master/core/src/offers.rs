@@ -11,7 +11,7 @@ use mezzo_master_allocator::{Allocation, FILTER_DURATION_MAX};
 use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability::Type as Capability;
 use mezzo_proto::v1::scheduler::{Event, event};
-use mezzo_types::{AgentId, FrameworkId, Now, OfferId, Position, Principal, Resources};
+use mezzo_types::{AgentId, FrameworkId, Now, OfferId, Position, Resources};
 use prost::Message;
 
 pub(crate) use self::inverse::InverseOffers;
@@ -88,7 +88,7 @@ impl Master {
             };
             let encoded = offer.encode_to_vec();
             let excess_bytes = encoded.len().saturating_sub(TYPICAL_OFFER_BYTES);
-            let principal = framework.principal().map(Principal::new);
+            let principal = framework.principal().cloned();
             if excess_bytes > 0
                 && (framework.offers().excess_bytes() + excess_bytes > EXCESS_BYTES_MAX
                     || !self.offers.fits_budget(&principal, excess_bytes))

@@ -185,7 +185,8 @@ impl Master {
         }
         let mut info = update.framework_info;
         let principal = self.frameworks.get(id).and_then(|framework| framework.principal());
-        put_principal(&mut info, principal).map_err(Refusal::BadRequest)?;
+        put_principal(&mut info, principal.map(|principal| &**principal))
+            .map_err(Refusal::BadRequest)?;
         size::framework_info(&info).map_err(Refusal::TooLarge)?;
         validation::framework_info(&info, self.frameworks.get(id)).map_err(Refusal::BadRequest)?;
         validation::roles_subset(

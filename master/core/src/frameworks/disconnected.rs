@@ -16,7 +16,7 @@ impl Master {
         let Some(id) = self.frameworks.of_stream(stream).cloned() else { return };
         self.disconnect(now, &id);
         let principal = self.frameworks.get(&id).and_then(|framework| framework.principal());
-        let principal = principal.map(Principal::new);
+        let principal = principal.cloned();
         self.start_failover(now, &id, Duration::ZERO);
         self.remove_surplus_disconnected(now, &principal);
         self.manage_unattended(now, &id);

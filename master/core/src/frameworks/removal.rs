@@ -32,7 +32,7 @@ impl Master {
                 info: Some(completed_info(framework.info())),
                 state: framework_record::State::Completed as i32,
                 since_unix_ns: now.unix_ns,
-                principal: framework.principal().unwrap_or_default().to_owned(),
+                principal: framework.principal().map(ToString::to_string).unwrap_or_default(),
             }),
         }));
         let mut agents = BTreeSet::new();

@@ -124,7 +124,7 @@ impl Master {
         // the budget, because a known framework counts against its owner's budget.
         if let Some(old) = existing {
             if let (Some(owner), Some(caller)) = (old.principal(), principal)
-                && owner != caller
+                && **owner != *caller
             {
                 return Err(format!(
                     "framework '{}' belongs to another principal, and the caller is authenticated as '{caller}': \
@@ -257,7 +257,7 @@ impl Master {
             }
             return admitted_position;
         }
-        let principal = framework.principal().map(str::to_owned);
+        let principal = framework.principal().cloned();
         let position = self.persist_framework(now.unix_ns, &info, principal.as_deref());
         if let Some(framework) = self.frameworks.get_mut(id) {
             framework.admitted_position = position;

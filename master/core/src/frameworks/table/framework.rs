@@ -147,8 +147,8 @@ impl Framework {
     }
 
     /// Returns the principal that subscribed the framework, if callers are authenticated.
-    pub(crate) fn principal(&self) -> Option<&str> {
-        self.principal.as_deref()
+    pub(crate) fn principal(&self) -> Option<&Principal> {
+        self.principal.as_ref()
     }
 
     /// Returns the stream, if the framework is connected.
