@@ -47,7 +47,9 @@ pub(crate) enum FileError {
     Ambiguous { task: TaskId },
     #[error("task '{task}' is not known to this agent")]
     NoTask { task: TaskId },
-    #[error("task '{task}' has no sandbox: its container was never created")]
+    #[error(
+        "task '{task}' has no sandbox: its container was never created, or the sandbox was garbage-collected"
+    )]
     NoSandbox { task: TaskId },
     #[error("there is no file '{path}' in the sandbox of task '{task}'")]
     NoFile { path: String, task: TaskId },
