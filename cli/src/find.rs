@@ -207,7 +207,11 @@ pub(crate) async fn agent(
     let found = agents.into_iter().find(|agent| agent.agent_info.id.as_ref() == Some(agent_id));
     found.ok_or_else(|| {
         Failure::new(format!("the task's agent {} is not connected to the master", agent_id.value))
-            .hint("the task's files are on that agent's machine; `mezzo agents` shows its state")
+            .hint(format!(
+                "the task's files are on that agent's machine, in slaves/{} of its work directory; \
+                 `mezzo agents` shows the agent's state, unless it was removed",
+                agent_id.value
+            ))
     })
 }
 

@@ -20,7 +20,7 @@ pub(crate) struct KillArguments {
     #[arg(long, value_name = "ID")]
     framework: Option<String>,
 
-    /// Time between SIGTERM and SIGKILL [default: the task's or the agent's setting]
+    /// Time between the stop signal and SIGKILL [default: the task's or the agent's setting]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     grace: Option<Duration>,
 }

@@ -72,12 +72,17 @@ pub(crate) fn unschedulable_reason(agents: &[Agent], demand: &Demand) -> String 
             return format!("no agent has {amount} {unit}: the largest has {largest}");
         }
     }
-    let is_large_enough =
-        |agent: &&&Agent| wanted.iter().all(|(name, _, amount)| *amount <= total(agent, name));
-    match active.iter().find(is_large_enough) {
-        None => "no agent is large enough".to_owned(),
-        Some(_) => "all agents that are large enough are busy".to_owned(),
-    }
+    let mut large_enough = active;
+    large_enough
+        .retain(|agent| wanted.iter().all(|(name, _, amount)| *amount <= total(agent, name)));
+    let reason = if large_enough.is_empty() {
+        "no agent is large enough"
+    } else if demand.gpus == 0 && large_enough.iter().all(|agent| total(agent, "gpus") > 0.0) {
+        "all agents that are large enough are busy or kept for tasks with GPUs; see the master's --filter-gpu-resources"
+    } else {
+        "all agents that are large enough are busy"
+    };
+    reason.to_owned()
 }
 
 #[cfg(test)]
@@ -120,6 +125,10 @@ mod tests {
         ] {
             assert_eq!(unschedulable_reason(&agents, &DEMAND), expected);
         }
+        let mut with_gpus = agent(2.0, 64.0);
+        let gpus = v1::Resource { name: "gpus".to_owned(), ..with_gpus.total_resources[0].clone() };
+        with_gpus.total_resources.push(gpus);
+        assert!(unschedulable_reason(&[with_gpus], &DEMAND).contains("--filter-gpu-resources"));
         let ports = Demand { ports: 2, ..DEMAND };
         let expected = "no agent has 2 ports: the largest has 0";
         assert_eq!(unschedulable_reason(&[agent(2.0, 64.0)], &ports), expected);

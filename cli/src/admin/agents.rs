@@ -15,7 +15,7 @@ pub(crate) struct DrainArguments {
     /// The agent's host, or its id as `mezzo agents` shows it.
     agent: String,
 
-    /// Maximum time between SIGTERM and SIGKILL; overrides longer grace periods of tasks.
+    /// Maximum time between the stop signal and SIGKILL; overrides longer grace periods of tasks.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     max_grace: Option<Duration>,
 

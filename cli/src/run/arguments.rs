@@ -26,7 +26,8 @@ Exits with the command's exit code, or 128 + N if signal N killed it; 124 after 
 after Ctrl-C; 1 if the command could not be run. With several instances, the first failed \
 instance determines the exit code.
 
-Ctrl-C sends the task SIGTERM, then SIGKILL after its grace period, and waits for it to end. A \
+Ctrl-C sends the task its stop signal (usually SIGTERM), then SIGKILL \
+after its grace period, and waits for it to end. A \
 second Ctrl-C exits without waiting.
 
 After --detach, use `mezzo logs` to see the task's output and `mezzo kill` to stop it. The task \
@@ -92,7 +93,7 @@ pub(crate) struct RunArguments {
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) timeout: Option<Duration>,
 
-    /// Time between SIGTERM and SIGKILL when a task is killed; the agent's default is 3s.
+    /// Time between the stop signal and SIGKILL when a task is killed; the agent's default is 3s.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) grace: Option<Duration>,
 
