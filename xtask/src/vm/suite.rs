@@ -12,11 +12,14 @@ use super::quoted;
 use crate::{cargo, host, nextest};
 
 /// Time limit of the whole suite, including the boot.
-const LIMIT: Duration = Duration::from_secs(1500);
+const LIMIT: Duration = Duration::from_secs(2400);
 /// Time limit of one test binary.
 const PROGRAM_LIMIT_S: u32 = 900;
 /// Factor for the tests' timeouts, because the processor may be emulated.
 const TIME_SCALE: &str = "5";
+
+/// A test that runs alone, because other processes spoil its measurement.
+const MEASURING_TEST: &str = "counting::processor_time_agrees_with_the_controller";
 
 /// A selection of tests from one test binary.
 struct TestSelection {
@@ -28,6 +31,7 @@ struct TestSelection {
 
 const SELECTIONS: &[TestSelection] = &[
     // Tests of the eBPF programs.
+    TestSelection { binary_id: "mezzo-agent-accounting::kernel", names: &[MEASURING_TEST] },
     TestSelection { binary_id: "mezzo-agent-accounting::kernel", names: &[] },
     // Tests of limits, kills and usage, with all controllers in the cgroup v2 hierarchy.
     TestSelection {
@@ -47,7 +51,7 @@ const SELECTIONS: &[TestSelection] = &[
     TestSelection {
         binary_id: "mezzo-tests::e2e",
         names: &[
-            "gpus::",
+            "tasks::gpus::",
             "images::cgroups::",
             "guards::",
             "survival::",
@@ -87,6 +91,9 @@ pub fn run() -> Result<()> {
         writeln!(script, "cd {}", quoted(directory))?;
         writeln!(script, "echo; echo '== {binary_id}'")?;
         write!(script, "timeout --kill-after=10 {PROGRAM_LIMIT_S} {}", quoted(path))?;
+        if !names.contains(&MEASURING_TEST) {
+            write!(script, " --skip {MEASURING_TEST}")?;
+        }
         for name in *names {
             // A renamed test must not be skipped silently.
             if !tests.keys().any(|test| test.contains(name)) {

@@ -347,10 +347,16 @@ async fn limits_the_buffers_of_tcp_sockets() {
         &group,
         &format!("exec 2>&1; sleep 1000 | python3 -c \"{FILL_TCP_BUFFERS}\""),
     );
-    assert_eq!(child.first_line(), "sent\n");
+    let line = child.first_line();
+    let oom_kills = group.oom_kills().expect("OOM kills should be counted");
     let used = group.usage().expect("usage").memory.expect("usage should be counted").tcp_bytes;
     group.destroy().await.expect("destroy");
     child.wait();
+    // Cgroup v2 counts the buffers as ordinary memory, so the OOM killer may enforce the limit.
+    if oom_kills > 0 && Path::new("/sys/fs/cgroup/cgroup.controllers").exists() {
+        return assert!(used < 64 << 20, "{used} bytes");
+    }
+    assert_eq!(line, "sent\n");
     // The upper bound is generous: the kernel allows each connection a few pages even beyond the limit.
     assert!((1 << 20..64 << 20).contains(&used), "{used} bytes");
 }
