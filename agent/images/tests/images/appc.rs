@@ -34,7 +34,7 @@ async fn downloads_image_once_and_keeps_it_across_restart() {
         "/moved" => Response::new(200, aci("one")),
         _ => Response::new(404, ""),
     });
-    let mut agent = Agent::new();
+    let mut agent = Agent::with_config(|config| config.appc_prefix = "http://".to_owned());
     let name = format!("appc://{}/team/app,version=1.2", server.host());
     for _ in 0..2 {
         assert_eq!(agent.read(&agent.pull(&name).await.unwrap(), "b"), b"one");
