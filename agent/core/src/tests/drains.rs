@@ -12,7 +12,8 @@ use crate::LinkId;
 
 pub(super) fn drain(world: &mut World, max_grace: Option<f64>, mark_gone: bool) {
     let max_grace_period = max_grace.and_then(|seconds| grace(seconds).grace_period);
-    let config = v1::DrainConfig { max_grace_period, mark_gone: Some(mark_gone) };
+    let config =
+        v1::DrainConfig { max_grace_period, mark_gone: Some(mark_gone), move_timeout: None };
     world.send_as_master(master_to_agent::Message::Drain(Drain {
         config: Some(config),
         ended: false,

@@ -294,7 +294,7 @@ fn supports_deprecated_quota_calls() {
 }
 
 fn drain(agent: &str, mark_gone: bool) -> OperatorCommand {
-    let config = v1::DrainConfig { max_grace_period: None, mark_gone: Some(mark_gone) };
+    let config = v1::DrainConfig { mark_gone: Some(mark_gone), ..Default::default() };
     OperatorCommand::Drain { agent: agent.into(), config }
 }
 
@@ -373,6 +373,7 @@ fn drain_continues_after_failover() {
     let config = v1::DrainConfig {
         max_grace_period: Some(v1::DurationInfo { nanoseconds: 7 }),
         mark_gone: Some(false),
+        move_timeout: None,
     };
     assert_done(&mut cluster, OperatorCommand::Drain { agent: agent.as_str().into(), config });
     let mut cluster = cluster.fail_over();

@@ -167,7 +167,7 @@ fn operator_command(agent: &str, kind: u8, amount: u8) -> OperatorCommand {
         0 => OperatorCommand::Drain { agent, config: v1::DrainConfig::default() },
         1 => OperatorCommand::Drain {
             agent,
-            config: v1::DrainConfig { mark_gone: Some(true), max_grace_period: None },
+            config: v1::DrainConfig { mark_gone: Some(true), ..Default::default() },
         },
         2 => OperatorCommand::Deactivate(agent),
         3 | 4 => OperatorCommand::Reactivate(agent),

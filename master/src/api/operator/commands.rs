@@ -84,14 +84,13 @@ pub(crate) fn parse_command(kind: Type, call: Call) -> Result<OperatorCommand, C
 }
 
 fn drain_config(drain: &DrainAgent) -> v1::DrainConfig {
-    let nanoseconds = drain.max_grace_period.as_ref().map(|grace| {
-        let seconds = grace.seconds.saturating_mul(1_000_000_000);
-        seconds.saturating_add(i64::from(grace.nanos))
-    });
-    v1::DrainConfig {
-        max_grace_period: nanoseconds.map(|nanoseconds| v1::DurationInfo { nanoseconds }),
-        mark_gone: Some(drain.mark_gone()),
-    }
+    let [max_grace_period, move_timeout] =
+        [drain.max_grace_period, drain.move_timeout].map(|time| {
+            let time = time?;
+            let seconds = time.seconds.saturating_mul(1_000_000_000);
+            Some(v1::DurationInfo { nanoseconds: seconds.saturating_add(i64::from(time.nanos)) })
+        });
+    v1::DrainConfig { max_grace_period, mark_gone: Some(drain.mark_gone()), move_timeout }
 }
 
 /// Converts the leader loop's reply to a command into success, or into an error with an HTTP status. Use this function

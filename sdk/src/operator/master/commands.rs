@@ -211,6 +211,7 @@ impl Master {
                 agent_id,
                 max_grace_period: max_grace_period.map(protobuf_duration),
                 mark_gone: Some(mark_gone),
+                move_timeout: None,
             }),
             ..Default::default()
         })
