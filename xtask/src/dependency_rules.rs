@@ -79,7 +79,11 @@ const AGENT_LAYERS: &[(&str, &[&str])] = &[
     ("mezzo-agent", &["accounting", "container", "containerizer", "core", "images", "sys"]),
     ("mezzo-agent-simulated", &["container", "core"]),
     ("mezzo-agent-core", &["container"]),
-    ("mezzo-agent-containerizer", &["accounting", "container", "images", "launcher", "sys"]),
+    (
+        "mezzo-agent-containerizer",
+        &["accounting", "container", "disk", "images", "launcher", "sys"],
+    ),
+    ("mezzo-agent-disk", &["sys"]),
     ("mezzo-agent-images", &[]),
     ("mezzo-agent-launcher", &["container", "sys"]),
     ("mezzo-agent-accounting", &["ebpf-common", "sys"]),

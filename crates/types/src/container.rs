@@ -10,6 +10,7 @@ mod dns;
 mod docker;
 mod docker_mounts;
 mod docker_values;
+mod io_limits;
 mod logs;
 mod rlimits;
 mod stop_signal;
@@ -25,6 +26,7 @@ use mezzo_proto::v1::r_limit_info::r_limit::Type as RlimitType;
 
 pub use capabilities::{CapabilityRequest, capability_bit};
 pub use dns::DnsRequest;
+pub use io_limits::IoLimits;
 pub use logs::LogRequest;
 pub use rlimits::Rlimit;
 pub use stop_signal::parse_stop_signal;
@@ -63,6 +65,7 @@ pub struct ContainerRequest {
     pub shm_bytes: Option<u64>,
     /// Resource limits, at most one of each kind.
     pub rlimits: Vec<Rlimit>,
+    pub io_limits: IoLimits,
     pub capabilities: CapabilityRequest,
     pub seccomp: SeccompRequest,
     pub no_new_privileges: bool,
@@ -224,6 +227,7 @@ impl ContainerRequest {
         self.host_pid_namespace = linux.share_pid_namespace();
         self.host_ipc_namespace = linux.ipc_mode() == IpcMode::ShareParent;
         self.shm_bytes = linux.shm_size.filter(|mib| *mib > 0).map(|mib| u64::from(mib) << 20);
+        self.io_limits = IoLimits::parse(&linux.io_limits.unwrap_or_default())?;
         let Some(seccomp) = &linux.seccomp else { return Ok(()) };
         self.seccomp = match (&seccomp.profile_name, seccomp.unconfined()) {
             (None, false) => SeccompRequest::Default,

@@ -44,8 +44,8 @@ pub use attributes::{
 };
 pub use container::{
     CapabilityRequest, CommandOverrides, ContainerError, ContainerRequest, DnsRequest,
-    ImageRequest, LogRequest, Rlimit, SeccompRequest, TmpfsRequest, VolumeRequest, VolumeSource,
-    capability_bit, parse_stop_signal,
+    ImageRequest, IoLimits, LogRequest, Rlimit, SeccompRequest, TmpfsRequest, VolumeRequest,
+    VolumeSource, capability_bit, parse_stop_signal,
 };
 pub use duration::{DurationError, format_duration, parse_duration};
 pub use fault_domain::{DomainError, format_domain, parse_domain};
