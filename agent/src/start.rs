@@ -226,7 +226,7 @@ impl PreparedAgent {
                  parent, or choose another --work-dir"
             );
         }
-        let access = flags.access.access(&flags.identity, &identity, &work_dir);
+        let access = flags.access.access(&identity, &work_dir);
         let access = access.map_err(AgentError::Access)?;
         let masters = Masters::parse(&flags.master, identity, flags.peer_timeout, flags.insecure)
             .map_err(AgentError::Master)?;

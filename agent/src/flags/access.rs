@@ -6,8 +6,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use mezzo_access::{
-    Acceptor, AclsFlag, Authenticator, ExecutorTokens, HEALTH_CHECK, Identity, IdentityFlags,
-    OwnAgentKey, Plaintext, Realm, SecretFileError, Verifiers, acls_flag,
+    Acceptor, AcceptorError, AclsFlag, Authenticator, ExecutorTokens, HEALTH_CHECK, Identity,
+    IdentityFlags, OwnAgentKey, Plaintext, Realm, SecretFileError, Verifiers, acls_flag,
 };
 
 use crate::api::{endpoint, is_under};
@@ -22,15 +22,8 @@ const KEY_BYTES: usize = 32;
 pub enum AccessError {
     #[error(transparent)]
     Credentials(#[from] SecretFileError),
-    #[error(
-        "--tls-ca also enables TLS on the agent's port, which needs a certificate: set --tls-cert and \
-         --tls-key; `mezzo certs agent --host NAME` creates them"
-    )]
-    NoCertificate,
-    #[error(
-        "--allow-plaintext is only valid while migrating to TLS: also set --tls-ca, --tls-cert and --tls-key"
-    )]
-    PlaintextWithoutTls,
+    #[error(transparent)]
+    Tls(#[from] AcceptorError),
     #[error("could not use {path} as the signing key for executor tokens")]
     Key {
         path: PathBuf,
@@ -124,17 +117,15 @@ impl AccessFlags {
 
     pub(crate) fn access(
         &self,
-        identity_flags: &IdentityFlags,
         identity: &Identity,
         work_dir: &Path,
     ) -> Result<Access, AccessError> {
-        let acceptor = Acceptor::new(identity);
-        if identity_flags.tls_ca.is_some() && acceptor.is_none() {
-            return Err(AccessError::NoCertificate);
-        }
-        if self.allow_plaintext && acceptor.is_none() {
-            return Err(AccessError::PlaintextWithoutTls);
-        }
+        let plaintext = match self.allow_plaintext {
+            true => Plaintext::Allowed,
+            // Third-party executors do not use TLS, so accept plaintext connections from this machine.
+            false => Plaintext::LocalOnly,
+        };
+        let acceptor = Acceptor::for_daemon(identity, plaintext)?;
         let can_identify = self.has_credential_source() || acceptor.is_some();
         let required_by_default = self.requires_authentication(can_identify);
         let tokens = match self.authenticate_http_executors.unwrap_or(required_by_default) {
@@ -148,12 +139,6 @@ impl AccessFlags {
         let readwrite = self.authenticate_http_readwrite.unwrap_or(required_by_default);
         let realm_of = move |path: &str| realm(path, readonly, readwrite);
         let authenticator = can_identify.then(|| Authenticator::new(verifiers, None, realm_of));
-        let plaintext = match self.allow_plaintext {
-            true => Plaintext::Allowed,
-            // Third-party executors do not use TLS, so accept plaintext connections from this machine.
-            false => Plaintext::LocalOnly,
-        };
-        let acceptor = acceptor.map(|acceptor| acceptor.allowing(plaintext));
         Ok(Access { authenticator, acceptor, tokens, agent_key })
     }
 

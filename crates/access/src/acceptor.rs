@@ -55,7 +55,38 @@ pub struct MasterCertificate;
 /// A plaintext or TLS connection.
 pub type AcceptedStream<S> = Either<S, Box<TlsStream<S>>>;
 
+/// The TLS flags of a server contradict each other.
+#[derive(Debug, thiserror::Error)]
+pub enum AcceptorError {
+    #[error(
+        "--tls-ca also enables TLS on this server's port, which needs a certificate: set --tls-cert \
+         and --tls-key; `mezzo certs` creates them"
+    )]
+    NoCertificate,
+    #[error(
+        "--allow-plaintext is only for migrating to TLS: also set --tls-ca, --tls-cert and \
+         --tls-key"
+    )]
+    PlaintextWithoutTls,
+}
+
 impl Acceptor {
+    /// Returns the acceptor for a daemon's port, or `None` if `identity` does not use TLS.
+    ///
+    /// # Errors
+    /// `identity` uses TLS but has no certificate, or `plaintext` is [`Plaintext::Allowed`] without TLS.
+    pub fn for_daemon(
+        identity: &Identity,
+        plaintext: Plaintext,
+    ) -> Result<Option<Self>, AcceptorError> {
+        match Self::new(identity) {
+            Some(acceptor) => Ok(Some(acceptor.allowing(plaintext))),
+            None if identity.is_encrypted() => Err(AcceptorError::NoCertificate),
+            None if plaintext == Plaintext::Allowed => Err(AcceptorError::PlaintextWithoutTls),
+            None => Ok(None),
+        }
+    }
+
     /// Returns `None` if this process has no certificate, and therefore does not serve TLS.
     pub fn new(identity: &Identity) -> Option<Self> {
         let tls = identity.tls()?;

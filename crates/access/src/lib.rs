@@ -72,7 +72,9 @@ mod token_keys;
 mod verification_queue;
 
 #[cfg(feature = "server")]
-pub use acceptor::{AcceptedStream, Acceptor, CertificateIdentity, MasterCertificate, Plaintext};
+pub use acceptor::{
+    AcceptedStream, Acceptor, AcceptorError, CertificateIdentity, MasterCertificate, Plaintext,
+};
 #[cfg(feature = "server")]
 pub use acls::CurrentAcls;
 #[cfg(feature = "server")]

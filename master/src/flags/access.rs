@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use mezzo_access::{
-    Acceptor, AclsFlag, Authenticator, HEALTH_CHECK, Identity, IdentityError, IdentityFlags,
-    Plaintext, Realm, SecretFileError, Verifiers, acls_flag,
+    Acceptor, AcceptorError, AclsFlag, Authenticator, HEALTH_CHECK, Identity, IdentityError,
+    IdentityFlags, Plaintext, Realm, SecretFileError, Verifiers, acls_flag,
 };
 use mezzo_proto::v1;
 
@@ -17,13 +17,8 @@ pub(crate) enum AccessError {
     Identity(#[from] IdentityError),
     #[error(transparent)]
     Credentials(#[from] SecretFileError),
-    #[error("a master with --tls-ca needs a certificate: set --tls-cert and --tls-key")]
-    NoCertificate,
-    #[error(
-        "--allow-plaintext is only for migrating to TLS: also set --tls-ca, --tls-cert and \
-         --tls-key"
-    )]
-    PlaintextWithoutTls,
+    #[error(transparent)]
+    Tls(#[from] AcceptorError),
     #[error(
         "the --authenticate-... flags need a way to verify callers: set --credentials, \
          --jwt-keys or --tls-ca"
@@ -130,13 +125,9 @@ impl AccessFlags {
             return Err(AccessError::Token);
         }
         let mut identity = Identity::read(identity_flags)?;
-        let mut acceptor = Acceptor::new(&identity);
-        if identity_flags.tls_ca.is_some() && acceptor.is_none() {
-            return Err(AccessError::NoCertificate);
-        }
+        let plaintext = if self.allow_plaintext { Plaintext::Allowed } else { Plaintext::Rejected };
+        let acceptor = Acceptor::for_daemon(&identity, plaintext)?;
         if self.allow_plaintext {
-            let tls_acceptor = acceptor.ok_or(AccessError::PlaintextWithoutTls)?;
-            acceptor = Some(tls_acceptor.allowing(Plaintext::Allowed));
             identity = identity.allowing_plaintext();
         }
         if !self.can_authenticate() && acceptor.is_none() {
