@@ -22,6 +22,7 @@ impl Detector {
         let default_port = match server {
             ServerKind::Master => election::MASTER_PORT,
             ServerKind::Agent => 5051,
+            ServerKind::Scheduler => 8080,
         };
         let settings = DetectorSettings { default_port, ..DetectorSettings::default() };
         let inner = election::Detector::with_settings(text, settings)

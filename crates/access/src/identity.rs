@@ -90,6 +90,8 @@ pub enum ServerKind {
     Master,
     /// An agent. Its certificate must contain the host that the client connects to.
     Agent,
+    /// The app scheduler. Its certificate must contain the host that the client connects to.
+    Scheduler,
 }
 
 impl Display for ServerKind {
@@ -97,6 +99,7 @@ impl Display for ServerKind {
         f.write_str(match self {
             ServerKind::Master => "master",
             ServerKind::Agent => "agent",
+            ServerKind::Scheduler => "app scheduler",
         })
     }
 }

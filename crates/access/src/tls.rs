@@ -142,7 +142,7 @@ impl Tls {
     fn expected_name<'a>(&'a self, server: ServerKind, address: &'a str) -> &'a str {
         match server {
             ServerKind::Master => &self.files.master_name,
-            ServerKind::Agent => host(address),
+            ServerKind::Agent | ServerKind::Scheduler => host(address),
         }
     }
 

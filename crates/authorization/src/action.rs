@@ -78,6 +78,8 @@ actions! {
     MarkResourceProvidersGone "mark_resource_providers_gone" "resource_providers",
     ViewResourceProviders "view_resource_providers" "resource_providers",
     PruneImages "prune_images" "images",
+    ViewApps "view_apps" "apps",
+    ManageApps "manage_apps" "apps",
     ManageMasters "manage_masters" "masters",
 }
 

@@ -66,7 +66,7 @@ impl Names {
     }
 }
 
-/// Matches a name against a pattern. `a/%` matches every role below `a`, but not `a`. Only roles use this suffix.
+/// Matches a name against a pattern. `a/%` matches every role below `a`, but not `a`. Roles and apps use this suffix.
 fn matches_pattern(pattern: &str, name: &str) -> bool {
     match pattern.strip_suffix('%') {
         Some(prefix) if prefix.ends_with('/') => name.starts_with(prefix),

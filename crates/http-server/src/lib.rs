@@ -45,5 +45,5 @@ pub use log_toggle::parse_log_toggle;
 pub use memory::budget::{Budget, BudgetExhausted, Charge};
 pub use memory::leases::Leases;
 pub use memory::unread_responses::{MemoryGuard, QueuedErrors, ResponseMemory};
-pub use query::{percent_decoded, query_value};
+pub use query::{percent_decoded, query_value, query_values};
 pub use serve::serve;

@@ -2,7 +2,12 @@
 
 /// Returns the first value of `name`, decoded. Invalid UTF-8 is replaced.
 pub fn query_value(query: Option<&str>, name: &str) -> Option<String> {
-    query?.split('&').find_map(|pair| {
+    query_values(query, name).next()
+}
+
+/// Returns all values of `name`, decoded like [`query_value`].
+pub fn query_values(query: Option<&str>, name: &str) -> impl Iterator<Item = String> {
+    query.into_iter().flat_map(|query| query.split('&')).filter_map(move |pair| {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
         (decoded(key) == name).then(|| decoded(value))
     })
