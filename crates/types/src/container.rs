@@ -12,6 +12,8 @@ mod docker_mounts;
 mod docker_values;
 mod io_limits;
 mod logs;
+mod network;
+mod port_mapping;
 mod rlimits;
 mod stop_signal;
 mod volumes;
@@ -28,6 +30,8 @@ pub use capabilities::{CapabilityRequest, capability_bit};
 pub use dns::DnsRequest;
 pub use io_limits::IoLimits;
 pub use logs::LogRequest;
+pub use network::{BRIDGE_NETWORK, HOST_NETWORK, NO_NETWORK, NetworkMode, NetworkRequest};
+pub use port_mapping::{PortMapping, PortProtocol};
 pub use rlimits::Rlimit;
 pub use stop_signal::parse_stop_signal;
 pub use volumes::{TmpfsRequest, VolumeRequest, VolumeSource};
@@ -51,8 +55,8 @@ pub struct ContainerRequest {
     /// The command's standard streams are a terminal.
     pub terminal: bool,
     pub hostname: Option<String>,
-    /// The container has only a loopback interface.
-    pub no_network: bool,
+    pub network: NetworkMode,
+    pub bandwidth: v1::BandwidthLimits,
     pub dns: DnsRequest,
     pub logs: LogRequest,
     pub host_pid_namespace: bool,
@@ -141,10 +145,6 @@ impl ContainerRequest {
     pub fn parse(info: Option<&v1::ContainerInfo>) -> Result<Self, ContainerError> {
         let mut request = ContainerRequest::default();
         let Some(info) = info else { return Ok(request) };
-        // Mesos' Docker containerizer reads `network_infos` only for the network USER.
-        if !info.network_infos.is_empty() && info.r#type != Type::Docker as i32 {
-            return Err(ContainerError::new("container.network_infos", NO_NETWORKS_RULE));
-        }
         if info.tty_info.is_some() {
             let rule = "attaching to a task's terminal is not supported yet; remove this field, or use \
                  the Docker parameter tty";
@@ -176,6 +176,8 @@ impl ContainerRequest {
             }
             (false, _) => request.image = image.map(ImageRequest::parse).transpose()?,
         }
+        request.network = NetworkMode::parse(info, request.is_docker)?;
+        request.bandwidth = info.bandwidth.unwrap_or_default();
         request.check_volume_paths()?;
         let is_invalid = |name: &&String| {
             name.len() > HOSTNAME_BYTES_MAX || name.contains(|c: char| !c.is_ascii_graphic())
@@ -241,9 +243,6 @@ impl ContainerRequest {
         Ok(())
     }
 }
-
-const NO_NETWORKS_RULE: &str = "this version of Mezzo has no container networks; use the network of the host, and request \
-     ports as resources";
 
 /// Maximum length of an image name, which may contain the path of an archive.
 const IMAGE_NAME_BYTES_MAX: usize = 4096;

@@ -43,8 +43,9 @@ pub use attributes::{
     Attribute, AttributeError, AttributeFault, AttributeValue, Attributes, ParseAttributesError,
 };
 pub use container::{
-    CapabilityRequest, CommandOverrides, ContainerError, ContainerRequest, DnsRequest,
-    ImageRequest, IoLimits, LogRequest, Rlimit, SeccompRequest, TmpfsRequest, VolumeRequest,
+    BRIDGE_NETWORK, CapabilityRequest, CommandOverrides, ContainerError, ContainerRequest,
+    DnsRequest, HOST_NETWORK, ImageRequest, IoLimits, LogRequest, NO_NETWORK, NetworkMode,
+    NetworkRequest, PortMapping, PortProtocol, Rlimit, SeccompRequest, TmpfsRequest, VolumeRequest,
     VolumeSource, capability_bit, parse_stop_signal,
 };
 pub use duration::{DurationError, format_duration, parse_duration};

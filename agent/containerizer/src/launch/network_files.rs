@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use mezzo_types::{ContainerRequest, DnsRequest};
+use mezzo_types::{ContainerRequest, DnsRequest, NetworkMode};
 
 const LOOPBACK_HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n";
 
@@ -14,7 +14,8 @@ pub(super) fn generated_content(
 ) -> Option<String> {
     let dns = &request.dns;
     // A container with its own network has only a loopback interface, and can reach no address in the host's files.
-    let host_file = || (!request.no_network).then(|| fs::read_to_string(path).ok()).flatten();
+    let host_file =
+        || (request.network == NetworkMode::Host).then(|| fs::read_to_string(path).ok()).flatten();
     let sets_resolver =
         !(dns.servers.is_empty() && dns.search.is_empty() && dns.options.is_empty());
     match path {
@@ -22,7 +23,7 @@ pub(super) fn generated_content(
         "/etc/hosts" if hostname.is_some() || !dns.hosts.is_empty() => {
             Some(hosts(host_file().as_deref().unwrap_or(LOOPBACK_HOSTS), hostname, dns))
         }
-        "/etc/resolv.conf" if request.no_network || sets_resolver => {
+        "/etc/resolv.conf" if request.network != NetworkMode::Host || sets_resolver => {
             Some(resolv_conf(&host_file().unwrap_or_default(), dns))
         }
         _ => None,
@@ -31,7 +32,10 @@ pub(super) fn generated_content(
 
 /// Puts the requested entries first, so that they take precedence over those of `base`.
 fn hosts(base: &str, hostname: Option<&str>, dns: &DnsRequest) -> String {
-    let added = dns.hosts.iter().map(|(name, address)| format!("{address}\t{name}\n"));
+    let added = dns
+        .hosts
+        .iter()
+        .map(|(name, address)| format!("{}\t{name}\n", address.unwrap_or([127, 0, 0, 1].into())));
     let own = hostname.map(|name| format!("127.0.0.1\t{name}\n"));
     added.chain([format!("{}\n", base.trim_end())]).chain(own).collect()
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use mezzo_agent_accounting::Devices;
 use mezzo_agent_container::{Mount, MountSource, Rootfs, SANDBOX_IN_IMAGE, path_bytes};
 use mezzo_agent_images::Image;
-use mezzo_types::{ContainerId, ContainerRequest};
+use mezzo_types::{ContainerId, ContainerRequest, NetworkMode};
 
 use super::network_files::generated_content;
 use crate::host::device_node::nodes_of;
@@ -41,7 +41,7 @@ pub(super) fn add(
     // These mounts come first, so that the task's own volumes cover them.
     process.mounts.extend(declared_volumes(image));
 
-    if request.no_network {
+    if request.network != NetworkMode::Host {
         process.hostname.get_or_insert_with(|| id.as_str().chars().take(HOSTNAME_LENGTH).collect());
     }
     for target in NETWORK_FILES {

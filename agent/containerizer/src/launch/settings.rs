@@ -4,7 +4,9 @@ use mezzo_agent_container::{Confinement, Namespaces, ProcessSpec, ResourceLimit}
 use mezzo_agent_images::Image;
 use mezzo_agent_sys::hard_resource_limit;
 use mezzo_proto::v1::r_limit_info::r_limit::Type;
-use mezzo_types::{ContainerError, ContainerRequest, Rlimit, SeccompRequest, parse_stop_signal};
+use mezzo_types::{
+    ContainerError, ContainerRequest, NetworkMode, Rlimit, SeccompRequest, parse_stop_signal,
+};
 use nix::libc;
 
 const NEEDS_PRIVILEGED: &str = "it needs an agent that was started with --allow-privileged";
@@ -93,7 +95,7 @@ fn set_namespaces(
     process.set_namespaces(namespaces);
     process.nested_pid_namespace = request.no_init && namespaces.pid;
     process.user_namespace = request.has_user_namespace();
-    process.network_namespace = request.no_network;
+    process.network_namespace = request.network != NetworkMode::Host;
     process.hostname.clone_from(&request.hostname);
     process.shm_bytes = request.shm_bytes.unwrap_or(0);
     Ok(())

@@ -11,8 +11,8 @@ pub struct DnsRequest {
     pub search: Vec<String>,
     /// Options of resolv.conf(5), such as `ndots:2`.
     pub options: Vec<String>,
-    /// Additional entries of `/etc/hosts`.
-    pub hosts: Vec<(String, IpAddr)>,
+    /// Additional entries of `/etc/hosts`. `None` stands for the address at which the container reaches its host.
+    pub hosts: Vec<(String, Option<IpAddr>)>,
 }
 
 impl DnsRequest {
@@ -30,12 +30,11 @@ impl DnsRequest {
     }
 }
 
-fn parse_host(text: &str) -> Option<(String, IpAddr)> {
+fn parse_host(text: &str) -> Option<(String, Option<IpAddr>)> {
     let (name, address) = text.split_once(['=', ':']).filter(|(name, _)| !name.is_empty())?;
     let address = match address {
-        // A container that can reach its host shares the host's network.
-        "host-gateway" => IpAddr::from([127, 0, 0, 1]),
-        address => address.trim_matches(['[', ']']).parse().ok()?,
+        "host-gateway" => None,
+        address => Some(address.trim_matches(['[', ']']).parse().ok()?),
     };
     Some((name.to_owned(), address))
 }

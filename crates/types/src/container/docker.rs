@@ -1,14 +1,13 @@
 //! Containers of type DOCKER. Their `parameters` are the long options of `docker run`, without the dashes.
 
 use mezzo_proto::v1::container_info::DockerInfo;
-use mezzo_proto::v1::container_info::docker_info::Network;
 
 use super::docker_mounts::{parse_device, parse_mount, parse_tmpfs, parse_volume};
 use super::docker_values::{SIZE_RULE, parse_boolean, parse_size};
 use super::volumes::is_local_driver;
 use super::{
-    ContainerError, ContainerRequest, ImageRequest, NO_NETWORKS_RULE, Rlimit, SeccompRequest,
-    capability_bit, parse_stop_signal,
+    ContainerError, ContainerRequest, ImageRequest, Rlimit, SeccompRequest, capability_bit,
+    parse_stop_signal,
 };
 
 /// Docker parameters that are accepted but ignored. They are either only descriptive, or control something that the
@@ -37,17 +36,6 @@ impl ContainerRequest {
         let always_pull = docker.force_pull_image();
         self.image = Some(ImageRequest::new(&docker.image, always_pull, docker.config.as_ref())?);
         self.privileged = docker.privileged();
-        self.no_network = match docker.network() {
-            Network::Host => false,
-            Network::None => true,
-            other @ (Network::Bridge | Network::User) => {
-                let setting = format!("container.docker.network {}", other.as_str_name());
-                return Err(ContainerError::new(setting, NO_NETWORKS_RULE));
-            }
-        };
-        if !docker.port_mappings.is_empty() {
-            return Err(ContainerError::new("container.docker.port_mappings", NO_NETWORKS_RULE));
-        }
         if !is_local_driver(docker.volume_driver()) {
             return Err(ContainerError::new("container.docker.volume_driver", LOCAL_DRIVER_RULE));
         }
@@ -90,8 +78,8 @@ impl ContainerRequest {
                 overrides.stop_signal = Some(parse_stop_signal("the stop signal", value)?)
             }
             ("tty", _) => self.terminal = boolean()?,
-            ("net" | "network", "host" | "none") => self.no_network = value == "none",
-            ("net" | "network", _) => return refuse(NO_NETWORKS_RULE),
+            // `NetworkMode` reads this parameter.
+            ("net" | "network", _) => {}
             ("dns" | "dns-search" | "dns-option" | "dns-opt" | "add-host", _) => {
                 self.dns.read_parameter(key, value).map_err(invalid)?
             }

@@ -78,7 +78,8 @@ fn docker_parameters_become_settings() {
         Rlimit { kind: r_limit::Type::RlmtNofile, soft: 10, hard: 20 },
     ];
     assert_eq!(request.rlimits, limits);
-    assert!(request.host_pid_namespace && request.no_network && request.read_only_root);
+    assert!(request.host_pid_namespace && request.read_only_root);
+    assert_eq!(request.network, NetworkMode::None);
     assert_eq!(request.seccomp, SeccompRequest::Unconfined);
     let volume = |target, source, read_only| VolumeRequest::new(target, source, read_only).unwrap();
     let volumes = [
@@ -97,7 +98,7 @@ fn docker_parameters_become_settings() {
 fn errors_name_the_docker_parameter() {
     for (key, value, fragment) in [
         ("link", "db:hunter2", "parameter \"link\": it is not supported"),
-        ("net", "bridge", "\"net=bridge\": this version of Mezzo has no container networks"),
+        ("net", "container:db", "the network name \"container:db\""),
         ("tty", "maybe", "use true or false"),
         ("pid", "container:x", "must be 'host' or 'private'"),
         ("shm-size", "99999999999g", "positive size"),
@@ -137,12 +138,53 @@ fn mount_parameter_equals_the_short_forms() {
     }
 }
 
+fn on_networks(names: &[&str], mappings: &[(u32, &str)]) -> v1::ContainerInfo {
+    let mapping = |&(host_port, protocol): &(u32, &str)| v1::network_info::PortMapping {
+        host_port,
+        container_port: 80,
+        protocol: Some(protocol.into()),
+    };
+    let network = |&name: &&str| v1::NetworkInfo {
+        name: Some(name.into()),
+        port_mappings: mappings.iter().map(mapping).collect(),
+        ..Default::default()
+    };
+    v1::ContainerInfo { network_infos: names.iter().map(network).collect(), ..mesos_info() }
+}
+
 #[test]
-fn bridge_network_is_refused_with_an_alternative() {
-    let mut info = docker_info(&[]);
-    info.docker.as_mut().unwrap().set_network(Network::Bridge);
-    assert_refused(&info, "container.docker.network BRIDGE");
-    assert_refused(&info, "use the network of the host");
+fn docker_and_mesos_notations_select_the_same_network() {
+    let mode = |info| ContainerRequest::parse(Some(&info)).unwrap().network;
+    for (network, name) in [
+        (Network::Host, ""),
+        (Network::Host, "host"),
+        (Network::None, "none"),
+        (Network::Bridge, "bridge"),
+        (Network::Bridge, "mesos-bridge"),
+        (Network::User, "overlay"),
+    ] {
+        let mut info = docker_info(&[]);
+        info.docker.as_mut().unwrap().set_network(network);
+        info.network_infos = on_networks(&["overlay"], &[]).network_infos;
+        let expected = mode(on_networks(&[name], &[]));
+        assert_eq!(mode(info), expected);
+        assert_eq!(docker(&[("net", name)]).network, expected);
+    }
+}
+
+#[test]
+fn refuses_contradictory_networks_and_invalid_mappings() {
+    for (info, fragment) in [
+        (on_networks(&["bridge", "host"], &[]), "cannot be combined"),
+        (on_networks(&["bridge", "mesos-bridge"], &[]), "join it only once"),
+        (on_networks(&["../a"], &[]), "the network name"),
+        (on_networks(&[""], &[(80, "tcp")]), "use the network 'bridge'"),
+        (on_networks(&["a"], &[(65616, "tcp")]), "host_port 65616"),
+        (on_networks(&["a"], &[(80, "sctp")]), "use tcp or udp"),
+        (on_networks(&["a"], &[(80, "udp"), (80, ""), (80, "TCP")]), "host port 80/tcp"),
+    ] {
+        assert_refused(&info, fragment);
+    }
 }
 
 #[test]

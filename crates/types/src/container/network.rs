@@ -1,0 +1,212 @@
+//! The networks that a container asks for.
+
+use std::collections::BTreeSet;
+
+use mezzo_proto::v1;
+use mezzo_proto::v1::container_info::DockerInfo;
+use mezzo_proto::v1::container_info::docker_info::Network;
+
+use super::{ContainerError, PortMapping};
+use crate::Ranges;
+
+/// Name of the built-in bridge. Its addresses are valid on one agent only.
+pub const BRIDGE_NETWORK: &str = "bridge";
+/// Name that selects the network of the agent's machine.
+pub const HOST_NETWORK: &str = "host";
+/// Name that selects a network with only a loopback interface.
+pub const NO_NETWORK: &str = "none";
+/// Marathon's name for the bridge.
+const MARATHON_BRIDGE: &str = "mesos-bridge";
+
+/// Maximum number of networks of a container. Each network costs an interface and a run of its plugins.
+const NETWORKS_MAX: usize = 8;
+/// Maximum number of port mappings of a container. Every status update repeats them.
+const MAPPINGS_MAX: usize = 256;
+const NAME_BYTES_MAX: usize = 255;
+/// Maximum size of the labels of one network, which the agent stores and passes to plugins.
+const LABELS_BYTES_MAX: usize = 16 << 10;
+/// Lowest bandwidth limit. At this rate a full Ethernet frame already takes more than a second.
+const BITS_PER_SECOND_MIN: u64 = 8000;
+
+/// The network namespace of a container.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub enum NetworkMode {
+    /// The namespace of the agent.
+    #[default]
+    Host,
+    /// A namespace with only a loopback interface.
+    None,
+    /// A namespace with one interface for each of these networks, of which there is at least one.
+    Attached(Vec<NetworkRequest>),
+}
+
+/// A network to join.
+#[derive(Clone, Debug, PartialEq)]
+pub struct NetworkRequest {
+    /// [`BRIDGE_NETWORK`], or the name of a CNI network.
+    pub name: String,
+    pub port_mappings: Vec<PortMapping>,
+    /// Labels for CNI plugins.
+    pub labels: Vec<v1::Label>,
+}
+
+impl NetworkMode {
+    /// Returns the networks to join.
+    pub fn networks(&self) -> &[NetworkRequest] {
+        match self {
+            NetworkMode::Attached(networks) => networks,
+            NetworkMode::Host | NetworkMode::None => &[],
+        }
+    }
+
+    /// Checks the port mappings against the container's `ports` resource.
+    ///
+    /// # Errors
+    /// Names the first mapped host port that is not `allocated`.
+    pub fn check_host_ports(&self, allocated: &Ranges) -> Result<(), ContainerError> {
+        let mut ports = self.port_mappings().map(|mapping| mapping.host_port);
+        ports.find(|&port| !allocated.contains_value(port.into())).map_or(Ok(()), |port| {
+            let rule = "a mapped port must be allocated; add it to the resource 'ports'";
+            Err(ContainerError::new(format!("host port {port}"), rule))
+        })
+    }
+
+    pub(super) fn parse(info: &v1::ContainerInfo, is_docker: bool) -> Result<Self, ContainerError> {
+        if info.network_infos.len() > NETWORKS_MAX {
+            let rule = format!("a container can join at most {NETWORKS_MAX} networks");
+            return Err(ContainerError::new("container.network_infos", rule));
+        }
+        let networks = match info.docker.as_ref().filter(|_| is_docker) {
+            Some(docker) => vec![NetworkRequest::of_docker(docker, &info.network_infos)?],
+            None => {
+                // As in Mesos, an entry without a name asks for nothing.
+                let infos = info.network_infos.iter();
+                let infos =
+                    infos.filter(|it| !it.name().is_empty() || !it.port_mappings.is_empty());
+                infos.map(NetworkRequest::parse).collect::<Result<_, _>>()?
+            }
+        };
+        let mode = NetworkMode::of_networks(networks)?;
+        mode.check_mappings()?;
+        mode.check_bandwidth(info.bandwidth.unwrap_or_default())?;
+        Ok(mode)
+    }
+
+    fn of_networks(networks: Vec<NetworkRequest>) -> Result<Self, ContainerError> {
+        let mut names = BTreeSet::new();
+        for NetworkRequest { name, port_mappings, .. } in &networks {
+            let rule = match name.as_str() {
+                HOST_NETWORK | NO_NETWORK if networks.len() > 1 => {
+                    "it cannot be combined with other networks"
+                }
+                HOST_NETWORK | NO_NETWORK if !port_mappings.is_empty() => {
+                    "it has no port mappings; use the network 'bridge', or remove the mappings"
+                }
+                HOST_NETWORK => return Ok(NetworkMode::Host),
+                NO_NETWORK => return Ok(NetworkMode::None),
+                name if !names.insert(name) => "a container can join it only once",
+                _ => continue,
+            };
+            return Err(ContainerError::with_value("the network", name, rule));
+        }
+        Ok(if networks.is_empty() { NetworkMode::Host } else { NetworkMode::Attached(networks) })
+    }
+
+    fn port_mappings(&self) -> impl Iterator<Item = &PortMapping> {
+        self.networks().iter().flat_map(|network| &network.port_mappings)
+    }
+
+    fn check_mappings(&self) -> Result<(), ContainerError> {
+        if self.port_mappings().count() > MAPPINGS_MAX {
+            let rule = format!("a container can map at most {MAPPINGS_MAX} ports");
+            return Err(ContainerError::new("port_mappings", rule));
+        }
+        let mut seen = BTreeSet::new();
+        let mut ports = self.port_mappings().map(|mapping| (mapping.host_port, mapping.protocol));
+        ports.find(|&port| !seen.insert(port)).map_or(Ok(()), |(port, protocol)| {
+            let setting = format!("host port {port}/{}", protocol.as_str());
+            Err(ContainerError::new(setting, "it can be mapped only once"))
+        })
+    }
+
+    fn check_bandwidth(&self, limits: v1::BandwidthLimits) -> Result<(), ContainerError> {
+        let rates = [limits.ingress_bits_per_second, limits.egress_bits_per_second];
+        let Some(lowest) = rates.into_iter().flatten().min() else { return Ok(()) };
+        let rule = if self.networks().is_empty() {
+            "on the networks 'host' and 'none' a container has no interface of its own to limit; \
+             use the network 'bridge'"
+                .to_owned()
+        } else if lowest < BITS_PER_SECOND_MIN {
+            format!("it must be at least {BITS_PER_SECOND_MIN} bit/s")
+        } else {
+            return Ok(());
+        };
+        Err(ContainerError::new(format!("the bandwidth limit of {lowest} bit/s"), rule))
+    }
+}
+
+impl NetworkRequest {
+    fn named(name: &str) -> Result<Self, ContainerError> {
+        let name = match name {
+            "" => HOST_NETWORK,
+            MARATHON_BRIDGE => BRIDGE_NETWORK,
+            name => name,
+        };
+        // The rule of the CNI specification.
+        let is_valid = name.starts_with(|c: char| c.is_ascii_alphanumeric())
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
+        if !is_valid || name.len() > NAME_BYTES_MAX {
+            let rule = format!(
+                "use at most {NAME_BYTES_MAX} letters, digits, '_', '.' and '-', and begin with a \
+                 letter or a digit"
+            );
+            return Err(ContainerError::with_value("the network name", name, rule));
+        }
+        Ok(NetworkRequest { name: name.to_owned(), port_mappings: Vec::new(), labels: Vec::new() })
+    }
+
+    fn parse(info: &v1::NetworkInfo) -> Result<Self, ContainerError> {
+        let mut addresses = info.ip_addresses.iter().map(|address| address.ip_address());
+        if let Some(address) = addresses.find(|address| !address.is_empty()) {
+            let rule = "the network chooses the address; remove ip_address";
+            return Err(ContainerError::with_value("the requested address", address, rule));
+        }
+        let labels = info.labels.as_ref().map_or(&[][..], |labels| &labels.labels);
+        let bytes = |label: &v1::Label| size_of_val(label) + label.key.len() + label.value().len();
+        if labels.iter().map(bytes).sum::<usize>() > LABELS_BYTES_MAX {
+            let rule = format!("they can have at most {LABELS_BYTES_MAX} bytes");
+            return Err(ContainerError::new("the labels of a network", rule));
+        }
+        let mappings = info.port_mappings.iter().map(|mapping| {
+            PortMapping::parse(mapping.host_port, mapping.container_port, mapping.protocol())
+        });
+        Ok(NetworkRequest {
+            port_mappings: mappings.collect::<Result<_, _>>()?,
+            labels: labels.to_vec(),
+            ..NetworkRequest::named(info.name())?
+        })
+    }
+
+    /// Follows Mesos' Docker containerizer, which reads `infos` only for the network USER.
+    fn of_docker(docker: &DockerInfo, infos: &[v1::NetworkInfo]) -> Result<Self, ContainerError> {
+        let parameter = docker.parameters.iter().rfind(|it| matches!(&*it.key, "net" | "network"));
+        let mut network = match (parameter.map(|it| &*it.value), docker.network(), infos) {
+            (Some("default"), ..) | (None, Network::Bridge, _) => Self::named(BRIDGE_NETWORK)?,
+            (Some(name), ..) => Self::named(name)?,
+            (None, Network::Host, _) => Self::named(HOST_NETWORK)?,
+            (None, Network::None, _) => Self::named(NO_NETWORK)?,
+            (None, Network::User, [info]) if !info.name().is_empty() => Self::parse(info)?,
+            (None, Network::User, _) => {
+                let rule = "container.network_infos must have exactly one entry, with a name";
+                return Err(ContainerError::new("container.docker.network USER", rule));
+            }
+        };
+        if !docker.port_mappings.is_empty() {
+            let mappings = docker.port_mappings.iter().map(|mapping| {
+                PortMapping::parse(mapping.host_port, mapping.container_port, mapping.protocol())
+            });
+            network.port_mappings = mappings.collect::<Result<_, _>>()?;
+        }
+        Ok(network)
+    }
+}
