@@ -1,0 +1,1 @@
+//! Network namespaces for containers: the built-in bridge network, and networks of CNI plugins.
