@@ -1,6 +1,7 @@
 //! End-to-end tests with real processes, a real kernel and real clients. Run them as root.
 
 mod api;
+mod apps;
 mod attacks;
 mod clients;
 mod comparisons;

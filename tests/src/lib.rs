@@ -3,6 +3,7 @@
 mod cluster;
 mod disk;
 mod leftovers;
+mod marathon;
 mod masters;
 mod network;
 mod podman;
@@ -16,6 +17,7 @@ pub mod zookeeper;
 
 pub use cluster::{Cluster, Options, binary, http_get};
 pub use disk::Disk;
+pub use marathon::{Marathon, Reply, http_request};
 pub use masters::{Masters, reserve_port};
 pub use network::Network;
 pub use podman::Podman;
