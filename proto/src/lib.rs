@@ -80,6 +80,10 @@ pub mod v1 {
     pub mod scheduler {
         include!(concat!(env!("OUT_DIR"), "/mezzo.v1.scheduler.rs"));
     }
+    /// The state that the masters keep for frameworks: keys, leases and DNS names.
+    pub mod state {
+        include!(concat!(env!("OUT_DIR"), "/mezzo.v1.state.rs"));
+    }
 }
 
 /// Services that plugins implement for masters and agents.

@@ -10,6 +10,7 @@ mod attribute_sizes;
 mod attributes;
 mod container;
 pub mod deliberate_bug;
+mod dns_label;
 mod duration;
 mod fault_domain;
 mod id_map;
@@ -48,6 +49,7 @@ pub use container::{
     NetworkRequest, PortMapping, PortProtocol, Rlimit, SeccompRequest, TmpfsRequest, VolumeRequest,
     VolumeSource, capability_bit, parse_stop_signal,
 };
+pub use dns_label::dns_label;
 pub use duration::{DurationError, format_duration, parse_duration};
 pub use fault_domain::{DomainError, format_domain, parse_domain};
 pub use id_map::IdMap;

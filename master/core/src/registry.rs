@@ -11,7 +11,7 @@ use bytes::Bytes;
 use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::storage::v1::{
     AgentRecord, Command, Counters, FrameworkRecord, MasterRecord, OperationPlacement, Placement,
-    PutFormat, PutMaintenance,
+    PutFormat, PutMaintenance, StateRecord,
 };
 use mezzo_proto::v1::WeightInfo;
 use mezzo_proto::v1::quota::QuotaConfig;
@@ -36,6 +36,8 @@ pub struct Registry {
     /// The version of the registry format, as stored. Read it through [`Registry::format`].
     pub format: PutFormat,
     pub counters: Counters,
+    /// The state that frameworks have stored, by key. `mezzo-master-state` interprets it; the core does not.
+    pub state: BTreeMap<String, StateRecord>,
 }
 
 impl Registry {
@@ -121,6 +123,14 @@ impl Registry {
                 self.masters.remove(&remove.node_id);
             }
             Kind::PutFormat(put) => self.format = *put,
+            Kind::PutState(put) => {
+                for record in &put.records {
+                    match record.value {
+                        Some(_) => self.state.insert(record.key.clone(), record.clone()),
+                        None => self.state.remove(&record.key),
+                    };
+                }
+            }
             Kind::PutCounters(put) => {
                 if let Some(counters) = &put.counters {
                     self.counters = counters.clone();

@@ -183,6 +183,7 @@ fn split(command: Command) -> Option<Vec<Command>> {
         | Kind::PutMaintenance(_)
         | Kind::PutMasters(_)
         | Kind::RemoveMaster(_)
+        | Kind::PutState(_)
         | Kind::PutFormat(_) => return None,
     };
     Some(parts.into_iter().map(|kind| Command { command: Some(kind) }).collect())

@@ -138,6 +138,7 @@ mod tests {
             next_agent: 5,
             next_framework: 6,
             next_master: 1,
+            restored_revision: 0,
         };
         let weights = vec![WeightInfo { weight: 2.0, role: Some("web".to_owned()) }];
         let kinds = [

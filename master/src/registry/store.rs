@@ -28,6 +28,8 @@ pub(crate) const WEIGHTS: &str = "weights";
 pub(crate) const QUOTAS: &str = "quotas";
 /// Key: the master's node id, 8 bytes big-endian. Value: `MasterRecord`.
 pub(crate) const MASTERS: &str = "masters";
+/// Key: the record's `key`. Value: `StateRecord`.
+pub(crate) const STATE: &str = "framework_state";
 /// Column family for the fixed keys below.
 pub(crate) const META: &str = "registry";
 
@@ -288,6 +290,14 @@ fn add_command(batch: &mut Batch, kind: &Kind) {
         }
         Kind::RemoveMaster(remove) => {
             batch.add_delete(MASTERS, remove.node_id.to_be_bytes());
+        }
+        Kind::PutState(put) => {
+            for record in &put.records {
+                match record.value {
+                    Some(_) => batch.add_put(STATE, record.key.as_str(), record.encode_to_vec()),
+                    None => batch.add_delete(STATE, record.key.as_str()),
+                }
+            }
         }
         Kind::PutFormat(put) => {
             batch.add_put(META, FORMAT_KEY, put.encode_to_vec());

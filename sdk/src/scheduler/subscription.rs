@@ -32,6 +32,7 @@ impl Subscription {
                 framework_info: self.framework.clone(),
                 suppressed_roles: self.suppressed.iter().cloned().collect(),
                 offer_constraints: self.constraints.clone(),
+                fence: None,
             })),
             ..Default::default()
         }

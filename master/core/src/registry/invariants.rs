@@ -226,6 +226,7 @@ mod tests {
                 next_agent: 4,
                 next_framework: 2,
                 next_master: 3,
+                restored_revision: 0,
             },
             ..Registry::default()
         };
