@@ -1,0 +1,1 @@
+//! An HTTP reverse proxy that selects a backend by host name.

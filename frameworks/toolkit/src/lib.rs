@@ -1,0 +1,1 @@
+//! Building blocks for schedulers, without I/O.
