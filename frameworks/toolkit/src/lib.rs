@@ -1,1 +1,42 @@
-//! Building blocks for schedulers, without I/O.
+//! Building blocks for schedulers. They do no I/O and read no clock, so that a scheduler can be simulated.
+//!
+//! | Purpose | Types |
+//! |---|---|
+//! | Fit an instance into an offer | [`Demand`], [`OfferPool`], [`Allocation`] |
+//! | Choose an agent, and spread instances | [`Constraint`], [`Placement`], [`AgentProfile`] |
+//! | Keep data on an agent | [`VolumeDemand`], [`Owner`], [`OfferPool::reserve`] |
+//! | Explain why an instance waits | [`Mismatch`], [`Rejections`] |
+//! | Follow an instance, also through a failover | [`Phase`] |
+//! | Delay launches after failures | [`Backoff`] |
+//! | Repeat kills and reconciliation until they are answered | [`Retries`] |
+//!
+//! A scheduler wraps each offer in an [`OfferPool`], lets a [`Placement`] distribute the waiting instances over the
+//! pools, and answers each offer with [`OfferPool::into_operations`]. `mezzo run` is a short example
+//! (`cli/src/run/batch.rs`).
+
+mod agent_profile;
+mod backoff;
+mod constraint;
+mod demand;
+mod mismatch;
+mod offer_pool;
+mod owner;
+mod pattern;
+mod phase;
+mod placement;
+mod rejections;
+mod retries;
+mod selection;
+
+pub use agent_profile::AgentProfile;
+pub use backoff::{Backoff, BackoffPolicy};
+pub use constraint::{Constraint, ConstraintError, Operator};
+pub use demand::{AcceptedResources, Allocation, Demand, DiskType, PortDemand, VolumeDemand};
+pub use mismatch::Mismatch;
+pub use offer_pool::OfferPool;
+pub use owner::Owner;
+pub use pattern::{Pattern, PatternError};
+pub use phase::{Phase, Transition};
+pub use placement::{Crowding, Placement};
+pub use rejections::{Rejection, Rejections};
+pub use retries::Retries;

@@ -1,0 +1,61 @@
+//! The properties of an agent that constraints refer to.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use mezzo_proto::v1;
+use mezzo_types::{AgentId, Attributes};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// An agent as its offers describe it. Store the profile with each instance: after a failover, constraints must count
+/// the instances on agents that make no offer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AgentProfile {
+    #[serde(serialize_with = "serialize_id", deserialize_with = "deserialize_id")]
+    pub id: AgentId,
+    pub hostname: String,
+    /// The address of the agent's API.
+    pub ip: Option<IpAddr>,
+    pub region: Option<String>,
+    pub zone: Option<String>,
+    /// Attributes as text. Scalars have at most three decimals, and no trailing zeros.
+    pub attributes: BTreeMap<String, String>,
+}
+
+impl AgentProfile {
+    /// Describes the agent of an offer. Of several attributes with the same name, the first counts.
+    pub fn of(offer: &v1::Offer) -> Self {
+        let domain = offer.domain.as_ref().and_then(|domain| domain.fault_domain.as_ref());
+        let mut attributes = BTreeMap::new();
+        for attribute in Attributes::from_proto(&offer.attributes).unwrap_or_default().iter() {
+            attributes.entry(attribute.name.to_string()).or_insert(attribute.value.to_string());
+        }
+        AgentProfile {
+            id: AgentId::from(&offer.agent_id),
+            hostname: offer.hostname.clone(),
+            ip: offer.url.as_ref().and_then(|url| url.address.ip.as_ref()?.parse().ok()),
+            region: domain.map(|domain| domain.region.name.clone()),
+            zone: domain.map(|domain| domain.zone.name.clone()),
+            attributes,
+        }
+    }
+
+    /// Returns the value of `hostname`, `@hostname`, `@region`, `@zone`, `@agent` (the id) or an attribute.
+    pub fn field(&self, name: &str) -> Option<&str> {
+        match name {
+            "hostname" | "@hostname" => Some(&self.hostname),
+            "@region" => self.region.as_deref(),
+            "@zone" => self.zone.as_deref(),
+            "@agent" => Some(self.id.as_str()),
+            attribute => self.attributes.get(attribute).map(String::as_str),
+        }
+    }
+}
+
+fn serialize_id<S: Serializer>(id: &AgentId, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(id.as_str())
+}
+
+fn deserialize_id<'de, D: Deserializer<'de>>(deserializer: D) -> Result<AgentId, D::Error> {
+    String::deserialize(deserializer).map(AgentId::from)
+}

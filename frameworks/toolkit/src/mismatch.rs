@@ -1,0 +1,97 @@
+//! The reasons why an instance does not fit an offer.
+
+use std::fmt;
+
+use mezzo_types::{ResourceName, Scalar};
+
+/// One reason why an instance does not fit an offer. Displays as a phrase, such as `not enough cpus (needs 4, offered
+/// 1.5)`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Mismatch {
+    /// The offer was made to another role.
+    Role { needed: String, offered: String },
+    /// The agent violates a constraint.
+    Constraint {
+        constraint: String,
+        /// The agent's value of the constraint's field.
+        value: Option<String>,
+        /// Number of placed instances with that value.
+        instances: u32,
+    },
+    /// The offer has too little of `cpus`, `mem`, `disk` or `gpus`.
+    Scalar { name: ResourceName, needed: Scalar, offered: Scalar },
+    /// The offer has too few ports.
+    Ports { needed: u64, offered: u64 },
+    /// The offer lacks a fixed port.
+    Port(u16),
+    /// No disk can hold a new volume. `offered_mb` is the size of the largest suitable disk.
+    Volume { container_path: String, needed_mb: Scalar, offered_mb: Scalar },
+    /// The offer lacks the instance's existing volumes.
+    Reservation,
+    /// The agent is, or will soon be, under maintenance.
+    Maintenance,
+}
+
+impl Mismatch {
+    /// Returns the name of the reason in Marathon's `/v2/queue`.
+    pub fn marathon_reason(&self) -> &'static str {
+        match self {
+            Self::Role { .. } => "UnfulfilledRole",
+            Self::Constraint { .. } => "UnfulfilledConstraint",
+            Self::Scalar { name, .. } if *name == ResourceName::CPUS => "InsufficientCpus",
+            Self::Scalar { name, .. } if *name == ResourceName::MEM => "InsufficientMemory",
+            Self::Scalar { name, .. } if *name == ResourceName::GPUS => "InsufficientGpus",
+            Self::Scalar { .. } | Self::Volume { .. } => "InsufficientDisk",
+            Self::Ports { .. } | Self::Port(_) => "InsufficientPorts",
+            Self::Reservation => "NoCorrespondingReservationFound",
+            Self::Maintenance => "AgentMaintenance",
+        }
+    }
+
+    /// Returns the part of the phrase that is the same for all agents.
+    pub(crate) fn cause(&self) -> String {
+        match self {
+            Self::Role { needed, .. } => format!("no offer for the role {needed}"),
+            Self::Constraint { constraint, .. } => format!("constraint {constraint} is not met"),
+            Self::Scalar { name, .. } => format!("not enough {name}"),
+            Self::Ports { .. } => "not enough ports".to_owned(),
+            Self::Port(port) => format!("port {port} is not offered"),
+            Self::Volume { container_path, .. } => {
+                format!("no disk for the volume {container_path}")
+            }
+            Self::Reservation => "the instance's volumes are not offered".to_owned(),
+            Self::Maintenance => "maintenance is scheduled".to_owned(),
+        }
+    }
+
+    /// Returns the needed amount, the offered amount and their unit, if the mismatch is a shortage.
+    pub(crate) fn amounts(&self) -> Option<(f64, f64, &'static str)> {
+        match self {
+            Self::Scalar { name, needed, offered } => {
+                let is_size = [ResourceName::MEM, ResourceName::DISK].contains(name);
+                Some((needed.to_f64(), offered.to_f64(), if is_size { " MiB" } else { "" }))
+            }
+            Self::Ports { needed, offered } => Some((*needed as f64, *offered as f64, "")),
+            Self::Volume { needed_mb, offered_mb, .. } => {
+                Some((needed_mb.to_f64(), offered_mb.to_f64(), " MiB"))
+            }
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Mismatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.cause())?;
+        if let Some((needed, offered, unit)) = self.amounts() {
+            return write!(f, " (needs {needed}{unit}, offered {offered}{unit})");
+        }
+        let Self::Constraint { value, instances, .. } = self else { return Ok(()) };
+        match (value, instances) {
+            (None, _) => write!(f, " (the agent lacks the field)"),
+            (Some(value), 0) => write!(f, " (the value is {value})"),
+            (Some(value), 1) => write!(f, " ({value} has 1 instance)"),
+            (Some(value), _) => write!(f, " ({value} has {instances} instances)"),
+        }
+    }
+}

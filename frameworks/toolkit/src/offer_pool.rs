@@ -1,0 +1,195 @@
+//! An offer while a scheduler divides it among instances.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mezzo_proto::v1;
+use mezzo_proto::v1::offer::{Operation, operation};
+use mezzo_proto::v1::volume::Mode;
+use mezzo_types::{
+    FrameworkId, Now, OfferId, Resource, ResourceOperation, Resources, UNRESERVED_ROLE,
+};
+
+use crate::owner::owner_of;
+use crate::selection::Selection;
+use crate::{AgentProfile, Allocation, Demand, Mismatch, Owner, VolumeDemand};
+
+/// The unused resources of one offer, and the operations that use the rest. A method that returns mismatches changes
+/// nothing. The framework must have the capability `RESERVATION_REFINEMENT`.
+#[derive(Clone, Debug)]
+pub struct OfferPool {
+    id: OfferId,
+    agent: Arc<AgentProfile>,
+    role: String,
+    unavailability: Option<v1::Unavailability>,
+    remaining: Resources,
+    operations: Vec<Operation>,
+    tasks: Vec<v1::TaskInfo>,
+}
+
+impl OfferPool {
+    /// Starts with all valid resources of the offer.
+    pub fn new(offer: &v1::Offer) -> Self {
+        let role = offer.allocation_info.as_ref().and_then(|info| info.role.as_deref());
+        OfferPool {
+            id: OfferId::from(&offer.id),
+            agent: Arc::new(AgentProfile::of(offer)),
+            role: role.unwrap_or(UNRESERVED_ROLE).to_owned(),
+            unavailability: offer.unavailability,
+            remaining: offer.resources.iter().flat_map(Resource::from_proto).collect(),
+            operations: Vec::new(),
+            tasks: Vec::new(),
+        }
+    }
+
+    pub fn id(&self) -> &OfferId {
+        &self.id
+    }
+
+    pub fn agent(&self) -> &Arc<AgentProfile> {
+        &self.agent
+    }
+
+    /// Returns the role that the offer was made to.
+    pub fn role(&self) -> &str {
+        &self.role
+    }
+
+    /// Returns the resources that no instance has taken.
+    pub fn remaining(&self) -> &Resources {
+        &self.remaining
+    }
+
+    /// Returns a mismatch if the agent's maintenance window is open, or opens within `lead`.
+    pub fn check_maintenance(&self, now: Now, lead: Duration) -> Option<Mismatch> {
+        let window = self.unavailability?;
+        let start = window.start.nanoseconds;
+        let end = window.duration.map_or(i64::MAX, |time| start.saturating_add(time.nanoseconds));
+        (now.advanced(lead).unix_ns >= start && now.unix_ns < end).then_some(Mismatch::Maintenance)
+    }
+
+    /// Takes the scalars and ports of `demand`, and ignores its volumes. Never uses resources that have an [`Owner`].
+    pub fn take(&mut self, demand: &Demand) -> Result<Allocation, Vec<Mismatch>> {
+        self.check_role(demand)?;
+        let usable = self.remaining.iter().filter(|resource| is_free_for(demand, resource));
+        let allocation = Selection::new(usable).finish(demand)?;
+        self.remaining = self.remaining.without(&allocation.resources);
+        Ok(allocation)
+    }
+
+    /// Takes all of `demand`, reserves it for `owner`, and creates the volumes. The task can be launched from the same
+    /// pool. Uses what the offer already holds for the owner, so that a partly applied attempt can be repeated.
+    pub fn reserve(&mut self, demand: &Demand, owner: &Owner) -> Result<Allocation, Vec<Mismatch>> {
+        self.check_role(demand)?;
+        // A second reservation for the same role cannot be stacked on the first.
+        let can_reserve = |resource: &Resource| {
+            is_free_for(demand, resource) && resource.reservation_role() != Some(self.role())
+        };
+        let usable =
+            self.remaining.iter().filter(|resource| owner.owns(resource) || can_reserve(resource));
+        let mut selection = Selection::new(usable);
+        let missing = demand.volumes.iter().filter(|volume| self.volume(volume, owner).is_none());
+        let disks = Vec::from_iter(
+            missing.filter_map(|volume| Some((volume, selection.take_disk(volume)?))),
+        );
+        let mut needed = selection.finish(demand)?.resources;
+
+        let reservation = owner.reservation(&self.role);
+        let mut volumes = Resources::new();
+        for (volume, mut space) in disks {
+            needed.insert(space.clone());
+            if !owner.owns(&space) {
+                space.reservations = space.reservations.pushed(reservation.clone());
+            }
+            volumes.insert(owner.volume(space, volume, Mode::Rw));
+        }
+        let source = needed.filter(|resource| !owner.owns(resource));
+        let resources = source.push_reservation(&reservation);
+        self.apply(&ResourceOperation::Reserve { source, resources });
+        self.apply(&ResourceOperation::Create { volumes });
+        self.take_reserved(demand, owner)
+    }
+
+    /// Takes the reservation and the volumes of `owner`, and free resources if the reservation is too small. Never
+    /// creates a volume, so an instance cannot start without its data.
+    pub fn take_reserved(
+        &mut self,
+        demand: &Demand,
+        owner: &Owner,
+    ) -> Result<Allocation, Vec<Mismatch>> {
+        self.check_role(demand)?;
+        let volumes: Option<Resources> =
+            demand.volumes.iter().map(|volume| self.volume(volume, owner)).collect();
+        let volumes = volumes.ok_or_else(|| vec![Mismatch::Reservation])?;
+        let usable = self
+            .remaining
+            .iter()
+            .filter(|resource| owner.owns(resource) || is_free_for(demand, resource));
+        let mut allocation = Selection::new(usable).finish(demand)?;
+        allocation.resources += volumes;
+        allocation.volumes.extend(demand.volumes.iter().map(|volume| owner.persistence_id(volume)));
+        self.remaining = self.remaining.without(&allocation.resources);
+        Ok(allocation)
+    }
+
+    /// Returns the instances of `framework` that own some of the remaining resources.
+    pub fn owners(&self, framework: &FrameworkId) -> BTreeSet<String> {
+        let owners = self.remaining.iter().filter_map(owner_of);
+        owners.filter(|(id, _)| framework == id).map(|(_, instance)| instance.to_owned()).collect()
+    }
+
+    /// Destroys the volumes of `owner` with their data, and gives up its reservation.
+    pub fn release(&mut self, owner: &Owner) {
+        let volumes = self.remaining.filter(|resource| owner.owns(resource)).persistent_volumes();
+        self.apply(&ResourceOperation::Destroy { volumes });
+        let resources = self.remaining.filter(|resource| owner.owns(resource));
+        self.apply(&ResourceOperation::Unreserve { resources });
+    }
+
+    /// Adds a task whose resources were taken from this pool.
+    pub fn launch(&mut self, task: v1::TaskInfo) {
+        self.tasks.push(task);
+    }
+
+    /// Returns the operations for the ACCEPT call. Decline the offer if the list is empty.
+    pub fn into_operations(mut self) -> Vec<Operation> {
+        if !self.tasks.is_empty() {
+            self.operations.push(Operation {
+                r#type: Some(operation::Type::Launch as i32),
+                launch: Some(operation::Launch { task_infos: self.tasks }),
+                ..Operation::default()
+            });
+        }
+        self.operations
+    }
+
+    fn check_role(&self, demand: &Demand) -> Result<(), Vec<Mismatch>> {
+        if demand.role == self.role {
+            return Ok(());
+        }
+        Err(vec![Mismatch::Role { needed: demand.role.clone(), offered: self.role.clone() }])
+    }
+
+    /// Returns an existing volume, with the mount settings for the task.
+    fn volume(&self, volume: &VolumeDemand, owner: &Owner) -> Option<Resource> {
+        let id = owner.persistence_id(volume);
+        let mut owned = self.remaining.iter().filter(|resource| owner.owns(resource));
+        let existing = owned.find(|resource| resource.persistence_id() == Some(id.as_str()))?;
+        let mode = if volume.read_only { Mode::Ro } else { Mode::Rw };
+        Some(owner.volume(existing.clone(), volume, mode))
+    }
+
+    /// Queues an operation unless it is empty, and converts the remaining resources as the master will.
+    fn apply(&mut self, operation: &ResourceOperation) {
+        let consumed = operation.consumed();
+        if !consumed.is_empty() {
+            self.remaining = self.remaining.without(&consumed) + operation.converted();
+            self.operations.push(operation.to_proto());
+        }
+    }
+}
+
+fn is_free_for(demand: &Demand, resource: &Resource) -> bool {
+    owner_of(resource).is_none() && demand.accepted.includes(resource)
+}
