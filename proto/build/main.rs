@@ -14,6 +14,7 @@ use prost::Message;
 /// the enclosing struct small. That saves time, because each Rust move copies the struct, and a message is moved about
 /// six times while it is handled.
 const BOXED: &[&str] = &[
+    "mezzo.v1.TaskInfo.lifecycle",
     "mezzo.v1.Resource.disk",
     "mezzo.v1.Offer.Operation.launch_group",
     "mezzo.v1.Offer.Operation.grow_volume",

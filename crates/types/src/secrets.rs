@@ -89,6 +89,11 @@ impl HasSecrets for v1::TaskInfo {
         self.health_check.iter_mut().for_each(|check| check.each_secret(visit));
         let check = self.check.as_mut().and_then(|check| check.command.as_mut());
         check.into_iter().for_each(|check| check.command.each_secret(visit));
+        if let Some(lifecycle) = self.lifecycle.as_deref_mut() {
+            let checks = lifecycle.health_checks.iter_mut().chain(&mut lifecycle.readiness_check);
+            checks.for_each(|check| check.each_secret(visit));
+            lifecycle.pre_stop.iter_mut().for_each(|command| command.each_secret(visit));
+        }
     }
 }
 

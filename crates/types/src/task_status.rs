@@ -37,6 +37,7 @@ pub fn essential_status(status: &TaskStatus) -> TaskStatus {
         timestamp: status.timestamp,
         uuid: status.uuid.clone(),
         healthy: status.healthy,
+        ready: status.ready,
         ..TaskStatus::default()
     }
 }
