@@ -27,6 +27,7 @@ const PURE: &[&str] = &[
     "mezzo-master-core",
     "mezzo-agent-container",
     "mezzo-agent-core",
+    "mezzo-marathon-model",
 ];
 
 /// Crates for I/O, clocks, randomness and threads. A name also matches as a prefix: `tokio` bans `tokio-util`.
