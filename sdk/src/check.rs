@@ -10,7 +10,8 @@ use v1::network_info::Protocol;
 pub enum CheckPort {
     /// A fixed port number.
     Number(u16),
-    /// An index into the ports allocated to the task: 0 selects `PORT0`.
+    /// An index into the ports allocated to the task: 0 selects `PORT0`. For a
+    /// [published](crate::Task::publish) port, the check connects to the task's side of the mapping.
     Own(usize),
 }
 

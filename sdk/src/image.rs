@@ -2,7 +2,7 @@
 
 use crate::secret::Secret;
 use crate::v1;
-use crate::v1::container_info::{DockerInfo, docker_info};
+use crate::v1::container_info::DockerInfo;
 
 /// The image that a task runs in, with the options of `docker run`.
 ///
@@ -36,12 +36,6 @@ impl Image {
     /// Makes the image's files read-only. The sandbox and the volumes stay writable.
     pub fn read_only(self) -> Self {
         self.option("read-only", "true")
-    }
-
-    /// Gives the task only a loopback interface instead of the agent's network.
-    pub fn without_network(mut self) -> Self {
-        self.0.set_network(docker_info::Network::None);
-        self
     }
 
     /// Adds a long option of `docker run`, without its dashes, such as `("shm-size", "1g")`. The master refuses a task with

@@ -84,6 +84,7 @@ mod heartbeat;
 mod http_api;
 mod image;
 mod link;
+mod network;
 mod offer_capacity;
 pub mod operation;
 mod operator;
@@ -106,6 +107,7 @@ pub use crate::executor::{
 };
 pub use crate::framework::Framework;
 pub use crate::image::{Image, Volume};
+pub use crate::network::Port;
 pub use crate::offer_capacity::OfferCapacity;
 pub use crate::operator::{
     Agent, BackupReader, ClusterEvent, ClusterEvents, FileReader, FileRequest, Master,

@@ -6,6 +6,10 @@
 use crate::task::Task;
 use crate::v1;
 
+/// The ranges from which a task gets the ports that it does not name, in order of preference. Low ports come last,
+/// because other tasks and programs ask for them by number.
+const UNNAMED_PORTS: [(u64, u64); 2] = [(31000, u64::MAX), (0, 30999)];
+
 /// The remaining resources of an offer, as tasks are placed on it.
 #[derive(Debug, Clone)]
 pub struct OfferCapacity {
@@ -44,7 +48,10 @@ impl OfferCapacity {
         ] {
             take_scalar(&mut remaining, name, thousandths(amount), &mut taken)?;
         }
-        take_ports(&mut remaining, demand.ports, &mut taken)?;
+        for port in task.fixed_ports().map(u64::from) {
+            take_ports(&mut remaining, 1, &[(port, port)], &mut taken)?;
+        }
+        take_ports(&mut remaining, demand.ports, &UNNAMED_PORTS, &mut taken)?;
         (self.remaining, self.special) = (remaining, special);
         Some(task.on(self.agent_id.clone(), taken))
     }
@@ -142,26 +149,33 @@ fn take_scalar(
     (wanted <= 0).then_some(())
 }
 
+/// Takes `wanted` ports that lie within the inclusive `bounds`.
 fn take_ports(
     remaining: &mut [v1::Resource],
     mut wanted: usize,
+    bounds: &[(u64, u64)],
     taken: &mut Vec<v1::Resource>,
 ) -> Option<()> {
     for position in positions_reserved_first(remaining, "ports") {
         let mut piece = Vec::new();
-        let mut rest = Vec::new();
-        let ranges = remaining[position].ranges.take().unwrap_or_default();
-        for range in ranges.range.into_iter().filter(|range| range.begin <= range.end) {
-            let count = (range.end - range.begin).saturating_add(1).min(wanted as u64);
-            if count > 0 {
-                let last = range.begin + (count - 1);
-                piece.push(v1::value::Range { begin: range.begin, end: last });
-                wanted -= count as usize;
-            }
-            if count == 0 {
-                rest.push(range);
-            } else if range.begin + (count - 1) < range.end {
-                rest.push(v1::value::Range { begin: range.begin + count, end: range.end });
+        let mut rest = remaining[position].ranges.take().unwrap_or_default().range;
+        rest.retain(|range| range.begin <= range.end);
+        for &(lowest, highest) in bounds {
+            for range in std::mem::take(&mut rest) {
+                let (begin, end) = (range.begin.max(lowest), range.end.min(highest));
+                if wanted == 0 || begin > end {
+                    rest.push(range);
+                    continue;
+                }
+                let end = end.min(begin.saturating_add(wanted as u64 - 1));
+                wanted -= (end - begin + 1) as usize;
+                piece.push(v1::value::Range { begin, end });
+                rest.extend(
+                    (range.begin < begin).then(|| v1::value::Range { end: begin - 1, ..range }),
+                );
+                rest.extend(
+                    (end < range.end).then(|| v1::value::Range { begin: end + 1, ..range }),
+                );
             }
         }
         if !piece.is_empty() {

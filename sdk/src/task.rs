@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::check::{Check, HealthCheck, ports_of};
 use crate::image::{Image, Volume};
+use crate::network::{NetworkSettings, Port, container_port};
 use crate::secret::Secret;
 use crate::v1;
 
@@ -16,7 +17,7 @@ pub struct Demand {
     pub mem_mb: f64,
     /// Megabytes of disk.
     pub disk_mb: f64,
-    /// Number of ports.
+    /// Number of ports, without the [fixed ports](Task::fixed_ports).
     pub ports: usize,
     /// Number of GPUs.
     pub gpus: u32,
@@ -35,6 +36,7 @@ pub struct Task {
     health_check: Option<HealthCheck>,
     check: Option<Check>,
     image: Option<Image>,
+    network: NetworkSettings,
     /// Volumes to mount. Each file added with `secret_file` is a volume too.
     volumes: Vec<v1::Volume>,
     /// Specific resources, such as reservations and persistent volumes, that the task needs in addition to its
@@ -59,6 +61,7 @@ impl Task {
             health_check: None,
             check: None,
             image: None,
+            network: NetworkSettings::default(),
             volumes: Vec::new(),
             resources: Vec::new(),
         }
@@ -76,7 +79,12 @@ impl Task {
 
     /// Returns the resources that the task requests.
     pub fn demand(&self) -> Demand {
-        self.demand
+        Demand { ports: self.demand.ports + self.network.unnamed_ports(), ..self.demand }
+    }
+
+    /// Returns the particular host ports that the task needs in addition to its [`Demand`], in ascending order.
+    pub fn fixed_ports(&self) -> impl Iterator<Item = u16> + use<> {
+        self.network.fixed_ports().into_iter()
     }
 
     /// Number of CPUs, for example `0.5`; rounded to three decimals.
@@ -144,6 +152,33 @@ impl Task {
     /// image's own command.
     pub fn image(mut self, image: Image) -> Self {
         self.image = Some(image);
+        self
+    }
+
+    /// Sets the network: `host` (the default), `none`, `bridge`, or the name of a CNI network.
+    pub fn network(mut self, name: impl Into<String>) -> Self {
+        self.network.name = Some(name.into());
+        self
+    }
+
+    /// Maps a host port to a port of the task, and requests that host port. Without [`network`](Self::network), the task
+    /// joins the bridge.
+    pub fn publish(mut self, port: Port) -> Self {
+        self.network.ports.push(port);
+        self
+    }
+
+    /// Limits the traffic to the task. The master refuses a limit on the host's network.
+    pub fn ingress_limit(mut self, bits_per_second: u64) -> Self {
+        self.network.bandwidth.get_or_insert_default().ingress_bits_per_second =
+            Some(bits_per_second);
+        self
+    }
+
+    /// Limits the traffic from the task. The master refuses a limit on the host's network.
+    pub fn egress_limit(mut self, bits_per_second: u64) -> Self {
+        self.network.bandwidth.get_or_insert_default().egress_bits_per_second =
+            Some(bits_per_second);
         self
     }
 
@@ -249,14 +284,23 @@ impl Task {
     /// Builds the `TaskInfo` that runs this task on the given agent with exactly `resources`. To take the resources
     /// from an offer instead, use [`crate::OfferCapacity::fit`].
     pub fn on(&self, agent_id: v1::AgentId, resources: Vec<v1::Resource>) -> v1::TaskInfo {
-        let ports = ports_of(&resources);
+        let host_ports = ports_of(&resources);
+        let mappings = self.network.mappings(&host_ports);
+        // Checks run in the task's network namespace.
+        let ports = Vec::from_iter(host_ports.iter().map(|&port| container_port(&mappings, port)));
+        let mut container = self.container_message();
+        if self.network != NetworkSettings::default() {
+            let r#type = v1::container_info::Type::Mesos as i32;
+            let plain = v1::ContainerInfo { r#type, ..Default::default() };
+            self.network.apply(mappings, container.get_or_insert(plain));
+        }
         v1::TaskInfo {
             name: self.name.clone(),
             task_id: v1::TaskId { value: self.id.clone() },
             agent_id,
             resources,
             command: Some(self.command_message()),
-            container: self.container_message(),
+            container,
             kill_policy: self.kill_grace.map(kill_policy),
             labels: (!self.labels.is_empty()).then(|| v1::Labels { labels: self.labels.clone() }),
             health_check: self.health_check.as_ref().map(|check| check.message(&ports)),

@@ -21,6 +21,18 @@ class ContainerTest(unittest.TestCase):
         modes = [volume.mode for volume in info.volumes]
         self.assertEqual(modes, [v1.Volume.RO, v1.Volume.RW, v1.Volume.RW])
 
+    def test_network_uses_the_notation_of_the_container_type(self):
+        publish = [mezzo.port_mapping(8000, 80)]
+        docker = mezzo.on_network(mezzo.container("nginx"), publish=publish).docker
+        self.assertEqual(docker.network, docker.BRIDGE)
+        self.assertEqual(docker.port_mappings[0].container_port, 80)
+        info = mezzo.on_network(
+            mezzo.container(), "overlay", publish=publish, egress_limit=10**6
+        )
+        self.assertEqual(list(info.network_infos[0].port_mappings), publish)
+        self.assertEqual(info.bandwidth.egress_bits_per_second, 10**6)
+        self.assertEqual(len(mezzo.ports(8000, 8000).ranges.range), 1)
+
     def test_options_are_not_dropped_without_an_image(self):
         with self.assertRaises(ValueError):
             mezzo.container(options=[("read-only", "true")])

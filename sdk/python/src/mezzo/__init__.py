@@ -22,6 +22,7 @@ from mezzo.errors import (
 )
 from mezzo.executor import Executor, ExecutorDriver
 from mezzo.identity import Identity
+from mezzo.networks import on_network, port_mapping, ports
 from mezzo.scheduler import Scheduler, SchedulerDriver
 from mezzo.tasks import (
     TERMINAL_STATES,
@@ -55,8 +56,11 @@ __all__ = [
     "image_volume",
     "is_terminal",
     "named_volume",
+    "on_network",
     "path_volume",
     "persistent_volume",
+    "port_mapping",
+    "ports",
     "reserved",
     "scalar",
     "state_name",
