@@ -1,18 +1,19 @@
 //! Validation of a command together with its container, for tasks and executors.
 
 use mezzo_proto::v1;
-use mezzo_types::{ContainerRequest, VolumeSource};
+use mezzo_types::{ContainerRequest, NetworkMode, VolumeSource};
 
 use super::environment::check_secret;
 use super::task::Context;
 
 /// Validates the command, the container and the user. `subject` names the task or executor in errors.
+/// Returns the container's network, whose host ports the caller must check.
 pub(super) fn check(
     subject: &str,
     command: &v1::CommandInfo,
     container: Option<&v1::ContainerInfo>,
     context: &Context<'_>,
-) -> Result<(), String> {
+) -> Result<NetworkMode, String> {
     let request =
         ContainerRequest::parse(container).map_err(|error| format!("{subject}: {error}"))?;
     check_command(subject, command, request.image.is_some())?;
@@ -24,7 +25,8 @@ pub(super) fn check(
     for secret in request.images().filter_map(|image| image.credentials.as_ref()) {
         check_secret(&format!("{subject}: the image's pull secret"), secret)?;
     }
-    check_user(subject, command, &request, context)
+    check_user(subject, command, &request, context)?;
+    Ok(request.network)
 }
 
 fn check_command(subject: &str, command: &v1::CommandInfo, has_image: bool) -> Result<(), String> {

@@ -175,7 +175,7 @@ fn executor_resources(
             "executor '{id}' has no 'command': set it to the program that runs the executor"
         ));
     };
-    super::container::check(
+    let network = super::container::check(
         &format!("executor '{id}'"),
         command,
         executor.container.as_ref(),
@@ -215,6 +215,10 @@ fn executor_resources(
         &executor.resources,
         context.role,
     )?;
+    // The ports of the executor's tasks do not count, because the mappings outlive the tasks.
+    network
+        .check_host_ports(&wanted.ports())
+        .map_err(|error| format!("executor '{id}': {error}"))?;
     if !wanted.shared().is_empty() {
         return Err(format!("executor '{id}' asks for shared resources: only tasks may have them"));
     }

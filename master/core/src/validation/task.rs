@@ -26,7 +26,12 @@ pub(crate) fn task_info(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Re
     let id = &task.task_id.value;
     check_ids(task, context)?;
     let command = task_command(task)?;
-    super::container::check(&format!("task '{id}'"), command, task.container.as_ref(), context)?;
+    let network = super::container::check(
+        &format!("task '{id}'"),
+        command,
+        task.container.as_ref(),
+        context,
+    )?;
     if let Some(environment) = task.command.as_ref().and_then(|c| c.environment.as_ref()) {
         super::environment::check(&format!("task '{id}': command.environment"), environment)?;
     }
@@ -34,6 +39,7 @@ pub(crate) fn task_info(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Re
     check_share_cgroups(task)?;
     super::check::of_task(task).map_err(|error| format!("task '{id}' is invalid: {error}"))?;
     let wanted = task_resources(task, context)?;
+    network.check_host_ports(&wanted.ports()).map_err(|error| format!("task '{id}': {error}"))?;
     super::limits::of_task(task, &wanted)
         .map_err(|error| format!("task '{id}' is invalid: {error}"))?;
     Ok(wanted)
