@@ -37,6 +37,11 @@ impl Port {
     pub fn on_host(self, number: u16) -> Self {
         Port { host: Some(number), ..self }
     }
+
+    /// Returns the port that was set with [`on_host`](Self::on_host).
+    pub fn host_port(&self) -> Option<u16> {
+        self.host
+    }
 }
 
 /// The network settings of a task. The default is the host's network.

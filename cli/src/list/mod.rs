@@ -2,6 +2,7 @@
 
 mod agent_row;
 mod framework_row;
+mod task_network;
 mod task_row;
 
 use std::collections::{HashMap, HashSet};

@@ -8,6 +8,7 @@ use serde::Serialize;
 use crate::find::last_status_time;
 use crate::images::short_digest;
 use crate::list::amount;
+use crate::list::task_network::TaskNetwork;
 use crate::output::{Row, truncated};
 use crate::quantity;
 use crate::waiting::WaitingTasks;
@@ -36,6 +37,8 @@ pub(crate) struct TaskRow {
     disk_mb: f64,
     /// Port ranges, such as `31000-31002,31007`; empty without ports.
     ports: String,
+    #[serde(flatten)]
+    network: TaskNetwork,
     /// Latest result of the health check, if any.
     healthy: Option<bool>,
     /// Latest result of the task's Mesos `CheckInfo` check, which is separate from the health check: the exit code, the
@@ -87,6 +90,7 @@ impl TaskRow {
             mem_mb: quantity::scalar(&task.resources, "mem"),
             disk_mb: quantity::scalar(&task.resources, "disk"),
             ports: quantity::ports(&task.resources),
+            network: TaskNetwork::of(task),
             // Show "healthy" only while the task runs, but keep "unhealthy" after a health check has killed the task.
             healthy: newest
                 .and_then(|status| status.healthy)
@@ -213,8 +217,10 @@ fn check_result(status: &CheckStatusInfo) -> Option<String> {
 }
 
 impl Row for TaskRow {
-    const HEADINGS: &'static [&'static str] =
-        &["TASK", "NAME", "STATE", "HEALTH", "SINCE", "AGENT", "CPUS", "MEM", "PORTS", "DETAILS"];
+    const HEADINGS: &'static [&'static str] = &[
+        "TASK", "NAME", "STATE", "HEALTH", "SINCE", "AGENT", "CPUS", "MEM", "ADDRESS", "PORTS",
+        "DETAILS",
+    ];
 
     fn cells(&self) -> Vec<String> {
         vec![
@@ -226,7 +232,8 @@ impl Row for TaskRow {
             self.agent.clone().unwrap_or_else(|| self.agent_id.clone()),
             amount(self.cpus),
             format!("{} MB", amount(self.mem_mb)),
-            self.ports.clone(),
+            self.network.addresses(),
+            self.network.port_mappings().unwrap_or_else(|| self.ports.clone()),
             self.details(),
         ]
     }
@@ -283,7 +290,19 @@ mod tests {
         assert_eq!(cells.len(), TaskRow::HEADINGS.len());
         assert_eq!(
             cells,
-            ["web.1", "web", "failed", "", "1m05s", "node1", "0.1", "32 MB", "", "out of memory"]
+            [
+                "web.1",
+                "web",
+                "failed",
+                "",
+                "1m05s",
+                "node1",
+                "0.1",
+                "32 MB",
+                "",
+                "",
+                "out of memory"
+            ]
         );
     }
 
@@ -345,7 +364,8 @@ mod tests {
                 r#"{"task_id":"web.1","name":"web","state":"TASK_FAILED","framework_id":"f","#,
                 r#""agent_id":"a","agent":null,"user":null,"role":"ads","#,
                 r#""image":null,"image_digest":null,"cpus":0.1,"mem_mb":32.0,"#,
-                r#""disk_mb":0.0,"ports":"","healthy":null,"check":null,"since":30.0,"started":10.0,"exit_code":null,"#,
+                r#""disk_mb":0.0,"ports":"","addresses":[],"port_mappings":[],"#,
+                r#""healthy":null,"check":null,"since":30.0,"started":10.0,"exit_code":null,"#,
                 r#""signal":9,"reason":"REASON_CONTAINER_LIMITATION_MEMORY","#,
                 r#""message":"out of memory"}"#
             )

@@ -10,6 +10,7 @@ use crate::failure::Failure;
 use crate::quantity::{parse_amount, parse_duration, parse_megabytes};
 use crate::run::container::ContainerArguments;
 use crate::run::health::HealthArguments;
+use crate::run::network::NetworkArguments;
 
 /// Maximum length of a task name derived from the command. Task ids are limited to 255 bytes.
 const NAME_LENGTH_MAX: usize = 64;
@@ -109,9 +110,12 @@ pub(crate) struct RunArguments {
     #[arg(last = true, required_unless_present = "image", value_name = "COMMAND")]
     pub(crate) command: Vec<String>,
 
-    // Keep the two flattened groups last: clap applies a group's help heading to all fields that follow the group.
+    // Keep the flattened groups last: clap applies a group's help heading to all fields that follow the group.
     #[command(flatten)]
     pub(crate) container: ContainerArguments,
+
+    #[command(flatten)]
+    pub(crate) network: NetworkArguments,
 
     #[command(flatten)]
     pub(crate) health: HealthArguments,
@@ -169,13 +173,15 @@ impl RunArguments {
     }
 
     fn task(&self, id: String, name: &str) -> Task {
+        let check_ports = self.health.ports_needed().saturating_sub(self.network.published_ports());
         let mut task = Task::command(id, name)
             .cpus(self.cpus.unwrap_or(DEFAULT_CPUS))
             .mem(self.mem)
-            .ports(usize::from(self.ports).max(self.health.ports_needed()))
+            .ports(usize::from(self.ports).max(check_ports))
             .gpus(self.gpus)
             .argv(self.command.iter().map(String::as_str));
         task = self.container.apply(task);
+        task = self.network.apply(task);
         if let Some(user) = self.user.as_ref().filter(|_| self.container.image.is_some()) {
             task = task.user(user);
         }

@@ -30,7 +30,7 @@ pub(crate) struct ContainerArguments {
     #[arg(long, requires = "image")]
     read_only: bool,
 
-    /// Long option of `docker run`, such as shm-size=1g, tmpfs=/tmp or network=none; may be repeated.
+    /// Long option of `docker run`, such as shm-size=1g or tmpfs=/tmp; may be repeated.
     #[arg(long, value_name = "NAME=VALUE", requires = "image", value_parser = parse_option)]
     docker_option: Vec<(String, String)>,
 

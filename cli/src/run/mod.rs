@@ -2,6 +2,7 @@
 //!
 //! - `arguments`: the flags, and the tasks built from them
 //! - `health`: the health check flags
+//! - `network`: the network flags
 //! - `batch`: the state of each task (no I/O)
 //! - `ending`: exit codes and failure messages (no I/O)
 //! - `shortage`: the warning that no offer fits (no I/O)
@@ -14,6 +15,7 @@ mod batch;
 mod container;
 mod ending;
 mod health;
+mod network;
 mod output;
 mod runner;
 mod shortage;
@@ -44,6 +46,7 @@ pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, 
     // Install the handlers first, so that Ctrl-C during startup cannot leave a framework behind.
     let interrupts = Interrupts::listen()?;
     let user = arguments.user()?;
+    arguments.network.check_host_ports(global).await?;
     let name = arguments.name();
     let framework = Framework::new(format!("mezzo run {name}"), user)
         .roles([arguments.role.clone()])

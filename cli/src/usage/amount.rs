@@ -17,6 +17,10 @@ pub(crate) fn bytes(bytes: u64) -> String {
     format!("{} {}", digits(value, power), UNITS[power])
 }
 
+pub(crate) fn bit_rate(bits_per_second: u64) -> String {
+    format!("{} Mbit/s", bits_per_second as f64 / 1e6)
+}
+
 /// Formats bytes in at most six characters: `12.0M`, `0`.
 pub(crate) fn short_bytes(bytes: f64) -> String {
     let (value, power) = scaled(bytes);

@@ -5,7 +5,7 @@ use mezzo_sdk::v1::agent::TaskStatistics;
 use serde::Serialize;
 
 use crate::output::Row;
-use crate::usage::amount::{absent, bytes, cpus, short_bytes};
+use crate::usage::amount::{absent, bit_rate, bytes, cpus, short_bytes};
 use crate::usage::kernel::Kernel;
 
 /// Maximum width of a task id in `mezzo top`.
@@ -36,6 +36,8 @@ pub(crate) struct Figures {
     mem_swap_bytes: Option<u64>,
     mem_limit_bytes: Option<u64>,
     threads: Option<u32>,
+    ingress_limit_bits_per_second: Option<u64>,
+    egress_limit_bits_per_second: Option<u64>,
     #[serde(flatten)]
     kernel: Kernel,
     /// Number of denied port and device accesses; null if the agent controls neither ports nor devices.
@@ -79,6 +81,7 @@ impl Figures {
             let before = earlier.and_then(|before| before.kernel.as_ref());
             Kernel::new(kernel, before.zip(elapsed))
         });
+        let bits = |bytes: u64| bytes.saturating_mul(8);
         let id = |id: Option<&str>| id.unwrap_or_default().to_owned();
         Figures {
             task_id: id(current.task_id.as_ref().map(|id| id.value.as_str())),
@@ -101,6 +104,8 @@ impl Figures {
             mem_swap_bytes: statistics.mem_swap_bytes,
             mem_limit_bytes: statistics.mem_limit_bytes,
             threads: statistics.threads,
+            ingress_limit_bits_per_second: statistics.net_rx_rate_limit.map(bits),
+            egress_limit_bits_per_second: statistics.net_tx_rate_limit.map(bits),
             denials: kernel.denials(),
             kernel,
             timestamp: statistics.timestamp,
@@ -162,6 +167,8 @@ impl Figures {
             ("memory, page cache", self.mem_cache_bytes.map(bytes)),
             ("memory, swapped", self.mem_swap_bytes.map(bytes)),
             ("threads", self.threads.map(|threads| threads.to_string())),
+            ("ingress limit", self.ingress_limit_bits_per_second.map(bit_rate)),
+            ("egress limit", self.egress_limit_bits_per_second.map(bit_rate)),
         ];
         let line = |(name, value): (&str, Option<String>)| Some(Figure::new(name, value?));
         let mut lines = Vec::from_iter(figures.into_iter().filter_map(line));
