@@ -22,6 +22,7 @@ const PURE: &[&str] = &[
     "mezzo-types",
     "mezzo-authorization",
     "mezzo-limits",
+    "mezzo-toolkit",
     "mezzo-status-updates",
     "mezzo-master-allocator",
     "mezzo-master-core",
