@@ -1,0 +1,178 @@
+//! Forwards one request to a backend.
+
+use std::io;
+use std::net::IpAddr;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, HeaderValue};
+use http::request::Parts;
+use http::uri::{Authority, Scheme};
+use http::{Method, Request, Response, StatusCode, Uri, Version};
+use http_body_util::combinators::BoxBody;
+use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
+use hyper::upgrade::OnUpgrade;
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+
+use crate::activity::Activity;
+use crate::limits::{
+    ATTEMPTS_MAX, BUFFER_BYTES, CONNECT_TIMEOUT, POOL_CONNECTIONS_MAX, POOL_TIMEOUT,
+};
+use crate::request_body::RequestBody;
+use crate::table::{Lease, Table};
+use crate::{headers, lock};
+
+type ProxyResponse = Response<BoxBody<Bytes, hyper::Error>>;
+
+/// The reason why the router answers a request itself. Clients see the text, so it names no backend.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ProxyError {
+    #[error("the request needs a path and exactly one valid Host header")]
+    BadRequest,
+    #[error("no app has a route for this host name")]
+    NoRoute,
+    #[error("the app has no ready instance")]
+    NoBackend,
+    #[error("the app did not send a valid response")]
+    Backend,
+    #[error("the app did not respond in time")]
+    Timeout,
+}
+
+/// The state of one client connection.
+pub(crate) struct Peer {
+    pub(crate) address: IpAddr,
+    pub(crate) activity: Activity,
+    /// The WebSocket that takes over when HTTP ends.
+    pub(crate) tunnel: Mutex<Option<Tunnel>>,
+}
+
+/// Both connections of an accepted WebSocket.
+pub(crate) struct Tunnel {
+    client: OnUpgrade,
+    backend: OnUpgrade,
+    _lease: Lease,
+}
+
+#[derive(Clone)]
+pub(crate) struct Proxy {
+    table: Table,
+    client: Client<HttpConnector, RequestBody>,
+    response_timeout: Duration,
+}
+
+impl Proxy {
+    pub(crate) fn new(table: Table, response_timeout: Duration) -> Self {
+        let mut connector = HttpConnector::new();
+        connector.set_nodelay(true);
+        connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        let client = Client::builder(TokioExecutor::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(POOL_TIMEOUT)
+            .pool_max_idle_per_host(POOL_CONNECTIONS_MAX)
+            .http1_max_buf_size(BUFFER_BYTES)
+            .http1_preserve_header_case(true)
+            .build(connector);
+        Proxy { table, client, response_timeout }
+    }
+
+    pub(crate) async fn respond(&self, request: Request<Incoming>, peer: &Peer) -> ProxyResponse {
+        tokio::select! {
+            result = self.forward(request, peer) => result.unwrap_or_else(ProxyError::into_response),
+            () = peer.activity.silence(self.response_timeout) => ProxyError::Timeout.into_response(),
+        }
+    }
+
+    async fn forward(
+        &self,
+        request: Request<Incoming>,
+        peer: &Peer,
+    ) -> Result<ProxyResponse, ProxyError> {
+        let (mut head, body) = request.into_parts();
+        let authority = headers::authority(&head).filter(|_| head.method != Method::CONNECT);
+        let authority = authority.ok_or(ProxyError::BadRequest)?;
+        let upgrade =
+            head.extensions.remove::<OnUpgrade>().filter(|_| headers::is_websocket(&head.headers));
+        headers::rewrite_request(&mut head.headers, &authority, peer.address);
+        head.version = Version::HTTP_11;
+
+        let (mut response, lease) = self.send(authority.host(), &head, body).await?;
+        headers::remove_hop_by_hop(response.headers_mut());
+        *response.version_mut() = Version::HTTP_11;
+        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            let client = upgrade.ok_or(ProxyError::Backend)?;
+            let backend = hyper::upgrade::on(&mut response);
+            *lock(&peer.tunnel) = Some(Tunnel { client, backend, _lease: lease });
+            return Ok(response.map(BodyExt::boxed));
+        }
+        // The body owns this closure, so the lease lasts until the backend has sent the whole body.
+        let report = move |error: hyper::Error| {
+            lease.report_failure();
+            error
+        };
+        Ok(response.map(|body| body.map_err(report).boxed()))
+    }
+
+    /// Sends a request, and tries another backend if the request cannot take effect twice.
+    async fn send(
+        &self,
+        host: &str,
+        head: &Parts,
+        body: Incoming,
+    ) -> Result<(Response<Incoming>, Lease), ProxyError> {
+        let mut body = RequestBody::new(body);
+        for _ in 0..ATTEMPTS_MAX {
+            let lease = self.table.lease(host)?;
+            let mut request = Request::from_parts(head.clone(), body.lend());
+            *request.uri_mut() = backend_uri(&head.uri, &lease.backend)?;
+            let error = match self.client.request(request).await {
+                Ok(response) => return Ok((response, lease)),
+                Err(error) => error,
+            };
+            tracing::debug!(backend = %lease.backend, ?error, "could not forward a request");
+            // A failed upload may be the client's fault, so it does not count against the backend.
+            body = body.reclaim().ok_or(ProxyError::Backend)?;
+            lease.report_failure();
+            if !error.is_connect() && !head.method.is_idempotent() {
+                break;
+            }
+        }
+        Err(ProxyError::Backend)
+    }
+}
+
+fn backend_uri(uri: &Uri, backend: &Authority) -> Result<Uri, ProxyError> {
+    let mut parts = uri.clone().into_parts();
+    parts.scheme = Some(Scheme::HTTP);
+    parts.authority = Some(backend.clone());
+    Uri::from_parts(parts).map_err(|_| ProxyError::BadRequest)
+}
+
+impl Tunnel {
+    /// Copies bytes until both sides have closed.
+    pub(crate) async fn run(self) -> io::Result<()> {
+        let mut client = TokioIo::new(self.client.await.map_err(io::Error::other)?);
+        let mut backend = TokioIo::new(self.backend.await.map_err(io::Error::other)?);
+        tokio::io::copy_bidirectional(&mut client, &mut backend).await.map(drop)
+    }
+}
+
+impl ProxyError {
+    fn into_response(self) -> ProxyResponse {
+        let body = Full::new(Bytes::from(format!("{self}\n")));
+        let mut response = Response::new(body.map_err(|never| match never {}).boxed());
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+        *response.status_mut() = match self {
+            Self::BadRequest => StatusCode::BAD_REQUEST,
+            Self::NoRoute => StatusCode::NOT_FOUND,
+            Self::NoBackend => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Backend => StatusCode::BAD_GATEWAY,
+            Self::Timeout => StatusCode::GATEWAY_TIMEOUT,
+        };
+        response
+    }
+}
