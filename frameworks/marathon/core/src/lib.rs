@@ -1,0 +1,17 @@
+//! The app scheduler as a state machine without I/O. `docs/internals/apps.md` explains the design.
+//!
+//! The shell [restores](Scheduler::restore) a [`Scheduler`] from the stored records, passes it [`Input`]s, [`Change`]s
+//! and [`Command`]s, and carries out its [`Effect`]s. The scheduler connects these parts:
+//!
+//! | Part | State |
+//! |---|---|
+//! | `catalog` | Definitions of apps and groups, their versions, service ports and routes |
+//! | `plan` | None; turns a change into the steps of a deployment |
+//! | `deployments` | Running plans, and their locks on apps |
+//! | `workload` | The instances of one app; decides which instances to start and to stop |
+//! | `queue` | Apps that wait for offers |
+//! | `roles` | Roles for which the master sends offers |
+//! | `agents` | Instances by agent, and drains |
+//! | `kills` | Tasks that must end |
+//! | `releases` | Volumes that must be destroyed |
+//! | `store` | Changed records |
