@@ -1,1 +1,59 @@
 //! Definitions of apps, jobs and groups in the JSON format of Marathon 1.10. This crate does no I/O.
+//!
+//! ```text
+//!  request ──Parser──▶ App ──App::to_json────▶ response
+//!               │       ├───App::demand──────▶ resources to find in an offer
+//!               ▼       └───App::task_info───▶ task to launch
+//!            Invalid
+//! ```
+//!
+//! The [`Parser`] translates old notations, fills in defaults and validates, so an [`App`] has only one form. Rules
+//! that involve several apps, such as cycles of dependencies, belong to the scheduler's core. Features that Marathon
+//! lacks are in [`Extensions`], and the requests for them in [`api`].
+
+pub mod api;
+mod app;
+mod change;
+mod check;
+mod container;
+mod demand;
+mod extensions;
+mod invalid;
+mod job;
+mod network;
+mod parser;
+mod path_id;
+mod process;
+mod strategy;
+mod task;
+mod time;
+mod validation;
+
+pub use app::{App, Labels, VersionInfo};
+pub use change::{AppChange, ChangeKind, FieldChange};
+pub use check::{
+    Check, CommandLine, ExecCheck, HealthCheck, HealthCommand, HealthProtocol, HttpCheck,
+    IpProtocol, ReadinessCheck, Scheme, TcpCheck,
+};
+pub use container::{
+    Container, DiskType, Docker, Engine, ExternalVolume, IpcInfo, IpcMode, LinuxInfo, Parameter,
+    PersistentVolume, Seccomp, Volume, VolumeMode,
+};
+pub use extensions::{
+    Extensions, GiveUp, Instances, OnFailure, PreStop, Promote, RestartPolicy, Route,
+};
+pub use invalid::{Detail, Invalid};
+pub use job::{Job, Overlap, Schedule};
+pub use network::{Network, NetworkMode, Port, PortDefinition, PortMapping, Protocol};
+pub use parser::{
+    Definitions, GroupDefinition, GroupUpdate, Parser, Settings, Stored, requested_version,
+};
+pub use path_id::{PathId, PathIdError};
+pub use process::{
+    Artifact, EnvValue, ExecutorResources, Limit, ResourceLimits, Secret, SecretRef,
+};
+pub use strategy::{
+    KillSelection, Residency, TaskLostBehavior, UnreachableStrategy, UpgradeStrategy,
+};
+pub use task::Launch;
+pub use time::{Seconds, Timestamp, TimestampError};

@@ -1,0 +1,184 @@
+//! Messages of the API that Mezzo adds to `/v2`. Errors have the same form as in `/v2`.
+//!
+//! | Request below [`PREFIX`] | Response |
+//! |---|---|
+//! | `POST /apply` with [`Apply`] | [`Plan`] |
+//! | `GET /apps` | List of [`AppStatus`], for apps and jobs |
+//! | `GET /apps/ID` | [`AppStatus`] |
+//! | `GET /explain/ID` | [`Explanation`] |
+//! | `GET /deployments/ID` | [`Deployment`], also if it has recently ended |
+//! | `POST /promote/ID` | [`Deployment`] that continues after its canaries or a pause |
+//! | `GET /runs/ID` | List of [`Run`], oldest first |
+//! | `POST /runs/ID` | [`Run`] that was started |
+//! | `DELETE /runs/ID` | 204; stops the active runs |
+//! | `GET /changes` | Server-sent events without content. An event follows every change of these responses |
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::{App, AppChange, PathId, Timestamp};
+
+/// The beginning of all paths of this API.
+pub const PREFIX: &str = "/mezzo/v1";
+
+/// A request to create or change apps in one deployment. Apps that it does not name stay as they are.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Apply {
+    /// An app, a group, or a list of apps and groups.
+    pub definition: Value,
+    pub mode: ApplyMode,
+    /// True to cancel running deployments of the same apps.
+    pub force: bool,
+    /// True to return the plan without changing anything.
+    pub dry_run: bool,
+}
+
+/// The treatment of existing apps.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum ApplyMode {
+    /// Create the apps, or replace their definitions.
+    #[default]
+    Replace,
+    /// Fail with 409 if an app exists.
+    Create,
+    /// Apply each app as a JSON merge patch (RFC 7386). Fail with 404 if an app does not exist.
+    Update,
+}
+
+/// The effects of an [`Apply`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Plan {
+    /// `None` for a dry run, and if nothing changes.
+    pub deployment_id: Option<String>,
+    /// An entry for each app of the request.
+    pub changes: Vec<AppChange>,
+}
+
+/// An app or job with its current state.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct AppStatus {
+    pub app: App,
+    /// Number of instances that should run.
+    pub target: u32,
+    pub instances: Vec<Instance>,
+    /// The deployment that is changing the app.
+    pub deployment: Option<Deployment>,
+    /// One sentence that says why instances are missing, unless they are just starting.
+    pub waiting: Option<String>,
+    /// True if `mezzo.restart` forbids further replacements.
+    pub gave_up: bool,
+    pub last_failure: Option<TaskFailure>,
+    /// The port of this scheduler's router, if it has a router.
+    pub router_port: Option<u16>,
+    pub last_run: Option<Run>,
+}
+
+/// An instance that has a task.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Instance {
+    pub index: u32,
+    pub task_id: String,
+    pub state: InstanceState,
+    /// True if the instance runs an earlier configuration.
+    pub outdated: bool,
+    pub host: String,
+    /// Host ports.
+    pub ports: Vec<u16>,
+    pub started_at: Option<Timestamp>,
+}
+
+/// The state of an [`Instance`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum InstanceState {
+    /// The task does not run yet, or its checks have not passed yet.
+    Starting,
+    Ready,
+    Unhealthy,
+    /// The instance is finishing its requests, or is being killed.
+    Stopping,
+    Unreachable,
+}
+
+/// A task that ended although it should have continued or succeeded.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TaskFailure {
+    pub task_id: String,
+    pub host: String,
+    pub message: String,
+    pub time: Timestamp,
+}
+
+/// A running or ended deployment.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Deployment {
+    pub id: String,
+    pub version: Timestamp,
+    pub apps: Vec<PathId>,
+    pub state: DeploymentState,
+    /// The reason of a pause or failure.
+    pub reason: Option<String>,
+    /// Id of the deployment that rolls this deployment back.
+    pub rollback_id: Option<String>,
+}
+
+/// The state of a [`Deployment`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum DeploymentState {
+    Running,
+    /// The canaries are ready.
+    AwaitingPromotion,
+    /// The deployment failed, and `onFailure` is `pause`.
+    Paused,
+    Succeeded,
+    /// The deployment failed or was cancelled.
+    Failed,
+}
+
+/// The reasons why an app has fewer instances than it should.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Explanation {
+    /// One sentence with numbers, also if all instances run.
+    pub summary: String,
+    pub agents: Vec<AgentReason>,
+}
+
+/// The reason why an agent cannot take an instance.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct AgentReason {
+    pub host: String,
+    pub reason: String,
+}
+
+/// A run of a job.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Run {
+    /// Counts the runs of the job, from 1.
+    pub number: u64,
+    pub state: RunState,
+    pub started_at: Timestamp,
+    pub ended_at: Option<Timestamp>,
+    /// Number of tasks that have succeeded.
+    pub succeeded: u32,
+    /// Number of tasks that have failed.
+    pub failed: u32,
+}
+
+/// The state of a [`Run`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum RunState {
+    Active,
+    Succeeded,
+    Failed,
+    Stopped,
+}

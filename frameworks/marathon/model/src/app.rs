@@ -1,0 +1,240 @@
+//! The definition of an app or job.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::{
+    Artifact, Check, Container, EnvValue, ExecutorResources, Extensions, HealthCheck,
+    KillSelection, Network, PathId, PersistentVolume, PortDefinition, ReadinessCheck, Residency,
+    ResourceLimits, Secret, Timestamp, UnreachableStrategy, UpgradeStrategy, Volume,
+};
+
+/// Names and values that describe an app, a port or a network.
+pub type Labels = BTreeMap<String, String>;
+
+/// Default of `preStop.wait` for apps with routes. All routers learn of the stop, and short requests end, in this time.
+const ROUTED_DRAIN_TIME: Duration = Duration::from_secs(2);
+
+/// The complete definition of an app, with the fields, defaults and field order of Marathon 1.10.
+///
+/// Read requests with a [`Parser`](crate::Parser), and write responses with [`to_json`](Self::to_json). The serde
+/// implementations are lossless and meant for storage; they do not validate.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct App {
+    pub id: PathId,
+    /// Reservations that the app may use: `*` for unreserved resources, and its own role. `None` allows both.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub accepted_resource_roles: Option<BTreeSet<String>>,
+    /// Command line that runs without a shell.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub args: Vec<String>,
+    pub backoff_factor: f64,
+    pub backoff_seconds: u32,
+    /// Command line for `/bin/sh -c`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cmd: Option<String>,
+    /// Each constraint is `[field, operator]` or `[field, operator, value]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub constraints: Vec<Vec<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub container: Option<Container>,
+    pub cpus: f64,
+    /// Apps and groups that are deployed before this app.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub dependencies: BTreeSet<PathId>,
+    /// Size of the sandbox in MiB.
+    pub disk: f64,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub env: BTreeMap<String, EnvValue>,
+    /// Path of a custom executor. Empty or `//cmd` if the agent runs the command itself.
+    pub executor: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub executor_resources: Option<ExecutorResources>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub fetch: Vec<Artifact>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub health_checks: Vec<HealthCheck>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub check: Option<Check>,
+    pub instances: u32,
+    pub labels: Labels,
+    pub max_launch_delay_seconds: u32,
+    /// Memory in MiB.
+    pub mem: f64,
+    pub gpus: u32,
+    pub networks: Vec<Network>,
+    /// Set exactly if the app uses the host's network. [`ports`](Self::ports) covers all networks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub port_definitions: Option<Vec<PortDefinition>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub readiness_checks: Vec<ReadinessCheck>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub residency: Option<Residency>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resource_limits: Option<ResourceLimits>,
+    /// True if the ports of `port_definitions` are also the host ports.
+    pub require_ports: bool,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub secrets: BTreeMap<String, Secret>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub task_kill_grace_period_seconds: Option<u32>,
+    pub upgrade_strategy: UpgradeStrategy,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// Time of the last change; see [`set_version`](Self::set_version).
+    pub version: Timestamp,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version_info: Option<VersionInfo>,
+    pub kill_selection: KillSelection,
+    pub unreachable_strategy: UnreachableStrategy,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tty: Option<bool>,
+    pub role: String,
+    pub mezzo: Extensions,
+}
+
+/// The times of an app's last changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct VersionInfo {
+    pub last_scaling_at: Timestamp,
+    /// Time of the last change that restarted the instances.
+    pub last_config_change_at: Timestamp,
+}
+
+impl Default for App {
+    fn default() -> App {
+        App {
+            id: PathId::root(),
+            accepted_resource_roles: None,
+            args: Vec::new(),
+            backoff_factor: 1.15,
+            backoff_seconds: 1,
+            cmd: None,
+            constraints: Vec::new(),
+            container: None,
+            cpus: 1.0,
+            dependencies: BTreeSet::new(),
+            disk: 0.0,
+            env: BTreeMap::new(),
+            executor: String::new(),
+            executor_resources: None,
+            fetch: Vec::new(),
+            health_checks: Vec::new(),
+            check: None,
+            instances: 1,
+            labels: Labels::new(),
+            max_launch_delay_seconds: 300,
+            mem: 128.0,
+            gpus: 0,
+            networks: Vec::new(),
+            port_definitions: None,
+            readiness_checks: Vec::new(),
+            residency: None,
+            resource_limits: None,
+            require_ports: false,
+            secrets: BTreeMap::new(),
+            task_kill_grace_period_seconds: None,
+            upgrade_strategy: UpgradeStrategy::default(),
+            user: None,
+            version: Timestamp::default(),
+            version_info: None,
+            kill_selection: KillSelection::default(),
+            unreachable_strategy: UnreachableStrategy::default(),
+            tty: None,
+            role: "*".to_owned(),
+            mezzo: Extensions::default(),
+        }
+    }
+}
+
+impl App {
+    /// Returns the fields that Marathon would return, and the key `mezzo` only if `with_mezzo` is true.
+    pub fn to_json(&self, with_mezzo: bool) -> serde_json::Map<String, Value> {
+        let Ok(Value::Object(mut fields)) = serde_json::to_value(self) else {
+            unreachable!("an app is a struct, and all its maps have texts as keys");
+        };
+        if !with_mezzo {
+            fields.shift_remove("mezzo");
+        }
+        fields
+    }
+
+    /// Returns whether the definitions are equal apart from their versions.
+    pub fn same_definition(&self, other: &App) -> bool {
+        *self == App { version: self.version, version_info: self.version_info, ..other.clone() }
+    }
+
+    /// Returns whether the instances of `old` must be replaced. As in Marathon, every field but `instances` counts.
+    /// Below `mezzo`, only the settings that are passed to the agent count.
+    pub fn needs_restart(&self, old: &App) -> bool {
+        let scaled = App { instances: self.instances, mezzo: self.mezzo.clone(), ..old.clone() };
+        !self.same_definition(&scaled)
+            || self.mezzo.pre_stop_command() != old.mezzo.pre_stop_command()
+    }
+
+    /// Sets `version` and `version_info` of a definition that replaces `old`.
+    pub fn set_version(&mut self, version: Timestamp, old: Option<&App>) {
+        let kept = old.filter(|old| !self.needs_restart(old));
+        let last_config_change_at = kept.map_or(version, App::config_version);
+        self.version = version;
+        self.version_info = Some(VersionInfo { last_scaling_at: version, last_config_change_at });
+    }
+
+    /// Returns the version of the last change that restarted the instances.
+    pub fn config_version(&self) -> Timestamp {
+        self.version_info.map_or(self.version, |info| info.last_config_change_at)
+    }
+
+    /// Returns the name of the container image.
+    pub fn image(&self) -> Option<&str> {
+        Some(&self.docker()?.image)
+    }
+
+    /// Returns `container.docker`.
+    pub fn docker(&self) -> Option<&crate::Docker> {
+        self.container.as_ref()?.docker.as_ref()
+    }
+
+    /// Returns the volumes of all kinds.
+    pub fn volumes(&self) -> &[Volume] {
+        self.container.as_ref().map_or(&[], |container| &container.volumes)
+    }
+
+    /// Returns the volumes that are created on reserved disk space.
+    pub fn persistent_volumes(&self) -> impl Iterator<Item = (&Volume, &PersistentVolume)> {
+        self.volumes().iter().filter_map(|volume| Some((volume, volume.persistent.as_ref()?)))
+    }
+
+    /// Returns whether persistent volumes bind each instance to its agent.
+    pub fn is_resident(&self) -> bool {
+        self.persistent_volumes().next().is_some()
+    }
+
+    /// Returns whether the label `MARATHON_SINGLE_INSTANCE_APP` forbids a second instance.
+    pub fn is_single_instance(&self) -> bool {
+        self.labels.get("MARATHON_SINGLE_INSTANCE_APP").is_some_and(|value| value == "true")
+    }
+
+    /// Returns the path of the custom executor, if the app has one.
+    pub fn custom_executor(&self) -> Option<&str> {
+        Some(self.executor.as_str()).filter(|path| !matches!(*path, "" | "//cmd"))
+    }
+
+    /// Returns the users that the definition names, in `user` and in Docker parameters.
+    pub fn users(&self) -> impl Iterator<Item = &str> {
+        let parameters = self.docker().into_iter().flat_map(|docker| &docker.parameters);
+        let users = parameters.filter(|parameter| parameter.key == "user");
+        self.user.iter().chain(users.map(|parameter| &parameter.value)).map(String::as_str)
+    }
+
+    /// Returns the time between the removal of an instance from routing and its kill.
+    pub fn drain_time(&self) -> Duration {
+        let default = if self.mezzo.routes.is_empty() { Duration::ZERO } else { ROUTED_DRAIN_TIME };
+        self.mezzo.pre_stop.as_ref().and_then(|stop| stop.wait).map_or(default, |wait| wait.0)
+    }
+}

@@ -1,0 +1,157 @@
+//! The container of an app, and its volumes.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Labels, PortMapping, SecretRef};
+
+/// The field `container` of an app.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Container {
+    #[serde(rename = "type")]
+    pub engine: Engine,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub docker: Option<Docker>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub linux_info: Option<LinuxInfo>,
+    pub volumes: Vec<Volume>,
+    /// Set exactly if the app does not use the host's network.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub port_mappings: Option<Vec<PortMapping>>,
+}
+
+/// The type of the task's `ContainerInfo`. The agent runs both types itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub enum Engine {
+    #[default]
+    Docker,
+    Mesos,
+}
+
+/// A container image and the options for running it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Docker {
+    /// A secret that contains Docker's `config.json`, with the credentials for the registry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pull_config: Option<SecretRef>,
+    pub force_pull_image: bool,
+    pub image: String,
+    pub parameters: Vec<Parameter>,
+    pub privileged: bool,
+}
+
+/// An option of `docker run`, without the leading hyphens.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Parameter {
+    pub key: String,
+    pub value: String,
+}
+
+/// Kernel settings of a `MESOS` container.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct LinuxInfo {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub seccomp: Option<Seccomp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ipc_info: Option<IpcInfo>,
+}
+
+/// The filter of system calls: a profile on the agent, or no filter.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Seccomp {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub profile_name: Option<String>,
+    pub unconfined: bool,
+}
+
+/// The IPC namespace and `/dev/shm`.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct IpcInfo {
+    pub mode: IpcMode,
+    /// Size of `/dev/shm` in MiB.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shm_size: Option<u32>,
+}
+
+/// The owner of the IPC namespace: the container or the agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub enum IpcMode {
+    Private,
+    ShareParent,
+}
+
+/// A directory or file in the container. Exactly one of `host_path`, `persistent`, `external` and `secret` is set.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Volume {
+    pub container_path: String,
+    /// A path on the agent, or the `container_path` of a persistent volume of the same app.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub host_path: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub persistent: Option<PersistentVolume>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub external: Option<ExternalVolume>,
+    /// Name of an entry of the app's `secrets`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret: Option<String>,
+    /// Set for all volumes except secrets.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mode: Option<VolumeMode>,
+}
+
+/// Access to a volume: read and write, or read-only.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub enum VolumeMode {
+    #[default]
+    Rw,
+    Ro,
+}
+
+/// Reserved disk space that outlives the tasks of an instance.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct PersistentVolume {
+    #[serde(rename = "type")]
+    pub disk: DiskType,
+    /// Size in MiB.
+    pub size: u64,
+    /// Size in MiB of the largest `mount` disk that the volume may occupy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_size: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub profile_name: Option<String>,
+    /// Each constraint is `["path", "LIKE" or "UNLIKE", pattern]`.
+    pub constraints: Vec<Vec<String>>,
+}
+
+/// The kind of disk that holds a persistent volume.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum DiskType {
+    #[default]
+    Root,
+    Path,
+    Mount,
+}
+
+/// A named volume of a Docker volume driver.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ExternalVolume {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub size: Option<u64>,
+    pub name: String,
+    pub provider: String,
+    #[serde(skip_serializing_if = "Labels::is_empty")]
+    pub options: Labels,
+    /// True if several instances may use the volume.
+    pub shared: bool,
+}

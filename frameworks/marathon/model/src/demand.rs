@@ -1,0 +1,81 @@
+//! The resources and agents that an instance needs, in the terms of the toolkit.
+
+use mezzo_toolkit::{AcceptedResources, Constraint, Demand, PortDemand, VolumeDemand};
+use mezzo_types::{Scalar, UNRESERVED_ROLE};
+
+use crate::{App, DiskType, ExecutorResources, Invalid, PersistentVolume, Volume};
+
+impl App {
+    /// Returns the resources of one instance, including those of a custom executor.
+    pub fn demand(&self) -> Demand {
+        let executor = self.executor_demand();
+        let port = |number| if number == 0 { PortDemand::Any } else { PortDemand::Fixed(number) };
+        Demand {
+            role: self.role.clone(),
+            accepted: match &self.accepted_resource_roles {
+                Some(roles) if !roles.contains(UNRESERVED_ROLE) => AcceptedResources::Reserved,
+                Some(roles) if roles.len() == 1 => AcceptedResources::Unreserved,
+                _ => AcceptedResources::Any,
+            },
+            cpus: scalar(self.cpus + executor.cpus),
+            mem_mb: scalar(self.mem + executor.mem),
+            disk_mb: scalar(self.disk + executor.disk),
+            gpus: Scalar::from_units(self.gpus),
+            ports: self.ports().filter_map(|port| port.host_port).map(port).collect(),
+            volumes: self.persistent_volumes().map(volume_demand).collect(),
+        }
+    }
+
+    /// Returns the parsed `constraints`. Keep the result, because this compiles regular expressions.
+    pub fn placement_constraints(&self) -> Vec<Constraint> {
+        self.constraints.iter().flat_map(|words| parse_constraint(words)).collect()
+    }
+
+    /// Returns `executorResources`, which apply only to a custom executor.
+    pub(crate) fn executor_demand(&self) -> ExecutorResources {
+        let nothing = ExecutorResources { cpus: 0.0, mem: 0.0, disk: 0.0 };
+        self.custom_executor().and(self.executor_resources).unwrap_or(nothing)
+    }
+
+    /// Returns the entries of `resourceLimits`.
+    pub(crate) fn limits(&self) -> impl Iterator<Item = (&'static str, f64)> {
+        let limits = self
+            .resource_limits
+            .iter()
+            .flat_map(|limits| [("cpus", limits.cpus), ("mem", limits.mem)]);
+        limits.filter_map(|(name, limit)| Some((name, limit?.amount())))
+    }
+}
+
+pub(crate) fn parse_constraint(words: &[String]) -> Result<Constraint, Invalid> {
+    let ([field, operator] | [field, operator, _]) = words else {
+        return Err(Invalid::at("/", "must be [field, operator] or [field, operator, value]"));
+    };
+    Constraint::new(field, operator, words.get(2).map(String::as_str))
+        .map_err(|error| Invalid::at("/", error))
+}
+
+fn volume_demand((volume, persistent): (&Volume, &PersistentVolume)) -> VolumeDemand {
+    VolumeDemand {
+        container_path: volume.container_path.clone(),
+        read_only: false,
+        size_mb: scalar(persistent.size as f64),
+        max_size_mb: persistent.max_size.map(|size| scalar(size as f64)),
+        disk: match persistent.disk {
+            DiskType::Root => mezzo_toolkit::DiskType::Root,
+            DiskType::Path => mezzo_toolkit::DiskType::Path,
+            DiskType::Mount => mezzo_toolkit::DiskType::Mount,
+        },
+        profile: persistent.profile_name.clone(),
+        constraints: persistent
+            .constraints
+            .iter()
+            .flat_map(|words| parse_constraint(words))
+            .collect(),
+    }
+}
+
+/// Converts an amount that validation has checked.
+pub(crate) fn scalar(amount: f64) -> Scalar {
+    Scalar::from_f64(amount).unwrap_or(Scalar::MAX)
+}

@@ -1,0 +1,132 @@
+//! The settings below the key `mezzo`, which Marathon does not have. Unknown fields are errors here, so that a
+//! misspelled setting is noticed.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Job, Seconds};
+
+/// The key `mezzo` of an app. With the default value, the app behaves as in Marathon.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Extensions {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub routes: Vec<Route>,
+    /// A deployment fails if no further instance becomes ready for this time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub progress_deadline: Option<Seconds>,
+    /// A deployment fails when this many of its new instances have failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_failures: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub on_failure: Option<OnFailure>,
+    /// Time for which a new instance must stay ready before it replaces an old instance.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub min_healthy_time: Option<Seconds>,
+    /// Number of new instances that run beside the old instances until the deployment is promoted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub canary: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub promote: Option<Promote>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restart: Option<RestartPolicy>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pre_stop: Option<PreStop>,
+    /// Overrides the app's `instances`, unless that is 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub instances: Option<Instances>,
+    /// Makes the definition a job, whose tasks run to completion. Its `instances` is then 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub job: Option<Job>,
+}
+
+impl Extensions {
+    /// Returns `preStop.command`.
+    pub fn pre_stop_command(&self) -> Option<&str> {
+        self.pre_stop.as_ref()?.command.as_deref()
+    }
+
+    /// Fills in the settings with which a broken version is rolled back. The times are Nomad's defaults, adjusted so
+    /// that the deadline can be met.
+    pub(crate) fn default_to_rollback(&mut self) {
+        let healthy_time = self.min_healthy_time.unwrap_or_default().0;
+        let deadline = Seconds::new(600).max(Seconds(healthy_time * 2));
+        let deadline = *self.progress_deadline.get_or_insert(deadline);
+        self.max_failures.get_or_insert(3);
+        self.on_failure.get_or_insert_default();
+        self.min_healthy_time.get_or_insert(Seconds::new(10.min(deadline.0.as_secs() / 2)));
+    }
+}
+
+/// A host name whose requests the router forwards to the app. A definition may also give only the name.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Route {
+    /// Host name in lowercase, without a port.
+    pub host: String,
+    /// Position of the target in [`App::ports`](crate::App::ports).
+    pub port_index: usize,
+}
+
+/// The reaction to a failed deployment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum OnFailure {
+    /// Return to the previous definition.
+    #[default]
+    Rollback,
+    /// Keep the old and new instances until a user decides.
+    Pause,
+}
+
+/// The event that lets a deployment continue after its canaries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Promote {
+    /// `mezzo app promote`.
+    #[default]
+    Manual,
+    /// All canaries have been ready for `minHealthyTime`.
+    Auto,
+}
+
+/// The limit on replacements of failed instances. A new version or a restart resets the count.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RestartPolicy {
+    /// Number of failed instances that are replaced.
+    pub attempts: u32,
+    /// Time for which a failure counts; `None` for ever.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub within: Option<Seconds>,
+    #[serde(default)]
+    pub then: GiveUp,
+}
+
+/// The reaction to a failure beyond [`RestartPolicy::attempts`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum GiveUp {
+    /// Start no further instances.
+    #[default]
+    Stop,
+}
+
+/// The steps between the removal of an instance from routing and its stop signal.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct PreStop {
+    /// Time in which the instance can finish its requests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wait: Option<Seconds>,
+    /// Shell command that then runs in the container, within the kill grace period.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+}
+
+/// A number of instances that follows the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Instances {
+    /// One instance on each agent that meets the constraints.
+    Every,
+}

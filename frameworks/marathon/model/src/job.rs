@@ -1,0 +1,107 @@
+//! Jobs and their schedules.
+
+use croner::Cron;
+use jiff::tz::{TimeZone, TimeZoneDatabase};
+use serde::{Deserialize, Serialize};
+
+use crate::{Seconds, Timestamp};
+
+/// The key `mezzo.job`. A run starts on request or by the schedule. A job without a schedule also runs when it is
+/// created.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Job {
+    /// Number of tasks that must succeed in a run. Their indexes count from 0.
+    pub completions: u32,
+    /// Maximum number of simultaneous tasks of a run.
+    pub parallelism: u32,
+    /// Number of failed tasks that a run replaces. The next failure fails the run.
+    pub retries: u32,
+    /// Maximum run time of each task, enforced by the agent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<Seconds>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<Schedule>,
+}
+
+impl Default for Job {
+    fn default() -> Job {
+        Job { completions: 1, parallelism: 1, retries: 0, timeout: None, schedule: None }
+    }
+}
+
+/// The times at which a job runs.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Schedule {
+    /// Five fields as in crontab(5), six with leading seconds, or a name such as `@daily`.
+    pub cron: String,
+    /// Name from the IANA database, such as `Europe/Berlin`.
+    pub time_zone: String,
+    pub overlap: Overlap,
+    pub suspended: bool,
+}
+
+impl Default for Schedule {
+    fn default() -> Schedule {
+        Schedule {
+            cron: String::new(),
+            time_zone: "UTC".to_owned(),
+            overlap: Overlap::default(),
+            suspended: false,
+        }
+    }
+}
+
+impl Schedule {
+    /// Returns the first scheduled time after `time`, or `None` if the schedule is suspended or has ended.
+    pub fn next_after(&self, time: Timestamp) -> Option<Timestamp> {
+        let cron = self.cron.parse::<Cron>().ok().filter(|_| !self.suspended)?;
+        let second = Timestamp::from_unix_ms(time.unix_ms() / 1000 * 1000);
+        let start = second.to_jiff().to_zoned_datetime(self.zone()?);
+        let next = cron.find_next_occurrence(&start, false).ok()?;
+        Some(Timestamp::from_unix_ms(next.timestamp().as_millisecond()))
+    }
+
+    /// Looks the zone up in the built-in database, so that all copies of the scheduler agree.
+    pub(crate) fn zone(&self) -> Option<TimeZone> {
+        TimeZoneDatabase::bundled().get(&self.time_zone).ok()
+    }
+}
+
+/// The action at a scheduled time while an earlier run is still active.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Overlap {
+    /// Skip the new run.
+    #[default]
+    Forbid,
+    /// Start the new run as well.
+    Allow,
+    /// Stop the earlier run.
+    Replace,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn next(cron: &str, after: &str) -> String {
+        let time_zone = "Europe/Berlin".to_owned();
+        let schedule = Schedule { cron: cron.to_owned(), time_zone, ..Schedule::default() };
+        schedule.next_after(after.parse().unwrap()).unwrap().to_string()
+    }
+
+    #[test]
+    fn next_run_is_strictly_later() {
+        assert_eq!(next("@daily", "2026-01-10T23:00:00Z"), "2026-01-11T23:00:00.000Z");
+        assert_eq!(next("* * * * * *", "2026-01-10T23:00:00.7Z"), "2026-01-10T23:00:01.000Z");
+    }
+
+    #[test]
+    fn daily_job_runs_once_when_clocks_change() {
+        assert_eq!(next("30 2 * * *", "2026-03-28T12:00:00Z"), "2026-03-29T01:00:00.000Z");
+        assert_eq!(next("30 2 * * *", "2026-10-24T12:00:00Z"), "2026-10-25T00:30:00.000Z");
+        assert_eq!(next("30 2 * * *", "2026-10-25T00:30:00Z"), "2026-10-26T01:30:00.000Z");
+    }
+}

@@ -1,0 +1,156 @@
+//! Networks and ports.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{App, Labels};
+
+/// A network that the app's containers join.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Network {
+    /// Set exactly for [`NetworkMode::Container`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    pub mode: NetworkMode,
+    #[serde(skip_serializing_if = "Labels::is_empty")]
+    pub labels: Labels,
+}
+
+/// The kind of a network.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum NetworkMode {
+    /// A named CNI network.
+    #[default]
+    Container,
+    /// The agent's bridge.
+    #[serde(rename = "container/bridge")]
+    Bridge,
+    Host,
+}
+
+/// The transport protocols of a port.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Protocol {
+    #[default]
+    Tcp,
+    Udp,
+    #[serde(rename = "udp,tcp", alias = "tcp,udp")]
+    Both,
+}
+
+impl Protocol {
+    /// Returns `tcp`, `udp` or both names.
+    pub fn names(self) -> &'static [&'static str] {
+        match self {
+            Protocol::Tcp => &["tcp"],
+            Protocol::Udp => &["udp"],
+            Protocol::Both => &["udp", "tcp"],
+        }
+    }
+}
+
+/// A port of an app on the host's network.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PortDefinition {
+    /// The service port. With `requirePorts` it is also the host port.
+    pub port: u16,
+    #[serde(skip_serializing_if = "Labels::is_empty")]
+    pub labels: Labels,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    pub protocol: Protocol,
+}
+
+/// A port of an app that has its own network namespace. [`Port`] explains the numbers.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct PortMapping {
+    pub container_port: u16,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub host_port: Option<u16>,
+    pub labels: Labels,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    pub protocol: Protocol,
+    pub service_port: u16,
+    /// Networks on which the port is mapped; empty for all networks.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub network_names: Vec<String>,
+}
+
+/// The common view of a [`PortDefinition`] or [`PortMapping`].
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Port<'a> {
+    pub name: Option<&'a str>,
+    pub protocol: Protocol,
+    pub labels: &'a Labels,
+    /// Port to take from the offer; 0 for any port. `None` if the port is open only on the container's address.
+    pub host_port: Option<u16>,
+    /// Port on which the process listens; 0 for the number of the host port.
+    pub container_port: u16,
+    /// Port for load balancers, unique in the cluster; 0 until the scheduler assigns it.
+    pub service_port: u16,
+}
+
+impl App {
+    /// Returns whether the tasks share the network namespace of their agent.
+    pub fn uses_host_network(&self) -> bool {
+        self.networks.iter().all(|network| network.mode == NetworkMode::Host)
+    }
+
+    /// Returns `container.portMappings`.
+    pub fn port_mappings(&self) -> &[PortMapping] {
+        self.container
+            .as_ref()
+            .and_then(|container| container.port_mappings.as_deref())
+            .unwrap_or(&[])
+    }
+
+    /// Returns the app's ports in the order of the definition.
+    pub fn ports(&self) -> impl Iterator<Item = Port<'_>> {
+        let defined = self.port_definitions.iter().flatten().map(|definition| Port {
+            name: definition.name.as_deref(),
+            protocol: definition.protocol,
+            labels: &definition.labels,
+            host_port: Some(if self.require_ports { definition.port } else { 0 }),
+            container_port: 0,
+            service_port: definition.port,
+        });
+        defined.chain(self.port_mappings().iter().map(|mapping| Port {
+            name: mapping.name.as_deref(),
+            protocol: mapping.protocol,
+            labels: &mapping.labels,
+            host_port: mapping.host_port,
+            container_port: mapping.container_port,
+            service_port: mapping.service_port,
+        }))
+    }
+
+    /// Returns the ports of an instance, with the numbers that it got. `host_ports` has an entry for each port that
+    /// needs a host port.
+    pub fn assigned_ports(&self, host_ports: &[u16]) -> Vec<Port<'_>> {
+        let mut host_ports = host_ports.iter().copied();
+        let mut ports: Vec<Port<'_>> = self.ports().collect();
+        for port in &mut ports {
+            port.host_port = port.host_port.and_then(|_| host_ports.next());
+            if port.container_port == 0 {
+                port.container_port = port.host_port.unwrap_or(port.service_port);
+            }
+        }
+        ports
+    }
+
+    /// Returns the service ports, so that the scheduler can replace those that are 0.
+    pub fn service_ports_mut(&mut self) -> impl Iterator<Item = &mut u16> {
+        let mappings = self
+            .container
+            .iter_mut()
+            .flat_map(|container| container.port_mappings.iter_mut().flatten());
+        let defined =
+            self.port_definitions.iter_mut().flatten().map(|definition| &mut definition.port);
+        defined.chain(mappings.map(|mapping| &mut mapping.service_port))
+    }
+}

@@ -1,0 +1,221 @@
+//! Turns requests into complete and valid definitions.
+
+mod defaults;
+mod group;
+mod json;
+mod old_notation;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mezzo_types::UNRESERVED_ROLE;
+use serde::Deserialize;
+use serde_json::Value;
+
+pub use self::group::{Definitions, GroupDefinition, GroupUpdate};
+use self::old_notation::OldNotation;
+use crate::{App, Invalid, PathId, Timestamp};
+
+/// Maximum size of an app's JSON. The masters store each version, and each task repeats most of the definition.
+const APP_BYTES_MAX: usize = 256 << 10;
+
+/// The scheduler's flags that affect definitions.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// Role of an app that names no role.
+    pub default_role: String,
+    /// Network of an app that has the mode `container` without a name.
+    pub default_network_name: Option<String>,
+    /// Value of `enforceRole` for a new top-level group.
+    pub new_group_enforce_role: bool,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            default_role: UNRESERVED_ROLE.to_owned(),
+            default_network_name: None,
+            new_group_enforce_role: false,
+        }
+    }
+}
+
+/// The definitions that a request builds on.
+pub trait Stored {
+    /// Returns the current definition of an app.
+    fn app(&self, id: &PathId) -> Option<&App>;
+
+    /// Returns `enforceRole` of a top-level group, or `None` if the group does not exist.
+    fn enforces_role(&self, group: &PathId) -> Option<bool>;
+}
+
+/// At most one app, and no groups.
+impl Stored for Option<App> {
+    fn app(&self, id: &PathId) -> Option<&App> {
+        self.as_ref().filter(|app| app.id == *id)
+    }
+
+    fn enforces_role(&self, _: &PathId) -> Option<bool> {
+        None
+    }
+}
+
+/// Reads the body of a request. The resulting apps lack only their version and new service ports.
+#[derive(Clone)]
+pub struct Parser<'a> {
+    settings: &'a Settings,
+    stored: &'a dyn Stored,
+    /// Values of `enforceRole` that the request itself sets.
+    enforce_role: BTreeMap<PathId, bool>,
+}
+
+/// The relation between the fields of a request and the stored app.
+#[derive(Clone, Copy)]
+enum Merge {
+    /// Missing fields get their defaults.
+    Nothing,
+    /// Missing top-level fields keep their values, as in Marathon.
+    Fields,
+    /// The request is a JSON merge patch (RFC 7386).
+    Patch,
+}
+
+/// The fields of an app or group that may contain relative paths.
+#[derive(Deserialize)]
+struct Paths {
+    id: Option<String>,
+    dependencies: Option<Vec<String>>,
+}
+
+impl<'a> Parser<'a> {
+    /// Creates a parser for requests that build on `stored`.
+    pub fn new(settings: &'a Settings, stored: &'a dyn Stored) -> Parser<'a> {
+        Parser { settings, stored, enforce_role: BTreeMap::new() }
+    }
+
+    /// Reads a whole app. `id`, from the URL, overrides the id in the body. An existing app keeps its service ports,
+    /// its role and its key `mezzo`, unless the body sets them.
+    pub fn replace(&self, id: Option<&PathId>, body: Value) -> Result<App, Invalid> {
+        self.app(&PathId::root(), id, body, Merge::Nothing)
+    }
+
+    /// Like [`replace`](Self::replace), but an existing app keeps all fields that the body lacks.
+    pub fn update(&self, id: Option<&PathId>, body: Value) -> Result<App, Invalid> {
+        self.app(&PathId::root(), id, body, Merge::Fields)
+    }
+
+    fn app(
+        &self,
+        group: &PathId,
+        id: Option<&PathId>,
+        body: Value,
+        merge: Merge,
+    ) -> Result<App, Invalid> {
+        let paths: Paths = json::read_object(&body)?;
+        let id = match (id, paths.id) {
+            (Some(id), _) => id.clone(),
+            (None, Some(id)) => member_id(group, &id)?,
+            (None, None) => return Err(Invalid::at("/id", "is missing")),
+        };
+        let old = self.stored.app(&id);
+        let mut body = merged(old, body, merge)?;
+        body["id"] = id.as_str().into();
+        if let Some(dependencies) = paths.dependencies {
+            // Marathon resolves the paths against the enclosing group of the request, but `..` has no meaning at the root.
+            let parent = id.parent().unwrap_or_default();
+            let base = |path: &str| if path.starts_with('.') { &parent } else { group };
+            let ids = resolve_dependencies(&dependencies, base)?;
+            body["dependencies"] = ids.iter().map(PathId::as_str).collect();
+        }
+        let mut app: App = json::read_object(&body)?;
+        json::reject_arrays_for_objects(&body, &app.to_json(true).into())?;
+        json::read_object::<OldNotation>(&body)?.translate(&mut app)?;
+        defaults::fill_in(&mut app, &body, old, self.settings);
+        app.role = self.role(&id, body["role"].as_str(), old)?;
+        app.validate()?;
+        old.map_or(Ok(()), |old| app.validate_change(old))?;
+        Ok(app)
+    }
+
+    /// Chooses an app's role. Apart from the default role, only the name of the top-level group is allowed.
+    fn role(
+        &self,
+        id: &PathId,
+        requested: Option<&str>,
+        old: Option<&App>,
+    ) -> Result<String, Invalid> {
+        let group = id.top_level_group();
+        let mut allowed = Vec::from_iter(old.map(|old| old.role.as_str()));
+        if !group.as_ref().is_some_and(|group| self.enforces_role(group)) {
+            allowed.extend([self.settings.default_role.as_str(), UNRESERVED_ROLE]);
+        }
+        allowed.extend(group.iter().flat_map(PathId::segments));
+        allowed.dedup();
+        let chosen = allowed.iter().find(|role| requested.is_none_or(|name| name == **role));
+        chosen.map(|role| (*role).to_owned()).ok_or_else(|| {
+            let allowed = allowed.join("' or '");
+            let rule = format!("must be '{allowed}'; roles come from the scheduler's --mesos-role and from top-level groups");
+            Invalid::at("/role", rule)
+        })
+    }
+
+    fn enforces_role(&self, group: &PathId) -> bool {
+        let requested = self.enforce_role.get(group).copied();
+        requested
+            .or_else(|| self.stored.enforces_role(group))
+            .unwrap_or(self.settings.new_group_enforce_role)
+    }
+}
+
+/// Returns the version to which a partial update asks to roll back.
+pub fn requested_version(body: &Value) -> Result<Option<Timestamp>, Invalid> {
+    json::read_sole_field(body, "version")
+}
+
+/// Combines `body`, which must be an object, with the stored app. The result is an object without versions.
+fn merged(old: Option<&App>, mut body: Value, merge: Merge) -> Result<Value, Invalid> {
+    let mut fields = match (old, merge) {
+        (None, _) | (_, Merge::Nothing) => serde_json::Map::new(),
+        (Some(old), _) => old.to_json(true),
+    };
+    for field in old_notation::replaced_fields(&body) {
+        fields.remove(field);
+    }
+    for (key, value) in body.as_object_mut().map(std::mem::take).unwrap_or_default() {
+        match merge {
+            Merge::Patch => json::patch(fields.entry(key).or_insert(Value::Null), value),
+            _ if value.is_null() => {}
+            _ => _ = fields.insert(key, value),
+        }
+    }
+    // Clients write back whole responses, whose list of tasks can be long.
+    fields.retain(|key, _| !matches!(key.as_str(), "version" | "versionInfo" | "tasks"));
+    let mut body = Value::Object(fields);
+    let bytes = body.to_string().len();
+    if bytes > APP_BYTES_MAX {
+        let rule = format!(
+            "has {bytes} bytes, but may have at most {APP_BYTES_MAX}; use 'fetch' for large data"
+        );
+        return Err(Invalid::at("/", rule));
+    }
+    json::unify_spelling(&mut body);
+    Ok(body)
+}
+
+/// Resolves the id of an app or group that is listed in `group`.
+fn member_id(group: &PathId, id: &str) -> Result<PathId, Invalid> {
+    match group.join(id) {
+        Ok(id) if id.is_within(group) && id != *group => Ok(id),
+        Ok(id) => Err(Invalid::at("/id", format!("'{id}' must lie below the group '{group}'"))),
+        Err(error) => Err(Invalid::at("/id", error)),
+    }
+}
+
+fn resolve_dependencies<'a>(
+    paths: &[String],
+    base: impl Fn(&str) -> &'a PathId,
+) -> Result<BTreeSet<PathId>, Invalid> {
+    let resolve = |(index, path): (usize, &String)| {
+        base(path).join(path).map_err(|error| Invalid::at(format!("/dependencies({index})"), error))
+    };
+    paths.iter().enumerate().map(resolve).collect()
+}

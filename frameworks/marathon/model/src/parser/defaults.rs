@@ -1,0 +1,101 @@
+//! Defaults that depend on other fields, and Marathon's silent changes.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use crate::{
+    App, Container, Engine, HealthCheck, HealthProtocol, Network, NetworkMode, PortDefinition,
+    PortMapping, Residency, Settings, UnreachableStrategy, UpgradeStrategy,
+};
+
+/// Completes `app`, which was read from `request` and replaces `old`.
+pub(super) fn fill_in(app: &mut App, request: &Value, old: Option<&App>, settings: &Settings) {
+    if let Some(old) = old.filter(|_| request["mezzo"].is_null()) {
+        app.mezzo = old.mezzo.clone();
+    }
+    if app.mezzo.job.is_some() {
+        app.instances = 0;
+    }
+    networks(app, settings);
+    ports(app);
+    if let Some(old) = old.filter(|old| old.require_ports == app.require_ports) {
+        keep_service_ports(app, old);
+    }
+    strategies(app, request);
+    app.health_checks.iter_mut().for_each(health_check);
+    for volume in app.container.iter_mut().flat_map(|container| &mut container.volumes) {
+        volume.mode = volume.secret.is_none().then(|| volume.mode.unwrap_or_default());
+    }
+}
+
+fn networks(app: &mut App, settings: &Settings) {
+    if app.networks.is_empty() {
+        app.networks.push(Network { mode: NetworkMode::Host, ..Network::default() });
+    }
+    for network in &mut app.networks {
+        if network.mode == NetworkMode::Container && network.name.is_none() {
+            network.name.clone_from(&settings.default_network_name);
+        }
+    }
+}
+
+/// Leaves either port definitions or port mappings, depending on the network.
+fn ports(app: &mut App) {
+    let default_name = app.mezzo.job.is_none().then(|| "default".to_owned());
+    if app.uses_host_network() {
+        let default =
+            default_name.map(|name| PortDefinition { name: Some(name), ..Default::default() });
+        app.port_definitions.get_or_insert_with(|| Vec::from_iter(default));
+        app.container.iter_mut().for_each(|container| container.port_mappings = None);
+        return;
+    }
+    app.require_ports = false;
+    let container =
+        app.container.get_or_insert(Container { engine: Engine::Mesos, ..Container::default() });
+    let default = default_name.map(|name| PortMapping { name: Some(name), ..Default::default() });
+    let mappings = container.port_mappings.get_or_insert_with(|| Vec::from_iter(default));
+    let defined = app.port_definitions.take().unwrap_or_default().len();
+    mappings.resize_with(defined.max(mappings.len()), PortMapping::default);
+    if app.networks.iter().any(|network| network.mode == NetworkMode::Bridge) {
+        for mapping in mappings {
+            mapping.host_port.get_or_insert(0);
+        }
+    }
+}
+
+/// Gives the earlier service ports to the ports that ask for any number, so that repeating a request changes nothing.
+fn keep_service_ports(app: &mut App, old: &App) {
+    let named: BTreeSet<u16> = app.ports().map(|port| port.service_port).collect();
+    let earlier = old.ports().map(|port| port.service_port).filter(|port| !named.contains(port));
+    for (port, number) in app.service_ports_mut().filter(|port| **port == 0).zip(earlier) {
+        *port = number;
+    }
+}
+
+fn strategies(app: &mut App, request: &Value) {
+    app.residency = app.is_resident().then(Residency::default);
+    if app.is_resident() && request["unreachableStrategy"].is_null() {
+        app.unreachable_strategy = UnreachableStrategy::Disabled;
+    }
+    let has_data =
+        app.is_resident() || app.volumes().iter().any(|volume| volume.external.is_some());
+    if request["upgradeStrategy"].is_null() && (has_data || app.is_single_instance()) {
+        let minimum_health_capacity = if app.is_single_instance() { 0.0 } else { 0.5 };
+        app.upgrade_strategy =
+            UpgradeStrategy { maximum_over_capacity: 0.0, minimum_health_capacity };
+    }
+}
+
+/// Leaves exactly the fields that apply to the check's protocol.
+fn health_check(check: &mut HealthCheck) {
+    let is_http = check.protocol.scheme().is_some();
+    check.path.take_if(|_| !is_http);
+    check.ignore_http1xx =
+        (is_http && check.protocol.is_legacy()).then(|| check.ignore_http1xx.unwrap_or(false));
+    if check.protocol == HealthProtocol::Command {
+        (check.port, check.port_index) = (None, None);
+    } else if check.port.is_none() {
+        check.port_index.get_or_insert(0);
+    }
+}

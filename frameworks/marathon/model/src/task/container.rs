@@ -1,0 +1,161 @@
+//! The container of a task.
+
+use mezzo_proto::v1;
+use mezzo_types::{BRIDGE_NETWORK, ContainerError, ContainerRequest};
+use v1::container_info::{DockerInfo, MesosInfo, Type, docker_info};
+use v1::network_info::PortMapping;
+use v1::volume::{Mode, Source, source};
+
+use super::{labels, secret};
+use crate::{
+    App, Docker, Engine, IpcMode, LinuxInfo, Network, NetworkMode, Port, Volume, VolumeMode,
+};
+
+/// Number of characters of an app's name in a host name. With the index, the name stays a valid DNS label.
+const NAME_LENGTH_MAX: usize = 52;
+
+impl App {
+    /// Returns the container as the master will read it, with placeholders for the ports. Never fails for an app from
+    /// the [`Parser`](crate::Parser).
+    pub fn container_request(&self) -> Result<ContainerRequest, ContainerError> {
+        let host_ports = Vec::from_iter((1..=u16::MAX).take(self.ports().count()));
+        ContainerRequest::parse(build(self, 0, &self.assigned_ports(&host_ports)).as_ref())
+    }
+}
+
+pub(super) fn build(app: &App, index: u32, ports: &[Port<'_>]) -> Option<v1::ContainerInfo> {
+    let container = app.container.as_ref()?;
+    let networks = app.networks.iter().filter(|network| network.mode != NetworkMode::Host);
+    // A persistent volume is one of the task's resources.
+    let volumes = container.volumes.iter().filter(|volume| volume.persistent.is_none());
+    let mut info = v1::ContainerInfo {
+        r#type: Type::Mesos as i32,
+        hostname: hostname(app, index),
+        volumes: volumes.map(|entry| volume(app, entry)).collect(),
+        network_infos: networks.map(|entry| network(app, entry, ports)).collect(),
+        linux_info: container.linux_info.as_ref().map(linux_info),
+        ..v1::ContainerInfo::default()
+    };
+    match (container.engine, &container.docker) {
+        (Engine::Docker, Some(docker)) => {
+            info.set_type(Type::Docker);
+            info.docker = Some(docker_info(app, docker, &mut info.network_infos));
+        }
+        (_, docker) => {
+            info.mesos = Some(MesosInfo { image: docker.as_ref().map(|docker| image(app, docker)) })
+        }
+    }
+    Some(info)
+}
+
+/// Returns a name such as `web-0`. On the host's network, programs expect a name that other machines can resolve.
+fn hostname(app: &App, index: u32) -> Option<String> {
+    let name = app.id.segments().next_back()?.replace('.', "-");
+    (!app.uses_host_network()).then(|| format!("{name:.NAME_LENGTH_MAX$}-{index}"))
+}
+
+fn image(app: &App, docker: &Docker) -> v1::Image {
+    let config = docker.pull_config.as_ref().and_then(|config| secret(app, &config.secret));
+    v1::Image {
+        r#type: v1::image::Type::Docker as i32,
+        docker: Some(v1::image::Docker {
+            name: docker.image.clone(),
+            config,
+            ..Default::default()
+        }),
+        cached: Some(!docker.force_pull_image),
+        appc: None,
+    }
+}
+
+/// Takes the port mappings out of `networks`, because a `DockerInfo` has its own field for them.
+fn docker_info(app: &App, docker: &Docker, networks: &mut Vec<v1::NetworkInfo>) -> DockerInfo {
+    let port_mappings = networks
+        .iter_mut()
+        .flat_map(|network| network.port_mappings.drain(..))
+        .map(|PortMapping { host_port, container_port, protocol }| docker_info::PortMapping {
+            host_port,
+            container_port,
+            protocol,
+        })
+        .collect();
+    let network = match app.networks.first().map(|network| network.mode) {
+        Some(NetworkMode::Container) => docker_info::Network::User,
+        Some(NetworkMode::Bridge) => docker_info::Network::Bridge,
+        Some(NetworkMode::Host) | None => docker_info::Network::Host,
+    };
+    if network != docker_info::Network::User {
+        networks.clear();
+    }
+    let parameters = docker.parameters.iter().cloned();
+    DockerInfo {
+        image: docker.image.clone(),
+        network: Some(network as i32),
+        port_mappings,
+        privileged: Some(docker.privileged),
+        parameters: parameters
+            .map(|entry| v1::Parameter { key: entry.key, value: entry.value })
+            .collect(),
+        force_pull_image: Some(docker.force_pull_image),
+        config: docker.pull_config.as_ref().and_then(|config| secret(app, &config.secret)),
+        ..DockerInfo::default()
+    }
+}
+
+fn network(app: &App, network: &Network, ports: &[Port<'_>]) -> v1::NetworkInfo {
+    let name = network.name.clone().unwrap_or_else(|| BRIDGE_NETWORK.to_owned());
+    let mut port_mappings = Vec::new();
+    for (port, mapping) in ports.iter().zip(app.port_mappings()) {
+        let applies = mapping.network_names.is_empty() || mapping.network_names.contains(&name);
+        let Some(host_port) = port.host_port.filter(|_| applies) else { continue };
+        port_mappings.extend(port.protocol.names().iter().map(|&protocol| PortMapping {
+            host_port: host_port.into(),
+            container_port: port.container_port.into(),
+            protocol: Some(protocol.to_owned()),
+        }));
+    }
+    v1::NetworkInfo {
+        name: Some(name),
+        labels: labels(&network.labels),
+        port_mappings,
+        ..v1::NetworkInfo::default()
+    }
+}
+
+fn volume(app: &App, volume: &Volume) -> v1::Volume {
+    let of_secret = volume.secret.as_ref().map(|name| Source {
+        r#type: Some(source::Type::Secret as i32),
+        secret: secret(app, name),
+        ..Source::default()
+    });
+    let named = volume.external.as_ref().map(|external| Source {
+        r#type: Some(source::Type::DockerVolume as i32),
+        docker_volume: Some(source::DockerVolume {
+            name: external.name.clone(),
+            ..Default::default()
+        }),
+        ..Source::default()
+    });
+    v1::Volume {
+        mode: if volume.mode == Some(VolumeMode::Rw) { Mode::Rw } else { Mode::Ro } as i32,
+        container_path: volume.container_path.clone(),
+        host_path: volume.host_path.clone(),
+        source: of_secret.or(named),
+        image: None,
+    }
+}
+
+fn linux_info(linux: &LinuxInfo) -> v1::LinuxInfo {
+    v1::LinuxInfo {
+        seccomp: linux.seccomp.as_ref().map(|seccomp| v1::SeccompInfo {
+            profile_name: seccomp.profile_name.clone(),
+            unconfined: Some(seccomp.unconfined),
+        }),
+        ipc_mode: linux.ipc_info.map(|ipc| match ipc.mode {
+            IpcMode::Private => v1::linux_info::IpcMode::Private as i32,
+            IpcMode::ShareParent => v1::linux_info::IpcMode::ShareParent as i32,
+        }),
+        shm_size: linux.ipc_info.and_then(|ipc| ipc.shm_size),
+        ..v1::LinuxInfo::default()
+    }
+}

@@ -1,0 +1,99 @@
+//! The environment variables of a task.
+
+use std::collections::BTreeMap;
+
+use mezzo_proto::v1;
+use v1::environment::{Variable, variable};
+
+use super::secret;
+use crate::{App, EnvValue, Labels, Launch, Port};
+
+/// Length from which the name or value of a label's variable is too long for Marathon.
+const LABEL_LENGTH_LIMIT: usize = 512;
+const LABEL_PREFIX: &str = "MARATHON_APP_LABEL_";
+
+type Variables = BTreeMap<String, String>;
+
+/// Returns Marathon's variables and the app's own variables, which take precedence.
+pub(super) fn build(app: &App, launch: &Launch, ports: &[Port<'_>]) -> v1::Environment {
+    let generated = [of_instance(app, launch), of_ports(app, ports), of_labels(&app.labels)];
+    let generated = generated.into_iter().flatten().filter(|(name, _)| !app.env.contains_key(name));
+    let all = generated.map(|(name, value)| (name, EnvValue::Text(value))).chain(app.env.clone());
+    let variables = all.map(|(name, value)| match value {
+        EnvValue::Text(value) => Variable { name, value: Some(value), ..Variable::default() },
+        EnvValue::Secret(reference) => Variable {
+            name,
+            r#type: Some(variable::Type::Secret as i32),
+            value: None,
+            secret: secret(app, &reference.secret),
+        },
+    });
+    v1::Environment { variables: variables.collect() }
+}
+
+fn of_instance(app: &App, launch: &Launch) -> Variables {
+    let always = [
+        ("HOST", launch.host.clone()),
+        ("MESOS_TASK_ID", launch.task_id.clone()),
+        ("MARATHON_APP_ID", app.id.to_string()),
+        ("MARATHON_APP_VERSION", app.version.to_string()),
+        // `{:?}` writes `128.0`, as Marathon does.
+        ("MARATHON_APP_RESOURCE_CPUS", format!("{:?}", app.cpus)),
+        ("MARATHON_APP_RESOURCE_MEM", format!("{:?}", app.mem)),
+        ("MARATHON_APP_RESOURCE_DISK", format!("{:?}", app.disk)),
+        ("MARATHON_APP_RESOURCE_GPUS", app.gpus.to_string()),
+        ("MARATHON_APP_ENFORCE_GROUP_ROLE", launch.enforce_role.to_string().to_uppercase()),
+        ("MEZZO_INSTANCE_INDEX", launch.index.to_string()),
+    ];
+    let image = app.image().map(|image| ("MARATHON_APP_DOCKER_IMAGE", image.to_owned()));
+    let run = launch.run.map(|run| ("MEZZO_JOB_RUN", run.to_string()));
+    always
+        .into_iter()
+        .chain(image)
+        .chain(run)
+        .map(|(name, value)| (name.to_owned(), value))
+        .collect()
+}
+
+fn of_ports(app: &App, ports: &[Port<'_>]) -> Variables {
+    let mut variables = Variables::new();
+    let mut assigned = Vec::new();
+    for (index, (port, defined)) in ports.iter().zip(app.ports()).enumerate() {
+        let number = port.host_port.unwrap_or(port.container_port).to_string();
+        let has_service_port = app.uses_host_network() && port.service_port != 0;
+        let requested = if has_service_port { port.service_port } else { port.container_port };
+        let by_name = port.name.map(|name| format!("PORT_{}", name.to_uppercase()));
+        // A shell cannot read Marathon's `PORT_HTTP-API`.
+        let for_shells = by_name.as_deref().map(variable_name);
+        let names = [format!("PORT{index}"), format!("PORT_{requested}")];
+        variables.extend(
+            names.into_iter().chain(by_name).chain(for_shells).map(|name| (name, number.clone())),
+        );
+        if port.host_port.is_some() || defined.container_port == 0 {
+            assigned.push(number);
+        }
+    }
+    variables.extend(assigned.first().map(|first| ("PORT".to_owned(), first.clone())));
+    variables.extend(ports.first().map(|_| ("PORTS".to_owned(), assigned.join(","))));
+    variables
+}
+
+fn of_labels(labels: &Labels) -> Variables {
+    let is_short = |text: &str| text.chars().count() < LABEL_LENGTH_LIMIT;
+    let mut variables: Variables = labels
+        .iter()
+        .map(|(key, value)| (format!("{LABEL_PREFIX}{}", variable_name(key)), value.clone()))
+        .filter(|(name, value)| is_short(name) && is_short(value))
+        .collect();
+    let names = Vec::from_iter(variables.keys().map(|name| &name[LABEL_PREFIX.len()..])).join(" ");
+    variables.insert("MARATHON_APP_LABELS".to_owned(), names);
+    variables
+}
+
+/// Converts to uppercase, and replaces each run of other characters than letters, digits and `_` by one `_`.
+fn variable_name(text: &str) -> String {
+    let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
+    let runs = text.as_bytes().chunk_by(|left, right| !is_allowed(left) && !is_allowed(right));
+    runs.map(|run| if is_allowed(&run[0]) { run[0].to_ascii_uppercase().into() } else { '_' })
+        .collect()
+}

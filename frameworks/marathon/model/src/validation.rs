@@ -1,0 +1,254 @@
+//! The rules for a single app. They include the master's rules for tasks, so that a mistake is reported to the author
+//! of the definition, and not as a failed task.
+
+mod checks;
+mod container;
+mod extensions;
+mod network;
+
+use std::ops::RangeInclusive;
+
+use mezzo_types::UNRESERVED_ROLE;
+
+use crate::demand::parse_constraint;
+use crate::{App, EnvValue, Invalid, UnreachableStrategy};
+
+/// Maximum number of instances of an app, and of tasks of a job's run. The scheduler keeps a record of each.
+const INSTANCES_MAX: f64 = 100_000.0;
+/// Maximum amount of a resource. Sums of such amounts still fit into a `Scalar`.
+const AMOUNT_MAX: f64 = 1e10;
+/// Maximum number of constraints of an app and its volumes. Each may be a regular expression to compile.
+const CONSTRAINTS_MAX: usize = 32;
+
+impl App {
+    pub(crate) fn validate(&self) -> Result<(), Invalid> {
+        let mut errors = Invalid::default();
+        errors.require(!self.id.is_root(), "/id", "must not be the root group");
+        let is_independent = !self.dependencies.contains(&self.id);
+        errors.require(is_independent, "/dependencies", "must not contain the app itself");
+        let parts = [
+            command,
+            environment,
+            resources,
+            constraints,
+            strategies,
+            residency,
+            network::validate,
+            checks::validate,
+            extensions::validate,
+            container::validate,
+        ];
+        for validate in parts {
+            validate(self, &mut errors);
+        }
+        errors.into_result()
+    }
+
+    /// Checks that this definition may replace `old`. The reservations of a resident app cannot change.
+    pub fn validate_change(&self, old: &App) -> Result<(), Invalid> {
+        let mut errors = Invalid::default();
+        let rule = "cannot be added or removed; remove the app and create it again";
+        errors.require(self.mezzo.job.is_some() == old.mezzo.job.is_some(), "/mezzo/job", rule);
+        errors.require(self.mezzo.instances == old.mezzo.instances, "/mezzo/instances", rule);
+        let same_volumes = self.persistent_volumes().eq(old.persistent_volumes());
+        let rule = "persistent volumes cannot be added, changed or removed; create a new app";
+        errors.require(same_volumes, "/container/volumes", rule);
+        if old.is_resident() {
+            let host_ports =
+                |app: &App| Vec::from_iter(app.ports().filter_map(|port| port.host_port));
+            for (is_same, path) in [
+                (self.cpus == old.cpus, "/cpus"),
+                (self.mem == old.mem, "/mem"),
+                (self.disk == old.disk, "/disk"),
+                (self.gpus == old.gpus, "/gpus"),
+                (self.role == old.role, "/role"),
+                (self.executor_demand() == old.executor_demand(), "/executorResources"),
+                (host_ports(self) == host_ports(old), network::ports_path(self)),
+            ] {
+                errors.require(is_same, path, "cannot change in an app with persistent volumes");
+            }
+        }
+        errors.into_result()
+    }
+}
+
+fn command(app: &App, errors: &mut Invalid) {
+    if let Some(cmd) = &app.cmd {
+        errors.require(cmd.len() > 1, "/cmd", "must have at least 2 characters");
+        errors.require(app.args.is_empty(), "/cmd", "cannot be combined with args");
+        no_zero_byte(errors, "/cmd", cmd);
+    } else if app.args.is_empty() && app.image().is_none() {
+        errors.add("/cmd", "is missing; an app needs cmd, args or container.docker.image");
+    }
+    errors.each("/args", &app.args, |argument, errors| no_zero_byte(errors, "", argument));
+    errors.each("/fetch", &app.fetch, |artifact, errors| text(errors, "/uri", &artifact.uri));
+    app.user.iter().for_each(|user| text(errors, "/user", user));
+    errors.require(app.tty != Some(true), "/tty", "terminals are not supported yet");
+}
+
+fn environment(app: &App, errors: &mut Invalid) {
+    for (name, value) in &app.env {
+        let path = format!("/env/{name}");
+        let is_name = !name.is_empty() && !name.contains(['=', '\0']);
+        errors.require(is_name, &path, "the name must not be empty, or contain '=' or a zero byte");
+        match value {
+            EnvValue::Text(value) => no_zero_byte(errors, &path, value),
+            EnvValue::Secret(reference) => secret(app, errors, &path, &reference.secret),
+        }
+    }
+    for (name, value) in &app.labels {
+        no_zero_byte(errors, &format!("/labels/{name}"), value);
+    }
+    for (name, secret) in &app.secrets {
+        text(errors, &format!("/secrets/{name}/source"), &secret.source);
+    }
+}
+
+fn resources(app: &App, errors: &mut Invalid) {
+    in_range(errors, "/instances", app.instances, 0.0..=INSTANCES_MAX);
+    let executor = app.executor_resources.unwrap_or_default();
+    for (path, amount, minimum) in [
+        ("/cpus", app.cpus, 0.001),
+        ("/mem", app.mem, 0.0),
+        ("/disk", app.disk, 0.0),
+        ("/executorResources/cpus", executor.cpus, 0.1),
+        ("/executorResources/mem", executor.mem, 32.0),
+        ("/executorResources/disk", executor.disk, 10.0),
+    ] {
+        in_range(errors, path, amount, minimum..=AMOUNT_MAX);
+    }
+    for (name, limit) in app.limits().filter(|(_, limit)| limit.is_finite()) {
+        let request = if name == "cpus" { app.cpus } else { app.mem };
+        in_range(errors, &format!("/resourceLimits/{name}"), limit, request..=AMOUNT_MAX);
+    }
+    if let Some(roles) = &app.accepted_resource_roles {
+        let is_usable = |role: &String| role == UNRESERVED_ROLE || *role == app.role;
+        let rule = format!("must list '*', the app's role '{}', or both", app.role);
+        errors.require(
+            !roles.is_empty() && roles.iter().all(is_usable),
+            "/acceptedResourceRoles",
+            rule,
+        );
+    }
+}
+
+fn constraints(app: &App, errors: &mut Invalid) {
+    let of_volumes: usize =
+        app.persistent_volumes().map(|(_, volume)| volume.constraints.len()).sum();
+    if app.constraints.len() + of_volumes > CONSTRAINTS_MAX {
+        return errors.add(
+            "/constraints",
+            format!("an app and its volumes may have at most {CONSTRAINTS_MAX} constraints"),
+        );
+    }
+    let parse = |words: &Vec<String>, errors: &mut Invalid| {
+        errors.append(parse_constraint(words).err().unwrap_or_default())
+    };
+    errors.each("/constraints", &app.constraints, parse);
+    errors.each("/container/volumes", app.volumes(), |volume, errors| {
+        let constraints = volume.persistent.iter().flat_map(|volume| &volume.constraints);
+        errors.each("/persistent/constraints", constraints, parse);
+    });
+}
+
+fn strategies(app: &App, errors: &mut Invalid) {
+    in_range(errors, "/backoffFactor", app.backoff_factor, 1.0..=f64::MAX);
+    let strategy = app.upgrade_strategy;
+    in_range(
+        errors,
+        "/upgradeStrategy/maximumOverCapacity",
+        strategy.maximum_over_capacity,
+        0.0..=1.0,
+    );
+    in_range(
+        errors,
+        "/upgradeStrategy/minimumHealthCapacity",
+        strategy.minimum_health_capacity,
+        0.0..=1.0,
+    );
+    if let UnreachableStrategy::Enabled { inactive_after_seconds, expunge_after_seconds } =
+        app.unreachable_strategy
+    {
+        let path = "/unreachableStrategy/inactiveAfterSeconds";
+        errors.require(
+            inactive_after_seconds <= expunge_after_seconds,
+            path,
+            "must not exceed expungeAfterSeconds",
+        );
+    }
+    if app.is_single_instance() {
+        let reason = "because of the label MARATHON_SINGLE_INSTANCE_APP";
+        errors.require(app.instances <= 1, "/instances", format!("must be 0 or 1 {reason}"));
+        let stops_first =
+            strategy.maximum_over_capacity == 0.0 && strategy.minimum_health_capacity == 0.0;
+        errors.require(stops_first, "/upgradeStrategy", format!("both values must be 0 {reason}"));
+    }
+}
+
+fn residency(app: &App, errors: &mut Invalid) {
+    if !app.is_resident() {
+        return;
+    }
+    let can_reserve =
+        app.accepted_resource_roles.as_ref().is_none_or(|roles| roles.contains(UNRESERVED_ROLE));
+    let waits = app.unreachable_strategy == UnreachableStrategy::Disabled;
+    let stops_first = app.upgrade_strategy.maximum_over_capacity == 0.0;
+    for (holds, path, rule) in [
+        (waits, "/unreachableStrategy", "must be \"disabled\""),
+        (stops_first, "/upgradeStrategy/maximumOverCapacity", "must be 0"),
+        (can_reserve, "/acceptedResourceRoles", "must contain '*'"),
+        (
+            app.role != UNRESERVED_ROLE,
+            "/role",
+            "must not be '*' (see the scheduler's --mesos-role)",
+        ),
+    ] {
+        errors.require(holds, path, format_args!("{rule} in an app with persistent volumes"));
+    }
+}
+
+fn in_range(errors: &mut Invalid, path: &str, value: impl Into<f64>, range: RangeInclusive<f64>) {
+    let (value, (minimum, maximum)) = (value.into(), range.into_inner());
+    errors.require(
+        value >= minimum,
+        path,
+        format_args!("is {value}, but must be at least {minimum}"),
+    );
+    errors.require(
+        value <= maximum,
+        path,
+        format_args!("is {value}, but must be at most {maximum}"),
+    );
+}
+
+fn text(errors: &mut Invalid, path: &str, value: &str) {
+    errors.require(!value.is_empty(), path, "must not be missing or empty");
+    no_zero_byte(errors, path, value);
+}
+
+fn no_zero_byte(errors: &mut Invalid, path: &str, value: &str) {
+    errors.require(!value.contains('\0'), path, "must not contain a zero byte");
+}
+
+/// Checks the field `secret` below `path`.
+fn secret(app: &App, errors: &mut Invalid, path: &str, name: &str) {
+    if !app.secrets.contains_key(name) {
+        errors.add(format!("{path}/secret"), format!("'{name}' is not an entry of 'secrets'"));
+    }
+}
+
+/// Checks the field `portIndex`.
+fn port_index(app: &App, errors: &mut Invalid, index: usize) {
+    match app.ports().count() {
+        0 => errors.add("/portIndex", "needs a port, but the app has no ports"),
+        ports if index >= ports => errors.add(
+            "/portIndex",
+            format!("is {index}, but must be less than {ports}, the number of ports"),
+        ),
+        _ => {}
+    }
+}
+
+fn is_exactly_one<const N: usize>(alternatives: [bool; N]) -> bool {
+    alternatives.into_iter().filter(|is_set| *is_set).count() == 1
+}

@@ -1,0 +1,104 @@
+//! Rules for the key `mezzo`.
+
+use std::collections::BTreeSet;
+
+use croner::Cron;
+
+use super::{INSTANCES_MAX, in_range, port_index, text};
+use crate::path_id::is_label;
+use crate::{App, Invalid, Job, Protocol, Schedule, Timestamp};
+
+/// Maximum number of routes of an app. The router lists each instance once per route.
+const ROUTES_MAX: usize = 64;
+/// Maximum length of a host name in DNS.
+const HOST_BYTES_MAX: usize = 253;
+/// Maximum length of a cron expression, which is parsed again for each run.
+const CRON_BYTES_MAX: usize = 512;
+
+pub(super) fn validate(app: &App, errors: &mut Invalid) {
+    errors.within("/mezzo", |errors| {
+        routes(app, errors);
+        deployment(app, errors);
+        conflicts(app, errors);
+        app.mezzo.pre_stop_command().iter().for_each(|line| text(errors, "/preStop/command", line));
+        if let Some(settings) = &app.mezzo.job {
+            errors.within("/job", |errors| job(settings, errors));
+        }
+    });
+}
+
+fn routes(app: &App, errors: &mut Invalid) {
+    if app.mezzo.routes.len() > ROUTES_MAX {
+        return errors.add("/routes", format!("may have at most {ROUTES_MAX} entries"));
+    }
+    let mut hosts = BTreeSet::new();
+    errors.each("/routes", &app.mezzo.routes, |route, errors| {
+        let host = &route.host;
+        let is_host = host.len() <= HOST_BYTES_MAX && host.split('.').all(is_label);
+        errors.require(
+            is_host,
+            "/host",
+            format_args!("'{host}' must be a host name, without scheme, port or path"),
+        );
+        errors.require(hosts.insert(host), "/host", format_args!("'{host}' is used twice"));
+        port_index(app, errors, route.port_index);
+        let is_tcp =
+            app.ports().nth(route.port_index).is_none_or(|port| port.protocol != Protocol::Udp);
+        errors.require(is_tcp, "/portIndex", "must refer to a TCP port");
+    });
+}
+
+fn deployment(app: &App, errors: &mut Invalid) {
+    let mezzo = &app.mezzo;
+    in_range(errors, "/canary", mezzo.canary.unwrap_or(0), 0.0..=INSTANCES_MAX);
+    errors.require(mezzo.max_failures != Some(0), "/maxFailures", "must be at least 1");
+    let healthy_time = mezzo.min_healthy_time.unwrap_or_default();
+    in_range(errors, "/minHealthyTime", healthy_time.0.as_secs_f64(), 0.0..=86_400.0);
+    let is_reachable = mezzo.progress_deadline.is_none_or(|deadline| deadline > healthy_time);
+    errors.require(
+        is_reachable,
+        "/progressDeadline",
+        "must be longer than minHealthyTime, and not 0",
+    );
+}
+
+fn conflicts(app: &App, errors: &mut Invalid) {
+    let mezzo = &app.mezzo;
+    let settings = [
+        (mezzo.canary.is_some_and(|count| count > 0), "canary"),
+        (mezzo.instances.is_some(), "instances"),
+        (mezzo.job.is_some(), "job"),
+    ];
+    let mut used = settings.into_iter().filter_map(|(is_used, name)| is_used.then_some(name));
+    let Some(first) = used.next() else { return };
+    let other = used
+        .next()
+        .or(app.is_resident().then_some("persistent volumes"))
+        .or(app.is_single_instance().then_some("the label MARATHON_SINGLE_INSTANCE_APP"))
+        .or((mezzo.job.is_some() && !mezzo.routes.is_empty()).then_some("routes"));
+    if let Some(other) = other {
+        errors.add(format!("/{first}"), format!("cannot be combined with {other}"));
+    }
+}
+
+fn job(job: &Job, errors: &mut Invalid) {
+    in_range(errors, "/completions", job.completions, 1.0..=INSTANCES_MAX);
+    in_range(errors, "/parallelism", job.parallelism, 1.0..=INSTANCES_MAX);
+    let Some(schedule) = &job.schedule else { return };
+    let Schedule { cron, time_zone, .. } = schedule;
+    if schedule.zone().is_none() {
+        errors.add(
+            "/schedule/timeZone",
+            format!("'{time_zone}' is unknown; use a name such as UTC or Europe/Berlin"),
+        );
+    } else if cron.len() > CRON_BYTES_MAX || !cron.is_ascii() {
+        errors.add("/schedule/cron", format!("may have at most {CRON_BYTES_MAX} ASCII characters"));
+    } else if let Err(error) = cron.parse::<Cron>() {
+        errors.add(
+            "/schedule/cron",
+            format!("'{cron}' is not a schedule such as '30 2 * * *': {error}"),
+        );
+    } else if !schedule.suspended && schedule.next_after(Timestamp::default()).is_none() {
+        errors.add("/schedule/cron", format!("'{cron}' matches no date"));
+    }
+}

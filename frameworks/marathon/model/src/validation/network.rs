@@ -1,0 +1,86 @@
+//! Rules for networks and ports.
+
+use std::collections::BTreeSet;
+
+use crate::path_id::is_label;
+use crate::{App, Invalid, NetworkMode};
+
+/// Maximum number of ports of an app. The master allows a container as many port mappings.
+const PORTS_MAX: usize = 256;
+/// Maximum number of networks, as the master allows.
+const NETWORKS_MAX: usize = 8;
+
+pub(super) fn validate(app: &App, errors: &mut Invalid) {
+    if app.networks.len() > NETWORKS_MAX {
+        return errors.add("/networks", format!("may have at most {NETWORKS_MAX} entries"));
+    }
+    errors.each("/networks", &app.networks, |network, errors| {
+        if network.mode == NetworkMode::Container {
+            let rule = "is missing, and the scheduler has no --default-network-name";
+            errors.require(
+                network.name.as_ref().is_some_and(|name| !name.is_empty()),
+                "/name",
+                rule,
+            );
+        } else {
+            errors.require(network.name.is_none(), "/name", "needs the mode 'container'");
+            errors.require(
+                app.networks.len() == 1,
+                "/mode",
+                "cannot be combined with other networks",
+            );
+        }
+    });
+    errors.each("/container/portMappings", app.port_mappings(), |mapping, errors| {
+        let is_joined =
+            |name| app.networks.iter().any(|network| network.name.as_ref() == Some(name));
+        let names = &mapping.network_names;
+        errors.require(
+            names.iter().all(is_joined),
+            "/networkNames",
+            "must name networks of the app",
+        );
+        let is_clear = app.networks.len() == 1 || mapping.host_port.is_none() || names.len() == 1;
+        errors.require(
+            is_clear,
+            "/networkNames",
+            "must name the one network that gets the host port",
+        );
+    });
+    ports(app, errors);
+}
+
+fn ports(app: &App, errors: &mut Invalid) {
+    if app.ports().count() > PORTS_MAX {
+        return errors.add(ports_path(app), format!("may have at most {PORTS_MAX} entries"));
+    }
+    let (mut names, mut numbers) = (BTreeSet::new(), BTreeSet::new());
+    errors.each(ports_path(app), app.ports(), |port, errors| {
+        if let Some(name) = port.name {
+            errors.require(
+                is_label(name),
+                "/name",
+                "must be lowercase letters and digits, with hyphens between them",
+            );
+            errors.require(names.insert(name), "/name", format_args!("'{name}' is used twice"));
+        }
+        let mut unique = |field: &'static str, number: u16| {
+            let is_new = number == 0 || numbers.insert((field, number));
+            errors.require(
+                is_new,
+                field,
+                format_args!("{number} is used twice; one port can have the protocol 'udp,tcp'"),
+            );
+        };
+        if app.uses_host_network() {
+            unique("/port", port.service_port);
+        } else {
+            unique("/servicePort", port.service_port);
+            unique("/hostPort", port.host_port.unwrap_or(0));
+        }
+    });
+}
+
+pub(super) fn ports_path(app: &App) -> &'static str {
+    if app.uses_host_network() { "/portDefinitions" } else { "/container/portMappings" }
+}
