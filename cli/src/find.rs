@@ -140,8 +140,17 @@ pub(crate) async fn task_in_cluster(
     framework: Option<&str>,
 ) -> Result<(Task, Option<get_agents::Agent>), Failure> {
     let framework = given_framework(master, framework).await?;
-    let tasks = master.tasks().await?;
-    let (task, agent, matches) = match task_and_matches(&tasks, wanted, framework.as_deref()) {
+    task_in_list_or_agents(master, &master.tasks().await?, wanted, framework).await
+}
+
+/// Like [`task_in_cluster`], for a list that was already fetched and a full framework id.
+pub(crate) async fn task_in_list_or_agents(
+    master: &Master,
+    tasks: &GetTasks,
+    wanted: &str,
+    framework: Option<String>,
+) -> Result<(Task, Option<get_agents::Agent>), Failure> {
+    let (task, agent, matches) = match task_and_matches(tasks, wanted, framework.as_deref()) {
         Ok((task, matches)) => (task.clone(), None, matches),
         Err(failure) => {
             let found = search_agents(master, wanted, framework.as_deref()).await;

@@ -47,6 +47,15 @@ pub(crate) enum CopyError {
     Read(String),
 }
 
+impl From<std::io::Error> for CopyError {
+    fn from(error: std::io::Error) -> Self {
+        match error.kind() {
+            std::io::ErrorKind::BrokenPipe => CopyError::ReaderGone,
+            _ => CopyError::Write(error),
+        }
+    }
+}
+
 /// A file to copy and the agent to copy it from.
 #[derive(Debug, Clone)]
 pub(crate) struct Source {
@@ -152,14 +161,8 @@ fn gap_warning(expected_offset: u64, offset: u64) -> Option<String> {
 }
 
 async fn write(sink: &mut (impl AsyncWrite + Unpin), data: &[u8]) -> Result<(), CopyError> {
-    let written = async {
-        sink.write_all(data).await?;
-        sink.flush().await
-    };
-    written.await.map_err(|error| match error.kind() {
-        std::io::ErrorKind::BrokenPipe => CopyError::ReaderGone,
-        _ => CopyError::Write(error),
-    })
+    sink.write_all(data).await?;
+    Ok(sink.flush().await?)
 }
 
 #[cfg(test)]

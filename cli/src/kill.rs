@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use mezzo_sdk::v1::master::KillTaskResponse;
-use mezzo_sdk::v1::{FrameworkId, TaskId};
-use mezzo_sdk::{OperatorError, is_terminal};
+use mezzo_sdk::v1::{FrameworkId, Task, TaskId};
+use mezzo_sdk::{Master, OperatorError, is_terminal};
 
 use crate::arguments::Global;
 use crate::failure::{Failure, note};
-use crate::find;
 use crate::quantity::parse_duration;
+use crate::{find, instances};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct KillArguments {
-    /// Id or name of the task, or the beginning of its id.
+    /// Id or name of the task, or the beginning of its id. A name selects all instances.
     task: String,
 
     /// Id or name of the task's framework; needed if several frameworks use the same task id.
@@ -36,6 +36,12 @@ pub(crate) async fn kill(global: &Global, arguments: KillArguments) -> Result<()
         response => return report_outcome(&arguments.task, response?),
     }
     let tasks = master.tasks().await?;
+    let mut active =
+        instances::named(&tasks, &arguments.task, framework.as_deref()).unwrap_or_default();
+    active.retain(|task| !is_terminal(task.state()));
+    if !active.is_empty() {
+        return kill_instances(&master, &active, arguments.grace).await;
+    }
     let task = find::task(&tasks, &arguments.task, framework.as_deref())?;
     if is_terminal(task.state()) {
         return Err(Failure::new(format!("task {} has already ended", task.task_id.value))
@@ -44,6 +50,25 @@ pub(crate) async fn kill(global: &Global, arguments: KillArguments) -> Result<()
     let (task_id, framework_id) = (task.task_id.clone(), task.framework_id.clone());
     let response = master.kill_task(task_id, Some(framework_id), arguments.grace).await?;
     report_outcome(&task.task_id.value, response)
+}
+
+async fn kill_instances(
+    master: &Master,
+    tasks: &[&Task],
+    grace: Option<Duration>,
+) -> Result<(), Failure> {
+    let mut outcome = Ok(());
+    for Task { task_id, framework_id, .. } in tasks {
+        match master.kill_task(task_id.clone(), Some(framework_id.clone()), grace).await {
+            Ok(response) => report_outcome(&task_id.value, response)?,
+            // The instance has ended since it was listed.
+            Err(OperatorError::Refused { code: 404, .. }) => {}
+            // An instance on an unreachable agent must not keep the other instances alive.
+            Err(error @ OperatorError::Refused { .. }) => outcome = Err(error.into()),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    outcome
 }
 
 fn report_outcome(task: &str, response: KillTaskResponse) -> Result<(), Failure> {

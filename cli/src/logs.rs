@@ -1,26 +1,45 @@
 //! `mezzo logs TASK`.
 
+use std::io::Write;
+
+use futures::{StreamExt, stream};
 use mezzo_sdk::v1::master::response::get_agents;
 use mezzo_sdk::v1::{Task, TaskState};
 use mezzo_sdk::{Agent, FileRequest, Master, OperatorError, is_terminal};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader, DuplexStream};
 use tokio::sync::watch;
 
 use crate::arguments::Global;
-use crate::failure::{Failure, note};
-use crate::find;
+use crate::failure::{BROKEN_PIPE, Failure, note};
 use crate::follow::{self, CopyError, Source};
 use crate::run::failure_message;
+use crate::{find, instances};
 
 /// Initial estimate of a line's length in bytes, for `--tail`.
 const LINE_BYTES: i64 = 128;
 /// Maximum number of bytes to read for `--tail`.
 const TAIL_BYTES_MAX: i64 = 64 << 20;
+/// Length at which a line of an instance is split, so that output without line breaks needs little memory.
+const LINE_BYTES_MAX: usize = 64 << 10;
+/// Maximum number of instances for `--follow`. Each instance needs its own connections.
+const FOLLOWED_MAX: usize = 100;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct LogsArguments {
-    /// Id or name of the task, or the beginning of its id.
+    /// Id or name of the task, or the beginning of its id. A name selects all instances.
     task: String,
 
+    #[command(flatten)]
+    options: LogOptions,
+
+    /// Id or name of the task's framework; needed if several frameworks use the same task id.
+    #[arg(long, value_name = "ID")]
+    framework: Option<String>,
+}
+
+/// The part of a task's output to print.
+#[derive(Debug, clap::Args)]
+pub(crate) struct LogOptions {
     /// Keep printing new output until the task ends.
     #[arg(short, long)]
     follow: bool,
@@ -40,13 +59,9 @@ pub(crate) struct LogsArguments {
     /// Number of lines to print from the end.
     #[arg(long, value_name = "LINES", value_parser = clap::value_parser!(u32).range(1..))]
     tail: Option<u32>,
-
-    /// Id or name of the task's framework; needed if several frameworks use the same task id.
-    #[arg(long, value_name = "ID")]
-    framework: Option<String>,
 }
 
-impl LogsArguments {
+impl LogOptions {
     /// Returns the files to print, each with a flag that is true if it goes to stderr.
     fn files(&self) -> Vec<(&str, bool)> {
         match &self.file {
@@ -58,15 +73,76 @@ impl LogsArguments {
     }
 }
 
-/// Prints the task's output and, if the task failed, the cause.
+/// Prints the output of a task, or of all instances with a name.
 pub(crate) async fn logs(global: &Global, arguments: &LogsArguments) -> Result<(), Failure> {
+    let LogsArguments { task: wanted, options, framework } = arguments;
     let master = global.connect().await?;
-    let framework = arguments.framework.as_deref();
-    let (task, agent) = find::sandbox(&master, &arguments.task, framework).await?;
+    let framework = find::given_framework(&master, framework.as_deref()).await?;
+    let tasks = master.tasks().await?;
+    if let Some(instances) = instances::named(&tasks, wanted, framework.as_deref()) {
+        return print_instances(&master, &instances, options).await;
+    }
+    let (task, agent) = find::task_in_list_or_agents(&master, &tasks, wanted, framework).await?;
+    print_task(&master, &task, agent, options, None).await
+}
+
+/// Prints the output of several tasks, with the task's id before each line. A task whose output cannot be read does not
+/// keep the other tasks from being printed.
+pub(crate) async fn print_instances(
+    master: &Master,
+    tasks: &[&Task],
+    options: &LogOptions,
+) -> Result<(), Failure> {
+    if options.follow && tasks.len() > FOLLOWED_MAX {
+        let message =
+            format!("cannot follow {} instances: the limit is {FOLLOWED_MAX}", tasks.len());
+        return Err(Failure::new(message)
+            .hint("leave out --follow, or follow one task with `mezzo logs ID`"));
+    }
+    let agents = master.agents().await?.agents;
+    let prints = tasks.iter().map(|task| {
+        let agent =
+            agents.iter().find(|agent| agent.agent_info.id.as_ref() == Some(&task.agent_id));
+        print_task(master, task, agent.cloned(), options, Some(&task.task_id.value))
+    });
+    let mut results =
+        stream::iter(prints).buffer_unordered(if options.follow { FOLLOWED_MAX } else { 1 });
+    let mut failures = 0;
+    while let Some(result) = results.next().await {
+        match result {
+            Ok(()) => {}
+            Err(failure) if failure.code() == BROKEN_PIPE => return Err(failure),
+            Err(failure) => {
+                failure.report();
+                failures += 1;
+            }
+        }
+    }
+    match failures {
+        0 => Ok(()),
+        _ => Err(Failure::new(format!(
+            "could not print the output of {failures} of {} instances",
+            tasks.len()
+        ))),
+    }
+}
+
+/// Prints the task's output and, if the task failed, the cause. Looks up the task's agent unless it is given.
+async fn print_task(
+    master: &Master,
+    task: &Task,
+    agent: Option<get_agents::Agent>,
+    options: &LogOptions,
+    prefix: Option<&str>,
+) -> Result<(), Failure> {
+    let agent = match agent {
+        Some(agent) => agent,
+        None => find::agent(master, &task.agent_id).await?,
+    };
     let terminal_status = task.statuses.last().filter(|status| is_terminal(status.state()));
     let failure_message =
         terminal_status.and_then(|status| failure_message(&task.task_id.value, status));
-    let printed = print(arguments, &master, &agent, &task).await;
+    let printed = print(options, master, &agent, task, prefix).await;
     let has_run = task.statuses.iter().any(|status| status.state() == TaskState::TaskRunning);
     match (printed, failure_message) {
         // The task never ran, so report its failure instead of the missing file.
@@ -81,19 +157,20 @@ pub(crate) async fn logs(global: &Global, arguments: &LogsArguments) -> Result<(
 
 /// Prints the requested files concurrently.
 async fn print(
-    arguments: &LogsArguments,
+    options: &LogOptions,
     master: &Master,
     agent: &get_agents::Agent,
     task: &Task,
+    prefix: Option<&str>,
 ) -> Result<(), Failure> {
     // Check that all files exist before copying any of them. If the agent is down, this check fails immediately,
     // whereas `copy` would wait for the agent to come back.
     let agent_client = master.agent(agent).await?;
     let mut copies = Vec::new();
-    for (path, to_stderr) in arguments.files() {
-        let request = request(&agent_client, task, path, arguments).await?;
+    for (path, to_stderr) in options.files() {
+        let request = request(&agent_client, task, path, options).await?;
         let source = Source { master: master.clone(), agent: agent.clone(), request };
-        copies.push(copy(source, to_stderr, is_terminal(task.state())));
+        copies.push(copy(source, to_stderr, is_terminal(task.state()), prefix));
     }
     futures::future::try_join_all(copies).await.map(drop)
 }
@@ -103,7 +180,7 @@ async fn request(
     agent: &Agent,
     task: &Task,
     path: &str,
-    arguments: &LogsArguments,
+    options: &LogOptions,
 ) -> Result<FileRequest, OperatorError> {
     let mut request = FileRequest {
         framework_id: task.framework_id.clone(),
@@ -113,20 +190,33 @@ async fn request(
         follow: false,
         with_rotated: true,
     };
-    match arguments.tail {
+    match options.tail {
         Some(lines) => request.offset = offset_of_last_lines(agent, &request, lines).await?,
         None => drop(agent.read_file(request.clone()).await?),
     }
-    request.follow = arguments.follow;
+    request.follow = options.follow;
     Ok(request)
 }
 
 /// Copies a file to stdout or stderr. With `--follow`, continues until the task ends.
-async fn copy(source: Source, to_stderr: bool, has_ended: bool) -> Result<(), Failure> {
+async fn copy(
+    source: Source,
+    to_stderr: bool,
+    has_ended: bool,
+    prefix: Option<&str>,
+) -> Result<(), Failure> {
     let FileRequest { task_id, path, follow, .. } = source.request.clone();
     let (_ended_sender, ended) = watch::channel(!follow || has_ended);
     let sink = if to_stderr { follow::stderr()? } else { follow::stdout()? };
-    match follow::copy(source, sink, ended).await {
+    let copied = match prefix {
+        None => follow::copy(source, sink, ended).await,
+        Some(prefix) => {
+            let (writer, reader) = tokio::io::duplex(LINE_BYTES_MAX);
+            let lines = prefix_lines(prefix, reader, sink.into_std().await);
+            tokio::try_join!(follow::copy(source, writer, ended), lines).map(drop)
+        }
+    };
+    match copied {
         Ok(()) => Ok(()),
         Err(CopyError::ReaderGone) => Err(Failure::broken_pipe()),
         Err(CopyError::Write(error)) => Err(Failure::from(error)),
@@ -134,6 +224,25 @@ async fn copy(source: Source, to_stderr: bool, has_ended: bool) -> Result<(), Fa
             "could not read the file {path} of task {} to its end: {problem}",
             task_id.value
         ))),
+    }
+}
+
+/// Copies lines, each with a prefix. The writes block, so that the lines of different instances do not mix.
+async fn prefix_lines(
+    prefix: &str,
+    reader: DuplexStream,
+    mut sink: impl Write,
+) -> Result<(), CopyError> {
+    let mut reader = BufReader::new(reader);
+    loop {
+        let mut line = format!("{prefix} | ").into_bytes();
+        if (&mut reader).take(LINE_BYTES_MAX as u64).read_until(b'\n', &mut line).await? == 0 {
+            return Ok(());
+        }
+        if !line.ends_with(b"\n") {
+            line.push(b'\n');
+        }
+        sink.write_all(&line)?;
     }
 }
 
@@ -185,7 +294,7 @@ mod tests {
     fn check(line: &[&str], files: &[(&str, bool)]) {
         let line = std::iter::once("logs").chain(line.iter().copied());
         let arguments = CommandLine::try_parse_from(line).expect("valid").logs;
-        assert_eq!(arguments.files(), files);
+        assert_eq!(arguments.options.files(), files);
     }
 
     #[test]

@@ -40,6 +40,7 @@ mod find;
 mod follow;
 mod gone;
 mod images;
+mod instances;
 mod interrupt;
 mod kill;
 mod list;
