@@ -11,12 +11,17 @@ use crate::quantity;
 const COUNT_LABEL: &str = "mezzo.waiting";
 /// Key of the label that holds the resources that each waiting task needs.
 const DEMAND_LABEL: &str = "mezzo.waiting.demand";
+/// Key of the label that is `true` if the tasks have placement constraints.
+const CONSTRAINED_LABEL: &str = "mezzo.waiting.constrained";
+
+const ALL_BUSY: &str = "all agents that are large enough are busy";
 
 /// The tasks of one framework that wait for an offer.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct WaitingTasks {
     pub(crate) count: usize,
     pub(crate) demand: Demand,
+    pub(crate) is_constrained: bool,
 }
 
 impl WaitingTasks {
@@ -25,6 +30,7 @@ impl WaitingTasks {
         let Demand { cpus, mem_mb, disk_mb, ports, gpus } = self.demand;
         framework
             .label(COUNT_LABEL, self.count.to_string())
+            .label(CONSTRAINED_LABEL, self.is_constrained.to_string())
             .label(DEMAND_LABEL, format!("{cpus} {mem_mb} {disk_mb} {ports} {gpus}"))
     }
 
@@ -44,12 +50,26 @@ impl WaitingTasks {
             ports: next()? as usize,
             gpus: next()? as u32,
         };
-        Some(WaitingTasks { count, demand })
+        Some(WaitingTasks {
+            count,
+            demand,
+            is_constrained: label(CONSTRAINED_LABEL) == Some("true"),
+        })
+    }
+
+    /// Returns the reason why no agent can currently run the tasks.
+    pub(crate) fn reason(&self, agents: &[Agent]) -> String {
+        match unschedulable_reason(agents, &self.demand) {
+            reason if self.is_constrained && reason == ALL_BUSY => {
+                format!("{reason} or excluded by constraints")
+            }
+            reason => reason,
+        }
     }
 }
 
 /// Returns the reason why no agent can currently run a task with this demand.
-pub(crate) fn unschedulable_reason(agents: &[Agent], demand: &Demand) -> String {
+fn unschedulable_reason(agents: &[Agent], demand: &Demand) -> String {
     let active: Vec<&Agent> =
         agents.iter().filter(|agent| agent.active && agent.deactivated != Some(true)).collect();
     if active.is_empty() {
@@ -80,7 +100,7 @@ pub(crate) fn unschedulable_reason(agents: &[Agent], demand: &Demand) -> String 
     } else if demand.gpus == 0 && large_enough.iter().all(|agent| total(agent, "gpus") > 0.0) {
         "all agents that are large enough are busy or kept for tasks with GPUs; see the master's --filter-gpu-resources"
     } else {
-        "all agents that are large enough are busy"
+        ALL_BUSY
     };
     reason.to_owned()
 }
@@ -105,7 +125,7 @@ mod tests {
 
     #[test]
     fn round_trips_through_labels() {
-        let waiting = WaitingTasks { count: 3, demand: DEMAND };
+        let waiting = WaitingTasks { count: 3, demand: DEMAND, is_constrained: true };
         let info = waiting.add_labels(Framework::new("f", "u")).into();
         assert_eq!(WaitingTasks::from_labels(&info), Some(waiting));
         assert_eq!(WaitingTasks::from_labels(&Framework::new("f", "u").into()), None);

@@ -101,6 +101,11 @@ impl Volume {
         self
     }
 
+    /// Returns the name of a [named](Self::named) volume.
+    pub fn name(&self) -> Option<&str> {
+        Some(&self.0.source.as_ref()?.docker_volume.as_ref()?.name)
+    }
+
     /// Forbids writing.
     pub fn read_only(mut self) -> Self {
         self.0.mode = v1::volume::Mode::Ro as i32;

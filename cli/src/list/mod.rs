@@ -18,7 +18,7 @@ use crate::list::agent_row::AgentRow;
 use crate::list::framework_row::FrameworkRow;
 use crate::list::task_row::TaskRow;
 use crate::output;
-use crate::waiting::{WaitingTasks, unschedulable_reason};
+use crate::waiting::WaitingTasks;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct PsArguments {
@@ -80,11 +80,7 @@ pub(crate) async fn tasks(global: &Global, arguments: &PsArguments) -> Result<()
     });
     rows.extend(infos.filter_map(|info| {
         let waiting = WaitingTasks::from_labels(info)?;
-        Some(TaskRow::waiting(
-            info,
-            &waiting,
-            unschedulable_reason(&agents.agents, &waiting.demand),
-        ))
+        Some(TaskRow::waiting(info, &waiting, waiting.reason(&agents.agents)))
     }));
     rows.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
     output::print(global.output, &rows)

@@ -122,7 +122,7 @@ impl TaskRow {
     /// Builds a single row that stands for all of a framework's tasks that are still waiting for an offer.
     /// `reason` says why they wait.
     pub(crate) fn waiting(info: &FrameworkInfo, waiting: &WaitingTasks, reason: String) -> Self {
-        let WaitingTasks { count, demand } = waiting;
+        let WaitingTasks { count, demand, .. } = waiting;
         let name = info.name.strip_prefix("mezzo run ").unwrap_or(&info.name);
         TaskRow {
             task_id: match count {

@@ -11,6 +11,7 @@ use crate::quantity::{parse_amount, parse_duration, parse_megabytes};
 use crate::run::container::ContainerArguments;
 use crate::run::health::HealthArguments;
 use crate::run::network::NetworkArguments;
+use crate::run::placement::PlacementArguments;
 
 /// Maximum length of a task name derived from the command. Task ids are limited to 255 bytes.
 const NAME_LENGTH_MAX: usize = 64;
@@ -119,6 +120,9 @@ pub(crate) struct RunArguments {
 
     #[command(flatten)]
     pub(crate) health: HealthArguments,
+
+    #[command(flatten)]
+    pub(crate) placement: PlacementArguments,
 }
 
 impl RunArguments {

@@ -1,52 +1,24 @@
 //! Tracks the state of the tasks of a run. Does no I/O.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 
-use mezzo_sdk::v1::{
-    self, Offer, TaskInfo, TaskState, TaskStatus,
-    task_status::{Reason, Source},
+use mezzo_sdk::Task;
+use mezzo_sdk::v1::{self, TaskStatus, task_status::Source};
+use mezzo_toolkit::{
+    AgentProfile, Constraint, Demand, OfferPool, Phase, Placement, PortDemand, Rejections,
+    Transition,
 };
-use mezzo_sdk::{OfferCapacity, Task, is_terminal};
-
-#[derive(Debug, Clone, PartialEq)]
-enum Phase {
-    /// Waiting for an offer.
-    Waiting,
-    /// The launch was sent to the master. `answered` is false if the connection broke before the master
-    /// answered, so that the launch may or may not have arrived.
-    Launched {
-        answered: bool,
-    },
-    /// A status update has confirmed the launch.
-    Confirmed {
-        running: bool,
-    },
-    Ended,
-}
+use mezzo_types::Scalar;
 
 #[derive(Debug)]
 struct Entry {
     task: Task,
     phase: Phase,
-    agent_id: Option<v1::AgentId>,
+    agent: Option<Arc<AgentProfile>>,
     /// True once an agent has reported on the task, which means that a sandbox exists.
     has_sandbox: bool,
     last_status: Option<TaskStatus>,
-}
-
-/// Effect of a status update.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Transition {
-    /// Nothing changed, or the task is not part of this run.
-    None,
-    /// The task has begun to run.
-    Running(usize),
-    /// The launch was lost before the task started. The task waits for an offer again.
-    Waiting,
-    /// The task's agent is unreachable.
-    Unreachable(usize),
-    /// The task has ended.
-    Ended(usize),
 }
 
 #[derive(Debug)]
@@ -55,10 +27,15 @@ pub(crate) struct Batch {
     by_id: HashMap<String, usize>,
     waiting: VecDeque<usize>,
     unfinished: usize,
+    demand: Demand,
+    placement: Placement,
+    rejections: Rejections,
 }
 
 impl Batch {
-    pub(crate) fn new(tasks: Vec<Task>) -> Self {
+    /// Creates a batch of one or more tasks that all need the same resources.
+    pub(crate) fn new(tasks: Vec<Task>, role: &str, constraints: Vec<Constraint>) -> Self {
+        let demand = demand_of(&tasks[0], role);
         let by_id =
             tasks.iter().enumerate().map(|(index, task)| (task.id().to_owned(), index)).collect();
         let waiting = (0..tasks.len()).collect();
@@ -68,12 +45,13 @@ impl Batch {
             .map(|task| Entry {
                 task,
                 phase: Phase::Waiting,
-                agent_id: None,
+                agent: None,
                 has_sandbox: false,
                 last_status: None,
             })
             .collect();
-        Batch { entries, by_id, waiting, unfinished }
+        let (placement, rejections) = (Placement::new(constraints), Rejections::default());
+        Batch { entries, by_id, waiting, unfinished, demand, placement, rejections }
     }
 
     /// Returns whether one of the tasks has this id.
@@ -94,14 +72,13 @@ impl Batch {
     }
 
     /// The agent that the task was last launched on.
-    pub(crate) fn agent_id(&self, index: usize) -> Option<&v1::AgentId> {
-        self.entries[index].agent_id.as_ref()
+    pub(crate) fn agent_id(&self, index: usize) -> Option<v1::AgentId> {
+        self.entries[index].agent.as_ref().map(|agent| agent.id.to_proto())
     }
 
     /// Returns the agent that has the task's sandbox, once that agent has reported on the task.
-    pub(crate) fn sandbox_agent(&self, index: usize) -> Option<&v1::AgentId> {
-        let entry = &self.entries[index];
-        entry.agent_id.as_ref().filter(|_| entry.has_sandbox)
+    pub(crate) fn sandbox_agent(&self, index: usize) -> Option<v1::AgentId> {
+        self.agent_id(index).filter(|_| self.entries[index].has_sandbox)
     }
 
     /// Returns the ended tasks that have a status, each with its last status.
@@ -127,75 +104,78 @@ impl Batch {
 
     /// Returns whether every task is running or has ended. `--detach` waits for this.
     pub(crate) fn has_started(&self) -> bool {
-        self.entries
-            .iter()
-            .all(|entry| matches!(entry.phase, Phase::Confirmed { running: true } | Phase::Ended))
+        self.entries.iter().all(|entry| matches!(entry.phase, Phase::Running | Phase::Ended))
     }
 
-    /// Assigns waiting tasks to the offer until its resources run out. Marks those tasks as launched and returns them,
-    /// for the caller to send to the master.
-    pub(crate) fn place(&mut self, offer: &Offer) -> Vec<TaskInfo> {
-        let mut capacity = OfferCapacity::of(offer);
-        let mut launches = Vec::new();
-        while let Some(index) = self.waiting.front().copied() {
-            let entry = &mut self.entries[index];
-            let Some(info) = capacity.fit(&entry.task) else { break };
+    /// Spreads waiting tasks over the offers, and marks those tasks as launched. Returns the indexes of the tasks
+    /// that were added to each pool.
+    pub(crate) fn place(&mut self, pools: &mut [OfferPool]) -> Vec<Vec<usize>> {
+        let target = u32::try_from(self.len()).unwrap_or(u32::MAX);
+        let reject = |agent: &AgentProfile, mismatches| self.rejections.record(agent, mismatches);
+        let placed = Vec::from_iter(
+            self.placement.spread(pools, &self.demand, target, reject).take(self.waiting.len()),
+        );
+        let mut launched = vec![Vec::new(); pools.len()];
+        for (index, (position, allocation)) in self.waiting.drain(..placed.len()).zip(placed) {
+            let (entry, pool) = (&mut self.entries[index], &mut pools[position]);
             entry.phase = Phase::Launched { answered: true };
-            entry.agent_id = Some(offer.agent_id.clone());
-            launches.push(info);
-            self.waiting.pop_front();
+            entry.agent = Some(Arc::clone(pool.agent()));
+            pool.launch(entry.task.on(pool.agent().id.to_proto(), allocation.resources.to_proto()));
+            launched[position].push(index);
         }
-        launches
+        launched
     }
 
     /// Records that the connection broke before the master answered the launch of these tasks.
-    pub(crate) fn mark_launch_unanswered<'i>(&mut self, ids: impl IntoIterator<Item = &'i str>) {
-        for id in ids {
-            let Some(index) = self.by_id.get(id) else { continue };
-            if let Phase::Launched { answered } = &mut self.entries[*index].phase {
-                *answered = false;
-            }
+    pub(crate) fn mark_launch_unanswered(&mut self, indexes: &[usize]) {
+        for index in indexes {
+            self.entries[*index].phase = Phase::Launched { answered: false };
         }
     }
 
-    /// Applies a status update.
-    pub(crate) fn update(&mut self, status: &TaskStatus) -> Transition {
-        let Some(&index) = self.by_id.get(&status.task_id.value) else { return Transition::None };
-        let entry = &mut self.entries[index];
-        if matches!(entry.phase, Phase::Ended | Phase::Waiting) {
-            return Transition::None;
+    /// Applies a status update. Returns the task's index and the effect, unless the task is not active in this run.
+    pub(crate) fn update(&mut self, status: &TaskStatus) -> Option<(usize, Transition)> {
+        let index = *self.by_id.get(&status.task_id.value)?;
+        let entry = self.entries.get_mut(index).filter(|entry| entry.phase.is_active())?;
+        let transition = entry.phase.update(status);
+        if let Some(agent) = entry.agent.as_ref().filter(|_| !entry.phase.is_active()) {
+            self.placement.remove(agent);
         }
-        let state = status.state();
-        if never_ran(&entry.phase, status) {
-            entry.phase = Phase::Waiting;
-            entry.agent_id = None;
+        if transition == Transition::NeverRan {
+            entry.agent = None;
             self.waiting.push_back(index);
-            return Transition::Waiting;
+        } else {
+            entry.has_sandbox |=
+                status.source.is_some_and(|source| source != Source::Master as i32);
+            entry.last_status = Some(super::ending::with_program_name(&entry.task, status));
+            self.unfinished -= usize::from(transition == Transition::Ended);
         }
-        entry.has_sandbox |= status.source.is_some_and(|source| source != Source::Master as i32);
-        entry.last_status = Some(super::ending::with_program_name(&entry.task, status));
-        // Treat TASK_UNKNOWN as terminal: the master no longer knows the task's agent, so no further updates are
-        // expected.
-        if is_terminal(state) || state == TaskState::TaskUnknown {
-            entry.phase = Phase::Ended;
-            self.unfinished -= 1;
-            return Transition::Ended(index);
+        Some((index, transition))
+    }
+
+    /// Describes the resources that the waiting tasks need, and why the offers so far did not fit.
+    pub(crate) fn explain_wait(&self) -> String {
+        let Demand { cpus, mem_mb, disk_mb, gpus, ports, .. } = &self.demand;
+        let ports = &Scalar::from_units(ports.len() as u32);
+        let amounts: String =
+            [("cpus", cpus), ("mem", mem_mb), ("disk", disk_mb), ("gpus", gpus), ("ports", ports)]
+                .iter()
+                .filter(|(_, amount)| !amount.is_zero())
+                .map(|(name, amount)| format!("{name}:{amount}; "))
+                .collect();
+        let reason = match self.rejections.summary() {
+            Some(summary) => format!("offers so far:\n  {summary}"),
+            None => "no offers so far: `mezzo agents` shows the free resources".to_owned(),
+        };
+        match self.waiting.len() {
+            1 => format!("a task is waiting for an offer with {amounts}{reason}"),
+            count => format!("{count} tasks are waiting for an offer with {amounts}{reason}"),
         }
-        let was_running = entry.phase == Phase::Confirmed { running: true };
-        match state {
-            TaskState::TaskRunning => {
-                entry.phase = Phase::Confirmed { running: true };
-                if was_running { Transition::None } else { Transition::Running(index) }
-            }
-            TaskState::TaskUnreachable => Transition::Unreachable(index),
-            // Any other state, such as TASK_STARTING, proves that the launch reached the cluster.
-            _ => {
-                if !was_running {
-                    entry.phase = Phase::Confirmed { running: false };
-                }
-                Transition::None
-            }
-        }
+    }
+
+    /// Forgets the rejected offers, whose agents may be gone after a reconnection.
+    pub(crate) fn forget_offers(&mut self) {
+        self.rejections.clear();
     }
 
     /// Marks the tasks that were never launched as ended.
@@ -208,42 +188,33 @@ impl Batch {
 
     /// Returns the launched tasks that have not ended, for killing or reconciliation.
     pub(crate) fn launched(&self) -> Vec<(v1::TaskId, Option<v1::AgentId>)> {
-        self.entries
-            .iter()
-            .filter(|entry| matches!(entry.phase, Phase::Launched { .. } | Phase::Confirmed { .. }))
-            .map(|entry| (v1::TaskId { value: entry.task.id().to_owned() }, entry.agent_id.clone()))
-            .collect()
+        let active = (0..self.len()).filter(|index| self.entries[*index].phase.is_active());
+        active.map(|index| (self.task_id(index), self.agent_id(index))).collect()
     }
 }
 
-/// Returns whether the status proves that the launch had no effect and may be retried.
-fn never_ran(phase: &Phase, status: &TaskStatus) -> bool {
-    let state = status.state();
-    let offer_was_gone = status.reason == Some(Reason::InvalidOffers as i32)
-        && matches!(state, TaskState::TaskDropped | TaskState::TaskLost);
-    let reconciled = status.reason == Some(Reason::Reconciliation as i32);
-    let is_unknown = matches!(
-        state,
-        TaskState::TaskUnknown
-            | TaskState::TaskGone
-            | TaskState::TaskDropped
-            | TaskState::TaskLost
-            | TaskState::TaskGoneByOperator
-    );
-    match phase {
-        Phase::Launched { answered: true } => offer_was_gone,
-        Phase::Launched { answered: false } => offer_was_gone || (reconciled && is_unknown),
-        Phase::Waiting | Phase::Confirmed { .. } | Phase::Ended => false,
-    }
+fn demand_of(task: &Task, role: &str) -> Demand {
+    let mezzo_sdk::Demand { cpus, mem_mb, disk_mb, ports, gpus } = task.demand();
+    // The flags allow only positive amounts, so an invalid amount is larger than any agent.
+    let [cpus, mem_mb, disk_mb, gpus] = [cpus, mem_mb, disk_mb, gpus.into()]
+        .map(|amount| Scalar::from_f64(amount).unwrap_or(Scalar::MAX));
+    let any_ports = std::iter::repeat_n(PortDemand::Any, ports);
+    let ports = task.fixed_ports().map(PortDemand::Fixed).chain(any_ports).collect();
+    Demand { role: role.to_owned(), cpus, mem_mb, disk_mb, gpus, ports, ..Demand::default() }
 }
 
 #[cfg(test)]
 mod tests {
+    use mezzo_sdk::v1::task_status::Reason;
+    use mezzo_sdk::v1::{Offer, TaskState};
+
     use super::*;
 
     fn batch(count: usize) -> Batch {
         Batch::new(
             (0..count).map(|n| Task::command(format!("t.{n}"), "t").cpus(0.5).shell("x")).collect(),
+            "*",
+            Vec::new(),
         )
     }
 
@@ -259,6 +230,10 @@ mod tests {
         }
     }
 
+    fn place(batch: &mut Batch, cpus: f64) -> Vec<usize> {
+        batch.place(&mut [OfferPool::new(&offer(cpus))]).concat()
+    }
+
     fn status(id: &str, state: TaskState) -> TaskStatus {
         TaskStatus {
             task_id: v1::TaskId { value: id.to_owned() },
@@ -272,14 +247,28 @@ mod tests {
     }
 
     #[test]
+    fn lists_requested_and_offered_resources() {
+        let mut batch = batch(3);
+        assert!(
+            batch
+                .explain_wait()
+                .starts_with("3 tasks are waiting for an offer with cpus:0.5; no offers so far")
+        );
+        place(&mut batch, 1.2);
+        assert_eq!(
+            batch.explain_wait(),
+            "a task is waiting for an offer with cpus:0.5; offers so far:\n  \
+             not enough cpus on 1 agent (needs 0.5, offered at most 0.2)"
+        );
+    }
+
+    #[test]
     fn tasks_fill_offers_in_order() {
         let mut batch = batch(3);
-        let launches = batch.place(&offer(1.2));
-        let ids: Vec<_> = launches.iter().map(|info| info.task_id.value.as_str()).collect();
-        assert_eq!(ids, ["t.0", "t.1"]);
+        assert_eq!(place(&mut batch, 1.2), [0, 1]);
         assert!(batch.is_waiting());
-        assert!(batch.place(&offer(0.4)).is_empty());
-        assert_eq!(batch.place(&offer(0.5)).len(), 1);
+        assert!(place(&mut batch, 0.4).is_empty());
+        assert_eq!(place(&mut batch, 0.5).len(), 1);
         assert!(!batch.is_waiting());
         assert_eq!(batch.launched().len(), 3);
     }
@@ -287,51 +276,60 @@ mod tests {
     #[test]
     fn tracks_task_from_launch_to_finish() {
         let mut batch = batch(1);
-        batch.place(&offer(1.0));
-        assert_eq!(batch.update(&status("t.0", TaskState::TaskStarting)), Transition::None);
+        place(&mut batch, 1.0);
+        assert_eq!(
+            batch.update(&status("t.0", TaskState::TaskStarting)),
+            Some((0, Transition::None))
+        );
         assert!(!batch.has_started());
         assert_eq!(batch.sandbox_agent(0), None);
         let running = TaskStatus {
             source: Some(Source::Executor as i32),
             ..status("t.0", TaskState::TaskRunning)
         };
-        assert_eq!(batch.update(&running), Transition::Running(0));
-        assert_eq!(batch.sandbox_agent(0).map(|agent| agent.value.as_str()), Some("a"));
-        assert_eq!(batch.update(&running), Transition::None);
+        assert_eq!(batch.update(&running), Some((0, Transition::Running)));
+        assert_eq!(batch.sandbox_agent(0).map(|agent| agent.value).as_deref(), Some("a"));
+        assert_eq!(batch.update(&running), Some((0, Transition::None)));
         assert!(batch.has_started() && !batch.is_finished());
-        assert_eq!(batch.update(&status("t.0", TaskState::TaskFinished)), Transition::Ended(0));
+        assert_eq!(
+            batch.update(&status("t.0", TaskState::TaskFinished)),
+            Some((0, Transition::Ended))
+        );
         assert!(batch.is_finished());
         // The agent resends an update whose acknowledgement was lost.
-        assert_eq!(batch.update(&status("t.0", TaskState::TaskFinished)), Transition::None);
+        assert_eq!(batch.update(&status("t.0", TaskState::TaskFinished)), None);
         assert_eq!(batch.ended_tasks().count(), 1);
     }
 
     #[test]
     fn retries_launch_after_stale_offer() {
         let mut batch = batch(1);
-        batch.place(&offer(1.0));
+        place(&mut batch, 1.0);
         let dropped = with_reason(Reason::InvalidOffers, status("t.0", TaskState::TaskDropped));
-        assert_eq!(batch.update(&dropped), Transition::Waiting);
-        assert_eq!(batch.place(&offer(1.0)).len(), 1);
+        assert_eq!(batch.update(&dropped), Some((0, Transition::NeverRan)));
+        assert_eq!(place(&mut batch, 1.0).len(), 1);
         // TASK_DROPPED with a reason other than invalid offers is not retried. It ends the task.
         let dropped = with_reason(Reason::AgentRestarted, status("t.0", TaskState::TaskDropped));
-        assert_eq!(batch.update(&dropped), Transition::Ended(0));
+        assert_eq!(batch.update(&dropped), Some((0, Transition::Ended)));
     }
 
     #[test]
     fn retries_unanswered_launch_only_if_task_is_unknown() {
         let unknown = with_reason(Reason::Reconciliation, status("t.0", TaskState::TaskGone));
         let mut batch = batch(1);
-        batch.place(&offer(1.0));
-        batch.mark_launch_unanswered(["t.0", "stranger"]);
-        assert_eq!(batch.update(&unknown), Transition::Waiting);
+        place(&mut batch, 1.0);
+        batch.mark_launch_unanswered(&[0]);
+        assert_eq!(batch.update(&unknown), Some((0, Transition::NeverRan)));
 
-        batch.place(&offer(1.0));
-        batch.mark_launch_unanswered(["t.0"]);
-        assert_eq!(batch.update(&status("t.0", TaskState::TaskStaging)), Transition::None);
+        place(&mut batch, 1.0);
+        batch.mark_launch_unanswered(&[0]);
+        assert_eq!(
+            batch.update(&status("t.0", TaskState::TaskStaging)),
+            Some((0, Transition::None))
+        );
         assert_eq!(
             batch.update(&unknown),
-            Transition::Ended(0),
+            Some((0, Transition::Ended)),
             "a confirmed task that becomes unknown has ended"
         );
     }
@@ -339,7 +337,7 @@ mod tests {
     #[test]
     fn abandons_waiting_tasks_but_not_launched_tasks() {
         let mut batch = batch(2);
-        batch.place(&offer(0.5));
+        place(&mut batch, 0.5);
         batch.abandon_waiting();
         assert!(!batch.is_finished() && !batch.is_waiting());
         assert_eq!(batch.launched().len(), 1);
@@ -351,11 +349,14 @@ mod tests {
     #[test]
     fn an_unreachable_agent_may_come_back() {
         let mut batch = batch(1);
-        batch.place(&offer(0.5));
+        place(&mut batch, 0.5);
         batch.update(&status("t.0", TaskState::TaskRunning));
         let lost = status("t.0", TaskState::TaskUnreachable);
-        assert_eq!(batch.update(&lost), Transition::Unreachable(0));
+        assert_eq!(batch.update(&lost), Some((0, Transition::Unreachable)));
         assert!(!batch.is_finished());
-        assert_eq!(batch.update(&status("t.0", TaskState::TaskFinished)), Transition::Ended(0));
+        assert_eq!(
+            batch.update(&status("t.0", TaskState::TaskFinished)),
+            Some((0, Transition::Ended))
+        );
     }
 }

@@ -66,6 +66,11 @@ impl ContainerArguments {
         )
     }
 
+    /// Returns the names of the named volumes.
+    pub(crate) fn volume_names(&self) -> Vec<&str> {
+        self.volume.iter().filter_map(Volume::name).collect()
+    }
+
     /// Returns the last part of the image's name, without tag, labels and digest.
     pub(crate) fn short_name(&self) -> Option<&str> {
         self.image.as_deref()?.rsplit('/').next()?.split([':', '@', ',']).next()

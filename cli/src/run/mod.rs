@@ -3,9 +3,9 @@
 //! - `arguments`: the flags, and the tasks built from them
 //! - `health`: the health check flags
 //! - `network`: the network flags
+//! - `placement`: the flags that choose agents
 //! - `batch`: the state of each task (no I/O)
 //! - `ending`: exit codes and failure messages (no I/O)
-//! - `shortage`: the warning that no offer fits (no I/O)
 //! - `summary`: the result of several instances (no I/O)
 //! - `output`: streaming of the task's output
 //! - `runner`: the event loop that talks to the master
@@ -17,8 +17,8 @@ mod ending;
 mod health;
 mod network;
 mod output;
+mod placement;
 mod runner;
-mod shortage;
 mod summary;
 
 use std::time::Duration;
@@ -66,7 +66,9 @@ pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, 
     } else {
         framework.failover_timeout(FAILOVER_TIMEOUT)
     };
-    let batch = Batch::new(arguments.tasks());
+    let constraints = arguments.placement.constraints(global).await?;
+    arguments.placement.warn_about_volumes(global, &arguments.container.volume_names()).await?;
+    let batch = Batch::new(arguments.tasks(), &arguments.role, constraints);
     if arguments.name.is_some() {
         check_names(global, &batch).await?;
     }

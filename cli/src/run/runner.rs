@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use mezzo_sdk::v1::{Offer, TaskState, TaskStatus};
 use mezzo_sdk::{CallError, Calls, Demand, Event, Events, Framework, SubscriptionEnd};
+use mezzo_toolkit::{OfferPool, Transition};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::arguments::Global;
@@ -11,12 +12,11 @@ use crate::failure::{BROKEN_PIPE, Failure, note, warn};
 use crate::interrupt::Interrupts;
 use crate::output::{self, Format, print_text};
 use crate::run::RunArguments;
-use crate::run::batch::{Batch, Transition};
+use crate::run::batch::Batch;
 use crate::run::ending::{FAILED, exit_code, failure_message};
 use crate::run::output::Output;
-use crate::run::shortage::Shortage;
 use crate::run::summary::{DetachedTask, Summary};
-use crate::waiting::{WaitingTasks, unschedulable_reason};
+use crate::waiting::WaitingTasks;
 
 /// Interval at which kill requests are repeated, because a request can be lost when a master or agent fails.
 const KILL_RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -49,7 +49,6 @@ pub(crate) struct Runner<'r> {
     events: Events,
     interrupts: Interrupts,
     batch: Batch,
-    shortage: Shortage,
     output: Option<Output>,
     /// Exit code to return; set once the run starts to kill its tasks.
     stop_code: Option<u8>,
@@ -79,7 +78,6 @@ impl<'r> Runner<'r> {
             events,
             interrupts,
             batch,
-            shortage: Shortage::default(),
             output: None,
             stop_code: None,
             first_launch: None,
@@ -156,15 +154,20 @@ impl<'r> Runner<'r> {
     /// so that `mezzo ps` can show them.
     async fn warn_about_waiting_tasks(&mut self) {
         let (count, demand) = (self.batch.waiting_count(), self.demand());
-        let mut text = self.shortage.explain(count, demand);
+        let waiting = WaitingTasks {
+            count,
+            demand,
+            is_constrained: self.arguments.placement.is_constrained(),
+        };
+        let mut text = self.batch.explain_wait();
         // Ignore the error: the user may be allowed to launch tasks but not to list agents.
         if let Ok(master) = self.global.connect().await
             && let Ok(agents) = master.agents().await
         {
-            text.push_str(&format!("\n  {}", unschedulable_reason(&agents.agents, &demand)));
+            text.push_str(&format!("\n  {}", waiting.reason(&agents.agents)));
         }
         warn(&text);
-        self.update_labels(WaitingTasks { count, demand }.add_labels(self.framework.clone())).await;
+        self.update_labels(waiting.add_labels(self.framework.clone())).await;
         self.has_waiting_labels = true;
     }
 
@@ -185,12 +188,18 @@ impl<'r> Runner<'r> {
                 self.handle_update(&status).await;
                 Ok(())
             }
+            Ok(Event::InverseOffers(offers)) => {
+                // The tasks cannot move, so a graceful drain need not wait. The master asks again if this call is lost.
+                let ids = offers.into_iter().map(|offer| offer.id).collect();
+                let _ = self.calls.decline_inverse_offers(ids, Some(REFUSE_DURATION)).await;
+                Ok(())
+            }
             Ok(Event::Subscribed { .. }) => {
                 self.catch_up().await;
                 Ok(())
             }
             Ok(Event::Disconnected { reason }) => {
-                self.shortage.clear();
+                self.batch.forget_offers();
                 warn(&format!("connection to the master lost ({reason}); reconnecting"));
                 Ok(())
             }
@@ -214,34 +223,38 @@ impl<'r> Runner<'r> {
     }
 
     async fn handle_offers(&mut self, offers: &[Offer]) -> Result<(), Failure> {
-        for offer in offers {
-            let launches = self.batch.place(offer);
-            if launches.is_empty() {
-                let refuse_duration = if self.batch.is_waiting() {
-                    self.shortage.record(offer);
-                    None
-                } else {
-                    Some(REFUSE_DURATION)
-                };
-                // Ignore the error: if the connection is lost, the master rescinds the offer anyway.
-                let _ = self.calls.decline(vec![offer.id.clone()], refuse_duration).await;
-                continue;
+        let was_waiting = self.batch.is_waiting();
+        let mut pools = Vec::from_iter(offers.iter().map(OfferPool::new));
+        let launched = self.batch.place(&mut pools);
+        let mut unused = Vec::new();
+        for (pool, tasks) in pools.into_iter().zip(launched) {
+            if tasks.is_empty() {
+                unused.push(pool.id().to_proto());
+            } else {
+                self.launch(pool, &tasks).await?;
             }
-            self.first_launch.get_or_insert_with(Instant::now);
-            let ids: Vec<String> = launches.iter().map(|info| info.task_id.value.clone()).collect();
-            match self.calls.launch(offer, launches).await {
-                Ok(()) => {}
-                Err(CallError::Disconnected { .. }) => {
-                    self.batch.mark_launch_unanswered(ids.iter().map(String::as_str));
-                }
-                Err(error) => return Err(Failure::new(error.to_string())),
+        }
+        if !unused.is_empty() {
+            let refuse_duration = (!self.batch.is_waiting()).then_some(REFUSE_DURATION);
+            // Ignore the error: if the connection is lost, the master rescinds the offers anyway.
+            let _ = self.calls.decline(unused, refuse_duration).await;
+        }
+        if was_waiting && !self.batch.is_waiting() {
+            if std::mem::take(&mut self.has_waiting_labels) {
+                self.update_labels(self.framework.clone()).await;
             }
-            if !self.batch.is_waiting() {
-                if std::mem::take(&mut self.has_waiting_labels) {
-                    self.update_labels(self.framework.clone()).await;
-                }
-                let _ = self.calls.suppress(Vec::new()).await;
-            }
+            let _ = self.calls.suppress(Vec::new()).await;
+        }
+        Ok(())
+    }
+
+    async fn launch(&mut self, pool: OfferPool, tasks: &[usize]) -> Result<(), Failure> {
+        self.first_launch.get_or_insert_with(Instant::now);
+        let offers = vec![pool.id().to_proto()];
+        match self.calls.accept(offers, pool.into_operations(), Some(Duration::ZERO)).await {
+            Ok(()) => {}
+            Err(CallError::Disconnected { .. }) => self.batch.mark_launch_unanswered(tasks),
+            Err(error) => return Err(Failure::new(error.to_string())),
         }
         Ok(())
     }
@@ -254,19 +267,20 @@ impl<'r> Runner<'r> {
         {
             note(progress);
         }
-        match self.batch.update(status) {
+        let Some((index, transition)) = self.batch.update(status) else { return };
+        match transition {
             Transition::None => {}
-            Transition::Running(index) => self.show_output(index),
-            Transition::Waiting if self.stop_code.is_some() => self.batch.abandon_waiting(),
-            Transition::Waiting => {
+            Transition::Running => self.show_output(index),
+            Transition::NeverRan if self.stop_code.is_some() => self.batch.abandon_waiting(),
+            Transition::NeverRan => {
                 self.next_warning_at = Instant::now() + self.arguments.patience;
                 let _ = self.calls.revive(Vec::new()).await;
             }
-            Transition::Unreachable(index) => warn(&format!(
+            Transition::Unreachable => warn(&format!(
                 "the agent of {} is unreachable; waiting for it",
                 self.batch.task(index).id()
             )),
-            Transition::Ended(index) => {
+            Transition::Ended => {
                 // A task can end without a TASK_RUNNING update, which normally starts the output streaming. It may
                 // still have written output, so start the streaming here too.
                 self.show_output(index);
@@ -279,7 +293,7 @@ impl<'r> Runner<'r> {
         if self.batch.len() > 1 || self.arguments.detach || self.output.is_some() {
             return;
         }
-        if let Some(agent_id) = self.batch.sandbox_agent(index).cloned() {
+        if let Some(agent_id) = self.batch.sandbox_agent(index) {
             let task_id = self.batch.task_id(index);
             let framework_id = self.calls.framework_id().clone();
             let global = self.global.clone();
@@ -357,7 +371,7 @@ impl<'r> Runner<'r> {
             .map(|index| DetachedTask {
                 task_id: self.batch.task(index).id().to_owned(),
                 framework_id: self.calls.framework_id().value.clone(),
-                agent_id: self.batch.agent_id(index).map(|id| id.value.clone()),
+                agent_id: self.batch.agent_id(index).map(|id| id.value),
             })
             .collect();
         match self.global.output {

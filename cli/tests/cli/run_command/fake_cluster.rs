@@ -100,6 +100,7 @@ impl Scheduler for FakeScheduler {
             cpus: self.cpus,
             observations: self.observations.clone(),
             responses,
+            role: None,
             tasks: HashMap::new(),
         };
         tokio::spawn(async move {
@@ -124,6 +125,7 @@ struct Subscription {
     cpus: f64,
     observations: mpsc::UnboundedSender<MasterObservation>,
     responses: ResponseSender,
+    role: Option<String>,
     /// Tasks that run until they are killed.
     tasks: HashMap<String, TaskInfo>,
 }
@@ -146,6 +148,7 @@ impl Subscription {
         match call.r#type() {
             call::Type::Subscribe => {
                 let subscribe = call.subscribe.expect("body");
+                self.role = subscribe.framework_info.roles.first().cloned();
                 self.record(MasterObservation::Subscribed(subscribe.framework_info));
                 let subscribed = event::Subscribed {
                     framework_id: v1::FrameworkId { value: "framework-1".to_owned() },
@@ -189,6 +192,7 @@ impl Subscription {
             agent_id: v1::AgentId { value: "agent-1".to_owned() },
             hostname: "node1".to_owned(),
             resources: vec![scalar("cpus", self.cpus), scalar("mem", 4096.0)],
+            allocation_info: Some(v1::resource::AllocationInfo { role: self.role.clone() }),
             ..Default::default()
         };
         let offers = Some(event::Offers { offers: vec![offer] });
