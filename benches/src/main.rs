@@ -7,6 +7,7 @@
 //!
 //! - `allocator`: the cost of allocation.
 //! - `api`: a master under load.
+//! - `apps`: the app scheduler.
 //! - `launch`: the latency and cost of tasks.
 //! - `ebpf`: the overhead of eBPF accounting.
 //! - `failover`: the downtime after the leader fails.
@@ -21,6 +22,7 @@
 
 mod allocator;
 mod api;
+mod apps;
 mod baseline;
 mod conditions;
 mod counters;
@@ -46,7 +48,7 @@ use self::rivals::mesos;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 13] = [
+const BENCHES: [(&str, Bench); 16] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -54,6 +56,9 @@ const BENCHES: [(&str, Bench); 13] = [
     ("api/scale", api::scale),
     ("api/secured", api::secured),
     ("api/guarded", api::guarded),
+    ("apps/start", apps::start::run),
+    ("apps/updates", apps::updates::run),
+    ("apps/scale", apps::scale::run),
     ("ebpf", ebpf::run),
     ("failover", failover::run),
     ("images", images::run),

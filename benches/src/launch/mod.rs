@@ -88,13 +88,13 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     result.with_context(|| format!("logs: {}\nbench `launch` failed", cluster.logs()))
 }
 
-fn options() -> Options {
+pub fn options() -> Options {
     // Advertise more resources than the machine has, so that all tasks fit.
     let resources = "cpus:4000;mem:4000000;disk:4000000".to_owned();
     Options { resources, ..Options::default() }
 }
 
-fn runtime() -> Result<Runtime> {
+pub fn runtime() -> Result<Runtime> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     runtime.context("cannot start the async runtime")
 }

@@ -16,11 +16,11 @@ mod figures;
 mod framework;
 pub mod mesos;
 mod mezzo;
-mod network;
-mod nomad;
+pub mod network;
+pub mod nomad;
 mod probe;
 mod round;
-mod system;
+pub mod system;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -52,7 +52,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
 }
 
 /// Installs the rivals below Cargo's target directory, and returns their directory.
-fn install() -> Result<PathBuf> {
+pub fn install() -> Result<PathBuf> {
     let executable = std::env::current_exe().context("cannot locate this executable")?;
     let target = executable
         .ancestors()

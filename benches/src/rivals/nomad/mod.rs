@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use mezzo_tests::http_get;
@@ -41,6 +42,28 @@ impl Nomad {
             Ok(())
         })?;
         Ok(Nomad { daemon, jobs: 0 })
+    }
+
+    /// Creates or updates a service job, and waits until its deployment has succeeded. Versions count from 0.
+    pub fn deploy_service(&self, script: &str, count: usize, version: usize) -> Result<()> {
+        let mut job = job(0, script, count);
+        job["Type"] = json!("service");
+        let group = &mut job["TaskGroups"][0];
+        group["RestartPolicy"] = json!({"Attempts": 100, "Delay": 0, "Mode": "fail"});
+        // Times are in nanoseconds. `Stagger` must not be zero.
+        group["Update"] = json!({"MaxParallel": 1, "HealthCheck": "task_states", "MinHealthyTime": 0, "Stagger": 1});
+        Endpoint::new(ADDRESS, "/v1/jobs").post(&json!({"Job": job}))?;
+        self.daemon.until_ready(|| {
+            // Ask rarely, so that the requests do not slow Nomad down.
+            std::thread::sleep(Duration::from_millis(250));
+            let deployment = http_get(ADDRESS, "/v1/job/job-0/deployment")?;
+            let is_current = deployment.contains(&format!(r#""JobVersion":{version},"#));
+            ensure!(
+                is_current && deployment.contains(r#""Status":"successful""#),
+                "unfinished: {deployment}"
+            );
+            Ok(())
+        })
     }
 }
 

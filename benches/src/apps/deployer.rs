@@ -1,0 +1,34 @@
+//! Runs the app scheduler, and deploys apps through `/v2`.
+
+use anyhow::{Context, Result, ensure};
+use mezzo_tests::{Cluster, Marathon};
+use serde_json::Value;
+
+pub struct Deployer {
+    marathon: Marathon,
+    successes: Box<dyn Iterator<Item = Value>>,
+}
+
+impl Deployer {
+    pub fn start(cluster: &Cluster) -> Result<Deployer> {
+        let marathon = Marathon::start(cluster.address(), &[])?;
+        let successes =
+            marathon.events("/v2/events?event_type=deployment_success&plan-format=light")?;
+        Ok(Deployer { marathon, successes: Box::new(successes) })
+    }
+
+    pub fn pid(&self) -> i32 {
+        self.marathon.pid()
+    }
+
+    /// Creates or updates apps, and waits until their deployment has succeeded.
+    pub fn deploy(&mut self, apps: impl IntoIterator<Item = Value>) -> Result<()> {
+        let reply = self.marathon.request("PUT", "/v2/apps", &Value::from_iter(apps))?;
+        ensure!(reply.status < 300, "the apps were refused: {reply:?}");
+        let id = &reply.json()["deploymentId"];
+        let success = self.successes.find(|event| event["id"] == *id);
+        success
+            .map(drop)
+            .with_context(|| format!("logs: {}\nthe deployment did not end", self.marathon.logs()))
+    }
+}

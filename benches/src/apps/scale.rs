@@ -1,0 +1,83 @@
+//! Measures how the cost of a change and the scheduler's memory depend on the number of apps.
+
+use anyhow::Result;
+use mezzo_tests::{Cluster, Options};
+use serde_json::{Value, json};
+
+use super::deployer::Deployer;
+use super::{compare, time_ms};
+use crate::conditions::Conditions;
+use crate::counters;
+use crate::launch::Sizes;
+use crate::result::{Goal, Measurement};
+use crate::simulators::{SimulatorOptions, Simulators};
+
+const FEW_APPS: usize = 10;
+const APPS_PER_REQUEST: usize = 500;
+const AGENTS: u32 = 100;
+
+/// A master, simulated agents and a scheduler with running apps.
+struct Installation {
+    deployer: Deployer,
+    _agents: Simulators,
+    _cluster: Cluster,
+}
+
+/// Runs `apps/scale`. A large and a small installation run side by side, and take turns.
+pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    let count = if sizes.quick { 1000 } else { 10_000 };
+    let conditions = Conditions::now()?;
+    let mut installations = [Installation::start(count)?, Installation::start(FEW_APPS)?];
+    let mut times_ms = [Vec::new(), Vec::new()];
+    for version in 1..=sizes.rounds / 3 {
+        for (installation, times_ms) in installations.iter_mut().zip(&mut times_ms) {
+            times_ms.push(time_ms(|| {
+                installation.deployer.deploy([app(version % FEW_APPS, version)])
+            })?);
+        }
+    }
+    let setup = format!("{count} apps with one instance each, on {AGENTS} simulated agents");
+    let note = format!(
+        "{setup}; from the change of one app to the end of its deployment; baseline: {FEW_APPS} apps"
+    );
+    report(compare("apps/change", &times_ms, 2.0, &conditions, &note));
+
+    let [large_kib, small_kib] =
+        installations.each_ref().map(|each| counters::resident_kib(each.deployer.pid()));
+    report(Measurement {
+        name: "apps/memory",
+        value: (large_kib? - small_kib?) / (count - FEW_APPS) as f64,
+        unit: "KiB/app",
+        goal: Some(Goal::AtMost(50.0)),
+        baseline: None,
+        conditions,
+        note: format!("{setup}; resident memory of the scheduler beyond that with {FEW_APPS} apps"),
+    });
+    Ok(())
+}
+
+impl Installation {
+    fn start(apps: usize) -> Result<Installation> {
+        let mut cluster = Cluster::prepare(Options::default())?;
+        cluster.start_master()?;
+        let resources = "cpus:32;mem:131072;ports:[31000-32000]";
+        let options = SimulatorOptions { agents: AGENTS, resources, ..SimulatorOptions::default() };
+        let agents = Simulators::start(cluster.address(), &options, cluster.directory())?;
+        let mut deployer = Deployer::start(&cluster)?;
+        for numbers in Vec::from_iter(0..apps).chunks(APPS_PER_REQUEST) {
+            deployer.deploy(numbers.iter().map(|number| app(*number, 0)))?;
+        }
+        Ok(Installation { deployer, _agents: agents, _cluster: cluster })
+    }
+}
+
+fn app(number: usize, version: usize) -> Value {
+    json!({
+        "id": format!("/team{}/app{number}", number / 100),
+        "cmd": "serve --port $PORT0",
+        "cpus": 0.1,
+        "mem": 32,
+        "env": {"VERSION": version.to_string(), "LOG_LEVEL": "info"},
+        "labels": {"tier": "web"},
+    })
+}
