@@ -1,1 +1,37 @@
-//! Network namespaces for containers: the built-in bridge network, and networks of CNI plugins.
+//! Network namespaces for containers: the built-in bridge network, and networks of CNI plugins. This crate knows
+//! nothing about tasks. `docs/internals/networks.md` explains the design.
+//!
+//! [`Networks::attach`] turns a [`Request`] into a namespace that a process can enter, and [`Networks::detach`]
+//! removes it. The kernel carries all traffic, so it continues while the agent is down. [`Networks::recover`] resumes
+//! after a restart.
+//!
+//! # Modules
+//! - Interface: `networks`, `config`, `request`, `error`, `services` (DNS and the agent's API).
+//! - Kinds of networks: `bridge`, `cni`.
+//! - Shared by both: `namespace`, `host_ports`, `records` (the stored state), `blocking`.
+//! - Kernel access: `netlink` (requests and replies), `links` (interfaces, addresses and routes), `sysctl`.
+
+mod blocking;
+mod bridge;
+mod cni;
+mod config;
+mod error;
+mod host_ports;
+mod links;
+mod namespace;
+mod netlink;
+mod networks;
+mod records;
+mod request;
+mod services;
+mod sysctl;
+
+pub use config::Config;
+pub use error::{NetworkError, PluginError};
+pub use ipnet::{Ipv4Net, Ipv6Net};
+pub use networks::Networks;
+pub use records::FAMILY;
+pub use request::{
+    Attachment, BRIDGE, Bandwidth, Dns, Interface, Membership, PortMapping, Protocol, Request,
+};
+pub use services::Services;

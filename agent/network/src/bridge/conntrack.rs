@@ -1,0 +1,113 @@
+//! Removal of outdated UDP flows from the kernel's connection tracking.
+//!
+//! The kernel applies port mappings only to the first packet of a flow. A UDP client that keeps sending would therefore
+//! never reach the next owner of a host port.
+
+use std::io;
+use std::net::UdpSocket;
+use std::sync::Mutex;
+
+use netlink_packet_core::{DefaultNla, Emitable, NLA_F_NESTED};
+use netlink_packet_netfilter::conntrack::ConntrackAttribute::CtaTupleOrig;
+use netlink_packet_netfilter::conntrack::{
+    self, ConntrackMessage, ConntrackMessageType, IPTuple, ProtoTuple, Tuple,
+};
+use netlink_packet_netfilter::{
+    NetfilterHeader, NetfilterMessage, NetfilterMessageInner, NetfilterProtoFamily,
+};
+use netlink_sys::protocols::NETLINK_NETFILTER;
+
+use super::Lease;
+use crate::blocking::lock;
+use crate::error::failed_to;
+use crate::netlink::{Netlink, optional};
+use crate::{NetworkError, Protocol};
+
+// The filter for dumps of Linux 5.8, for which the netlink crate has no types.
+const CTA_TUPLE_ORIG: u16 = 1;
+const CTA_FILTER: u16 = 25;
+const CTA_FILTER_ORIG_FLAGS: u16 = 1;
+const FILTER_PROTOCOL: u32 = 1 << 3;
+const FILTER_DESTINATION_PORT: u32 = 1 << 5;
+
+/// A socket that opens on first use.
+#[derive(Default)]
+pub(super) struct Conntrack(Mutex<Option<Netlink>>);
+
+impl Conntrack {
+    /// Deletes the flows to the UDP host ports of `lease`. Call it after the mappings have changed.
+    pub(super) fn forget_udp_flows(&self, lease: &Lease) -> Result<(), NetworkError> {
+        for mapping in lease.ports.iter().filter(|mapping| mapping.protocol == Protocol::Udp) {
+            for address in lease.addresses() {
+                let family = if address.is_ipv4() {
+                    NetfilterProtoFamily::IPv4
+                } else {
+                    NetfilterProtoFamily::IPv6
+                };
+                self.forget(family, mapping.host_port)
+                    .map_err(failed_to("delete the UDP flows of a host port"))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn forget(&self, family: NetfilterProtoFamily, port: u16) -> io::Result<()> {
+        let socket = &mut *lock(&self.0);
+        let netlink = match socket {
+            Some(netlink) => netlink,
+            None => socket.insert(Netlink::open(NETLINK_NETFILTER)?),
+        };
+        let message = |inner| NetfilterMessage::new(NetfilterHeader::new(family, 0, 0), inner);
+        let flows = netlink.dump(message(query(port)))?;
+        for tuple in flows
+            .into_iter()
+            .filter_map(original_tuple)
+            .filter(|tuple| is_for_host_port(tuple, port))
+        {
+            let deletion = message(ConntrackMessage::Delete(vec![CtaTupleOrig(tuple)]));
+            optional(libc::ENOENT, netlink.request(deletion, 0))?;
+        }
+        Ok(())
+    }
+}
+
+fn udp_port(port: u16) -> [ProtoTuple; 2] {
+    [ProtoTuple::Protocol(conntrack::Protocol::Udp), ProtoTuple::DestinationPort(port)]
+}
+
+/// Returns a request for the flows to a UDP port. `ConntrackMessage::Get` would omit the filter's `NLA_F_NESTED`.
+fn query(port: u16) -> ConntrackMessage {
+    let flags = (FILTER_PROTOCOL | FILTER_DESTINATION_PORT).to_ne_bytes();
+    let attributes = vec![
+        nested(CTA_TUPLE_ORIG, &Tuple::Proto(udp_port(port).into())),
+        nested(CTA_FILTER, &DefaultNla::new(CTA_FILTER_ORIG_FLAGS, flags.into())),
+    ];
+    ConntrackMessage::Other { message_type: ConntrackMessageType::Get.into(), attributes }
+}
+
+fn nested(kind: u16, content: &impl Emitable) -> DefaultNla {
+    let mut value = vec![0; content.buffer_len()];
+    content.emit(&mut value);
+    DefaultNla::new(kind | NLA_F_NESTED, value)
+}
+
+fn original_tuple(flow: NetfilterMessage) -> Option<Vec<Tuple>> {
+    let NetfilterMessageInner::Conntrack(ConntrackMessage::New(attributes)) = flow.inner else {
+        return None;
+    };
+    attributes.into_iter().find_map(|attribute| match attribute {
+        CtaTupleOrig(tuple) => Some(tuple),
+        _ => None,
+    })
+}
+
+/// Excludes flows to other machines. Also repeats the filter, which older kernels ignore.
+fn is_for_host_port(tuple: &[Tuple], port: u16) -> bool {
+    // Only the host's own addresses can be bound.
+    let is_host = |field: &IPTuple| matches!(field, IPTuple::DestinationAddress(address) if UdpSocket::bind((*address, 0)).is_ok());
+    tuple.iter().all(|part| match part {
+        Tuple::Ip(fields) => fields.iter().any(is_host),
+        Tuple::Proto(fields) => udp_port(port).iter().all(|field| fields.contains(field)),
+        _ => true,
+    })
+}

@@ -1,0 +1,109 @@
+//! The link `mezzoN`, which holds the host's addresses in the bridge network.
+//!
+//! Creating the link claims the *slot* `N` among the agents of a machine, and with it all names that start with
+//! `mezzoN-`. The link's route shows other programs that the subnet is taken.
+
+use std::collections::HashSet;
+use std::io;
+use std::path::Path;
+
+use ipnet::IpNet;
+use netlink_packet_route::link::{InfoKind, LinkAttribute, LinkFlags, LinkInfo};
+use sha2::{Digest, Sha256};
+
+use super::pool::Pool;
+use super::subnets::{GATEWAY, Subnets};
+use crate::error::failed_to;
+use crate::links::Links;
+use crate::{NetworkError, sysctl};
+
+/// Maximum number of bridge networks on a machine. The slots divide the default subnets among themselves.
+pub(super) const SLOTS: usize = 64;
+
+const PREFIX: &str = "mezzo";
+
+/// The MAC address by which an agent recognises its gateway. The kernel sets it atomically with the link's creation.
+#[derive(Clone, Copy)]
+pub(super) struct Owner([u8; 6]);
+
+impl Owner {
+    pub(super) fn new(store_dir: &Path) -> Self {
+        const LOCALLY_ADMINISTERED: u8 = 2;
+        let path = store_dir.canonicalize().unwrap_or_else(|_| store_dir.to_owned());
+        let hash = Sha256::digest(path.as_os_str().as_encoded_bytes());
+        Self([LOCALLY_ADMINISTERED, hash[0], hash[1], hash[2], hash[3], hash[4]])
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Gateway {
+    pub slot: usize,
+    pub index: u32,
+}
+
+impl Gateway {
+    pub(super) fn find(links: &mut Links, owner: Owner) -> io::Result<Option<Self>> {
+        Ok(links.list()?.iter().filter(|link| link.mac == owner.0).find_map(|link| {
+            Some(Self { slot: link.name.strip_prefix(PREFIX)?.parse().ok()?, index: link.index })
+        }))
+    }
+
+    /// Returns the gateway of `owner`. Creates it in the first free slot if necessary.
+    pub(super) fn claim(links: &mut Links, owner: Owner) -> Result<Self, NetworkError> {
+        if let Some(gateway) =
+            Self::find(links, owner).map_err(failed_to("list the host's links"))?
+        {
+            return Ok(gateway);
+        }
+        // A bridge without ports serves as a dummy link, whose own driver some kernels lack.
+        let kind = LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::Bridge)]);
+        let attributes = [kind, LinkAttribute::Address(owner.0.into())];
+        for slot in 0..SLOTS {
+            match links.add(&format!("{PREFIX}{slot}"), &attributes) {
+                Ok(index) => return Ok(Self { slot, index }),
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+                Err(error) => {
+                    return Err(failed_to("create the gateway of the bridge network")(error));
+                }
+            }
+        }
+        Err(NetworkError::TooManyBridges(SLOTS))
+    }
+
+    /// Returns the name of the link and of the nftables table.
+    pub(super) fn name(self) -> String {
+        format!("{PREFIX}{}", self.slot)
+    }
+
+    /// Returns the names of a lease's links on the host: the veth, and the ifb that limits its outbound traffic.
+    pub(super) fn link_names(self, number: u32) -> [String; 2] {
+        ["", "o"].map(|suffix| format!("{}-{number:x}{suffix}", self.name()))
+    }
+
+    /// Assigns the host's addresses and enables forwarding.
+    pub(super) fn configure(self, links: &mut Links, subnets: Subnets) -> io::Result<()> {
+        sysctl::enable("ipv4/ip_forward")?;
+        if subnets.v6.is_some() {
+            sysctl::enable("ipv6/conf/all/forwarding")?;
+        }
+        sysctl::set_ipv6(&self.name(), subnets.v6.is_some())?;
+        links.set_flags(&self.name(), LinkFlags::Up)?;
+        for (subnet, address) in subnets.iter().zip(subnets.addresses(GATEWAY)) {
+            links.add_address(self.index, IpNet::new_assert(address, subnet.prefix_len()))?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the links of this slot that belong to no lease in `pool`.
+    pub(super) fn delete_unleased_links(self, links: &mut Links, pool: &Pool) -> io::Result<()> {
+        let prefix = format!("{}-", self.name());
+        let leased: HashSet<_> =
+            pool.leases().flat_map(|lease| self.link_names(lease.number)).collect();
+        for link in links.list()? {
+            if link.name.starts_with(&prefix) && !leased.contains(&link.name) {
+                links.delete(link.index)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,174 @@
+//! Network interfaces (*links*), their addresses and their routes.
+
+use std::io;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use netlink_packet_core::{NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE};
+use netlink_packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage};
+use netlink_packet_route::link::{LinkAttribute, LinkFlags, LinkMessage};
+use netlink_packet_route::route::{
+    RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteScope,
+    RouteType,
+};
+use netlink_packet_route::{AddressFamily, RouteNetlinkMessage as Message};
+use netlink_sys::protocols::NETLINK_ROUTE;
+
+use crate::netlink::{Netlink, optional};
+
+#[derive(Default)]
+pub(crate) struct Link {
+    pub index: u32,
+    pub name: String,
+    pub mac: Vec<u8>,
+    pub mtu: u32,
+}
+
+#[derive(Default)]
+pub(crate) struct Route {
+    /// `0.0.0.0/0` for the default routes of both address families.
+    pub destination: IpNet,
+    pub link_index: u32,
+}
+
+/// The links of the network namespace in which this value was opened.
+pub(crate) struct Links(Netlink);
+
+impl Links {
+    pub(crate) fn open() -> io::Result<Self> {
+        Netlink::open(NETLINK_ROUTE).map(Self)
+    }
+
+    /// Creates any kind of object. Fails with `AlreadyExists` if the object exists.
+    pub(crate) fn create(&mut self, message: Message) -> io::Result<()> {
+        self.0.request(message, NLM_F_CREATE | NLM_F_EXCL).map(drop)
+    }
+
+    /// Creates a link that is down, and returns its index.
+    pub(crate) fn add(&mut self, name: &str, attributes: &[LinkAttribute]) -> io::Result<u32> {
+        self.create(Message::NewLink(link_message(name, attributes)))?;
+        self.index(name)
+    }
+
+    /// Returns the index of a link. Fails with `ENODEV` if the link does not exist.
+    pub(crate) fn index(&mut self, name: &str) -> io::Result<u32> {
+        let reply = self.0.request(Message::GetLink(link_message(name, &[])), 0)?.pop();
+        Ok(reply.and_then(parse_link).ok_or(io::ErrorKind::InvalidData)?.index)
+    }
+
+    pub(crate) fn list(&mut self) -> io::Result<Vec<Link>> {
+        let replies = self.0.dump(Message::GetLink(LinkMessage::default()))?;
+        Ok(replies.into_iter().filter_map(parse_link).collect())
+    }
+
+    /// Sets `flags`, and keeps the other flags.
+    pub(crate) fn set_flags(&mut self, name: &str, flags: LinkFlags) -> io::Result<()> {
+        let mut message = link_message(name, &[]);
+        (message.header.flags, message.header.change_mask) = (flags, flags);
+        self.0.request(Message::SetLink(message), 0).map(drop)
+    }
+
+    /// Deletes a link if it exists. The kernel needs tens of milliseconds for a deletion.
+    pub(crate) fn delete(&mut self, index: u32) -> io::Result<()> {
+        let mut message = LinkMessage::default();
+        message.header.index = index;
+        optional(libc::ENODEV, self.0.request(Message::DelLink(message), 0)).map(drop)
+    }
+
+    /// Adds an address unless the link has it. Skips IPv6's duplicate address detection, which takes a second.
+    pub(crate) fn add_address(&mut self, index: u32, address: IpNet) -> io::Result<()> {
+        let mut message = AddressMessage::default();
+        message.header.family = family(address.addr());
+        message.header.prefix_len = address.prefix_len();
+        message.header.flags = AddressHeaderFlags::Nodad;
+        message.header.index = index;
+        message.attributes.push(AddressAttribute::Local(address.addr()));
+        self.0.request(Message::NewAddress(message), NLM_F_CREATE | NLM_F_REPLACE).map(drop)
+    }
+
+    /// Adds a default route. `gateway` need not be in a subnet of the link.
+    pub(crate) fn add_default_route(&mut self, index: u32, gateway: IpAddr) -> io::Result<()> {
+        let mut message = route_message(index, family(gateway));
+        message.header.flags = RouteFlags::Onlink;
+        message.attributes.push(RouteAttribute::Gateway(gateway.into()));
+        self.create(Message::NewRoute(message))
+    }
+
+    /// Adds a route to the single address `peer`, which the host contacts from its own address `source`.
+    pub(crate) fn add_peer_route(
+        &mut self,
+        index: u32,
+        peer: IpAddr,
+        source: IpAddr,
+    ) -> io::Result<()> {
+        let mut message = route_message(index, family(peer));
+        message.header.scope = RouteScope::Link;
+        message.header.destination_prefix_length = IpNet::from(peer).prefix_len();
+        message.attributes.push(RouteAttribute::Destination(peer.into()));
+        // IPv6 selects the closest address by itself, and rejects a source that was added only a moment ago.
+        if source.is_ipv4() {
+            message.attributes.push(RouteAttribute::PrefSource(source.into()));
+        }
+        self.create(Message::NewRoute(message))
+    }
+
+    /// Returns the routes of all routing tables.
+    pub(crate) fn routes(&mut self) -> io::Result<Vec<Route>> {
+        let replies = self.0.dump(Message::GetRoute(RouteMessage::default()))?;
+        Ok(replies.into_iter().filter_map(parse_route).collect())
+    }
+}
+
+pub(crate) fn link_message(name: &str, attributes: &[LinkAttribute]) -> LinkMessage {
+    let mut message = LinkMessage::default();
+    message.attributes.push(LinkAttribute::IfName(name.to_owned()));
+    message.attributes.extend_from_slice(attributes);
+    message
+}
+
+fn route_message(index: u32, family: AddressFamily) -> RouteMessage {
+    let mut message = RouteMessage::default();
+    message.header.address_family = family;
+    message.header.table = RouteHeader::RT_TABLE_MAIN;
+    message.header.protocol = RouteProtocol::Static;
+    message.header.kind = RouteType::Unicast;
+    message.attributes.push(RouteAttribute::Oif(index));
+    message
+}
+
+fn family(address: IpAddr) -> AddressFamily {
+    if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 }
+}
+
+fn parse_link(reply: Message) -> Option<Link> {
+    let Message::NewLink(message) = reply else { return None };
+    let mut link = Link { index: message.header.index, ..Link::default() };
+    for attribute in message.attributes {
+        match attribute {
+            LinkAttribute::IfName(name) => link.name = name,
+            LinkAttribute::Address(mac) => link.mac = mac,
+            LinkAttribute::Mtu(mtu) => link.mtu = mtu,
+            _ => {}
+        }
+    }
+    Some(link)
+}
+
+fn parse_route(reply: Message) -> Option<Route> {
+    let Message::NewRoute(message) = reply else { return None };
+    let subnet = |address| IpNet::new(address, message.header.destination_prefix_length).ok();
+    let mut route = Route::default();
+    for attribute in message.attributes {
+        match attribute {
+            RouteAttribute::Destination(RouteAddress::Inet(address)) => {
+                route.destination = subnet(address.into())?
+            }
+            RouteAttribute::Destination(RouteAddress::Inet6(address)) => {
+                route.destination = subnet(address.into())?
+            }
+            RouteAttribute::Oif(index) => route.link_index = index,
+            _ => {}
+        }
+    }
+    Some(route)
+}

@@ -1,0 +1,137 @@
+//! The networks that a container asks for, and the addresses that it gets.
+
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU64;
+
+use serde::{Deserialize, Serialize};
+
+use crate::NetworkError;
+
+/// Maximum number of networks of a container. Each network runs several plugins during the launch.
+const MAX_NETWORKS: usize = 8;
+
+/// Maximum number of port mappings of a container. Each mapping needs a file descriptor of the agent.
+const MAX_PORT_MAPPINGS: usize = 256;
+
+/// Name of the built-in network. Every other name refers to a CNI configuration.
+pub const BRIDGE: &str = "bridge";
+
+/// Description of a network namespace.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Request {
+    /// The networks of `eth0`, `eth1` and so on: either [`BRIDGE`] alone, or CNI networks. Without networks, the
+    /// namespace has only a loopback interface.
+    pub networks: Vec<Membership>,
+    /// Limits for each interface.
+    pub bandwidth: Bandwidth,
+    /// Port on which [`Services::serve_api`](crate::Services::serve_api) listens inside the namespace, if any.
+    pub api_port: Option<u16>,
+}
+
+impl Request {
+    pub(crate) fn ports(&self) -> impl Iterator<Item = &PortMapping> {
+        self.networks.iter().flat_map(|network| &network.ports)
+    }
+
+    pub(crate) fn validate(&self) -> Result<(), NetworkError> {
+        for (items, count, limit) in [
+            ("networks", self.networks.len(), MAX_NETWORKS),
+            ("port mappings", self.ports().count(), MAX_PORT_MAPPINGS),
+        ] {
+            if count > limit {
+                return Err(NetworkError::TooMany { items, count, limit });
+            }
+        }
+        if self.ports().any(|mapping| mapping.host_port == 0 || mapping.container_port == 0) {
+            return Err(NetworkError::PortZero);
+        }
+        match self.networks.iter().find(|network| network.name == BRIDGE) {
+            Some(_) if self.networks.len() > 1 => Err(NetworkError::BridgeNotAlone),
+            Some(bridge) if !bridge.addresses.is_empty() => Err(NetworkError::FixedAddress),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// A network to join.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Membership {
+    pub name: String,
+    pub ports: Vec<PortMapping>,
+    /// Fixed addresses to ask the CNI plugins for. The bridge network refuses fixed addresses.
+    pub addresses: Vec<IpAddr>,
+    /// Keys and values for the CNI plugins.
+    pub labels: Vec<(String, String)>,
+}
+
+/// Forwards a port on all addresses of the host to a container. The JSON form is that of CNI's `portMappings`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PortMapping {
+    pub host_port: u16,
+    pub container_port: u16,
+    pub protocol: Protocol,
+}
+
+/// Transport protocol of a [`PortMapping`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Protocol {
+    Tcp,
+    Udp,
+}
+
+impl fmt::Display for Protocol {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::Tcp => "tcp",
+            Self::Udp => "udp",
+        })
+    }
+}
+
+/// Rate limits, including packet headers. `None` means unlimited.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Bandwidth {
+    pub inbound_bytes_per_second: Option<NonZeroU64>,
+    pub outbound_bytes_per_second: Option<NonZeroU64>,
+}
+
+/// The result of a [`Request`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attachment {
+    /// One interface for each network, in the order of the request.
+    pub interfaces: Vec<Interface>,
+    pub dns: Dns,
+    /// Address of the API inside the namespace, if the request had an `api_port`.
+    pub api: Option<SocketAddr>,
+}
+
+impl Attachment {
+    pub(crate) fn ports(&self) -> impl Iterator<Item = &PortMapping> {
+        self.interfaces.iter().flat_map(|interface| &interface.ports)
+    }
+}
+
+/// A container's connection to one network.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Interface {
+    pub network: String,
+    pub addresses: Vec<IpAddr>,
+    /// The router for the first address, if known. On the bridge network, this is an address of the host.
+    pub gateway: Option<IpAddr>,
+    pub ports: Vec<PortMapping>,
+}
+
+/// Settings for a container's `resolv.conf`. The JSON form is that of CNI's `dns`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Dns {
+    /// The servers that a CNI plugin named, or else the address of [`Services::serve_dns`](crate::Services::serve_dns).
+    /// Empty without a network, and for a container on a CNI network that needs port 53 itself.
+    pub nameservers: Vec<IpAddr>,
+    pub domain: Option<String>,
+    pub search: Vec<String>,
+    pub options: Vec<String>,
+}

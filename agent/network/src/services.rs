@@ -1,0 +1,71 @@
+//! The agent's services for containers, which cannot reach the host's loopback interface.
+
+use std::io;
+use std::net::{self, IpAddr, Ipv4Addr, SocketAddr};
+use std::path::Path;
+
+use futures::future::BoxFuture;
+use tokio::net::{TcpListener, UdpSocket};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::Attachment;
+use crate::namespace::Namespace;
+
+/// Address of the services inside a container's namespace. Docker has its DNS server at the same address.
+pub(crate) const LOCAL_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 11));
+
+pub(crate) const DNS_PORT: u16 = 53;
+
+/// Serves sockets that only containers can reach. [`Networks`](crate::Networks) spawns the returned futures, and drops
+/// them when the sockets are no longer needed. An open socket keeps its namespace alive.
+pub trait Services: Send + Sync {
+    /// Answers the DNS queries of the whole bridge network, or of one container on CNI networks.
+    fn serve_dns(&self, udp: UdpSocket, tcp: TcpListener) -> BoxFuture<'static, ()>;
+
+    /// Serves the API inside the namespace of container `id`. The peers have loopback addresses, but must not be
+    /// trusted like processes of the host.
+    fn serve_api(&self, id: &str, listener: TcpListener) -> BoxFuture<'static, ()>;
+}
+
+/// The sockets of a DNS server.
+pub(crate) struct DnsSockets(net::UdpSocket, net::TcpListener);
+
+impl DnsSockets {
+    pub(crate) fn bind(address: SocketAddr) -> io::Result<Self> {
+        let udp = net::UdpSocket::bind(address)?;
+        udp.set_nonblocking(true)?;
+        Ok(Self(udp, listen(address)?))
+    }
+
+    pub(crate) fn serve(self, services: &dyn Services) -> io::Result<AbortOnDropHandle<()>> {
+        let server =
+            services.serve_dns(UdpSocket::from_std(self.0)?, TcpListener::from_std(self.1)?);
+        Ok(AbortOnDropHandle::new(tokio::spawn(server)))
+    }
+}
+
+/// Starts the services that `attachment` expects inside the namespace that is pinned at `pin`.
+pub(crate) fn serve_inside(
+    services: &dyn Services,
+    id: &str,
+    pin: &Path,
+    attachment: &Attachment,
+) -> io::Result<Vec<AbortOnDropHandle<()>>> {
+    let mut servers = Vec::new();
+    if let Some(address) = attachment.api {
+        let listener = TcpListener::from_std(Namespace::open(pin)?.enter(|| listen(address))?)?;
+        servers.push(AbortOnDropHandle::new(tokio::spawn(services.serve_api(id, listener))));
+    }
+    if attachment.dns.nameservers.contains(&LOCAL_ADDRESS) {
+        let sockets =
+            Namespace::open(pin)?.enter(|| DnsSockets::bind((LOCAL_ADDRESS, DNS_PORT).into()))?;
+        servers.push(sockets.serve(services)?);
+    }
+    Ok(servers)
+}
+
+fn listen(address: SocketAddr) -> io::Result<net::TcpListener> {
+    let listener = net::TcpListener::bind(address)?;
+    listener.set_nonblocking(true)?;
+    Ok(listener)
+}
