@@ -1,0 +1,122 @@
+//! Attacks on the bridge network, by a container with all capabilities or by another machine.
+//!
+//! To show that a datagram was dropped, a test sends a permitted datagram afterwards, which must arrive first.
+
+use std::io::{ErrorKind, Read};
+
+use mezzo_agent_network::Protocol::Tcp;
+use mezzo_agent_network::{Config, Request};
+use socket2::{Domain, Socket, Type};
+
+use crate::fixture::{LIMITS, Machine, assert_limited, bridge, dual_stack};
+use crate::node::{Node, ip, receive};
+
+#[test]
+fn cannot_exceed_bandwidth() {
+    let machine = Machine::new();
+    let container = machine
+        .agent(Config::default())
+        .attach("a", Request { bandwidth: LIMITS, ..bridge(&[8000]) });
+    container.sh("tc qdisc replace dev eth0 root pfifo; nft flush ruleset");
+    assert_limited(&machine.host, &container);
+}
+
+#[test]
+fn cannot_spoof_source_address() {
+    let machine = Machine::new();
+    machine.host.sh("echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter");
+    let (remote, agent) = (machine.remote(), machine.agent(dual_stack()));
+    let [attacker, neighbour, _victim] = ["a", "b", "c"].map(|id| agent.attach(id, bridge(&[])));
+    let attack = |own: &str, forged: &[&str], targets: [&str; 3]| {
+        for source in forged {
+            attacker.sh(&format!("ip address add {source} dev eth0"));
+        }
+        for (node, target) in [&machine.host, &neighbour, &remote].into_iter().zip(targets) {
+            let server = node.udp(ip(target), 80);
+            for source in forged.iter().chain([&own]) {
+                attacker.udp(ip(source), 0).send_to(source.as_bytes(), (ip(target), 80)).unwrap();
+            }
+            assert_eq!(receive(&server), own, "at {target}");
+        }
+    };
+    attack(
+        "10.208.0.2",
+        &["10.208.0.4", "10.208.0.99", "192.0.2.9"],
+        ["192.0.2.1", "10.208.0.3", "192.0.2.2"],
+    );
+    attack(
+        "fd00:1::2",
+        &["fd00:1::4", "fd00:1::1", "2001:db8::9"],
+        ["2001:db8::1", "fd00:1::3", "2001:db8::2"],
+    );
+}
+
+#[test]
+fn cannot_take_address_or_sniff() {
+    let machine = Machine::new();
+    let agent = machine.agent(dual_stack());
+    let [attacker, client, victim] = ["a", "b", "c"].map(|id| agent.attach(id, bridge(&[])));
+    let mac = victim.sh("ip -brief link show eth0 | awk '{print $3}'");
+    attacker.sh(&format!(
+        "ip link set eth0 promisc on arp on; ip address add 10.208.0.4 dev eth0; ip address add fd00:1::4 dev eth0 nodad
+         echo 1 | tee /proc/sys/net/ipv4/conf/eth0/arp_notify /proc/sys/net/ipv6/conf/eth0/ndisc_notify
+         ip link set eth0 address {mac}"
+    ));
+    let sniffers = [&attacker, &victim].map(sniffer);
+    for sender in [&client, &machine.host] {
+        for &address in victim.addresses() {
+            sender.reach(Tcp, (address, 80), &victim);
+            let server = victim.udp(address, 80);
+            sender.udp(ip("::"), 0).send_to(b"secret", (address, 80)).unwrap();
+            assert_eq!(receive(&server), "secret");
+        }
+    }
+    assert_eq!(sniffers.map(count_secrets), [0, 4]);
+}
+
+#[test]
+fn cannot_reach_or_imitate_loopback_of_host() {
+    let machine = Machine::new();
+    // kube-proxy turns off the kernel's own protection in this way.
+    machine.host.sh("echo 1 >/proc/sys/net/ipv4/conf/all/route_localnet");
+    let attacker = machine.agent(Config::default()).attach("a", bridge(&[]));
+    attacker.sh("echo 1 >/proc/sys/net/ipv4/conf/all/route_localnet; ip address flush lo; ip address add 127.0.0.9/32 dev eth0");
+    let (server, own, gateway) =
+        (machine.host.udp(ip("::"), 5051), attacker.ip(), attacker.gateway());
+    attacker.udp(own, 0).send_to(b"to loopback", "127.0.0.1:5051").unwrap();
+    attacker.udp(ip("127.0.0.9"), 0).send_to(b"from loopback", (gateway, 5051)).unwrap();
+    attacker.udp(own, 0).send_to(b"permitted", (gateway, 5051)).unwrap();
+    assert_eq!(receive(&server), "permitted");
+}
+
+#[test]
+fn other_machine_reaches_neither_unmapped_ports_nor_dns() {
+    let machine = Machine::new();
+    let (remote, agent) = (machine.remote(), machine.agent(Config::default()));
+    let container = agent.attach("a", bridge(&[8000]));
+    remote.sh("ip route add default via 192.0.2.1");
+    let (attacker, server) = (remote.udp(ip("::"), 0), container.udp(ip("::"), 80));
+    attacker.send_to(b"direct", (container.ip(), 80)).unwrap();
+    for port in [53, 1000] {
+        attacker.send_to(b"?", (container.gateway(), port)).unwrap();
+    }
+    attacker.send_to(b"mapped", "192.0.2.1:8000").unwrap();
+    assert_eq!(receive(&server), "mapped");
+    server.send_to(b"?", (container.gateway(), 1000)).unwrap();
+    assert_eq!(receive(&server), "dns");
+    attacker.set_nonblocking(true).unwrap();
+    assert_eq!(attacker.recv(&mut []).unwrap_err().kind(), ErrorKind::WouldBlock);
+}
+
+fn sniffer(node: &Node) -> Socket {
+    let all_protocols = i32::from((libc::ETH_P_ALL as u16).to_be());
+    node.run(|| Socket::new(Domain::PACKET, Type::RAW.nonblocking(), Some(all_protocols.into())))
+        .unwrap()
+}
+
+fn count_secrets(mut sniffer: Socket) -> usize {
+    let mut frame = [0; 2000];
+    let frames =
+        std::iter::from_fn(|| sniffer.read(&mut frame).ok().map(|length| frame[..length].to_vec()));
+    frames.filter(|frame| frame.ends_with(b"secret")).count()
+}

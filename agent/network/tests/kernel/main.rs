@@ -1,0 +1,9 @@
+//! Tests with real traffic and the reference CNI plugins. They need root. Each test has a network namespace of its own,
+//! which plays the host.
+
+mod attacks;
+mod bridge;
+mod cni;
+mod fixture;
+mod node;
+mod recovery;
