@@ -55,6 +55,7 @@
 //! - `check`: [`HealthCheck`] and [`Check`]
 //! - `status`: reading a task's status
 //! - `operator`: the [`Master`] and [`Agent`] clients
+//! - [`state`]: a scheduler's keys, lease and DNS names, which the masters store
 //! - `detection`, `endpoint`: finding and connecting to a server
 //! - `error`: error types
 //! - `link`, `http_api`, `heartbeat`, `backoff`: the transport layer
@@ -91,6 +92,7 @@ mod operator;
 pub mod resource;
 mod scheduler;
 mod secret;
+pub mod state;
 mod status;
 mod task;
 mod transport;

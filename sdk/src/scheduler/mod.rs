@@ -33,6 +33,7 @@ use crate::error::{ConnectError, ServerKind};
 use crate::link::Finder;
 use crate::scheduler::connection::Connection;
 use crate::scheduler::subscription::Subscription;
+use crate::state::Lease;
 use crate::transport::Transport;
 use crate::v1;
 use crate::v1::scheduler::OfferConstraints;
@@ -70,6 +71,7 @@ pub struct Scheduler {
     framework: v1::FrameworkInfo,
     suppressed_roles: Vec<String>,
     offer_constraints: Option<OfferConstraints>,
+    fence: Option<v1::state::Fence>,
     acknowledgement: Acknowledgement,
     implicit_reconciliation: Option<Duration>,
     start_timeout: Duration,
@@ -108,6 +110,7 @@ impl Scheduler {
             framework: framework.into(),
             suppressed_roles: Vec::new(),
             offer_constraints: None,
+            fence: None,
             acknowledgement: Acknowledgement::default(),
             implicit_reconciliation: None,
             start_timeout: Duration::ZERO,
@@ -148,6 +151,14 @@ impl Scheduler {
         self
     }
 
+    /// Ties the subscription to a lease. The master ends the subscription when the lease ends, so a scheduler that was
+    /// paused cannot take the framework back from its successor. [`Transport::HttpJson`] is replaced by
+    /// [`Transport::Http`], because Mesos' JSON has no field for the lease.
+    pub fn lease(mut self, lease: &Lease) -> Self {
+        self.fence = Some(lease.fence());
+        self
+    }
+
     /// Requests the state of all tasks at this interval, in case the framework has lost track of a
     /// task. Mesos recommends about 15 minutes. Disabled by default.
     pub fn implicit_reconciliation(mut self, interval: Duration) -> Self {
@@ -184,9 +195,14 @@ impl Scheduler {
     /// [`start_timeout`](Self::start_timeout).
     pub async fn start(self) -> Result<(Calls, Events), ConnectError> {
         let detector = Detector::parse(ServerKind::Master, &self.master)?;
-        let mut finder = Finder::new(detector.with_identity(self.identity), self.transport);
-        let subscription =
+        let transport = match self.transport {
+            Transport::HttpJson if self.fence.is_some() => Transport::Http,
+            transport => transport,
+        };
+        let mut finder = Finder::new(detector.with_identity(self.identity), transport);
+        let mut subscription =
             Subscription::new(self.framework, self.suppressed_roles, self.offer_constraints);
+        subscription.fence = self.fence;
         let deadline = Instant::now() + self.start_timeout;
         let mut backoff = self.backoff.clone();
         let subscribed = loop {

@@ -12,6 +12,7 @@ pub(crate) struct Subscription {
     framework: v1::FrameworkInfo,
     suppressed: BTreeSet<String>,
     constraints: Option<OfferConstraints>,
+    pub(super) fence: Option<v1::state::Fence>,
 }
 
 impl Subscription {
@@ -21,7 +22,7 @@ impl Subscription {
         constraints: Option<OfferConstraints>,
     ) -> Self {
         let suppressed = suppressed.into_iter().collect();
-        Subscription { framework, suppressed, constraints }
+        Subscription { framework, suppressed, constraints, fence: None }
     }
 
     pub(crate) fn call(&self) -> Call {
@@ -32,7 +33,7 @@ impl Subscription {
                 framework_info: self.framework.clone(),
                 suppressed_roles: self.suppressed.iter().cloned().collect(),
                 offer_constraints: self.constraints.clone(),
-                fence: None,
+                fence: self.fence.clone(),
             })),
             ..Default::default()
         }

@@ -7,6 +7,7 @@ mod leader;
 mod lists;
 mod masters;
 mod queries;
+mod state;
 
 use std::time::Duration;
 

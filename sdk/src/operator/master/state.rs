@@ -1,0 +1,52 @@
+//! The transport of the state API. A Mezzo extension that requires gRPC.
+
+use std::time::Duration;
+
+use mezzo_access::AuthChannel;
+use tonic::{Code, Response, Status};
+
+use super::{Backend, Master};
+use crate::endpoint::MAX_MESSAGE_BYTES;
+use crate::error::OperatorError;
+use crate::state::{Namespace, StateError};
+use crate::v1::state::state_client::StateClient;
+use crate::v1::state::{self, Call};
+
+const CALL_NAME: &str = "a call on the framework's state";
+
+impl Master {
+    /// Returns a namespace of the caller's principal. `name` consists of letters, digits, `-`, `_` and `.`.
+    pub fn namespace(&self, name: impl Into<String>) -> Namespace {
+        Namespace::new(self.clone(), name.into())
+    }
+
+    /// Sends a call to the leader. Tries the other masters if a master does not answer within `timeout`.
+    pub(crate) async fn call_state(
+        &self,
+        call: &Call,
+        timeout: Duration,
+    ) -> Result<state::Response, StateError> {
+        let Backend::Grpc(leader) = &self.backend else {
+            return Err(
+                OperatorError::NeedsGrpc { call: CALL_NAME, transport: self.transport }.into()
+            );
+        };
+        let send = |channel: AuthChannel| async move {
+            let mut client = StateClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+            match tokio::time::timeout(timeout, client.invoke(call.clone())).await {
+                // tonic reports a broken connection under various codes, but always with a source.
+                Ok(Err(status)) if std::error::Error::source(&status).is_some() => {
+                    Err(Status::unavailable(status.message()))
+                }
+                Ok(answer) => answer,
+                Err(_) => Err(Status::unavailable(format!("no response within {timeout:?}"))),
+            }
+        };
+        leader.call_leader(send).await.map(Response::into_inner).map_err(|status| {
+            match status.code() {
+                Code::OutOfRange => StateError::TooLarge(status.message().to_owned()),
+                _ => self.status_error(CALL_NAME, status).into(),
+            }
+        })
+    }
+}

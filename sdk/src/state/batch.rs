@@ -1,0 +1,72 @@
+//! Atomic writes.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::v1::state::Change;
+
+/// Size up to which the masters accept a batch, as [`Batch::bytes`] counts it.
+pub const BATCH_BYTES_MAX: usize = 7 << 20;
+/// Maximum size of a value.
+pub const VALUE_BYTES_MAX: usize = 4 << 20;
+/// Estimated bytes that the masters store with each change: principal, namespace and version.
+const CHANGE_OVERHEAD_BYTES: usize = 128;
+
+/// Changes that the masters apply together or not at all. The last change of a key replaces its earlier changes.
+#[derive(Debug, Clone, Default)]
+#[must_use]
+pub struct Batch {
+    changes: BTreeMap<String, Change>,
+    bytes: usize,
+}
+
+impl Batch {
+    /// Creates an empty batch.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Sets a key.
+    pub fn put(self, key: impl Into<String>, value: impl Into<Bytes>) -> Self {
+        self.change(key.into(), Some(value.into()), None)
+    }
+
+    /// Sets a key, and makes the batch fail unless the key has `version`. A missing key has version 0.
+    pub fn put_if(self, key: impl Into<String>, value: impl Into<Bytes>, version: u64) -> Self {
+        self.change(key.into(), Some(value.into()), Some(version))
+    }
+
+    /// Deletes a key if it exists.
+    pub fn delete(self, key: impl Into<String>) -> Self {
+        self.change(key.into(), None, None)
+    }
+
+    /// Deletes a key, and makes the batch fail unless the key has `version`.
+    pub fn delete_if(self, key: impl Into<String>, version: u64) -> Self {
+        self.change(key.into(), None, Some(version))
+    }
+
+    /// Returns the size to compare with [`BATCH_BYTES_MAX`].
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns whether the batch has no changes.
+    pub fn is_empty(&self) -> bool {
+        self.changes.is_empty()
+    }
+
+    fn change(mut self, key: String, value: Option<Bytes>, expected_version: Option<u64>) -> Self {
+        let size =
+            |change: &Change| CHANGE_OVERHEAD_BYTES + change.key.len() + change.value().len();
+        let change = Change { key: key.clone(), value, expected_version };
+        self.bytes += size(&change);
+        self.bytes -= self.changes.insert(key, change).as_ref().map_or(0, size);
+        self
+    }
+
+    pub(super) fn into_changes(self) -> Vec<Change> {
+        self.changes.into_values().collect()
+    }
+}

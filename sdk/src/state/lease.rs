@@ -1,0 +1,82 @@
+//! A held lease, and its renewal.
+
+use std::ops::Deref;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::namespace::CALL_TIMEOUT;
+use super::{Namespace, StateError};
+use crate::v1::state::call::Call as Kind;
+use crate::v1::state::{Fence, Release, Renew};
+
+/// Number of renewals per lifetime. Each also times out after this fraction, which leaves time to find another master.
+const RENEWALS_PER_TTL: u32 = 4;
+
+/// The lease of a namespace. It renews itself until its last clone is dropped.
+///
+/// The lease has the methods of [`Namespace`]. They wait while no master leads or the master's disk is full, apply each
+/// write exactly once, and fail with [`StateError::Fenced`] once the lease has ended.
+#[derive(Debug, Clone)]
+pub struct Lease {
+    namespace: Namespace,
+    /// Closes when the renewals end.
+    renewals: watch::Receiver<()>,
+}
+
+impl Lease {
+    pub(super) fn new(namespace: Namespace, ttl: Duration) -> Self {
+        let (holders, renewals) = watch::channel(());
+        let renewing = renew_until_refused(namespace.clone(), ttl / RENEWALS_PER_TTL);
+        tokio::spawn(async move {
+            tokio::select! {
+                () = renewing => {}
+                () = holders.closed() => {}
+            }
+        });
+        Self { namespace, renewals }
+    }
+
+    /// Returns the epoch, which is higher than the epochs of all earlier holders.
+    pub fn epoch(&self) -> u64 {
+        self.namespace.fence.epoch
+    }
+
+    /// Waits until the masters refuse a renewal. A holder that reaches no master cannot know whether it still leads, and
+    /// keeps waiting; fencing makes that safe. Cancel-safe.
+    pub async fn lost(&self) {
+        self.renewals.clone().changed().await.ok();
+    }
+
+    /// Frees the lease, so that a standby takes over at once.
+    ///
+    /// # Errors
+    /// No master leads. The lease then expires after its last clone is dropped.
+    pub async fn release(&self) -> Result<(), StateError> {
+        match self.namespace.call_once(Kind::Release(Release {}), CALL_TIMEOUT).await {
+            Ok(_) | Err(StateError::Fenced { .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(crate) fn fence(&self) -> Fence {
+        self.namespace.fence.clone()
+    }
+}
+
+impl Deref for Lease {
+    type Target = Namespace;
+
+    fn deref(&self) -> &Namespace {
+        &self.namespace
+    }
+}
+
+async fn renew_until_refused(namespace: Namespace, interval: Duration) {
+    loop {
+        tokio::time::sleep(interval).await;
+        if namespace.call_until_answered(Kind::Renew(Renew {}), interval).await.is_err() {
+            return;
+        }
+    }
+}
