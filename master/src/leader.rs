@@ -7,6 +7,7 @@
 pub(crate) mod audit;
 pub(crate) mod confirmations;
 pub(crate) mod fair_queue;
+pub(crate) mod framework_state;
 pub(crate) mod handle;
 pub(crate) mod inbox;
 pub(crate) mod leadership;
@@ -24,6 +25,7 @@ use mezzo_access::CurrentAcls;
 use mezzo_master_core::{
     Answer, Effect, Input, LinkId, Master, Refusal, RequestId, Statistics, StreamId,
 };
+use mezzo_master_state::State;
 use mezzo_proto::internal::v1::{MasterToAgent, master_to_agent};
 use mezzo_proto::storage::v1::Command;
 use mezzo_proto::storage::v1::command::Command as CommandKind;
@@ -37,6 +39,7 @@ use tokio::time::Instant;
 use crate::clock::Clock;
 use crate::leader::audit::Audit;
 use crate::leader::confirmations::Confirmations;
+use crate::leader::framework_state::FrameworkState;
 use crate::leader::handle::{EXECUTOR_MESSAGE_QUEUE, Message};
 use crate::leader::inbox::Inbox;
 use crate::leader::link_backlog::Unsent;
@@ -138,6 +141,7 @@ struct InFlight {
 /// The leader loop and the state that it owns.
 pub(crate) struct Leader<L> {
     core: Master,
+    frameworks: FrameworkState,
     clock: Clock,
     log: L,
     view: View,
@@ -178,7 +182,7 @@ impl<L: Log> Leader<L> {
     /// # Errors
     /// See [`Leader::run`].
     pub(crate) fn begin(
-        core: Master,
+        (core, state): (Master, State),
         clock: Clock,
         log: L,
         view: View,
@@ -188,6 +192,7 @@ impl<L: Log> Leader<L> {
     ) -> anyhow::Result<Self> {
         let mut leader = Self {
             core,
+            frameworks: FrameworkState::new(state),
             clock,
             log,
             view,
@@ -236,8 +241,8 @@ impl<L: Log> Leader<L> {
         let outcome = self.event_loop(notifications, heartbeat, stop).await;
         // Drop the core in the background: that is slow for a large cluster, and connections should close at
         // once.
-        let Self { core, .. } = self;
-        tokio::task::spawn_blocking(|| drop(core));
+        let Self { core, frameworks, .. } = self;
+        tokio::task::spawn_blocking(|| drop((frameworks, core)));
         outcome
     }
 
@@ -313,6 +318,7 @@ impl<L: Log> Leader<L> {
                 match &input {
                     Input::StreamClosed { stream } => {
                         self.streams.remove(stream);
+                        self.frameworks.stream_closed(*stream);
                         self.first_message_sent.remove(&Destination::Stream(*stream));
                     }
                     Input::LinkClosed { link } => {
@@ -329,6 +335,9 @@ impl<L: Log> Leader<L> {
             }
             Message::Stream { stream, events, first, .. } => {
                 self.streams.insert(stream, events);
+                if !self.pass_fence(&first) {
+                    return;
+                }
                 first
             }
             Message::Link { link, messages } => {
@@ -340,6 +349,12 @@ impl<L: Log> Leader<L> {
                 input
             }
             Message::Confirm(answer) => return self.confirmations.add_reader(answer),
+            Message::State(call) => return self.call_state(call),
+            Message::Lookup { request, answer, .. } => {
+                // The agent may have given up.
+                answer.send(self.look_up(request)).ok();
+                return;
+            }
         };
         mezzo_fault_points::hit!("master.input.taken");
         if let Some(acls) = self.acls.take_changed() {
@@ -356,7 +371,7 @@ impl<L: Log> Leader<L> {
     /// Takes the effects of the last input from the core, and counts the messages to agents against the sender of that
     /// input. Messages to executors do not count, because they are dropped instead.
     fn collect_effects(&mut self) {
-        while let Some(effect) = self.core.poll_effect() {
+        while let Some(effect) = self.poll_core() {
             let unsent = match &effect {
                 Effect::Agent { link, message, .. } if !is_for_executor(message) => {
                     self.inbox.count_unsent(*link, queued_bytes(message))
@@ -368,7 +383,7 @@ impl<L: Log> Leader<L> {
     }
 
     fn next_effect(&mut self) -> Option<(Effect, Option<Unsent>)> {
-        self.effects.pop_front().or_else(|| Some((self.core.poll_effect()?, None)))
+        self.effects.pop_front().or_else(|| Some((self.poll_core()?, None)))
     }
 
     /// Tells the core whether the disk is full, before an input that may add persistent state.

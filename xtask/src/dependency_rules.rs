@@ -26,6 +26,7 @@ const PURE: &[&str] = &[
     "mezzo-status-updates",
     "mezzo-master-allocator",
     "mezzo-master-core",
+    "mezzo-master-state",
     "mezzo-agent-container",
     "mezzo-agent-core",
     "mezzo-marathon-model",

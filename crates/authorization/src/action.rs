@@ -7,7 +7,7 @@ use std::str::FromStr;
 macro_rules! actions {
     ($($action:ident $list:literal $objects:literal,)*) => {
         /// An action that needs authorization. All are named after Mesos' ACLs, except
-        /// [`ManageMasters`](Action::ManageMasters), which Mesos lacks.
+        /// those for apps, for the state of frameworks and for masters, which Mesos lacks.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Action { $($action,)* }
 
@@ -80,6 +80,7 @@ actions! {
     PruneImages "prune_images" "images",
     ViewApps "view_apps" "apps",
     ManageApps "manage_apps" "apps",
+    StoreState "store_state" "namespaces",
     ManageMasters "manage_masters" "masters",
 }
 

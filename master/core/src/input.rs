@@ -7,6 +7,7 @@ use bytes::Bytes;
 use mezzo_authorization::Acls;
 use mezzo_master_allocator::Subject;
 use mezzo_proto::internal::v1::{AgentToMaster, agent_to_master};
+use mezzo_proto::storage::v1::PutState;
 use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_types::{AgentId, FrameworkId, TaskId};
@@ -80,6 +81,8 @@ pub enum Input {
     Explain { request: RequestId, subject: Subject },
     /// An operator changes weights, quotas, the maintenance schedule, the state of an agent, or the set of masters.
     Command { request: RequestId, command: Box<OperatorCommand> },
+    /// A change to the state of frameworks. The core only gives it a position in the log.
+    PutState(PutState),
 }
 
 impl Input {
@@ -99,6 +102,7 @@ impl Input {
             | Self::LinkClosed { .. }
             | Self::DiskSpace { .. }
             | Self::Acls(_)
+            | Self::PutState(_)
             | Self::KillTask { .. }
             | Self::Teardown { .. }
             | Self::MarkAgentGone { .. }

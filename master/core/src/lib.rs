@@ -78,4 +78,4 @@ pub use statistics::{
     AgentMessages, CALL_TYPES, Count, EVENT_TYPES, FrameworkCounts, MessageCounts,
     OPERATION_STATES, OPERATION_TYPES, OperationCounts, Statistics, TaskEndCause,
 };
-pub use tasks::{STATUS_BYTES_MAX, truncated_status};
+pub use tasks::{STATUS_BYTES_MAX, TaskLocation, truncated_status};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use mezzo_authorization::Acls;
 use mezzo_limits::Budget;
 use mezzo_master_allocator::Allocator;
+use mezzo_proto::storage::v1::command::Command;
 use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::{Event, event};
 use mezzo_types::{AgentId, FrameworkId, Now, Position, Principal, TaskId};
@@ -123,6 +124,9 @@ impl Master {
             }
             Input::Explain { request, subject } => self.explain(now, request, &subject),
             Input::Command { request, command } => self.operator_command(now, request, *command),
+            Input::PutState(put) => {
+                self.output.persist(Command::PutState(put));
+            }
         }
         self.run_deferred_work(now);
     }

@@ -14,6 +14,7 @@
 mod ending;
 mod executor;
 mod history;
+mod location;
 mod reconcile;
 mod reported;
 mod status;
@@ -22,6 +23,7 @@ mod updates;
 
 pub(crate) use self::executor::{Executor, ExecutorKey};
 pub(crate) use self::history::{completed_views, described_view};
+pub use self::location::TaskLocation;
 pub(crate) use self::reported::{reported_resources, reported_role};
 pub use self::status::{STATUS_BYTES_MAX, truncated_status};
 pub(crate) use self::status::{from_master, lost_or, time_info};

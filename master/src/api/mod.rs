@@ -9,10 +9,12 @@ mod endpoints;
 mod event_records;
 mod files;
 mod form;
+mod framework_state;
 pub(crate) mod idle;
 mod legacy_operator;
 mod masters_service;
 mod metrics;
+mod names_service;
 mod operator;
 mod operator_grpc;
 mod operator_service;
@@ -42,6 +44,7 @@ use crate::leader::handle::Handle;
 use crate::leader::settings::OperatorSettings;
 use crate::view::MasterFacts;
 
+pub(crate) use framework_state::{STATE_GRPC_PATH, STATE_PATH};
 pub(crate) use operator::MESOS_VERSION;
 #[cfg(test)]
 pub(crate) use operator::parse_command;

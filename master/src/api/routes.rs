@@ -8,6 +8,7 @@ use http::{Method, StatusCode, header};
 use mezzo_access::known_endpoint;
 use mezzo_http_server::{SMALL_MESSAGE_BYTES, attach_messages, detach_messages};
 use mezzo_proto::internal::v1::agent_link_server::AgentLinkServer;
+use mezzo_proto::internal::v1::names_server::NamesServer;
 use mezzo_proto::v1::master::allocation_server::AllocationServer;
 use mezzo_proto::v1::master::masters_server::MastersServer;
 use mezzo_store::Store;
@@ -16,8 +17,9 @@ use tonic::service::Routes;
 
 use super::metrics::scrape;
 use super::{
-    Context, agent_link, allocation_service, endpoints, files, legacy_operator, masters_service,
-    operator, operator_service::OperatorService, scheduler_grpc, scheduler_http,
+    Context, STATE_GRPC_PATH, STATE_PATH, agent_link, allocation_service, endpoints, files,
+    framework_state, legacy_operator, masters_service, names_service, operator,
+    operator_service::OperatorService, scheduler_grpc, scheduler_http,
     scheduler_service::SchedulerService,
 };
 
@@ -59,6 +61,7 @@ pub(crate) async fn router(context: Context, static_routes: Routes) -> axum::Rou
     let (health, health_service) = tonic_health::server::health_reporter();
     let scheduler = SchedulerService::new(scheduler_grpc::Api::new(context.clone()));
     let link = AgentLinkServer::new(agent_link::Api::new(context.clone()));
+    let names = NamesServer::new(names_service::Api::new(context.clone()));
     let operator = OperatorService::new(context.clone());
     let masters = MastersServer::new(masters_service::Api::new(context.clone()));
     let allocation = AllocationServer::new(allocation_service::Api::new(context.clone()));
@@ -67,6 +70,7 @@ pub(crate) async fn router(context: Context, static_routes: Routes) -> axum::Rou
     let routes = static_routes
         .add_service(scheduler)
         .add_service(link)
+        .add_service(names.max_decoding_message_size(names_service::REQUEST_BYTES_MAX))
         .add_service(operator)
         .add_service(masters.max_decoding_message_size(SMALL_MESSAGE_BYTES))
         .add_service(allocation.max_decoding_message_size(SMALL_MESSAGE_BYTES))
@@ -95,6 +99,10 @@ async fn dispatch(context: Context, request: Request) -> Response {
             Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.message).into_response(),
         },
         "/redirect" => redirect(&context),
+        STATE_PATH => post(request, |request| framework_state::over_http(context, request)).await,
+        STATE_GRPC_PATH => {
+            post(request, |request| framework_state::over_grpc(context, request)).await
+        }
         _ if is_under(path, "/api/v1/scheduler") => {
             post(request, |request| scheduler_http::handle(context, request)).await
         }

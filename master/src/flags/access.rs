@@ -8,7 +8,7 @@ use mezzo_access::{
 };
 use mezzo_proto::v1;
 
-use crate::api::{endpoint, is_under};
+use crate::api::{STATE_GRPC_PATH, STATE_PATH, endpoint, is_under};
 
 /// Error in the authentication flags or the files they name.
 #[derive(Debug, thiserror::Error)]
@@ -207,10 +207,13 @@ impl RequiredAuthentication {
             // Authentication of masters is disabled, so the raft service needs no credentials. The `local_callers`
             // module still restricts which local users may call it.
             Some("mezzo.replicated_log.v1.ReplicatedLog") => return Realm::Open,
-            Some("mezzo.internal.v1.AgentLink") => ("mezzo-master-agent", self.agents),
+            Some("mezzo.internal.v1.AgentLink" | "mezzo.internal.v1.Names") => {
+                ("mezzo-master-agent", self.agents)
+            }
             Some("mezzo.v1.scheduler.Scheduler") => ("mesos-master-scheduler", self.frameworks),
             _ => match endpoint(path.trim_end_matches('/')) {
                 "/health" | "/version" | "/redirect" => return Realm::Open,
+                STATE_PATH | STATE_GRPC_PATH => ("mesos-master-scheduler", self.frameworks),
                 path if is_under(path, "/api/v1/scheduler") => {
                     ("mesos-master-scheduler", self.frameworks)
                 }

@@ -78,7 +78,7 @@ pub(crate) fn log_decision(decision: AuditRecord) {
     AuditGuard::for_principal(principal.as_deref(), description).log_outcome(&outcome);
 }
 
-fn describe_subscription(call: &Call) -> String {
+pub(super) fn describe_subscription(call: &Call) -> String {
     let info = call.subscribe.as_ref().map(|subscribe| &subscribe.framework_info);
     let (name, id) = info.map_or(("", None), |info| (info.name.as_str(), info.id.as_ref()));
     match id {

@@ -8,13 +8,14 @@ use bytes::Bytes;
 use mezzo_http_server::Charge;
 use mezzo_master_allocator::Subject;
 use mezzo_master_core::{Answer, Input, LinkId, OperatorCommand, Refusal, RequestId, StreamId};
-use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent};
+use mezzo_proto::internal::v1::{AgentToMaster, LookupRequest, LookupResponse, MasterToAgent};
 use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::{Call, Event};
 use mezzo_types::{AgentId, FrameworkId, TaskId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use crate::api::stream_names::StreamNames;
+use crate::leader::framework_state::{StateAnswer, StateCall};
 use crate::leader::inbox::Inbox;
 use crate::leader::queue::{self, QueueLimits, queue};
 
@@ -62,6 +63,13 @@ pub(crate) enum Message {
     /// Asks for a linearizable read. The loop replies once all changes in the view are committed and a quorum has
     /// confirmed the leadership.
     Confirm(oneshot::Sender<()>),
+    State(StateCall),
+    /// Looks up a DNS name for an agent.
+    Lookup {
+        request: LookupRequest,
+        answer: oneshot::Sender<LookupResponse>,
+        charge: Option<Arc<Charge>>,
+    },
 }
 
 /// The leader loop has ended, because the process is stopping or lost the leadership.
@@ -261,12 +269,37 @@ impl Handle {
         self.request(|request| Input::Explain { request, subject }).await
     }
 
+    /// Executes a call on the state of frameworks. Call [`confirm`](Self::confirm) before responding.
+    pub(crate) async fn call_state(
+        &self,
+        principal: Option<String>,
+        call: v1::state::Call,
+    ) -> Result<StateAnswer, LeaderGone> {
+        let charge = self.charge.clone();
+        self.ask(|answer| Message::State(StateCall { principal, call, answer, charge })).await
+    }
+
+    /// Looks up a DNS name.
+    pub(crate) async fn look_up(
+        &self,
+        request: LookupRequest,
+    ) -> Result<LookupResponse, LeaderGone> {
+        self.ask(|answer| Message::Lookup { request, answer, charge: self.charge.clone() }).await
+    }
+
     /// Makes a read linearizable: waits until all changes that the read may have seen are committed, and until a quorum
     /// has confirmed that this master still leads. Call this after reading the state and before responding.
     pub(crate) async fn confirm(&self) -> Result<(), LeaderGone> {
-        let (answer, confirmed) = oneshot::channel();
-        self.calls.send(Message::Confirm(answer)).await.map_err(|_| LeaderGone)?;
-        confirmed.await.map_err(|_| LeaderGone)
+        self.ask(Message::Confirm).await
+    }
+
+    async fn ask<T>(
+        &self,
+        message: impl FnOnce(oneshot::Sender<T>) -> Message,
+    ) -> Result<T, LeaderGone> {
+        let (answer, answered) = oneshot::channel();
+        self.calls.send(message(answer)).await.map_err(|_| LeaderGone)?;
+        answered.await.map_err(|_| LeaderGone)
     }
 
     /// Waits until the leader loop has ended.

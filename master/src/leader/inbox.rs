@@ -15,6 +15,7 @@ use mezzo_types::Principal;
 use tokio::sync::mpsc;
 
 use crate::leader::fair_queue::FairQueue;
+use crate::leader::framework_state::StateCall;
 use crate::leader::handle::Message;
 use crate::leader::link_backlog::{LinkBacklog, Unsent};
 
@@ -34,6 +35,11 @@ enum Caller {
     Framework(StreamId),
     /// Calls that are not attributed to a principal or a framework, such as operators' commands.
     Unattributed,
+    /// A principal's calls on its stored state. They have their own queue, so that a lease does not expire while its
+    /// renewal waits behind launches.
+    State(Option<Principal>),
+    /// The DNS lookups of all agents.
+    Dns,
 }
 
 /// Receiving side of the event loop's channels.
@@ -125,7 +131,7 @@ impl Inbox {
     pub(crate) fn principal_of(&self, stream: StreamId) -> Option<&str> {
         match self.streams.get(&stream)? {
             Caller::Principal(principal) => Some(principal),
-            Caller::Framework(_) | Caller::Unattributed => None,
+            Caller::Framework(_) | Caller::Unattributed | Caller::State(_) | Caller::Dns => None,
         }
     }
 
@@ -164,6 +170,10 @@ impl Inbox {
         let input = match message {
             Message::Input(input) | Message::Request { input, .. } => input,
             Message::Stream { first, .. } => first,
+            Message::State(call) => {
+                return Caller::State(call.principal.as_deref().map(Principal::new));
+            }
+            Message::Lookup { .. } => return Caller::Dns,
             Message::Agent { .. } | Message::Link { .. } | Message::Confirm(_) => {
                 return Caller::Unattributed;
             }
@@ -195,7 +205,10 @@ impl Inbox {
 /// kinds of message that must never be refused.
 fn bytes_of(message: &Message) -> usize {
     match message {
-        Message::Request { charge, .. } | Message::Stream { charge, .. } => {
+        Message::Request { charge, .. }
+        | Message::Stream { charge, .. }
+        | Message::State(StateCall { charge, .. })
+        | Message::Lookup { charge, .. } => {
             CALL_BYTES + charge.as_ref().map_or(0, |charge| charge.uncounted())
         }
         Message::Input(_) | Message::Agent { .. } | Message::Link { .. } | Message::Confirm(_) => 0,

@@ -73,7 +73,7 @@ impl Leadership {
     ) -> Result<Self, MasterError> {
         let SharedState { flags, clock, node, .. } = shared;
         let info = master_info(flags, node, &standby.cluster_state().counters.cluster_id);
-        let (core, view, metrics) = standby.lead(term, info.clone());
+        let (core, state, view, metrics) = standby.lead(term, info.clone());
 
         let (statistics, statistics_receiver) = watch::channel(core.statistics());
         metrics.register_timer("registrar/state_fetch_ms", &shared.fetch);
@@ -122,7 +122,7 @@ impl Leadership {
             AbortOnDrop(tokio::spawn(membership::reconcile(masters, membership))),
         ];
         let (log, notifications, applying) = replica.lead();
-        let leader = Leader::begin(core, *clock, log, view, statistics, inbox, meters)
+        let leader = Leader::begin((core, state), *clock, log, view, statistics, inbox, meters)
             .map_err(MasterError::Leader)?
             .with_acls(shared.acls.clone());
         Ok(Self { leader, notifications, applying, helpers, api })

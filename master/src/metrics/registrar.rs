@@ -20,6 +20,8 @@ pub(crate) struct Meters {
     pub(crate) dispatches: Gauge,
     /// Number of commands that are not appended to the log yet.
     pub(crate) queued: Gauge,
+    /// Size of the state that frameworks have stored.
+    pub(crate) framework_state: Gauge,
     /// Time from appending a log entry until the leader loop learns that the entry is committed and applied.
     pub(crate) store: Timer,
 }
@@ -29,6 +31,7 @@ impl Meters {
         Self {
             dispatches: metrics.gauge("master/event_queue_dispatches"),
             queued: metrics.gauge("registrar/queued_operations"),
+            framework_state: metrics.gauge("registrar/framework_state_bytes"),
             store: metrics.timer("registrar/state_store_ms"),
         }
     }

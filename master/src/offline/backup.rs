@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 
 use crate::clock::Clock;
 use crate::offline::store_contents::StoreContents;
-use crate::registry::store::{APPLIED_KEY, META, REGISTRY, cluster_id};
+use crate::registry::store::{APPLIED_KEY, META, REGISTRY, STATE, cluster_id};
 
 /// File format version. Increase it if an older release could not read the file or its records.
 const FORMAT: u32 = 1;
@@ -91,7 +91,8 @@ pub fn back_up(work_dir: &Path, out: &mut dyn Write) -> Result<BackupHeader, Bac
         return Err(BackupError::Damaged { fault });
     }
     let StoreContents { registry, applied, log, records, .. } = &contents;
-    let header = header(registry.counters.cluster_id.clone(), *applied, log.term)?;
+    let has_state = !registry.state.is_empty();
+    let header = header(registry.counters.cluster_id.clone(), *applied, log.term, has_state)?;
     let mut writer = Writer::begin(out, &header)?;
     for family in REGISTRY {
         for (key, value) in &records[family] {
@@ -111,7 +112,8 @@ pub(crate) fn back_up_running(
     let snapshot = store.snapshot();
     let applied = snapshot.get(META, APPLIED_KEY).map_err(BackupError::Read)?.unwrap_or_default();
     let applied = applied.as_slice().try_into().map_or(0, u64::from_be_bytes);
-    let header = header(cluster_id(store), applied, term)?;
+    let has_state = snapshot.scan(STATE, b"").next().is_some();
+    let header = header(cluster_id(store), applied, term, has_state)?;
     let mut writer = Writer::begin(out, &header)?;
     for family in REGISTRY {
         for record in snapshot.scan(family, b"") {
@@ -122,12 +124,19 @@ pub(crate) fn back_up_running(
     writer.end()
 }
 
-fn header(cluster_id: String, index: u64, term: u64) -> Result<BackupHeader, BackupError> {
+fn header(
+    cluster_id: String,
+    index: u64,
+    term: u64,
+    has_state: bool,
+) -> Result<BackupHeader, BackupError> {
     if cluster_id.is_empty() || index == 0 {
         return Err(BackupError::NotInitialised);
     }
     let made_unix_s = Clock::start().now().unix_ns / 1_000_000_000;
-    let families = REGISTRY.map(str::to_owned).to_vec();
+    let mut families = REGISTRY.map(str::to_owned).to_vec();
+    // Without state of frameworks, a backup is the same as in earlier releases.
+    families.pop_if(|family| family == STATE && !has_state);
     Ok(BackupHeader { mezzo_backup: FORMAT, cluster_id, index, term, made_unix_s, families })
 }
 

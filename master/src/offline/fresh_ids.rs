@@ -37,6 +37,14 @@ impl FreshIds {
             *next = (self.unix_s * 1000).max(*next + MIN_GAP);
         }
         counters.next_master += MASTERS_SKIPPED;
+        self.skip_revisions(counters);
+    }
+
+    /// Voids the leases of frameworks, and skips all versions and epochs that the cluster may have issued. Frameworks
+    /// write less than once per microsecond.
+    pub(crate) fn skip_revisions(self, counters: &mut Counters) {
+        counters.restored_revision =
+            (self.unix_s * 1_000_000).max(counters.restored_revision + MIN_GAP);
     }
 }
 

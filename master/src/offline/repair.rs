@@ -13,7 +13,9 @@ use std::path::{Path, PathBuf};
 use mezzo_replicated_log::Inspection;
 use mezzo_store::{FamilyContents, RepairReport, Salvage, SalvageError};
 
-use self::registry::{repair_masters, repair_operations_and_settings, repair_registry};
+use self::registry::{
+    repair_framework_state, repair_masters, repair_operations_and_settings, repair_registry,
+};
 use crate::offline::peers::StoredMembership;
 use crate::registry::store::{APPLIED_KEY, layout, store_path};
 
@@ -68,6 +70,7 @@ impl RepairedStore {
             meta,
             state,
             entries,
+            framework_state,
         ] = salvaged.as_mut_slice()
         {
             let stored_membership =
@@ -76,6 +79,7 @@ impl RepairedStore {
             repair_registry(agents, frameworks, placements, masters, meta, &mut report);
             repair_operations_and_settings(operations, weights, quotas, meta, &mut report);
             repair_log(meta, state, entries, stored_membership.node_id, &mut report);
+            repair_framework_state(framework_state, meta, &mut report);
             report.kept = vec![
                 ("agents", agents.len()),
                 ("frameworks", frameworks.len()),

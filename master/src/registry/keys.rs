@@ -3,7 +3,7 @@
 use mezzo_master_core::Registry;
 use mezzo_proto::storage::v1::{
     AgentRecord, Counters, FrameworkRecord, MasterRecord, OperationPlacement, Placement, PutFormat,
-    PutMaintenance,
+    PutMaintenance, StateRecord,
 };
 use mezzo_proto::v1::WeightInfo;
 use mezzo_proto::v1::quota::QuotaConfig;
@@ -12,7 +12,7 @@ use prost::{DecodeError, Message};
 
 use crate::registry::store::{
     AGENTS, COUNTERS_KEY, FORMAT_KEY, FRAMEWORKS, MAINTENANCE_KEY, MASTERS, META, OPERATIONS,
-    PLACEMENTS, QUOTAS, WEIGHTS, placement_key,
+    PLACEMENTS, QUOTAS, STATE, WEIGHTS, placement_key,
 };
 
 /// Derives a record's key from its value. Returns `None` if the record is unreadable or has no id. Also returns `None`
@@ -29,6 +29,7 @@ pub(crate) fn derive_key(family: &str, value: &[u8]) -> Option<Vec<u8>> {
         WEIGHTS => WeightInfo::decode(value).ok()?.role?.into_bytes(),
         QUOTAS => QuotaConfig::decode(value).ok()?.role.into_bytes(),
         MASTERS => MasterRecord::decode(value).ok()?.node_id.to_be_bytes().into(),
+        STATE => StateRecord::decode(value).ok()?.key.into_bytes(),
         _ => return None,
     })
 }
@@ -72,6 +73,9 @@ pub(crate) fn insert_record(
             let record = MasterRecord::decode(value)?;
             registry.masters.insert(record.node_id, record);
         }
+        STATE => {
+            registry.state.insert(key_text().into_owned(), StateRecord::decode(value)?);
+        }
         META if key == MAINTENANCE_KEY => registry.maintenance = PutMaintenance::decode(value)?,
         META if key == COUNTERS_KEY => registry.counters = Counters::decode(value)?,
         META if key == FORMAT_KEY => registry.format = PutFormat::decode(value)?,
@@ -91,6 +95,7 @@ pub(crate) fn name(family: &str, key: &[u8]) -> String {
         WEIGHTS => "weight of role",
         QUOTAS => "quota of role",
         MASTERS => "master",
+        STATE => "framework state",
         _ if key == MAINTENANCE_KEY => return "the maintenance schedule".to_owned(),
         _ if key == COUNTERS_KEY => return "the counters".to_owned(),
         _ if key == FORMAT_KEY => return "the cluster's format".to_owned(),

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use mezzo_master_allocator::HierarchicalAllocator;
 use mezzo_master_core::{Master, Registry};
+use mezzo_master_state::State;
 use mezzo_proto::storage::v1::CommandBatch;
+use mezzo_proto::storage::v1::command::Command;
 use mezzo_proto::v1;
 use mezzo_telemetry::Metrics;
 
@@ -20,6 +22,7 @@ use crate::view::{HistoryLimits, View};
 /// reads.
 pub(crate) struct Standby {
     core: mezzo_master_core::Standby,
+    state: State,
     clock: Clock,
     view: View,
     /// Metrics that this master will report once it becomes the leader. They exist already, because the standby's
@@ -40,8 +43,9 @@ impl Standby {
             ..HistoryLimits::default()
         };
         let view = View::new(history_limits, flags.max_operator_event_stream_subscribers);
-        let mut standby = Self { core, clock, view, metrics };
+        let mut standby = Self { core, state: State::default(), clock, view, metrics };
         standby.core.load(clock.now(), registry);
+        registry.state.values().for_each(|record| standby.state.apply(record));
         standby.update_view();
         standby
     }
@@ -49,7 +53,14 @@ impl Standby {
     /// Applies a committed log entry.
     pub(crate) fn apply(&mut self, entry: &CommandBatch) {
         let now = self.clock.now();
-        entry.commands.iter().for_each(|command| self.core.apply(now, command));
+        for command in &entry.commands {
+            match &command.command {
+                Some(Command::PutState(put)) => {
+                    put.records.iter().for_each(|record| self.state.apply(record))
+                }
+                _ => self.core.apply(now, command),
+            }
+        }
         self.update_view();
     }
 
@@ -63,14 +74,20 @@ impl Standby {
         self.core.cluster_state()
     }
 
-    /// Promotes the standby for `term`. Returns the leader's core, view and metrics.
-    pub(crate) fn lead(self, term: u64, info: v1::MasterInfo) -> (Master, View, Arc<Metrics>) {
-        let Self { core, clock, view, metrics } = self;
-        (core.lead(clock.now(), term, info), view, metrics)
+    /// Promotes the standby for `term`. Returns the leader's core, state of frameworks, view and metrics.
+    pub(crate) fn lead(
+        self,
+        term: u64,
+        info: v1::MasterInfo,
+    ) -> (Master, State, View, Arc<Metrics>) {
+        let Self { core, mut state, clock, view, metrics } = self;
+        state.lead(clock.now(), &core.cluster_state().counters);
+        (core.lead(clock.now(), term, info), state, view, metrics)
     }
 
     fn update_view(&mut self) {
         while let Some(change) = self.core.poll_view() {
+            self.state.observe(&change);
             self.view.apply(change);
         }
     }

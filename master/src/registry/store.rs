@@ -90,8 +90,8 @@ pub(crate) fn store_path(work_dir: &Path) -> PathBuf {
 /// The registry's column families. To add a family, append it to this list, and make [`layout`] put it after all
 /// existing families, including the log's families. Masters may write to the new family only after the registry format
 /// has been raised to a version that includes the family.
-pub(crate) const REGISTRY: [&str; 8] =
-    [AGENTS, FRAMEWORKS, PLACEMENTS, OPERATIONS, WEIGHTS, QUOTAS, MASTERS, META];
+pub(crate) const REGISTRY: [&str; 9] =
+    [AGENTS, FRAMEWORKS, PLACEMENTS, OPERATIONS, WEIGHTS, QUOTAS, MASTERS, META, STATE];
 
 /// Returns the store's layout: its kind, its newest supported format and its column families. The store records the
 /// registry format in use, so that a master which does not support that format refuses to open the store.
@@ -100,7 +100,8 @@ pub(crate) fn layout() -> Layout {
 }
 
 fn layout_up_to(format: u32) -> Layout {
-    let families = REGISTRY.into_iter().chain(mezzo_replicated_log::FAMILIES);
+    let [original @ .., state] = REGISTRY;
+    let families = original.into_iter().chain(mezzo_replicated_log::FAMILIES).chain([state]);
     Layout::new(KIND, format, families).with_initial_version(FIRST_FORMAT)
 }
 

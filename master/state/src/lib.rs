@@ -1,1 +1,28 @@
-//! The state that the masters keep for frameworks: keys, leases and DNS names, without I/O.
+//! The state that the masters keep for frameworks: a key-value store, leases and DNS names, without I/O.
+//!
+//! Every master has a [`State`] beside its core. A follower feeds it the committed records. The leader also passes it
+//! the calls of frameworks, and carries out the resulting [`Effect`]s. A response may show uncommitted changes, so the
+//! shell holds it back until they are committed and a quorum has confirmed the leadership.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `state` | [`State`], and the dispatch of calls |
+//! | `records`, `keys` | the replicated records, their keys and their size limits |
+//! | `entries` | the key-value store |
+//! | `leases` | election and fencing |
+//! | `names` | DNS names: ownership, the index of tasks, published names and lookups |
+
+mod entries;
+mod error;
+mod keys;
+mod leases;
+mod names;
+mod records;
+mod state;
+
+#[cfg(test)]
+mod tests;
+
+pub use error::StateError;
+pub use records::Effect;
+pub use state::State;

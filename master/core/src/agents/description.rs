@@ -34,6 +34,10 @@ pub(crate) struct Descriptions {
 }
 
 impl Descriptions {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.queued.is_empty() && self.requested.is_empty()
+    }
+
     pub(crate) fn agent_left(&mut self, id: &AgentId) {
         self.queued.remove(id);
         self.requested.remove(id);

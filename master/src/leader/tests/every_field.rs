@@ -198,12 +198,19 @@ impl World {
         let registry = Registry { counters, ..registry };
         let clock = Clock::start();
         let standby = Standby::new(&Flags::from_args(&[]), clock, &registry);
-        let (core, view, metrics) = standby.lead(1, MasterInfo::default());
+        let (core, state, view, metrics) = standby.lead(1, MasterInfo::default());
         let (statistics, _) = watch::channel(core.statistics());
         let (_handle, inbox) = Handle::new();
         let meters = Meters::new(&metrics);
-        let leader =
-            Leader::begin(core, clock, SizeLimitedLog::default(), view, statistics, inbox, meters);
+        let leader = Leader::begin(
+            (core, state),
+            clock,
+            SizeLimitedLog::default(),
+            view,
+            statistics,
+            inbox,
+            meters,
+        );
         let (events, received) = queue::queue(queue::QueueLimits::messages(100));
         let (messages, to_agent) = queue::queue(queue::QueueLimits::messages(100));
         let mut world = World {

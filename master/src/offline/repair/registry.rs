@@ -9,10 +9,12 @@ use mezzo_proto::storage::v1::{
 use mezzo_store::{FamilyContents, RepairReport};
 use prost::Message;
 
+use crate::clock::Clock;
+use crate::offline::fresh_ids::FreshIds;
 use crate::registry::keys;
 use crate::registry::store::{
     AGENTS, COUNTERS_KEY, FRAMEWORKS, MAINTENANCE_KEY, MASTERS, OPERATIONS, PLACEMENTS, QUOTAS,
-    WEIGHTS,
+    STATE, WEIGHTS,
 };
 
 /// If the counters from which new ids are assigned are lost, they restart this far above the highest id in the
@@ -127,6 +129,26 @@ pub(super) fn repair_masters(masters: &mut FamilyContents, report: &mut RepairRe
              masters` to see which masters must be added again"
                 .to_owned(),
         );
+    }
+}
+
+/// Drops invalid records from the state of frameworks. If the store has lost anything, also voids the leases, so that
+/// schedulers read their state again.
+pub(super) fn repair_framework_state(
+    state: &mut FamilyContents,
+    meta: &mut FamilyContents,
+    report: &mut RepairReport,
+) {
+    if drop_invalid(state, STATE, report) {
+        report
+            .consequences
+            .push("frameworks lose stored keys, such as the definitions of apps".to_owned());
+    }
+    if let Some(value) = meta.get_mut(COUNTERS_KEY).filter(|_| !report.is_intact())
+        && let Ok(mut counters) = Counters::decode(value.as_slice())
+    {
+        FreshIds::at(Clock::start().now()).skip_revisions(&mut counters);
+        *value = counters.encode_to_vec();
     }
 }
 

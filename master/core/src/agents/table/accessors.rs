@@ -1,6 +1,7 @@
 //! Read access to an [`Agent`] for the other parts of the master.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, Position, Resources};
@@ -23,6 +24,14 @@ impl Agent {
     /// Returns the address that the agent reports. Empty until the agent has registered.
     pub(crate) fn ip(&self) -> &str {
         &self.ip
+    }
+
+    /// Returns the address at which other machines reach the agent. An agent that listens on all addresses reports
+    /// loopback, so the source address of its connection stands in.
+    pub(crate) fn routable_address(&self) -> Option<IpAddr> {
+        let reported = self.ip.parse::<IpAddr>().ok();
+        let candidates = [reported, self.peer.map(|peer| peer.to_canonical())];
+        candidates.into_iter().flatten().find(|address| !address.is_loopback()).or(reported)
     }
 
     /// Returns the id of the machine's current boot.

@@ -10,6 +10,7 @@
 //! |---|---|
 //! | 1 | everything that is not named below |
 //! | 2 | the format itself ([`PutFormat`]), [`Feature::MasterVersions`], [`Feature::Digests`] |
+//! | 3 | [`Feature::FrameworkState`] |
 //!
 //! To add a command or field: extend this table, raise [`NEWEST_FORMAT`] (once per release), add a
 //! [`Feature`], and check [`Master::supports`] before writing it. This includes new fields of existing
@@ -25,7 +26,7 @@ use crate::operator::Outcome;
 use crate::registry::Registry;
 
 /// The newest format that this release understands.
-pub const NEWEST_FORMAT: u32 = 2;
+pub const NEWEST_FORMAT: u32 = 3;
 
 /// The format assumed for clusters and masters that do not report a format.
 pub const FIRST_FORMAT: u32 = 1;
@@ -39,12 +40,15 @@ pub(super) enum Feature {
     /// Agents may reregister with a task digest instead of task lists. Every master must support this, because any
     /// master may be the leader when an agent reregisters.
     Digests,
+    /// The registry stores keys, leases and DNS names for frameworks.
+    FrameworkState,
 }
 
 impl Feature {
     const fn since(self) -> u32 {
         match self {
             Self::MasterVersions | Self::Digests => 2,
+            Self::FrameworkState => 3,
         }
     }
 }
@@ -95,6 +99,11 @@ impl Master {
     /// Returns whether agents may reregister with a task digest.
     pub(crate) fn accepts_digests(&self) -> bool {
         self.supports(Feature::Digests)
+    }
+
+    /// Returns whether the shell may send [`Input::PutState`](crate::Input::PutState).
+    pub fn replicates_framework_state(&self) -> bool {
+        self.supports(Feature::FrameworkState)
     }
 
     /// Returns the log position that must be committed before agents may use the features of the current format.

@@ -1,0 +1,44 @@
+//! Read access to the state and the addresses of tasks, for DNS.
+
+use std::net::IpAddr;
+
+use mezzo_proto::v1::{NetworkInfo, TaskState};
+use mezzo_types::{AgentId, FrameworkId, Resources, TaskId};
+
+use crate::master::Master;
+
+/// The state of a task, and the place at which it runs.
+#[derive(Debug, Clone, Copy)]
+pub struct TaskLocation<'a> {
+    pub state: TaskState,
+    /// False after a failover, until the agent has reported the task's details.
+    pub is_described: bool,
+    pub agent: &'a AgentId,
+    /// `None` until the agent has registered with this leader.
+    pub agent_address: Option<IpAddr>,
+    /// The networks in the task's newest status.
+    pub networks: &'a [NetworkInfo],
+    pub resources: &'a Resources,
+}
+
+impl Master {
+    /// Returns the location of a task that has not completed.
+    pub fn locate_task(&self, framework: &FrameworkId, id: &TaskId) -> Option<TaskLocation<'_>> {
+        let task = self.frameworks.task(framework, id)?;
+        let container =
+            task.last_status.as_ref().and_then(|status| status.container_status.as_ref());
+        Some(TaskLocation {
+            state: task.visible_state(),
+            is_described: task.described,
+            agent: &task.agent,
+            agent_address: self.agents.get(&task.agent).and_then(|agent| agent.routable_address()),
+            networks: container.map_or(&[], |container| &container.network_infos),
+            resources: &task.resources,
+        })
+    }
+
+    /// Returns whether agents have yet to report their tasks after a failover.
+    pub fn awaits_task_reports(&self) -> bool {
+        !self.agents.recovered().is_empty() || !self.descriptions.is_empty()
+    }
+}

@@ -1,0 +1,130 @@
+//! Connects the state of frameworks (`mezzo-master-state`) to the leader loop.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use mezzo_http_server::Charge;
+use mezzo_master_core::{AuditRecord, Effect, Input, StreamId};
+use mezzo_master_state::{Effect as StateEffect, State, StateError};
+use mezzo_proto::internal::v1::{LookupRequest, LookupResponse};
+use mezzo_proto::v1::state::{Call, Response};
+use tokio::sync::{oneshot, watch};
+
+use super::{Leader, Log, audit};
+
+const LEASE_LOST: &str =
+    "the scheduler's lease has ended; acquire the lease again, and subscribe with the new epoch";
+
+/// The state of frameworks, and the connections that depend on its leases.
+#[derive(Debug, Default)]
+pub(super) struct FrameworkState {
+    state: State,
+    /// The epoch that fences each subscription.
+    fences: HashMap<StreamId, u64>,
+    /// A channel for each watched lease, by epoch. It closes when the lease ends.
+    lease_ends: HashMap<u64, watch::Sender<()>>,
+}
+
+/// A call of the state API.
+#[derive(Debug)]
+pub(crate) struct StateCall {
+    pub(crate) principal: Option<String>,
+    pub(crate) call: Call,
+    pub(crate) answer: oneshot::Sender<StateAnswer>,
+    pub(crate) charge: Option<Arc<Charge>>,
+}
+
+/// The result of a [`StateCall`]. It may show uncommitted changes.
+#[derive(Debug)]
+pub(crate) struct StateAnswer {
+    pub(crate) result: Result<Response, StateError>,
+    /// Closes when the lease in the response ends, or when this master stops leading.
+    pub(crate) lease_end: Option<watch::Receiver<()>>,
+}
+
+impl FrameworkState {
+    pub(super) fn new(state: State) -> Self {
+        Self { state, ..Self::default() }
+    }
+
+    pub(super) fn stream_closed(&mut self, stream: StreamId) {
+        self.fences.remove(&stream);
+    }
+}
+
+impl<L: Log> Leader<L> {
+    /// Takes the core's next effect. The index of names follows at once, so that lookups never find it behind the core.
+    pub(super) fn poll_core(&mut self) -> Option<Effect> {
+        let effect = self.core.poll_effect()?;
+        if let Effect::View(change) = &effect {
+            self.change_state(|state| state.observe(change));
+        }
+        Some(effect)
+    }
+
+    pub(super) fn call_state(&mut self, StateCall { principal, call, answer, .. }: StateCall) {
+        let now = self.clock.now();
+        self.frameworks.state.set_shortage(self.log.shortage());
+        let result = self.change_state(|state| state.call(now, principal.as_deref(), call));
+        self.collect_effects();
+        let lease = result.as_ref().ok().and_then(|response| response.lease.as_ref());
+        let lease_end = lease
+            .map(|lease| self.frameworks.lease_ends.entry(lease.epoch).or_default().subscribe());
+        // The caller may have disconnected; the call was executed regardless.
+        answer.send(StateAnswer { result, lease_end }).ok();
+    }
+
+    pub(super) fn look_up(&self, request: LookupRequest) -> LookupResponse {
+        let instances = self
+            .frameworks
+            .state
+            .lookup(request, |framework, task| self.core.locate_task(framework, task));
+        LookupResponse { instances, incomplete: self.core.awaits_task_reports() }
+    }
+
+    /// Returns whether a SUBSCRIBE may reach the core. If it names a lease that has ended, ends its stream instead.
+    pub(super) fn pass_fence(&mut self, input: &Input) -> bool {
+        let Input::Subscribe { stream, call, principal } = input else { return true };
+        let Some(fence) = call.subscribe.as_ref().and_then(|subscribe| subscribe.fence.as_ref())
+        else {
+            return true;
+        };
+        if self.frameworks.state.admits(principal.as_deref(), fence) {
+            self.frameworks.fences.insert(*stream, fence.epoch);
+            return true;
+        }
+        audit::log_decision(AuditRecord {
+            principal: principal.clone(),
+            description: audit::describe_subscription(call),
+            outcome: Err(LEASE_LOST.to_owned()),
+        });
+        self.end_stream(*stream, LEASE_LOST.to_owned());
+        false
+    }
+
+    /// Runs `change`, and carries out its effects.
+    fn change_state<T>(&mut self, change: impl FnOnce(&mut State) -> T) -> T {
+        if self.core.replicates_framework_state() {
+            self.frameworks.state.allow_writes();
+        }
+        let result = change(&mut self.frameworks.state);
+        while let Some(effect) = self.frameworks.state.poll_effect() {
+            match effect {
+                StateEffect::Persist(command) => {
+                    self.core.handle(self.clock.now(), Input::PutState(command))
+                }
+                StateEffect::LeaseEnded { epoch } => self.end_lease(epoch),
+            }
+        }
+        self.meters.framework_state.set(self.frameworks.state.bytes() as f64);
+        result
+    }
+
+    fn end_lease(&mut self, epoch: u64) {
+        self.frameworks.lease_ends.remove(&epoch);
+        let fenced = self.frameworks.fences.extract_if(|_, fence| *fence == epoch);
+        for (stream, _) in Vec::from_iter(fenced) {
+            self.end_stream(stream, LEASE_LOST.to_owned());
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! The key-value store.
+
+use std::collections::BTreeSet;
+
+use mezzo_proto::storage::v1::state_record::Value;
+use mezzo_proto::storage::v1::{EntryRecord, LeaseRecord, StateRecord};
+use mezzo_proto::v1::state::{Change, Conflict, Entry, List, Response, Write};
+
+use crate::error::{StateError, at_most, require};
+use crate::keys::Namespace;
+use crate::records::{Records, check_commit_size, delete, put};
+
+/// Maximum length of a key; enough for a deep path.
+const KEY_BYTES_MAX: usize = 1024;
+/// Maximum size of a value: half of an atomic write.
+const VALUE_BYTES_MAX: usize = 4 << 20;
+/// Maximum number of changes in a write, which limits the time for which it occupies the leader.
+const CHANGES_MAX: usize = 65_536;
+
+pub(crate) fn get(records: &Records, namespace: &Namespace, key: &str) -> Option<Entry> {
+    to_entry(key, records.get(&namespace.entry(key))?)
+}
+
+pub(crate) fn list(records: &Records, namespace: &Namespace, list: &List) -> Response {
+    let (root, prefix) = (namespace.entry(""), namespace.entry(&list.prefix));
+    let (page, more) = records.page(&prefix, &namespace.entry(&list.after));
+    let entries =
+        page.into_iter().filter_map(|record| to_entry(record.key.strip_prefix(&root)?, record));
+    Response { entries: entries.collect(), more, ..Response::default() }
+}
+
+/// Applies a write. `lease` is the caller's lease; without it, the namespace's lease must be free or expired.
+pub(crate) fn write(
+    records: &mut Records,
+    namespace: &Namespace,
+    lease: Option<LeaseRecord>,
+    Write { changes, sequence }: Write,
+) -> Result<Response, StateError> {
+    validate(namespace, &changes)?;
+    if let Some(lease) =
+        lease.as_ref().filter(|lease| (1..=lease.last_sequence).contains(&sequence))
+    {
+        return match sequence == lease.last_sequence {
+            true => Ok(Response { version: lease.last_version, ..Response::default() }),
+            false => Err(StateError::OutOfOrder { found: sequence, last: lease.last_sequence }),
+        };
+    }
+    let conflict = changes.iter().find_map(|change| conflict_of(records, namespace, change));
+    if conflict.is_some() {
+        return Ok(Response { conflict, ..Response::default() });
+    }
+    let (version, revision) = records.next_revision();
+    let lease = match lease {
+        Some(lease) => (sequence > 0).then(|| {
+            let lease = LeaseRecord { last_sequence: sequence, last_version: version, ..lease };
+            put(namespace.lease(), namespace.principal, Value::Lease(lease))
+        }),
+        // Revoke an expired lease. Its holder could otherwise renew it, and continue unaware of this write.
+        None => records.get(&namespace.lease()).map(|_| delete(namespace.lease())),
+    };
+    let changes = changes.into_iter().map(|change| {
+        let key = namespace.entry(&change.key);
+        match change.value {
+            Some(value) => {
+                put(key, namespace.principal, Value::Entry(EntryRecord { value, version }))
+            }
+            None => delete(key),
+        }
+    });
+    records.commit(namespace.principal, changes.chain(lease).chain([revision]).collect())?;
+    Ok(Response { version, ..Response::default() })
+}
+
+fn validate(namespace: &Namespace, changes: &[Change]) -> Result<(), StateError> {
+    at_most(CHANGES_MAX, "changes", changes.len())?;
+    // Each record repeats the principal, so check before building the records.
+    check_commit_size(changes.len() * namespace.principal.len())?;
+    let mut keys = BTreeSet::new();
+    changes.iter().try_for_each(|change| {
+        require(!change.key.is_empty(), "key", "must not be empty")?;
+        at_most(KEY_BYTES_MAX, "bytes in a key", change.key.len())?;
+        at_most(VALUE_BYTES_MAX, "bytes in a value", change.value().len())?;
+        require(keys.insert(&change.key), "changes", "a write may change each key only once")
+    })
+}
+
+fn conflict_of(records: &Records, namespace: &Namespace, change: &Change) -> Option<Conflict> {
+    let expected = change.expected_version?;
+    let version = get(records, namespace, &change.key).map_or(0, |entry| entry.version);
+    (version != expected).then(|| Conflict { key: change.key.clone(), version })
+}
+
+fn to_entry(key: &str, record: &StateRecord) -> Option<Entry> {
+    let Some(Value::Entry(entry)) = &record.value else { return None };
+    Some(Entry { key: key.to_owned(), value: entry.value.clone(), version: entry.version })
+}

@@ -1,0 +1,60 @@
+//! The reasons for which a call is refused.
+
+use mezzo_master_core::Refusal;
+
+/// A refused call. It has changed nothing.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum StateError {
+    #[error("invalid {field}: {rule}")]
+    Invalid { field: &'static str, rule: &'static str },
+    #[error("too many {unit}: the call has {found}, and the maximum is {max}")]
+    TooMany { unit: &'static str, found: usize, max: usize },
+    #[error("the stored state of {owner} would exceed {} MiB; delete keys first", .max_bytes >> 20)]
+    Full { owner: &'static str, max_bytes: usize },
+    #[error("this principal already has {0} leases; release a lease first")]
+    TooManyLeases(usize),
+    #[error("write number {found} arrived after write number {last}, and was discarded")]
+    OutOfOrder { found: u64, last: u64 },
+    #[error("this principal has no framework with the given id; subscribe first")]
+    UnknownFramework,
+    #[error(
+        "the domain '{0}.mesos' is reserved or belongs to another principal; give the framework \
+         another name"
+    )]
+    ZoneTaken(String),
+    #[error(
+        "the masters cannot store the state of frameworks before they use registry format 3; \
+         upgrade all masters, and start them without --cluster-format-max"
+    )]
+    OldFormat,
+    #[error("{0}")]
+    DiskFull(String),
+}
+
+impl From<StateError> for Refusal {
+    fn from(error: StateError) -> Self {
+        let refusal = match error {
+            StateError::Invalid { .. } => Self::BadRequest,
+            StateError::TooMany { .. } | StateError::Full { .. } | StateError::TooManyLeases(_) => {
+                Self::TooLarge
+            }
+            StateError::OutOfOrder { .. } => Self::Conflict,
+            StateError::UnknownFramework => Self::NotFound,
+            StateError::ZoneTaken(_) => Self::Forbidden,
+            StateError::OldFormat | StateError::DiskFull(_) => Self::Unavailable,
+        };
+        refusal(error.to_string())
+    }
+}
+
+pub(crate) fn require(
+    is_valid: bool,
+    field: &'static str,
+    rule: &'static str,
+) -> Result<(), StateError> {
+    is_valid.then_some(()).ok_or(StateError::Invalid { field, rule })
+}
+
+pub(crate) fn at_most(max: usize, unit: &'static str, found: usize) -> Result<(), StateError> {
+    (found <= max).then_some(()).ok_or(StateError::TooMany { unit, found, max })
+}

@@ -1,0 +1,14 @@
+//! The DNS names below `FRAMEWORK.mesos`, which is the framework's *zone*.
+
+mod instances;
+mod published;
+mod task_index;
+mod zones;
+
+pub(crate) use instances::lookup;
+pub(crate) use published::{list, publish};
+pub(crate) use zones::Zones;
+
+/// Maximum number of addresses, and of ports, of one instance. Each pair becomes an SRV record.
+const ADDRESSES_MAX: usize = 16;
+const PORTS_MAX: usize = 32;

@@ -1,0 +1,120 @@
+//! Lookups: from a name to the addresses and ports of its instances.
+
+use std::net::IpAddr;
+
+use mezzo_master_core::TaskLocation;
+use mezzo_proto::internal::v1::{Instance, LookupRequest};
+use mezzo_proto::v1::state::{Name, Port};
+use mezzo_proto::v1::{NetworkInfo, TaskState};
+use mezzo_types::{BRIDGE_NETWORK, FrameworkId, TaskId, dns_label};
+
+use super::zones::Zones;
+use super::{ADDRESSES_MAX, PORTS_MAX, published};
+use crate::records::Records;
+
+/// Maximum number of instances in an answer. Their SRV records fill about a third of the largest DNS message.
+const INSTANCES_MAX: usize = 256;
+/// Maximum numbers of frameworks and tasks that one lookup examines, so that it cannot delay the leader.
+const FRAMEWORKS_MAX: usize = 64;
+const CANDIDATES_MAX: usize = 4096;
+
+pub(crate) fn lookup<'a>(
+    records: &Records,
+    zones: &Zones,
+    request: LookupRequest,
+    locate: &dyn Fn(&FrameworkId, &TaskId) -> Option<TaskLocation<'a>>,
+) -> Vec<Instance> {
+    let Some((_, owned)) = zones.owner(records, &request.framework) else { return Vec::new() };
+    let frameworks = || owned.iter().take(FRAMEWORKS_MAX);
+    let published =
+        frameworks().find_map(|id| Some((id, published::get(records, id, &request.name)?)));
+    let candidates: Box<dyn Iterator<Item = (&FrameworkId, TaskId)>> = match published {
+        Some((id, name)) => {
+            Box::new(name.task_ids.iter().map(move |task| (id, task.as_str().into())))
+        }
+        None => Box::new(frameworks().flat_map(|id| {
+            let tasks = zones
+                .framework(id)
+                .into_iter()
+                .flat_map(|framework| framework.tasks.named(&request.name));
+            tasks.map(move |task| (id, task.clone()))
+        })),
+    };
+    let running = candidates.take(CANDIDATES_MAX).filter_map(|(framework, id)| {
+        let task = locate(framework, &id)
+            .filter(|task| task.is_described && task.state == TaskState::TaskRunning)?;
+        let instance =
+            of_task(&task, zones.framework(framework)?.tasks.ports(&id), &request.agent_id)?;
+        Some(Instance { framework_id: framework.to_string(), task_id: id.to_string(), ..instance })
+    });
+    // A new leader knows only the ids of a task until the task's agent reports. Meanwhile the cached instance stays valid.
+    let unreported = request.cached.into_iter().take(INSTANCES_MAX).filter(|cached| {
+        let task = locate(&cached.framework_id.as_str().into(), &cached.task_id.as_str().into());
+        task.is_some_and(|task| {
+            !task.is_described
+                && matches!(task.state, TaskState::TaskStaging | TaskState::TaskRunning)
+        }) && published.is_none_or(|(_, name)| name.task_ids.binary_search(&cached.task_id).is_ok())
+    });
+    let fixed = published.and_then(|(_, name)| of_addresses(name));
+    fixed.into_iter().chain(running).chain(unreported).take(INSTANCES_MAX).collect()
+}
+
+fn of_addresses(name: &Name) -> Option<Instance> {
+    let (addresses, ports) = (name.addresses.clone(), name.ports.clone());
+    (!addresses.is_empty()).then(|| Instance { addresses, ports, ..Instance::default() })
+}
+
+/// Describes a task as the tasks of `asking_agent` see it. `declared` are the ports of its `DiscoveryInfo`. Returns `None`
+/// for a task without a network.
+fn of_task(task: &TaskLocation, declared: &[Port], asking_agent: &str) -> Option<Instance> {
+    let host_address = task.agent_address?.to_string();
+    // The host's network has no name.
+    let own_networks =
+        Vec::from_iter(task.networks.iter().filter(|network| network.name.is_some()));
+    if !own_networks.is_empty()
+        && own_networks.iter().all(|network| network.ip_addresses.is_empty())
+    {
+        return None;
+    }
+    let (host_ports, mut ports) = match own_networks.is_empty() {
+        true if declared.is_empty() => (allocated_ports(task), Vec::new()),
+        true => (declared.to_vec(), Vec::new()),
+        false => split_ports(&own_networks, declared),
+    };
+    // Each agent has its own bridge, so other agents reach a bridged task only through its mapped ports.
+    let is_neighbour = task.agent.as_str() == asking_agent;
+    let routed =
+        own_networks.iter().filter(|network| is_neighbour || network.name() != BRIDGE_NETWORK);
+    let addresses = routed.flat_map(|network| &network.ip_addresses).map(|ip| ip.ip_address());
+    let addresses = addresses.take(ADDRESSES_MAX).filter(|ip| ip.parse::<IpAddr>().is_ok());
+    let mut addresses = Vec::from_iter(addresses.map(str::to_owned));
+    if addresses.is_empty() {
+        addresses.push(host_address.clone());
+        ports.clear();
+    }
+    Some(Instance { addresses, ports, host_address, host_ports, ..Instance::default() })
+}
+
+fn allocated_ports(task: &TaskLocation) -> Vec<Port> {
+    let ranges = task.resources.ports();
+    let numbers = ranges.values().take(PORTS_MAX).filter_map(|number| number.try_into().ok());
+    numbers.map(|number| Port { number, ..Port::default() }).collect()
+}
+
+/// Returns the mapped host ports, and the declared ports that have no mapping. A declared port may give either number of
+/// a mapping.
+fn split_ports(networks: &[&NetworkInfo], declared: &[Port]) -> (Vec<Port>, Vec<Port>) {
+    let mut unmapped = declared.to_vec();
+    let mappings = networks.iter().flat_map(|network| &network.port_mappings).take(PORTS_MAX);
+    let mapped = Vec::from_iter(mappings.map(|mapping| {
+        let protocol = dns_label(mapping.protocol.as_deref().unwrap_or("tcp"));
+        let is_mapped = |port: &Port| {
+            [mapping.host_port, mapping.container_port].contains(&port.number)
+                && (port.protocol.is_empty() || port.protocol == protocol)
+        };
+        unmapped.retain(|port| !is_mapped(port));
+        let name = declared.iter().find(|port| is_mapped(port)).map(|port| port.name.clone());
+        Port { number: mapping.host_port, protocol, name: name.unwrap_or_default() }
+    }));
+    (mapped, unmapped)
+}

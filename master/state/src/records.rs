@@ -1,0 +1,229 @@
+//! The replicated records in memory, and the limits on their size.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
+
+use mezzo_limits::Budget;
+use mezzo_master_core::COMMAND_BYTES_MAX;
+use mezzo_proto::storage::v1::state_record::Value;
+use mezzo_proto::storage::v1::{PutState, StateRecord};
+use mezzo_types::Principal;
+use prost::Message;
+
+use crate::error::{StateError, at_most};
+use crate::keys;
+
+/// Maximum size of one principal's records: 26 KiB for each of 10,000 apps.
+const PRINCIPAL_BYTES_MAX: usize = 256 << 20;
+/// Maximum size of all records: half of the largest snapshot that a master accepts.
+const TOTAL_BYTES_MAX: usize = 512 << 20;
+/// Estimated memory of a record beyond its encoding and the second copy of its key.
+const RECORD_OVERHEAD_BYTES: usize = 256;
+/// Maximum number of one principal's leases. Leases have a limit of their own, because a scheduler whose store is full
+/// needs its lease to delete keys.
+const LEASES_MAX: usize = 1024;
+/// Maximum size of an atomic change. The rest of a command is for its framing.
+const COMMIT_BYTES_MAX: usize = COMMAND_BYTES_MAX - 64;
+/// Bytes of leases and deletions that one principal may write while the disk is full. The store keeps only a little
+/// space in reserve.
+const FULL_DISK_BYTES_MAX: usize = 256 << 10;
+/// Size at which a page of a list ends, so that one call cannot delay other calls for long.
+const PAGE_BYTES: usize = 1 << 20;
+
+/// An action for the master's shell.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Effect {
+    /// Append the command to the replicated log.
+    Persist(PutState),
+    /// End the subscriptions that the lease with this epoch fences, and wake the candidates that wait for it.
+    LeaseEnded { epoch: u64 },
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Records {
+    by_key: BTreeMap<String, StateRecord>,
+    bytes: Budget<Option<Principal>>,
+    leases: Budget<Option<Principal>>,
+    /// Set while the disk is full: the error message, and the bytes written since then.
+    full_disk: Option<(String, Budget<Option<Principal>>)>,
+    effects: VecDeque<Effect>,
+    /// See `Counters.restored_revision`.
+    pub(crate) restored_revision: u64,
+    /// True if this master leads, and all masters understand the records.
+    pub(crate) is_writable: bool,
+}
+
+pub(crate) fn put(key: String, principal: &str, value: Value) -> StateRecord {
+    StateRecord { key, principal: principal.to_owned(), value: Some(value) }
+}
+
+pub(crate) fn delete(key: String) -> StateRecord {
+    StateRecord { key, ..StateRecord::default() }
+}
+
+impl Records {
+    pub(crate) fn get(&self, key: &str) -> Option<&StateRecord> {
+        self.by_key.get(key)
+    }
+
+    pub(crate) fn value(&self, key: &str) -> Option<&Value> {
+        self.get(key)?.value.as_ref()
+    }
+
+    /// Returns the records whose keys start with `prefix` and are greater than `after`, in order.
+    pub(crate) fn scan<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &str,
+    ) -> impl Iterator<Item = &'a StateRecord> + use<'a> {
+        let start = if after < prefix { Bound::Included(prefix) } else { Bound::Excluded(after) };
+        let records = self.by_key.range::<str, _>((start, Bound::Unbounded));
+        records.map(|(_, record)| record).take_while(move |record| record.key.starts_with(prefix))
+    }
+
+    /// Returns the first page of [`scan`](Self::scan), and whether more records follow.
+    pub(crate) fn page<'a>(&'a self, prefix: &'a str, after: &str) -> (Vec<&'a StateRecord>, bool) {
+        let (mut page, mut bytes) = (Vec::new(), 0);
+        for record in self.scan(prefix, after) {
+            if bytes >= PAGE_BYTES {
+                return (page, true);
+            }
+            bytes += charged_bytes(record);
+            page.push(record);
+        }
+        (page, false)
+    }
+
+    /// Returns an unused version or epoch, and the record that marks it as used.
+    pub(crate) fn next_revision(&self) -> (u64, StateRecord) {
+        let last = match self.value(keys::REVISION) {
+            Some(Value::Revision(last)) => *last,
+            _ => 0,
+        };
+        let next = last.max(self.restored_revision) + 1;
+        (next, put(keys::REVISION.to_owned(), "", Value::Revision(next)))
+    }
+
+    pub(crate) fn total_bytes(&self) -> usize {
+        self.bytes.total()
+    }
+
+    pub(crate) fn set_shortage(&mut self, shortage: Option<String>) {
+        let written = self.full_disk.take().map(|(_, written)| written);
+        let written = written.unwrap_or_else(|| Budget::per_holder(FULL_DISK_BYTES_MAX));
+        self.full_disk = shortage.map(|message| (message, written));
+    }
+
+    /// Writes the records of a call atomically, if they are within the limits. Their keys must differ.
+    pub(crate) fn commit(
+        &mut self,
+        principal: &str,
+        records: Vec<StateRecord>,
+    ) -> Result<(), StateError> {
+        if !self.is_writable {
+            return Err(StateError::OldFormat);
+        }
+        let (principal, command) = (Principal::non_empty(principal), PutState { records });
+        let bytes = command.encoded_len();
+        check_commit_size(bytes)?;
+        self.check_growth(&principal, &command.records)?;
+        if let Some((message, written)) = &mut self.full_disk {
+            let adds_data = command.records.iter().any(|record| charged_bytes(record) > 0);
+            if adds_data || !written.try_take(&principal, bytes) {
+                return Err(StateError::DiskFull(message.clone()));
+            }
+        }
+        self.write(command);
+        Ok(())
+    }
+
+    /// Writes a record on the master's own behalf, regardless of the limits. Does nothing on a follower.
+    pub(crate) fn maintain(&mut self, record: StateRecord) {
+        if self.is_writable {
+            self.write(PutState { records: vec![record] });
+        }
+    }
+
+    fn check_growth(
+        &self,
+        principal: &Option<Principal>,
+        records: &[StateRecord],
+    ) -> Result<(), StateError> {
+        let growth = |measure: fn(&StateRecord) -> usize| {
+            let replaced = records.iter().filter_map(|record| self.get(&record.key));
+            records.iter().map(measure).sum::<usize>().saturating_sub(replaced.map(measure).sum())
+        };
+        if self.leases.usage(principal) + growth(lease_count) > LEASES_MAX {
+            return Err(StateError::TooManyLeases(LEASES_MAX));
+        }
+        let added = growth(charged_bytes);
+        for (owner, used, max_bytes) in [
+            ("this principal", self.bytes.usage(principal), PRINCIPAL_BYTES_MAX),
+            ("all principals", self.bytes.total(), TOTAL_BYTES_MAX),
+        ] {
+            if added > 0 && used + added > max_bytes {
+                return Err(StateError::Full { owner, max_bytes });
+            }
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, command: PutState) {
+        for record in &command.records {
+            if let Some(epoch) = self.apply(record).as_ref().and_then(epoch_of)
+                && epoch_of(record) != Some(epoch)
+            {
+                self.effects.push_back(Effect::LeaseEnded { epoch });
+            }
+        }
+        self.effects.push_back(Effect::Persist(command));
+    }
+
+    /// Changes a record in memory, and returns its predecessor.
+    pub(crate) fn apply(&mut self, record: &StateRecord) -> Option<StateRecord> {
+        let owner = Principal::non_empty(&record.principal);
+        self.bytes.take(&owner, charged_bytes(record));
+        self.leases.take(&owner, lease_count(record));
+        let old = match record.value {
+            Some(_) => self.by_key.insert(record.key.clone(), record.clone()),
+            None => self.by_key.remove(&record.key),
+        }?;
+        let owner = Principal::non_empty(&old.principal);
+        self.bytes.release(&owner, charged_bytes(&old));
+        self.leases.release(&owner, lease_count(&old));
+        Some(old)
+    }
+
+    pub(crate) fn poll_effect(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+}
+
+pub(crate) fn check_commit_size(bytes: usize) -> Result<(), StateError> {
+    at_most(COMMIT_BYTES_MAX, "bytes in one write", bytes)
+}
+
+/// Returns the size that a record counts against its principal's limit.
+fn charged_bytes(record: &StateRecord) -> usize {
+    let lists = match &record.value {
+        Some(Value::Entry(_)) => 0,
+        Some(Value::Name(name)) => name.name.as_ref().map_or(0, |name| {
+            size_of_val(&name.task_ids[..])
+                + size_of_val(&name.addresses[..])
+                + size_of_val(&name.ports[..])
+        }),
+        _ => return 0,
+    };
+    RECORD_OVERHEAD_BYTES + record.key.len() + record.encoded_len() + lists
+}
+
+fn epoch_of(record: &StateRecord) -> Option<u64> {
+    match &record.value {
+        Some(Value::Lease(lease)) => Some(lease.epoch),
+        _ => None,
+    }
+}
+
+fn lease_count(record: &StateRecord) -> usize {
+    usize::from(epoch_of(record).is_some())
+}

@@ -1,0 +1,124 @@
+//! [`State`], and the dispatch of calls to its parts.
+
+use mezzo_master_core::{TaskLocation, ViewChange};
+use mezzo_proto::internal::v1::{Instance, LookupRequest};
+use mezzo_proto::storage::v1::{Counters, StateRecord};
+use mezzo_proto::v1::state::call::Call as Kind;
+use mezzo_proto::v1::state::{Call, Fence, Response};
+use mezzo_types::{FrameworkId, Now, TaskId};
+
+use crate::entries;
+use crate::error::StateError;
+use crate::keys::Namespace;
+use crate::leases::{self, Leases};
+use crate::names::{self, Zones};
+use crate::records::{Effect, Records, delete};
+
+/// The keys, leases and DNS names of all frameworks. The default is the empty state of a follower.
+#[derive(Debug, Default)]
+pub struct State {
+    records: Records,
+    leases: Leases,
+    zones: Zones,
+}
+
+impl State {
+    /// Applies a stored or committed record on a follower.
+    pub fn apply(&mut self, record: &StateRecord) {
+        self.records.apply(record);
+    }
+
+    /// Follows the core's frameworks and tasks, on followers and on the leader.
+    pub fn observe(&mut self, change: &ViewChange) {
+        self.zones.observe(&mut self.records, change);
+    }
+
+    /// Prepares a follower's state to answer calls. `counters` are those of the registry.
+    pub fn lead(&mut self, now: Now, counters: &Counters) {
+        self.records.restored_revision = counters.restored_revision;
+        self.leases = Leases::starting_at(now);
+    }
+
+    /// Lets the leader write records. Call it once the cluster's registry format includes them.
+    pub fn allow_writes(&mut self) {
+        if !std::mem::replace(&mut self.records.is_writable, true) {
+            self.zones.remove_orphans(&mut self.records);
+        }
+    }
+
+    /// Sets the error message with which new data is refused while the disk is full.
+    pub fn set_shortage(&mut self, shortage: Option<String>) {
+        self.records.set_shortage(shortage);
+    }
+
+    /// Executes a call of the authenticated `principal`. It never waits, even if a `GetLease` asks for that.
+    ///
+    /// # Errors
+    /// The call is invalid or exceeds a limit. A lost lease and a version conflict are regular responses.
+    pub fn call(
+        &mut self,
+        now: Now,
+        principal: Option<&str>,
+        call: Call,
+    ) -> Result<Response, StateError> {
+        let Self { records, leases, zones } = self;
+        let namespace = Namespace::new(principal, &call.namespace)?;
+        let rule = "set a field such as 'get', 'write' or 'acquire'";
+        let kind = call.call.ok_or(StateError::Invalid { field: "call", rule })?;
+        let lease =
+            leases::stored(records, &namespace).filter(|lease| lease.epoch == call.epoch).cloned();
+        let needs_lease = match kind {
+            Kind::Renew(_) | Kind::Release(_) => true,
+            Kind::Write(_) => leases.held(now, records, &namespace).is_some(),
+            _ => false,
+        };
+        let mut response = Response::default();
+        match kind {
+            _ if lease.is_none() && (needs_lease || call.epoch != 0) => response.fenced = true,
+            Kind::Get(get) => response.entries.extend(entries::get(records, &namespace, &get.key)),
+            Kind::List(list) => response = entries::list(records, &namespace, &list),
+            Kind::Write(write) => response = entries::write(records, &namespace, lease, write)?,
+            Kind::Acquire(acquire) => {
+                leases.acquire(now, records, &namespace, acquire)?;
+                response.lease = leases.held(now, records, &namespace);
+            }
+            Kind::Renew(_) => leases.renew(now, call.epoch),
+            Kind::Release(_) => {
+                records.commit(namespace.principal, vec![delete(namespace.lease())])?
+            }
+            Kind::GetLease(_) => response.lease = leases.held(now, records, &namespace),
+            Kind::Publish(publish) => names::publish(records, zones, principal, publish)?,
+            Kind::ListNames(list) => response = names::list(records, zones, principal, list)?,
+        }
+        Ok(response)
+    }
+
+    /// Returns whether `fence` names the current lease of one of `principal`'s namespaces.
+    pub fn admits(&self, principal: Option<&str>, fence: &Fence) -> bool {
+        let Ok(namespace) = Namespace::new(principal, &fence.namespace) else { return false };
+        leases::stored(&self.records, &namespace).is_some_and(|lease| lease.epoch == fence.epoch)
+    }
+
+    /// Returns the instances behind a DNS name. `locate` is [`Master::locate_task`](mezzo_master_core::Master::locate_task).
+    pub fn lookup<'a>(
+        &self,
+        request: LookupRequest,
+        locate: impl Fn(&FrameworkId, &TaskId) -> Option<TaskLocation<'a>>,
+    ) -> Vec<Instance> {
+        names::lookup(&self.records, &self.zones, request, &locate)
+    }
+
+    /// Returns the size of all keys and published names, as the limits count it.
+    pub fn bytes(&self) -> usize {
+        self.records.total_bytes()
+    }
+
+    /// Takes the next effect.
+    pub fn poll_effect(&mut self) -> Option<Effect> {
+        let effect = self.records.poll_effect()?;
+        if let Effect::LeaseEnded { epoch } = effect {
+            self.leases.forget(epoch);
+        }
+        Some(effect)
+    }
+}

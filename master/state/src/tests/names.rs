@@ -1,0 +1,132 @@
+//! Zones and lookups.
+
+use mezzo_master_core::TaskLocation;
+use mezzo_proto::internal::v1::{Instance, LookupRequest};
+use mezzo_proto::json;
+use mezzo_proto::v1::state::{Name, Port, Publish};
+use mezzo_proto::v1::{self, NetworkInfo, TaskState};
+use mezzo_types::{AgentId, Resources};
+
+use super::*;
+
+fn framework(id: &str, name: &str, principal: &str) -> ViewChange {
+    let info = format!(
+        r#"{{"id":{{"value":"{id}"}},"name":"{name}","user":"","principal":"{principal}"}}"#
+    );
+    ViewChange::Framework {
+        info: json::from_slice(info.as_bytes()).unwrap(),
+        offer_constraints: Default::default(),
+        connected: true,
+        active: true,
+        recovered: false,
+        registered_unix_ns: 0,
+        reregistered_unix_ns: None,
+    }
+}
+
+fn task(framework: &str, id: &str) -> ViewChange {
+    let discovery = br#"{"visibility":"CLUSTER","name":"Web","ports":{"ports":[{"number":80,"name":"http"},{"number":81}]}}"#;
+    ViewChange::Task(v1::Task {
+        framework_id: v1::FrameworkId { value: framework.to_owned() },
+        task_id: v1::TaskId { value: id.to_owned() },
+        discovery: Some(json::from_slice(discovery).unwrap()),
+        ..v1::Task::default()
+    })
+}
+
+fn publish(framework: &str, task: &str) -> Kind {
+    let name = Name { name: "web".to_owned(), task_ids: vec![task.to_owned()], ..Name::default() };
+    Kind::Publish(Publish {
+        framework_id: framework.to_owned(),
+        names: vec![name],
+        ..Publish::default()
+    })
+}
+
+impl Masters {
+    /// Looks up `web.shop.mesos`. All tasks run on the agent `home`.
+    fn look_up(&self, asking_agent: &str, networks: &[NetworkInfo]) -> Vec<Instance> {
+        let (agent, resources) = (AgentId::from("home"), Resources::default());
+        let location = TaskLocation {
+            state: TaskState::TaskRunning,
+            is_described: true,
+            agent: &agent,
+            agent_address: Some([192, 0, 2, 1].into()),
+            networks,
+            resources: &resources,
+        };
+        let request = LookupRequest {
+            framework: "shop".into(),
+            name: "web".into(),
+            agent_id: asking_agent.into(),
+            cached: Vec::new(),
+        };
+        self.leader.lookup(request, |_, _| Some(location))
+    }
+
+    fn task_ids(&self) -> Vec<String> {
+        self.look_up("", &[]).into_iter().map(|instance| instance.task_id).collect()
+    }
+}
+
+#[test]
+fn zone_stays_with_first_principal_until_its_framework_ends() {
+    let mut masters = Masters::new();
+    // The rival is older and sorts first, and renames its framework.
+    for change in [
+        framework("1", "other", "ann"),
+        task("1", "rival"),
+        framework("2", "shop", "zoe"),
+        task("2", "owner"),
+        framework("1", "SHOP", "ann"),
+    ] {
+        masters.observe(&change);
+    }
+    masters.fail_over();
+    assert_eq!(masters.task_ids(), ["owner"]);
+    assert_eq!(
+        masters.call_as("ann", 0, publish("1", "rival")),
+        Err(StateError::ZoneTaken("shop".to_owned()))
+    );
+    assert_eq!(masters.call_as("ann", 0, publish("2", "rival")), Err(StateError::UnknownFramework));
+    masters.call_as("zoe", 0, publish("2", "owner")).unwrap();
+    masters.observe(&ViewChange::FrameworkCompleted { id: "2".into(), unix_ns: 0 });
+    assert_eq!((masters.task_ids(), masters.leader.bytes()), (vec!["rival".to_owned()], 0));
+    masters.observe(&ViewChange::TaskCompleted("1".into(), "rival".into()));
+    assert!(masters.task_ids().is_empty());
+}
+
+#[test]
+fn unchanged_name_is_not_written_and_orphaned_name_is_deleted() {
+    let mut masters = Masters::new();
+    masters.observe(&framework("1", "shop", "ann"));
+    masters.call(0, publish("1", "t"));
+    masters.call(0, publish("1", "t"));
+    assert_eq!(masters.commands, 1);
+    masters.follower.observe(&ViewChange::FrameworkCompleted { id: "1".into(), unix_ns: 0 });
+    assert!(masters.follower.bytes() > 0, "a follower only applies the log");
+    masters.fail_over();
+    assert_eq!(masters.leader.bytes(), 0);
+}
+
+#[test]
+fn bridge_address_is_given_only_to_the_same_agent() {
+    let mut masters = Masters::new();
+    masters.observe(&framework("1", "shop", "ann"));
+    masters.observe(&task("1", "t"));
+    let network = br#"{"ip_addresses":[{"ip_address":"10.0.0.2"}],"port_mappings":[{"host_port":31000,"container_port":80}]}"#;
+    let mapped = [Port { number: 31000, protocol: "tcp".to_owned(), name: "http".to_owned() }];
+    for (name, asking_agent, address, unmapped_ports) in [
+        ("bridge", "home", "10.0.0.2", 1),
+        ("bridge", "away", "192.0.2.1", 0),
+        ("overlay", "away", "10.0.0.2", 1),
+    ] {
+        let network =
+            NetworkInfo { name: Some(name.to_owned()), ..json::from_slice(network).unwrap() };
+        let instance = masters.look_up(asking_agent, &[network]).remove(0);
+        assert_eq!(instance.addresses, [address]);
+        assert_eq!((&instance.host_ports[..], instance.ports.len()), (&mapped[..], unmapped_ports));
+    }
+    let isolated = NetworkInfo { name: Some("none".to_owned()), ..NetworkInfo::default() };
+    assert_eq!(masters.look_up("home", &[isolated]), []);
+}
