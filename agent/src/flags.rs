@@ -3,7 +3,7 @@
 pub(crate) mod access;
 mod images;
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -23,6 +23,7 @@ use mezzo_http_server::{PEER_TIMEOUT_MIN, PageFlags, PageRules};
 use mezzo_proto::v1;
 use mezzo_types::{format_domain, format_duration, parse_domain, parse_duration};
 
+use crate::dns::parse_resolver;
 use crate::flags::access::AccessFlags;
 use crate::flags::images::ImageFlags;
 
@@ -112,6 +113,16 @@ pub struct Flags {
     )]
     #[arg(help_heading = "Resources")]
     pub reconfiguration_policy: ReconfigurationPolicy,
+
+    /// Do not answer DNS queries; tasks then use the host's resolvers directly.
+    #[arg(long, env = "MEZZO_NO_DNS")]
+    #[arg(help_heading = "DNS")]
+    pub no_dns: bool,
+
+    /// Comma-separated DNS servers for names outside `.mesos` [default: those in /etc/resolv.conf].
+    #[arg(long, env = "MEZZO_DNS_RESOLVERS", value_name = "IP[:PORT],…", value_delimiter = ',', value_parser = parse_resolver)]
+    #[arg(help_heading = "DNS")]
+    pub dns_resolvers: Vec<SocketAddr>,
 
     /// Comma-separated isolators to apply to every container.
     #[arg(long, env = "MEZZO_ISOLATION", default_value = DEFAULT_ISOLATION)]
@@ -555,12 +566,15 @@ impl Flags {
             PortPolicy::Off => "off",
         };
         let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
+        let resolvers = Vec::from_iter(self.dns_resolvers.iter().map(ToString::to_string));
         let values = [
             ("master", Some(master.to_owned())),
             ("master_user", self.master_user.as_ref().map(|user| user.name.clone())),
             ("ip", Some(self.ip.to_string())),
             ("port", Some(self.port.to_string())),
             ("hostname", self.hostname.clone()),
+            ("no_dns", self.no_dns.then(|| "true".to_owned())),
+            ("dns_resolvers", (!resolvers.is_empty()).then(|| resolvers.join(","))),
             ("work_dir", Some(self.work_dir.display().to_string())),
             ("runtime_dir", Some(self.runtime_dir.display().to_string())),
             ("resources", self.resources.clone()),

@@ -10,6 +10,7 @@
 //! | `event_loop` | Feeds the core and carries out its effects |
 //! | `checkpoint` | Records that survive a restart |
 //! | `link` | The connection to the leading master |
+//! | `dns` | Connects the DNS server to the host and to the master |
 //! | `api` | HTTP and gRPC for operators and executors |
 //! | `view` | A copy of the state, so that reads never wait for the event loop |
 //! | `meter` | Resource usage of running tasks |
@@ -18,6 +19,7 @@
 
 mod api;
 mod checkpoint;
+mod dns;
 mod event_loop;
 mod flags;
 mod link;

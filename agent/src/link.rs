@@ -9,19 +9,20 @@ use std::time::Duration;
 
 use futures::TryFutureExt;
 use hyper_util::rt::TokioIo;
-use mezzo_access::{Identity, ServerKind};
+use mezzo_access::{AuthChannel, Identity, ServerKind};
 use mezzo_agent_core::LinkId;
 use mezzo_discovery::{
     Address, Detector, DetectorSettings, LEADER_METADATA, LeaderSearch, Locator, LocatorError,
     Pauses,
 };
-use mezzo_proto::internal::v1::MasterToAgent;
 use mezzo_proto::internal::v1::agent_link_client::AgentLinkClient;
+use mezzo_proto::internal::v1::{MasterToAgent, master_to_agent};
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
+use crate::dns::MasterDirectory;
 use crate::link::dial::dial;
 use crate::link::local_masters::LocalMasters;
 use crate::link::outgoing::BackPressure;
@@ -85,6 +86,8 @@ pub(crate) struct Masters {
     detector: Detector,
     identity: Identity,
     keepalive: Duration,
+    /// Lets the DNS server use the connection to the leader.
+    pub(crate) directory: MasterDirectory,
 }
 
 impl Masters {
@@ -103,7 +106,8 @@ impl Masters {
             settings.accepts_unverified = |ip| mezzo_access::is_local_address(ip).unwrap_or(false);
         }
         let detector = Detector::with_settings(master, settings).map_err(MasterAddressError)?;
-        Ok(Masters { detector, identity, keepalive: KEEPALIVE.min(peer_timeout / 2) })
+        let keepalive = KEEPALIVE.min(peer_timeout / 2);
+        Ok(Masters { detector, identity, keepalive, directory: MasterDirectory::default() })
     }
 
     /// Returns `--master` with any password redacted.
@@ -180,7 +184,10 @@ pub(crate) async fn keep_connected(
                     std::mem::replace(host, address.host().to_owned()) != address.host()
                 });
                 let new_leader = wait_for_new_leader(&masters, &local, &leader_search);
-                let Ok(leader) = forward(link, handle, stream, &events, new_leader).await else {
+                let outcome =
+                    forward(link, handle, stream, &events, &masters.directory, new_leader).await;
+                masters.directory.disconnect();
+                let Ok(leader) = outcome else {
                     return;
                 };
                 leader_search.lost(connected_at.elapsed() >= STABLE_LINK_DURATION);
@@ -277,6 +284,7 @@ impl FailureLog {
 }
 
 struct Stream {
+    channel: AuthChannel,
     incoming: tonic::Streaming<MasterToAgent>,
     closed: oneshot::Receiver<()>,
     back_pressure: BackPressure,
@@ -330,7 +338,8 @@ async fn open(
     };
     let (close, closed) = oneshot::channel();
     let (handle, messages, back_pressure) = outgoing::queue(close);
-    let mut client = AgentLinkClient::new(masters.identity.wrap(channel))
+    let channel = masters.identity.wrap(channel);
+    let mut client = AgentLinkClient::new(channel.clone())
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(usize::MAX);
     let connecting = client.connect(messages);
@@ -339,7 +348,7 @@ async fn open(
     let incoming = response
         .map_err(|status| DialError::Open { address: address.clone(), status: Box::new(status) })?
         .into_inner();
-    Ok((handle, Stream { incoming, closed, back_pressure }))
+    Ok((handle, Stream { channel, incoming, closed, back_pressure }))
 }
 
 /// The event loop has stopped.
@@ -380,6 +389,7 @@ async fn forward(
     handle: LinkHandle,
     mut stream: Stream,
     events: &mpsc::Sender<LinkEvent>,
+    directory: &MasterDirectory,
     new_leader: impl Future<Output = Address>,
 ) -> Result<Option<String>, LoopGone> {
     events.send(LinkEvent::Up { link, handle }).await.map_err(|_| LoopGone)?;
@@ -398,6 +408,9 @@ async fn forward(
             // Cancel-safe: a message is either returned or stays in the stream.
             message = next_message => match message {
                 Ok(Some(message)) => {
+                    if let Some(master_to_agent::Message::Registered(registered)) = &message.message {
+                        directory.connect(stream.channel.clone(), registered.agent_id.clone());
+                    }
                     let message = Box::new(message);
                     let bytes = message.encoded_len().min(INCOMING_BYTES_MAX) as u32;
                     let memory = memory.clone().acquire_many_owned(bytes).await;

@@ -44,6 +44,7 @@ use tokio::time::timeout;
 use crate::api::{self, Context, Files, MESOS_VERSION, OpenFiles};
 use crate::checkpoint::marker::{self, MarkerError};
 use crate::checkpoint::{CheckpointError, CheckpointStore, store_path};
+use crate::dns::AgentDns;
 use crate::event_loop::executors::ExecutorHandle;
 use crate::event_loop::port_load::PortLoad;
 use crate::event_loop::volume_queue::VolumeQueue;
@@ -193,6 +194,7 @@ struct PreparedAgent {
     clock: Clock,
     access: Access,
     masters: Masters,
+    dns: AgentDns,
     master_password_file: Option<PathBuf>,
     work_dir: PathBuf,
     runtime_dir: PathBuf,
@@ -288,10 +290,12 @@ impl PreparedAgent {
             ..v1::AgentInfo::default()
         };
         tracing::info!(%resources, %attributes, work_dir = %work_dir.display(), "starting");
+        let dns = AgentDns::start(flags, &runtime_dir, masters.directory.clone()).await;
         Ok(PreparedAgent {
             clock,
             access,
             masters,
+            dns,
             master_password_file,
             work_dir,
             runtime_dir,

@@ -1,1 +1,30 @@
-//! The agent's DNS server: answers the names of tasks, and forwards other names.
+//! The agent's DNS server. It answers the names of mesos-dns below `mesos.`, and forwards all other names.
+//!
+//! The agent creates one [`Dns`], and lets it serve a pair of sockets for the host and for each network of its tasks. It
+//! asks a [`Directory`], the leading master, for one name at a time.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `server` | UDP and TCP |
+//! | `host` | the address for the host's network |
+//! | `clients` | limits for each client |
+//! | `query` | from a packet to a question |
+//! | `answer` | from instances to a packet |
+//! | `cache` | lookups, and stale answers while no master leads |
+//! | `forwarder` | other names |
+
+mod answer;
+mod cache;
+mod clients;
+mod forwarder;
+mod host;
+mod query;
+mod server;
+
+#[cfg(test)]
+mod tests;
+
+pub use cache::Directory;
+pub use host::{HostSockets, PORT};
+pub use query::Query;
+pub use server::Dns;

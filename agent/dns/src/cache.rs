@@ -1,0 +1,132 @@
+//! Fetches names from the master on demand, and keeps the answers for times when no master leads.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use mezzo_proto::internal::v1::{Instance, LookupRequest, LookupResponse};
+use moka::policy::EvictionPolicy;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, timeout, timeout_at};
+
+/// Time after a lookup during which the master is not asked for the same name again.
+const FRESH: Duration = Duration::from_secs(1);
+/// Time after which a lookup is abandoned. Clients wait five seconds by default.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time from the start of a lookup after which clients get the previous answer instead (RFC 8767).
+const STALE_AFTER: Duration = Duration::from_millis(250);
+/// Maximum number of concurrent lookups. They share the agent's connection to the master with its status updates.
+const LOOKUPS_MAX: usize = 16;
+/// Maximum memory of the answers; enough for 10,000 names with three instances each.
+const ANSWER_BYTES_MAX: u64 = 32 << 20;
+/// Estimated memory of an answer without its instances.
+const ANSWER_OVERHEAD_BYTES: usize = 512;
+/// Maximum number of remembered lookups.
+const RECENT_MAX: u64 = 4096;
+
+/// The source of names: the leading master.
+pub trait Directory: Debug + Send + Sync {
+    /// Sets `request.agent_id`, and looks the name up. Returns `None` if no leading master answers.
+    fn lookup(&self, request: LookupRequest) -> BoxFuture<'_, Option<LookupResponse>>;
+}
+
+/// The labels of `NAME.FRAMEWORK.mesos`.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) struct Key {
+    pub(crate) framework: String,
+    pub(crate) name: String,
+}
+
+/// A running or finished lookup, which all queries for its name share.
+#[derive(Debug, Clone)]
+struct Lookup {
+    started: Instant,
+    /// Becomes true if the name certainly has no instances. Closes when the lookup ends.
+    is_absent: watch::Receiver<bool>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Cache {
+    directory: Arc<dyn Directory>,
+    /// The last answer for each name that has instances. Queries for random names cannot displace these answers.
+    answers: moka::sync::Cache<Key, Arc<[Instance]>>,
+    recent: moka::sync::Cache<Key, Lookup>,
+    lookups: Semaphore,
+}
+
+impl Cache {
+    pub(crate) fn new(directory: Arc<dyn Directory>) -> Arc<Self> {
+        let weigh = |_: &Key, instances: &Arc<[Instance]>| {
+            let bytes = instances.iter().map(mezzo_proto::memory_of).sum::<usize>();
+            (ANSWER_OVERHEAD_BYTES + bytes).try_into().unwrap_or(u32::MAX)
+        };
+        // The default policy may reject a new entry before the waiting queries have read it.
+        let answers = moka::sync::Cache::builder().eviction_policy(EvictionPolicy::lru());
+        let recent = moka::sync::Cache::builder().eviction_policy(EvictionPolicy::lru());
+        Arc::new(Self {
+            directory,
+            answers: answers.weigher(weigh).max_capacity(ANSWER_BYTES_MAX).build(),
+            recent: recent.max_capacity(RECENT_MAX).build(),
+            lookups: Semaphore::new(LOOKUPS_MAX),
+        })
+    }
+
+    /// Returns a name's instances, or `None` if they are unknown. Asks the master only if `may_look_up` agrees.
+    pub(crate) async fn get(
+        self: &Arc<Self>,
+        key: &Key,
+        may_look_up: impl FnOnce() -> bool,
+    ) -> Option<Arc<[Instance]>> {
+        let mut lookup = match self.recent.get(key).filter(|lookup| !lookup.is_outdated()) {
+            Some(lookup) => lookup,
+            None if may_look_up() => {
+                let entry = self.recent.entry(key.clone());
+                entry
+                    .or_insert_with_if(|| self.start(key.clone()), Lookup::is_outdated)
+                    .into_value()
+            }
+            None => return self.answers.get(key),
+        };
+        let patience = if self.answers.contains_key(key) { STALE_AFTER } else { LOOKUP_TIMEOUT };
+        timeout_at(lookup.started + patience, lookup.is_absent.changed()).await.ok();
+        self.answers.get(key).or_else(|| lookup.is_absent.borrow().then(Arc::default))
+    }
+
+    fn start(self: &Arc<Self>, key: Key) -> Lookup {
+        let (cache, (absence, is_absent)) = (Arc::clone(self), watch::channel(false));
+        tokio::spawn(async move {
+            let Ok(Some(response)) = timeout(LOOKUP_TIMEOUT, cache.fetch(&key)).await else {
+                return;
+            };
+            if response.instances.is_empty() {
+                cache.answers.invalidate(&key);
+                absence.send_replace(!response.incomplete);
+            } else {
+                cache.answers.insert(key, response.instances.into());
+            }
+        });
+        Lookup { started: Instant::now(), is_absent }
+    }
+
+    async fn fetch(&self, key: &Key) -> Option<LookupResponse> {
+        let _permit = self.lookups.acquire().await.ok()?;
+        let Key { framework, name } = key.clone();
+        let request = LookupRequest { framework, name, ..LookupRequest::default() };
+        let response = self.directory.lookup(request.clone()).await?;
+        // A new leader may lack some of the cached instances. Let it decide which of them to keep.
+        match self.answers.get(key).filter(|_| response.incomplete) {
+            Some(cached) => {
+                self.directory.lookup(LookupRequest { cached: cached.to_vec(), ..request }).await
+            }
+            None => Some(response),
+        }
+    }
+}
+
+impl Lookup {
+    fn is_outdated(&self) -> bool {
+        let has_ended = self.is_absent.has_changed().is_err();
+        has_ended && self.started.elapsed() >= FRESH
+    }
+}

@@ -1,0 +1,74 @@
+//! Limits that keep one task from using up the server, or from flooding the master through it.
+
+use std::net::IpAddr;
+use std::num::NonZeroU64;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
+
+use mezzo_limits::{Budget, Rate, TokenBucket};
+use moka::sync::Cache;
+
+/// Maximum number of open queries and connections, in total and of one client. Each holds a few sockets.
+const OPEN_MAX: usize = 1024;
+const OPEN_PER_CLIENT_MAX: usize = 256;
+/// Rate at which one client may cause lookups at the master. Answers from the cache do not count.
+const LOOKUP_RATE: Rate = Rate { per_second: NonZeroU64::new(200).unwrap(), burst: 2000 };
+/// Maximum number of clients whose rates are remembered; more than an agent has tasks.
+const CLIENTS_MAX: u64 = 16_384;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum Transport {
+    Udp,
+    Tcp,
+}
+
+/// The sender of a query.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Client {
+    /// Identifies the server's sockets, because addresses repeat across network namespaces.
+    pub(crate) listener: u64,
+    /// `None` for all loopback addresses, among which a process can choose freely.
+    pub(crate) address: Option<IpAddr>,
+    /// Counted apart, so that idle connections cannot block UDP.
+    pub(crate) transport: Transport,
+}
+
+#[derive(Debug)]
+pub(crate) struct Clients {
+    open: Mutex<Budget<Client>>,
+    lookups: Cache<Client, Arc<Mutex<TokenBucket>>>,
+    started: Instant,
+}
+
+/// An open query or connection.
+pub(crate) struct Slot {
+    clients: Arc<Clients>,
+    pub(crate) client: Client,
+}
+
+impl Clients {
+    pub(crate) fn new() -> Arc<Self> {
+        let open = Mutex::new(Budget::shared(OPEN_MAX, OPEN_PER_CLIENT_MAX));
+        Arc::new(Self { open, lookups: Cache::new(CLIENTS_MAX), started: Instant::now() })
+    }
+
+    pub(crate) fn admit(self: &Arc<Self>, client: Client) -> Option<Slot> {
+        let fits = self.open.lock().unwrap_or_else(PoisonError::into_inner).try_take(&client, 1);
+        fits.then(|| Slot { clients: Arc::clone(self), client })
+    }
+}
+
+impl Slot {
+    /// Counts a lookup at the master, and returns whether it is within the client's rate.
+    pub(crate) fn may_look_up(&self) -> bool {
+        let now_ns = self.clients.started.elapsed().as_nanos().try_into().unwrap_or(u64::MAX);
+        let bucket = self.clients.lookups.get_with(self.client, Arc::default);
+        bucket.lock().unwrap_or_else(PoisonError::into_inner).try_take(now_ns, LOOKUP_RATE, 1)
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.clients.open.lock().unwrap_or_else(PoisonError::into_inner).release(&self.client, 1);
+    }
+}

@@ -1,0 +1,101 @@
+//! Parses queries, and the names of mesos-dns in them.
+
+use std::net::IpAddr;
+
+use hickory_proto::op::{Message, MessageType, OpCode, ResponseCode};
+use hickory_proto::rr::{DNSClass, Name, RecordType};
+use mezzo_types::dns_label;
+
+use crate::cache::Key;
+
+/// The top-level domain of the cluster.
+pub(crate) const DOMAIN: &str = "mesos";
+
+/// A parsed query.
+#[derive(Debug)]
+pub struct Query {
+    pub(crate) message: Message,
+    pub(crate) subject: Subject,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Subject {
+    /// A name outside the cluster's domain.
+    Foreign,
+    /// `ip-10-0-0-5.mesos`, the target of an SRV record.
+    Address(IpAddr),
+    Instances(Key, Selection),
+    Error(ResponseCode),
+}
+
+/// The part of each instance for which a name stands.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Selection {
+    /// True below `slave.mesos`, where names stand for the agents of tasks.
+    pub(crate) only_hosts: bool,
+    /// `tcp` or `udp`, for the name of a service.
+    pub(crate) protocol: Option<String>,
+    pub(crate) port_name: Option<String>,
+}
+
+impl Query {
+    /// Parses a packet. Returns `None` if it is malformed or a response; answering those could start a loop.
+    pub fn parse(packet: &[u8]) -> Option<Self> {
+        let message = Message::from_vec(packet).ok()?;
+        let subject = match &message.queries[..] {
+            _ if message.metadata.message_type != MessageType::Query => return None,
+            // The host's resolver may trust local clients with updates and zone transfers, so never forward those.
+            _ if message.metadata.op_code != OpCode::Query => Subject::Error(ResponseCode::NotImp),
+            [question] => match (question.query_class, question.query_type) {
+                (_, RecordType::AXFR | RecordType::IXFR) => Subject::Error(ResponseCode::Refused),
+                (DNSClass::IN, _) => subject_of(&question.name),
+                _ => Subject::Error(ResponseCode::Refused),
+            },
+            _ => Subject::Error(ResponseCode::FormErr),
+        };
+        Some(Self { message, subject })
+    }
+}
+
+fn subject_of(name: &Name) -> Subject {
+    let labels = Vec::from_iter(
+        name.iter().map(|label| String::from_utf8_lossy(label).to_ascii_lowercase()),
+    );
+    let labels = Vec::from_iter(labels.iter().map(String::as_str));
+    let (name, framework, only_hosts) = match &labels[..] {
+        // `_leader._tcp.mesos`
+        [framework, "_tcp" | "_udp", DOMAIN] => (&labels[1..2], framework, false),
+        [name @ .., framework, "slave", DOMAIN] => (name, framework, true),
+        [name @ .., framework, DOMAIN] => (name, framework, false),
+        _ => return Subject::Foreign,
+    };
+    if let ([], Some(address)) = (name, parse_address(framework)) {
+        return Subject::Address(address);
+    }
+    let (name, protocol) = match name {
+        [name @ .., protocol @ ("_tcp" | "_udp")] => (name, Some(dns_label(protocol))),
+        _ => (name, None),
+    };
+    let (name, port_name) = match name {
+        [port, task, ..] if protocol.is_some() && task.starts_with('_') => {
+            (&name[1..], Some(dns_label(port)))
+        }
+        _ => (name, None),
+    };
+    let key = Key { framework: dns_label(framework), name: dns_label(&name.join(".")) };
+    Subject::Instances(key, Selection { only_hosts, protocol, port_name })
+}
+
+/// Returns a name that contains its own address, so that any agent resolves it without a lookup.
+pub(crate) fn name_of(address: IpAddr) -> Option<Name> {
+    let label = match address {
+        IpAddr::V4(address) => address.to_string().replace('.', "-"),
+        IpAddr::V6(address) => address.segments().map(|segment| format!("{segment:x}")).join("-"),
+    };
+    Name::from_ascii(format!("ip-{label}.{DOMAIN}.")).ok()
+}
+
+fn parse_address(label: &str) -> Option<IpAddr> {
+    let address = label.strip_prefix("ip-")?;
+    [".", ":"].into_iter().find_map(|separator| address.replace('-', separator).parse().ok())
+}

@@ -1,0 +1,148 @@
+//! Serves DNS over UDP and TCP.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use hickory_proto::op::ResponseCode;
+use mezzo_proto::internal::v1::Instance;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::time::{sleep, timeout};
+
+use crate::answer;
+use crate::cache::{Cache, Directory};
+use crate::clients::{Client, Clients, Slot, Transport};
+use crate::forwarder::Forwarder;
+use crate::query::{Query, Selection, Subject};
+
+/// Maximum size of a query, and of a forwarded UDP response: the largest EDNS buffer in common use.
+pub(crate) const DATAGRAM_BYTES_MAX: usize = 4096;
+/// Time in which a TCP client must send its next query and read the response.
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Pause after a failed `accept`, which would otherwise fail in a busy loop while no file descriptor is free.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// A DNS server. Clones share the cache and the limits.
+#[derive(Debug, Clone)]
+pub struct Dns {
+    cache: Arc<Cache>,
+    forwarder: Arc<Forwarder>,
+    clients: Arc<Clients>,
+}
+
+impl Dns {
+    /// Creates a server that forwards other names to `resolvers`, or to those in `/etc/resolv.conf` if the list is empty.
+    pub fn new(directory: Arc<dyn Directory>, resolvers: Vec<SocketAddr>) -> Self {
+        Self {
+            cache: Cache::new(directory),
+            forwarder: Arc::new(Forwarder::new(resolvers)),
+            clients: Clients::new(),
+        }
+    }
+
+    /// Serves both sockets until the future is dropped. Sockets on loopback answer only loopback addresses; the caller must
+    /// keep other machines away from all other sockets.
+    pub async fn serve(self, udp: UdpSocket, tcp: TcpListener) {
+        let listener = fastrand::u64(..);
+        let is_loopback = udp.local_addr().is_ok_and(|local| local.ip().is_loopback());
+        let admit = |peer: SocketAddr, transport| {
+            let address = Some(peer.ip()).filter(|address| !address.is_loopback());
+            // With the sysctl `route_localnet`, which other software may set, neighbours can send packets to loopback.
+            if is_loopback && address.is_some() {
+                return None;
+            }
+            self.clients.admit(Client { listener, address, transport })
+        };
+        let (mut queries, mut connections) = (FuturesUnordered::new(), FuturesUnordered::new());
+        let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
+        loop {
+            // All arms are cancel-safe.
+            tokio::select! {
+                Some(_) = queries.next() => {}
+                Some(()) = connections.next() => {}
+                received = udp.recv_from(&mut buffer) => {
+                    if let Ok((length, peer)) = received
+                        && let Some(slot) = admit(peer, Transport::Udp)
+                    {
+                        queries.push(self.serve_datagram(&udp, peer, buffer[..length].to_vec(), slot));
+                    }
+                }
+                accepted = tcp.accept() => match accepted {
+                    Ok((stream, peer)) => {
+                        let slot = admit(peer, Transport::Tcp);
+                        connections.extend(slot.map(|slot| self.serve_connection(stream, slot)));
+                    }
+                    Err(error) => {
+                        tracing::debug!(%error, "could not accept a DNS connection");
+                        sleep(ACCEPT_PAUSE).await;
+                    }
+                },
+            }
+        }
+    }
+
+    async fn serve_datagram(
+        &self,
+        udp: &UdpSocket,
+        peer: SocketAddr,
+        query: Vec<u8>,
+        slot: Slot,
+    ) -> Option<usize> {
+        udp.send_to(&self.respond(&query, &slot).await?, peer).await.ok()
+    }
+
+    async fn serve_connection(&self, mut stream: TcpStream, slot: Slot) {
+        while let Ok(Some(())) = timeout(EXCHANGE_TIMEOUT, self.exchange(&mut stream, &slot)).await
+        {
+        }
+    }
+
+    async fn exchange(&self, stream: &mut TcpStream, slot: &Slot) -> Option<()> {
+        let query = read_message(stream, DATAGRAM_BYTES_MAX).await.ok()?;
+        write_message(stream, &self.respond(&query, slot).await?).await.ok()
+    }
+
+    async fn respond(&self, packet: &[u8], slot: &Slot) -> Option<Vec<u8>> {
+        let Query { message, subject } = Query::parse(packet)?;
+        let transport = slot.client.transport;
+        let response = match subject {
+            Subject::Error(code) => answer::empty(&message, code),
+            Subject::Foreign => match self.forwarder.forward(packet, transport).await {
+                Some(response) => return Some(response),
+                None => answer::empty(&message, ResponseCode::ServFail),
+            },
+            Subject::Address(address) => {
+                let instance =
+                    Instance { addresses: vec![address.to_string()], ..Instance::default() };
+                answer::of_instances(&message, &[instance], &Selection::default())
+            }
+            Subject::Instances(key, selection) => {
+                match self.cache.get(&key, || slot.may_look_up()).await {
+                    Some(instances) => answer::of_instances(&message, &instances, &selection),
+                    None => answer::empty(&message, ResponseCode::ServFail),
+                }
+            }
+        };
+        answer::encode(&message, response, transport)
+    }
+}
+
+/// Reads a message with its length prefix (RFC 1035, 4.2.2).
+pub(crate) async fn read_message(stream: &mut TcpStream, bytes_max: usize) -> io::Result<Vec<u8>> {
+    let length = usize::from(stream.read_u16().await?);
+    if length > bytes_max {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    let mut message = vec![0; length];
+    stream.read_exact(&mut message).await?;
+    Ok(message)
+}
+
+pub(crate) async fn write_message(stream: &mut TcpStream, message: &[u8]) -> io::Result<()> {
+    let length = u16::try_from(message.len()).map_err(io::Error::other)?;
+    stream.write_all(&[&length.to_be_bytes(), message].concat()).await
+}
