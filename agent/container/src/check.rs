@@ -15,17 +15,60 @@ pub struct Check {
     pub timeout: Option<Duration>,
 }
 
-/// The two kinds of checks that a task can have.
+/// The purposes for which the agent probes a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CheckKind {
     /// A health check (`TaskInfo.health_check`). Repeated failures kill the task.
     Health,
     /// A general check (`TaskInfo.check`). Its result is only reported, and never kills the task.
     Check,
+    /// The entry of `lifecycle.health_checks` with this index.
+    FurtherHealth(u8),
+    /// `lifecycle.readiness_check`, which runs until it passes.
+    Readiness,
+    /// `lifecycle.pre_stop`, which runs once before the stop signal.
+    PreStop,
 }
 
 impl CheckKind {
-    pub const ALL: [CheckKind; 2] = [CheckKind::Health, CheckKind::Check];
+    /// The kinds that run on a schedule.
+    pub const PERIODIC: [CheckKind; 10] = [
+        CheckKind::Health,
+        CheckKind::Check,
+        CheckKind::Readiness,
+        CheckKind::FurtherHealth(0),
+        CheckKind::FurtherHealth(1),
+        CheckKind::FurtherHealth(2),
+        CheckKind::FurtherHealth(3),
+        CheckKind::FurtherHealth(4),
+        CheckKind::FurtherHealth(5),
+        CheckKind::FurtherHealth(6),
+    ];
+
+    /// Returns whether failures of this kind make a task unhealthy.
+    pub fn is_health(self) -> bool {
+        matches!(self, CheckKind::Health | CheckKind::FurtherHealth(_))
+    }
+
+    /// Returns the definition of a task's health check or readiness check.
+    pub fn definition(self, task: &v1::TaskInfo) -> Option<&v1::HealthCheck> {
+        let lifecycle = task.lifecycle.as_ref();
+        match self {
+            CheckKind::Health => task.health_check.as_ref(),
+            CheckKind::FurtherHealth(index) => lifecycle?.health_checks.get(usize::from(index)),
+            CheckKind::Readiness => lifecycle?.readiness_check.as_ref(),
+            CheckKind::Check | CheckKind::PreStop => None,
+        }
+    }
+
+    /// Returns the task's probe of this kind, if it has a valid one.
+    pub fn probe(self, task: &v1::TaskInfo) -> Option<Probe> {
+        match self {
+            CheckKind::Check => Probe::from_check(task.check.as_ref()?),
+            CheckKind::PreStop => task.lifecycle.as_ref()?.pre_stop.clone().map(Probe::Command),
+            _ => Probe::from_health_check(self.definition(task)?),
+        }
+    }
 }
 
 /// A probe that runs inside the task's namespaces.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, ContainerId, ExecutorId, FrameworkId, Resources, UNRESERVED_ROLE};
 
-use crate::Probe;
+use crate::{CheckKind, Probe};
 
 /// Maximum length of the framework principal that is stored with each container. The limit is needed because, without
 /// authentication, a framework can claim a principal of any length.
@@ -94,12 +94,11 @@ impl ContainerSpec {
             || self.container().is_some_and(|container| !container.volumes.is_empty())
     }
 
-    /// Returns whether the task's health check or general check runs a command in the container.
+    /// Returns whether a check or the pre-stop hook of the task runs a command in the container.
     pub fn has_command_check(&self) -> bool {
         let Some(task) = self.task() else { return false };
-        let health = task.health_check.as_ref().and_then(Probe::from_health_check);
-        let general = task.check.as_ref().and_then(Probe::from_check);
-        [health, general].iter().any(|probe| matches!(probe, Some(Probe::Command(_))))
+        let mut kinds = CheckKind::PERIODIC.into_iter().chain([CheckKind::PreStop]);
+        kinds.any(|kind| matches!(kind.probe(task), Some(Probe::Command(_))))
     }
 
     pub fn uris(&self) -> &[v1::command_info::Uri] {

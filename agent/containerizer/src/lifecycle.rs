@@ -14,9 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use mezzo_agent_container::{
-    Check, CheckKind, CheckOutcome, ContainerEvent, LaunchStage, Limitation,
-};
+use mezzo_agent_container::{Check, CheckOutcome, ContainerEvent, LaunchStage, Limitation};
 use mezzo_types::ContainerId;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -211,7 +209,7 @@ impl ContainerTask {
         };
         let (shared, container) = (Arc::clone(&self.shared), self.id.clone());
         let refused_forks = Arc::clone(&self.refused_forks);
-        let needs_baseline = kind == CheckKind::Health && !self.has_probed_health;
+        let needs_baseline = kind.is_health() && !self.has_probed_health;
         self.has_probed_health |= needs_baseline;
         self.checks.spawn(async move {
             if needs_baseline {
@@ -222,7 +220,7 @@ impl ContainerTask {
                 move || shared.link.client().ok()
             };
             let mut outcome = shared.checks.run_probe(target.clone(), probe, timeout, launcher).await;
-            if kind == CheckKind::Health {
+            if kind.is_health() {
                 outcome = excuse_failure(outcome, &target, refused_forks).await;
             }
             if let CheckOutcome::Unavailable(reason) = &outcome {

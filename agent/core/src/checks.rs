@@ -19,6 +19,9 @@
 //!   is reported after the next acknowledgement.
 //! - Two runs of a check are at least `INTERVAL_MIN` apart.
 //!
+//! `TaskInfo.lifecycle` adds further health checks, whose results are combined in `healthy`, and a readiness check, whose
+//! first success is reported as `ready`.
+//!
 //! Timeouts are enforced by the I/O layer around the core, which alone knows when a check really began and can stop it.
 
 mod health;
@@ -27,7 +30,7 @@ mod status;
 
 use std::time::Duration;
 
-use mezzo_agent_container::{Check, CheckKind, CheckOutcome, Probe};
+use mezzo_agent_container::{Check, CheckKind, CheckOutcome};
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::task_status::Reason;
@@ -45,9 +48,11 @@ pub(crate) const PENDING_UPDATES_MAX: usize = 16;
 /// The checks of a running task.
 #[derive(Debug)]
 pub(crate) struct Checks {
-    health: Option<(Schedule, Health)>,
-    check: Option<Schedule>,
-    /// Latest result of the health check, reported or not.
+    schedules: Vec<(CheckKind, Schedule)>,
+    health: Vec<(CheckKind, Health)>,
+    /// `Some(true)` once the readiness check has passed, reported or not.
+    ready: Option<bool>,
+    /// Latest combined result of the health checks, reported or not.
     healthy: Option<bool>,
     /// Latest result of the general check (`TaskInfo.check`, as opposed to the health check), reported or not.
     check_status: Option<v1::CheckStatusInfo>,
@@ -77,56 +82,53 @@ impl Checks {
         let check_status = latest
             .and_then(|latest| latest.check_status)
             .or_else(|| info.check.as_ref().and_then(empty_status));
-        let health =
-            info.health_check.as_ref().filter(|check| Probe::from_health_check(check).is_some());
-        let health = health.map(|check| {
-            let schedule = Schedule::new(
-                command_start,
-                check.delay_seconds(),
-                check.interval_seconds(),
-                check.timeout_seconds(),
-            );
-            (schedule, Health::new(command_start, check, healthy, failures))
-        });
-        let check = info.check.as_ref().filter(|check| Probe::from_check(check).is_some());
-        let check = check.map(|check| {
-            Schedule::new(
-                command_start,
-                check.delay_seconds(),
-                check.interval_seconds(),
-                check.timeout_seconds(),
-            )
-        });
-        let has_checks = health.is_some() || check.is_some();
-        has_checks.then_some(Checks { health, check, healthy, check_status, postponed: None })
+        let ready = latest.and_then(|latest| latest.ready);
+        let (mut schedules, mut health) = (Vec::new(), Vec::new());
+        for kind in CheckKind::PERIODIC.into_iter().filter(|kind| kind.probe(info).is_some()) {
+            let definition = kind.definition(info);
+            let (delay, interval, timeout) = match (definition, &info.check) {
+                (Some(check), _) => {
+                    (check.delay_seconds(), check.interval_seconds(), check.timeout_seconds())
+                }
+                (None, Some(check)) => {
+                    (check.delay_seconds(), check.interval_seconds(), check.timeout_seconds())
+                }
+                (None, None) => continue,
+            };
+            if kind != CheckKind::Readiness || ready.is_none() {
+                schedules.push((kind, Schedule::new(command_start, delay, interval, timeout)));
+            }
+            if let Some(check) = definition.filter(|_| kind.is_health()) {
+                health.push((kind, Health::new(command_start, check, healthy, failures)));
+            }
+        }
+        let has_checks = !schedules.is_empty();
+        has_checks.then_some(Checks {
+            schedules,
+            health,
+            ready,
+            healthy,
+            check_status,
+            postponed: None,
+        })
     }
 
     /// Returns the monotonic time of the check's next run.
     pub(crate) fn due_ns(&self, kind: CheckKind) -> Option<u64> {
-        match kind {
-            CheckKind::Health => self.health.as_ref()?.0.due_ns(),
-            CheckKind::Check => self.check.as_ref()?.due_ns(),
-        }
+        self.schedules.iter().find(|(other, _)| *other == kind)?.1.due_ns()
     }
 
     fn schedule_mut(&mut self, kind: CheckKind) -> Option<&mut Schedule> {
-        match kind {
-            CheckKind::Health => self.health.as_mut().map(|(schedule, _)| schedule),
-            CheckKind::Check => self.check.as_mut(),
-        }
+        Some(&mut self.schedules.iter_mut().find(|(other, _)| *other == kind)?.1)
     }
 
-    /// Returns the number of consecutive health check failures.
+    /// Returns the highest number of consecutive failures among the health checks.
     pub(crate) fn health_failures(&self) -> u32 {
-        self.health.as_ref().map_or(0, |(_, health)| health.failures())
+        self.health.iter().map(|(_, health)| health.failures()).max().unwrap_or(0)
     }
 
     pub(crate) fn stop(&mut self) {
-        for kind in CheckKind::ALL {
-            if let Some(schedule) = self.schedule_mut(kind) {
-                schedule.stop();
-            }
-        }
+        self.schedules.iter_mut().for_each(|(_, schedule)| schedule.stop());
     }
 
     pub(crate) fn begin(
@@ -135,10 +137,7 @@ impl Checks {
         info: &v1::TaskInfo,
         kind: CheckKind,
     ) -> Option<Check> {
-        let probe = match kind {
-            CheckKind::Health => Probe::from_health_check(info.health_check.as_ref()?)?,
-            CheckKind::Check => Probe::from_check(info.check.as_ref()?)?,
-        };
+        let probe = kind.probe(info)?;
         let timeout = self.schedule_mut(kind)?.begin()?;
         Some(Check { framework: framework.clone(), kind, probe, timeout })
     }
@@ -153,25 +152,55 @@ impl Checks {
     ) -> Option<CheckAction> {
         self.schedule_mut(kind)?.finish(now)?;
         Some(match kind {
-            CheckKind::Health => self.evaluate_health(now, outcome),
+            CheckKind::Health | CheckKind::FurtherHealth(_) => {
+                self.evaluate_health(now, kind, outcome)
+            }
+            CheckKind::Readiness => self.evaluate_readiness(info, outcome),
+            CheckKind::PreStop => CheckAction::Unchanged,
             CheckKind::Check => self.evaluate_check(info, outcome),
         })
     }
 
-    fn evaluate_health(&mut self, now: Now, outcome: &CheckOutcome) -> CheckAction {
-        let (Some(result), Some((_, health))) = (outcome.verdict(), &mut self.health) else {
+    fn evaluate_health(
+        &mut self,
+        now: Now,
+        kind: CheckKind,
+        outcome: &CheckOutcome,
+    ) -> CheckAction {
+        let health = self.health.iter_mut().find(|(other, _)| *other == kind);
+        let (Some(result), Some((_, health))) = (outcome.verdict(), health) else {
             return CheckAction::Unchanged;
         };
         let action = health.evaluate(now, result.is_ok());
         if action == HealthAction::Unchanged {
             return CheckAction::Unchanged;
         }
-        self.healthy = Some(result.is_ok());
         let message = result.err().map(|cause| match health.failures() {
             1 => format!("The health check failed: {cause}"),
             failures => format!("The health check failed {failures} times in a row: {cause}"),
         });
+        let all_pass = self.health.iter().all(|(_, health)| health.is_passing());
+        if action == HealthAction::Healthy && !all_pass {
+            return CheckAction::Unchanged;
+        }
+        self.healthy = Some(all_pass);
         CheckAction::Report { message, kill: action == HealthAction::Kill }
+    }
+
+    fn evaluate_readiness(&mut self, info: &v1::TaskInfo, outcome: &CheckOutcome) -> CheckAction {
+        let http = CheckKind::Readiness.definition(info).and_then(|check| check.http.as_ref());
+        let passed = match (outcome, http.filter(|http| !http.statuses.is_empty())) {
+            (CheckOutcome::HttpStatus(code), Some(http)) => {
+                http.statuses.contains(&u32::from(*code))
+            }
+            _ => outcome.verdict() == Some(Ok(())),
+        };
+        if !passed {
+            return CheckAction::Unchanged;
+        }
+        self.schedules.retain(|(kind, _)| *kind != CheckKind::Readiness);
+        self.ready = Some(true);
+        CheckAction::Report { message: None, kill: false }
     }
 
     fn evaluate_check(&mut self, info: &v1::TaskInfo, outcome: &CheckOutcome) -> CheckAction {
@@ -197,14 +226,15 @@ impl Checks {
         if self.postponed.is_some() || latest.state() != TaskState::TaskRunning {
             return None;
         }
-        let reason = match kind {
-            CheckKind::Health => Reason::TaskHealthCheckStatusUpdated,
-            CheckKind::Check => Reason::TaskCheckStatusUpdated,
+        let reason = match kind.is_health() {
+            true => Reason::TaskHealthCheckStatusUpdated,
+            false => Reason::TaskCheckStatusUpdated,
         };
         Some(v1::TaskStatus {
             reason: Some(reason as i32),
             timestamp: Some(now.unix_secs_f64()),
             healthy: self.healthy,
+            ready: self.ready,
             check_status: self.check_status,
             ..latest.clone()
         })
@@ -213,7 +243,9 @@ impl Checks {
     /// Takes the check whose status update was postponed because the task had too many unacknowledged updates. Returns
     /// `None` if the task's status `latest` already shows the current check results.
     pub(crate) fn take_postponed(&mut self, latest: &v1::TaskStatus) -> Option<CheckKind> {
-        let differs = latest.healthy != self.healthy || latest.check_status != self.check_status;
+        let differs = latest.healthy != self.healthy
+            || latest.ready != self.ready
+            || latest.check_status != self.check_status;
         self.postponed.take().filter(|_| differs)
     }
 }

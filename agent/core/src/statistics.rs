@@ -56,12 +56,12 @@ impl Statistics {
                 self.checks_unavailable += 1;
                 return;
             }
-            (CheckKind::Health, _) => outcome.verdict().is_some_and(|verdict| verdict.is_err()),
-            (CheckKind::Check, _) => matches!(outcome, CheckOutcome::Failed(_)),
+            _ if kind.is_health() => outcome.verdict().is_some_and(|verdict| verdict.is_err()),
+            _ => matches!(outcome, CheckOutcome::Failed(_)),
         };
-        let (total_count, failed_count) = match kind {
-            CheckKind::Health => (&mut self.health_checks, &mut self.health_checks_failed),
-            CheckKind::Check => (&mut self.checks, &mut self.checks_failed),
+        let (total_count, failed_count) = match kind.is_health() {
+            true => (&mut self.health_checks, &mut self.health_checks_failed),
+            false => (&mut self.checks, &mut self.checks_failed),
         };
         *total_count += 1;
         *failed_count += u64::from(failed);

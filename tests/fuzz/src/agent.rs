@@ -100,7 +100,7 @@ pub(super) fn messages(data: &[u8]) {
                     2 => CheckOutcome::Failed("it took too long".to_owned()),
                     _ => CheckOutcome::Unavailable("no launcher".to_owned()),
                 };
-                let kind = CheckKind::ALL[usize::from(kind / 8 % 2)];
+                let kind = CheckKind::PERIODIC[usize::from(kind / 8 % 2)];
                 core.handle(
                     now,
                     Input::Container(ContainerEvent::Checked { container, kind, outcome }),

@@ -54,9 +54,13 @@ impl Health {
         self.failures
     }
 
+    pub(super) fn is_passing(&self) -> bool {
+        self.has_passed && self.failures == 0
+    }
+
     pub(super) fn evaluate(&mut self, now: Now, passed: bool) -> HealthAction {
         if passed {
-            let already_reported = self.has_passed && self.failures == 0;
+            let already_reported = self.is_passing();
             self.has_passed = true;
             self.failures = 0;
             return if already_reported { HealthAction::Unchanged } else { HealthAction::Healthy };

@@ -26,6 +26,7 @@ pub(crate) fn of_task(info: &v1::TaskInfo) -> v1::TaskInfo {
         container: info.container.as_ref().and_then(clone_if_small),
         health_check: info.health_check.as_ref().and_then(clone_if_small),
         check: info.check.as_ref().and_then(clone_if_small),
+        lifecycle: info.lifecycle.as_ref().and_then(clone_if_small),
         kill_policy: info.kill_policy,
         max_completion_time: info.max_completion_time,
         ..v1::TaskInfo::default()

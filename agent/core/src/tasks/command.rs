@@ -62,6 +62,10 @@ impl Core {
         kind: CheckKind,
         outcome: &CheckOutcome,
     ) {
+        if kind == CheckKind::PreStop {
+            // The task is stopped whether or not the command succeeded.
+            return self.send_sigterm(key);
+        }
         let action = self.update_task(key, |task| task.finish_check(now, kind, outcome));
         let Some(action) = action.flatten() else { return };
         self.statistics.count_check(kind, outcome);

@@ -73,6 +73,7 @@ fn description(task: &Task) -> v1::TaskInfo {
 #[expect(deprecated, reason = "frameworks can still set an image's `credential`")]
 fn remove_confidential(info: &mut v1::TaskInfo) {
     info.check = None;
+    info.lifecycle = None;
     if let Some(check) = &mut info.health_check {
         check.command = None;
     }

@@ -78,7 +78,10 @@ impl Core {
         } else {
             self.persist_task(key, Vec::new());
         }
-        self.send_sigterm(key);
+        match self.tasks.get(key).and_then(|task| task.pre_stop(&key.0, grace)) {
+            Some(effect) => self.output.push(effect),
+            None => self.send_sigterm(key),
+        }
     }
 
     /// Kills a task whose framework was removed or whose agent is leaving. The grace period is capped at the agent's

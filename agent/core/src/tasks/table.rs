@@ -134,6 +134,7 @@ fn reschedule(timers: &mut Timers<TaskTimer>, key: &TaskKey, old: Deadlines, new
     let check = |kind| TaskTimer::Check(key.clone(), kind);
     timers.reschedule(old.kill_ns, new.kill_ns, || TaskTimer::Kill(key.clone()));
     timers.reschedule(old.completion_ns, new.completion_ns, || TaskTimer::Completion(key.clone()));
-    timers.reschedule(old.health_ns, new.health_ns, || check(CheckKind::Health));
-    timers.reschedule(old.check_ns, new.check_ns, || check(CheckKind::Check));
+    for (index, kind) in CheckKind::PERIODIC.into_iter().enumerate() {
+        timers.reschedule(old.checks_ns[index], new.checks_ns[index], || check(kind));
+    }
 }

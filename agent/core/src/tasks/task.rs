@@ -64,8 +64,8 @@ pub(crate) struct Assignment {
 pub(super) struct Deadlines {
     pub(super) kill_ns: Option<u64>,
     pub(super) completion_ns: Option<u64>,
-    pub(super) health_ns: Option<u64>,
-    pub(super) check_ns: Option<u64>,
+    /// The next runs of [`CheckKind::PERIODIC`].
+    pub(super) checks_ns: [Option<u64>; CheckKind::PERIODIC.len()],
 }
 
 impl Task {
@@ -146,8 +146,7 @@ impl Task {
         Deadlines {
             kill_ns: self.kill.and_then(|kill| kill.due_ns),
             completion_ns: self.completion_due_ns,
-            health_ns: check(CheckKind::Health),
-            check_ns: check(CheckKind::Check),
+            checks_ns: CheckKind::PERIODIC.map(check),
         }
     }
 

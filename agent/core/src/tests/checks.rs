@@ -5,6 +5,7 @@ use mezzo_agent_container::{CheckKind, CheckOutcome, ContainerEvent, ObservedSta
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState::{self, TaskKilled, TaskKilling, TaskRunning};
 use mezzo_proto::v1::framework_info::capability;
+use mezzo_proto::v1::task_info::Lifecycle;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_types::ContainerId;
 use proptest::prelude::*;
@@ -112,6 +113,59 @@ fn take_updates(world: &mut World) -> Vec<(TaskState, Option<bool>, Option<Reaso
 
 const HEALTH: Option<Reason> = Some(Reason::TaskHealthCheckStatusUpdated);
 const CHECK: Option<Reason> = Some(Reason::TaskCheckStatusUpdated);
+
+fn world_with_lifecycle(
+    health: Option<v1::HealthCheck>,
+    lifecycle: Lifecycle,
+) -> (World, ContainerId) {
+    let lifecycle = Some(Box::new(lifecycle));
+    world_with_running_task(&v1::TaskInfo { lifecycle, ..checked_task(health, None) })
+}
+
+#[test]
+fn task_is_healthy_only_while_all_health_checks_pass() {
+    let lifecycle = Lifecycle { health_checks: vec![quick_health()], ..Lifecycle::default() };
+    let (mut world, container) = world_with_lifecycle(Some(quick_health()), lifecycle);
+    let (first, second) = (CheckKind::Health, CheckKind::FurtherHealth(0));
+    for (kind, outcome, reported) in [
+        (first, PASS, None),
+        (second, PASS, Some(true)),
+        (second, FAIL, Some(false)),
+        (first, FAIL, Some(false)),
+        (first, PASS, None),
+        (second, PASS, Some(true)),
+    ] {
+        world.advance(1.0);
+        finish_check(&mut world, &container, kind, outcome);
+        let expected = reported.map(|_| (TaskRunning, reported, HEALTH));
+        assert_eq!(take_updates(&mut world), expected.as_slice());
+    }
+}
+
+#[test]
+fn readiness_check_runs_until_it_gets_a_listed_status() {
+    let http =
+        v1::health_check::HttpCheckInfo { port: 80, statuses: vec![404], ..Default::default() };
+    let mut check = v1::HealthCheck { http: Some(http), ..quick_health() };
+    check.set_type(v1::health_check::Type::Http);
+    let lifecycle = Lifecycle { readiness_check: Some(check), ..Lifecycle::default() };
+    let (mut world, container) = world_with_lifecycle(None, lifecycle);
+    for status in [200, 500, 500, 500, 404] {
+        assert_eq!(take_updates(&mut world), []);
+        world.advance(1.0);
+        assert_eq!(requested_checks(&mut world), [CheckKind::Readiness]);
+        finish_check(
+            &mut world,
+            &container,
+            CheckKind::Readiness,
+            CheckOutcome::HttpStatus(status),
+        );
+    }
+    let record = &world.records.tasks[&("f".to_owned(), "t".to_owned())];
+    assert_eq!(record.updates[0].ready, Some(true));
+    world.advance(2.0);
+    assert_eq!(requested_checks(&mut world), []);
+}
 
 #[test]
 fn check_runs_after_delay_and_then_at_intervals() {

@@ -170,6 +170,7 @@ impl Master {
             executor_id: latest.executor_id.clone(),
             container_status: latest.container_status.clone(),
             healthy: latest.healthy,
+            ready: latest.ready,
             ..from_master(now, id, Some(agent), latest.state(), reason, message)
         };
         self.send_status(framework, status, Position(0));

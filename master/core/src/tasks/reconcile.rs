@@ -131,6 +131,7 @@ fn latest_status(now: Now, task: &Task, partition_aware: bool) -> mezzo_proto::v
             if let Some(last) = &task.last_status {
                 status.container_status = last.container_status.clone();
                 status.healthy = last.healthy;
+                status.ready = last.ready;
                 status.check_status = last.check_status;
             }
             status

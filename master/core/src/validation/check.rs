@@ -9,20 +9,44 @@ use v1::environment::variable::Type as VariableType;
 /// argument for each probe, up to ten times per second.
 const COMMAND_BYTES_MAX: usize = 64 << 10;
 
-/// Validates a task's `health_check` and `check`. The error begins with the field name.
+/// Maximum length of `lifecycle.health_checks`. The agent has a timer for each.
+const FURTHER_HEALTH_CHECKS_MAX: usize = 7;
+
+/// Validates a task's `health_check`, `check` and `lifecycle`. The error begins with the field name.
 pub(super) fn of_task(task: &v1::TaskInfo) -> Result<(), String> {
     if let Some(check) = &task.health_check {
-        validate_health_check(check)?;
+        validate_health_check("health_check", check)?;
     }
     if let Some(info) = &task.check {
         validate_check(info)?;
     }
-    Ok(())
+    match &task.lifecycle {
+        Some(_) if task.command.is_none() || task.executor.is_some() => {
+            Err("lifecycle is allowed only in a task with a 'command' and no 'executor'".to_owned())
+        }
+        Some(lifecycle) => validate_lifecycle(lifecycle),
+        None => Ok(()),
+    }
 }
 
-fn validate_health_check(check: &v1::HealthCheck) -> Result<(), String> {
+fn validate_lifecycle(lifecycle: &v1::task_info::Lifecycle) -> Result<(), String> {
+    let count = lifecycle.health_checks.len();
+    if count > FURTHER_HEALTH_CHECKS_MAX {
+        return Err(format!(
+            "lifecycle.health_checks has {count} entries: it may have at most {FURTHER_HEALTH_CHECKS_MAX}"
+        ));
+    }
+    for (index, check) in lifecycle.health_checks.iter().enumerate() {
+        validate_health_check(&format!("lifecycle.health_checks[{index}]"), check)?;
+    }
+    if let Some(check) = &lifecycle.readiness_check {
+        validate_health_check("lifecycle.readiness_check", check)?;
+    }
+    lifecycle.pre_stop.iter().try_for_each(|command| check_command("lifecycle.pre_stop", command))
+}
+
+fn validate_health_check(field: &str, check: &v1::HealthCheck) -> Result<(), String> {
     use v1::health_check::Type;
-    let field = "health_check";
     match parse_type(field, check.r#type)? {
         Type::Command => match &check.command {
             Some(info) => check_command(&format!("{field}.command"), info)?,
@@ -236,6 +260,17 @@ mod tests {
         assert_eq!(of_task(&with_check(check.clone())), Ok(()));
         make_invalid(&mut check);
         of_task(&with_check(check)).expect_err("must be refused")
+    }
+
+    #[test]
+    fn lifecycle_is_validated_like_other_checks() {
+        let error = |health_checks| {
+            let lifecycle = v1::task_info::Lifecycle { health_checks, ..Default::default() };
+            let (command, lifecycle) = (Some(Default::default()), Some(Box::new(lifecycle)));
+            of_task(&v1::TaskInfo { command, lifecycle, ..Default::default() }).unwrap_err()
+        };
+        assert!(error(vec![Default::default()]).starts_with("lifecycle.health_checks[0] has no"));
+        assert!(error(vec![Default::default(); 8]).ends_with("at most 7"));
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! Transitions that only command tasks have. For other tasks, the executor runs the checks and enforces the time limit.
 
-use mezzo_agent_container::{CheckKind, CheckOutcome};
+use std::time::Duration;
+
+use mezzo_agent_container::{Check, CheckKind, CheckOutcome};
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
 use mezzo_types::{FrameworkId, Now};
@@ -9,6 +11,9 @@ use crate::checks::{CheckAction, Checks};
 use crate::effect::{Effect, TaskStage};
 use crate::tasks::Task;
 use crate::time::{duration, elapsed_since};
+
+/// The end of the grace period that a pre-stop command cannot use, so that the task always gets its stop signal.
+const SIGNAL_TIME: Duration = Duration::from_secs(2);
 
 impl Task {
     pub(crate) fn start_command(&mut self, now: Now, pid: i32) {
@@ -51,6 +56,15 @@ impl Task {
         let container = self.container.clone()?;
         let check = self.checks.as_mut()?.begin(framework, self.spec.info(), kind)?;
         Some(Effect::Check { container, check: Box::new(check) })
+    }
+
+    /// Returns the effect that runs the task's pre-stop command, if it has one and `grace` leaves time for it.
+    pub(crate) fn pre_stop(&self, framework: &FrameworkId, grace: Duration) -> Option<Effect> {
+        let kind = CheckKind::PreStop;
+        let probe = kind.probe(self.info()).filter(|_| !grace.is_zero())?;
+        let timeout = Some(grace - SIGNAL_TIME.min(grace / 2));
+        let check = Box::new(Check { framework: framework.clone(), kind, probe, timeout });
+        Some(Effect::Check { container: self.container.clone()?, check })
     }
 
     /// Evaluates the outcome of a check. Returns `None` if that check was not running.
