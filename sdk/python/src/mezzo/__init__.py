@@ -10,9 +10,11 @@ from mezzo.environment import Environment
 from mezzo.errors import (
     AddressError,
     CallRefused,
+    Conflict,
     Disconnected,
     Ended,
     EnvironmentVariableError,
+    Fenced,
     IdentityError,
     MezzoError,
     NotReady,
@@ -24,6 +26,7 @@ from mezzo.executor import Executor, ExecutorDriver
 from mezzo.identity import Identity
 from mezzo.networks import on_network, port_mapping, ports
 from mezzo.scheduler import Scheduler, SchedulerDriver
+from mezzo.state import Lease, Namespace
 from mezzo.tasks import (
     TERMINAL_STATES,
     is_terminal,
@@ -36,15 +39,19 @@ from mezzo.tasks import (
 __all__ = [
     "AddressError",
     "CallRefused",
+    "Conflict",
     "Disconnected",
     "Ended",
     "Environment",
     "EnvironmentVariableError",
     "Executor",
     "ExecutorDriver",
+    "Fenced",
     "Identity",
     "IdentityError",
+    "Lease",
     "MezzoError",
+    "Namespace",
     "NotReady",
     "Protocol",
     "Scheduler",

@@ -1,10 +1,11 @@
 """A subscription over HTTP, with one connection for events and another for calls."""
 
+import contextlib
 import http.client
 import socket
 import ssl
 import threading
-from typing import Dict, Generic, Iterator, Optional, Tuple, Type, TypeVar, Union
+from typing import Dict, Generic, Iterable, Iterator, Optional, Tuple, Type, TypeVar, Union
 
 from google.protobuf.message import DecodeError, Message
 
@@ -192,33 +193,72 @@ class Connection(Generic[E]):
         return {"Content-Type": _MIME, "Accept": _MIME, **self._identity.headers()}
 
     def _connect(self) -> http.client.HTTPConnection:
-        host, port = self.address
-        connection = http.client.HTTPConnection(host, port, timeout=_CONNECT_TIMEOUT_S)
+        return _connect(self._server, self.address, self._identity)
+
+
+def _connect(
+    server: str, address: Address, identity: Union[Identity, ExecutorToken]
+) -> http.client.HTTPConnection:
+    host, port = address
+    connection = http.client.HTTPConnection(host, port, timeout=_CONNECT_TIMEOUT_S)
+    try:
+        connection.connect()
+        connection.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        connection.sock = identity.secure(connection.sock)
+    except ssl.SSLCertVerificationError as error:
+        connection.close()
+        raise Unreachable(
+            f"could not verify the certificate of the {server} at {addresses.show(address)}:"
+            f" {error.verify_message}"
+        ) from error
+    except IdentityError:
+        connection.close()
+        raise
+    except PermissionError as error:
+        connection.close()
+        raise Unreachable(
+            f"sent no credential to the {server} at {addresses.show(address)}:"
+            f" {error}"
+        ) from error
+    except OSError as error:
+        connection.close()
+        raise Unreachable(
+            f"no {server} answers at {addresses.show(address)}: {error}"
+        ) from error
+    return connection
+
+
+def request_any(
+    masters: Iterable[Address], path: str, call: bytes, identity: Identity, timeout: float
+) -> Tuple[Address, bytes]:
+    """Sends a call to each master at most once, and returns the leader's address and response."""
+    headers = {"Content-Type": _MIME, "Accept": _MIME, **identity.headers()}
+    untried, tried = list(masters), set()
+    last_error: MezzoError = NotReady("no master leads")
+    while untried:
+        address = untried.pop(0)
+        if address in tried:
+            continue
+        tried.add(address)
         try:
-            connection.connect()
-            connection.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            connection.sock = self._identity.secure(connection.sock)
-        except ssl.SSLCertVerificationError as error:
-            connection.close()
-            raise Unreachable(
-                f"could not verify the certificate of the {self._server} at {addresses.show(self.address)}:"
-                f" {error.verify_message}"
-            ) from error
-        except IdentityError:
-            connection.close()
-            raise
-        except PermissionError as error:
-            connection.close()
-            raise Unreachable(
-                f"sent no credential to the {self._server} at {addresses.show(self.address)}:"
-                f" {error}"
-            ) from error
-        except OSError as error:
-            connection.close()
-            raise Unreachable(
-                f"no {self._server} answers at {addresses.show(self.address)}: {error}"
-            ) from error
-        return connection
+            with contextlib.closing(_connect("master", address, identity)) as connection:
+                connection.sock.settimeout(timeout)
+                connection.request("POST", path, call, headers)
+                response = connection.getresponse()
+                if response.status == 200:
+                    return address, response.read()
+                text = _error_message(response)
+        except (Unreachable, OSError, http.client.HTTPException) as error:
+            last_error = Unreachable(f"the call to {addresses.show(address)} failed: {error}")
+            continue
+        leader = addresses.of_location(response.getheader("Location", ""))
+        if leader:
+            untried.insert(0, leader)
+        elif response.status == 503:
+            last_error = NotReady(text)
+        else:
+            raise CallRefused("master", f"POST {path}", response.status, text)
+    raise last_error
 
 
 def open_any(

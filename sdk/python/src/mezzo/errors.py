@@ -57,3 +57,16 @@ class Disconnected(MezzoError):
 
 class Ended(MezzoError):
     """The subscription has ended permanently."""
+
+
+class Fenced(MezzoError):
+    """The call needs a namespace's lease, and the caller does not hold it."""
+
+
+class Conflict(MezzoError):
+    """A write has changed nothing, because `key` has another `version` than expected."""
+
+    def __init__(self, key: str, version: int):
+        super().__init__(f"key {key!r} has changed, and now has version {version}; read it again")
+        self.key = key
+        self.version = version

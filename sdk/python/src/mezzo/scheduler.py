@@ -12,6 +12,7 @@ from mezzo.driver import Driver
 from mezzo.errors import Disconnected, Ended, MezzoError
 from mezzo.identity import Identity
 from mezzo.reconciliation import Reconciliation
+from mezzo.state import Lease
 
 _log = logging.getLogger("mezzo")
 
@@ -86,7 +87,8 @@ class SchedulerDriver(Driver):
     `master` is `host:port`, a comma-separated list that is tried in turn, or `file:///path` of a
     file that contains either form. The driver follows redirects to the leader, and reconnects
     with the same framework id. `identity` holds the credentials and certificates;
-    `Identity.from_environment()` reads those of the `mezzo` command.
+    `Identity.from_environment()` reads those of the `mezzo` command. With `lease`, the master
+    ends the subscription when that lease ends.
 
     Methods that call the master are thread-safe. They return when the master has accepted the
     call, or raise `CallRefused` or `Disconnected`. Times are in seconds.
@@ -103,11 +105,13 @@ class SchedulerDriver(Driver):
         offer_constraints: Optional[v1.scheduler.OfferConstraints] = None,
         implicit_reconciliation: Optional[float] = None,
         identity: Identity = Identity(),
+        lease: Optional[Lease] = None,
     ):
         super().__init__("mezzo-scheduler")
         self._scheduler = scheduler
         self._detector = Detector(master, MASTER_PORT)
         self._identity = identity
+        self._lease = lease
         self._acknowledge = acknowledge
         self._framework = v1.FrameworkInfo()
         self._framework.CopyFrom(framework)
@@ -343,6 +347,9 @@ class SchedulerDriver(Driver):
         call.subscribe.suppressed_roles.extend(sorted(self._suppressed_roles))
         if self._constraints is not None:
             call.subscribe.offer_constraints.CopyFrom(self._constraints)
+        if self._lease is not None:
+            call.subscribe.fence.namespace = self._lease.name
+            call.subscribe.fence.epoch = self._lease.epoch
         if self._framework.HasField("id"):
             call.framework_id.CopyFrom(self._framework.id)
         connection = open_any(
