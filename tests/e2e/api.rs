@@ -2,6 +2,7 @@
 
 mod allocation;
 mod executors;
+mod framework_state;
 pub mod http;
 mod mesos_clients;
 mod operators;

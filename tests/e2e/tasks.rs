@@ -1,5 +1,6 @@
 //! Tasks and the resources that they use.
 
+mod dns;
 mod gpus;
 mod guards;
 mod health;

@@ -67,6 +67,16 @@ const TO_BUILD: &[Package] = &[
 
 const TO_TEST: &[Package] = &[
     Package {
+        package: "bind9-dnsutils",
+        reason: "provides the DNS client dig",
+        is_present: || on_path("dig"),
+    },
+    Package {
+        package: "dnsmasq-base",
+        reason: "answers forwarded DNS queries",
+        is_present: || Path::new("/usr/sbin/dnsmasq").exists(),
+    },
+    Package {
         package: "python3-venv",
         reason: "runs pymesos, an independent Mesos client",
         is_present: || succeeds("python3", &["-c", "import venv, ensurepip"]),

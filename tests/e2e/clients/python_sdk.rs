@@ -171,3 +171,12 @@ fn framework_uses_tls_and_rejects_impostor() {
         "{first_error}"
     );
 }
+
+#[test]
+fn scheduler_keeps_framework_state_through_a_follower() {
+    let _ = &*PYTHON;
+    let mut masters = Masters::bootstrap(2).expect("the masters should start");
+    let follower = 1 - masters.leader().expect("a master should be leader");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/clients/python_state.py");
+    python(&[script, masters.address(follower)]);
+}

@@ -449,6 +449,15 @@ fn master_table(fixture: &Fixture) -> Vec<String> {
     rows.push(unary_grpc_row("mezzo.v1.master.Masters/Backup", &empty_message));
     rows.push(unary_grpc_row("mezzo.v1.master.Allocation/Explain", &framed(&explain)));
     rows.push(unary_grpc_row("mezzo.internal.v1.AgentLink/Connect", &empty_message));
+    rows.push(unary_grpc_row("mezzo.internal.v1.Names/Lookup", &empty_message));
+    rows.push(unary_grpc_row("mezzo.v1.state.State/Invoke", &empty_message));
+    rows.push(fixture.master_row(
+        "POST /api/v1/state",
+        "POST",
+        "/api/v1/state",
+        ResponseKind::Unary,
+        b"{}",
+    ));
     rows.push(unary_grpc_row("mezzo.replicated_log.v1.ReplicatedLog/Messages", &empty_message));
     rows.push(unary_grpc_row("mezzo.replicated_log.v1.ReplicatedLog/State", &empty_message));
 

@@ -4,6 +4,7 @@
 //! (`fuzz/`). The test `fuzz` runs them for a minute in every test run and also limits the memory used per input.
 
 mod agent;
+mod framework_state;
 mod framing;
 mod launcher;
 mod layers;
@@ -47,6 +48,16 @@ pub const TARGETS: &[Target] = &[
     Target { name: "master_inputs", body: master::inputs, seeds: seeds::master_inputs },
     Target { name: "master_calls", body: master_world::messages, seeds: seeds::tapes },
     Target { name: "offer_operations", body: master_world::operations, seeds: seeds::tapes },
+    Target {
+        name: "state_calls",
+        body: framework_state::calls,
+        seeds: framework_state::call_seeds,
+    },
+    Target {
+        name: "dns_query",
+        body: framework_state::dns_query,
+        seeds: framework_state::dns_seeds,
+    },
     Target { name: "launcher_packets", body: launcher::packets, seeds: seeds::launcher_packets },
     Target { name: "image_layers", body: layers::archive, seeds: layers::seeds },
 ];
