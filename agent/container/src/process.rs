@@ -84,7 +84,7 @@ pub struct ProcessSpec {
     /// so capabilities in the container give no control over them.
     #[prost(bool, tag = "23")]
     pub user_namespace: bool,
-    /// Gives the container a network with only a loopback interface.
+    /// Gives the container a network with only a loopback interface. Only agents of the previous release set this field.
     #[prost(bool, tag = "24")]
     pub network_namespace: bool,
     /// Size of the private `/dev/shm`; 0 for the kernel's default.
@@ -106,6 +106,13 @@ pub struct ProcessSpec {
     /// `pid_namespace`.
     #[prost(bool, tag = "30")]
     pub nested_pid_namespace: bool,
+    /// Joins an existing network namespace, whose descriptor is passed with the request.
+    #[prost(bool, tag = "31")]
+    pub join_network: bool,
+    /// Files that cover files of the host, such as `/etc/resolv.conf`, in a container without `rootfs`. A target that
+    /// does not exist is skipped. Needs a mount namespace.
+    #[prost(message, repeated, tag = "32")]
+    pub replaced_files: Vec<Mount>,
 }
 
 /// Arguments of setrlimit(2).

@@ -13,7 +13,7 @@ use mezzo_agent_sys::{
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
 use nix::mount::{MsFlags, mount};
-use nix::sched::{CloneFlags, unshare};
+use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::prctl::set_dumpable;
 use nix::sys::resource::{Resource, rlim_t, setrlimit};
 use nix::sys::stat::{Mode, SFlag, fstat, umask};
@@ -140,7 +140,9 @@ fn prepare(
             .map_err(|error| Failure::new(Step::Secrets, errno_of(&error)))?;
     }
     set_oom_score(child_context, spec.oom_score_adj.min(1000))?;
-    if spec.network_namespace {
+    if let Some(namespace) = &files.network_namespace {
+        setns(namespace, CloneFlags::CLONE_NEWNET).map_err(failed_at(Step::Network))?;
+    } else if spec.network_namespace {
         isolate_network().map_err(|error| Failure::new(Step::Network, errno_of(&error)))?;
     }
     if spec.mount_namespace {

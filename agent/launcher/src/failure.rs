@@ -143,7 +143,7 @@ impl fmt::Display for Failure {
             ),
             Step::Rootfs => f.write_str("set up the root file system"),
             Step::Volume => f.write_str("mount a volume (see the task's stderr)"),
-            Step::Network => f.write_str("create the network namespace"),
+            Step::Network => f.write_str("enter the network namespace"),
             Step::UserNamespace => f.write_str("enter the user namespace"),
             Step::Exec => f.write_str("execute the command"),
         }?;

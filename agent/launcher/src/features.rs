@@ -18,7 +18,7 @@ pub(crate) const UNKNOWN_REQUEST: &str = "the request asks for nothing that this
 pub(crate) struct Features(pub u64);
 
 /// Feature names in the order of their bits. Add new names only at the end.
-const NAMES: [&str; 14] = [
+const NAMES: [&str; 15] = [
     "confinement",
     "secret files",
     "system call filters",
@@ -33,6 +33,7 @@ const NAMES: [&str; 14] = [
     "terminals",
     "anonymous volumes, tmpfs options and links in images",
     "stop signals and commands that are process 1",
+    "container networks",
 ];
 
 impl Features {
@@ -51,6 +52,7 @@ impl Features {
     pub const TERMINAL: Features = Features(1 << 11);
     pub const MOUNT_OPTIONS: Features = Features(1 << 12);
     pub const INIT_OPTIONS: Features = Features(1 << 13);
+    pub const NETWORKS: Features = Features(1 << 14);
 
     pub fn required_by(spec: &ProcessSpec) -> Features {
         let has_options = |mount: &Mount| match mount.source {
@@ -77,6 +79,7 @@ impl Features {
             (Features::IMAGES, spec.user_namespace || spec.network_namespace || spec.shm_bytes > 0),
             (Features::MOUNT_OPTIONS, spec.mounts.iter().any(has_options)),
             (Features::MOUNT_OPTIONS, spec.rootfs.iter().any(|root| !root.links.is_empty())),
+            (Features::NETWORKS, spec.join_network),
             (Features::TERMINAL, spec.terminal),
             (Features::INIT_OPTIONS, spec.stop_signal.is_some() || spec.nested_pid_namespace),
             (Features::LIMITS, !spec.rlimits.is_empty() || spec.ambient_capabilities != 0),

@@ -40,6 +40,11 @@ pub(crate) fn set_up(plan: &ExecPlan) -> Result<(), Failure> {
     };
 
     let Some(rootfs) = &spec.rootfs else {
+        for mount in &spec.replaced_files {
+            OpenMount::new(mount, &mut overlays, None, owners)
+                .and_then(|file| file.cover_host_file())
+                .map_err(|error| volume_failure(plan, path(&mount.target), &error))?;
+        }
         if spec.pid_namespace {
             mount_proc(spec)?;
         }

@@ -32,13 +32,16 @@ pub struct LaunchFiles<F> {
     pub pause: Option<F>,
     /// The user namespace, if [`ProcessSpec::user_namespace`] is set.
     pub user_namespace: Option<F>,
+    /// The network namespace, if [`ProcessSpec::join_network`] is set.
+    pub network_namespace: Option<F>,
 }
 
 impl<F: AsFd> LaunchFiles<F> {
     pub(crate) fn descriptors(&self) -> Vec<BorrowedFd<'_>> {
         let required = [&self.directory].into_iter().chain(&self.stdio).chain([&self.exit_file]);
         let optional = self.cgroup_procs.iter().chain(&self.late_limit).chain(&self.pause);
-        required.chain(optional).chain(&self.user_namespace).map(AsFd::as_fd).collect()
+        let namespaces = self.user_namespace.iter().chain(&self.network_namespace);
+        required.chain(optional).chain(namespaces).map(AsFd::as_fd).collect()
     }
 }
 
@@ -48,6 +51,7 @@ impl LaunchFiles<OwnedFd> {
         spec: &ProcessSpec,
         mut descriptors: Vec<OwnedFd>,
     ) -> Result<Self, String> {
+        let network_namespace = descriptors.pop_if(|_| spec.join_network);
         let user_namespace = descriptors.pop_if(|_| spec.user_namespace);
         let pause = descriptors.pop_if(|_| spec.pause);
         let late_limit = descriptors.pop_if(|_| !spec.late_limit.is_empty());
@@ -63,6 +67,7 @@ impl LaunchFiles<OwnedFd> {
                     late_limit,
                     pause,
                     user_namespace,
+                    network_namespace,
                 })
             }
             _ => Err(format!(

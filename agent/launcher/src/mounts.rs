@@ -166,6 +166,17 @@ impl<'a> OpenMount<'a> {
         mount_tmpfs_at(&self.open_target(true, owners)?, flags, &options.join(","))
     }
 
+    /// Mounts the source over a file of the host, if that file exists. A symbolic link is covered itself: the kernel
+    /// would drop a mount on the link's destination when a program such as systemd-resolved replaces that file.
+    pub fn cover_host_file(&self) -> io::Result<()> {
+        let source = self.source.as_ref().ok_or(Errno::EINVAL)?;
+        let how = OpenHow::new().flags(OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC);
+        match openat2(AT_FDCWD, self.target(), how) {
+            Err(Errno::ENOENT) => Ok(()),
+            target => attach_mount_at(source.as_fd(), target?.as_fd()),
+        }
+    }
+
     /// Opens the mount point, and refuses a link to the container's root directory. A process that joins the container
     /// later, such as a command check, would get a volume on `/` as its root directory.
     fn open_target(&self, is_directory: bool, owners: Owners) -> io::Result<OwnedFd> {

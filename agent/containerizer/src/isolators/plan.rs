@@ -1,6 +1,7 @@
 //! The plan of a launch, to which each isolator adds its part.
 
 use std::os::fd::OwnedFd;
+use std::sync::Arc;
 
 use mezzo_agent_accounting::{Device, Devices, Grant};
 use mezzo_agent_container::ProcessSpec;
@@ -25,6 +26,8 @@ pub struct IsolationPlan {
     pub(crate) cdi: CdiSelection,
     /// The files that those entries add to a container with an image.
     pub(crate) driver: DriverFiles,
+    /// The container's own network namespace.
+    pub(crate) network_namespace: Option<Arc<OwnedFd>>,
 }
 
 impl IsolationPlan {

@@ -191,6 +191,7 @@ fn send_launch_request(
         late_limit: plan.late_limit_file.as_ref().map(AsFd::as_fd),
         pause: pause_socket.as_ref().map(AsFd::as_fd),
         user_namespace: user_namespace.as_ref().map(AsFd::as_fd),
+        network_namespace: plan.network_namespace.as_ref().map(AsFd::as_fd),
     };
     let (mailboxes, id) = (services.link.mailboxes.clone(), container.id.clone());
     let (sender, receiver) = oneshot::channel();

@@ -218,6 +218,7 @@ impl<'a> Setup<'a> {
             late_limit: self.late_limit.as_ref().map(AsFd::as_fd),
             pause: None,
             user_namespace: None,
+            network_namespace: None,
         };
         self.fixture.client().launch(self.spec, &files)
     }

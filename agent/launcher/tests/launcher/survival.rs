@@ -164,6 +164,7 @@ fn refuses_invalid_requests_with_message() {
         late_limit: None,
         pause: None,
         user_namespace: None,
+        network_namespace: None,
     };
     check(client.launch(spec(), &files).map(drop), RefusalCode::Invalid, "exit status file");
     let exit_file = tempfile::tempfile().expect("file");
