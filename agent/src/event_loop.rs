@@ -306,6 +306,7 @@ impl EventLoop {
             ContainerEvent::Destroyed { container } => self.agent.launch_times.forget(container),
             ContainerEvent::Pulling { .. }
             | ContainerEvent::Pulled { .. }
+            | ContainerEvent::Attached { .. }
             | ContainerEvent::Updated { .. }
             | ContainerEvent::Limited { .. }
             | ContainerEvent::Checked { .. } => {}

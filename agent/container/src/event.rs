@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use mezzo_proto::v1::NetworkInfo;
 use mezzo_proto::v1::container_status::ResolvedImage;
 use mezzo_types::ContainerId;
 
@@ -9,7 +10,7 @@ use crate::{CheckKind, CheckOutcome, CommandExit, Limitation};
 
 /// An event of one container. Events arrive in this order:
 ///
-/// 1. `Pulling` and `Pulled`, if the container has images.
+/// 1. `Pulling` and `Pulled`, if the container has images; then `Attached`, if it has its own network namespace.
 /// 2. `Started` or `LaunchFailed`.
 /// 3. `Limited`, if the container exceeded a limit.
 /// 4. `Exited`, if the command started.
@@ -23,6 +24,8 @@ pub enum ContainerEvent {
     Pulling { container: ContainerId, progress: String },
     /// All images are available. `image` is the image of the root file system; `None` if only volumes use images.
     Pulled { container: ContainerId, image: Option<ResolvedImage> },
+    /// The container's network namespace is ready. `networks` has its addresses and port mappings.
+    Attached { container: ContainerId, networks: Vec<NetworkInfo> },
     /// The container's command has started. `pid` is the container's first process (its init). Pids are reused, but the
     /// pair of `pid` and `start_time_ticks` (field 22 of `/proc/PID/stat`) is unique until the next reboot.
     Started { container: ContainerId, pid: i32, start_time_ticks: u64 },
@@ -50,6 +53,8 @@ pub enum LaunchStage {
     Task,
     /// Pulling the task's images.
     Image,
+    /// Joining the task's networks.
+    Network,
     Sandbox,
     /// Fetching the task's URIs.
     Fetch,
@@ -64,6 +69,7 @@ impl fmt::Display for LaunchStage {
         f.write_str(match self {
             LaunchStage::Task => "task",
             LaunchStage::Image => "image",
+            LaunchStage::Network => "network",
             LaunchStage::Sandbox => "sandbox",
             LaunchStage::Fetch => "fetch",
             LaunchStage::Isolate => "isolate",

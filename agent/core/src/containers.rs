@@ -89,6 +89,9 @@ impl Core {
             ContainerEvent::Pulled { container, image } => {
                 self.container_pulled(now, &container, image)
             }
+            ContainerEvent::Attached { container, networks } => {
+                self.containers.set_networks(&container, networks)
+            }
             ContainerEvent::Started { container, pid, start_time_ticks } => {
                 self.container_started(now, &container, Process { pid, start_time_ticks });
             }

@@ -15,6 +15,7 @@ use mezzo_proto::storage::v1::{
     AgentIdentity, CompletedTaskRecord, ContainerRecord, DescriptionRecord, DrainRecord,
     ExecutorRecord, OperationRecord, ResourcesRecord, TaskRecord, UpdateRecord,
 };
+use mezzo_proto::v1::NetworkInfo;
 use mezzo_types::{ContainerId, Now};
 
 use crate::config::Config;
@@ -37,6 +38,8 @@ pub struct Checkpoint {
     pub completed_tasks: Vec<CompletedTaskRecord>,
     pub updates: Vec<UpdateRecord>,
     pub containers: Vec<ContainerRecord>,
+    /// The networks of the containers that have their own. The containerizer stores them, not the core.
+    pub networks: BTreeMap<ContainerId, Vec<NetworkInfo>>,
     pub executors: Vec<ExecutorRecord>,
     pub descriptions: Vec<DescriptionRecord>,
     pub resources: Option<ResourcesRecord>,
@@ -92,6 +95,9 @@ impl Core {
         }
         for record in checkpoint.executors {
             core.recover_executor(record, startup);
+        }
+        for (id, networks) in checkpoint.networks {
+            core.containers.set_networks(&id, networks);
         }
         let mut updates = UpdateRecords::new(checkpoint.updates);
         for record in checkpoint.tasks {

@@ -150,6 +150,7 @@ impl Store {
             operations: records.operations.into_values().collect(),
             drain: records.drain,
             completed_tasks: records.completed_tasks.into_values().collect(),
+            networks: BTreeMap::new(),
             unreadable: 0,
         }
     }

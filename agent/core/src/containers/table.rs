@@ -39,6 +39,7 @@ struct Container {
     owner: ContainerOwner,
     process: Option<Process>,
     destroying: bool,
+    networks: Vec<v1::NetworkInfo>,
     image: Option<ResolvedImage>,
     limitation: Option<Limitation>,
 }
@@ -72,6 +73,17 @@ impl Containers {
         }
     }
 
+    /// Returns the container's own networks. The list is empty for a container on the host's network.
+    pub(crate) fn networks(&self, id: &ContainerId) -> &[v1::NetworkInfo] {
+        self.by_id.get(id).map_or(&[], |container| &container.networks)
+    }
+
+    pub(crate) fn set_networks(&mut self, id: &ContainerId, networks: Vec<v1::NetworkInfo>) {
+        if let Some(container) = self.by_id.get_mut(id) {
+            container.networks = networks;
+        }
+    }
+
     /// Returns the first resource limit that the container exceeded.
     pub(crate) fn limitation(&self, id: &ContainerId) -> Option<&Limitation> {
         self.by_id.get(id)?.limitation.as_ref()
@@ -89,6 +101,7 @@ impl Containers {
             owner,
             process: None,
             destroying: false,
+            networks: Vec::new(),
             image: None,
             limitation: None,
         });
@@ -103,7 +116,14 @@ impl Containers {
         let limitation = record.limitation.map(Limitation::from);
         self.by_id.insert(
             record.container_id.into(),
-            Container { owner, process, destroying: false, image: record.image, limitation },
+            Container {
+                owner,
+                process,
+                destroying: false,
+                networks: Vec::new(),
+                image: record.image,
+                limitation,
+            },
         );
     }
 

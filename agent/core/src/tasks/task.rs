@@ -209,11 +209,15 @@ impl Task {
         ip: &str,
         containers: &Containers,
     ) -> Option<v1::ContainerStatus> {
-        let address = IpAddress { ip_address: Some(ip.to_owned()), ..IpAddress::default() };
-        let network = v1::NetworkInfo { ip_addresses: vec![address], ..v1::NetworkInfo::default() };
+        let mut network_infos = containers.networks(self.container()?).to_vec();
+        if network_infos.is_empty() {
+            let address = IpAddress { ip_address: Some(ip.to_owned()), ..IpAddress::default() };
+            network_infos =
+                vec![v1::NetworkInfo { ip_addresses: vec![address], ..Default::default() }];
+        }
         Some(v1::ContainerStatus {
             container_id: Some(self.container()?.to_proto()),
-            network_infos: vec![network],
+            network_infos,
             executor_pid: self.pid.and_then(|pid| u32::try_from(pid).ok()),
             image: containers.image(self.container()?).cloned(),
             ..v1::ContainerStatus::default()

@@ -125,6 +125,7 @@ impl FakeCheckpoint {
             operations: self.operations.values().cloned().collect(),
             drain: self.drain,
             completed_tasks: self.completed_tasks.values().cloned().collect(),
+            networks: BTreeMap::new(),
             unreadable: 0,
         }
     }
