@@ -50,6 +50,11 @@ pub struct Flags {
     #[arg(long, env = "MEZZO_IP", default_value = "127.0.0.1")]
     pub ip: IpAddr,
 
+    /// IP address to report for the agent and for tasks on the host's network [default: --ip; for 0.0.0.0, the address
+    /// from which this machine reaches the master]
+    #[arg(long, alias = "advertise_ip", env = "MEZZO_ADVERTISE_IP", value_name = "IP")]
+    pub advertise_ip: Option<IpAddr>,
+
     /// Port to listen on; 0 picks a free port and prints it.
     #[arg(long, env = "MEZZO_PORT", default_value_t = 5051)]
     pub port: u16,
@@ -572,6 +577,7 @@ impl Flags {
             ("master_user", self.master_user.as_ref().map(|user| user.name.clone())),
             ("ip", Some(self.ip.to_string())),
             ("port", Some(self.port.to_string())),
+            ("advertise_ip", self.advertise_ip.map(|ip| ip.to_string())),
             ("hostname", self.hostname.clone()),
             ("no_dns", self.no_dns.then(|| "true".to_owned())),
             ("dns_resolvers", (!resolvers.is_empty()).then(|| resolvers.join(","))),

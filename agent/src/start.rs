@@ -1,6 +1,7 @@
 //! Agent startup. Each stage consumes the previous stage, so the types enforce the order: [`PreparedAgent`] (flags, records,
 //! port) → [`AgentWithContainers`] (containerizer and recovered containers) → [`RecoveredAgent`] (the core) → serving.
 
+mod advertised;
 pub(crate) mod machine;
 pub(crate) mod offered_ports;
 mod port;
@@ -204,6 +205,7 @@ struct PreparedAgent {
     checkpoint: Checkpoint,
     listener: TcpListener,
     port_reservation: Arc<OwnedFd>,
+    advertised_ip: IpAddr,
     address: SocketAddr,
     gpus: Gpus,
 }
@@ -281,8 +283,13 @@ impl PreparedAgent {
         let listen_error = |source| AgentError::Listen { address, source };
         let (listener, port_reservation) = port::listen(address).await.map_err(listen_error)?;
         let address = listener.local_addr().map_err(listen_error)?;
+        let advertised_ip = flags
+            .advertise_ip
+            .unwrap_or_else(|| advertised::ip(flags.ip, masters.first_host().parse().ok()));
+        let recorded_hostname = info.map(|info| info.hostname.as_str());
+        let default_hostname = || advertised::hostname(flags.ip, advertised_ip, recorded_hostname);
         let info = v1::AgentInfo {
-            hostname: flags.hostname.clone().unwrap_or_else(|| address.ip().to_string()),
+            hostname: flags.hostname.clone().unwrap_or_else(default_hostname),
             port: Some(i32::from(address.port())),
             resources: resources.to_proto(),
             attributes: attributes.to_proto(),
@@ -305,6 +312,7 @@ impl PreparedAgent {
             checkpoint,
             listener,
             port_reservation: Arc::new(port_reservation),
+            advertised_ip,
             address,
             gpus,
         })
@@ -325,8 +333,11 @@ impl PreparedAgent {
             accounts: flags.accounts_options(self.address.port(), offered_ports),
             master_user: flags.master_user.as_ref().map(|user| user.uid),
             sandboxes: flags.sandbox_options(),
-            agent_endpoint: SocketAddr::new(reachable_ip(self.address.ip()), self.address.port())
-                .to_string(),
+            agent_endpoint: SocketAddr::new(
+                advertised::local_ip(self.address.ip()),
+                self.address.port(),
+            )
+            .to_string(),
             port_reservation: Some(Arc::clone(&self.port_reservation)),
             executors: flags.executor_settings(self.access.tokens.clone()),
             secrets: Secrets::new(flags.secrets.as_deref()),
@@ -364,7 +375,7 @@ impl AgentWithContainers {
     fn recover(self, flags: &Flags) -> Result<RecoveredAgent, AgentError> {
         let AgentWithContainers { mut prepared, containers, events, observed } = self;
         let mut id_source = random_id_source().map_err(AgentError::Seed)?;
-        let ip = reachable_ip(flags.ip).to_string();
+        let ip = prepared.advertised_ip.to_string();
         let config = core_config(flags, prepared.info.clone(), containers.boot_id(), &ip);
         let checkpoint = std::mem::take(&mut prepared.checkpoint);
         let task_count = checkpoint.tasks.len();
@@ -585,15 +596,6 @@ fn launcher_path(configured: Option<&Path>) -> Result<PathBuf, AgentError> {
     match path.canonicalize() {
         Ok(path) if path.is_file() => Ok(path),
         _ => Err(AgentError::NoLauncher(path)),
-    }
-}
-
-/// Returns the IP address at which tasks are reachable: `ip`, or loopback if `ip` is unspecified.
-fn reachable_ip(ip: IpAddr) -> IpAddr {
-    match ip {
-        IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(std::net::Ipv4Addr::LOCALHOST),
-        IpAddr::V6(ip) if ip.is_unspecified() => IpAddr::V6(std::net::Ipv6Addr::LOCALHOST),
-        ip => ip,
     }
 }
 

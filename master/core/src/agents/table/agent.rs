@@ -154,8 +154,7 @@ impl Agent {
         self.link
     }
 
-    /// Returns the agent's address, if the address identifies a host. A loopback address does not: every agent that
-    /// listens on all interfaces reports it.
+    /// Returns the agent's address, if the address identifies a host. A loopback address does not: every host has it.
     pub(super) fn address(&self) -> Option<SocketAddr> {
         let ip = self.ip.parse().ok().filter(|ip: &IpAddr| !ip.is_loopback())?;
         Some(SocketAddr::new(ip, self.info.port?.try_into().ok()?))
