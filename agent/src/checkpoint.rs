@@ -15,6 +15,7 @@
 //! | `descriptions` | framework id, a zero byte, task id or nothing, a zero byte, executor id or nothing | `DescriptionRecord` |
 //!
 //! Values are messages of `mezzo.storage.v1`. Ids contain no zero byte, because the master rejects control characters.
+//! `mezzo-agent-network` keeps the addresses of containers in a further column family.
 
 pub(crate) mod marker;
 
@@ -86,7 +87,16 @@ pub(crate) fn layout() -> Layout {
     Layout::new(
         "agent",
         FORMAT,
-        [AGENT, TASKS, CONTAINERS, OPERATIONS, EXECUTORS, UPDATES, DESCRIPTIONS],
+        [
+            AGENT,
+            TASKS,
+            CONTAINERS,
+            OPERATIONS,
+            EXECUTORS,
+            UPDATES,
+            DESCRIPTIONS,
+            mezzo_agent_network::FAMILY,
+        ],
     )
 }
 

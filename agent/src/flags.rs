@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 mod images;
+mod networks;
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -26,6 +27,7 @@ use mezzo_types::{format_domain, format_duration, parse_domain, parse_duration};
 use crate::dns::parse_resolver;
 use crate::flags::access::AccessFlags;
 use crate::flags::images::ImageFlags;
+use crate::flags::networks::NetworkFlags;
 
 /// Minimum of `--disk-watch-interval`; more frequent checks are not worth their cost.
 const DISK_WATCH_MIN: Duration = Duration::from_millis(100);
@@ -318,6 +320,9 @@ pub struct Flags {
 
     #[command(flatten)]
     pub images: ImageFlags,
+
+    #[command(flatten)]
+    pub networks: NetworkFlags,
 
     #[command(flatten)]
     pub pages: PageFlags,
@@ -641,6 +646,7 @@ impl Flags {
         values
             .into_iter()
             .chain(self.images.flag_values())
+            .chain(self.networks.flag_values())
             .chain(more_values)
             .chain(self.access.flag_values())
             .filter_map(flag)

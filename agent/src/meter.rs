@@ -34,6 +34,7 @@ pub(crate) struct MeterTarget {
     pub(crate) cpus_limit: Option<f64>,
     /// Memory requested, in bytes.
     pub(crate) memory_bytes: u64,
+    pub(crate) bandwidth: Option<v1::BandwidthLimits>,
 }
 
 /// Resource usage of one task.
@@ -200,11 +201,14 @@ impl Meter {
 /// Converts usage to Mesos' format. `timestamp` is in Unix seconds. Values that are not measured stay unset.
 fn statistics(target: &MeterTarget, usage: &Usage, timestamp: f64) -> v1::ResourceStatistics {
     let to_u32 = |count: u64| Some(u32::try_from(count).unwrap_or(u32::MAX));
+    let bandwidth = target.bandwidth.unwrap_or_default();
     let mut statistics = v1::ResourceStatistics {
         timestamp,
         cpus_limit: target.cpus_limit,
         cpus_soft_limit: Some(target.cpus),
         threads: usage.pids.and_then(to_u32),
+        net_rx_rate_limit: bandwidth.ingress_bits_per_second.map(|bits| bits / 8),
+        net_tx_rate_limit: bandwidth.egress_bits_per_second.map(|bits| bits / 8),
         ..v1::ResourceStatistics::default()
     };
     if let Some(cpu) = &usage.cpu {
@@ -255,6 +259,7 @@ mod tests {
             cpus: 0.5,
             cpus_limit: None,
             memory_bytes: 48 << 20,
+            bandwidth: None,
         };
         let cpu = CpuUsage {
             user_ns: 1_500_000_000,

@@ -25,7 +25,7 @@ use mezzo_agent_containerizer::host::open_directory::{create_traversable, untrav
 use mezzo_agent_containerizer::isolators::{AllowedDevicesError, Isolators};
 use mezzo_agent_containerizer::secrets::Secrets;
 use mezzo_agent_containerizer::volumes::{DiskError, VolumeRoot, Volumes, check_disks};
-use mezzo_agent_containerizer::{Containerizer, ContainerizerConfig, StartError};
+use mezzo_agent_containerizer::{Containerizer, ContainerizerConfig, NetworkSettings, StartError};
 use mezzo_agent_core::{Checkpoint, Config, Core, RecoverError};
 use mezzo_http_server::{
     Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share, connection_limit_for, raise_open_files,
@@ -42,7 +42,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task;
 use tokio::time::timeout;
 
-use crate::api::{self, Context, Files, MESOS_VERSION, OpenFiles};
+use crate::api::{self, Context, Files, MESOS_VERSION, NamespaceServices, OpenFiles};
 use crate::checkpoint::marker::{self, MarkerError};
 use crate::checkpoint::{CheckpointError, CheckpointStore, store_path};
 use crate::dns::AgentDns;
@@ -53,7 +53,7 @@ use crate::event_loop::{
     Agent, CONTAINER_EVENTS_MAX, Inbox, LINK_EVENTS_MAX, LoopError, Outcome, Shutdown,
 };
 use crate::flags::Flags;
-use crate::flags::access::{Access, AccessError, EXECUTOR_KEY};
+use crate::flags::access::{Access, AccessError, EXECUTOR_KEY, namespace_key};
 use crate::link::local_masters::LocalMasters;
 use crate::link::{self, MasterAddressError, Masters};
 use crate::meter::Meter;
@@ -324,6 +324,9 @@ impl PreparedAgent {
             .map_err(AgentError::OfferedPorts)?;
         let private_files = [store_path(&self.work_dir), self.work_dir.join(EXECUTOR_KEY)];
         let secret_paths = flags.secret_paths(self.master_password_file.clone());
+        let executor_key = namespace_key(&self.runtime_dir).map_err(AgentError::Access)?;
+        let namespaces =
+            Arc::new(NamespaceServices::new(self.dns.server.clone(), executor_key.clone()));
         let config = ContainerizerConfig {
             cgroups_root: flags.cgroups_root.clone(),
             isolation: flags.isolation.clone(),
@@ -348,6 +351,15 @@ impl PreparedAgent {
             images: flags.images.config(&self.work_dir),
             allowed_host_paths: flags.images.allowed_host_paths.clone().unwrap_or_default(),
             allow_privileged: flags.images.allow_privileged,
+            networks: Some(NetworkSettings {
+                config: flags.networks.config(),
+                store: self.records.store().clone(),
+                services: Arc::clone(&namespaces) as _,
+                serves_dns: self.dns.server.is_some(),
+                api_port: self.address.port(),
+                executor_key,
+            }),
+            host_nameserver: self.dns.host_address,
             ..ContainerizerConfig::new(&self.work_dir, &self.runtime_dir, &self.launcher)
         };
         let (sender, events) = mpsc::channel(CONTAINER_EVENTS_MAX);
@@ -359,7 +371,7 @@ impl PreparedAgent {
             .await
             .map_err(AgentError::Containers)?;
         mezzo_fault_points::hit!("agent.start.containers_listed");
-        Ok(AgentWithContainers { prepared: self, containers, events, observed })
+        Ok(AgentWithContainers { prepared: self, containers, namespaces, events, observed })
     }
 }
 
@@ -367,17 +379,20 @@ impl PreparedAgent {
 struct AgentWithContainers {
     prepared: PreparedAgent,
     containers: Containerizer,
+    namespaces: Arc<NamespaceServices>,
     events: mpsc::Receiver<ContainerEvent>,
     observed: BTreeMap<ContainerId, ObservedState>,
 }
 
 impl AgentWithContainers {
     fn recover(self, flags: &Flags) -> Result<RecoveredAgent, AgentError> {
-        let AgentWithContainers { mut prepared, containers, events, observed } = self;
+        let AgentWithContainers { mut prepared, containers, namespaces, events, observed } = self;
         let mut id_source = random_id_source().map_err(AgentError::Seed)?;
         let ip = prepared.advertised_ip.to_string();
         let config = core_config(flags, prepared.info.clone(), containers.boot_id(), &ip);
-        let checkpoint = std::mem::take(&mut prepared.checkpoint);
+        let networks =
+            observed.keys().filter_map(|id| Some((id.clone(), containers.networks(id)?))).collect();
+        let checkpoint = Checkpoint { networks, ..std::mem::take(&mut prepared.checkpoint) };
         let task_count = checkpoint.tasks.len();
         let seed = [id_source.next_u64(), id_source.next_u64()];
         let now = prepared.clock.now();
@@ -390,7 +405,7 @@ impl AgentWithContainers {
             containers = observed.len(),
             "recovered tasks and containers"
         );
-        Ok(RecoveredAgent { prepared, containers, events, core })
+        Ok(RecoveredAgent { prepared, containers, namespaces, events, core })
     }
 }
 
@@ -411,6 +426,7 @@ fn core_config(flags: &Flags, info: v1::AgentInfo, boot_id: &str, ip: &str) -> C
 struct RecoveredAgent {
     prepared: PreparedAgent,
     containers: Containerizer,
+    namespaces: Arc<NamespaceServices>,
     events: mpsc::Receiver<ContainerEvent>,
     core: Core,
 }
@@ -423,7 +439,7 @@ impl RecoveredAgent {
         ready: impl FnOnce(SocketAddr),
         shutdown: impl Future<Output = Shutdown> + Send + 'static,
     ) -> Result<(), AgentError> {
-        let RecoveredAgent { prepared, containers, events, mut core } = self;
+        let RecoveredAgent { prepared, containers, namespaces, events, mut core } = self;
         let PreparedAgent { clock, access, masters, work_dir, records, listener, address, .. } =
             prepared;
         let Access { authenticator, acceptor, tokens, agent_key } = access;
@@ -492,6 +508,7 @@ impl RecoveredAgent {
             limits,
             budget: budget.clone(),
         };
+        namespaces.open(context.clone(), limiter.clone());
         let router = api::router(context).await.map_err(AgentError::Api)?;
         let acls = mezzo_plugins::current_acls(flags.access.acls.as_ref());
         let router = Caller::add_middleware(router, acls, api::endpoint, api::GUARDED_ENDPOINTS);
@@ -537,6 +554,7 @@ impl RecoveredAgent {
             never = serving => match never {},
         };
         link_task.abort();
+        namespaces.close();
         match outcome {
             Ok(Outcome::Stopped) => {
                 containers.stop().await;

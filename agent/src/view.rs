@@ -544,6 +544,7 @@ impl Entry {
             cpus,
             cpus_limit: limit.is_finite().then_some(limit),
             memory_bytes: memory_bytes(resources.mem_mb()),
+            bandwidth: info.container.as_ref().and_then(|container| container.bandwidth),
         })
     }
 }
@@ -572,6 +573,7 @@ fn executor_meter_target(executor: &ExecutorView) -> MeterTarget {
         cpus,
         cpus_limit: Some(cpus),
         memory_bytes: memory_bytes(executor.resources.mem_mb()),
+        bandwidth: executor.info.container.as_ref().and_then(|container| container.bandwidth),
     }
 }
 

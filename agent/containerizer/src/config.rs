@@ -1,12 +1,14 @@
 //! Configuration and startup errors of the containerizer.
 
 use std::io;
+use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use mezzo_agent_images::ImagesConfig;
 use mezzo_agent_launcher::{ClientError, SpawnError};
+use mezzo_agent_network::NetworkError;
 
 use crate::accounts::AccountsOptions;
 use crate::cgroups::{CgroupError, DetectError};
@@ -14,7 +16,7 @@ use crate::isolators::{DEFAULT_ISOLATION, IsolationError, IsolationOptions, Isol
 use crate::sandbox::SandboxOptions;
 use crate::secrets::Secrets;
 use crate::volumes::{AllowedHostPaths, VolumeRoot};
-use crate::{ExecutorSettings, IMAGES};
+use crate::{ExecutorSettings, IMAGES, NetworkSettings};
 
 /// Settings of a [`Containerizer`](super::Containerizer).
 #[derive(Clone, Debug)]
@@ -61,6 +63,10 @@ pub struct ContainerizerConfig {
     pub allowed_host_paths: AllowedHostPaths,
     /// Allow privileged containers (`--allow-privileged`).
     pub allow_privileged: bool,
+    /// `None` restricts containers to the host's network.
+    pub networks: Option<NetworkSettings>,
+    /// Address of the agent's DNS server for containers on the host's network.
+    pub host_nameserver: Option<IpAddr>,
 }
 
 impl ContainerizerConfig {
@@ -76,6 +82,8 @@ impl ContainerizerConfig {
             images: ImagesConfig::new(work_dir.join(IMAGES)),
             allowed_host_paths: AllowedHostPaths::default(),
             allow_privileged: false,
+            networks: None,
+            host_nameserver: None,
             work_dir,
             runtime_dir: runtime_dir.into(),
             launcher: launcher.into(),
@@ -134,6 +142,8 @@ pub enum StartError {
          the agent again"
     )]
     Recover(#[source] IsolatorError),
+    #[error("could not recover the networks of containers")]
+    Networks(#[source] NetworkError),
     #[error("could not start or reach mezzo-launcher")]
     Launcher(#[source] SpawnError),
     #[error("could not read the kernel's boot id")]

@@ -11,6 +11,7 @@ use mezzo_agent_accounting::{Devices, Feature, PortPolicy, Status};
 use mezzo_agent_container::{Check, ContainerEvent, ContainerSpec, LaunchStage, ObservedState};
 use mezzo_agent_images::Images;
 use mezzo_proto::storage::v1::ContainerRecord;
+use mezzo_proto::v1::NetworkInfo;
 use mezzo_telemetry::Counter;
 use mezzo_types::{AgentId, ContainerId, ExecutorId, FrameworkId, Resources};
 use tokio::sync::mpsc;
@@ -23,6 +24,7 @@ use crate::gpus::NotEnoughGpus;
 use crate::isolators::ContainerDemand;
 use crate::lifecycle::{ContainerTask, State};
 use crate::mailbox::{Message, Update};
+use crate::networks::network_infos;
 use crate::recover::{RecoveredContainer, recover};
 use crate::sandbox::{SandboxError, SandboxId, Sandboxes, sandbox_path};
 use crate::shared::Shared;
@@ -247,6 +249,11 @@ impl Containerizer {
         });
     }
 
+    /// Returns a container's addresses and port mappings, or `None` if it is on the host's network.
+    pub fn networks(&self, container: &ContainerId) -> Option<Vec<NetworkInfo>> {
+        self.shared.networks.attachment(container).as_ref().map(network_infos)
+    }
+
     /// Returns a container's current usage, or `None` if it has no cgroup. Blocks briefly.
     pub fn usage(&self, container: &ContainerId) -> Option<Usage> {
         let container = self.shared.containers.get(container)?;
@@ -366,6 +373,7 @@ impl Containerizer {
         if let Some(mut supervisors) = supervisors {
             supervisors.shutdown().await;
         }
+        self.shared.networks.shut_down().await;
         let shared = Arc::clone(&self.shared);
         let close_task = task::spawn_blocking(move || shared.link.close());
         let _ = close_task.await;

@@ -1,6 +1,7 @@
 //! The launch pipeline: from a [`ContainerSpec`] to a request to the launcher.
 //!
-//! 1. [`pull_images`](pull::pull_images) waits for the container's images, if it has any.
+//! 1. [`pull_images`](pull::pull_images) waits for the container's images, if it has any. Then the
+//!    container gets its network namespace, unless it uses the host's network.
 //! 2. [`prepare`](prepare::prepare) validates the task, lets the isolators plan, creates the sandbox and fetches URIs.
 //! 3. [`isolate`](start::isolate) creates the cgroup and lets the isolators act. [`ProvisionJob`] runs at the same time
 //!    as steps 2 and 3.
@@ -14,6 +15,7 @@ mod error;
 mod executor;
 mod logs;
 mod mounts;
+mod network;
 mod network_files;
 mod prepare;
 mod provision;
@@ -26,12 +28,13 @@ mod user;
 
 use std::sync::Arc;
 
-use mezzo_agent_container::ContainerSpec;
+use mezzo_agent_container::{ContainerEvent, ContainerSpec};
 use mezzo_types::ContainerRequest;
 use tokio::task;
 use tokio_util::sync::CancellationToken;
 
 use crate::blocking;
+use crate::networks::network_infos;
 use crate::shared::Shared;
 
 pub(crate) use command::CommandLine;
@@ -74,7 +77,14 @@ pub(crate) async fn launch(
     };
     let images =
         unless_cancelled(&cancellation, pull::pull_images(&services, &spec, &request)).await??;
-    let launch = Arc::new(ValidatedLaunch { request, images });
+    let attach = Box::pin(shared.networks.attach(&shared.config, &spec, &request));
+    let network = unless_cancelled(&cancellation, attach).await??;
+    if let Some(networks) = network.as_ref().map(|own| network_infos(&own.attachment)) {
+        shared
+            .emit(ContainerEvent::Attached { container: spec.container_id.clone(), networks })
+            .await;
+    }
+    let launch = Arc::new(ValidatedLaunch { request, images, network });
 
     // Wait for the container's GPUs, which a container that is being destroyed may still hold.
     unless_cancelled(&cancellation, shared.gpus().wait_until_ready(&spec.container_id)).await?;

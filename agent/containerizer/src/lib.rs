@@ -18,6 +18,7 @@
 //! | [`cgroups`], [`accounts`], [`seccomp`], [`gpus`] | The mechanisms behind the isolators: cgroups, eBPF, filters, devices |
 //! | [`sandbox`], [`fetcher`], [`volumes`], [`secrets`] | The files of a container |
 //! | `provisioner` | Protects the images in use from garbage collection, and creates writable layers |
+//! | `networks` | Network namespaces, addresses and port mappings |
 //! | `checks` | Health checks |
 //! | [`host`] | Clock, memory and directories of the host |
 
@@ -39,6 +40,7 @@ mod launch_limits;
 mod launcher_link;
 mod lifecycle;
 mod mailbox;
+mod networks;
 mod paths;
 mod process;
 mod provisioner;
@@ -63,6 +65,7 @@ pub use device_guard::DeviceGuard;
 pub use handle::Containerizer;
 pub(crate) use launch::{CommandLine, plain_value};
 pub use launch::{ExecutorSettings, User, UserError, describe_pull};
+pub use networks::{NamespaceKey, NetworkSettings};
 pub use paths::ContainerPaths;
 pub use process::Process;
 pub use provisioner::IMAGES;

@@ -31,7 +31,7 @@ const WRITABLE_LAYERS: &str = "rootfs";
 /// has at those paths.
 const MOUNT_POINT_LAYER: u64 = 0;
 const MOUNT_POINT_DIRECTORIES: [&str; 5] = ["/proc", "/sys", "/dev", "/etc", SANDBOX_IN_IMAGE];
-/// Network configuration files that the agent provides to every container with an image.
+/// Network configuration files that the agent provides to containers.
 pub(crate) const NETWORK_FILES: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
 
 /// Failure to prepare the images of a container.

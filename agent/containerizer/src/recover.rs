@@ -64,6 +64,7 @@ pub(crate) async fn recover(
     // Containers of another boot have ended, and their pids may have been reused.
     records.retain(|record| record.boot_id == shared.boot_id);
     let mut recovered = find_all(&shared, &records)?;
+    recover_networks(&shared, &recovered).await?;
     let containers = Vec::from_iter(
         recovered.iter().filter_map(|container| shared.containers.get(&container.id)),
     );
@@ -88,6 +89,23 @@ pub(crate) async fn recover(
         shared.sandboxes.adopt(&entry.id, principal.unwrap_or_default(), &entry.sandbox);
     }
     Ok(recovered)
+}
+
+/// Takes over the network namespaces of the `recovered` containers.
+async fn recover_networks(
+    shared: &Shared,
+    recovered: &[RecoveredContainer],
+) -> Result<(), StartError> {
+    let live = recovered.iter().map(|container| container.id.to_string()).collect();
+    shared.networks.recover(&shared.config, &live).await.map_err(StartError::Networks)?;
+    for RecoveredContainer { id, .. } in recovered {
+        if let Some(container) = shared.networks.attachment(id).and(shared.containers.get(id)) {
+            let mut container = Arc::unwrap_or_clone(container);
+            container.demand.own_network = true;
+            shared.containers.insert(container);
+        }
+    }
+    Ok(())
 }
 
 /// Finds all containers of the agent's previous run. A container is found if it has a checkpoint record, is in the

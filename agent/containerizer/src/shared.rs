@@ -25,6 +25,7 @@ use crate::isolators::Isolators;
 use crate::launch_limits::LaunchLimits;
 use crate::launcher_link::LauncherLink;
 use crate::mailbox::Mailboxes;
+use crate::networks::ContainerNetworks;
 use crate::provisioner::Provisioner;
 use crate::sandbox::{SANDBOXES, Sandboxes};
 use crate::visibility::{create_top_directory, unfetchable_paths};
@@ -68,6 +69,7 @@ pub(crate) struct Shared {
     pub(crate) fetcher: Fetcher,
     pub(crate) provisioner: Arc<Provisioner>,
     pub(crate) user_namespaces: Arc<UserNamespaces>,
+    pub(crate) networks: ContainerNetworks,
     pub(crate) checks: Arc<Checks>,
     pub(crate) link: LauncherLink,
     pub(crate) mailboxes: Mailboxes,
@@ -143,6 +145,7 @@ impl Shared {
             provisioner: Arc::new(Provisioner::new(&config.work_dir, images)),
             proc_mounts: ProcMounts::open().map_err(StartError::MountTable)?,
             user_namespaces: Arc::default(),
+            networks: ContainerNetworks::default(),
             launch_limits: LaunchLimits::default(),
             destroy_permits: Semaphore::new(DESTROYS_AT_ONCE),
             removal_permits: Semaphore::new(REMOVALS_AT_ONCE),

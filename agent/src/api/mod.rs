@@ -12,6 +12,7 @@ mod images_grpc;
 mod logging;
 mod metrics;
 mod mime;
+mod namespaces;
 mod open_files;
 mod operator;
 mod operator_grpc;
@@ -32,6 +33,7 @@ use tokio::sync::watch;
 
 pub use browse::mode_text;
 pub(crate) use files::Files;
+pub(crate) use namespaces::NamespaceServices;
 pub(crate) use open_files::OpenFiles;
 pub use routes::RoutesError;
 pub(crate) use routes::{GUARDED_ENDPOINTS, endpoint, is_under, router};

@@ -70,13 +70,34 @@ pub(crate) async fn router(context: Context) -> Result<axum::Router, RoutesError
         .add_service(executor)
         .add_service(reflection)
         .add_service(health_service.max_decoding_message_size(SMALL_MESSAGE_BYTES));
-    let routes = routes
+    Ok(grpc_router(routes).fallback_service(axum::routing::any(dispatch).with_state(context)))
+}
+
+/// Builds a router that has only the executor API.
+pub(super) fn executor_router(context: Context) -> axum::Router {
+    let executor = ExecutorService::new(executor_grpc::Api::new(context.clone()));
+    grpc_router(tonic::service::Routes::new(executor))
+        .fallback_service(axum::routing::any(dispatch_executor).with_state(context))
+}
+
+fn grpc_router(routes: tonic::service::Routes) -> axum::Router {
+    routes
         .prepare()
         .into_axum_router()
         .layer(axum::middleware::map_request(detach_messages))
         .layer(axum::middleware::map_response(attach_messages))
-        .with_state(());
-    Ok(routes.fallback_service(axum::routing::any(dispatch).with_state(context)))
+        .with_state(())
+}
+
+async fn dispatch_executor(State(context): State<Context>, request: Request) -> Response {
+    if !is_under(endpoint(request.uri().path()), "/api/v1/executor") {
+        let message = "a container with its own network can use only /api/v1/executor\n";
+        return (StatusCode::NOT_FOUND, message).into_response();
+    }
+    match request.method() {
+        &Method::POST => executor_http::handle(context, request).await,
+        other => not_allowed(other),
+    }
 }
 
 async fn dispatch(State(context): State<Context>, request: Request) -> Response {
@@ -113,10 +134,7 @@ async fn dispatch(State(context): State<Context>, request: Request) -> Response 
             Ok(text) => json(text),
             Err(error) => error.into_response(),
         },
-        _ if is_under(path, "/api/v1/executor") => match request.method() {
-            &Method::POST => executor_http::handle(context, request).await,
-            other => not_allowed(other),
-        },
+        _ if is_under(path, "/api/v1/executor") => dispatch_executor(State(context), request).await,
         _ if is_under(path, "/api/v1/resource_provider") => {
             let message = format!("'{full_path}' is not served by this version of Mezzo\n");
             (StatusCode::NOT_IMPLEMENTED, message).into_response()

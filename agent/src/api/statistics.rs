@@ -244,6 +244,7 @@ mod tests {
             cpus: 1.0,
             cpus_limit: None,
             memory_bytes: 0,
+            bandwidth: None,
         };
         for (query, expected) in [
             (None, true),

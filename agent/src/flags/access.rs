@@ -9,6 +9,7 @@ use mezzo_access::{
     Acceptor, AcceptorError, AclsFlag, Authenticator, ExecutorTokens, HEALTH_CHECK, Identity,
     IdentityFlags, OwnAgentKey, Plaintext, Realm, SecretFileError, Verifiers, acls_flag,
 };
+use mezzo_agent_containerizer::NamespaceKey;
 
 use crate::api::{endpoint, is_under};
 
@@ -173,6 +174,12 @@ impl AccessFlags {
         ]
         .into_iter()
     }
+}
+
+/// Returns the key for the tokens of executors in their own network namespace, which always need a token. The key is
+/// in the runtime directory, because no executor survives a reboot.
+pub(crate) fn namespace_key(runtime_dir: &Path) -> Result<NamespaceKey, AccessError> {
+    Ok(NamespaceKey(AccessFlags::default().executor_key(runtime_dir)?.into()))
 }
 
 /// Generates a key and stores it atomically and durably, before any executor gets a token signed with it.

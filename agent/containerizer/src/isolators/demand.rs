@@ -29,6 +29,8 @@ pub struct ContainerDemand {
     pub system_calls: SystemCalls,
     /// The container keeps all capabilities, and may use all devices.
     pub privileged: bool,
+    /// The container has its own network namespace.
+    pub own_network: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,6 +1,6 @@
 //! The environment of an executor (Mesos 1.11: `executorEnvironment` in `src/slave/slave.cpp`).
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use mezzo_access::{ExecutorClaims, ExecutorTokens};
@@ -69,16 +69,33 @@ impl ExecutorSettings {
             variables.push(("MESOS_CONTAINER_IP", ip.to_string()));
             variables.push(("LIBPROCESS_IP", ip.to_string()));
         }
-        if let Some(tokens) = &self.tokens {
-            let token = tokens.issue(&ExecutorClaims {
-                fid: spec.framework_id.to_string(),
-                eid: spec.executor_id.to_string(),
-                cid: spec.container_id.to_string(),
-            });
-            variables.push(("MESOS_EXECUTOR_AUTHENTICATION_TOKEN", token));
-        }
+        variables.extend(self.tokens.as_ref().map(|tokens| token_variable(spec, tokens)));
         variables
     }
+}
+
+/// Returns the variables that differ for an executor in its own network namespace, where the agent listens at
+/// `endpoint`.
+pub(super) fn namespace_variables(
+    spec: &ContainerSpec,
+    endpoint: SocketAddr,
+    tokens: &ExecutorTokens,
+) -> [(&'static str, String); 4] {
+    [
+        ("MESOS_AGENT_ENDPOINT", endpoint.to_string()),
+        ("MESOS_SLAVE_PID", format!("slave(1)@{endpoint}")),
+        ("LIBPROCESS_IP", "0.0.0.0".to_owned()),
+        token_variable(spec, tokens),
+    ]
+}
+
+fn token_variable(spec: &ContainerSpec, tokens: &ExecutorTokens) -> (&'static str, String) {
+    let claims = ExecutorClaims {
+        fid: spec.framework_id.to_string(),
+        eid: spec.executor_id.to_string(),
+        cid: spec.container_id.to_string(),
+    };
+    ("MESOS_EXECUTOR_AUTHENTICATION_TOKEN", tokens.issue(&claims))
 }
 
 #[cfg(test)]

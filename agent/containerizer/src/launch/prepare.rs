@@ -7,17 +7,18 @@ use std::path::Path;
 use mezzo_agent_container::{ContainerSpec, LaunchStage, SANDBOX_IN_IMAGE, short_principal};
 use mezzo_agent_images::Image;
 use mezzo_agent_sys::FileAccess;
-use mezzo_types::{ContainerRequest, SeccompRequest};
+use mezzo_types::{ContainerRequest, NetworkMode, SeccompRequest};
 use tokio_util::sync::CancellationToken;
 
 use super::environment::{add_library_directory, environment, image_variables};
 use super::mounts::Sources;
 use super::settings::{self, Policy};
-use super::{CommandLine, LaunchError, User, logs, rootfs, secret_files};
+use super::{CommandLine, LaunchError, User, logs, network, rootfs, secret_files};
 use crate::fetcher::Fetcher;
 use crate::gpus::{DriverFiles, Gpus};
 use crate::host::proc_mounts::ProcMounts;
 use crate::isolators::{ContainerDemand, IsolationPlan, Isolators, SystemCalls};
+use crate::networks::OwnNetwork;
 use crate::provisioner::Provisioner;
 use crate::sandbox::{FileOwner, Sandbox, SandboxId, Sandboxes};
 use crate::{ContainerizerConfig, visibility, volumes};
@@ -37,11 +38,13 @@ pub(super) struct ValidatedLaunch {
     pub(super) request: ContainerRequest,
     /// The images in the order of [`ContainerRequest::images`].
     pub(super) images: Vec<Image>,
+    /// `None` on the host's network.
+    pub(super) network: Option<OwnNetwork>,
 }
 
 impl ValidatedLaunch {
     /// Returns the image of the root file system, if any, and the images of the volumes.
-    fn split_images(&self) -> (Option<&Image>, &[Image]) {
+    pub(super) fn split_images(&self) -> (Option<&Image>, &[Image]) {
         match self.images.split_first() {
             Some((root, volumes)) if self.request.image.is_some() => (Some(root), volumes),
             _ => (None, &self.images),
@@ -85,6 +88,9 @@ pub(super) fn prepare(
     process.program = command.program.into_vec();
     process.arguments = command.arguments.into_iter().map(OsStringExt::into_vec).collect();
     (process.uid, process.gid, process.groups) = (user.uid, user.gid, user.groups.clone());
+    if let Some(network) = &launch.network {
+        network::join(config, spec, network, &mut plan);
+    }
 
     let owner = FileOwner { uid: user.uid, gid: user.gid };
     let sandbox = create_sandbox(services.sandboxes, spec, owner)?;
@@ -155,7 +161,12 @@ fn demand(
         SeccompRequest::Unconfined => SystemCalls::AllButTakingDescriptors,
         SeccompRequest::Profile(name) => SystemCalls::Profile(name.clone()),
     };
-    Ok(ContainerDemand { system_calls, privileged: request.privileged, ..demand })
+    Ok(ContainerDemand {
+        system_calls,
+        privileged: request.privileged,
+        own_network: request.network != NetworkMode::Host,
+        ..demand
+    })
 }
 
 fn create_sandbox(
@@ -191,13 +202,16 @@ fn add_file_systems(
         (&spec.container_id, &launch.request, launch.split_images());
     let persistent_volumes =
         volumes::claim(&config.work_dir, &spec.resources, owner).map_err(sandbox_error)?;
+    let network_files =
+        network::file_mounts(services, id, launch, plan.process.hostname.as_deref())
+            .map_err(LaunchError::at_stage(LaunchStage::Network))?;
     match (image, &mut plan.process.confinement) {
         (Some(image), _) => {
             sandbox.open_to_container().map_err(sandbox_error)?;
-            rootfs::add(provisioner, id, request, image, plan)
-                .map_err(LaunchError::at_stage(LaunchStage::Image))?;
+            rootfs::add(provisioner, id, request, image, network_files, plan);
         }
         (None, confinement) => {
+            plan.process.replaced_files = network_files;
             volumes::link(&sandbox.directory, &persistent_volumes, owner).map_err(sandbox_error)?;
             if let Some(confinement) = confinement {
                 visibility::restrict(

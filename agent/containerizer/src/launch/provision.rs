@@ -87,7 +87,7 @@ fn provision(
     provisioner: &Provisioner,
     user_namespaces: &UserNamespaces,
     id: &ContainerId,
-    ValidatedLaunch { request, images }: &ValidatedLaunch,
+    ValidatedLaunch { request, images, .. }: &ValidatedLaunch,
 ) -> Result<Option<OwnedFd>, LaunchError> {
     let image_error = LaunchError::at_stage(LaunchStage::Image);
     provisioner.hold(id, images).map_err(&image_error)?;

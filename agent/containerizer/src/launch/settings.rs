@@ -81,6 +81,10 @@ fn set_namespaces(
     if request.host_ipc_namespace && !may_share {
         return Err(ContainerError::new("sharing the host's IPC namespace", NEEDS_PRIVILEGED));
     }
+    // A container with its own network also has its own host name and its own files in `/etc`.
+    if request.network != NetworkMode::Host {
+        (namespaces.uts, namespaces.mount) = (true, true);
+    }
     namespaces.pid &= !request.host_pid_namespace;
     namespaces.ipc &= !request.host_ipc_namespace;
     if !request.volumes.is_empty() && !namespaces.mount {
@@ -95,7 +99,6 @@ fn set_namespaces(
     process.set_namespaces(namespaces);
     process.nested_pid_namespace = request.no_init && namespaces.pid;
     process.user_namespace = request.has_user_namespace();
-    process.network_namespace = request.network != NetworkMode::Host;
     process.hostname.clone_from(&request.hostname);
     process.shm_bytes = request.shm_bytes.unwrap_or(0);
     Ok(())

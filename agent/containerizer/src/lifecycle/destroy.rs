@@ -22,6 +22,7 @@ pub(super) async fn destroy(shared: &Arc<Shared>, id: &ContainerId) {
             "could not destroy a container: the cleanup panicked, or the agent is stopping"
         );
     }
+    shared.networks.detach(id).await;
     shared.containers.remove(id);
     if shared.provisioner.needs_release(id) {
         shared.release_images(id.clone());

@@ -50,6 +50,8 @@ impl ContainerTask {
         {
             self.report_limitation(limitation).await;
         }
+        // Free the mapped ports first, because the master offers them again as soon as it learns of the exit.
+        self.shared.networks.detach(&self.id).await;
         self.shared.emit(ContainerEvent::Exited { container: self.id.clone(), exit }).await;
     }
 

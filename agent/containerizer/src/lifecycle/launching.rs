@@ -98,6 +98,7 @@ impl ContainerTask {
         LaunchError { stage, message }: LaunchError,
     ) {
         self.set_state(State::NotStarted);
+        self.shared.networks.detach(&self.id).await;
         let message = shortened(message);
         self.shared
             .emit(ContainerEvent::LaunchFailed { container: self.id.clone(), stage, message })

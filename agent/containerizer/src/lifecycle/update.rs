@@ -43,7 +43,8 @@ impl Update {
         }
         let demand = ContainerDemand::new(self.resources, &BTreeMap::new())?
             .with_gpus(shared.gpus().gpus_of(&id))?;
-        let demand = ContainerDemand { privileged: container.demand.privileged, ..demand };
+        let ContainerDemand { privileged, own_network, .. } = container.demand;
+        let demand = ContainerDemand { privileged, own_network, ..demand };
         let grant = shared.isolators.prepare(&demand)?.grant;
         let container = Container { demand, ..Arc::unwrap_or_clone(container) };
         shared.isolators.update(&container).await?;

@@ -1,0 +1,199 @@
+//! Gives containers their own network namespaces, with `mezzo-agent-network`.
+
+use std::collections::HashSet;
+use std::fmt;
+use std::net::IpAddr;
+use std::num::NonZeroU64;
+use std::os::fd::OwnedFd;
+use std::sync::{Arc, OnceLock};
+
+use mezzo_access::ExecutorTokens;
+use mezzo_agent_container::{ContainerSpec, LaunchStage};
+use mezzo_agent_network::{
+    Attachment, BRIDGE, Bandwidth, Config, Interface, Membership, NetworkError, Networks,
+    PortMapping, Protocol, Request, Services,
+};
+use mezzo_proto::v1;
+use mezzo_proto::v1::network_info::{self, IpAddress};
+use mezzo_store::Store;
+use mezzo_types::{
+    ContainerId, ContainerRequest, NO_NETWORK, NetworkMode, NetworkRequest, PortProtocol,
+};
+
+use crate::ContainerizerConfig;
+use crate::launch::LaunchError;
+
+/// Subdirectory of the runtime directory for the network namespaces.
+const NAMESPACES: &str = "netns";
+
+/// Settings for containers that have their own network namespace.
+#[derive(Clone)]
+pub struct NetworkSettings {
+    pub config: Config,
+    /// The store that records addresses and port mappings.
+    pub store: Store,
+    /// The servers that such containers reach: DNS and the executor API.
+    pub services: Arc<dyn Services>,
+    /// False if `services` does not answer DNS queries.
+    pub serves_dns: bool,
+    /// Port of the executor API inside an executor's namespace.
+    pub api_port: u16,
+    pub executor_key: NamespaceKey,
+}
+
+impl fmt::Debug for NetworkSettings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NetworkSettings").field("config", &self.config).finish_non_exhaustive()
+    }
+}
+
+/// The secret behind the tokens of executors that have their own network namespace.
+#[derive(Clone)]
+pub struct NamespaceKey(pub Arc<[u8]>);
+
+impl NamespaceKey {
+    /// Returns the issuer of the tokens that are valid in the namespace of `container`, and nowhere else.
+    pub fn tokens(&self, container: &str) -> ExecutorTokens {
+        ExecutorTokens::new(&[&self.0, container.as_bytes()].concat())
+    }
+}
+
+impl fmt::Debug for NamespaceKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NamespaceKey").finish_non_exhaustive()
+    }
+}
+
+/// A network namespace that is ready for processes.
+pub(crate) struct OwnNetwork {
+    pub(crate) attachment: Attachment,
+    pub(crate) namespace: Arc<OwnedFd>,
+}
+
+/// The network namespaces of all containers. Empty until [`recover`](Self::recover) has run.
+#[derive(Debug, Default)]
+pub(crate) struct ContainerNetworks(OnceLock<Networks>);
+
+impl ContainerNetworks {
+    /// Takes over the namespaces of the `live` containers, and removes all other namespaces.
+    pub(crate) async fn recover(
+        &self,
+        config: &ContainerizerConfig,
+        live: &HashSet<String>,
+    ) -> Result<(), NetworkError> {
+        let directory = config.runtime_dir.join(NAMESPACES);
+        if let Some(NetworkSettings { config, store, services, .. }) = config.networks.clone() {
+            let networks = Networks::recover(config, store, directory, services, live).await?;
+            self.0.get_or_init(|| networks);
+        }
+        Ok(())
+    }
+
+    /// Creates the namespace that `request` asks for. Returns `None` for the host's network. Cancel-safe.
+    pub(crate) async fn attach(
+        &self,
+        config: &ContainerizerConfig,
+        spec: &ContainerSpec,
+        request: &ContainerRequest,
+    ) -> Result<Option<OwnNetwork>, LaunchError> {
+        if request.network == NetworkMode::Host {
+            return Ok(None);
+        }
+        let stage = LaunchStage::Network;
+        request
+            .network
+            .check_host_ports(&spec.resources.ports())
+            .map_err(LaunchError::at_stage(stage))?;
+        let Some((networks, settings)) = self.0.get().zip(config.networks.as_ref()) else {
+            return Err(LaunchError {
+                stage,
+                message: "only the host's network is available".to_owned(),
+            });
+        };
+        let bytes = |bits: Option<u64>| NonZeroU64::new(bits? / 8);
+        let request = Request {
+            networks: request.network.networks().iter().map(membership).collect(),
+            bandwidth: Bandwidth {
+                inbound_bytes_per_second: bytes(request.bandwidth.ingress_bits_per_second),
+                outbound_bytes_per_second: bytes(request.bandwidth.egress_bits_per_second),
+            },
+            api_port: spec.executor().map(|_| settings.api_port),
+        };
+        let attached = networks.attach(spec.container_id.as_str(), request).await;
+        let (mut attachment, namespace) = attached.map_err(LaunchError::at_stage(stage))?;
+        if !settings.serves_dns {
+            // Keep only the servers that a CNI plugin has named.
+            let is_bridged =
+                attachment.interfaces.iter().any(|interface| interface.network == BRIDGE);
+            attachment.dns.nameservers.retain(|server| !is_bridged && !server.is_loopback());
+        }
+        Ok(Some(OwnNetwork { attachment, namespace: Arc::new(namespace) }))
+    }
+
+    /// Returns the addresses of a container, or `None` if it is on the host's network.
+    pub(crate) fn attachment(&self, id: &ContainerId) -> Option<Attachment> {
+        self.0.get()?.attachment(id.as_str())
+    }
+
+    /// Releases the addresses and host ports of a container, if it has any.
+    pub(crate) async fn detach(&self, id: &ContainerId) {
+        if let Some(networks) = self.0.get() {
+            // Box the large future, which would otherwise be part of every container's supervisor.
+            Box::pin(networks.detach(id.as_str())).await;
+        }
+    }
+
+    /// Removes the bridge unless a container uses it.
+    pub(crate) async fn shut_down(&self) {
+        if let Some(networks) = self.0.get() {
+            networks.shut_down().await;
+        }
+    }
+}
+
+fn membership(network: &NetworkRequest) -> Membership {
+    let ports = network.port_mappings.iter().map(|mapping| PortMapping {
+        host_port: mapping.host_port,
+        container_port: mapping.container_port,
+        protocol: match mapping.protocol {
+            PortProtocol::Tcp => Protocol::Tcp,
+            PortProtocol::Udp => Protocol::Udp,
+        },
+    });
+    let labels = network.labels.iter().map(|label| (label.key.clone(), label.value().to_owned()));
+    Membership {
+        name: network.name.clone(),
+        ports: ports.collect(),
+        labels: labels.collect(),
+        ..Membership::default()
+    }
+}
+
+/// Describes a namespace for status updates. The list is never empty, because an empty list means the host's network.
+pub(crate) fn network_infos(attachment: &Attachment) -> Vec<v1::NetworkInfo> {
+    if attachment.interfaces.is_empty() {
+        return vec![v1::NetworkInfo { name: Some(NO_NETWORK.to_owned()), ..Default::default() }];
+    }
+    attachment.interfaces.iter().map(network_info).collect()
+}
+
+fn network_info(interface: &Interface) -> v1::NetworkInfo {
+    let addresses = interface.addresses.iter().map(|address| {
+        let protocol = match address {
+            IpAddr::V4(_) => network_info::Protocol::IPv4,
+            IpAddr::V6(_) => network_info::Protocol::IPv6,
+        };
+        IpAddress { protocol: Some(protocol as i32), ip_address: Some(address.to_string()) }
+    });
+    let mappings = interface.ports.iter().map(|mapping| network_info::PortMapping {
+        host_port: mapping.host_port.into(),
+        container_port: mapping.container_port.into(),
+        protocol: Some(mapping.protocol.to_string()),
+    });
+    v1::NetworkInfo {
+        name: Some(interface.network.clone()),
+        ip_addresses: addresses.collect(),
+        port_mappings: mappings.collect(),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,63 @@
+//! The servers that a container reaches from its own network namespace: DNS and the executor API.
+//!
+//! The executor API listens on the namespace's loopback interface, so it works on every network, and on an agent that
+//! listens only on the host's loopback. Its callers look local but are not trusted: they always need a token, and no
+//! other endpoint exists.
+
+use futures::future::BoxFuture;
+use mezzo_agent_containerizer::NamespaceKey;
+use mezzo_agent_dns::Dns;
+use mezzo_agent_network::Services;
+use mezzo_http_server::{ConnectionLimiter, PageRules, serve};
+use tokio::net::{TcpListener, UdpSocket};
+use tokio::sync::watch;
+
+use super::Context;
+use super::routes::executor_router;
+
+/// Serves the sockets that `mezzo-agent-network` opens for containers.
+#[derive(Debug)]
+pub(crate) struct NamespaceServices {
+    dns: Option<Dns>,
+    key: NamespaceKey,
+    /// `None` during recovery, when connections wait in the listen queues.
+    api: watch::Sender<Option<(Context, ConnectionLimiter)>>,
+}
+
+impl NamespaceServices {
+    pub(crate) fn new(dns: Option<Dns>, key: NamespaceKey) -> Self {
+        NamespaceServices { dns, key, api: watch::Sender::new(None) }
+    }
+
+    /// Starts answering executors. Their connections count towards the `limiter` of the agent's port.
+    pub(crate) fn open(&self, context: Context, limiter: ConnectionLimiter) {
+        self.api.send_replace(Some((context, limiter)));
+    }
+
+    /// Drops the context, which refers back to this value through the containerizer.
+    pub(crate) fn close(&self) {
+        self.api.send_replace(None);
+    }
+}
+
+impl Services for NamespaceServices {
+    fn serve_dns(&self, udp: UdpSocket, tcp: TcpListener) -> BoxFuture<'static, ()> {
+        let dns = self.dns.clone();
+        Box::pin(async move {
+            if let Some(dns) = dns {
+                dns.serve(udp, tcp).await;
+            }
+        })
+    }
+
+    fn serve_api(&self, id: &str, listener: TcpListener) -> BoxFuture<'static, ()> {
+        let (mut api, tokens) = (self.api.subscribe(), Some(self.key.tokens(id)));
+        Box::pin(async move {
+            let opened = api.wait_for(Option::is_some).await.ok().and_then(|api| api.clone());
+            let Some((context, limiter)) = opened else { return };
+            let (limits, budget) = (context.limits, context.budget.clone());
+            let router = executor_router(Context { tokens, ..context });
+            serve(listener, router, limits, limiter, budget, None, PageRules::default()).await;
+        })
+    }
+}
