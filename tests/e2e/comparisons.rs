@@ -3,7 +3,7 @@
 //! The images are built from Debian's packages by the recipes in `comparisons/images`, and are cached in the target
 //! directory. Each test also states the expected result, so that it cannot pass because both engines fail.
 
-mod engine;
+pub(crate) mod engine;
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;

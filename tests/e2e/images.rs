@@ -97,7 +97,7 @@ pub(crate) fn succeeded(output: &Output) -> String {
 }
 
 #[track_caller]
-fn assert_failed(output: &Output, fragment: &str) {
+pub(crate) fn assert_failed(output: &Output, fragment: &str) {
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && stderr.contains(fragment), "{}: {stderr}", output.status);
 }

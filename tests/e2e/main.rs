@@ -10,6 +10,7 @@ mod conformance;
 mod disks;
 mod framework;
 mod images;
+mod networks;
 mod package;
 mod recovery;
 mod security;

@@ -20,13 +20,7 @@ pub fn python(name: &str, install: &Path) -> Result<PathBuf> {
         .nth(3)
         .context("the test's executable is not in a cargo target directory")?;
     let directory = target.join(name);
-    let mut script = Command::new("bash");
-    // Leave the test's own network namespace (`private_network.sh`), from which no package can be downloaded.
-    if let Ok(namespace) = std::env::var("MEZZO_TEST_HOST_NETWORK") {
-        script = Command::new("nsenter");
-        script.args([&format!("--net={namespace}"), "bash"]);
-    }
-    let output = output(script.arg(install).arg(&directory))?;
+    let output = output(bash_with_downloads().arg(install).arg(&directory))?;
     ensure!(
         output.status.success(),
         "{name} could not be installed: {}{}",
@@ -34,4 +28,15 @@ pub fn python(name: &str, install: &Path) -> Result<PathBuf> {
         String::from_utf8_lossy(&output.stderr)
     );
     Ok(directory.join("bin/python"))
+}
+
+/// Returns a `bash` command that leaves the test's own network namespace (`private_network.sh`), from which no package
+/// can be downloaded.
+pub fn bash_with_downloads() -> Command {
+    let Ok(namespace) = std::env::var("MEZZO_TEST_HOST_NETWORK") else {
+        return Command::new("bash");
+    };
+    let mut command = Command::new("nsenter");
+    command.args([&format!("--net={namespace}"), "bash"]);
+    command
 }

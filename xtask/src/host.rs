@@ -93,6 +93,11 @@ const TO_TEST: &[Package] = &[
         is_present: || on_path("chromium"),
     },
     Package {
+        package: "iputils-ping",
+        reason: "tests the networks of tasks",
+        is_present: || on_path("ping"),
+    },
+    Package {
         package: "openssl",
         reason: "inspects TLS connections",
         is_present: || on_path("openssl"),

@@ -5,16 +5,24 @@ use std::fmt::Debug;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use mezzo_tests::{Cluster, Options, Podman, output, output_of, reserve_port, scaled_timeout};
+use mezzo_tests::{
+    Cluster, Options, Podman, bash_with_downloads, output, output_of, reserve_port, scaled_timeout,
+};
 
 use crate::images::succeeded;
 
 const BUILD_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/comparisons/build_image.sh");
 const IMAGES: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/comparison-images");
 
+/// Builds the image of the recipe `name` unless it is cached, and returns its reference for Mezzo.
+pub(crate) fn build_image(name: &str) -> String {
+    stdout_of(bash_with_downloads().args([BUILD_SCRIPT, name, IMAGES]));
+    format!("oci:{IMAGES}/{name}")
+}
+
 /// Runs `scenario` with the image `name` on both engines. Returns its result, which must be the same on both.
 pub(super) fn compare<T: Debug + PartialEq>(name: &str, scenario: impl Fn(&Engine<'_>) -> T) -> T {
-    stdout_of(Command::new(BUILD_SCRIPT).args([name, IMAGES]));
+    let reference = build_image(name);
     let run = |backend: Backend<'_>, image: String| {
         let socket = reserve_port().expect("a port should be free");
         let port = socket.local_addr().expect("the socket should be bound").port();
@@ -33,7 +41,7 @@ pub(super) fn compare<T: Debug + PartialEq>(name: &str, scenario: impl Fn(&Engin
     let agent_flags = vec![format!("--image-local-dirs={IMAGES}")];
     let options = Options { root_submissions: false, agent_flags, ..Options::default() };
     let cluster = Cluster::start(options).expect("the cluster should start");
-    let on_mezzo = run(Backend::Mezzo(&cluster), format!("oci:{IMAGES}/{name}"));
+    let on_mezzo = run(Backend::Mezzo(&cluster), reference);
     assert_eq!(on_mezzo, on_podman, "Mezzo (left) differs from Podman (right)");
     on_mezzo
 }

@@ -94,7 +94,7 @@ fn only_type_docker_ignores_network_infos_and_leaves_the_sandbox() {
     for (id, kind, networks, directory, state) in [
         ("docker", "DOCKER", json!([{"name": "default"}]), "/", "TASK_FINISHED"),
         ("mesos", "MESOS", json!([]), "$MESOS_SANDBOX", "TASK_FINISHED"),
-        ("network", "MESOS", json!([{"name": "default"}]), "", "TASK_ERROR"),
+        ("network", "MESOS", json!([{"name": "default"}]), "", "TASK_FAILED"),
     ] {
         let offer = client.offer(|resource| resource["name"] == "ports");
         let scalar =

@@ -90,7 +90,7 @@ fn docker_parameters_take_effect() {
         "tmpfs 256"
     );
     fixture.assert_refused(&["--docker-option", "link=db"], "parameter \"link\"");
-    fixture.assert_refused(&["--docker-option", "network=bridge"], "no container networks");
+    fixture.assert_refused(&["--docker-option", "network=container:db"], "the network name");
 }
 
 /// Uses the fields that Marathon 1.10 sets for an app with a Docker container on the host network.
