@@ -5,6 +5,7 @@ mod gpus;
 mod guards;
 mod health;
 mod lifecycle;
+mod placement;
 pub mod sandbox;
 mod usage;
 pub mod volumes;

@@ -15,6 +15,14 @@ pub(crate) struct DrainArguments {
     /// The agent's host, or its id as `mezzo agents` shows it.
     agent: String,
 
+    /// Let frameworks start replacements on other agents before the remaining tasks are killed.
+    #[arg(long)]
+    graceful: bool,
+
+    /// Maximum time that --graceful waits for frameworks.
+    #[arg(long, value_name = "TIME", default_value = "10m", requires = "graceful", value_parser = parse_duration)]
+    deadline: Duration,
+
     /// Maximum time between the stop signal and SIGKILL; overrides longer grace periods of tasks.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     max_grace: Option<Duration>,
@@ -25,7 +33,7 @@ pub(crate) struct DrainArguments {
 }
 
 pub(crate) async fn drain(global: &Global, arguments: DrainArguments) -> Result<(), Failure> {
-    let DrainArguments { agent, max_grace, mark_gone } = arguments;
+    let DrainArguments { agent, graceful, deadline, max_grace, mark_gone } = arguments;
     let master = global.connect().await?;
     let agent_id = find::agent_id(&master, &agent).await?;
     let id = agent_id.value.clone();
@@ -33,10 +41,15 @@ pub(crate) async fn drain(global: &Global, arguments: DrainArguments) -> Result<
         agent_id,
         max_grace_period: max_grace.and_then(|grace| grace.try_into().ok()),
         mark_gone: Some(mark_gone),
-        move_timeout: None,
+        move_timeout: deadline.try_into().ok().filter(|_| graceful),
     };
     master.invoke(Call { drain_agent: Some(drain), ..call_of(call::Type::DrainAgent) }).await?;
     note(&format!("agent {id} is draining; `mezzo agents` shows when it is drained"));
+    if graceful {
+        note(&format!(
+            "frameworks move their tasks first; until then, `mezzo reactivate {agent}` cancels the drain"
+        ));
+    }
     Ok(())
 }
 

@@ -18,7 +18,7 @@ pub(crate) struct AgentRow {
     ///
     /// - `active`: connected and accepting tasks
     /// - `deactivated`: connected, but an operator stopped its offers
-    /// - `draining`, `drained`: its tasks are being killed, or were killed, at an operator's request
+    /// - `draining`, `drained`: its tasks are being moved or killed, or were killed, at an operator's request
     /// - `disconnected`: not connected, but expected to return
     /// - `recovering`: in the registry, but not re-registered since the last failover
     /// - `unreachable`: unresponsive or disconnected for too long; may still return

@@ -144,6 +144,10 @@ impl Master {
                 Timer::RegistryGc => self.prune_registry(now),
                 Timer::OfferTimeout(offer) => self.offer_timeout(now, &offer),
                 Timer::InverseOffer(agent, _) => self.inverse_filter_expired(&agent),
+                Timer::MoveDeadline(agent) => {
+                    self.inverse_offers.clear_deadline(&mut self.timers, &agent);
+                    self.agents.work_ended(&agent);
+                }
                 Timer::Throttle(limit) => self.throttle_timeout(now, limit),
             }
         }

@@ -12,6 +12,11 @@
 //!
 //! The agent kills its tasks itself. The master sends `Drain` when the drain starts, and again after every registration
 //! during the drain. If no `Drain` follows a registration, the agent concludes that the drain is over.
+//!
+//! A graceful drain begins with a wait, during which frameworks get inverse offers and move their tasks. The agent gets
+//! no `Drain` until the wait ends, so REACTIVATE_AGENT can cancel the drain. `move_timeout` is set only during the wait.
+
+use std::time::Duration;
 
 use mezzo_proto::internal::v1::{Drain, master_to_agent};
 use mezzo_proto::storage::v1::agent_record;
@@ -29,6 +34,12 @@ impl Agent {
     pub(crate) fn is_draining(&self) -> bool {
         self.drain.as_ref().is_some_and(|(info, _)| info.state() == DrainState::Draining)
     }
+
+    /// Returns the end of the wait for frameworks, if a graceful drain is waiting.
+    pub(crate) fn move_deadline_unix_ns(&self) -> Option<i64> {
+        let (info, since) = self.drain?;
+        Some(since.saturating_add(info.config.move_timeout?.nanoseconds))
+    }
 }
 
 impl Master {
@@ -37,14 +48,24 @@ impl Master {
         &mut self,
         now: Now,
         id: &AgentId,
-        config: v1::DrainConfig,
+        mut config: v1::DrainConfig,
     ) -> Outcome {
         let Some(agent) = self.agents.get(id) else { return Err(unknown_agent(id)) };
-        if let Some(grace) = config.max_grace_period.filter(|grace| grace.nanoseconds < 0) {
-            return Err(Refusal::BadRequest(format!(
-                "drain_agent.max_grace_period is {} ns: it must not be negative",
-                grace.nanoseconds
-            )));
+        for (field, time) in
+            [("max_grace_period", config.max_grace_period), ("move_timeout", config.move_timeout)]
+        {
+            if let Some(time) = time.filter(|time| time.nanoseconds < 0) {
+                return Err(Refusal::BadRequest(format!(
+                    "drain_agent.{field} is {} ns: it must not be negative",
+                    time.nanoseconds
+                )));
+            }
+        }
+        if config.move_timeout.is_some() && !self.supports_graceful_drains() {
+            return Err(Refusal::Conflict(
+                "not all masters support graceful drains: upgrade them and remove --cluster-format-max, or drain \
+                 without --graceful".to_owned(),
+            ));
         }
         if agent.link().is_some() && self.maintenance.machine_of(agent).is_some() {
             return Err(Refusal::BadRequest(format!(
@@ -52,14 +73,31 @@ impl Master {
                  before draining the agent"
             )));
         }
+        if agent.drain.is_some() && agent.move_deadline_unix_ns().is_none() {
+            // It is too late to wait: the agent may already be killing its tasks.
+            config.move_timeout = None;
+        }
+        Ok(self.start_drain(now, id, config, now.unix_ns))
+    }
+
+    /// Persists a drain, and notifies either the frameworks or the agent.
+    fn start_drain(
+        &mut self,
+        now: Now,
+        id: &AgentId,
+        config: v1::DrainConfig,
+        since_unix_ns: i64,
+    ) -> Position {
         let info = v1::DrainInfo { state: DrainState::Draining as i32, config };
-        let position = self.set_drain_state(now, id, true, Some((info, now.unix_ns)));
+        let position = self.set_drain_state(now, id, true, Some((info, since_unix_ns)));
         self.agents.work_ended(id);
-        if let Some(link) = self.agents.get(id).and_then(|agent| agent.link()) {
+        if config.move_timeout.is_some() {
+            self.rescind_inverse_offers_of_drain(id);
+        } else if let Some(link) = self.agents.get(id).and_then(|agent| agent.link()) {
             let message = Drain { config: Some(config), ended: false };
             self.output.send_agent(link, master_to_agent::Message::Drain(message), position);
         }
-        Ok(position)
+        position
     }
 
     /// Handles DEACTIVATE_AGENT. A drain in progress continues.
@@ -69,7 +107,7 @@ impl Master {
         Ok(self.set_drain_state(now, id, true, drain))
     }
 
-    /// Handles REACTIVATE_AGENT. Fails while the agent is draining.
+    /// Handles REACTIVATE_AGENT. Fails while the agent is killing its tasks.
     pub(crate) fn reactivate_agent(&mut self, now: Now, id: &AgentId) -> Outcome {
         let Some(agent) = self.agents.get(id) else { return Err(unknown_agent(id)) };
         if !agent.deactivated {
@@ -77,15 +115,17 @@ impl Master {
                 "agent '{id}' is not deactivated, so it cannot be reactivated"
             )));
         }
-        if agent.is_draining() {
+        let is_waiting = agent.move_deadline_unix_ns().is_some();
+        if agent.is_draining() && !is_waiting {
             return Err(Refusal::BadRequest(format!(
                 "agent '{id}' is still in the DRAINING state: wait until it is DRAINED before \
                  reactivating it; `mezzo agents` shows the state; if tasks do not end, shorten \
                  the drain with `mezzo drain {id} --max-grace 10s`"
             )));
         }
-        let was_drained = agent.drain.is_some();
+        let was_drained = agent.drain.is_some() && !is_waiting;
         let position = self.set_drain_state(now, id, false, None);
+        self.rescind_inverse_offers_of_drain(id);
         let Some(agent) = self.agents.get(id) else { return Ok(position) };
         let (link, to_be_removed) = (agent.link(), agent.awaits_removal());
         if let Some(link) = link {
@@ -132,22 +172,43 @@ impl Master {
     pub(crate) fn repeat_drain(&mut self, link: LinkId, id: &AgentId) {
         let Some(agent) = self.agents.get(id) else { return };
         let Some((info, _)) = &agent.drain else { return };
-        let message = Drain { config: Some(info.config), ended: false };
-        // `Drain` need not wait for a commit, hence `Position(0)`. It is queued behind `Registered`, which is sent only
-        // after the log entries about this agent are committed.
-        self.output.send_agent(link, master_to_agent::Message::Drain(message), Position(0));
+        if info.config.move_timeout.is_none() {
+            let message = Drain { config: Some(info.config), ended: false };
+            // `Drain` need not wait for a commit, hence `Position(0)`. It is queued behind `Registered`, which is sent
+            // only after the log entries about this agent are committed.
+            self.output.send_agent(link, master_to_agent::Message::Drain(message), Position(0));
+        }
         self.agents.work_ended(id);
     }
 
-    /// Completes the drain of idle agents, and marks them gone if the operator requested that.
+    /// Ends the wait of graceful drains. Completes the drain of idle agents, and marks them gone if the operator
+    /// requested that.
     pub(crate) fn complete_drains(&mut self, now: Now) {
         while let Some(id) = self.agents.next_maybe_drained() {
             let Some(agent) = self.agents.get(&id) else { continue };
             // The master's records of a disconnected agent may be out of date, so wait until the agent reconnects.
-            if !agent.is_draining() || agent.link().is_none() || !self.is_idle(agent) {
+            if !agent.is_draining() || agent.link().is_none() {
                 continue;
             }
             let Some((mut info, since)) = agent.drain else { continue };
+            if let Some(deadline) = agent.move_deadline_unix_ns() {
+                if now.unix_ns < deadline && self.has_movable_task(&id, agent) {
+                    let due_ns = now.plus(Duration::from_nanos(deadline.abs_diff(now.unix_ns)));
+                    self.inverse_offers.set_deadline(&mut self.timers, &id, due_ns);
+                } else {
+                    self.start_drain(
+                        now,
+                        &id,
+                        v1::DrainConfig { move_timeout: None, ..info.config },
+                        since,
+                    );
+                }
+                continue;
+            }
+            if !self.is_idle(agent) {
+                continue;
+            }
+            self.rescind_inverse_offers_of_drain(&id);
             if info.config.mark_gone() {
                 self.remove_and_ban(now, &id);
                 continue;
@@ -159,14 +220,23 @@ impl Master {
 }
 
 impl Master {
+    /// Returns whether the agent runs a task that its framework may still move. A disconnected scheduler may return.
+    fn has_movable_task(&self, id: &AgentId, agent: &Agent) -> bool {
+        agent.tasks().iter().filter(|task| self.is_running(task)).any(|(framework, _)| {
+            self.frameworks.get(framework).is_some_and(|framework| !framework.is_unattended())
+                && !self.inverse_offers.has_declined(id, framework)
+        })
+    }
+
+    fn is_running(&self, (framework, task): &(FrameworkId, TaskId)) -> bool {
+        let task = self.frameworks.task(framework, task);
+        task.is_some_and(|task| !mezzo_types::is_terminal(task.state))
+    }
+
     /// Returns whether all tasks and operations on the agent have ended. Acknowledgements are not required, because a
     /// framework that never acknowledges would otherwise block the drain.
     fn is_idle(&self, agent: &Agent) -> bool {
-        let is_running = |(framework, task): &(FrameworkId, TaskId)| {
-            let task = self.frameworks.task(framework, task);
-            task.is_some_and(|task| !mezzo_types::is_terminal(task.state))
-        };
-        !agent.tasks().iter().any(is_running)
+        !agent.tasks().iter().any(|task| self.is_running(task))
             && agent.ending_resources.is_empty()
             && self.operations.have_ended(agent.operations.iter())
     }

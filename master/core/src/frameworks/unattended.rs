@@ -10,7 +10,7 @@ use crate::frameworks::Framework;
 use crate::master::Master;
 
 impl Framework {
-    fn is_unattended(&self) -> bool {
+    pub(crate) fn is_unattended(&self) -> bool {
         let mut labels = self.info().labels.iter().flat_map(|labels| &labels.labels);
         self.stream().is_none() && labels.any(|label| label.key == UNATTENDED)
     }

@@ -1,8 +1,9 @@
-//! Inverse offers ask frameworks to vacate agents that are scheduled for maintenance.
+//! Inverse offers ask frameworks to vacate agents that are scheduled for maintenance, or drained gracefully.
 //!
 //! Each framework with a task or an offer on such an agent gets one inverse offer. The framework's response sets a
 //! filter. When the filter expires, the framework is asked again if it still holds resources on the agent. Responses
-//! only inform operators and are not binding. They are not replicated, so a new leader asks again.
+//! are not binding: they inform operators, and a drain does not wait for a framework that has declined. They are not
+//! replicated, so a new leader asks again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,7 +16,7 @@ use mezzo_types::{AgentId, FrameworkId, Now, OfferId, Position};
 use crate::effect::ViewChange;
 use crate::master::Master;
 use crate::offers::{agent_url, refuse_duration};
-use crate::timers::Timer;
+use crate::timers::{Timer, Timers};
 use crate::validation::MachineKey;
 
 /// Minimum time between a framework's response and the next inverse offer to it. Mesos waits for its allocation
@@ -31,11 +32,14 @@ pub(crate) struct InverseOffers {
     states: BTreeMap<(AgentId, FrameworkId), InverseOfferState>,
     /// Agents that may need inverse offers. They are checked once the current input has been handled.
     due: BTreeSet<AgentId>,
+    /// Agents whose drain waits for frameworks, each with the due time of its [`Timer::MoveDeadline`].
+    deadlines: BTreeMap<AgentId, u64>,
 }
 
 #[derive(Debug)]
 struct InverseOfferState {
-    machine: MachineKey,
+    /// The machine under maintenance, or `None` for a drain.
+    machine: Option<MachineKey>,
     outstanding: Option<OfferId>,
     /// Monotonic time before which the framework is not sent another inverse offer for the agent.
     refused_until_ns: u64,
@@ -48,11 +52,32 @@ impl InverseOffers {
         self.due.insert(agent.clone());
     }
 
+    /// Sets or replaces the timer that ends a drain's wait for frameworks.
+    pub(crate) fn set_deadline(&mut self, timers: &mut Timers, agent: &AgentId, due_ns: u64) {
+        self.clear_deadline(timers, agent);
+        self.deadlines.insert(agent.clone(), due_ns);
+        timers.set(due_ns, Timer::MoveDeadline(agent.clone()));
+    }
+
+    pub(crate) fn clear_deadline(&mut self, timers: &mut Timers, agent: &AgentId) {
+        if let Some(due_ns) = self.deadlines.remove(agent) {
+            timers.cancel(due_ns, Timer::MoveDeadline(agent.clone()));
+        }
+    }
+
+    /// Returns whether the framework's latest response says that it will not leave the agent.
+    pub(crate) fn has_declined(&self, agent: &AgentId, framework: &FrameworkId) -> bool {
+        let state = self.states.get(&(agent.clone(), framework.clone()));
+        let answer = state.and_then(|state| state.answer.as_ref());
+        answer.is_some_and(|answer| answer.status() == inverse_offer_status::Status::Decline)
+    }
+
     /// Returns the frameworks' responses for all machines.
     pub(crate) fn answers_by_machine(&self) -> BTreeMap<&MachineKey, Vec<InverseOfferStatus>> {
         let mut answers: BTreeMap<&MachineKey, Vec<InverseOfferStatus>> = BTreeMap::new();
         for state in self.states.values() {
-            answers.entry(&state.machine).or_default().extend(state.answer.clone());
+            let Some(machine) = &state.machine else { continue };
+            answers.entry(machine).or_default().extend(state.answer.clone());
         }
         answers
     }
@@ -99,8 +124,15 @@ impl Master {
             let Some(agent) = self.agents.get(&id).filter(|agent| agent.link().is_some()) else {
                 continue;
             };
-            let Some(unavailability) = self.maintenance.unavailability(agent) else { continue };
-            let Some(machine) = self.maintenance.machine_of(agent) else { continue };
+            let (unavailability, machine) =
+                match (agent.move_deadline_unix_ns(), self.maintenance.unavailability(agent)) {
+                    (Some(nanoseconds), _) => (
+                        v1::Unavailability { start: v1::TimeInfo { nanoseconds }, duration: None },
+                        None,
+                    ),
+                    (None, Some(window)) => (window, self.maintenance.machine_of(agent)),
+                    (None, None) => continue,
+                };
             let (url, admitted) = (agent_url(agent), agent.admitted_position());
             let mut holders: BTreeSet<FrameworkId> =
                 agent.tasks().iter().map(|(framework, _)| framework.clone()).collect();
@@ -124,6 +156,7 @@ impl Master {
                     framework_id: (&framework).into(),
                     agent_id: Some((&id).into()),
                     unavailability,
+                    draining: machine.is_none().then_some(true),
                     ..v1::InverseOffer::default()
                 };
                 let machine = machine.clone();
@@ -187,6 +220,7 @@ impl Master {
                 timestamp: v1::TimeInfo { nanoseconds: now.unix_ns },
             });
             answered = true;
+            self.agents.work_ended(&key.0);
             self.timers.set(until, Timer::InverseOffer(key.0, key.1));
         }
         if answered {
@@ -202,6 +236,7 @@ impl Master {
 
     /// Schedules inverse offers for the agents on which a newly connected framework has tasks.
     pub(crate) fn schedule_inverse_offers(&mut self, id: &FrameworkId) {
+        self.inverse_offers.due.extend(self.inverse_offers.deadlines.keys().cloned());
         if self.maintenance.is_empty() {
             return;
         }
@@ -216,9 +251,21 @@ impl Master {
         self.drop_inverse_offers(id, true);
     }
 
+    /// Rescinds the inverse offers of a graceful drain that has ended, or has a new deadline.
+    pub(crate) fn rescind_inverse_offers_of_drain(&mut self, id: &AgentId) {
+        let offers = &mut self.inverse_offers;
+        offers.clear_deadline(&mut self.timers, id);
+        offers.mark_changed(id);
+        let mut frameworks = offers.frameworks_on_agent(id).into_iter();
+        if frameworks.any(|framework| offers.states[&(id.clone(), framework)].machine.is_none()) {
+            self.rescind_inverse_offers_of_agent(id);
+        }
+    }
+
     /// Drops the inverse offers of a removed agent without notifying frameworks.
     pub(crate) fn forget_inverse_offers_of_agent(&mut self, id: &AgentId) {
         self.inverse_offers.due.remove(id);
+        self.inverse_offers.clear_deadline(&mut self.timers, id);
         self.drop_inverse_offers(id, false);
     }
 

@@ -17,6 +17,7 @@ mod ending;
 mod executors;
 mod formats;
 mod framework_budgets;
+mod graceful_drains;
 mod large_offers;
 mod operations;
 mod operator_commands;

@@ -10,7 +10,7 @@
 //! |---|---|
 //! | 1 | everything that is not named below |
 //! | 2 | the format itself ([`PutFormat`]), [`Feature::MasterVersions`], [`Feature::Digests`] |
-//! | 3 | [`Feature::FrameworkState`] |
+//! | 3 | [`Feature::FrameworkState`], [`Feature::GracefulDrains`] |
 //!
 //! To add a command or field: extend this table, raise [`NEWEST_FORMAT`] (once per release), add a
 //! [`Feature`], and check [`Master::supports`] before writing it. This includes new fields of existing
@@ -42,13 +42,15 @@ pub(super) enum Feature {
     Digests,
     /// The registry stores keys, leases and DNS names for frameworks.
     FrameworkState,
+    /// A drain can have a `move_timeout`. An older leader would kill the tasks at once.
+    GracefulDrains,
 }
 
 impl Feature {
     const fn since(self) -> u32 {
         match self {
             Self::MasterVersions | Self::Digests => 2,
-            Self::FrameworkState => 3,
+            Self::FrameworkState | Self::GracefulDrains => 3,
         }
     }
 }
@@ -104,6 +106,11 @@ impl Master {
     /// Returns whether the shell may send [`Input::PutState`](crate::Input::PutState).
     pub fn replicates_framework_state(&self) -> bool {
         self.supports(Feature::FrameworkState)
+    }
+
+    /// Returns whether a drain may wait for frameworks.
+    pub(crate) fn supports_graceful_drains(&self) -> bool {
+        self.supports(Feature::GracefulDrains)
     }
 
     /// Returns the log position that must be committed before agents may use the features of the current format.
