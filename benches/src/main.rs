@@ -13,6 +13,7 @@
 //! - `failover`: the downtime after the leader fails.
 //! - `images`: starts in an image, and pulls.
 //! - `log`: commits of the replicated log.
+//! - `network`: launches with mapped ports, and their throughput.
 //! - `rivals`: the same workload on Mezzo, Mesos and Nomad.
 //! - `baseline`: baselines for `launch`.
 //! - `counters`, `tracepoints`: resource usage and system calls of processes.
@@ -31,6 +32,7 @@ mod failover;
 mod images;
 mod launch;
 mod log;
+mod network;
 mod result;
 mod rivals;
 mod simulators;
@@ -48,7 +50,7 @@ use self::rivals::mesos;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 16] = [
+const BENCHES: [(&str, Bench); 17] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -64,6 +66,7 @@ const BENCHES: [(&str, Bench); 16] = [
     ("images", images::run),
     ("launch", launch::run),
     ("log", log::run),
+    ("network", network::run),
     ("rivals", rivals::run),
 ];
 

@@ -39,8 +39,13 @@ impl Podman {
 
     /// Returns the command `podman run` for a temporary container on the host's network.
     pub fn run_command(&self) -> Command {
+        self.run_command_on("host")
+    }
+
+    /// Returns the command `podman run` for a temporary container on `network`.
+    pub fn run_command_on(&self, network: &str) -> Command {
         let mut podman = self.command();
-        podman.args(["run", "--rm", "--pull=never", "--network=host"]);
+        podman.args(["run", "--rm", "--pull=never", "--network", network]);
         // Pass low `--ulimit` values, because Podman's defaults may exceed the hard resource limits of this process.
         podman.args(["--ulimit=nofile=1024", "--ulimit=nproc=1024"]);
         podman.arg(format!("--cgroup-parent=/{}", self.cgroup));

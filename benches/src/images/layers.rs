@@ -55,7 +55,7 @@ fn collect_files(directory: &Path, files: &mut Vec<(PathBuf, u64)>) {
     }
 }
 
-pub(super) fn run(command: &mut Command) -> Result<()> {
+pub fn run(command: &mut Command) -> Result<()> {
     let output = command.output().with_context(|| format!("cannot start {command:?}"))?;
     ensure!(
         output.status.success(),

@@ -12,6 +12,7 @@ use anyhow::{Context, Result, ensure};
 use mezzo_sdk::{Agent, Image, is_terminal};
 use mezzo_tests::{Cluster, Options, Registry};
 
+pub use self::layers::run as run_command;
 use self::podman::Podman;
 use crate::conditions::Conditions;
 use crate::launch::{Driver, Sizes};
