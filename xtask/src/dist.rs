@@ -186,6 +186,8 @@ fn control(version: &str, architecture: &str, depends: &str, kilobytes: u64) -> 
          Maintainer: The Mezzo authors <mezzo@localhost>\n\
          Installed-Size: {kilobytes}\n\
          Depends: {depends}, systemd\n\
+         Recommends: nftables\n\
+         Suggests: containernetworking-plugins\n\
          Section: admin\n\
          Priority: optional\n\
          Description: datacenter kernel with two-level scheduling\n \

@@ -109,8 +109,18 @@ const TO_TEST: &[Package] = &[
     },
     Package {
         package: "nftables",
-        reason: "simulates one-way network partitions",
+        reason: "sets up the bridge network, and simulates one-way network partitions",
         is_present: || on_path("nft"),
+    },
+    Package {
+        package: "containernetworking-plugins",
+        reason: "provides the reference CNI plugins",
+        is_present: || Path::new("/usr/lib/cni/bridge").exists(),
+    },
+    Package {
+        package: "iptables",
+        reason: "is called by the CNI plugins",
+        is_present: || on_path("iptables"),
     },
     Package {
         package: "e2fsprogs",
@@ -193,6 +203,16 @@ const PODMAN: &[Package] = &[
 ];
 
 const TO_BENCH: &[Package] = &[
+    Package {
+        package: "nftables",
+        reason: "sets up the bridge network",
+        is_present: || on_path("nft"),
+    },
+    Package {
+        package: "iptables",
+        reason: "maps Podman's ports",
+        is_present: || on_path("iptables"),
+    },
     Package {
         package: "docker-registry",
         reason: "serves images",
