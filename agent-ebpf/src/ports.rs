@@ -3,8 +3,8 @@
 //! An explicit port is checked before the bind, an ephemeral port afterwards. There is no hook to reject `listen` on an
 //! unbound socket: it is reported here, and `network` drops its packets.
 //!
-//! The ports of the agent and of local masters are denied under every policy. Otherwise a task could take such a port
-//! during a restart and impersonate the daemon.
+//! On the host's network, the ports of the agent and of local masters are always denied. Otherwise a task could take
+//! such a port during a restart and impersonate the daemon.
 
 use aya_ebpf::macros::{cgroup_sock, cgroup_sock_addr, raw_tracepoint};
 use aya_ebpf::programs::{RawTracePointContext, SockAddrContext, SockContext};
@@ -115,14 +115,17 @@ pub fn set_state(ctx: RawTracePointContext) -> i32 {
     0
 }
 
-/// Returns whether the port belongs to a daemon and the caller is a task.
+/// Returns whether the port belongs to a daemon and the caller is a task on the host's network.
 #[inline(always)]
 pub fn is_reserved_for_daemon(task: u64, port: u16) -> bool {
     if task == 0 {
         return false;
     }
-    // SAFETY: the pointer refers to a map value.
-    DAEMON_PORTS.get_ptr(0).is_some_and(|ports| unsafe { (*ports).contains(port) })
+    // SAFETY: both pointers refer to map values.
+    unsafe {
+        DAEMON_PORTS.get_ptr(0).is_some_and(|ports| (*ports).contains(port))
+            && PORTS.get_ptr(task).is_none_or(|ports| (*ports).policy != policy::OWN_NETWORK)
+    }
 }
 
 /// Returns whether the agent offers the port and the task does not hold it. An ended task holds no ports.

@@ -8,6 +8,8 @@ pub mod policy {
     pub const OBSERVE: u32 = 1;
     /// Count and report the bind, and fail it with EPERM.
     pub const ENFORCE: u32 = 2;
+    /// Allow even the daemons' ports, because the task has its own network namespace. Such a task is granted all ports.
+    pub const OWN_NETWORK: u32 = 3;
 }
 
 const WORDS: usize = 65536 / 64;
@@ -23,6 +25,7 @@ pub struct PortSet {
 
 impl PortSet {
     pub const EMPTY: PortSet = PortSet { words: [0; WORDS] };
+    pub const ALL: PortSet = PortSet { words: [u64::MAX; WORDS] };
 
     #[inline(always)]
     pub fn contains(&self, port: u16) -> bool {

@@ -26,7 +26,8 @@ fn hold() -> Result<(), Box<dyn Error>> {
         .split_once('-')
         .ok_or("invalid port range: use FIRST-LAST, for example 31000-32000")?;
     let ranges = vec![(first.parse()?, last.parse()?)];
-    let ports = PortRule { policy: PortPolicy::Enforce, ephemeral: false, ranges };
+    let ports =
+        PortRule { policy: PortPolicy::Enforce, ephemeral: false, ranges, own_network: false };
     let grant = Grant { ports, ..Grant::default() };
     let mut running = Vec::new();
     for entry in std::fs::read_dir(root)? {

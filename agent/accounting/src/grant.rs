@@ -1,6 +1,6 @@
 //! The ports and devices that a task may use.
 
-use mezzo_agent_ebpf_common::{ANY_MINOR, DeviceKey, Ports, access, device_kind, policy};
+use mezzo_agent_ebpf_common::{ANY_MINOR, DeviceKey, PortSet, Ports, access, device_kind, policy};
 
 /// The reaction when a task binds a port that it was not granted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,10 +23,15 @@ pub struct PortRule {
     pub ephemeral: bool,
     /// Inclusive port ranges.
     pub ranges: Vec<(u16, u16)>,
+    /// The task has its own network namespace, and may bind every port there. Overrides the other fields.
+    pub own_network: bool,
 }
 
 impl PortRule {
     pub(crate) fn record(&self) -> Ports {
+        if self.own_network {
+            return Ports { policy: policy::OWN_NETWORK, ephemeral: 1, allowed: PortSet::ALL };
+        }
         let mut record = Ports {
             policy: match self.policy {
                 PortPolicy::Off => policy::OFF,
@@ -138,6 +143,7 @@ mod tests {
             policy: PortPolicy::Enforce,
             ephemeral: false,
             ranges: vec![(31000, 31002), (65535, 65535)],
+            own_network: false,
         };
         let record = rule.record();
         let allowed = (0..=u16::MAX).filter(|port| record.allows(*port));

@@ -146,6 +146,18 @@ fn daemon_ports_are_refused_under_every_policy() {
     assert_eq!(bind(&later, &["31890", "31891", "31892"]), [ALL_ALLOWED, ALL_REFUSED, ALL_ALLOWED]);
 }
 
+#[test]
+fn task_with_own_network_may_bind_every_port() {
+    let fixture = Fixture::new("own");
+    let accounting = fixture.open();
+    accounting.reserve_daemon_ports(&[31895]).expect("refuses");
+    let mut grant = ports(PortPolicy::Enforce, false, &[]);
+    grant.ports.own_network = true;
+    let task = fixture.task_with_grant(&accounting, "task", &grant);
+    assert_eq!(bind(&task, &["31895", "31896", "0"]), [ALL_ALLOWED; 3]);
+    assert_eq!(task.usage(&accounting).counters.port_denials, 0);
+}
+
 /// When a socket listens without `bind`, the kernel chooses its port, and a task can narrow that choice to a daemon's
 /// port with `IP_LOCAL_PORT_RANGE`. No eBPF hook can refuse the `listen`, so incoming connections must be dropped.
 #[test]

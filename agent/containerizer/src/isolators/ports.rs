@@ -24,11 +24,6 @@ impl Isolator for PortsIsolator {
     }
 
     fn prepare(&self, demand: &ContainerDemand, plan: &mut IsolationPlan) -> Result<(), BoxError> {
-        if demand.own_network {
-            // The container shares its ports with no other task.
-            plan.grant.ports = PortRule { ranges: vec![(0, u16::MAX)], ..PortRule::default() };
-            return Ok(());
-        }
         let ports = demand.resources.ports();
         // Numbers above 65535 cannot be bound.
         let port = |number: u64| u16::try_from(number).ok();
@@ -38,6 +33,7 @@ impl Isolator for PortsIsolator {
             policy: self.policy,
             ephemeral: self.ephemeral,
             ranges: ports.iter().filter_map(range).collect(),
+            own_network: demand.own_network,
         };
         Ok(())
     }
