@@ -7,6 +7,7 @@ use clap::{Arg, Args, Parser, Subcommand};
 use mezzo_sdk::{Identity, IdentityFlags, Master, Transport};
 
 use crate::admin::{DrainArguments, MaintenanceCommand, QuotaCommand, WeightsCommand};
+use crate::app::{AppArguments, JobArguments};
 use crate::can_i::CanIArguments;
 use crate::certs::CertsArguments;
 use crate::completion::CompletionArguments;
@@ -91,6 +92,10 @@ pub(crate) enum Command {
     /// Start a master and an agent in one process, to try things out.
     #[command(args(hidden_global_flags()))]
     Dev(DevFlags),
+    /// Run services: keep them alive, route requests to them, and update them without downtime.
+    App(AppArguments),
+    /// Run tasks to completion, once or on a schedule.
+    Job(JobArguments),
     /// Run a command on the cluster, show its output and exit with its exit code.
     Run(RunArguments),
     /// List tasks.

@@ -13,6 +13,7 @@ use rcgen::{
 };
 use time::{Duration, OffsetDateTime};
 
+use crate::app::{SCHEDULER_CERTIFICATE_NAME, SCHEDULER_NAME};
 use crate::failure::{Failure, warn};
 use crate::output::print_text;
 
@@ -121,6 +122,8 @@ pub(crate) fn issue(
     let mut names = host.to_vec();
     if principal == MASTER_PRINCIPAL {
         names.push(MASTER_NAME.to_owned());
+    } else if principal == SCHEDULER_NAME {
+        names.push(SCHEDULER_CERTIFICATE_NAME.to_owned());
     }
     let mut params = CertificateParams::new(names).map_err(certificate_error)?;
     params.distinguished_name.push(DnType::CommonName, principal);

@@ -80,7 +80,7 @@ pub(crate) async fn logs(global: &Global, arguments: &LogsArguments) -> Result<(
     let framework = find::given_framework(&master, framework.as_deref()).await?;
     let tasks = master.tasks().await?;
     if let Some(instances) = instances::named(&tasks, wanted, framework.as_deref()) {
-        return print_instances(&master, &instances, options).await;
+        return print_instances(&master, &instances, options, |id| id).await;
     }
     let (task, agent) = find::task_in_list_or_agents(&master, &tasks, wanted, framework).await?;
     print_task(&master, &task, agent, options, None).await
@@ -92,6 +92,7 @@ pub(crate) async fn print_instances(
     master: &Master,
     tasks: &[&Task],
     options: &LogOptions,
+    shorten: fn(&str) -> &str,
 ) -> Result<(), Failure> {
     if options.follow && tasks.len() > FOLLOWED_MAX {
         let message =
@@ -103,7 +104,8 @@ pub(crate) async fn print_instances(
     let prints = tasks.iter().map(|task| {
         let agent =
             agents.iter().find(|agent| agent.agent_info.id.as_ref() == Some(&task.agent_id));
-        print_task(master, task, agent.cloned(), options, Some(&task.task_id.value))
+        let prefix = (tasks.len() > 1).then(|| shorten(&task.task_id.value));
+        print_task(master, task, agent.cloned(), options, prefix)
     });
     let mut results =
         stream::iter(prints).buffer_unordered(if options.follow { FOLLOWED_MAX } else { 1 });

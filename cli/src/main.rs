@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `arguments` | definition of the command line |
 //! | `daemon` | `mezzo master`, `mezzo agent`, `mezzo dev` |
+//! | `app` | `mezzo app`, `mezzo job` |
 //! | `run` | `mezzo run`, a small framework |
 //! | `list` | `mezzo ps`, `mezzo agents`, `mezzo frameworks` |
 //! | `masters` | listing and removing masters, leadership transfer |
@@ -27,6 +28,7 @@
 //! `mezzo run` exits with the code of its task.
 
 mod admin;
+mod app;
 mod arguments;
 mod can_i;
 mod certs;
@@ -128,6 +130,8 @@ async fn dispatch(arguments: Arguments) -> Result<u8, Failure> {
         Command::Master(flags) => daemon::master::run(&global, *flags).await,
         Command::Agent(flags) => daemon::agent::run(&global, *flags).await,
         Command::Dev(flags) => daemon::dev::run(flags).await,
+        Command::App(arguments) => app::app(&global, arguments).await,
+        Command::Job(arguments) => app::job(&global, arguments).await,
         Command::Run(arguments) => return run::run(&global, arguments).await,
         Command::Ps(arguments) => list::tasks(&global, &arguments).await,
         Command::Agents => list::agents(&global).await,

@@ -42,6 +42,16 @@ impl Port {
     pub fn host_port(&self) -> Option<u16> {
         self.host
     }
+
+    /// Returns the port on which the task listens.
+    pub fn container_port(&self) -> u16 {
+        self.container
+    }
+
+    /// Returns `tcp` or `udp`.
+    pub fn protocol(&self) -> &'static str {
+        self.protocol.as_str()
+    }
 }
 
 /// The network settings of a task. The default is the host's network.

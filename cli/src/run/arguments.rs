@@ -17,7 +17,7 @@ use crate::run::placement::PlacementArguments;
 const NAME_LENGTH_MAX: usize = 64;
 
 /// CPUs that an instance requests without `--cpus`.
-const DEFAULT_CPUS: f64 = 0.1;
+pub(crate) const DEFAULT_CPUS: f64 = 0.1;
 
 /// Minimum memory of a task in megabytes. Agents round smaller requests up, as in Mesos.
 const MEMORY_MIN: f64 = 32.0;
@@ -135,14 +135,7 @@ impl RunArguments {
         if let Some(user) = &self.user {
             return Ok(user.clone());
         }
-        let uid = nix::unistd::geteuid();
-        match nix::unistd::User::from_uid(uid) {
-            Ok(Some(user)) => Ok(user.name),
-            Ok(None) | Err(_) => {
-                Err(Failure::new(format!("uid {uid} has no user name on this machine"))
-                    .hint("choose a user with --user NAME"))
-            }
-        }
+        current_user()
     }
 
     /// Returns `--name`, else the image's name, else the command's file name.
@@ -218,7 +211,19 @@ impl RunArguments {
     }
 }
 
-fn parse_memory(text: &str) -> Result<f64, String> {
+/// Returns the name of the user who runs this program.
+pub(crate) fn current_user() -> Result<String, Failure> {
+    let uid = nix::unistd::geteuid();
+    match nix::unistd::User::from_uid(uid) {
+        Ok(Some(user)) => Ok(user.name),
+        Ok(None) | Err(_) => {
+            Err(Failure::new(format!("uid {uid} has no user name on this machine"))
+                .hint("choose a user with --user NAME"))
+        }
+    }
+}
+
+pub(crate) fn parse_memory(text: &str) -> Result<f64, String> {
     match parse_megabytes(text)? {
         amount if amount < MEMORY_MIN => {
             Err(format!("a task needs at least {MEMORY_MIN} MB of memory"))
@@ -227,7 +232,7 @@ fn parse_memory(text: &str) -> Result<f64, String> {
     }
 }
 
-fn parse_variable(text: &str) -> Result<(String, String), String> {
+pub(crate) fn parse_variable(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some(("", _)) => Err("the name before the = is missing".to_owned()),
         Some((name, value)) => Ok((name.to_owned(), value.to_owned())),

@@ -77,7 +77,7 @@ impl ContainerArguments {
     }
 }
 
-fn parse_option(text: &str) -> Result<(String, String), String> {
+pub(crate) fn parse_option(text: &str) -> Result<(String, String), String> {
     let text = text.trim_start_matches('-');
     match text.split_once('=').unwrap_or((text, "")) {
         ("", _) => Err("the name before the = is missing".to_owned()),

@@ -90,7 +90,7 @@ impl HealthArguments {
 }
 
 /// Parses a duration that may be zero.
-fn parse_duration_or_zero(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_duration_or_zero(text: &str) -> Result<Duration, String> {
     if text.trim_end_matches("ms").trim_end_matches('s') == "0" {
         return Ok(Duration::ZERO);
     }

@@ -32,8 +32,13 @@ use crate::interrupt::Interrupts;
 use crate::run::batch::Batch;
 use crate::run::runner::Runner;
 
-pub(crate) use crate::run::arguments::RunArguments;
+pub(crate) use crate::run::arguments::{
+    DEFAULT_CPUS, RunArguments, current_user, parse_memory, parse_variable,
+};
+pub(crate) use crate::run::container::parse_option as parse_docker_option;
 pub(crate) use crate::run::ending::failure_message;
+pub(crate) use crate::run::health::{HealthArguments, parse_duration_or_zero};
+pub(crate) use crate::run::network::parse_port as parse_published_port;
 
 /// Failover timeout: tasks keep running this long after `mezzo run` crashes or loses its connection.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(15);

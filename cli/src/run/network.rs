@@ -78,7 +78,7 @@ fn has_port(agent: &v1::AgentInfo, port: u16) -> bool {
     ranges.any(|range| (range.begin..=range.end).contains(&u64::from(port)))
 }
 
-fn parse_port(text: &str) -> Result<Port, String> {
+pub(crate) fn parse_port(text: &str) -> Result<Port, String> {
     let number = |text: &str| {
         text.parse().map(NonZeroU16::get).map_err(|_| {
             format!("'{text}' is not a port; use numbers from 1 to 65535, for example 8000:80")

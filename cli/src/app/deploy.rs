@@ -1,0 +1,196 @@
+//! The commands that start or continue a deployment.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use hyper::Method;
+use mezzo_marathon_model::api::{Apply, ApplyMode, Deployment, PREFIX, Plan};
+use mezzo_marathon_model::{AppChange, ChangeKind, FieldChange, PathId};
+use serde_json::{Value, json};
+
+use super::client::Client;
+use super::{progress, show};
+use crate::failure::{Failure, note};
+use crate::quantity::parse_duration;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct WaitFlags {
+    /// Show the progress until the change is complete. Exit with 1 if it fails or is rolled back.
+    #[arg(short, long)]
+    wait: bool,
+
+    /// Stop waiting after this time, and exit with 1. The change continues.
+    #[arg(long, value_name = "TIME", requires = "wait", value_parser = parse_duration)]
+    wait_timeout: Option<Duration>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct DeployFlags {
+    #[command(flatten)]
+    wait: WaitFlags,
+
+    /// Show the plan without changing anything.
+    #[arg(long)]
+    dry_run: bool,
+
+    /// Replace a deployment of the same app that has not ended.
+    #[arg(long)]
+    force: bool,
+}
+
+impl WaitFlags {
+    /// Runs `waiting` if the flags ask for that.
+    pub(super) async fn run(
+        &self,
+        waiting: impl Future<Output = Result<(), Failure>>,
+    ) -> Result<(), Failure> {
+        if !self.wait {
+            return Ok(());
+        }
+        let limit = self.wait_timeout.unwrap_or(Duration::MAX);
+        tokio::time::timeout(limit, waiting).await.unwrap_or_else(|_| {
+            Err(Failure::new(format!("stopped waiting after {limit:?}; the change continues"))
+                .hint("`mezzo app explain NAME` says why instances do not start"))
+        })
+    }
+}
+
+/// Sends definitions, and prints the plan.
+pub(super) async fn apply(
+    client: &Client,
+    definition: Value,
+    mode: ApplyMode,
+    flags: &DeployFlags,
+) -> Result<(), Failure> {
+    let request = json!(Apply { definition, mode, force: flags.force, dry_run: flags.dry_run });
+    let plan: Plan = client.call(Method::POST, &format!("{PREFIX}/apply"), Some(request)).await?;
+    show::print(client, &plan, &plan.changes.iter().map(describe).collect::<String>())?;
+    finish(flags, wait_for_plan(client, &plan)).await
+}
+
+/// Also waits for earlier deployments of unchanged apps, so that an interrupted command can be repeated, and for the
+/// first runs of new jobs.
+async fn wait_for_plan(client: &Client, plan: &Plan) -> Result<(), Failure> {
+    if let Some(id) = &plan.deployment_id {
+        progress::deployment(client, id).await?;
+    }
+    let mut awaited = BTreeSet::new();
+    for change in &plan.changes {
+        let status = client.status(&change.id).await?;
+        match (change.kind, status.deployment, status.last_run) {
+            (ChangeKind::Unchanged, Some(earlier), _) if awaited.insert(earlier.id.clone()) => {
+                progress::deployment(client, &earlier.id).await?;
+            }
+            (ChangeKind::Create, _, Some(run)) => {
+                progress::run(client, &change.id, run.number).await?
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn scale(
+    client: &Client,
+    id: &PathId,
+    instances: u32,
+    flags: &DeployFlags,
+) -> Result<(), Failure> {
+    let settings = client.status(id).await?.app.mezzo;
+    if settings.job.is_some() {
+        return Err(Failure::new(format!("{id} is a job"))
+            .hint(format!("use `mezzo job update {id} --parallelism N`")));
+    }
+    if settings.instances.is_some() && instances > 1 {
+        return Err(Failure::new(format!("{id} runs one instance on each agent"))
+            .hint("0 stops the app, and 1 starts it again"));
+    }
+    apply(client, json!({ "id": id, "instances": instances }), ApplyMode::Update, flags).await
+}
+
+pub(super) async fn restart(
+    client: &Client,
+    id: &PathId,
+    flags: &DeployFlags,
+) -> Result<(), Failure> {
+    client.status(id).await?;
+    let path = format!("/v2/apps{id}/restart?force={}", flags.force);
+    start(client, Method::POST, &path, &format!("{id}: replace all instances"), flags).await
+}
+
+pub(super) async fn remove(
+    client: &Client,
+    id: &PathId,
+    flags: &DeployFlags,
+) -> Result<(), Failure> {
+    if client.status(id).await?.app.is_resident() && !flags.force {
+        return Err(Failure::new(format!(
+            "removing {id} would delete the data in its persistent volumes"
+        ))
+        .hint(format!("confirm with --force, or keep the data with `mezzo app scale {id} 0`")));
+    }
+    start(client, Method::DELETE, &format!("/v2/apps{id}"), &format!("{id}: remove"), flags).await
+}
+
+pub(super) async fn promote(
+    client: &Client,
+    id: &PathId,
+    flags: &WaitFlags,
+) -> Result<(), Failure> {
+    let deployment: Deployment =
+        client.call(Method::POST, &format!("{PREFIX}/promote{id}"), None).await?;
+    show::print(client, &deployment, &format!("{id}: continue the deployment\n"))?;
+    flags.run(progress::deployment(client, &deployment.id)).await
+}
+
+/// Starts a deployment through `/v2`, and prints `action`.
+pub(super) async fn start(
+    client: &Client,
+    method: Method,
+    path: &str,
+    action: &str,
+    flags: &DeployFlags,
+) -> Result<(), Failure> {
+    let started = match flags.dry_run {
+        true => json!({ "deploymentId": null }),
+        false => client.call(method, path, None).await?,
+    };
+    show::print(client, &started, &format!("{action}\n"))?;
+    finish(
+        flags,
+        progress::deployment(client, started["deploymentId"].as_str().unwrap_or_default()),
+    )
+    .await
+}
+
+async fn finish(
+    flags: &DeployFlags,
+    waiting: impl Future<Output = Result<(), Failure>>,
+) -> Result<(), Failure> {
+    if flags.dry_run {
+        note("dry run: nothing was changed");
+        return Ok(());
+    }
+    flags.wait.run(waiting).await
+}
+
+fn describe(change: &AppChange) -> String {
+    let action = match change.kind {
+        ChangeKind::Create => "create",
+        ChangeKind::Restart => "replace all instances",
+        ChangeKind::Scale => "scale",
+        ChangeKind::Configure => "change settings, without a restart",
+        ChangeKind::Unchanged => "unchanged",
+    };
+    let fields =
+        Vec::from_iter(change.fields.iter().map(|field| format!("  {}\n", describe_field(field))));
+    format!("{}: {action}\n{}", change.id, fields.concat())
+}
+
+pub(super) fn describe_field(FieldChange { path, old, new }: &FieldChange) -> String {
+    match (old, new) {
+        (Value::Null, _) => format!("+ {path}: {new}"),
+        (_, Value::Null) => format!("- {path}: {old}"),
+        _ => format!("~ {path}: {old} -> {new}"),
+    }
+}

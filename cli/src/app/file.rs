@@ -1,0 +1,51 @@
+//! Files with definitions.
+
+use std::error::Error;
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::failure::Failure;
+
+/// Returns the only definition in the files, or a list of all definitions.
+pub(super) fn read(paths: &[PathBuf]) -> Result<Value, Failure> {
+    let mut definitions = Vec::new();
+    for path in paths {
+        let failed = |error: Box<dyn Error>| {
+            Failure::from_error(format!("could not read {}", path.display()), &*error)
+        };
+        for document in documents(path).map_err(failed)? {
+            match document {
+                Value::Array(items) => definitions.extend(items),
+                Value::Null => {}
+                other => definitions.push(other),
+            }
+        }
+    }
+    match definitions.len() {
+        0 => Err(Failure::new("the file contains no definition")),
+        1 => Ok(definitions.remove(0)),
+        _ => Ok(definitions.into()),
+    }
+}
+
+fn documents(path: &Path) -> Result<Vec<Value>, Box<dyn Error>> {
+    let text = match path == Path::new("-") {
+        true => std::io::read_to_string(std::io::stdin())?,
+        false => std::fs::read_to_string(path)?,
+    };
+    // YAML accepts many mistakes in JSON, and gives them another meaning.
+    let is_yaml = path.extension().is_some_and(|ending| ending == "yaml" || ending == "yml");
+    if !is_yaml && text.trim_start().starts_with(['{', '[']) {
+        return Ok(serde_json::Deserializer::from_str(&text)
+            .into_iter()
+            .collect::<Result<_, _>>()?);
+    }
+    let convert = |document| {
+        let mut yaml = serde_norway::Value::deserialize(document)?;
+        yaml.apply_merge()?;
+        Ok(serde_json::to_value(yaml)?)
+    };
+    serde_norway::Deserializer::from_str(&text).map(convert).collect()
+}

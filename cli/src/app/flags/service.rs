@@ -1,0 +1,232 @@
+//! The flags that only apps have: instances, ports, health and updates.
+
+use std::time::Duration;
+
+use mezzo_marathon_model::{HealthCheck, HealthCommand, HealthProtocol, Seconds};
+use mezzo_sdk::{CheckPort, Port};
+use serde_json::{Value, json};
+
+use super::{Draft, whole_seconds};
+use crate::failure::warn;
+use crate::quantity::{parse_duration, parse_megabytes};
+use crate::run::{HealthArguments, parse_duration_or_zero, parse_published_port};
+
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Service")]
+#[command(mut_arg("health_delay", |flag| flag.help("Time before the first check [default: 1s]")))]
+#[command(mut_arg("health_interval", |flag| flag.help("Time between checks [default: 2s]")))]
+#[command(mut_arg("health_start_period", |flag| flag.help("Time that an instance has to become healthy [default: 60s]")))]
+pub(crate) struct ServiceFlags {
+    /// Number of instances, or `every` for one instance on each agent [default: 1]
+    #[arg(long, value_name = "N", value_parser = parse_instances)]
+    instances: Option<Instances>,
+
+    /// Port on which the app listens; may be repeated. Without HOSTPORT, each instance gets any free port of its agent.
+    #[arg(short, long, value_name = "[HOSTPORT:]PORT[/udp]", value_parser = parse_published_port)]
+    publish: Vec<Port>,
+
+    /// Number of ports on the host's network, passed in the variables PORT0, PORT1 and so on.
+    #[arg(long, value_name = "N", conflicts_with = "publish")]
+    ports: Option<u8>,
+
+    /// Host name whose HTTP requests the router sends to the app's first port; may be repeated.
+    #[arg(long, value_name = "HOST")]
+    route: Vec<String>,
+
+    /// Give each instance a volume that survives restarts and binds it to its agent, such as /data:10G; may be repeated.
+    #[arg(long, value_name = "TARGET:SIZE", value_parser = parse_persistent_volume)]
+    persistent_volume: Vec<(String, u64)>,
+
+    /// Give up when this many failed instances have been replaced [default: never]
+    #[arg(long, value_name = "N")]
+    max_restarts: Option<u32>,
+
+    /// Shell command to run in an instance before its stop signal.
+    #[arg(long, value_name = "LINE")]
+    pre_stop: Option<String>,
+
+    /// Time in which a stopping instance gets no new requests but keeps running [default: 2s with --route]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration_or_zero)]
+    pre_stop_wait: Option<Duration>,
+
+    #[command(flatten)]
+    updates: UpdateFlags,
+
+    #[command(flatten)]
+    health: HealthArguments,
+
+    /// Do not check the health. By default, the app's first port must accept TCP connections.
+    #[arg(long, conflicts_with = "health")]
+    no_health_check: bool,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Updates")]
+struct UpdateFlags {
+    /// Number of new instances that each update starts before it waits for promotion [default: 0]
+    #[arg(long, value_name = "N")]
+    canary: Option<u32>,
+
+    /// Promotion of canaries: by `mezzo app promote`, or when they are healthy [default: manual]
+    #[arg(long, value_name = "MODE", value_parser = ["manual", "auto"])]
+    promote: Option<String>,
+
+    /// Time for which a new instance must stay ready before it replaces an old instance [default: 10s]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration_or_zero)]
+    min_healthy_time: Option<Duration>,
+
+    /// Share of the instances that stay healthy during an update, from 0 to 1 [default: 1]
+    #[arg(long, value_name = "SHARE")]
+    min_capacity: Option<f64>,
+
+    /// Share of additional instances during an update, from 0 to 1 [default: 1]
+    #[arg(long, value_name = "SHARE")]
+    max_surge: Option<f64>,
+
+    /// Time without a further ready instance after which an update fails [default: 10m]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    progress_deadline: Option<Duration>,
+
+    /// Reaction to a failed update [default: rollback]
+    #[arg(long, value_name = "ACTION", value_parser = ["rollback", "pause"])]
+    on_failure: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Instances {
+    Count(u32),
+    Every,
+}
+
+impl ServiceFlags {
+    pub(in crate::app) fn write(&self, draft: &mut Draft) {
+        match self.instances {
+            Some(Instances::Count(count)) => draft.set("instances", count),
+            Some(Instances::Every) => draft.set("mezzo/instances", "every"),
+            None => {}
+        }
+        draft.set("mezzo/routes", &self.route);
+        draft.set("mezzo/restart/attempts", self.max_restarts);
+        draft.set("mezzo/preStop/command", &self.pre_stop);
+        draft.set("mezzo/preStop/wait", self.pre_stop_wait.map(Seconds));
+        let volumes = self
+            .persistent_volume
+            .iter()
+            .flat_map(|(target, size)| persistent_volume(target, *size));
+        draft.merge_list("container/volumes", "containerPath", volumes.collect());
+        let had_port = !first_port(draft).is_null();
+        self.write_ports(draft);
+        let is_listening = !first_port(draft).is_null() && first_port(draft)["protocol"] != "udp";
+        let needs_check = is_listening && !had_port && draft.get("healthChecks").is_null();
+        match self.no_health_check {
+            true => *draft.field("healthChecks") = Value::Null,
+            false => draft.set("healthChecks", health_check(&self.health, needs_check).as_slice()),
+        }
+        self.updates.write(draft);
+    }
+
+    fn write_ports(&self, draft: &mut Draft) {
+        if !self.publish.is_empty() {
+            return self.write_mappings(draft);
+        }
+        let needed = self.health.ports_needed().max(self.route.len().min(1));
+        let implied =
+            (needed > 0 && first_port(draft).is_null()).then_some(needed.min(u8::MAX.into()));
+        if self.ports.is_none() && implied.is_some() && !draft.get("container/docker").is_null() {
+            warn("without --publish, the image must listen on the port in $PORT0");
+        }
+        if let Some(count) = self.ports.map(usize::from).or(implied) {
+            *draft.field("portDefinitions") = vec![json!({}); count].into();
+        }
+    }
+
+    fn write_mappings(&self, draft: &mut Draft) {
+        if draft.changes["networks"][0]["mode"] == "host" {
+            warn("--publish needs a network of its own; using the bridge");
+        }
+        if draft.get("networks/0/mode").as_str().is_none_or(|mode| mode == "host") {
+            draft.set("networks", json!([{ "mode": "container/bridge" }]));
+        }
+        let mappings = self.publish.iter().map(|port| {
+            let (number, host_port) = (port.container_port(), port.host_port().unwrap_or(0));
+            json!({ "containerPort": number, "hostPort": host_port, "protocol": port.protocol() })
+        });
+        draft.set("container/portMappings", Vec::from_iter(mappings));
+        *draft.field("portDefinitions") = Value::Null;
+        // A new instance may have to wait for the host port of an old instance.
+        if self.publish.iter().any(|port| port.host_port().is_some()) {
+            let has_several = draft.get("instances").as_u64().is_some_and(|count| count > 1);
+            draft.set("upgradeStrategy/minimumHealthCapacity", if has_several { 0.5 } else { 0.0 });
+            draft.set("upgradeStrategy/maximumOverCapacity", 0.0);
+        }
+    }
+}
+
+impl UpdateFlags {
+    fn write(&self, draft: &mut Draft) {
+        draft.set("mezzo/canary", self.canary);
+        draft.set("mezzo/promote", &self.promote);
+        draft.set("mezzo/minHealthyTime", self.min_healthy_time.map(Seconds));
+        draft.set("mezzo/progressDeadline", self.progress_deadline.map(Seconds));
+        draft.set("mezzo/onFailure", &self.on_failure);
+        draft.set("upgradeStrategy/minimumHealthCapacity", self.min_capacity);
+        draft.set("upgradeStrategy/maximumOverCapacity", self.max_surge);
+    }
+}
+
+fn first_port(draft: &Draft) -> &Value {
+    draft.get("container/portMappings").get(0).unwrap_or(&draft.get("portDefinitions")[0])
+}
+
+/// Returns the check that the flags describe. Without flags, `by_default` gives a TCP check, which keeps requests away
+/// from an instance that does not listen yet.
+fn health_check(flags: &HealthArguments, by_default: bool) -> Option<HealthCheck> {
+    let (protocol, port, path) =
+        match (&flags.health_cmd, flags.health_http.clone(), flags.health_https.clone()) {
+            (Some(_), _, _) => (HealthProtocol::Command, None, None),
+            (_, Some((port, path)), _) => (HealthProtocol::MesosHttp, Some(port), Some(path)),
+            (_, _, Some((port, path))) => (HealthProtocol::MesosHttps, Some(port), Some(path)),
+            _ if by_default || flags.health_tcp.is_some() => {
+                (HealthProtocol::MesosTcp, flags.health_tcp, None)
+            }
+            _ => return None,
+        };
+    let (port, port_index) = match port {
+        Some(CheckPort::Number(number)) => (Some(number), None),
+        Some(CheckPort::Own(index)) => (None, Some(index)),
+        None => (None, None),
+    };
+    Some(HealthCheck {
+        protocol,
+        path,
+        port,
+        port_index,
+        command: flags.health_cmd.clone().map(|value| HealthCommand { value }),
+        delay_seconds: flags.health_delay.map_or(1, whole_seconds),
+        interval_seconds: flags.health_interval.map_or(2, whole_seconds),
+        timeout_seconds: flags.health_timeout.map_or(20, whole_seconds),
+        grace_period_seconds: flags.health_start_period.map_or(60, whole_seconds),
+        max_consecutive_failures: flags.health_retries.unwrap_or(3),
+        ..HealthCheck::default()
+    })
+}
+
+/// Returns Marathon's notation: the volume lies in the sandbox, and a second entry mounts it at the target.
+fn persistent_volume(target: &str, size: u64) -> Vec<Value> {
+    let name = target.trim_matches('/').replace('/', "-");
+    let mut entries = vec![json!({ "containerPath": name, "persistent": { "size": size } })];
+    entries.extend((name != target).then(|| json!({ "containerPath": target, "hostPath": name })));
+    entries
+}
+
+fn parse_persistent_volume(text: &str) -> Result<(String, u64), String> {
+    let (target, size) = text.rsplit_once(':').ok_or("use TARGET:SIZE, for example /data:10G")?;
+    Ok((target.to_owned(), parse_megabytes(size)?.ceil() as u64))
+}
+
+fn parse_instances(text: &str) -> Result<Instances, &'static str> {
+    match text {
+        "every" => Ok(Instances::Every),
+        _ => text.parse().map(Instances::Count).map_err(|_| "must be a whole number or 'every'"),
+    }
+}

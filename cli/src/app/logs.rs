@@ -1,0 +1,57 @@
+//! `mezzo app logs` and `mezzo job logs`.
+
+use mezzo_marathon_model::PathId;
+use mezzo_sdk::is_terminal;
+use mezzo_sdk::v1::Task;
+use serde_json::Value;
+
+use super::client::Client;
+use crate::failure::Failure;
+use crate::find::last_status_time;
+use crate::logs::{LogOptions, print_instances};
+
+/// The text between the app's name and the UUID in a task id.
+const SEPARATOR: &str = ".instance-";
+/// Number of characters of the UUID in a short task id.
+const UUID_CHARS: usize = 8;
+
+pub(super) async fn print(
+    client: &Client,
+    id: &PathId,
+    failed: bool,
+    options: &LogOptions,
+) -> Result<(), Failure> {
+    let status = client.status(id).await?;
+    let info: Value = client.get("/v2/info").await?;
+    let master = client.global.connect().await?;
+    let (all, name) = (master.tasks().await?, id.safe_name());
+    let is_own = |task: &&Task| {
+        let app = task.task_id.value.rsplit_once(SEPARATOR).map(|(app, _)| app);
+        info["frameworkId"] == task.framework_id.value && app == Some(&name)
+    };
+    let own = all.tasks.iter().chain(&all.completed_tasks).filter(is_own);
+    let (mut ended, mut tasks): (Vec<_>, Vec<_>) = own.partition(|task| is_terminal(task.state()));
+    if failed {
+        let failure = status
+            .last_failure
+            .ok_or_else(|| Failure::new(format!("no task of {id} has failed")))?;
+        tasks = ended.into_iter().filter(|task| task.task_id.value == failure.task_id).collect();
+    } else {
+        let of_last_run = status.last_run.map_or(0, |run| (run.succeeded + run.failed) as usize);
+        let count = of_last_run.max(tasks.is_empty().into());
+        ended.sort_by(|left, right| last_status_time(left).total_cmp(&last_status_time(right)));
+        tasks.splice(..0, ended.split_off(ended.len().saturating_sub(count)));
+    }
+    if tasks.is_empty() {
+        return Err(Failure::new(format!("the master knows no such task of {id}"))
+            .hint(format!("`mezzo app explain {id}` says why no task starts")));
+    }
+    print_instances(&master, &tasks, options, short_task_id).await
+}
+
+/// Returns the beginning of a task id, which commands such as `mezzo logs` accept: `web.instance-1f0c3a9e`.
+pub(super) fn short_task_id(id: &str) -> &str {
+    id.rfind(SEPARATOR)
+        .and_then(|start| id.get(..start + SEPARATOR.len() + UUID_CHARS))
+        .unwrap_or(id)
+}

@@ -1,0 +1,220 @@
+//! `mezzo app` and `mezzo job`, the clients of the app scheduler.
+
+mod client;
+mod deploy;
+mod events;
+mod file;
+mod flags;
+mod job;
+mod list;
+mod location;
+mod logs;
+mod progress;
+mod show;
+mod versions;
+
+use std::path::PathBuf;
+
+use mezzo_marathon_model::api::ApplyMode;
+use mezzo_marathon_model::{PathId, Timestamp};
+
+use self::client::Client;
+use self::deploy::{DeployFlags, WaitFlags};
+use self::flags::{Draft, ServiceFlags, TaskFlags};
+pub(crate) use self::job::{JobArguments, job};
+use self::location::SchedulerFlag;
+pub(crate) use self::location::{SCHEDULER_CERTIFICATE_NAME, SCHEDULER_NAME};
+use crate::arguments::Global;
+use crate::failure::Failure;
+use crate::logs::LogOptions;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  mezzo app create web --image nginx -p 80 --instances 3 --route web.localhost --wait
+  mezzo app update web --image nginx:alpine --wait
+  mezzo app apply -f marathon.json --dry-run")]
+pub(crate) struct AppArguments {
+    #[command(subcommand)]
+    command: AppCommand,
+
+    #[command(flatten)]
+    scheduler: SchedulerFlag,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum AppCommand {
+    /// Create an app, and keep its instances running.
+    Create(Box<Definition<ServiceFlags>>),
+    /// Change an app, and replace its instances step by step. Settings without a flag stay as they are.
+    Update(Box<Definition<ServiceFlags>>),
+    /// List apps.
+    #[command(alias = "list")]
+    Ls {
+        /// Group whose apps to list.
+        #[arg(default_value = "/")]
+        group: PathId,
+    },
+    /// Change the number of instances.
+    Scale {
+        #[command(flatten)]
+        app: Name,
+        /// Number of instances; 0 stops the app but keeps its definition and volumes.
+        instances: u32,
+        #[command(flatten)]
+        deploy: DeployFlags,
+    },
+    /// Replace all instances step by step.
+    Restart {
+        #[command(flatten)]
+        app: Name,
+        #[command(flatten)]
+        deploy: DeployFlags,
+    },
+    /// List the stored versions of an app, and their changes.
+    Versions(Name),
+    /// Undo the running deployment, or return to an earlier configuration.
+    Rollback {
+        #[command(flatten)]
+        app: Name,
+        /// Version from `mezzo app versions` [default: the previous configuration]
+        #[arg(long, value_name = "VERSION")]
+        to: Option<Timestamp>,
+        #[command(flatten)]
+        deploy: DeployFlags,
+    },
+    /// Continue a deployment that waits after its canaries or after a failure.
+    Promote {
+        #[command(flatten)]
+        app: Name,
+        #[command(flatten)]
+        wait: WaitFlags,
+    },
+    #[command(flatten)]
+    Common(CommonCommand),
+}
+
+/// The subcommands that apps and jobs share.
+#[derive(Debug, clap::Subcommand)]
+enum CommonCommand {
+    /// Create or replace the apps, jobs and groups in a file. Nothing is removed.
+    Apply {
+        /// File in JSON or YAML, such as an export of Marathon's /v2/groups; - for stdin. May be repeated.
+        #[arg(short, long, required = true)]
+        file: Vec<PathBuf>,
+        #[command(flatten)]
+        deploy: DeployFlags,
+    },
+    /// Show the settings and the instances.
+    Show {
+        #[command(flatten)]
+        app: Name,
+        /// Print the definition, which `apply` accepts: as YAML, or as JSON with --output json.
+        #[arg(long)]
+        definition: bool,
+    },
+    /// Explain why instances do not start.
+    Explain(Name),
+    /// Print the output of the instances, or of the tasks that ended last.
+    Logs {
+        #[command(flatten)]
+        app: Name,
+        /// Print the output of the task that failed last.
+        #[arg(long)]
+        failed: bool,
+        #[command(flatten)]
+        options: LogOptions,
+    },
+    /// Print events as they happen, until Ctrl-C.
+    Events {
+        /// App, job or group whose events to print.
+        #[arg(default_value = "/")]
+        name: PathId,
+    },
+    /// Stop all instances, and delete the definition and the persistent volumes.
+    #[command(alias = "remove", alias = "delete")]
+    #[command(mut_arg("force", |flag| flag.help("Confirm the deletion of persistent volumes")))]
+    Rm {
+        #[command(flatten)]
+        app: Name,
+        #[command(flatten)]
+        deploy: DeployFlags,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct Name {
+    /// Name such as web, or a path with groups such as /shop/web.
+    #[arg(value_name = "NAME")]
+    id: PathId,
+}
+
+/// The arguments of `create` and `update`. `F` holds the flags that only apps or only jobs have.
+#[derive(Debug, clap::Args)]
+struct Definition<F: clap::Args> {
+    #[command(flatten)]
+    app: Name,
+    #[command(flatten)]
+    deploy: DeployFlags,
+    #[command(flatten)]
+    task: TaskFlags,
+    #[command(flatten)]
+    specific: F,
+}
+
+impl<F: clap::Args> Definition<F> {
+    /// Creates or updates the app. `write` enters the specific flags.
+    async fn apply(
+        &self,
+        client: &Client,
+        mode: ApplyMode,
+        write: fn(&F, &mut Draft),
+    ) -> Result<(), Failure> {
+        let mut draft = match mode {
+            ApplyMode::Update => Draft::update(&client.status(&self.app.id).await?.app),
+            _ => self.task.defaults(&self.app.id)?,
+        };
+        self.task.write(&mut draft)?;
+        write(&self.specific, &mut draft);
+        deploy::apply(client, draft.into_json(), mode, &self.deploy).await
+    }
+}
+
+pub(crate) async fn app(global: &Global, arguments: AppArguments) -> Result<(), Failure> {
+    let client = &Client::new(global, arguments.scheduler).await?;
+    match arguments.command {
+        AppCommand::Create(flags) => {
+            flags.apply(client, ApplyMode::Create, ServiceFlags::write).await
+        }
+        AppCommand::Update(flags) => {
+            flags.apply(client, ApplyMode::Update, ServiceFlags::write).await
+        }
+        AppCommand::Ls { group } => list::apps(client, &group).await,
+        AppCommand::Scale { app, instances, deploy } => {
+            deploy::scale(client, &app.id, instances, &deploy).await
+        }
+        AppCommand::Restart { app, deploy } => deploy::restart(client, &app.id, &deploy).await,
+        AppCommand::Versions(app) => versions::list(client, &app.id).await,
+        AppCommand::Rollback { app, to, deploy } => {
+            versions::roll_back(client, &app.id, to, deploy).await
+        }
+        AppCommand::Promote { app, wait } => deploy::promote(client, &app.id, &wait).await,
+        AppCommand::Common(command) => common(client, command).await,
+    }
+}
+
+async fn common(client: &Client, command: CommonCommand) -> Result<(), Failure> {
+    match command {
+        CommonCommand::Apply { file, deploy } => {
+            deploy::apply(client, file::read(&file)?, ApplyMode::Replace, &deploy).await
+        }
+        CommonCommand::Show { app, definition: true } => show::definition(client, &app.id).await,
+        CommonCommand::Show { app, definition: false } => show::status(client, &app.id).await,
+        CommonCommand::Explain(app) => show::explain(client, &app.id).await,
+        CommonCommand::Logs { app, failed, options } => {
+            logs::print(client, &app.id, failed, &options).await
+        }
+        CommonCommand::Events { name } => events::follow(client, &name).await,
+        CommonCommand::Rm { app, deploy } => deploy::remove(client, &app.id, &deploy).await,
+    }
+}

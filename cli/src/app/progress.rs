@@ -1,0 +1,225 @@
+//! `--wait`: prints a line on stderr whenever a deployment or a run advances.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use hyper::StatusCode;
+use mezzo_marathon_model::api::{
+    AppStatus, Deployment, DeploymentState, InstanceState, PREFIX, Run, RunState,
+};
+use mezzo_marathon_model::{PathId, Timestamp};
+use tokio::time::sleep;
+
+use super::client::{Client, RequestError};
+use super::list;
+use crate::failure::{Failure, note};
+
+/// Minimum time between two reads of the state. A busy scheduler reports changes all the time.
+const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
+/// Time to wait for a lost scheduler. It covers a failover of both the scheduler and the master.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+const RECONNECT_INTERVAL: Duration = Duration::from_millis(500);
+/// Maximum number of apps that are read one by one. For more, one list of all apps is cheaper.
+const SINGLE_READS_MAX: usize = 8;
+
+/// Follows a deployment, and its rollback, until it ends or needs a decision.
+pub(super) async fn deployment(client: &Client, id: &str) -> Result<(), Failure> {
+    let mut lines = Lines::new();
+    let (ended, statuses) = follow(client, id, &mut lines).await?;
+    let name = if let [id] = &ended.apps[..] { id.as_str() } else { "NAME" };
+    let choice = format!(
+        "continue with `mezzo app promote {name}`, or undo with `mezzo app rollback {name}`"
+    );
+    let reason = ended.reason.as_deref().unwrap_or("it was cancelled");
+    let outcome = match (ended.state, &ended.rollback_id) {
+        (DeploymentState::Succeeded | DeploymentState::Running, _) => {
+            if !lines.printed.is_empty() {
+                lines.print("done");
+            }
+            for status in statuses.iter().filter(|status| status.target > 0) {
+                list::urls(status)
+                    .iter()
+                    .for_each(|url| note(&format!("{} answers at {url}", status.app.id)));
+            }
+            return Ok(());
+        }
+        (DeploymentState::AwaitingPromotion, _) => {
+            lines.print(&format!("the canaries are ready; {choice}"));
+            return Ok(());
+        }
+        (DeploymentState::Paused, _) => {
+            return Err(Failure::new(format!("the deployment is paused: {reason}")).hint(choice));
+        }
+        (DeploymentState::Failed, None) => "failed",
+        (DeploymentState::Failed, Some(rollback)) => {
+            lines.print(&format!("rolling back {reason}"));
+            match follow(client, rollback, &mut lines).await?.0.state {
+                DeploymentState::Succeeded => "failed and was rolled back",
+                _ => "failed, and its rollback did not finish",
+            }
+        }
+    };
+    let hint = format!("see `mezzo app logs {name} --failed` and `mezzo app explain {name}`");
+    Err(Failure::new(format!("the deployment {outcome}: {reason}")).hint(hint))
+}
+
+async fn follow(
+    client: &Client,
+    id: &str,
+    lines: &mut Lines,
+) -> Result<(Deployment, Vec<AppStatus>), Failure> {
+    watch(client, async |client| {
+        let deployment: Deployment = client.get(&format!("{PREFIX}/deployments/{id}")).await?;
+        if deployment.rollback_id.is_some() {
+            return Ok(Some((deployment, Vec::new())));
+        }
+        let statuses = statuses(client, &deployment.apps).await?;
+        for status in statuses.iter().filter(|status| status.app.mezzo.job.is_none()) {
+            lines.report(status, deployment.version, instance_counts(status));
+        }
+        Ok((deployment.state != DeploymentState::Running).then_some((deployment, statuses)))
+    })
+    .await
+}
+
+/// Follows a run of a job until it ends.
+pub(super) async fn run(client: &Client, id: &PathId, number: u64) -> Result<(), Failure> {
+    let mut lines = Lines::new();
+    let ended = watch(client, async |client| {
+        let runs: Vec<Run> = client.get(&format!("{PREFIX}/runs{id}")).await?;
+        let Some(run) = runs.iter().find(|run| run.number == number) else {
+            return Ok(Some(RunState::Stopped));
+        };
+        let status = client.status(id).await?;
+        let wanted = status.app.mezzo.job.as_ref().map_or(0, |job| job.completions);
+        let others = counts([(status.instances.len(), "running"), (run.failed as usize, "failed")]);
+        lines.report(
+            &status,
+            run.started_at,
+            format!("run {number}: {} of {wanted} succeeded{others}", run.succeeded),
+        );
+        Ok(Some(run.state).filter(|state| *state != RunState::Active))
+    });
+    let outcome = match ended.await? {
+        RunState::Succeeded | RunState::Active => return Ok(()),
+        RunState::Failed => "failed",
+        RunState::Stopped => "was stopped",
+    };
+    Err(Failure::new(format!("run {number} of {id} {outcome}"))
+        .hint(format!("`mezzo job logs {id}` prints its output")))
+}
+
+/// Calls `read` now and after each change in the scheduler, until it returns a value. Survives a failover.
+async fn watch<T>(
+    client: &Client,
+    mut read: impl AsyncFnMut(&Client) -> Result<Option<T>, RequestError>,
+) -> Result<T, Failure> {
+    let mut lost_at = None;
+    loop {
+        let session = async {
+            let mut changes = client.events(&format!("{PREFIX}/changes")).await?;
+            loop {
+                if let Some(value) = read(client).await? {
+                    return Ok::<T, RequestError>(value);
+                }
+                lost_at = None;
+                sleep(REFRESH_INTERVAL).await;
+                changes.next().await?;
+            }
+        };
+        match session.await {
+            Err(error) if error.is_temporary() && lost_at.is_none() => {
+                note("lost the connection to the app scheduler; reconnecting");
+                lost_at = Some(Instant::now());
+            }
+            Err(error)
+                if error.is_temporary()
+                    && lost_at.is_some_and(|time| time.elapsed() < RECONNECT_TIMEOUT) => {}
+            result => return Ok(result?),
+        }
+        sleep(RECONNECT_INTERVAL).await;
+        client.relocate().await;
+    }
+}
+
+/// Returns the statuses of those apps that have not been removed.
+async fn statuses(client: &Client, ids: &[PathId]) -> Result<Vec<AppStatus>, RequestError> {
+    if ids.len() > SINGLE_READS_MAX {
+        let (ids, all) = (BTreeSet::from_iter(ids), client.statuses(&PathId::root()).await?);
+        return Ok(all.into_iter().filter(|status| ids.contains(&status.app.id)).collect());
+    }
+    let mut statuses = Vec::new();
+    for id in ids {
+        match client.status(id).await {
+            Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => {}
+            status => statuses.push(status?),
+        }
+    }
+    Ok(statuses)
+}
+
+/// Returns a text such as `1 of 3 ready, 2 starting, 3 old`.
+fn instance_counts(status: &AppStatus) -> String {
+    let (old, others): (Vec<_>, Vec<_>) = status
+        .instances
+        .iter()
+        .partition(|instance| instance.outdated && instance.state != InstanceState::Stopping);
+    let count = |state| others.iter().filter(|instance| instance.state == state).count();
+    let rest = counts([
+        (count(InstanceState::Starting), "starting"),
+        (count(InstanceState::Unhealthy), "unhealthy"),
+        (count(InstanceState::Unreachable), "unreachable"),
+        (old.len(), "old"),
+        (count(InstanceState::Stopping), "stopping"),
+    ]);
+    let (ready, target) = (count(InstanceState::Ready), status.target as usize);
+    match status.app.mezzo.min_healthy_time.filter(|time| !time.0.is_zero()) {
+        Some(time) if ready == target && old.len() == target && target > 0 => {
+            format!(
+                "{ready} of {target} ready{rest}; the new instances must stay ready for {:?}",
+                time.0
+            )
+        }
+        _ => format!("{ready} of {target} ready{rest}"),
+    }
+}
+
+fn counts<const N: usize>(counts: [(usize, &str); N]) -> String {
+    counts
+        .map(|(count, label)| if count == 0 { String::new() } else { format!(", {count} {label}") })
+        .concat()
+}
+
+/// Prints each fact about an app once, with the elapsed time.
+struct Lines {
+    start: Instant,
+    /// The latest failure, progress and reason for waiting of each app.
+    printed: BTreeMap<PathId, [Option<String>; 3]>,
+}
+
+impl Lines {
+    fn new() -> Lines {
+        Lines { start: Instant::now(), printed: BTreeMap::new() }
+    }
+
+    fn report(&mut self, status: &AppStatus, since: Timestamp, progress: String) {
+        let id = &status.app.id;
+        let failure = status.last_failure.as_ref().filter(|failure| failure.time >= since);
+        // After a failure the reason for waiting is the launch delay, whose countdown would fill the screen.
+        let waiting = status.waiting.clone().filter(|_| failure.is_none());
+        let failure = failure
+            .map(|failure| format!("a task failed on {}: {}", failure.host, failure.message));
+        let mut printed = self.printed.remove(id).unwrap_or_default();
+        for (old, new) in printed.iter_mut().zip([failure, Some(progress), waiting]) {
+            if let Some(text) = new.filter(|text| old.as_ref() != Some(text)) {
+                self.print(&format!("{id}: {text}"));
+                *old = Some(text);
+            }
+        }
+        self.printed.insert(id.clone(), printed);
+    }
+
+    fn print(&self, text: &str) {
+        note(&format!("{:6.1}s  {text}", self.start.elapsed().as_secs_f64()));
+    }
+}

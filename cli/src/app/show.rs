@@ -1,0 +1,105 @@
+//! `mezzo app show` and `mezzo app explain`.
+
+use mezzo_marathon_model::PathId;
+use mezzo_marathon_model::api::{AgentReason, AppStatus, Explanation, Instance, PREFIX};
+use serde::Serialize;
+use serde_json::json;
+
+use super::client::Client;
+use super::list::{self, AppRow, JobRow, or_dash, relative, word};
+use super::logs::short_task_id;
+use crate::failure::Failure;
+use crate::output::{self, Format, Row};
+use crate::terminal;
+
+/// Prints `text`, or `value` with `--output json`.
+pub(super) fn print(client: &Client, value: &impl Serialize, text: &str) -> Result<(), Failure> {
+    match client.global.output {
+        Format::Table => output::print_text(text),
+        Format::Json => output::print_raw(&terminal::escape_json(&format!("{:#}\n", json!(value)))),
+    }
+}
+
+pub(super) async fn definition(client: &Client, id: &PathId) -> Result<(), Failure> {
+    let mut fields = client.status(id).await?.app.to_json(true);
+    fields.retain(|key, _| !key.starts_with("version"));
+    print(client, &fields, &serde_norway::to_string(&fields).map_err(|error| Failure::of(&error))?)
+}
+
+pub(super) async fn status(client: &Client, id: &PathId) -> Result<(), Failure> {
+    let mut status = client.status(id).await?;
+    status.instances.sort_by_key(|instance| instance.index);
+    let lines = facts(&status).into_iter().filter_map(|(label, value)| {
+        let value = value.filter(|value| !value.is_empty())?;
+        Some(format!("{label:<14}{}\n", terminal::escape_name(&value)))
+    });
+    print(client, &status, &with_table(lines.collect(), &status.instances))
+}
+
+pub(super) async fn explain(client: &Client, id: &PathId) -> Result<(), Failure> {
+    let explanation: Explanation = client.get(&format!("{PREFIX}/explain{id}")).await?;
+    print(
+        client,
+        &explanation,
+        &with_table(format!("{}\n", explanation.summary), &explanation.agents),
+    )
+}
+
+fn facts(status: &AppStatus) -> Vec<(&'static str, Option<String>)> {
+    let AppStatus { app, target, deployment, last_run, last_failure, .. } = status;
+    let (AppRow { state, ready, .. }, job) = (AppRow::new(status), JobRow::new(status));
+    let constraints = Vec::from_iter(app.constraints.iter().map(|words| words.join(":")));
+    let last_run = last_run
+        .as_ref()
+        .map(|run| format!("{}, started {}", word(run.state), relative(run.started_at)));
+    let last_failure = last_failure.as_ref().map(|failure| {
+        format!("{} on {}: {}", relative(failure.time), failure.host, failure.message)
+    });
+    vec![
+        ("Name:", Some(app.id.to_string())),
+        ("State:", job.is_none().then(|| format!("{state}, {ready} of {target} ready"))),
+        ("Waiting:", status.waiting.clone()),
+        ("Paused:", deployment.as_ref().and_then(|deployment| deployment.reason.clone())),
+        ("Image:", app.image().map(str::to_owned)),
+        ("Command:", Some(list::command(app))),
+        (
+            "Resources:",
+            Some(format!("{} CPUs, {} MB of memory, role {}", app.cpus, app.mem, app.role)),
+        ),
+        ("Constraints:", Some(constraints.join(" "))),
+        ("Routes:", Some(list::urls(status).join(" "))),
+        ("Schedule:", job.as_ref().and_then(|job| job.schedule.clone())),
+        ("Next run:", job.and_then(|job| job.next_run_at).map(relative)),
+        ("Last run:", last_run),
+        ("Version:", Some(format!("{} ({})", app.version, relative(app.version)))),
+        ("Last failure:", last_failure),
+    ]
+}
+
+fn with_table(text: String, rows: &[impl Row]) -> String {
+    if rows.is_empty() { text } else { format!("{text}\n{}", output::table(rows)) }
+}
+
+impl Row for Instance {
+    const HEADINGS: &'static [&'static str] =
+        &["INDEX", "STATE", "HOST", "PORTS", "STARTED", "TASK"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![
+            self.index.to_string(),
+            word(self.state) + if self.outdated { " (old)" } else { "" },
+            self.host.clone(),
+            or_dash(Some(Vec::from_iter(self.ports.iter().map(u16::to_string)).join(","))),
+            or_dash(self.started_at.map(relative)),
+            short_task_id(&self.task_id).to_owned(),
+        ]
+    }
+}
+
+impl Row for AgentReason {
+    const HEADINGS: &'static [&'static str] = &["AGENT", "REASON"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.host.clone(), self.reason.clone()]
+    }
+}
