@@ -25,6 +25,8 @@
 //! - [`with_file_access`]: files opened with the permissions of another user;
 //! - [`free_memory_last`]: making a dying process close its sockets before its memory is freed;
 //! - [`start_writeback`], [`finish_writeback`]: writing a file's dirty pages to disk;
+//! - [`project_quota`], [`limit_project`], [`set_project_id`]: project quotas;
+//! - [`share_descriptors`]: comparing the descriptor tables of threads;
 //! - [`get_xattr`], [`set_xattr`], [`clear_protection`]: attributes of files.
 //!
 //! Errors are `std::io::Error` with the call's errno; callers add the context. Linux 5.12 or later (mount_setattr) is
@@ -37,6 +39,7 @@ mod exec;
 mod file_access;
 mod fork;
 mod inherited;
+mod kcmp;
 mod keyring;
 mod kill_timer;
 mod listen_queue;
@@ -50,6 +53,7 @@ mod packet;
 mod pidfd;
 mod process;
 mod protection;
+mod quota;
 mod resource_limits;
 mod signals;
 mod system_calls;
@@ -69,6 +73,7 @@ pub use exec::execute;
 pub use file_access::{FileAccess, with_file_access};
 pub use fork::{KeptFds, Parent, fork};
 pub use inherited::inherited_descriptors;
+pub use kcmp::share_descriptors;
 pub use keyring::join_new_session_keyring;
 pub use kill_timer::kill_unless_exec_within;
 pub use listen_queue::{ListenQueue, listen_queue};
@@ -85,6 +90,10 @@ pub use packet::{MAX_DESCRIPTORS, Packet, receive_packet, send_packet};
 pub use pidfd::PidFd;
 pub use process::{boot_id, exit_at_once, monotonic, reap, start_time, threads};
 pub use protection::clear_protection;
+pub use quota::{
+    FS_IOC_FSSETXATTR, ProjectQuota, enforces_project_quotas, limit_project, next_project_quota,
+    project_id, project_quota, set_project_id,
+};
 pub use resource_limits::{hard_resource_limit, set_resource_limit};
 pub use signals::{default_signals, ignore_signal};
 pub use system_calls::{filter_system_calls, filters_system_calls};
